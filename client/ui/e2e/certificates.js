@@ -12,7 +12,9 @@ flow("issue a first certificate in three screens, and revoke it", async (tab) =>
   await tab.signIn("home?ns=web");
   await tab.follow(/^Issue a certificate/);
   await tab.audit("ca-setup");
-  await tab.submit({ Organization: "Example", Domains: "example.com, example.net" });
+  await tab.submit({ Organization: "Example", Domains: "https://example.com" });
+  await tab.see("is not a domain name");
+  await tab.submit({ Domains: "*.example.com, example.net" });
   await tab.see("This role issues for example.com, example.net");
   await tab.audit("issue");
   await tab.submit({ "Common name": "www.example.com", "Other names": "example.net", Lifetime: "7d" });

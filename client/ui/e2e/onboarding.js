@@ -39,6 +39,24 @@ flow("onboard an application in three screens", async (tab) => {
   assert.match(await shell(cli, { ...files, "secret-id": await tab.value("Secret ID") }), /onboarded/);
 });
 
+flow("onboard an application to a folder, and find it by name", async (tab) => {
+  for (const name of ["deleted", "eu/db"]) await api(`secret/data/depot/${name}`, SECRET);
+  await api("secret/delete/depot/deleted", { versions: [1] });
+  await tab.signIn("grant");
+  await tab.fill({ Name: "courier", Path: "secret/*/db" });
+  await tab.see("Use + for any one folder");
+  await tab.submit({ Path: "secret/depot" });
+  const files = { "role-id": await tab.value("Role ID"), "secret-id": await tab.value("Secret ID") };
+  assert.match(await shell(await tab.snippet("CLI"), files), /onboarded/);
+  await tab.follow("Access review", "Who did");
+  await tab.submit({ Path: "secret/depot" });
+  assert.match(await tab.row("courier").innerText(), /depot\/eu\/db/);
+
+  const reader = await tab.another();
+  await reader.signIn("", (await api("auth/token/create", { policies: ["courier"] })).client_token);
+  assert.equal(await reader.row("secret/depot").count(), 1);
+});
+
 flow("onboard a person and a group", async (tab) => {
   await tab.signIn("grant");
   await tab.submit({

@@ -14,11 +14,22 @@ export const GROUPS = "identity/group/id";
 /** An entity's name, or its login names if that name is generated. @type {(name: string, aliases?: string[]) => string} */
 export const personName = (name, aliases = []) => (name.startsWith("entity_") && aliases.join(" / ")) || name;
 
+/** The name of an AppRole's alias is the role ID. @type {(alias?: Json) => string | undefined} */
+const loginName = (alias) => (alias?.mount_type === "approle" && alias.metadata?.role_name) || alias?.name;
+
+/** Adds the metadata that the list of entities omits from AppRole aliases. @type {(entities: Json[]) => Promise<void>} */
+async function addRoleNames(entities) {
+  const aliases = entities.flatMap((one) => one.aliases ?? []).filter((one) => one.mount_type === "approle");
+  if (!aliases.length) return;
+  const listed = await list("identity/entity-alias/id").catch(ignore(403));
+  for (const alias of aliases) alias.metadata = listed?.key_info?.[alias.id]?.metadata;
+}
+
 /** The name in an object or in its `key_info`. @type {(object?: Json) => string} */
 export const nameOf = (object) =>
   personName(
-    object?.name || object?.issuer_name || object?.key_name || "",
-    object?.aliases?.map((/** @type {Json} */ alias) => alias.name),
+    loginName(object) || object?.issuer_name || object?.key_name || "",
+    object?.aliases?.map((/** @type {Json} */ alias) => loginName(alias)),
   );
 
 /** The objects that the API lists at `path`, with unique names. @type {(path: string) => Promise<Names>} */
@@ -28,6 +39,7 @@ export const namesAt = (path) =>
       return new Map(Object.entries((await mounts()).auth).map(([name, mount]) => [mount.accessor, name]));
     const listed = await list(path).catch(ignore(400, 403, 405));
     if (!listed) return undefined;
+    if (path === ENTITIES) await addRoleNames(Object.values(listed.key_info ?? {}));
     const isIssuers = listed.key_info?.[listed.keys[0]]?.serial_number;
     const pairs = await mapRequests(listed.keys, async (key) => [
       key,

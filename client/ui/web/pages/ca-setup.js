@@ -79,6 +79,7 @@ export async function caSetup(mounted) {
   async function submit() {
     const [base, organization, key_type] = [`${trimSlashes(path.value())}/`, name.value(), key.value()];
     const [rolePath, next] = [`${base}roles/${role.value()}`, href("secrets", base, { tab: "Issue" })];
+    const allowed = parseDomains(domains.value());
     if (!mounted) await task.write(`sys/mounts/${base}`, { type: "pki", description: "Issuing CA" });
     else if (!task.wrote(rolePath)) await checkUnused(rolePath);
     await publish(task, base, address.value());
@@ -86,10 +87,7 @@ export async function caSetup(mounted) {
       .current()
       .install(task, base, { organization, key_type, address: address.value() });
     await task.write(rolePath, {
-      allowed_domains: domains
-        .value()
-        .split(/[\s,]+/)
-        .filter(Boolean),
+      allowed_domains: allowed,
       allow_subdomains: true,
       allow_bare_domains: true,
       allow_localhost: false,
@@ -227,4 +225,15 @@ export function signedForm(base, csr) {
       await saved(response, href("secrets", base, { tab: "Issue" }), "Certificate imported");
     }),
   );
+}
+
+/** The role allows subdomains, and would take a leading `*.` literally. @type {(typed: string) => string[]} */
+function parseDomains(typed) {
+  const domains = typed
+    .split(/[\s,;]+/)
+    .filter(Boolean)
+    .map((one) => one.replace(/^\*?\.|\.$/g, ""));
+  const invalid = domains.find((one) => /[*/:@]/.test(one));
+  if (invalid) throw new Error(`${invalid} is not a domain name, such as example.com.`);
+  return [...new Set(domains)];
 }

@@ -131,7 +131,7 @@ async function allowedBy(path) {
   const role = await read(path).catch(ignore(403, 404));
   if (!role || role.allow_any_name || !role.allowed_domains.length) return undefined;
   return muted(
-    `This role issues for ${role.allowed_domains.join(", ")}${role.allow_subdomains ? ", with subdomains" : ""}${role.max_ttl ? `, for up to ${duration(role.max_ttl)}` : ""}.`,
+    `This role issues for ${role.allowed_domains.join(", ")}${role.allow_subdomains ? ", with subdomains" : ""}${role.max_ttl ? `, for up to ${duration(role.max_ttl)}` : ""}.${role.allow_ip_sans ? "" : " To allow IP addresses, edit it under Roles."}`,
   );
 }
 

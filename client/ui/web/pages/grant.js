@@ -69,9 +69,10 @@ export async function grant() {
     ];
     const path = `${POLICIES}/${policy}`;
     if (!task.wrote(path)) await checkUnused(path);
+    const sample = await example();
     await prepare(task, policy);
     await task.write(path, { policy: policyText(rules), ...(!task.wrote(path) && { cas: -1 }) });
-    const result = await attach(task, policy, example);
+    const result = await attach(task, policy, sample);
     fill(
       page,
       notice(

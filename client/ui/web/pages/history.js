@@ -1,6 +1,6 @@
 // Who has used a path, and when each role, user or key was last used.
 
-import { mounts, read } from "../lib/api.js";
+import { ignore, mounts, read } from "../lib/api.js";
 import { notice } from "../lib/controls.js";
 import { div } from "../lib/dom.js";
 import { dropdown, grid, line } from "../lib/inputs.js";
@@ -37,12 +37,19 @@ export function coverage({ window: { recording, from, to, gaps }, truncated }) {
   );
 }
 
+/** A path without history may be a folder that lacks its slash. @type {(path: string, since: string) => Promise<Json>} */
+async function historyOf(path, since) {
+  const data = await read("sys/access/history", { query: { path, ...(since && { since }) } });
+  if (data.entries.length || path.endsWith("/")) return data;
+  return (await historyOf(`${path}/`, since).catch(ignore(400, 403))) ?? data;
+}
+
 /** @type {Page} */
 export async function accessHistory({ query }) {
   const path = line(
     "Path",
     { value: query.path, autofocus: true, placeholder: "secret/shop/" },
-    "A secret, role or key. End it with a slash for everything below.",
+    "A secret, folder, role or key.",
   );
   const [since, people] = [dropdown("Period", PERIODS), await namesAt(ENTITIES)];
   /** @type {(one: Json) => string} */
@@ -62,9 +69,7 @@ export async function accessHistory({ query }) {
     "Show",
     grid(path, since),
     async () => {
-      const data = await read("sys/access/history", {
-        query: { path: path.value(), ...(since.value() && { since: since.value() }) },
-      });
+      const data = await historyOf(path.value(), since.value());
       return [
         coverage(data),
         data.entries.length

@@ -1,6 +1,6 @@
 // One interface to KV version 1, KV version 2 and the cubbyhole.
 
-import { ApiError, ignore, list, read, write } from "../lib/api.js";
+import { ApiError, hasStatus, ignore, list, mapRequests, read, write } from "../lib/api.js";
 import { can } from "../lib/permissions.js";
 import { href } from "../lib/route.js";
 
@@ -29,13 +29,19 @@ export class KvStore {
     return href("secrets", this.base + name, query);
   }
 
-  /** The secrets and folders that these policy paths name. @param {string[]} granted @returns {string[]} */
-  named(granted) {
+  /** The secrets and folders that these policy paths name. @param {string[]} granted @returns {Promise<string[]>} */
+  async named(granted) {
     const prefix = this.path("data", "");
     const names = granted
       .filter((path) => path.startsWith(prefix))
       .map((path) => path.slice(prefix.length).replace(/(?<=^|\/)(\+(\/.*)?|[^/]*\*)$/, ""));
-    return [...new Set(names)].filter(Boolean);
+    const unique = new Set(names.filter(Boolean));
+    // A policy often names a path both as a secret and as a folder, of which only one exists.
+    const ambiguous = [...unique].filter((name) => this.versioned && unique.has(`${name}/`));
+    await mapRequests(ambiguous, (name) =>
+      read(this.path("metadata", name)).catch((error) => hasStatus(error, 404) && unique.delete(name)),
+    );
+    return [...unique];
   }
 
   /** @param {string} name @param {string} [version] @returns {Promise<Secret>} */

@@ -106,8 +106,7 @@ async function folder(store, name, recursive) {
   const live = undeleted && new Set(undeleted.keys);
   const names =
     listed?.keys ??
-    store
-      .named(await grantedPaths())
+    (await store.named(await grantedPaths()))
       .filter((one) => one.startsWith(name) && one !== name)
       .map((one) => one.slice(name.length));
   /** @type {(one: string) => Content[]} */

@@ -1,6 +1,6 @@
 // The lists of secrets engines and auth methods, and the choice of a page for a mount.
 
-import { grantedPaths, mounts, read } from "../lib/api.js";
+import { grantedPaths, mapRequests, mounts, read } from "../lib/api.js";
 import { linkButton } from "../lib/controls.js";
 import { h } from "../lib/dom.js";
 import { POLICIES } from "../lib/names.js";
@@ -66,9 +66,14 @@ export async function auth(route) {
 /** The secrets and folders that the token's policies name. @type {() => Promise<HTMLElement | false>} */
 export async function grantedSecrets() {
   const [{ secret }, granted] = await Promise.all([mounts(), grantedPaths()]);
-  const paths = Object.entries(secret)
+  const stores = Object.entries(secret)
     .filter(([, mount]) => isKv(mount))
-    .flatMap(([base, mount]) => new KvStore(base, mount).named(granted).map((name) => base + name));
+    .map(([base, mount]) => new KvStore(base, mount));
+  const paths = (
+    await mapRequests(stores, async (store) => (await store.named(granted)).map((name) => store.base + name))
+  )
+    .flat()
+    .sort();
   return (
     paths.length > 0 &&
     table(

@@ -11,7 +11,7 @@ import { KvStore, isKv } from "./kv-store.js";
 /** @import {Input} from "../lib/inputs.js" */
 /** @import {Json} from "../lib/text.js" */
 
-/** @typedef {{rules: Rules, example: import("./snippets.js").Example}} Rights */
+/** @typedef {{rules: Rules, example: () => Promise<import("./snippets.js").Example>}} Rights */
 
 const LEVELS = { read: "Read", write: "Read and write", manage: "Read, write and delete" };
 /** @type {Record<string, string[]>} */
@@ -98,6 +98,26 @@ function locate(engines, typed) {
   return { base, name, isUse: USES[engines[base].type]?.includes(name.split("/")[0], 1) };
 }
 
+/** The secret `name`, or one in the folder of that name. @type {(store: KvStore, name: string) => Promise<string | undefined>} */
+async function firstSecret(store, name) {
+  /** @type {(folder: string) => Promise<string[]>} */
+  async function children(folder) {
+    const { keys } = await list(
+      store.path("metadata", folder),
+      "LIST",
+      store.versioned ? { exclude_deleted: "true" } : {},
+    );
+    return keys.map((key) => folder + key);
+  }
+  if ((await children(name.replace(/[^/]*$/, ""))).includes(name)) return name;
+  let found = name && `${name}/`;
+  do {
+    const names = await children(found);
+    found = names.find((one) => !one.endsWith("/")) ?? names[0];
+  } while (found?.endsWith("/"));
+  return found;
+}
+
 /** @type {(engines: Json, typed: string, level: string) => Rights} */
 function translate(engines, typed, level) {
   const found = locate(engines, typed);
@@ -109,17 +129,23 @@ function translate(engines, typed, level) {
   const store = new KvStore(base, engines[base]);
   if (store.versioned && name.startsWith("data/"))
     throw new Error(`Omit data/ from ${typed}. For a folder of that name, use the policy editor.`);
+  if (name.slice(0, -1).includes("*"))
+    throw new Error(`A * works only at the end of a path. Use + for any one folder, as in ${base}+/db.`);
   const names = !name ? ["*"] : name.endsWith("*") ? [name] : [name, `${name}/*`];
   /** @type {(prefix: string, capabilities: string[]) => Rules} */
   const rules = (prefix, capabilities) => names.map((one) => [store.path(prefix, one), capabilities]);
   const sample = !name || /[/*]$/.test(typed) ? names[names.length - 1].replace(/\*$/, "NAME") : name;
   const reads = !isUse || (name.startsWith("creds") && engines[base].type !== "kubernetes");
-  const command = `conclave ${isKv(engines[base]) ? "kv get" : reads ? "read" : "path-help"} ${shellQuote(base + sample)}`;
-  const example = {
-    command,
-    path: reads ? store.path("data", sample) : undefined,
-    versioned: store.versioned,
-  };
+  /** @type {Rights["example"]} */
+  async function example() {
+    const target =
+      (isKv(engines[base]) && (await firstSecret(store, name).catch(ignore(400, 403)))) || sample;
+    return {
+      command: `conclave ${isKv(engines[base]) ? "kv get" : reads ? "read" : "path-help"} ${shellQuote(base + target)}`,
+      path: reads ? store.path("data", target) : undefined,
+      versioned: store.versioned,
+    };
+  }
   if (isUse)
     return {
       example,

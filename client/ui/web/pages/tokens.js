@@ -23,7 +23,7 @@ export async function tokens({ path: accessor, query }) {
     const token = await lookup("auth/token/lookup-accessor", { accessor });
     return [
       header(
-        token.display_name,
+        tokenName(token),
         [["Tokens", href("tokens")]],
         token.renewable &&
           requires(
@@ -103,7 +103,7 @@ function row(accessor) {
   const cells = [div(""), div(""), div("")];
   /** @type {(token: Json) => string[]} */
   const columns = (token) => [
-    token.display_name,
+    tokenName(token),
     token.policies.join(", "),
     token.expire_time ? time(token.expire_time) : "Never",
   ];
@@ -112,3 +112,7 @@ function row(accessor) {
     .then((values) => values.forEach((value, index) => fill(cells[index], value)));
   return [entry(accessor, href("tokens", accessor)), ...cells];
 }
+
+/** All tokens of an AppRole mount have the same display name. @type {(token: Json) => string} */
+const tokenName = ({ display_name, meta }) =>
+  meta?.role_name ? `${display_name} (${meta.role_name})` : display_name;

@@ -19,6 +19,8 @@ flow("watch two regions, and lose the one that votes", async (tab) => {
   await tab.row(/^east-1.*unreachable/).waitFor();
   await tab.audit("no-quorum");
 
+  await tab.press("Sign out");
+  await tab.submit({ Token: token });
   await tab.follow("Secrets", "secret/", "outage");
   assert.equal(await tab.value("key"), "readable");
   await tab.see(/own copy, which was .+ old/);

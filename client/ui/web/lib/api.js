@@ -137,8 +137,15 @@ function build(method, path, options) {
 
 /** Every valid token may request help, whatever its policies. @type {(login: Options | null) => Promise<boolean>} */
 export async function isValid(login) {
-  const help = login && send("GET", "auth/token/lookup-self", { ...login, query: { help: "1" } });
-  return Boolean(await help?.catch(ignore(403)));
+  if (!login) return false;
+  /** @type {(options?: Options) => Promise<boolean>} */
+  const accepts = async (options) =>
+    Boolean(await send("GET", "auth/token/lookup-self", { ...login, ...options }).catch(ignore(403)));
+  const query = { help: "1" };
+  // Help needs a leader, but a node with local reads serves the lookup itself.
+  return accepts({ query, once: true }).catch(
+    async () => (await accepts()) || (!isStale() && accepts({ query })),
+  );
 }
 
 /** Returns the response body. @type {(method: string, path: string, options?: Options) => Promise<Json>} */

@@ -52,8 +52,7 @@ impl Node {
         let transport = TonicTransport::new(tls.clone(), ports.clone());
         let seals = Arc::new(config.seal.open(plugins.key_services, ports)?);
         let secret = config.join_secret_file.as_deref().map(read_join_secret).transpose()?;
-        let spool =
-            Spool::open(&config.storage.path).context("preparing the backup spool directory")?;
+        let spool = Spool::open(&config.storage.path).context("preparing the backup spool")?;
         let network = Arc::new(Outbound::new(ports.clone(), config.outbound_allow.clone()));
         let engines = Engines::start(plugins, network.clone())?;
         let scheduler = Scheduler::start(&ports.clock).context("starting the worker threads")?;

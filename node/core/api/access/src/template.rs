@@ -1,4 +1,4 @@
-//! Identities for subjects that have none. A role's templated rule applies to whoever logs in, so a
+//! Identities for subjects that have none. A role's templated rule applies to every login, so a
 //! review assumes the identity values with which the rule would match.
 
 use std::collections::BTreeMap;

@@ -38,14 +38,14 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
 fn latencies(cluster: &Regions, requests: usize) -> anyhow::Result<()> {
     let policy = format!(r#"path "{SECRET}" {{ capabilities = ["create", "read", "update"] }}"#);
     cluster.api("east").post("sys/policies/acl/app", json!({"policy": policy}));
-    let (mut east, mut west) =
-        (Client::new(cluster.api("east"))?, Client::new(cluster.api("west"))?);
+    let mut west = Client::new(cluster.api("west"))?;
     let linearizable = cluster.api("west").with_header("X-Conclave-Consistency", "linearizable");
 
     println!("| In the replicas' region | p50 ms | p99 ms |\n|---|---|---|");
     report("write", requests, || timed(|| west.write()))?;
     report("local read", 10 * requests, || timed(|| west.read()))?;
     ensure!(west.read()?.header("x-conclave-state-age-ms").is_some(), "reads are not local");
+    let mut east = Client::new(cluster.api("east"))?;
     report("lag behind an acknowledged write", requests, || {
         let version = east.write()?.json()["data"]["version"].take();
         let acknowledged = now();

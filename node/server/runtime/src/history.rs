@@ -60,6 +60,8 @@ impl HistoryWriter {
             () = self.keep_compacting(link) => {}
         }
         match self.base.phase() {
+            // A sealed leader accepts no commands, so trying would only keep its keys in memory.
+            Phase::Sealed(running) if running.raft.leads() => {}
             Phase::Sealed(running) => self.flush_last(&core, self.link(&running, &core)).await,
             Phase::Unsealed(running, new) => {
                 self.flush_last(&core, self.link(&running, &new)).await

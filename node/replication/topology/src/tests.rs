@@ -65,8 +65,52 @@ fn each_zone_has_one_voter_and_standbys_replace_failed_ones() {
 }
 
 #[test]
+fn surviving_the_loss_of_a_region_comes_before_one_voter_per_zone() {
+    for (members, voters) in [
+        ("eaV ebV waV waV t-T", &[1, 2, 3, 4, 5][..]),
+        ("eaV ebV waV waV! t-T", &[1, 2, 3, 4, 5]),
+        ("e-V e-V waV waS waS t-T", &[1, 2, 3, 4, 6]),
+        ("eaV eaV waV waV t-T", &[1, 3, 5]),
+        ("eaV ebV waV waS waS", &[1, 2, 3]),
+        ("eaV eaV ebV waV wbV", &[1, 2, 3, 4, 5]),
+        ("eaV eaV ebV waV wbV! wbS", &[1, 2, 3, 4, 6]),
+    ] {
+        let (mut cluster, mut record) = parse(members);
+        assert_eq!(settle(&mut cluster, &mut record), voters, "{members}");
+    }
+}
+
+#[test]
+fn two_sites_and_a_tiebreaker_all_vote_whatever_the_join_order() {
+    for mut order in 0..120 {
+        let mut waiting = parse("eaV ebV waV waV t-T").0.members;
+        let (mut cluster, mut record) = (Cluster::new(Vec::new(), Some(1), 0), Record::default());
+        // A tiebreaker cannot found a cluster.
+        if waiting[order % 5].labels.tiebreaker {
+            continue;
+        }
+        for id in 1..=5 {
+            let left = waiting.len();
+            let labels = waiting.remove(order % left).labels;
+            order /= left;
+            let is_spare = cluster.members.iter().any(|one| one.labels.shares_zone(&labels));
+            if is_spare {
+                record.add_standby(id);
+            }
+            cluster.members.push(Member::new(id, labels, !is_spare, Health::Steady));
+            settle(&mut cluster, &mut record);
+        }
+        assert_eq!(cluster.voters().len(), 5, "{cluster:?}");
+    }
+}
+
+#[test]
 fn no_failures_move_votes_between_regions_and_recovery_restores_the_zones() {
-    for members in ["eaV eaS ebV ebS waV waS wbV t-T", "eaV eaV eaS waV waS waS e-R w-R"] {
+    for members in [
+        "eaV eaS ebV ebS waV waS wbV t-T",
+        "eaV eaV eaS waV waS waS e-R w-R",
+        "eaV eaS ebV ebS waV waV waS t-T",
+    ] {
         let (mut cluster, mut record) = parse(members);
         let places = |cluster: &Cluster, length: usize| {
             let words = cluster.members.iter().zip(members.split(' '));

@@ -52,6 +52,14 @@ pub enum Step {
     Transfer(u64),
 }
 
+/// No member has the requested region.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("no member has this 'region'; {hint}")]
+#[non_exhaustive]
+pub struct UnknownRegion {
+    hint: String,
+}
+
 impl Member {
     /// Describes a member.
     pub fn new(id: u64, labels: Labels, voter: bool, health: Health) -> Self {
@@ -131,6 +139,24 @@ impl Cluster {
         let mut left =
             self.members.iter().filter(|one| one.voter && one.is_healthy() && !is_lost(one));
         left.clone().count() * 2 > self.voters().len() && left.any(Member::can_lead)
+    }
+
+    /// Checks that some member, healthy or not, is in `region`.
+    ///
+    /// # Errors
+    /// None is. The error lists the members' regions.
+    pub fn check_region(&self, region: &str) -> Result<(), UnknownRegion> {
+        let regions = self.members.iter().map(|one| one.labels.region.as_str());
+        let known: BTreeSet<&str> = regions.filter(|name| !name.is_empty()).collect();
+        if known.contains(region) {
+            return Ok(());
+        }
+        let hint = if known.is_empty() {
+            "set `region` in each node's `storage` block".to_owned()
+        } else {
+            format!("known regions: {}", Vec::from_iter(known).join(", "))
+        };
+        Err(UnknownRegion { hint })
     }
 
     pub(crate) fn voters(&self) -> BTreeSet<u64> {

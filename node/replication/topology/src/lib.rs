@@ -18,7 +18,7 @@ mod commit_history;
 #[cfg(test)]
 mod tests;
 
-pub use cluster::{Cluster, Health, Member, Step};
+pub use cluster::{Cluster, Health, Member, Step, UnknownRegion};
 pub use commit_history::CommitHistory;
 pub use labels::Labels;
 pub use record::{Record, Switchover};

@@ -183,6 +183,14 @@ fn a_switchover_that_weakens_the_cluster_needs_force() {
 }
 
 #[test]
+fn an_unknown_region_is_distinguished_from_an_unhealthy_one() {
+    let (cluster, _) = parse("e-V e-V w-R! t-T");
+    assert_eq!(cluster.check_region("w"), Ok(()));
+    let error = cluster.check_region("x").unwrap_err();
+    assert_eq!(error.to_string(), "no member has this 'region'; known regions: e, t, w");
+}
+
+#[test]
 fn survival_needs_a_healthy_quorum_with_a_key() {
     for (members, survives) in [
         ("e-V e-V w-V w-V t-T", true),

@@ -23,7 +23,7 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
         .round_trip(Duration::from_millis(20))
         .start();
     let writer = Writer::start(cluster.api("west-2"), "crash");
-    for (body, cause) in [(json!({}), "is required"), (json!({"region": "north"}), "no healthy")] {
+    for (body, cause) in [(json!({}), "is required"), (json!({"region": "north"}), "east, west")] {
         cluster
             .api("")
             .until("POST", SWITCH, body, |it| it.status == 400 && it.text().contains(cause));

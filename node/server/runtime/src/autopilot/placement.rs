@@ -13,6 +13,7 @@ impl Autopilot {
     /// Stores a switchover, which this leader or a later one then carries out.
     pub(crate) async fn start_switchover(&self, region: String, force: bool) -> Result<(), Error> {
         let (status, cluster) = self.check_cluster().await?;
+        cluster.check_region(&region).map_err(|error| Error::invalid(error.to_string()))?;
         if let Some(view) = status.members.iter().find(|one| one.member.voter_wanted && !one.voter)
         {
             let name = &view.member.name;
@@ -34,12 +35,13 @@ impl Autopilot {
 
     pub(crate) async fn prefer_region(&self, region: String) -> Result<(), Error> {
         let (_, cluster) = self.check_cluster().await?;
-        if !region.is_empty()
-            && !cluster.members.iter().any(|one| one.voter && one.serves_in(&region))
-        {
-            return Err(Error::invalid(
-                "'region' has no voter that can lead; see `conclave operator region status`",
-            ));
+        if !region.is_empty() {
+            cluster.check_region(&region).map_err(|error| Error::invalid(error.to_string()))?;
+            if !cluster.members.iter().any(|one| one.voter && one.serves_in(&region)) {
+                return Err(Error::invalid(
+                    "'region' has no voter that can lead; see `conclave operator region status`",
+                ));
+            }
         }
         self.topology.update(|record| record.preferred_region.clone_from(&region)).await
     }

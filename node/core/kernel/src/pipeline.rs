@@ -183,7 +183,7 @@ impl Pipeline {
         let path = &CanonicalPath::new(&request.path, request.operation)?;
         limits::check(request)?;
         if help::is_requested(request) {
-            return Box::pin(help::respond(kernel, request, path)).await;
+            return Box::pin(help::respond(kernel, request, path, audit.local())).await;
         }
         let (unique, computed) = (kernel.ports.random(), &Computed::default());
         let run = Execution {

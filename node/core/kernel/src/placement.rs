@@ -41,8 +41,8 @@ pub fn may_read_stale(kernel: &Kernel, request: &Request) -> bool {
         return false;
     };
     request.wrap.is_none()
-        && !help::is_requested(request)
-        && target.map_or(operation.reads(), |target| target.may_read_stale(*operation))
+        && (help::is_requested(request)
+            || target.map_or(operation.reads(), |target| target.may_read_stale(*operation)))
 }
 
 /// Whether a request is a login that may succeed without a write. One with MFA codes cannot,

@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::canonical::CanonicalPath;
 use crate::endpoint::Context;
 use crate::mounts::{MountRecord, MountTable};
+use crate::request::LocalRead;
 use crate::{
     Error, ErrorCode, Kernel, Operation, Request, Response, authorization, errors, routing,
     system_route, transaction,
@@ -37,8 +38,15 @@ pub(crate) async fn respond(
     kernel: &Kernel,
     request: &Request,
     path: &CanonicalPath,
+    local: Option<LocalRead>,
 ) -> Result<Response, Error> {
-    let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    let (mut tx, now_ms) = if let Some(local) = local {
+        let tx = kernel.transaction();
+        let now_ms = transaction::now_ms(&local.point, &tx);
+        (tx, now_ms)
+    } else {
+        transaction::begin(&kernel.barrier).await?
+    };
     let location = routing::locate(kernel, request, path, &mut tx)?;
     let path = &*location.path;
     let acl = authorization::request_acl(kernel, request, &location.namespace, now_ms, &mut tx)?;

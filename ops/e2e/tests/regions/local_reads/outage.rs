@@ -34,6 +34,10 @@ fn a_replica_serves_what_needs_no_write_until_it_restarts() {
     assert_eq!(west.post("transit/decrypt/k", ciphertext)["data"]["plaintext"], "aGk=");
     assert!(west.post("pki/issue/unstored", name.clone())["data"]["certificate"].is_string());
     west.get("sys/health?standbyok");
+    for path in ["transit/?help=1", "pki/issue/stored?help=1"] {
+        assert!(west.get(path)["openapi"]["paths"].is_object(), "{path}");
+        west.with_token("unknown").expect(403, "GET", path, Value::Null);
+    }
 
     assert_refused(&west, "POST", "pki/issue/stored", name, "alone");
     assert_refused(&west, "POST", "transit/encrypt/new", json!({"plaintext": "aGk="}), "alone");

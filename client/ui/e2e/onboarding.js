@@ -31,6 +31,7 @@ flow("onboard an application in three screens", async (tab) => {
 
   await tab.follow("Users and logins", `${/-path=(\S+)/.exec(cli)[1]}/`, "billing");
   assert.equal(await tab.value("Role ID"), ROLE_ID);
+  assert.match(await tab.property("Secret ID num uses").textContent(), /Unlimited/);
   await tab.audit("approle");
   await tab.confirm("Revoke");
   await tab.page.getByText("Secret ID accessor").waitFor({ state: "detached" });

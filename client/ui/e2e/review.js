@@ -87,3 +87,16 @@ flow("restore and purge from the trash", async (tab) => {
   await tab.submit({ "Keep deleted objects for": "3d" });
   await tab.see("restored for 3d");
 });
+
+flow("the trash offers no other name for a policy", async (tab) => {
+  await api("sys/policies/acl/mislaid", { policy: 'path "mislaid" { capabilities = ["read"] }' });
+  await tab.signIn("policies/mislaid");
+  await tab.confirm("Delete");
+  await tab.see("New policy");
+  await tab.follow("Trash");
+  await tab.press("Restore", tab.row("mislaid"));
+  await tab.page.getByRole("dialog").waitFor();
+  assert.equal(await tab.field("Restore to").count(), 0);
+  await tab.press("Restore");
+  await tab.page.getByText("Restored", { exact: true }).waitFor();
+});

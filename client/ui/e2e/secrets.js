@@ -72,6 +72,17 @@ flow("search, edit, compare, restore, move, share and delete", async (tab) => {
   assert.deepEqual(await stored("shop/moved"), data);
 });
 
+flow("Enter saves a value of one line, and continues one of several", async (tab) => {
+  await api("secret/data/typed", { data: { key: "old" } });
+  await tab.signIn("secrets/secret/typed?view=edit");
+  await tab.submit({ Value: "one" });
+  assert.equal(await tab.value("key"), "one");
+  await tab.follow("Edit");
+  await tab.fill({ Value: "a" });
+  for (const key of ["Shift+Enter", "b", "Enter", "c", "Control+Enter"]) await tab.page.keyboard.press(key);
+  assert.equal(await tab.value("key"), "a\nb\nc");
+});
+
 flow("untouched values keep their digits and line breaks", async (tab) => {
   await api("secret/data/exact", '{"data": {"big": 12345678901234567891, "crlf": "a\\r\\nb", "z": "old"}}');
   await tab.signIn("secrets/secret/exact?view=edit");

@@ -74,6 +74,13 @@ function asFields(data, { secret }) {
     ];
     const flag = h("small", { class: "flag slot", role: "status" });
     content.oninput = () => fill(flag, /^.*\n+$/.test(content.value) && "This value ends with a line break.");
+    content.onkeydown = (event) => {
+      // The form itself handles Ctrl+Enter.
+      const isModified = event.shiftKey || event.ctrlKey || event.metaKey || event.isComposing;
+      if (event.key !== "Enter" || isModified || (initial + content.value).includes("\n")) return;
+      event.preventDefault();
+      content.form?.requestSubmit();
+    };
     const row = div(
       "pair",
       key,

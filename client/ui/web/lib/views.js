@@ -156,6 +156,7 @@ export const secretFields = (data) =>
 export function shownValue(name, value, isSecret = false) {
   if (value instanceof Node) return value;
   if (typeof value === "boolean") return value ? "Yes" : "No";
+  if (value === 0 && name.endsWith("_num_uses")) return "Unlimited";
   if (typeof value === "number" && /(ttl|period|duration)$/.test(name))
     return value ? duration(value) : "None";
   if (typeof value === "number")

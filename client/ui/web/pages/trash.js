@@ -23,6 +23,8 @@ const KINDS = {
   "kv-v2-version": "secret version",
   "transit-key": "transit key",
 };
+/** The kinds that the server can restore under another name. */
+const RENAMABLE = ["mount", "auth", "kv-v1", "kv-v2", "transit-key"];
 
 /** @type {Page} */
 export const trash = async () => [
@@ -83,7 +85,7 @@ function restore(id, path, kind) {
     ? checkbox("Also restore what the same token deleted inside it in the hour before", true)
     : NO_INPUT;
   return dialog(`Restore ${path}`, () =>
-    form("Restore", [kind !== "kv-v2-version" && to.element, contents.element], async () =>
+    form("Restore", [RENAMABLE.includes(kind) && to.element, contents.element], async () =>
       saved(
         await write(`sys/trash/restore/${path}`, {
           id,

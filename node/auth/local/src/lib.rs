@@ -6,6 +6,7 @@
 
 mod approle;
 mod name;
+mod trash;
 mod userpass;
 
 use conclave_mount::{EngineError, ErrorCode};

@@ -10,7 +10,7 @@ use crate::expiration::index::JobId;
 use crate::leases::{self, PendingLease};
 use crate::login::{self, LoginAttempt, SecondFactor};
 use crate::routing::Target;
-use crate::{Error, Kernel, Response, errors};
+use crate::{Error, Kernel, Operation, Response, errors, trash};
 
 /// Runs the engine, then turns the login or lease that it returns into a token or a stored lease.
 pub(crate) async fn serve(
@@ -39,11 +39,20 @@ pub(crate) async fn serve(
     host.is_read = follow_up.is_read;
     let deleter = call.permit.caller.as_ref().filter(|_| !follow_up.skips_trash);
     host.deleter = deleter.map(|caller| &*caller.record);
+    if call.request.operation == Operation::Delete
+        && engine.trash().is_none()
+        && !mount.is_built_in()
+    {
+        host.removed = Some(trash::Removed::default());
+    }
     host.release_connection = Some(|kernel, tx, mount, name| {
         Box::pin(leases::release_connection(kernel, tx, mount, name))
     });
     let cx = host.context(&request).with_headers(&call.request.headers);
     let mut response = engine.serve(cx).await;
+    if response.is_ok() {
+        host.keep_removed(path)?;
+    }
     let (details, issue) = (host.login, host.issue);
     follow_up.login_private = details.private.clone();
     follow_up.effect = host.effect.filter(|_| response.is_ok());

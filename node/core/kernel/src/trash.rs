@@ -7,6 +7,9 @@
 //! An entry expires when the cluster's current retention has passed since the deletion, so the
 //! order of IDs is also the order of expiry.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Path, Transaction};
 use conclave_ports::Ports;
 use prost::Message;
@@ -51,6 +54,19 @@ pub struct Entry {
     /// How many entries inside it a restore in progress has brought back.
     #[prost(uint64, tag = "7")]
     pub contents_restored: u64,
+}
+
+/// What a DELETE removed from an engine that has no trash hooks. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[prost(skip_debug)]
+#[non_exhaustive]
+pub struct Removed {
+    /// The deleted rows, by path.
+    #[prost(btree_map = "string, bytes", tag = "1")]
+    pub rows: BTreeMap<String, Bytes>,
+    /// The cancelled jobs, with the cluster time at which each was due.
+    #[prost(btree_map = "string, uint64", tag = "2")]
+    pub jobs: BTreeMap<String, u64>,
 }
 
 /// The token that made a change. Tags are never reused.
@@ -163,6 +179,9 @@ mod tests {
             entry_row("123456789").segments.join("/"),
             "trash/entries/12345/1234567/123456789"
         );
+        let removed =
+            Removed { rows: [("r".into(), "v".into())].into(), jobs: [("j".into(), 2)].into() };
+        assert_eq!(hex::encode(removed.encode_to_vec()), "0a060a017212017612050a016a1002");
         assert_eq!(hex::encode(&*default_retention().1), "00000000240c8400");
     }
 }

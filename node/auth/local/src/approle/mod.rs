@@ -52,6 +52,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use conclave_mount::trash::Trash;
 use conclave_mount::{
     Class, Context, Engine, EngineError, MountOptions, Request, Response, Router, Storage,
     TokenFields, delete, get, list, post,
@@ -141,6 +142,10 @@ impl Engine for AppRole {
 
     fn router(&self, _: &MountOptions) -> Option<&Router> {
         Some(&ROUTER)
+    }
+
+    fn trash(&self) -> Option<&'static dyn Trash> {
+        Some(&crate::trash::Deleted(record::restore))
     }
 
     fn fold_case(&self, path: &str) -> Option<String> {

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::{EngineError, ErrorCode, Storage, TokenFields};
+use conclave_mount::trash::Item;
+use conclave_mount::{Context, EngineError, ErrorCode, Storage, TokenFields};
 use prost::Message;
 use ring::digest;
 
+use super::case_index::stored_name;
 use super::derive::{derive, derive_id, keyed_hash, to_id};
 
 /// The storage directory of the roles.
@@ -131,6 +133,7 @@ impl RoleRecord {
 
     /// Deletes the role. Its secret IDs become unusable, and the leader sweeps them later.
     pub(super) fn remove(&self, storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
+        storage.keep_deleted("role", &format!("role/{name}"), self.encode_to_vec().into())?;
         storage.delete(&row(name))?;
         release(storage, &self.role_id, name)?;
         Ok(storage.put(&format!("{DELETED_ROLES}/{}", self.storage_id), Vec::new().into())?)
@@ -140,6 +143,22 @@ impl RoleRecord {
     pub(super) fn derive_accessor(&self, secret_id: &str) -> String {
         to_id(&keyed_hash(&self.key, secret_id))
     }
+}
+
+/// Restores a deleted role. It gets a new storage ID and key, so its secret IDs stay revoked.
+pub(super) fn restore(
+    cx: &mut Context<'_>,
+    item: &Item<'_>,
+    name: &str,
+) -> Result<(), EngineError> {
+    let RoleRecord { storage_id, key, .. } = RoleRecord::new(&cx.request.unique);
+    let storage = cx.storage();
+    let current = stored_name(storage, name)?;
+    if storage.contains(&row(&current))? {
+        return Err(EngineError::invalid("a role exists at this path; delete it first"));
+    }
+    let deleted: RoleRecord = item.load(storage)?;
+    RoleRecord { storage_id, key, ..deleted }.store(storage, name, None)
 }
 
 /// Rejects a role ID that another role has, ignoring case. The role ID names an entity alias, and

@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+use conclave_mount::trash::Trash;
 use conclave_mount::{
     Class, Context, Engine, EngineError, MountOptions, Operation, Request, Response, Router,
     Storage, TokenFields, Workers, delete, get, list, post,
@@ -77,6 +78,10 @@ impl Engine for Userpass {
 
     fn router(&self, _: &MountOptions) -> Option<&Router> {
         Some(&ROUTER)
+    }
+
+    fn trash(&self) -> Option<&'static dyn Trash> {
+        Some(&crate::trash::Deleted(record::restore))
     }
 
     fn fold_case(&self, path: &str) -> Option<String> {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::{EngineError, SWEEP_ROWS_MAX, Storage, TokenFields};
+use conclave_mount::trash::Item;
+use conclave_mount::{Context, EngineError, SWEEP_ROWS_MAX, Storage, TokenFields};
 use prost::Message;
 
 use super::hash;
@@ -125,9 +126,24 @@ impl UserRecord {
     }
 
     pub(super) fn remove(storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
+        if let Some(entry) = storage.get(&row(name))? {
+            storage.keep_deleted("user", &row(name), entry.value)?;
+        }
         update_cost(storage, name, 0)?;
         Ok(storage.delete(&row(name))?)
     }
+}
+
+/// Restores a deleted user, whose hash may raise the mount's cost again.
+pub(super) fn restore(
+    cx: &mut Context<'_>,
+    item: &Item<'_>,
+    name: &str,
+) -> Result<(), EngineError> {
+    if cx.storage().contains(&row(name))? {
+        return Err(EngineError::invalid("a user exists at this path; delete it first"));
+    }
+    item.load::<UserRecord>(cx.storage())?.store(cx.storage(), name)
 }
 
 fn row(name: &str) -> String {

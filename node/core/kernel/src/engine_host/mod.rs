@@ -14,6 +14,7 @@ use conclave_mount::{
     Request, Storage, StorageError,
 };
 use futures::future::BoxFuture;
+use prost::Message;
 use zeroize::Zeroizing;
 
 use crate::expiration::index;
@@ -21,7 +22,7 @@ use crate::mounts::{MountRecord, MountStorage};
 use crate::pause::{Pause, Trigger};
 use crate::tokens::TokenRecord;
 use crate::trash::{self, Actor};
-use crate::{Error, Kernel, events, identity, password_policy};
+use crate::{Error, ErrorCode, Kernel, events, identity, password_policy};
 
 pub(crate) use job_report::printable;
 
@@ -57,6 +58,9 @@ pub(crate) struct MountHost<'a> {
     pub(crate) wants_write: bool,
     /// The request's token, if its deletions may go to the trash.
     pub(crate) deleter: Option<&'a TokenRecord>,
+    /// What a DELETE has removed so far. Writing a row or planning a job discards it, because putting
+    /// the rows back would not undo that. Deletions at an external service are such jobs.
+    pub(crate) removed: Option<trash::Removed>,
     /// Whether the engine has put something into the trash.
     pub(crate) has_trashed: bool,
     /// A job's name for logs and metrics, if the engine has set one.
@@ -86,6 +90,7 @@ impl<'a> MountHost<'a> {
             is_read: false,
             wants_write: false,
             deleter: None,
+            removed: None,
             has_trashed: false,
             job_label: None,
             release_connection: None,
@@ -94,6 +99,20 @@ impl<'a> MountHost<'a> {
 
     pub(crate) fn context<'c>(&'c mut self, request: &'c Request) -> Context<'c> {
         Context::new(request, &self.kernel.services, self)
+    }
+
+    /// Puts what the request has removed into the trash.
+    pub(crate) fn keep_removed(&mut self, path: &str) -> Result<(), Error> {
+        let Some(removed) = self.removed.take().filter(|it| !it.rows.is_empty()) else {
+            return Ok(());
+        };
+        let folded = self.kernel.engines.of(self.mount)?.fold_case(path);
+        let name = folded.as_deref().unwrap_or(path);
+        match self.keep_deleted("object", name, removed.encode_to_vec().into()) {
+            // What exceeds one row must still be deletable.
+            Err(error) if error.code == ErrorCode::TooLarge => Ok(()),
+            kept => kept.map(drop),
+        }
     }
 
     fn rows(&mut self) -> MountStorage<'_> {
@@ -153,10 +172,18 @@ impl Storage for MountHost<'_> {
     }
 
     fn put(&mut self, path: &str, value: Bytes) -> Result<(), StorageError> {
+        self.removed = None;
         self.rows().put(path, value)
     }
 
     fn delete(&mut self, path: &str) -> Result<(), StorageError> {
+        // An unreadable row can still be deleted, but not restored.
+        if let Some(mut removed) = self.removed.take()
+            && let Ok(row) = self.get(path)
+        {
+            removed.rows.extend(row.map(|row| (path.to_owned(), row.value)));
+            self.removed = Some(removed);
+        }
         self.rows().delete(path)
     }
 
@@ -208,6 +235,11 @@ impl Host for MountHost<'_> {
             return Err(Pause::refusal());
         }
         let mount = self.mount_key();
+        if let Some(mut removed) = self.removed.take().filter(|_| plan == Plan::Cancel) {
+            let planned = job_record::load(self.tx, &job_record::id_of(&mount.mount, job))?;
+            removed.jobs.extend(planned.map(|planned| (job.to_owned(), planned.due_ms)));
+            self.removed = Some(removed);
+        }
         let id = jobs::plan(self.tx, mount, job, plan, self.now_ms)?;
         if plan == Plan::Effect {
             self.effect = Some(id);

@@ -21,6 +21,7 @@ mod restore;
 mod item;
 pub(crate) mod mount;
 pub(crate) mod namespace;
+mod object;
 pub(crate) mod policy;
 
 mod index;

@@ -14,6 +14,7 @@ use conclave_mount::trash::{Item, Trash, directory};
 use conclave_policy::{AccessRequest, Acl, Capability, Usage};
 
 use super::index;
+use super::object::Objects;
 
 /// The most entries that one listing or look-up reads.
 pub(super) const EXAMINED_MAX: usize = 10_000;
@@ -46,7 +47,8 @@ pub(super) struct Owner {
 
 impl Owner {
     pub(super) fn new(kernel: &Kernel, mount: Arc<MountRecord>) -> Option<Self> {
-        Some(Self { hooks: kernel.engines.of(&mount).ok()?.trash()?, mount })
+        let hooks = kernel.engines.of(&mount).ok()?.trash().unwrap_or(&Objects);
+        (!mount.is_built_in()).then_some(Self { mount, hooks })
     }
 }
 

@@ -1,8 +1,13 @@
-//! The CAs, connections and roles that Terraform deletes before their mount.
+//! The objects that Terraform deletes before their mount.
+
+use std::time::Duration;
+
+use conclave_mount::testing::Inline;
+use conclave_mount::{Context, Router, delete};
 
 use super::*;
 
-fn mounted(engine: conclave_mount::Router, kind: &str) -> Bench {
+fn mounted(engine: Router, kind: &str) -> Bench {
     let bench = Bench::new().with_engine(Arc::new(engine));
     post(&bench, "sys/config/trash", json!({"retention": "7d"}));
     post(&bench, "sys/mounts/m", json!({"type": kind}));
@@ -80,4 +85,70 @@ fn a_restored_database_mount_has_its_passwords() {
     post(&bench, "m/static-roles/app", role);
     destroy_and_restore(&bench, &["m/static-roles/app", "m/roles/web", "m/config/pg"]);
     assert_eq!(bench.read("m/static-creds/app").unwrap()["password"], "kept");
+}
+
+#[test]
+fn an_engine_without_hooks_gets_its_objects_back_and_overwrites_none() {
+    let bench = mounted(conclave_totp::engine(), "totp");
+    let key = json!({"generate": true, "exported": false, "issuer": "shop", "account_name": "ada"});
+    post(&bench, "m/keys/k", key.clone());
+    destroy_and_restore(&bench, &["m/keys/k"]);
+    bench.delete("m/keys/k").unwrap();
+    let token = token_with(&bench, &[("sys/trash/*", "update"), ("m/*", "read delete")]);
+    let denied = bench.post_as(&token, "sys/trash/restore/m/keys/k", &json!({}));
+    assert_eq!(code(denied), ErrorCode::PermissionDenied);
+    post(&bench, "m/keys/k", key);
+    assert_invalid(restore(&bench, "m/keys/k"));
+}
+
+#[test]
+fn a_deletion_that_plans_a_job_or_empties_the_cubbyhole_is_final() {
+    async fn create(mut cx: Context<'_>) -> Result<(), Error> {
+        cx.schedule(&cx.request.path, Duration::from_secs(WEEK_S))?;
+        cx.store(&cx.request.path, &true)
+    }
+    async fn remove(mut cx: Context<'_>) -> Result<(), Error> {
+        match cx.param("name") {
+            "external" => cx.schedule(&cx.request.path, Duration::from_secs(WEEK_S))?,
+            _ => cx.cancel(&cx.request.path)?,
+        }
+        cx.delete(&cx.request.path)
+    }
+    let routes =
+        [conclave_mount::post("a/:name", "Create.", create), delete("a/:name", "Delete.", remove)];
+    let bench = mounted(Router::secrets("accounts").serving(routes), "accounts");
+    for path in ["m/a/external", "m/a/local", "cubbyhole/a"] {
+        post(&bench, path, json!({"a": "b"}));
+        bench.delete(path).unwrap();
+    }
+    assert_eq!(paths(&bench.read("sys/trash").unwrap()), ["m/a/local"]);
+    restore(&bench, "m/a/local").unwrap();
+}
+
+#[test]
+fn a_restored_auth_method_has_its_roles_and_users_but_no_revoked_secret_id() {
+    let bench = bench()
+        .with_engine(Arc::new(conclave_auth::AppRole::new()))
+        .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))));
+    for kind in ["approle", "userpass"] {
+        post(&bench, &format!("sys/auth/{kind}"), json!({"type": kind}));
+    }
+    let password = json!({"password": "secret"});
+    post(&bench, "auth/userpass/users/ada", password.clone());
+    post(&bench, "auth/approle/role/ci", json!({"role_id": "ci"}));
+    let issue = || {
+        let issued = post(&bench, "auth/approle/role/ci/secret-id", json!({}));
+        json!({"role_id": "ci", "secret_id": issued["secret_id"]})
+    };
+    let revoked = issue();
+    for (mount, object) in [("auth/approle", "role/ci"), ("auth/userpass", "users/Ada")] {
+        bench.delete(&format!("{mount}/{object}")).unwrap();
+        bench.delete(&format!("sys/{mount}")).unwrap();
+        assert_eq!(restore(&bench, mount).unwrap()["contents_restored"], 1);
+    }
+    bench.post("auth/userpass/login/ada", &password).unwrap();
+    assert!(bench.post("auth/approle/login", &revoked).is_err());
+    let fresh = issue();
+    bench.post("auth/approle/tidy/secret-id", &json!({})).unwrap();
+    bench.post("auth/approle/login", &fresh).unwrap();
 }

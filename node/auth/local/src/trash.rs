@@ -1,0 +1,36 @@
+//! Deleted roles and users. An item's name is its API path.
+
+use conclave_mount::trash::{Action, Item, Permission, Trash};
+use conclave_mount::{Context, EngineError, MountOptions};
+
+/// The hooks of a method, made from its function that restores a role or user by name.
+pub(crate) struct Deleted(
+    pub(crate) fn(&mut Context<'_>, &Item<'_>, &str) -> Result<(), EngineError>,
+);
+
+impl Trash for Deleted {
+    fn permissions(&self, _: &MountOptions, item: &Item<'_>, action: Action) -> Vec<Permission> {
+        let capability = match action {
+            Action::Restore => "create",
+            Action::Rename => "read",
+            _ => "delete",
+        };
+        vec![Permission::new(capability, "", item.name)]
+    }
+
+    fn restore(
+        &self,
+        cx: &mut Context<'_>,
+        item: &Item<'_>,
+        path: &str,
+    ) -> Result<(), EngineError> {
+        match path.split_once('/') {
+            Some((_, name)) if path == item.name => self.0(cx, item, name),
+            _ => Err(EngineError::invalid("a role or user cannot be renamed; omit 'to'")),
+        }
+    }
+
+    fn expire(&self, _: &mut Context<'_>, _: &Item<'_>) -> Result<(), EngineError> {
+        Ok(())
+    }
+}

@@ -82,6 +82,9 @@ pub struct Actor {
     /// Its accessor; empty for a batch token.
     #[prost(string, tag = "3")]
     pub accessor: String,
+    /// The stored ID of its namespace.
+    #[prost(bytes = "vec", tag = "4")]
+    pub namespace: Vec<u8>,
 }
 
 impl Actor {
@@ -89,7 +92,7 @@ impl Actor {
     pub fn of(token: &crate::tokens::TokenRecord) -> Self {
         let name = &token.display_name[..token.display_name.floor_char_boundary(NAME_BYTES_MAX)];
         let (entity_id, accessor) = (token.entity_id.clone(), token.accessor.clone());
-        Self { name: name.into(), entity_id, accessor }
+        Self { name: name.into(), entity_id, accessor, namespace: token.namespace.clone() }
     }
 }
 
@@ -170,11 +173,16 @@ mod tests {
             mount: vec![3],
             name: "n".into(),
             deleted_ms: 5,
-            actor: Actor { name: "a".into(), entity_id: "b".into(), accessor: "c".into() },
+            actor: Actor {
+                name: "a".into(),
+                entity_id: "b".into(),
+                accessor: "c".into(),
+                namespace: vec![4],
+            },
             contents_restored: 7,
         };
         let encoded = hex::encode(entry.encode_to_vec());
-        assert_eq!(encoded, "0a016912016b1a010322016e280532090a01611201621a01633807");
+        assert_eq!(encoded, "0a016912016b1a010322016e2805320c0a01611201621a01632201043807");
         assert_eq!(
             entry_row("123456789").segments.join("/"),
             "trash/entries/12345/1234567/123456789"

@@ -37,7 +37,7 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
     let (since_ms, limit) = (since_ms(cx, query.since.as_deref())?, limit(query.limit)?);
     let path = check_path(cx, &query.path)?;
-    let ancestors = visible_ancestors(cx)?;
+    let ancestors = cx.allowed_ancestors()?;
     let reader = Reader::open(kernel).await?;
     let snapshot = reader.load(namespace).await?;
     let (selection, home) =
@@ -95,19 +95,6 @@ pub(crate) fn hint(mounts: &Mounts, path: &str) -> Option<String> {
         Some(_) => "'path' was matched exactly, without wildcards; end a folder with a slash",
     };
     Some(hint.to_owned())
-}
-
-/// The stored IDs of the ancestors in which the caller may also read the history.
-fn visible_ancestors(cx: &mut Context<'_>) -> Result<Vec<Vec<u8>>, Error> {
-    let (table, top) = (cx.kernel.namespaces.at(cx.tx)?, cx.caller()?.record.namespace()?);
-    let (mut namespace, mut visible) = (cx.call.location.namespace.clone(), Vec::new());
-    while !namespace.is_root() && namespace.id()? != top {
-        namespace = table.by_id(namespace.parent()?).cloned().unwrap_or_default();
-        if cx.call.is_allowed_in(cx.kernel, &namespace.path) {
-            visible.push(namespaces::stored_id(namespace.id()?));
-        }
-    }
-    Ok(visible)
 }
 
 /// Hides the identity of a token whose namespace is neither `home` nor one of `ancestors`.

@@ -1,5 +1,6 @@
 //! The handlers of `sys/`: the cluster, keys, mounts, policies, leases, quotas and namespaces.
 
+mod actors;
 mod audit;
 mod audited_headers;
 mod autopilot;

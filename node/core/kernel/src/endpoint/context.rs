@@ -62,6 +62,20 @@ impl<'a> Context<'a> {
         self.call.permit.caller.as_ref().ok_or_else(errors::permission_denied)
     }
 
+    /// The stored IDs of the ancestors in which the caller could send the same request.
+    pub fn allowed_ancestors(&mut self) -> Result<Vec<Vec<u8>>, Error> {
+        let (table, top) =
+            (self.kernel.namespaces.at(self.tx)?, self.caller()?.record.namespace()?);
+        let (mut namespace, mut allowed) = (self.call.location.namespace.clone(), Vec::new());
+        while !namespace.is_root() && namespace.id()? != top {
+            namespace = table.by_id(namespace.parent()?).cloned().unwrap_or_default();
+            if self.call.is_allowed_in(self.kernel, &namespace.path) {
+                allowed.push(crate::namespaces::stored_id(namespace.id()?));
+            }
+        }
+        Ok(allowed)
+    }
+
     /// The authenticated caller's token. Fails on a public route.
     pub fn token(&self) -> Result<&'a Token, Error> {
         self.caller()?;

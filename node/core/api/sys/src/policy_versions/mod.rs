@@ -14,6 +14,8 @@ use serde_json::json;
 pub(crate) use history::History;
 use history::Version;
 
+use crate::actors::Viewer;
+
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         get("sys/policies/versions/*name", "List a policy's versions, or read one.", versions),
@@ -41,12 +43,14 @@ fn versions(
 ) -> Result<Response, Error> {
     let (current, history) = load(cx)?;
     let wall = cx.kernel.wall_time(cx.call.now_ms);
+    let viewer = Viewer::of(cx)?;
     let view = |version: &Version| {
+        let (author, entity_id) = viewer.identify(&version.author);
         json!({
             "version": version.number,
             "modified": (version.modified_ms > 0).then(|| wall.format(version.modified_ms)),
-            "author": version.author.name,
-            "entity_id": version.author.entity_id,
+            "author": author,
+            "entity_id": entity_id,
         })
     };
     let mut data = if let Some(Integer(number)) = version {

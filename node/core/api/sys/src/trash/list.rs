@@ -11,6 +11,7 @@ use serde_json::json;
 use super::index::{self, Order};
 use super::purge::api_path;
 use super::scope::{EXAMINED_MAX, Found, Owner, Scope, item_of};
+use crate::actors::Viewer;
 
 const PAGE_ENTRIES_MAX: usize = 1000;
 
@@ -27,7 +28,7 @@ pub(super) struct Query {
 }
 
 pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response, Error> {
-    let scope = Scope::of(cx)?;
+    let (scope, viewer) = (Scope::of(cx)?, Viewer::of(cx)?);
     let [prefix, kind, after] =
         [query.prefix, query.kind, query.after].map(Option::unwrap_or_default);
     if !after.bytes().all(|byte| byte.is_ascii_hexdigit()) {
@@ -57,14 +58,15 @@ pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response,
         }
         examined += 1;
         if let Some(Found { entry, path, .. }) = scope.load(tx, id)?.filter(is_listed) {
+            let (name, entity_id) = viewer.identify(&entry.actor);
             entries.push(json!({
                 "id": entry.id,
                 "path": path,
                 "kind": entry.kind,
                 "deleted_at": wall.format(entry.deleted_ms),
                 "expires_at": wall.format(entry.deleted_ms + retention_ms),
-                "deleted_by": entry.actor.name,
-                "entity_id": entry.actor.entity_id,
+                "deleted_by": name,
+                "entity_id": entity_id,
             }));
         }
         Ok(())

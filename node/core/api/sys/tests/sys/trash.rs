@@ -260,3 +260,28 @@ fn name_rotation_includes_the_trash() {
     bench.read("team/child/sys/mounts").unwrap();
     bench.read("gone/b").unwrap();
 }
+
+#[test]
+fn a_tenant_does_not_see_who_acted_from_a_parent_namespace() {
+    let bench = bench();
+    post(&bench, "sys/namespaces/team", json!({}));
+    let policy = json!({"policy": r#"path "*" { capabilities = ["read", "update"] }"#});
+    for name in ["all", "gone"] {
+        post(&bench, &format!("team/sys/policies/acl/{name}"), policy.clone());
+    }
+    bench.delete("team/sys/policies/acl/gone").unwrap();
+    let body = json!({"policies": ["all"], "display_name": "ada"});
+    let auth = parsed(bench.post("team/auth/token/create", &body).unwrap().auth);
+    let tenant = auth["client_token"].as_str().unwrap();
+    bench.post_as(tenant, "team/sys/policies/acl/all", &policy).unwrap();
+
+    let read = |path| parsed(bench.get_as(tenant, path).unwrap().data);
+    assert_eq!(read("team/sys/trash")["entries"][0]["deleted_by"], "(parent namespace)");
+    let versions = &read("team/sys/policies/versions/all")["versions"];
+    assert_eq!(
+        [&versions[0]["author"], &versions[1]["author"]],
+        ["token-ada", "(parent namespace)"]
+    );
+    let listed = bench.read("team/sys/trash").unwrap();
+    assert_eq!(listed["entries"][0]["deleted_by"], "root (parent namespace)");
+}

@@ -54,6 +54,9 @@ const USES: &[(&str, &str, &str)] = &[
     ("", "sign/:name", "roles"),
 ];
 
+/// A GET of this path downloads a backup.
+pub(crate) const SNAPSHOT: &str = "sys/storage/raft/snapshot";
+
 /// Writes below these paths are routine, or are recorded in another way.
 const UNRECORDED: [&str; 10] = [
     "auth/token/create",

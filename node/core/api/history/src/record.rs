@@ -108,7 +108,7 @@ pub(crate) enum Action {
     Read = 0,
     /// A role, user, secret ID or key was used.
     Use = 1,
-    /// Key material was returned.
+    /// Key material or a backup was returned.
     Export = 2,
     Write = 3,
     Delete = 4,

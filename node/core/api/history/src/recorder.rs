@@ -46,6 +46,9 @@ impl Recorder<'_> {
                 return Ok(false);
             }
         }
+        if operation == Operation::Read && seen.pattern == meaning::SNAPSHOT {
+            self.count(caller, mount, (path.to_owned(), Action::Export), None);
+        }
         let mut credentials = self.issued(mount, path, tx.is_empty());
         credentials.extend(self.token(tx)?);
         let changes = credentials.is_empty() && seen.caller.is_some() && !tx.is_empty();

@@ -1,10 +1,12 @@
 //! Authorizes and audits streaming routes, such as backups. The node transfers the data itself.
 
+use conclave_mount::Computed;
 use conclave_ports::Elapsed;
 
 use super::{limits, retry, use_count};
-use crate::call::Progress;
+use crate::call::{Call, Progress};
 use crate::canonical::CanonicalPath;
+use crate::observer::Deferred;
 use crate::request_audit::{AuditContext, PendingAudit};
 use crate::routing::Target;
 use crate::system_route::Effect;
@@ -81,5 +83,11 @@ async fn check_stream(
         return Err(errors::unsupported_operation());
     }
     let paid = retry::finished(use_count::prepay(kernel, &target, &permit, &tx).await)?;
-    paid.map(|()| tx.view().revision()).ok_or_else(errors::lost_too_many_races)
+    paid.ok_or_else(errors::lost_too_many_races)?;
+    let (location, permit, deferred) = (&location, &permit, &Deferred::default());
+    let (unique, computed) = (kernel.ports.random(), &Computed::default());
+    let call = Call { request, location, permit, now_ms, unique, computed, audit, deferred };
+    call.observe(kernel, &target, &Response::default(), &[], &mut tx)?;
+    deferred.run();
+    Ok(tx.view().revision())
 }

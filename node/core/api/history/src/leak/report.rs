@@ -98,6 +98,10 @@ impl Report {
         }
         for ((path, action), span) in others {
             match action {
+                Action::Export if path == meaning::SNAPSHOT => self.by_hand(
+                    &path,
+                    "A backup was downloaded: rotate every secret if its unseal keys leaked too.",
+                ),
                 Action::Export => self.by_hand(&path, "Rotate the key: it was exported."),
                 Action::Write => self.by_hand(&path, "Review the change."),
                 Action::Delete => self.by_hand(&path, "Review the deletion."),

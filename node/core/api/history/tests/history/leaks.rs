@@ -215,3 +215,15 @@ fn a_login_with_a_password_that_the_intruder_set_is_reported() {
     bench.post("auth/userpass/login/ada", &body).unwrap();
     assert!(is_reported());
 }
+
+#[test]
+fn a_downloaded_backup_is_reported() {
+    let bench = bench();
+    let token = token(&bench);
+    let mut request = bench.request(Operation::Read, "sys/storage/raft/snapshot", b"");
+    request.token = Some(conclave_kernel::Token::new(token.clone()));
+    drop(finish(bench.core.admit(&request)).unwrap());
+    let report = report(&bench, json!({"token": token}));
+    assert_eq!(rows(&report["activity"], "path action"), ["sys/storage/raft/snapshot export"]);
+    assert!(rows(&report["manual"], "action")[0].starts_with("A backup was downloaded"));
+}

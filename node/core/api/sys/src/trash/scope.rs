@@ -101,10 +101,11 @@ impl<'a> Scope<'a> {
     ) -> Result<Vec<String>, Error> {
         let tx = &mut transaction::aside(&self.kernel.barrier, tx);
         let mut names = index::children(tx, &format!("objects/{path}"))?;
-        let table = self.kernel.mounts.at(tx)?;
+        let (table, mut hint) = (self.kernel.mounts.at(tx)?, None);
         if let Some(Owner { mount, .. }) =
             table.find(path).and_then(|mount| Owner::new(self.kernel, mount.clone()))
         {
+            hint = self.api_path_hint(&mount, path);
             let directory = directory(&path[mount.path.len()..]);
             names.extend(MountStorage::new(tx, &mount).list(&directory, None, usize::MAX)?.names);
         }
@@ -116,7 +117,18 @@ impl<'a> Scope<'a> {
                 found.push(name);
             }
         }
-        if found.is_empty() { Err(not_in_trash()) } else { Ok(found) }
+        if found.is_empty() { Err(hint.unwrap_or_else(not_in_trash)) } else { Ok(found) }
+    }
+
+    /// The error for a KV version 2 API path. As an alias, it would evade rules on `sys/trash/`.
+    fn api_path_hint(&self, mount: &MountRecord, path: &str) -> Option<Error> {
+        let (route, _) = path.strip_prefix(&mount.path)?.split_once('/')?;
+        let is_versioned =
+            self.kernel.engines.of(mount).ok()?.serves_versioned_secrets(&mount.options);
+        let text =
+            format!("the trash has no such entry; omit '{route}/' and use {}NAME", mount.path);
+        (is_versioned && matches!(route, "data" | "metadata"))
+            .then(|| Error::new(ErrorCode::NotFound, text))
     }
 
     /// Checks that the caller could make this request itself, whatever its parameters: the trash

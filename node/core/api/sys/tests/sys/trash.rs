@@ -285,3 +285,16 @@ fn a_tenant_does_not_see_who_acted_from_a_parent_namespace() {
     let listed = bench.read("team/sys/trash").unwrap();
     assert_eq!(listed["entries"][0]["deleted_by"], "root (parent namespace)");
 }
+
+#[test]
+fn a_secrets_api_path_is_answered_with_its_path_in_the_trash() {
+    let bench = bench();
+    for path in ["secret/data/app", "secret/data/data/nested"] {
+        post(&bench, path, json!({"data": {}}));
+        bench.delete(path).unwrap();
+    }
+    let error = restore(&bench, "secret/data/app").unwrap_err();
+    assert!(error.to_string().contains("omit 'data/' and use secret/NAME"), "{error}");
+    restore(&bench, "secret/app").unwrap();
+    restore(&bench, "secret/data/nested").unwrap();
+}

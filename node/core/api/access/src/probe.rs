@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use conclave_barrier::NamespaceId;
 use conclave_kernel::authorization::letter_case;
 use conclave_kernel::canonical::CanonicalPath;
+use conclave_kernel::help::NODE_ROUTES;
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::routing::Target;
 use conclave_kernel::{Error, Kernel};
@@ -40,9 +41,13 @@ impl Probe {
 
     /// The route that would serve the request; `None` if the capability is of no use on this path.
     pub(crate) fn route(&self) -> Option<&Route> {
-        let route = match self.target.as_ref()? {
-            Target::System { route, serves, .. } => serves.then_some(&route.route),
-            Target::Mount { route, .. } => *route,
+        let route = match &self.target {
+            Some(Target::System { route, serves: true, .. }) => Some(&route.route),
+            Some(Target::Mount { route: Some(route), .. }) => Some(*route),
+            _ => NODE_ROUTES.iter().find(|route| {
+                route.pattern == self.path.as_str()
+                    && route.operations.contains(&conclave_sys_api::operation_of(self.capability))
+            }),
         };
         route.filter(|route| route.creates || self.capability != Capability::Create)
     }

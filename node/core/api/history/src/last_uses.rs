@@ -13,13 +13,14 @@ use serde_json::json;
 use crate::config::{FEATURE, FEATURE_LEVEL};
 use crate::coverage::Window;
 use crate::query::{self, Page, Selection};
-use crate::record::Object;
+use crate::record::{Action, Object};
 use crate::snapshot::{Mounts, Reader};
 
 /// The last uses in one namespace.
 pub struct LastUses {
     /// The objects have no mount path.
     times: BTreeMap<Object, u64>,
+    first_writes: BTreeMap<Object, u64>,
     since_ms: Option<u64>,
     window: Window,
     mounts: Mounts,
@@ -34,7 +35,14 @@ impl LastUses {
         let reader = Reader::open(kernel).await?;
         let mut snapshot = reader.load(namespace).await?;
         let mut times = BTreeMap::<Object, u64>::new();
+        let mut first_writes = BTreeMap::<Object, u64>::new();
         let visit = snapshot.segments.visit(|segment| {
+            let entries = segment.activities.iter().flat_map(|activity| &activity.entries);
+            for write in entries.filter(|entry| entry.access.action() == Action::Write) {
+                let object = Object { mount_path: String::new(), ..write.access.object.clone() };
+                let first_ms = first_writes.entry(object).or_insert(u64::MAX);
+                *first_ms = write.span.first_ms.min(*first_ms);
+            }
             let entries = segment.activities.into_iter().flat_map(|activity| activity.entries);
             let uses = entries.filter(|entry| !entry.access.action().is_change());
             let recent = uses.map(|entry| (entry.access.object, entry.span.last_ms));
@@ -50,6 +58,7 @@ impl LastUses {
         let evicted_ms = snapshot.head.evicted.last_uses_ms;
         Ok(Self {
             times,
+            first_writes,
             since_ms: snapshot.started_ms.map(|ms| ms.max(evicted_ms)),
             window: snapshot.window(0, evicted_ms),
             mounts: snapshot.mounts,
@@ -61,6 +70,12 @@ impl LastUses {
     pub fn get(&self, mount_accessor: &str, path: &str) -> Option<u64> {
         let (mount, path) = (mount_accessor.to_owned(), path.to_owned());
         self.times.get(&Object { path, mount, mount_path: String::new() }).copied()
+    }
+
+    /// The cluster time of the earliest write to an object that the history still has.
+    pub fn first_write(&self, mount_accessor: &str, path: &str) -> Option<u64> {
+        let (mount, path) = (mount_accessor.to_owned(), path.to_owned());
+        self.first_writes.get(&Object { path, mount, mount_path: String::new() }).copied()
     }
 
     /// The cluster time since which uses are known; `None` if the cluster is not recording.

@@ -39,12 +39,14 @@ impl Report {
         let mut names =
             Keys::of(reader, mount, Operation::Scan, if has_versions { "metadata/" } else { "" });
         while let Some(name) = names.next(reader).await? {
+            let mut created_ms = None;
             if has_versions {
                 let metadata = reader.get(mount, &format!("metadata/{name}"), &[]).await?;
                 let Some(written_ms) = written_ms(&metadata, reader.now_ms) else { continue };
                 self.check_age(mount, &name, &metadata, written_ms)?;
+                created_ms = time_ms(&metadata["created_time"]);
             }
-            self.check_use(UNREAD_SECRET, mount, &name)?;
+            self.check_use(UNREAD_SECRET, mount, &name, created_ms)?;
         }
         Ok(())
     }
@@ -93,7 +95,7 @@ impl Report {
                 let path = format!("{directory}{name}");
                 match path.ends_with('/') {
                     true => open.push(path),
-                    false => self.check_use(UNUSED_ROLE, mount, &path)?,
+                    false => self.check_use(UNUSED_ROLE, mount, &path, None)?,
                 }
             }
         }
@@ -109,13 +111,25 @@ impl Report {
             reader.tx.list(&rows::token_roles(), None, usize::MAX).map_err(errors::from_barrier)?;
         page.names
             .iter()
-            .try_for_each(|name| self.check_use(UNUSED_ROLE, mount, &format!("roles/{name}")))
+            .try_for_each(|name| self.check_use(UNUSED_ROLE, mount, &format!("roles/{name}"), None))
     }
 
-    fn check_use(&mut self, kind: &str, mount: &MountRecord, path: &str) -> Result<(), Error> {
+    /// Without `created_ms`, an object that was never used is as old as its first recorded write.
+    fn check_use(
+        &mut self,
+        kind: &str,
+        mount: &MountRecord,
+        path: &str,
+        created_ms: Option<u64>,
+    ) -> Result<(), Error> {
         let Some(uses) = &self.uses else { return Ok(()) };
-        let (time, detail) = match uses.get(&mount.accessor, path) {
-            Some(last_ms) if last_ms >= self.cutoff_ms => return Ok(()),
+        let used_ms = uses.get(&mount.accessor, path);
+        let idle_since_ms =
+            used_ms.max(created_ms).or_else(|| uses.first_write(&mount.accessor, path));
+        if idle_since_ms.is_some_and(|ms| ms >= self.cutoff_ms) {
+            return Ok(());
+        }
+        let (time, detail) = match used_ms {
             Some(last_ms) => (Some(self.wall.format(last_ms)), "not used since then"),
             None => (None, "no recorded use"),
         };
@@ -160,11 +174,13 @@ impl Report {
 /// When a secret's current version was written; `None` if it is deleted or destroyed.
 fn written_ms(metadata: &Value, now_ms: u64) -> Option<u64> {
     let version = &metadata["versions"][metadata["current_version"].to_string()];
-    let ms = |key: &str| {
-        Some(text(&version[key]).parse::<jiff::Timestamp>().ok()?.as_millisecond().cast_unsigned())
-    };
+    let ms = |key: &str| time_ms(&version[key]);
     let is_live = version["destroyed"] != true && ms("deletion_time").is_none_or(|ms| ms > now_ms);
     ms("created_time").filter(|_| is_live)
+}
+
+fn time_ms(value: &Value) -> Option<u64> {
+    Some(text(value).parse::<jiff::Timestamp>().ok()?.as_millisecond().cast_unsigned())
 }
 
 fn text(value: &Value) -> &str {

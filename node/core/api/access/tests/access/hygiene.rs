@@ -34,6 +34,9 @@ fn secrets_and_roles_are_unused_until_the_history_records_a_use() {
     bench.write("auth/userpass/users/ada", &password).unwrap();
     let unused = || findings(&bench, "unread_secret,unused_role");
     let all = ["old/a/b", "secret/app", "auth/token/roles/ci", "auth/userpass/users/ada"];
+    assert_eq!(unused(), [""; 0], "they are new");
+    bench.advance_clock_s(8 * DAY_S);
+    bench.write("secret/data/app", &json!({"data": {}})).unwrap();
     assert_eq!(unused(), all);
 
     bench.read("old/a/b").unwrap();

@@ -87,7 +87,8 @@ fn base_body(path: &str, kv: &str) -> Value {
 fn wrong_values() -> Vec<Value> {
     vec![
         Value::Null,
-        json!(7),
+        // Above every Raft ID, because `remove-peer` accepts one as a number.
+        json!(777),
         json!(-1),
         json!(1.5e300),
         json!(true),

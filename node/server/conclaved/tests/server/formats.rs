@@ -39,7 +39,7 @@ fn format_4_remains_readable() -> anyhow::Result<()> {
 
 fn check_fixture(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
-    let expected: Expected =
+    let mut expected: Expected =
         serde_json::from_slice(&std::fs::read(fixture.join("expected.json"))?)?;
     let (base, mut config) = (tempfile::tempdir()?, static_seal(SEAL_KEY));
     // No stored configuration may make the node contact a cloud.
@@ -64,6 +64,7 @@ fn check_fixture(format: &str) -> anyhow::Result<()> {
     let backup = std::fs::read(files.join("backup.snap"))?;
     let restored = copy.api.send_raw("PUT", "sys/storage/raft/snapshot-force", &[], &backup)?;
     assert!(restored.is_success(), "{restored}");
+    expected.requests.retain(|request| !request.is_of_membership);
     expected.check(&copy, "restored backup");
     Ok(())
 }
@@ -84,6 +85,9 @@ struct Recorded {
     body: Option<Value>,
     /// The expected values, by JSON pointer.
     expect: BTreeMap<String, Value>,
+    /// A restore keeps the members and topology of its target.
+    #[serde(default)]
+    is_of_membership: bool,
 }
 
 impl Expected {
@@ -98,7 +102,7 @@ impl Expected {
         for entry in root.get("sys/trash")["data"]["entries"].as_array().unwrap() {
             root.post(&format!("sys/trash/restore/{}", entry["path"].as_str().unwrap()), json!({}));
         }
-        for Recorded { method, path, token, body, expect } in &self.requests {
+        for Recorded { method, path, token, body, expect, .. } in &self.requests {
             let api = node.api.with_token(token.as_ref().unwrap_or(&self.root_token));
             let body = body.as_ref().map(Value::to_string).unwrap_or_default();
             let response = api.send_raw(method, path, &[], body.as_bytes()).unwrap();

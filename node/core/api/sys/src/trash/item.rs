@@ -74,9 +74,26 @@ fn authorize(
     for needed in owner.hooks.permissions(&owner.mount.options, item, action) {
         let capability = Capability::ALL.into_iter().find(|one| one.name() == needed.capability);
         let capability = capability.ok_or_else(errors::permission_denied)?;
-        scope.require(capability, &[owner.mount.path.as_str(), &needed.path].concat())?;
+        scope.require(capability, &policy_path(scope, owner, &needed.path, capability)?)?;
     }
     Ok(())
+}
+
+/// The path to check against the ACL, whose rules may have a user or role in any letter case.
+fn policy_path(
+    scope: &Scope<'_>,
+    owner: &Owner,
+    inside: &str,
+    capability: Capability,
+) -> Result<String, Error> {
+    let (engine, mount) = (scope.kernel.engines.of(&owner.mount)?, owner.mount.path.as_str());
+    let path = [mount, inside].concat();
+    let Some(folded) = engine.fold_case(inside) else { return Ok(path) };
+    let fold = |variant: &String| engine.fold_case(variant.strip_prefix(mount)?);
+    let mut variants = scope.acl.case_variants(&path);
+    variants.retain(|variant| fold(variant).as_ref() == Some(&folded));
+    variants.extend([[mount, &folded].concat(), path.clone()]);
+    Ok(scope.acl.deciding_variant(variants, capability).unwrap_or(path))
 }
 
 fn request(kernel: &Kernel, owner: &Owner, now_ms: u64) -> Request {

@@ -152,3 +152,23 @@ fn a_restored_auth_method_has_its_roles_and_users_but_no_revoked_secret_id() {
     bench.post("auth/approle/tidy/secret-id", &json!({})).unwrap();
     bench.post("auth/approle/login", &fresh).unwrap();
 }
+
+#[test]
+fn a_deny_rule_in_another_letter_case_prevents_a_restore() {
+    let bench = bench().with_engine(Arc::new(conclave_auth::AppRole::new()));
+    post(&bench, "sys/auth/approle", json!({"type": "approle"}));
+    let rules = [
+        ("sys/trash/*", "update"),
+        ("auth/*", "create update"),
+        ("auth/approle/role/Admin", "deny"),
+    ];
+    let token = token_with(&bench, &rules);
+    let delete_and_restore = |name: &str| {
+        let path = format!("auth/approle/role/{name}");
+        post(&bench, &path, json!({}));
+        bench.delete(&path).unwrap();
+        bench.post_as(&token, &format!("sys/trash/restore/{path}"), &json!({}))
+    };
+    delete_and_restore("web").unwrap();
+    assert_eq!(code(delete_and_restore("admin")), ErrorCode::PermissionDenied);
+}

@@ -157,12 +157,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_engine_edit_affects_only_the_engine_the_import_and_the_server() {
+    fn an_engine_edit_affects_only_the_crates_that_link_or_test_with_it() {
         let crates = crates(&tidy::metadata().expect("cargo describes the workspace"));
         let affected = |file: &str| with_dependants(&crates, &owners(&crates, &[file.into()]));
-        let expected =
-            ["node/engines/transit", "node/import", "jepsen/fuzz", "node/server/conclaved"]
-                .map(|path| step::root().join(path));
+        let expected = [
+            "node/engines/transit",
+            "node/import",
+            "jepsen/fuzz",
+            "node/server/conclaved",
+            "node/core/api/history",
+            "node/core/api/sys",
+        ]
+        .map(|path| step::root().join(path));
         assert_eq!(affected("node/engines/transit/src/lib.rs"), expected.into());
         assert!(affected("node/core/mount/src/lib.rs").contains(&step::root().join("node/sim")));
         assert_eq!(affected("Cargo.lock").len(), crates.len());

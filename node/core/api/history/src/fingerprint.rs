@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 
 /// The most fields of one read whose fingerprints are kept.
 pub(crate) const FIELDS_MAX: usize = 1024;
+const HASH_STACK_BYTES_MAX: usize = 16 << 10;
 
 /// Where a response has the secret.
 #[derive(Clone, Copy)]
@@ -29,7 +30,10 @@ pub(crate) enum Format {
 pub(crate) fn of(barrier: &Barrier, format: Format, data: &[u8]) -> (u64, Vec<(String, u32)>) {
     let (version, fields) = parse(format, data).unwrap_or_default();
     let hash = |(name, value): (String, &RawValue)| (name, fingerprint(barrier, value.get()));
-    (version, fields.into_iter().map(hash).collect())
+    let fingerprints = fields.into_iter().map(hash).collect();
+    // The hash leaves a value's last block on the stack, where it would outlive sealing.
+    zeroize::zeroize_stack::<HASH_STACK_BYTES_MAX>();
+    (version, fingerprints)
 }
 
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
@@ -61,7 +65,9 @@ fn parse(format: Format, data: &[u8]) -> serde_json::Result<(u64, Fields<'_>)> {
     Ok((0, fields))
 }
 
-/// Ignores how the JSON is escaped, spaced and ordered.
+/// Ignores how the JSON is escaped, spaced and ordered. Its frame must lie below the caller's, to be
+/// wiped.
+#[inline(never)]
 fn fingerprint(barrier: &Barrier, json: &str) -> u32 {
     let may_vary = json.starts_with(['{', '[']) || json.contains('\\');
     let parsed = may_vary.then(|| serde_json::from_str::<Value>(json).ok()).flatten();

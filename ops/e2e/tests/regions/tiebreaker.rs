@@ -121,7 +121,7 @@ fn rekey(cluster: &Regions) -> bool {
 }
 
 #[test]
-#[ignore = "measures the pauses in docs/regions.md"]
+#[ignore = "measures the pauses in docs/performance.md"]
 fn measure_the_loss_of_the_leaders_site() {
     let cluster = two_sites(2).round_trip(Duration::from_millis(80)).start();
     for (is_behind, prefix) in [(false, "caught-up"), (true, "behind")] {

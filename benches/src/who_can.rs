@@ -7,7 +7,7 @@ use conclave_testkit::Api;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Tuning};
-use crate::http::Connection;
+use crate::http::HttpClient;
 
 /// `conclave-benches who-can`
 #[derive(clap::Args)]
@@ -25,8 +25,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let (entities, policies) = (arguments.entities, usize::from(arguments.policies));
     let cluster = Cluster::start(Tuning::default())?;
     let target = cluster.target()?;
-    let mut connections = target.nodes[0].workers(WRITERS, |connection| connection).await?;
-    populate(target.api(), &mut connections, entities, policies).await?;
+    populate(target.api(), &target.nodes[0], entities, policies).await?;
 
     println!("{entities} entities, {policies} policies; {ROUNDS} rounds each");
     let draft = json!({"name": "app-0", "policy": policy("moved")});
@@ -57,7 +56,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
 
 async fn populate(
     root: &Api,
-    connections: &mut [Connection],
+    node: &HttpClient,
     entities: usize,
     policies: usize,
 ) -> anyhow::Result<()> {
@@ -71,27 +70,29 @@ async fn populate(
     let writes = (0..policies).map(|number| {
         (format!("sys/policies/acl/{}", app(number)), json!({"policy": policy(&app(number))}))
     });
-    write_all(&mut connections[..1], writes.collect()).await?;
+    write_all(node, 1, writes.collect()).await?;
     let writes = (0..entities).map(|number| {
         (format!("identity/entity/name/user-{number}"), json!({"policies": app(number)}))
     });
-    let ids = write_all(connections, writes.collect()).await?;
+    let ids = write_all(node, WRITERS, writes.collect()).await?;
     let teams = ids.chunks(TEAM_SIZE).enumerate().map(|(number, members)| {
         (
             format!("identity/group/name/team-{number}"),
             json!({"policies": app(number), "member_entity_ids": members}),
         )
     });
-    let teams = write_all(&mut connections[..1], teams.collect()).await?;
+    let teams = write_all(node, 1, teams.collect()).await?;
     root.post("identity/group/name/staff", json!({"policies": "staff", "member_group_ids": teams}));
     Ok(())
 }
 
 /// Sends the writes, and returns the IDs of what they created.
 async fn write_all(
-    connections: &mut [Connection],
+    node: &HttpClient,
+    writers: usize,
     writes: Vec<(String, Value)>,
 ) -> anyhow::Result<Vec<Value>> {
+    let mut connections = node.workers(writers, |connection| connection).await?;
     let shares = writes.chunks(writes.len().div_ceil(connections.len()).max(1));
     let writers = connections.iter_mut().zip(shares).map(|(connection, share)| async move {
         let mut ids = Vec::new();

@@ -192,5 +192,5 @@ export function pickOne(label, names, initial = "", hint, required = true) {
   };
 }
 
-/** Stands in for inputs that are not needed. @type {Input<undefined>} */
+/** A placeholder for inputs that are not needed. @type {Input<undefined>} */
 export const NO_INPUT = { element: div("slot"), value: () => undefined };

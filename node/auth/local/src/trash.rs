@@ -1,7 +1,7 @@
 //! Deleted roles and users. An item's name is its API path.
 
-use conclave_mount::trash::{Action, Item, Permission, Trash};
-use conclave_mount::{Context, EngineError, MountOptions};
+use conclave_mount::trash::{Item, Trash};
+use conclave_mount::{Context, EngineError};
 
 /// The hooks of a method, made from its function that restores a role or user by name.
 pub(crate) struct Deleted(
@@ -9,15 +9,6 @@ pub(crate) struct Deleted(
 );
 
 impl Trash for Deleted {
-    fn permissions(&self, _: &MountOptions, item: &Item<'_>, action: Action) -> Vec<Permission> {
-        let capability = match action {
-            Action::Restore => "create",
-            Action::Rename => "read",
-            _ => "delete",
-        };
-        vec![Permission::new(capability, "", item.name)]
-    }
-
     fn restore(
         &self,
         cx: &mut Context<'_>,

@@ -10,12 +10,16 @@ use crate::{Context, EngineError, MountOptions, Storage};
 /// How an engine restores and erases what it has deleted.
 pub trait Trash: Send + Sync {
     /// What a caller's policies must allow for `action`, so that the trash bypasses none of them.
-    fn permissions(
-        &self,
-        options: &MountOptions,
-        item: &Item<'_>,
-        action: Action,
-    ) -> Vec<Permission>;
+    ///
+    /// The default suits an item whose name is the API path that creates, reads and deletes it.
+    fn permissions(&self, _: &MountOptions, item: &Item<'_>, action: Action) -> Vec<Permission> {
+        let capability = match action {
+            Action::Restore => "create",
+            Action::Rename => "read",
+            _ => "delete",
+        };
+        vec![Permission::new(capability, "", item.name)]
+    }
 
     /// Whether later writes have left anything to restore. Must only read.
     ///

@@ -1,8 +1,8 @@
 //! Deleted connections and roles, which may have the only copy of a rotated password. An item's
 //! name is both its row and its API path.
 
-use conclave_mount::trash::{Action, Item, Permission, Trash};
-use conclave_mount::{Context, EngineError, MountOptions};
+use conclave_mount::trash::{Item, Trash};
+use conclave_mount::{Context, EngineError};
 
 use crate::fields::check_name_is_free;
 use crate::records::{Connection, Role, StaticRole, role_row, static_role_row};
@@ -20,15 +20,6 @@ pub(crate) fn delete(cx: &mut Context<'_>, row: &str) -> Result<(), EngineError>
 pub(crate) struct Deleted;
 
 impl Trash for Deleted {
-    fn permissions(&self, _: &MountOptions, item: &Item<'_>, action: Action) -> Vec<Permission> {
-        let capability = match action {
-            Action::Restore => "create",
-            Action::Rename => "read",
-            _ => "delete",
-        };
-        vec![Permission::new(capability, "", item.name)]
-    }
-
     fn restore(&self, cx: &mut Context<'_>, item: &Item<'_>, row: &str) -> Result<(), EngineError> {
         let kind = item.kind;
         if row != item.name {

@@ -3,6 +3,8 @@
 //! One row lists the devices that were enabled through the API, and the audited headers; a node's
 //! configuration can add devices. Each request reads that row in its own view, so a device records
 //! every request that runs after it was enabled, on every node.
+//!
+//! The crate knows nothing of requests, and opens no file. `conclave-kernel` re-exports it.
 
 mod anchors;
 mod sinks;
@@ -14,13 +16,12 @@ use std::sync::{Arc, PoisonError, RwLock};
 use conclave_audit::{Audit, HashKey, HeaderRules};
 use conclave_barrier::ledger::LedgerView;
 use conclave_barrier::{Barrier, HashPurpose, Transaction};
+use conclave_mount::EngineError as Error;
 use conclave_ports::Ports;
+use conclave_records::{errors, rows};
 
-use crate::{Error, errors, rows};
 use table::AuditTable;
 
-#[doc(hidden)]
-pub use crate::deprecated::{AuditPlaces, NoAuditPlaces};
 pub use anchors::{AuditHead, DeviceAnchors, read_anchors};
 pub use sinks::{AuditSinks, NoAuditSinks, WantedDevice};
 pub use table::{DeviceRecord, HeaderRecord, read_table, write_table};
@@ -51,7 +52,8 @@ pub struct OpenDevices {
 type Version = (u64, u64);
 
 impl AuditDevices {
-    pub(crate) fn new(barrier: Arc<Barrier>, ports: Ports, sinks: Arc<dyn AuditSinks>) -> Self {
+    /// Opens no device until the table is first read.
+    pub fn new(barrier: Arc<Barrier>, ports: Ports, sinks: Arc<dyn AuditSinks>) -> Self {
         Self {
             barrier,
             ports,

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use conclave_audit::HeaderRules;
 use conclave_barrier::Transaction;
+use conclave_records::rows;
 use prost::Message;
 
-use super::sinks::WantedDevice;
-use crate::{Error, rows};
+use crate::{Error, WantedDevice};
 
 const DEVICES_MAX: usize = 16;
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use conclave_audit::Head;
 use conclave_barrier::Transaction;
 use conclave_barrier::ledger::LedgerView;
+use conclave_records::transaction::update;
+use conclave_records::{errors, rows};
 use prost::Message;
 
-use super::AuditDevices;
-use crate::transaction::update;
-use crate::{Error, errors, rows};
+use crate::{AuditDevices, Error};
 
 /// The most anchors kept per device.
 const ANCHORS_MAX: usize = 16;

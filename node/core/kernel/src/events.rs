@@ -129,7 +129,7 @@ pub(crate) fn decode(
             event_type: record.event_type,
             mount_path: record.mount,
             mount_accessor: mount.map(|mount| mount.accessor.clone()).unwrap_or_default(),
-            mount_type: mount.map(|mount| mount.kind.clone()).unwrap_or_default(),
+            mount_type: mount.map(|mount| mount.type_name().to_owned()).unwrap_or_default(),
         }));
     }
     Ok(events)

@@ -87,7 +87,7 @@ mod deprecated;
 pub use conclave_identity as identity;
 pub use conclave_mount::{EngineError as Error, ErrorCode, Operation};
 pub use conclave_pgp as pgp;
-pub use conclave_records::{ids, rows, transaction};
+pub use conclave_records::{catalog, ids, rows, transaction};
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
 pub use deprecated::router;

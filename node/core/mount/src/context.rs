@@ -11,6 +11,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use prost::Message;
 use zeroize::Zeroizing;
 
+use crate::catalog::{Plugin, PluginType};
 use crate::identity::Rendered;
 use crate::storage::decode;
 use crate::workers::compute;
@@ -162,6 +163,14 @@ pub trait Host: Storage {
     /// As that function.
     fn refuse_on_copy(&self) -> Result<(), EngineError> {
         Ok(())
+    }
+
+    /// See [`Context::plugin`].
+    ///
+    /// # Errors
+    /// As a read.
+    fn plugin(&mut self, _kind: PluginType, _name: &str) -> Result<Plugin, EngineError> {
+        Ok(Plugin::default())
     }
 
     /// See [`Context::require_feature_level`].
@@ -463,6 +472,14 @@ impl<'a> Context<'a> {
     /// `InvalidRequest` on such a cluster.
     pub fn refuse_on_copy(&mut self) -> Result<(), EngineError> {
         self.backend.host().refuse_on_copy()
+    }
+
+    /// The catalog's record of an external plugin, which is empty if none is registered.
+    ///
+    /// # Errors
+    /// As a read.
+    pub fn plugin(&mut self, kind: PluginType, name: &str) -> Result<Plugin, EngineError> {
+        self.backend.host().plugin(kind, name)
     }
 
     /// Checks that all members support `feature`, which was introduced at `level`. Call it before

@@ -113,6 +113,7 @@ pub mod redirect_uri;
 mod token_fields;
 
 // The node's services.
+pub mod catalog;
 mod computed;
 mod network;
 mod redact;

@@ -3,6 +3,7 @@
 //!
 //! The crate knows where each record is, but not what it contains. `conclave-kernel` re-exports it.
 
+pub mod catalog;
 pub mod rows;
 pub mod transaction;
 

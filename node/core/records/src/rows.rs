@@ -38,6 +38,7 @@
 //! versions                      the version history
 //! rekey-backups/<kind>          PGP-encrypted shares of the last rekey that requested a backup
 //! autopilot                     the autopilot configuration
+//! plugins/<type>/<name>         the registered versions of an external plugin
 //! cors                          the CORS configuration
 //! audit-anchors/<name>  flat    the committed heads of a node's audit logs
 //! spent-codes/<salt>  flat      a redeemed authorization code or MFA request
@@ -236,6 +237,11 @@ pub fn versions() -> Path {
 /// The autopilot configuration.
 pub fn autopilot() -> Path {
     cluster(&["autopilot"], false)
+}
+
+/// A path below `plugins/`.
+pub fn plugins(below: &[&str]) -> Path {
+    cluster(&[&["plugins"], below].concat(), false)
 }
 
 /// The CORS rules.

@@ -93,7 +93,7 @@ pub async fn enforce(
     tx: &mut Transaction,
 ) -> Result<ControlFlow<Response, NewToken>, Error> {
     if let Some(requirement) =
-        Requirement::of(kernel, tx, (&mount.accessor, &mount.kind), identity)?
+        Requirement::of(kernel, tx, (&mount.accessor, mount.type_name()), identity)?
     {
         let codes = &call.request.codes;
         if codes.is_empty() {

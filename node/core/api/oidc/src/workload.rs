@@ -65,7 +65,7 @@ pub async fn workload_token(
         "exp": now_s + ttl.as_secs().min(key.verification_ttl_ms / 1000),
         "vaultproject.io": {
             "namespace_id": id, "namespace_path": path, "class": class,
-            "plugin": mount.kind, "path": mount.path, "accessor": mount.accessor,
+            "plugin": mount.type_name(), "path": mount.path, "accessor": mount.accessor,
         },
     });
     jws::sign(&mut tx, &key, &claims).map(Zeroizing::new)

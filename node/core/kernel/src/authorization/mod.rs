@@ -145,7 +145,7 @@ pub fn usage(
     let mounts = kernel.in_namespace(tx, token.namespace()?, |tx| kernel.mounts.at(tx))?;
     let auth_method = token_issuer::auth_mount_of(&mounts, token)
         .map_or(["token", "token/"], |mount| {
-            [&*mount.kind, mount.path.strip_prefix("auth/").unwrap_or_default()]
+            [mount.type_name(), mount.path.strip_prefix("auth/").unwrap_or_default()]
         });
     let auth_method = auth_method.map(String::from);
     Ok(Usage { address: request.client, wall_ms: kernel.wall_ms(), auth_method })

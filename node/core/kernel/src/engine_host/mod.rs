@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_mount::catalog::{Plugin, PluginType};
 use conclave_mount::trash::Item;
 use conclave_mount::{
     Context, Entry, Host, JobFailure, ListPage, LoginDetails, MountKey, PendingIssue, Plan,
@@ -273,6 +274,10 @@ impl Host for MountHost<'_> {
 
     fn refuse_on_copy(&self) -> Result<(), Error> {
         if Pause::at(self.tx)?.is_copy() { Err(Pause::refusal()) } else { Ok(()) }
+    }
+
+    fn plugin(&mut self, kind: PluginType, name: &str) -> Result<Plugin, Error> {
+        crate::catalog::load(self.tx, kind, name)
     }
 
     fn require_feature_level(&self, level: u32, feature: &str) -> Result<(), Error> {

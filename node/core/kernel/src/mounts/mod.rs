@@ -83,7 +83,7 @@ impl MountTable {
         }
         let mut methods = self.mounts().filter(|mount| mount.is_auth());
         let method = methods.find(|mount| mount.accessor == accessor)?;
-        Some((&method.path, &method.kind))
+        Some((&method.path, method.type_name()))
     }
 
     /// Finds a mount by ID.

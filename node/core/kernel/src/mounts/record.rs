@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::MountId;
-use conclave_mount::{Engine, MountView};
+use conclave_mount::{Engine, MountView, catalog};
 use conclave_ports::Ports;
 use prost::Message;
 
@@ -86,7 +86,17 @@ pub const GENERIC: &str = "generic";
 impl MountRecord {
     /// The `type` that the API reports.
     pub fn shown_kind(&self) -> &str {
-        if self.is_generic { GENERIC } else { &self.kind }
+        if self.is_generic { GENERIC } else { self.type_name() }
+    }
+
+    /// The name of its engine or external plugin.
+    pub fn type_name(&self) -> &str {
+        self.plugin().map_or(self.kind.as_str(), |(name, _)| name)
+    }
+
+    /// The name and configured version of the external plugin that serves it.
+    pub fn plugin(&self) -> Option<(&str, &str)> {
+        (self.kind == catalog::MOUNT_KIND).then(|| catalog::reference(&self.options))
     }
 
     /// Whether it exists in every cluster and cannot be moved or disabled.

@@ -190,7 +190,7 @@ impl Mounted {
             Self::System(built_in) => MountPart::from(*built_in),
             Self::Mount(mount) => MountPart {
                 point: &mount.path,
-                kind: &mount.kind,
+                kind: mount.type_name(),
                 accessor: &mount.accessor,
                 class: if mount.is_auth() { "auth" } else { "secret" },
                 readable_request_keys: &mount.audit_non_hmac_request_keys,

@@ -1,0 +1,151 @@
+//! The records of the plugin catalog, and how a mount refers to one.
+
+use prost::Message;
+
+use crate::{Class, EngineError, MountOptions};
+
+/// The feature level that introduced external plugins.
+pub const FEATURE_LEVEL: u32 = 5;
+
+/// The stored type of every mount that a plugin serves. Its options name the plugin.
+pub const MOUNT_KIND: &str = "plugin";
+
+/// The mount option with the plugin's name. Clients can neither see nor set it.
+pub const NAME_OPTION: &str = "plugin_name";
+
+/// The mount option with the configured version. Clients can neither see nor set it.
+pub const VERSION_OPTION: &str = "plugin_version";
+
+/// The plugin name and version in the options of a mount of type [`MOUNT_KIND`].
+pub fn reference(options: &MountOptions) -> (&str, &str) {
+    let option = |name: &str| options.get(name).map_or("", String::as_str);
+    (option(NAME_OPTION), option(VERSION_OPTION))
+}
+
+/// What a plugin implements. Each type has its own names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum PluginType {
+    /// An auth method.
+    Auth,
+    /// A driver of the database engine.
+    Database,
+    /// A secrets engine.
+    Secret,
+}
+
+impl PluginType {
+    /// All types, sorted by name.
+    pub const ALL: &[Self] = &[Self::Auth, Self::Database, Self::Secret];
+
+    /// Its name in the API and in storage.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Auth => "auth",
+            Self::Database => "database",
+            Self::Secret => "secret",
+        }
+    }
+}
+
+impl From<Class> for PluginType {
+    fn from(class: Class) -> Self {
+        match class {
+            Class::Auth => Self::Auth,
+            Class::Secret => Self::Secret,
+        }
+    }
+}
+
+/// Everything that is registered under one type and name. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Plugin {
+    /// In ascending order of version. The unversioned program is first.
+    #[prost(message, repeated, tag = "1")]
+    pub programs: Vec<Program>,
+    /// The version that overrides that of every mount and connection; empty for none.
+    #[prost(string, tag = "2")]
+    pub pin: String,
+}
+
+impl Plugin {
+    /// The program that is registered with exactly this version.
+    pub fn get(&self, version: &str) -> Option<&Program> {
+        self.programs.iter().find(|program| program.version == version)
+    }
+
+    /// The program that serves a mount or connection that is configured with `version`.
+    pub fn resolve(&self, version: &str) -> Option<&Program> {
+        self.get(if self.pin.is_empty() { version } else { &self.pin })
+    }
+
+    /// The program for a new mount or connection that specifies no version: the pinned one, the
+    /// unversioned one, or else the newest, unless the name is built in.
+    pub fn select(&self, is_built_in: bool) -> Option<&Program> {
+        self.resolve("").or_else(|| self.programs.last().filter(|_| !is_built_in))
+    }
+}
+
+/// One registered version of a plugin. A process must be replaced when any field changes. Tags
+/// are never reused.
+#[derive(Clone, PartialEq, Eq, Hash, Message)]
+#[prost(skip_debug)]
+#[non_exhaustive]
+pub struct Program {
+    /// A semantic version with a leading `v`; empty if it is unversioned.
+    #[prost(string, tag = "1")]
+    pub version: String,
+    /// The name of a file in the plugin directory.
+    #[prost(string, tag = "2")]
+    pub command: String,
+    /// Its arguments.
+    #[prost(string, repeated, tag = "3")]
+    pub args: Vec<String>,
+    /// Its environment, as `NAME=VALUE`. The values may be secret.
+    #[prost(string, repeated, tag = "4")]
+    pub env: Vec<String>,
+    /// The SHA-256 of the file.
+    #[prost(bytes = "vec", tag = "5")]
+    pub sha256: Vec<u8>,
+    /// Rises with each reload.
+    #[prost(uint64, tag = "6")]
+    pub generation: u64,
+}
+
+impl std::fmt::Debug for Program {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut fields = f.debug_struct("Program");
+        fields.field("version", &self.version).field("command", &self.command);
+        fields.finish_non_exhaustive()
+    }
+}
+
+/// The error for a plugin that is not registered. Vault's clients match on its start.
+pub fn not_registered(name: &str, version: &str) -> EngineError {
+    let version = if version.is_empty() { String::new() } else { format!(", version={version}") };
+    EngineError::invalid(format!(
+        "plugin not found in the catalog: {name}{version}; register it with `conclave plugin register`"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let program = Program {
+            version: "v".into(),
+            command: "c".into(),
+            args: vec!["a".into()],
+            env: vec!["e".into()],
+            sha256: vec![7],
+            generation: 2,
+        };
+        assert_eq!(
+            Plugin { programs: vec![program], pin: "p".into() }.encode_to_vec(),
+            b"\x0a\x11\x0a\x01v\x12\x01c\x1a\x01a\x22\x01e\x2a\x01\x07\x30\x02\x12\x01p"
+        );
+    }
+}

@@ -30,6 +30,15 @@ impl Client {
     /// The request headers that engines can read.
     pub const HEADERS: &[&str] = &["content-type", "if-modified-since", "if-none-match"];
 
+    /// In a list of headers to collect, stands for all that a plugin's mount could pass through.
+    pub const ALL_HEADERS: &str = ":all";
+
+    /// The client's certificate chain in these headers. See [`Context::client_certificates`].
+    pub fn sent_certificates(headers: &Headers) -> Vec<Vec<u8>> {
+        let encoded = headers.get(CERTIFICATES).into_iter().flatten();
+        encoded.map_while(|text| BASE64_STANDARD.decode(text).ok()).collect()
+    }
+
     /// Adds the details to a request's headers.
     pub fn add_to(self, mut headers: Headers) -> Headers {
         for (name, value) in self.headers {
@@ -72,8 +81,7 @@ impl<'a> Context<'a> {
     /// The client's certificate chain in DER, leaf first; only for paths below `auth/`. The client has
     /// proved that it holds the leaf's key. **Nothing else is verified.**
     pub fn client_certificates(&self) -> Vec<Vec<u8>> {
-        let encoded = self.headers.and_then(|headers| headers.get(CERTIFICATES));
-        encoded.into_iter().flatten().map_while(|text| BASE64_STANDARD.decode(text).ok()).collect()
+        self.headers.map(Client::sent_certificates).unwrap_or_default()
     }
 
     /// Decodes a path parameter in either base64 alphabet, such as the request of an OCSP GET.

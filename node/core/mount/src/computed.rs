@@ -13,6 +13,8 @@ use crate::{EngineError, Workers};
 #[derive(Clone, Default)]
 pub struct Computed(Arc<Mutex<Vec<Box<dyn Any + Send>>>>, pub(crate) NamespaceNetwork);
 
+struct Acted;
+
 impl Computed {
     /// Runs `work` on a worker thread, unless an earlier attempt did so with an equal `key`.
     ///
@@ -38,6 +40,34 @@ impl Computed {
         let result = compute(workers, work).await??;
         self.all().push(Box::new((key, result.clone())));
         Ok(result)
+    }
+
+    /// Awaits `work`, which changes an external system, unless an earlier attempt did so for an
+    /// equal `key`. From then on, the request is not forwarded to another leader.
+    ///
+    /// # Errors
+    /// The error of `work`, in every attempt.
+    pub async fn act<K, T>(
+        &self,
+        key: K,
+        work: impl Future<Output = Result<T, EngineError>>,
+    ) -> Result<T, EngineError>
+    where
+        K: PartialEq + Send + 'static,
+        T: Clone + Send + 'static,
+    {
+        self.set_acted();
+        self.remember(key, work).await
+    }
+
+    /// Records that the request may have changed an external system.
+    pub fn set_acted(&self) {
+        self.all().push(Box::new(Acted));
+    }
+
+    /// Whether [`act`](Self::act) or [`set_acted`](Self::set_acted) was called.
+    pub fn has_acted(&self) -> bool {
+        self.all().iter().any(|one| one.is::<Acted>())
     }
 
     /// Awaits `work` unless an earlier attempt did so for an equal `key`. Errors are kept too.

@@ -98,6 +98,15 @@ impl Raw {
         Some(Self { status, body: encoded.body()?, headers: encoded.http_headers })
     }
 
+    /// Converts it to a response, even if it has other headers than [`Raw::HEADERS`].
+    ///
+    /// # Errors
+    /// It cannot be serialised.
+    pub fn into_unchecked_response(self) -> Result<Response, EngineError> {
+        let response = Response::json(&Encoded::new(&self.body, self.headers))?;
+        Ok(Response { status: Some(self.status), ..response })
+    }
+
     /// Encodes a binary body as the JSON object that [`Request::body`] holds.
     pub fn request_body(body: &[u8]) -> Bytes {
         serde_json::to_vec(&Encoded::new(body, Vec::new())).unwrap_or_default().into()
@@ -111,8 +120,7 @@ impl IntoResponse for Raw {
                 return Err(EngineError::internal(format!("invalid response header {name}")));
             }
         }
-        let response = Response::json(&Encoded::new(&self.body, self.headers))?;
-        Ok(Response { status: Some(self.status), ..response })
+        self.into_unchecked_response()
     }
 }
 

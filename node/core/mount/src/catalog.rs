@@ -1,5 +1,8 @@
 //! The records of the plugin catalog, and how a mount refers to one.
 
+use std::any::Any;
+
+use futures::future::BoxFuture;
 use prost::Message;
 
 use crate::{Class, EngineError, MountOptions};
@@ -119,6 +122,71 @@ impl std::fmt::Debug for Program {
         fields.field("version", &self.version).field("command", &self.command);
         fields.finish_non_exhaustive()
     }
+}
+
+/// What the catalog needs of a node's plugin host. Engines downcast it to run plugins.
+pub trait Launcher: Any + Send + Sync {
+    /// Checks a program's command, arguments and environment, and that its file exists.
+    ///
+    /// # Errors
+    /// `InvalidRequest`, naming the field.
+    fn validate(&self, program: &Program) -> Result<(), EngineError>;
+
+    /// Checks that this node can run the program's file, and that it has the registered SHA-256.
+    fn verify<'a>(&'a self, program: &'a Program) -> BoxFuture<'a, Result<(), EngineError>>;
+
+    /// Starts the program, checks its type, and returns the version that it reports, if any.
+    fn probe<'a>(
+        &'a self,
+        kind: PluginType,
+        name: &'a str,
+        program: &'a Program,
+    ) -> BoxFuture<'a, Result<String, EngineError>>;
+}
+
+/// The error of a node that runs no plugins.
+pub fn disabled() -> EngineError {
+    EngineError::invalid(
+        "plugin directory is not configured; set `plugin_directory` in the server configuration",
+    )
+}
+
+/// The Go module or package of a type that is built into Vault, but needs a plugin here.
+pub fn source(kind: PluginType, name: &str) -> Option<String> {
+    let path = match (kind, name) {
+        (PluginType::Auth, "alicloud" | "cf" | "kerberos" | "oci") => {
+            format!("vault-plugin-auth-{name}")
+        }
+        (PluginType::Auth, "pcf") => "vault-plugin-auth-cf".to_owned(),
+        (PluginType::Auth, "okta" | "radius") => {
+            format!("vault/builtin/credential/{name}/cmd/{name}")
+        }
+        (PluginType::Secret, "ad" | "alicloud" | "gcpkms" | "mongodbatlas" | "terraform") => {
+            format!("vault-plugin-secrets-{name}")
+        }
+        (PluginType::Secret, "consul" | "nomad" | "rabbitmq") => {
+            format!("vault/builtin/logical/{name}/cmd/{name}")
+        }
+        (PluginType::Database, _) => {
+            let database = name.strip_suffix("-database-plugin")?;
+            match database {
+                "cassandra" | "hana" | "influxdb" | "mssql" | "redshift" => {
+                    format!("vault/plugins/database/{database}/{name}")
+                }
+                "couchbase" | "elasticsearch" | "mongodbatlas" | "redis-elasticache"
+                | "snowflake" => format!("vault-plugin-database-{database}"),
+                _ => return None,
+            }
+        }
+        _ => return None,
+    };
+    Some(format!("github.com/hashicorp/{path}"))
+}
+
+/// Tells the operator how to add a type that has a [`source`].
+pub fn build_advice(kind: PluginType, name: &str) -> Option<String> {
+    let (source, kind) = (source(kind, name)?, kind.as_str());
+    Some(format!("build the plugin {source}, and register it as the {kind} plugin {name:?}"))
 }
 
 /// The error for a plugin that is not registered. Vault's clients match on its start.

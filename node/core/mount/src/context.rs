@@ -11,7 +11,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use prost::Message;
 use zeroize::Zeroizing;
 
-use crate::catalog::{Plugin, PluginType};
+use crate::catalog::{Launcher, Plugin, PluginType};
 use crate::identity::Rendered;
 use crate::storage::decode;
 use crate::workers::compute;
@@ -163,6 +163,11 @@ pub trait Host: Storage {
     /// As that function.
     fn refuse_on_copy(&self) -> Result<(), EngineError> {
         Ok(())
+    }
+
+    /// See [`Context::plugin_host`].
+    fn plugin_host(&self) -> Option<Arc<dyn Launcher>> {
+        None
     }
 
     /// See [`Context::plugin`].
@@ -472,6 +477,21 @@ impl<'a> Context<'a> {
     /// `InvalidRequest` on such a cluster.
     pub fn refuse_on_copy(&mut self) -> Result<(), EngineError> {
         self.backend.host().refuse_on_copy()
+    }
+
+    /// The IDs of the mount and its namespace.
+    pub fn mount_key(&mut self) -> MountKey {
+        self.backend.host().mount_key()
+    }
+
+    /// The path of the mount's namespace; empty for the root namespace.
+    pub fn namespace_path(&mut self) -> String {
+        self.backend.host().namespace_path()
+    }
+
+    /// The node's plugin host; `None` if it has no plugin directory.
+    pub fn plugin_host(&mut self) -> Option<Arc<dyn Launcher>> {
+        self.backend.host().plugin_host()
     }
 
     /// The catalog's record of an external plugin, which is empty if none is registered.

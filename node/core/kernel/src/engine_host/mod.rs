@@ -4,11 +4,12 @@ mod job_record;
 mod job_report;
 pub(crate) mod jobs;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_mount::catalog::{Plugin, PluginType};
+use conclave_mount::catalog::{Launcher, Plugin, PluginType};
 use conclave_mount::trash::Item;
 use conclave_mount::{
     Context, Entry, Host, JobFailure, ListPage, LoginDetails, MountKey, PendingIssue, Plan,
@@ -274,6 +275,10 @@ impl Host for MountHost<'_> {
 
     fn refuse_on_copy(&self) -> Result<(), Error> {
         if Pause::at(self.tx)?.is_copy() { Err(Pause::refusal()) } else { Ok(()) }
+    }
+
+    fn plugin_host(&self) -> Option<Arc<dyn Launcher>> {
+        self.kernel.engines.plugin_host.clone()
     }
 
     fn plugin(&mut self, kind: PluginType, name: &str) -> Result<Plugin, Error> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use conclave_mount::catalog::Launcher;
 use conclave_mount::{Class, Engine, Network, Offline, Workers};
 
 use super::record::MountRecord;
@@ -15,13 +16,22 @@ pub struct EngineRegistry {
     engines: BTreeMap<Class, BTreeMap<&'static str, Arc<dyn Engine>>>,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) key_workers: Option<Arc<dyn Workers>>,
+    /// Runs external plugins, if the node has a plugin directory.
+    pub plugin_host: Option<Arc<dyn Launcher>>,
+    /// The plugin names of the built-in database drivers, which the catalog lists.
+    pub database_drivers: Vec<&'static str>,
 }
 
 impl EngineRegistry {
     /// A registry of these engines, without network access.
     pub fn new(engines: Vec<Arc<dyn Engine>>) -> Self {
-        let mut registry =
-            Self { engines: BTreeMap::new(), network: Arc::new(Offline), key_workers: None };
+        let mut registry = Self {
+            engines: BTreeMap::new(),
+            network: Arc::new(Offline),
+            key_workers: None,
+            plugin_host: None,
+            database_drivers: Vec::new(),
+        };
         for engine in engines {
             registry.engines.entry(engine.class()).or_default().insert(engine.kind(), engine);
         }

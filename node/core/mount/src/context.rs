@@ -479,16 +479,6 @@ impl<'a> Context<'a> {
         self.backend.host().refuse_on_copy()
     }
 
-    /// The IDs of the mount and its namespace.
-    pub fn mount_key(&mut self) -> MountKey {
-        self.backend.host().mount_key()
-    }
-
-    /// The path of the mount's namespace; empty for the root namespace.
-    pub fn namespace_path(&mut self) -> String {
-        self.backend.host().namespace_path()
-    }
-
     /// The node's plugin host; `None` if it has no plugin directory.
     pub fn plugin_host(&mut self) -> Option<Arc<dyn Launcher>> {
         self.backend.host().plugin_host()

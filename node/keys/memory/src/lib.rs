@@ -1,7 +1,7 @@
 //! Protected memory for keys. This is the only crate of the node that contains `unsafe`.
 //!
 //! Each secret has its own pages. They are locked in RAM where the system allows it, excluded from
-//! core dumps, wiped in a forked child, and zeroed before they are unmapped. A page per secret is
+//! core dumps, wiped in a forked child, and zeroed when the secret is dropped. A page per secret is
 //! affordable because keys are few. The crate never knows what a secret is for.
 //!
 //! The types have no `Debug`, `Clone`, `PartialEq` or `Serialize`, so a secret cannot be printed,

@@ -5,11 +5,22 @@ use std::alloc::{Layout, handle_alloc_error};
 use std::ffi::c_void;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::mm::{MapFlags, ProtFlags};
 use zeroize::Zeroize;
 
 static ALLOCATIONS_UNLOCKED: AtomicU64 = AtomicU64::new(0);
+
+/// Single pages that are wiped and still locked. A new mapping takes five system calls, and a
+/// request to a namespace whose keys are not cached needs about ten mappings.
+static SPARE_PAGES: Mutex<Vec<Pages>> = Mutex::new(Vec::new());
+const SPARE_PAGES_MAX: usize = 64;
+const PAGE_BYTES_MIN: usize = 4096;
+
+fn spare_pages() -> MutexGuard<'static, Vec<Pages>> {
+    SPARE_PAGES.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The number of secrets that could not be locked in RAM since the process started.
 ///
@@ -19,10 +30,11 @@ pub fn allocations_unlocked() -> u64 {
     ALLOCATIONS_UNLOCKED.load(Ordering::Relaxed)
 }
 
-/// A private mapping that holds `len` zeroed bytes, wiped and unmapped on drop.
+/// A private mapping that holds `len` zeroed bytes, wiped on drop.
 pub(crate) struct Pages {
     start: NonNull<u8>,
     len: usize,
+    is_locked: bool,
 }
 
 // SAFETY: the mapping belongs to this value alone, and no method hands out interior mutability:
@@ -34,6 +46,12 @@ unsafe impl Sync for Pages {}
 impl Pages {
     /// Maps at least `len` bytes. Aborts if memory is exhausted, like any other allocation.
     pub(crate) fn new(len: usize) -> Self {
+        if len <= PAGE_BYTES_MIN
+            && let Some(mut spare) = spare_pages().pop()
+        {
+            spare.len = len;
+            return spare;
+        }
         // `mmap` rejects a length of 0, so an empty secret also takes a page.
         let mapped = len.max(1);
         // SAFETY: the address is chosen by the kernel (null), so no existing mapping is touched.
@@ -48,7 +66,7 @@ impl Pages {
         let Some(start) = mapping.ok().and_then(|start| NonNull::new(start.cast::<u8>())) else {
             handle_alloc_error(Layout::array::<u8>(mapped).unwrap_or(Layout::new::<u8>()));
         };
-        let pages = Self { start, len };
+        let mut pages = Self { start, len, is_locked: false };
         pages.lock();
         pages.advise();
         pages
@@ -56,10 +74,11 @@ impl Pages {
 
     /// Keeps the pages out of swap. A failure is counted rather than fatal, so a node with a low
     /// `RLIMIT_MEMLOCK` starts and reports it.
-    fn lock(&self) {
+    fn lock(&mut self) {
         // SAFETY: the range is the mapping made in `new`, which lives as long as `self`; locking
         // changes no byte of it.
-        if unsafe { rustix::mm::mlock(self.address(), self.mapped()) }.is_err() {
+        self.is_locked = unsafe { rustix::mm::mlock(self.address(), self.mapped()) }.is_ok();
+        if !self.is_locked {
             ALLOCATIONS_UNLOCKED.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -102,6 +121,14 @@ impl Pages {
 impl Drop for Pages {
     fn drop(&mut self) {
         self.as_mut_slice().zeroize();
+        if self.is_locked && self.len <= PAGE_BYTES_MIN {
+            let mut spare = spare_pages();
+            if spare.len() < SPARE_PAGES_MAX {
+                // The mapping passes to the new value. No byte beyond `len` was written.
+                spare.push(Self { start: self.start, len: 0, is_locked: true });
+                return;
+            }
+        }
         // SAFETY: this value owns the mapping, and every reference into it borrows from `self`, so
         // none is live. Unmapping also unlocks.
         let unmapped = unsafe { rustix::mm::munmap(self.address(), self.mapped()) };
@@ -150,6 +177,17 @@ mod tests {
         assert!(pages.as_slice().iter().all(|byte| *byte == 0));
         pages.as_mut_slice().fill(0xa5);
         assert_eq!(pages.as_slice(), [0xa5; 5000]);
+    }
+
+    #[test]
+    fn reused_pages_are_zeroed_and_distinct() {
+        for len in [PAGE_BYTES_MIN, 32, PAGE_BYTES_MIN] {
+            let mut all = Vec::from_iter((0..2 * SPARE_PAGES_MAX).map(|_| Pages::new(len)));
+            for pages in &mut all {
+                assert_eq!(pages.as_slice(), vec![0; len]);
+                pages.as_mut_slice().fill(0xa5);
+            }
+        }
     }
 
     #[test]

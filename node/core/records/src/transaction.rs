@@ -110,9 +110,7 @@ pub fn collect_rows(
     directory: &Path,
     found: &mut Vec<Path>,
 ) -> Result<(), Error> {
-    let limit = ROWS_MAX - found.len();
-    let page = tx.list(directory, None, limit).map_err(errors::from_barrier)?;
-    for name in page.names {
+    for name in some_names(tx, directory, ROWS_MAX - found.len())? {
         if found.len() >= ROWS_MAX {
             return Ok(());
         }
@@ -124,4 +122,20 @@ pub fn collect_rows(
         }
     }
     Ok(())
+}
+
+/// Whether a directory has children, at a cost that does not depend on their number. Only `false`
+/// is sure to be a condition of the commit, and to account for the transaction's own deletions.
+pub fn has_children(tx: &mut Transaction, directory: &Path) -> Result<bool, Error> {
+    Ok(!some_names(tx, directory, 1)?.is_empty())
+}
+
+/// Any `limit` children of a directory. A listing decrypts every name in order to sort them, so a
+/// larger directory is only scanned.
+fn some_names(tx: &mut Transaction, directory: &Path, limit: usize) -> Result<Vec<String>, Error> {
+    let scanned = tx.scan(directory, limit).map_err(errors::from_barrier)?;
+    if scanned.more {
+        return Ok(scanned.names);
+    }
+    Ok(tx.list(directory, None, limit).map_err(errors::from_barrier)?.names)
 }

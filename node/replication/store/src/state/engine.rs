@@ -94,6 +94,19 @@ pub trait StateEngine: Send + Sync + 'static {
     /// If the engine cannot write.
     fn flush(&self) -> Result<(), EngineError>;
 
+    /// Records the files' checksums for the next start. A later write only outdates that record.
+    ///
+    /// # Errors
+    /// If the engine cannot write.
+    fn close(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Whether opening the engine proved that its files were as [`StateEngine::close`] left them.
+    fn was_closed(&self) -> bool {
+        false
+    }
+
     /// Verifies about `bytes_max` of the engine's files, bypassing caches. Each call continues
     /// where the last one ended. An engine without files has nothing to verify.
     ///

@@ -107,7 +107,11 @@ impl Shared {
             memory.position.meta(memory.generation)
         };
         meta.closed_in_boot = Some(bytes::Bytes::copy_from_slice(&self.boot_id));
-        self.write_meta(&meta)
+        self.write_meta(&meta)?;
+        if let Err(error) = self.engine.close() {
+            tracing::warn!(%error, "the next start must check the whole state");
+        }
+        Ok(())
     }
 
     /// Writes and syncs only the metadata.

@@ -95,7 +95,7 @@ impl State {
     }
 
     /// Opens the state stored in `engine`. Verifies every record, unless the state was closed
-    /// cleanly during this boot of the machine. Resume applying after [`State::applied`].
+    /// cleanly and no reboot can have lost a write since. Resume applying after [`State::applied`].
     ///
     /// # Errors
     /// [`StateError::Damaged`] if the state is corrupt. Clear the engine, reopen it and rebuild.

@@ -17,8 +17,8 @@ use super::restore::Restore;
 use super::shared::{Position, Shared};
 use super::types::{StateConfig, StateError};
 
-/// Opens a state. Unless it was closed cleanly during this boot of the machine, every record is
-/// verified and the hash of all records is compared with the one in the metadata.
+/// Opens a state. Unless it was closed cleanly and no reboot can have lost a write since, every
+/// record is verified and the hash of all records is compared with the one in the metadata.
 pub(crate) fn open(
     engine: Arc<dyn StateEngine>,
     config: StateConfig,
@@ -34,7 +34,8 @@ pub(crate) fn open(
         return Ok(Shared::new(engine, config, boot_id, GENERATION_FIRST, position, garbage));
     };
     let (generation, mut position) = parse(&meta)?;
-    if meta.closed_in_boot.as_deref() != Some(&boot_id[..]) {
+    let is_complete = |boot: &[u8]| boot == boot_id || engine.was_closed();
+    if !meta.closed_in_boot.as_deref().is_some_and(is_complete) {
         scan(&*engine, generation, key::everything(), position.record_count, &position.hash)?;
         if let Some(restore) = &position.restore {
             recover_staged(&*engine, restore)?;

@@ -64,14 +64,20 @@ impl MemberStore {
             identities.boot_counter() == 0 || disk.open(LOG_MARK, Open::Existing).is_ok(),
             "{LOG_MARK} is missing, so this node's votes and acknowledged entries are unknown: {REJOIN_ADVICE}"
         );
-        let (log, writer) = open_log(disk, *boot_id)?;
+        // Each reads all of its files. The state's are usually cached, and the log's are not.
+        let (log, state) = std::thread::scope(|scope| {
+            let log = scope.spawn(|| open_log(disk, *boot_id));
+            let state = open_state(storage, *boot_id);
+            (log.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), state)
+        });
+        let (log, writer) = log?;
         let boot_counter = identities
             .begin_boot()
             .context("cannot update the boot counter; if the disk is full, free space")?;
         let snapshots =
             SnapshotStore::open(disk.clone()).context("the snapshots cannot be opened")?;
         let seen = HighWaterStore::open(disk.clone()).context("opening the peer progress file")?;
-        let state = open_state(storage, *boot_id)?;
+        let state = state?;
         let threads = Threads::start(ThreadParts {
             writer,
             state: state.clone(),

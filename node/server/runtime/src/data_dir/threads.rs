@@ -109,7 +109,8 @@ fn flush_until_stopped(state: &State, space: &Space, stopping: &AtomicBool, fail
             continue;
         }
         polls = 0;
-        while space.has_room_for_state() {
+        // Deleting a replaced state takes minutes, and the next start continues it.
+        while !stopping.load(Ordering::Acquire) && space.has_room_for_state() {
             let flushed = if all { state.flush() } else { state.flush_batch() };
             match flushed {
                 Ok(more) => {

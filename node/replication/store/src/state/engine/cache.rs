@@ -106,6 +106,14 @@ impl StateEngine for CachedEngine {
         self.engine.flush()
     }
 
+    fn close(&self) -> Result<(), EngineError> {
+        self.engine.close()
+    }
+
+    fn was_closed(&self) -> bool {
+        self.engine.was_closed()
+    }
+
     fn verify(&self, bytes_max: usize) -> Result<Verified, EngineError> {
         self.engine.verify(bytes_max)
     }

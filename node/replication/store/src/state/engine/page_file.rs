@@ -12,7 +12,9 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
-use rustix::fs::{Advice, fadvise};
+use ring::digest::{Context, Digest, SHA256};
+use rustix::fs::{Advice, SeekFrom, fadvise, seek};
+use rustix::io::Errno;
 
 use super::Verified;
 
@@ -119,6 +121,40 @@ impl PageFile {
         Ok(Verified::More)
     }
 
+    /// `SHA-256(length ‖ checksum of each page)`. Pages that have no checksum yet are read.
+    pub(super) fn digest(&self) -> io::Result<Digest> {
+        let _guard = self.write_lock();
+        let len = self.len()?;
+        self.resize(len);
+        let mut context = Context::new(&SHA256);
+        context.update(&len.to_be_bytes());
+        let mut buffer = vec![0; DIGEST_READ_BYTES];
+        for offset in (0..len).step_by(DIGEST_READ_BYTES) {
+            let end = len.min(offset + DIGEST_READ_BYTES as u64);
+            let pages = (offset / PAGE_BYTES) as usize..(end / PAGE_BYTES) as usize;
+            if self.checksums()[pages.clone()].iter().any(|sum| sum.load(Ordering::Relaxed) == 0) {
+                self.read_sparse(offset, &mut buffer[..(end - offset) as usize])?;
+            }
+            for checksum in &self.checksums()[pages] {
+                context.update(&checksum.load(Ordering::Relaxed).to_be_bytes());
+            }
+        }
+        Ok(context.finish())
+    }
+
+    /// Like [`Self::read`], but does not fill the page cache with the zeros of a hole.
+    fn read_sparse(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        let is_hole = match seek(&self.file, SeekFrom::Data(offset)) {
+            Ok(data) => data >= offset + out.len() as u64,
+            Err(error) => error == Errno::NXIO,
+        };
+        if !is_hole {
+            return self.read(offset, out);
+        }
+        out.fill(0);
+        self.compare(offset, out).map_or(Ok(()), |damage| Err(io::Error::other(damage)))
+    }
+
     pub(super) fn is_damaged(&self) -> bool {
         self.damaged.load(Ordering::Acquire)
     }
@@ -179,6 +215,7 @@ fn whole_pages(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])
 pub(super) const PAGE_BYTES: u64 = 4 << 10;
 /// Size of each read in [`PageFile::verify`], which blocks writes while it runs.
 const VERIFY_READ_BYTES: usize = 64 << 10;
+const DIGEST_READ_BYTES: usize = 256 << 10;
 
 #[cfg(test)]
 mod tests {

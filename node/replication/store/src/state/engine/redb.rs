@@ -10,14 +10,16 @@
 //! A snapshot and the Raft log can rebuild the state, so nothing relies on a sync. A killed process
 //! loses the buffered batches, which leaves the engine at an earlier batch boundary. After a
 //! machine crash, opening the state verifies every record against the stored hash of all records.
+//! After a clean shutdown, it only compares the files with the [`close_record`].
 
+mod close_record;
 mod stored_value;
 mod tree;
 mod value_log;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -28,6 +30,7 @@ pub(super) use self::tree::FILE;
 use self::tree::Tree;
 use self::value_log::ValueLog;
 use super::super::overlay::{bounds, successor};
+use super::page_file::PageFile;
 use super::{EngineError, StateEngine, Verified, Writes};
 
 /// A redb tree and a value log in one directory.
@@ -35,6 +38,9 @@ use super::{EngineError, StateEngine, Verified, Writes};
 /// Invariant: a buffered pair takes precedence over the tree, and neither points into a deleted
 /// segment. No lock that readers need is held while a file is written.
 pub(crate) struct RedbEngine {
+    directory: PathBuf,
+    /// Whether the files matched the close record when they were opened.
+    was_closed: bool,
     tree: Tree,
     values: ValueLog,
     buffered: RwLock<Pairs>,
@@ -73,25 +79,40 @@ impl RedbEngine {
     /// If the files are corrupt. Corrupt files can also make redb panic, so the caller must detect
     /// a crash during this call at the next start.
     pub(crate) fn open(directory: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
+        let file = Tree::open_file(directory)?;
+        let values = ValueLog::open(directory).map_err(failure)?;
+        // Even without a close record, this sequential read speeds up the random ones that follow.
+        let live_bytes = close_record::read(directory, &digests(&file, &values)?);
         let engine = Self {
-            tree: Tree::open(directory, cache_bytes)?,
-            values: ValueLog::open(directory).map_err(failure)?,
+            directory: directory.to_owned(),
+            was_closed: live_bytes.is_some(),
+            tree: Tree::open(file, cache_bytes, live_bytes.is_some())?,
+            values,
             buffered: RwLock::default(),
             writer: Mutex::default(),
             tree_verified: AtomicBool::new(false),
         };
-        let mut next = Some(Vec::new());
-        while let Some(from) = next {
-            let scan = engine.tree.scan(&from)?;
-            for (_, pointer) in &scan.pointers {
-                engine.live_value(*pointer)?;
-            }
-            let live = scan.pointers.into_iter().map(|(_, pointer)| pointer);
-            engine.values.update_live_bytes(live, &[]);
-            next = scan.next;
+        match live_bytes {
+            Some(live_bytes) => engine.values.set_live_bytes(live_bytes),
+            None => engine.check_values()?,
         }
         engine.values.remove_dead().map_err(failure)?;
         Ok(engine)
+    }
+
+    /// Verifies each value that the tree points to, and counts it as live.
+    fn check_values(&self) -> Result<(), EngineError> {
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            let scan = self.tree.scan(&from)?;
+            for (_, pointer) in &scan.pointers {
+                self.live_value(*pointer)?;
+            }
+            let live = scan.pointers.into_iter().map(|(_, pointer)| pointer);
+            self.values.update_live_bytes(live, &[]);
+            next = scan.next;
+        }
+        Ok(())
     }
 
     fn lookup(&self, key: &[u8]) -> Result<Option<StoredValue>, EngineError> {
@@ -294,6 +315,20 @@ impl StateEngine for RedbEngine {
         self.with_writer(|writer| self.commit(writer))
     }
 
+    fn close(&self) -> Result<(), EngineError> {
+        self.with_writer(|writer| {
+            self.commit(writer)?;
+            self.tree.save_allocator()?;
+            let digests = digests(&self.tree.file, &self.values)?;
+            close_record::write(&self.directory, &digests, &self.values.live_bytes())
+                .map_err(failure)
+        })
+    }
+
+    fn was_closed(&self) -> bool {
+        self.was_closed
+    }
+
     fn verify(&self, bytes_max: usize) -> Result<Verified, EngineError> {
         if !self.tree_verified.load(Ordering::Relaxed) {
             match self.tree.file.verify(bytes_max).map_err(failure)? {
@@ -315,7 +350,7 @@ impl StateEngine for RedbEngine {
             self.tree.clear()?;
             self.buffered_mut().clear();
             *writer = Writer::default();
-            self.values.reset_live_bytes();
+            self.values.set_live_bytes(std::iter::repeat(0));
             self.values.remove_dead().map_err(failure)
         })
     }
@@ -323,6 +358,13 @@ impl StateEngine for RedbEngine {
     fn size_bytes(&self) -> u64 {
         self.tree.file.allocated_bytes().unwrap_or(0) + self.values.bytes()
     }
+}
+
+/// The digests of all files, concatenated.
+fn digests(tree: &PageFile, values: &ValueLog) -> Result<Vec<u8>, EngineError> {
+    let mut digests = values.digests().map_err(failure)?;
+    digests.extend_from_slice(tree.digest().map_err(failure)?.as_ref());
+    Ok(digests)
 }
 
 fn open_or_create(path: &Path) -> std::io::Result<File> {

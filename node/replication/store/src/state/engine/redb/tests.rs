@@ -53,7 +53,8 @@ fn everything(engine: &RedbEngine) -> Model {
 /// The value log's segment files, oldest first.
 fn segments(directory: &TempDir) -> Vec<PathBuf> {
     let files = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
-    files.filter(|path| !path.ends_with(FILE)).collect::<BTreeSet<_>>().into_iter().collect()
+    let files = files.filter(|path| !path.ends_with(FILE) && !path.ends_with(close_record::FILE));
+    files.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 fn log_bytes(directory: &TempDir) -> u64 {
@@ -269,4 +270,58 @@ fn a_tree_with_the_old_layout_is_rejected() {
     transaction.commit().unwrap();
     drop(db);
     assert!(open(&directory).err().unwrap().to_string().contains("another version"));
+}
+
+#[test]
+fn only_a_clean_shutdown_skips_the_full_check() {
+    let (directory, mut rng, mut model) = (tempfile::tempdir().unwrap(), numbers(4), Model::new());
+    let (mut was_closed, mut live_bytes) = (false, Vec::new());
+    for closes in [true, true, false, true, true, false, false] {
+        let engine = open(&directory).unwrap();
+        assert_eq!((engine.was_closed(), engine.values.live_bytes()), (was_closed, live_bytes));
+        assert!(everything(&engine) == model);
+        (0..8).for_each(|_| write(&engine, &mut model, batch(&mut rng, 3_000)));
+        let ended = if closes { engine.close() } else { engine.flush() };
+        ended.unwrap();
+        (was_closed, live_bytes) = (closes, engine.values.live_bytes());
+    }
+}
+
+#[test]
+fn any_change_to_closed_files_causes_the_full_check() {
+    let flip = |path: &Path, _: &[u8]| {
+        let mut bytes = fs::read(path).unwrap();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        fs::write(path, bytes).unwrap();
+    };
+    let roll_back = |path: &Path, older: &[u8]| fs::write(path, older).unwrap();
+    let delete = |path: &Path, _: &[u8]| fs::remove_file(path).unwrap();
+    for name in [FILE, "0000000000.values", close_record::FILE] {
+        for damage in [flip, roll_back, delete] {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join(name);
+            let [older, _] = [0, 1].map(|number| {
+                let engine = open(&directory).unwrap();
+                engine.write(vec![(key(number), Some(value(number, 0, 10_000)))]).unwrap();
+                engine.close().unwrap();
+                fs::read(&path).unwrap()
+            });
+            damage(&path, &older);
+            match open(&directory) {
+                Ok(engine) => assert!(!engine.was_closed() && !name.ends_with("values"), "{name}"),
+                Err(_) => assert_ne!(name, close_record::FILE),
+            }
+        }
+    }
+}
+
+#[test]
+fn closing_does_not_hide_earlier_corruption() {
+    let directory = tempfile::tempdir().unwrap();
+    let (engine, first) = filled(&directory);
+    OpenOptions::new().write(true).open(first).unwrap().write_all_at(&[0xaa], 99).unwrap();
+    engine.close().unwrap();
+    drop(engine);
+    assert!(open(&directory).is_err());
 }

@@ -6,6 +6,7 @@
 
 use std::fs::File;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ pub(super) struct Tree {
     /// The table as of the last commit. Opening it for each read would cost more than the read.
     pairs: RwLock<Arc<Table>>,
     pub(super) file: Arc<PageFile>,
+    is_dropped: Arc<AtomicBool>,
 }
 
 type Table = ReadOnlyTable<&'static [u8], &'static [u8]>;
@@ -39,17 +41,26 @@ pub(super) struct PointerScan {
 }
 
 impl Tree {
-    /// Opens or creates the database in the existing `directory`, with a cache of up to
-    /// `cache_bytes`.
-    pub(super) fn open(directory: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
+    /// Opens or creates the tree's file in the existing `directory`, and locks it.
+    pub(super) fn open_file(directory: &Path) -> Result<PageFile, EngineError> {
         let file = open_or_create(&directory.join(FILE)).map_err(failure)?;
         lock(&file)?;
-        let file = Arc::new(PageFile::new(file).map_err(failure)?);
+        PageFile::new(file).map_err(failure)
+    }
+
+    /// Opens the database with a cache of up to `cache_bytes`. redb walks and checks the whole
+    /// tree, unless the caller has verified the file.
+    pub(super) fn open(
+        file: PageFile,
+        cache_bytes: u64,
+        is_verified: bool,
+    ) -> Result<Self, EngineError> {
+        let (file, is_dropped) = (Arc::new(file), Arc::new(AtomicBool::new(false)));
         let mut builder = Builder::new();
         builder.set_cache_size(usize::try_from(cache_bytes).unwrap_or(usize::MAX));
-        // Check even after a clean shutdown, because the file may have been corrupted since.
-        builder.set_check_integrity_on_open(true);
-        let db = builder.create_with_backend(Unsynced(Arc::clone(&file))).map_err(failure)?;
+        builder.set_check_integrity_on_open(!is_verified);
+        let backend = Unsynced { file: Arc::clone(&file), is_dropped: Arc::clone(&is_dropped) };
+        let db = builder.create_with_backend(backend).map_err(failure)?;
         let transaction = db.begin_write().map_err(failure)?;
         transaction.open_table(PAIRS).map_err(failure)?;
         if transaction.list_tables().map_err(failure)?.count() > 1 {
@@ -57,7 +68,7 @@ impl Tree {
         }
         transaction.commit().map_err(failure)?;
         let pairs = RwLock::new(Arc::new(newest(&db)?));
-        Ok(Self { db, pairs, file })
+        Ok(Self { db, pairs, file, is_dropped })
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<StoredValue>, EngineError> {
@@ -136,6 +147,13 @@ impl Tree {
         self.refresh_table()
     }
 
+    /// Stores which pages are free. Otherwise the next start must walk the tree to find out.
+    pub(super) fn save_allocator(&self) -> Result<(), EngineError> {
+        let mut transaction = self.db.begin_write().map_err(failure)?;
+        transaction.set_quick_repair(true);
+        transaction.commit().map_err(failure)
+    }
+
     fn pairs(&self) -> Arc<Table> {
         Arc::clone(&self.pairs.read().expect("the lock is not poisoned"))
     }
@@ -144,6 +162,14 @@ impl Tree {
         let newest = Arc::new(newest(&self.db)?);
         *self.pairs.write().expect("the lock is not poisoned") = newest;
         Ok(())
+    }
+}
+
+/// redb writes to its file when it is dropped, which would outdate the close record. Everything is
+/// committed, so the backend refuses those writes.
+impl Drop for Tree {
+    fn drop(&mut self) {
+        self.is_dropped.store(true, Ordering::Release);
     }
 }
 
@@ -166,19 +192,31 @@ fn newest(db: &Database) -> Result<Table, EngineError> {
 
 /// A redb backend that ignores syncs and leaves writeback to the kernel.
 #[derive(Debug)]
-struct Unsynced(Arc<PageFile>);
+struct Unsynced {
+    file: Arc<PageFile>,
+    is_dropped: Arc<AtomicBool>,
+}
+
+impl Unsynced {
+    fn writable(&self) -> std::io::Result<&PageFile> {
+        if self.is_dropped.load(Ordering::Acquire) {
+            return Err(std::io::Error::other("the tree is closed"));
+        }
+        Ok(&self.file)
+    }
+}
 
 impl StorageBackend for Unsynced {
     fn len(&self) -> Result<u64, BackendError> {
-        Ok(self.0.len()?)
+        Ok(self.file.len()?)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        Ok(self.0.read(offset, out)?)
+        Ok(self.file.read(offset, out)?)
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        Ok(self.0.set_len(len)?)
+        Ok(self.writable()?.set_len(len)?)
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
@@ -186,7 +224,7 @@ impl StorageBackend for Unsynced {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        Ok(self.0.write(offset, data)?)
+        Ok(self.writable()?.write(offset, data)?)
     }
 }
 
@@ -206,7 +244,7 @@ mod tests {
     #[test]
     fn pages_merge_when_pointers_replace_inline_values() {
         let directory = tempfile::tempdir().unwrap();
-        let tree = Tree::open(directory.path(), 1 << 20).unwrap();
+        let tree = Tree::open(Tree::open_file(directory.path()).unwrap(), 1 << 20, false).unwrap();
         let pages_with = |stored: StoredValue| {
             let pair = |number: u32| (number.to_be_bytes().to_vec(), Some(stored.clone()));
             assert_eq!(tree.write(&(0..2_000).map(pair).collect()).unwrap(), []);

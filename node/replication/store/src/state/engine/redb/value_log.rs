@@ -112,9 +112,26 @@ impl ValueLog {
         }
     }
 
-    /// Resets all live sizes, after the tree was cleared.
-    pub(super) fn reset_live_bytes(&self) {
-        self.segments().values().for_each(|segment| segment.live_bytes.store(0, Ordering::Relaxed));
+    /// The live size of each segment, oldest first.
+    pub(super) fn live_bytes(&self) -> Vec<u64> {
+        self.segments().values().map(|segment| load(&segment.live_bytes)).collect()
+    }
+
+    /// Replaces the live size of each segment, oldest first.
+    pub(super) fn set_live_bytes(&self, sizes: impl IntoIterator<Item = u64>) {
+        for (segment, bytes) in self.segments().values().zip(sizes) {
+            segment.live_bytes.store(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// The number and the [digest](PageFile::digest) of each segment, concatenated.
+    pub(super) fn digests(&self) -> io::Result<Vec<u8>> {
+        let mut digests = Vec::new();
+        for (number, segment) in self.segments().iter() {
+            digests.extend(number.to_be_bytes());
+            digests.extend_from_slice(segment.file.digest()?.as_ref());
+        }
+        Ok(digests)
     }
 
     /// Deletes the closed segments that have no live value. **The live sizes must include every

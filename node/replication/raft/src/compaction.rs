@@ -5,14 +5,18 @@
 //! after its snapshot transfer (see [`crate::log_retention`]). This task therefore triggers both
 //! steps. openraft never purges entries that no stored snapshot covers.
 
+use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::future::select;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::log_retention::{LAGGING_ENTRIES, LogStatus};
 use crate::node::Node;
-use crate::{Readiness, blocking};
+use crate::{Readiness, blocking, snapshot};
 
 /// A snapshot up to this size is cheap, so only the entry count decides when it is rebuilt.
 const SMALL_SNAPSHOT_BYTES: u64 = 4 * 1024 * 1024;
@@ -32,6 +36,8 @@ const ENTRIES_FACTOR_MAX: u64 = 64;
 const BYTES_PER_ENTRY: u64 = 4 * 1024;
 /// Under [`Urgency::Deferred`], a large snapshot's byte and entry thresholds grow by this factor.
 const DEFERRAL_FACTOR: u64 = 4;
+/// The pause after a failed attempt to replace a corrupt snapshot.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Checks at every heartbeat interval whether to build a snapshot or purge the log.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
@@ -39,12 +45,34 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
         entries_min: node.config.snapshot_entries,
         ..SnapshotSchedule::default()
     };
+    select(pin!(node.flags.stopped()), pin!(verify_snapshot(&node))).await;
     let mut requested = None;
     while !node.flags.stopping() {
         node.pause(node.config.heartbeat).await;
         build_if_due(&node, &mut schedule).await;
         purge(&node, &mut requested).await;
     }
+}
+
+/// Returns once a verified snapshot covers the one that openraft started with. Start-up does not
+/// wait for a large one to be verified, but no entry may be purged before it is.
+async fn verify_snapshot<R: AsyncRuntime>(node: &Node<R>) {
+    let Some(index) = node.metrics.borrow_watched().snapshot.map(|id| id.index) else { return };
+    while let Err(error) = replace_if_corrupt(node, index).await {
+        tracing::warn!(%error, "a damaged snapshot cannot be replaced yet");
+        node.pause(REPAIR_INTERVAL).await;
+    }
+}
+
+async fn replace_if_corrupt<R: AsyncRuntime>(node: &Node<R>, index: u64) -> io::Result<()> {
+    let snapshots = node.snapshots.clone();
+    let intact = blocking::run::<R, _>(move || snapshots.latest()).await?.ok().flatten();
+    if intact.and_then(|reader| reader.header().last_log_id).is_some_and(|id| id.index >= index) {
+        return Ok(());
+    }
+    let export = node.state.export().map_err(io::Error::other)?;
+    let (snapshots, cluster_id) = (node.snapshots.clone(), node.config.cluster_id.clone());
+    blocking::run::<R, _>(move || snapshot::save(&snapshots, export, &cluster_id)).await?.map(drop)
 }
 
 async fn build_if_due<R: AsyncRuntime>(node: &Node<R>, schedule: &mut SnapshotSchedule) {

@@ -35,7 +35,7 @@ use conclave_proto::v1::entry::Payload;
 use conclave_store::high_water::HighWaterStore;
 use conclave_store::identity::QuarantineReason;
 use conclave_store::log::Log;
-use conclave_store::snapshot::SnapshotStore;
+use conclave_store::snapshot::{SnapshotError, SnapshotReader, SnapshotStore};
 use conclave_store::state::State;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -146,7 +146,7 @@ impl StartupHandshake {
         let permit = self.shared.transfers.clone().try_acquire_owned();
         let permit = permit
             .map_err(|_| refused("too many snapshot transfers are in progress".to_owned()))?;
-        let newest = self.shared.snapshots.latest().map_err(|error| refused(error.to_string()))?;
+        let newest = self.shared.newest_snapshot().map_err(|error| refused(error.to_string()))?;
         let reader = newest.ok_or_else(|| refused("it has no snapshot".to_owned()))?;
         // The transport authorized the peer against the state's membership, which may be lost or
         // older than the snapshot's.
@@ -164,7 +164,7 @@ impl StartupHandshake {
     /// caller should then trigger a snapshot, because an idle cluster would never build one.
     #[must_use]
     pub fn needs_new_snapshot(&self, request: &v1::FetchSnapshotRequest) -> bool {
-        let newest = self.shared.snapshots.latest().ok().flatten();
+        let newest = self.shared.newest_snapshot().ok().flatten();
         let stored = newest.and_then(|reader| reader.header().last_log_id);
         let reaches = |id: Option<v1::LogId>| id.is_some_and(|id| id.index >= request.reach_index);
         !reaches(stored) && reaches(self.shared.state.applied_id())
@@ -255,6 +255,13 @@ impl Shared {
             durable: ends.into_iter().flatten().max_by_key(|id| (id.index, id.term)),
         };
         v1::GreetRequest { own: Some(own), epoch: applied.epoch.max(1) }
+    }
+
+    fn newest_snapshot(&self) -> Result<Option<SnapshotReader>, SnapshotError> {
+        match self.snapshots.unverified_behind(&self.state) {
+            None => self.snapshots.latest(),
+            found => Ok(found),
+        }
     }
 
     fn on_disk(&self) -> OnDisk<'_> {

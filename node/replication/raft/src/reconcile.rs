@@ -40,7 +40,8 @@ pub(crate) async fn run<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts)
 
 /// Imports the latest snapshot if it is newer than the state.
 async fn use_newest_snapshot<R: AsyncRuntime>(parts: &RaftParts) -> io::Result<()> {
-    if let Newest::Snapshot(reader) = newest::<R>(parts).await?
+    if parts.snapshots.unverified_behind(&parts.state).is_none()
+        && let Newest::Snapshot(reader) = newest::<R>(parts).await?
         && is_newer(&reader, applied(parts).as_ref())
     {
         import::<R>(parts, reader).await?;
@@ -159,7 +160,7 @@ async fn ensure_snapshot<R: AsyncRuntime>(
     parts: &RaftParts,
 ) -> io::Result<()> {
     let Some(purged) = parts.log.state().purged else { return Ok(()) };
-    if let Newest::Snapshot(reader) = newest::<R>(parts).await?
+    if let Newest::Snapshot(reader) = snapshot::current::<R>(&parts.snapshots, &parts.state).await?
         && reader.header().last_log_id.is_some_and(|id| id.index >= purged.index)
     {
         return Ok(());

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use conclave_proto::v1;
 use conclave_proto::v1::snapshot_part::Part;
-use conclave_store::snapshot::{SnapshotError, SnapshotReader, SnapshotStore};
+use conclave_store::snapshot::{Newest, SnapshotError, SnapshotReader, SnapshotStore};
 use conclave_store::state::{Export, State, StateError};
 use futures::StreamExt;
 use openraft::{AsyncRuntime, RaftSnapshotBuilder};
@@ -33,6 +33,19 @@ impl StoredSnapshot {
         let meta = decode::snapshot_meta(reader.header()).map_err(io::Error::other)?;
         Ok(Snapshot { meta, snapshot: StoredSnapshot(reader) })
     }
+}
+
+/// The newest snapshot, which [`crate::compaction`] may not have verified yet. It must not be
+/// imported.
+pub(crate) async fn current<R: AsyncRuntime>(
+    snapshots: &SnapshotStore,
+    state: &State,
+) -> io::Result<Newest> {
+    if let Some(reader) = snapshots.unverified_behind(state) {
+        return Ok(Newest::Snapshot(reader));
+    }
+    let snapshots = snapshots.clone();
+    blocking::run::<R, _>(move || snapshots.newest()).await?.map_err(io::Error::other)
 }
 
 /// Streams a snapshot to a peer that requested it. `permit` is held until the stream ends.

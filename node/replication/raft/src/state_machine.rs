@@ -18,7 +18,7 @@ use crate::cluster_time::ClusterTime;
 use crate::convert::{decode, encode};
 use crate::epoch::Epoch;
 use crate::progress::Progress;
-use crate::snapshot::{Snapshot, SnapshotBuilder, StoredSnapshot, import, save};
+use crate::snapshot::{Snapshot, SnapshotBuilder, StoredSnapshot, current, import, save};
 use crate::types::{Applied, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The pause after each entry while the storage engine has a large write backlog.
@@ -134,10 +134,9 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
     /// Returns a snapshot that covers the purged entries, and builds one if those on disk are
     /// corrupt. openraft would resend an older snapshot forever, and would stop if there were none.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let snapshots = self.snapshots.clone();
-        let newest = blocking::run::<R, _>(move || snapshots.newest()).await?;
+        let newest = current::<R>(&self.snapshots, &self.state).await?;
         let purged = self.log.state().purged.map_or(0, |id| id.index);
-        match newest.map_err(io::Error::other)? {
+        match newest {
             Newest::Snapshot(reader)
                 if reader.header().last_log_id.is_some_and(|id| id.index >= purged) =>
             {

@@ -176,7 +176,8 @@ impl Participant {
     /// # Errors
     /// As [`read_position`].
     pub fn stored_position(&self) -> io::Result<v1::ReplicaPosition> {
-        let snapshot = self.parts.snapshots.latest().ok().flatten();
+        let snapshot = self.parts.snapshots.unverified_behind(&self.parts.state);
+        let snapshot = snapshot.or_else(|| self.parts.snapshots.latest().ok().flatten());
         let header = snapshot.map(|reader| reader.header().clone());
         let mut position = read_position(&self.parts.log, &self.parts.state, header)?;
         position.term = position.term.max(self.highest_term());

@@ -317,3 +317,28 @@ fn a_restoring_node_with_corrupt_snapshots_fetches_one() {
         assert!(cluster.nodes[&id].state.is_restoring());
     });
 }
+
+/// Start-up does not verify a large snapshot that the state does not need.
+#[test]
+fn a_large_corrupt_snapshot_is_replaced_after_start_up() {
+    simulate(1_050, async |mut cluster| {
+        (cluster.snapshot_entries, cluster.keep_entries) = (40, 10);
+        cluster.form(1).await;
+        write_large(&cluster, 40).await;
+        cluster.sleep(Duration::from_secs(2)).await;
+        assert!(purged(&cluster, 1) > 0);
+        let state = cluster.nodes[&1].state.clone();
+        cluster.stop(1).await;
+        assert!(corrupt(&cluster.disk(1)) > 0, "it had a snapshot");
+        let opened = open_with(&mut cluster, 1, state);
+        assert!(opened.parts.snapshots.unverified_behind(&opened.parts.state).is_some());
+        cluster.start_opened(opened).await.expect("it starts");
+        cluster.sleep(Duration::from_secs(2)).await;
+
+        // This restart loses the state, so it needs the new snapshot.
+        cluster.stop(1).await;
+        cluster.start(1).await.set_readiness(Readiness::Ready);
+        cluster.write("a", "1").await;
+        assert!(cluster.read(1, "k0").await.is_some());
+    });
+}

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 
 use crate::disk::{Disk, Open};
-use crate::state::{Export, StateError};
+use crate::state::{Export, State, StateError};
 use crate::v1::SnapshotHeader;
 use verifier::ChunkVerifier;
 use writer::SnapshotWriter;
@@ -32,6 +32,8 @@ use writer::SnapshotWriter;
 const DIRECTORY: &str = "snapshots";
 const SUFFIX: &str = ".snapshot";
 const DAMAGED_SUFFIX: &str = ".damaged";
+/// A smaller snapshot is verified in a few milliseconds.
+const UNVERIFIED_BYTES_MIN: u64 = 4 << 20;
 /// How many of the newest snapshots are kept.
 pub const SNAPSHOTS_KEPT: usize = 2;
 
@@ -88,6 +90,8 @@ struct Catalogue {
     names: BTreeSet<Name>,
     /// Snapshots that this process has written or fully verified.
     verified: BTreeSet<Name>,
+    /// Whether a reader has found corruption.
+    is_distrusted: bool,
     /// Paths of corrupt snapshots that were moved aside.
     damaged: Vec<String>,
     next_sequence: u64,
@@ -205,6 +209,27 @@ impl SnapshotStore {
         }
     }
 
+    /// The newest snapshot with only its header checked, if it is large and `state` already has
+    /// all its entries. A starting node then need not wait until the whole file is verified.
+    ///
+    /// The reader still checks each chunk, so the snapshot can be sent to a peer. **Use
+    /// [`SnapshotStore::latest`] before importing it or purging the log.**
+    #[must_use]
+    pub fn unverified_behind(&self, state: &State) -> Option<SnapshotReader> {
+        let name = {
+            let catalogue = self.catalogue();
+            catalogue.names.last().copied().filter(|_| !catalogue.is_distrusted)?
+        };
+        let file = self.disk.open(&name.path(), Open::Existing).ok()?;
+        let reader = SnapshotReader::open(file, &name.path()).ok()?;
+        let (last, applied) = (reader.header().last_log_id?, state.applied_id()?);
+        // During a restore, the state could not replace a snapshot that turns out to be corrupt.
+        let is_behind =
+            last.index <= applied.index && last.term <= applied.term && !state.is_restoring();
+        let is_large = reader.file_bytes().ok()? >= UNVERIFIED_BYTES_MIN;
+        (is_behind && is_large && last.index == name.index).then_some(reader)
+    }
+
     /// The headers of corrupt snapshots that are still readable. Use them only as a hint about the
     /// cluster's membership.
     #[must_use]
@@ -219,7 +244,9 @@ impl SnapshotStore {
     /// Makes [`SnapshotStore::latest`] verify the files again. Call it after a reader has found
     /// corruption.
     pub fn distrust(&self) {
-        self.catalogue().verified.clear();
+        let mut catalogue = self.catalogue();
+        catalogue.verified.clear();
+        catalogue.is_distrusted = true;
     }
 
     /// Paths of corrupt snapshots that were moved aside. Storing a new snapshot deletes them.

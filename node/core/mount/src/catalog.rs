@@ -19,6 +19,9 @@ pub const NAME_OPTION: &str = "plugin_name";
 /// The mount option with the configured version. Clients can neither see nor set it.
 pub const VERSION_OPTION: &str = "plugin_version";
 
+/// The configured version that selects whichever registered version is the newest.
+pub const LATEST: &str = "latest";
+
 /// The plugin name and version in the options of a mount of type [`MOUNT_KIND`].
 pub fn reference(options: &MountOptions) -> (&str, &str) {
     let option = |name: &str| options.get(name).map_or("", String::as_str);
@@ -80,7 +83,11 @@ impl Plugin {
 
     /// The program that serves a mount or connection that is configured with `version`.
     pub fn resolve(&self, version: &str) -> Option<&Program> {
-        self.get(if self.pin.is_empty() { version } else { &self.pin })
+        match (self.pin.as_str(), version) {
+            ("", LATEST) => self.programs.last(),
+            ("", _) => self.get(version),
+            (pin, _) => self.get(pin),
+        }
     }
 
     /// The program for a new mount or connection that specifies no version: the pinned one, the

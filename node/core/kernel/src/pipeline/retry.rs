@@ -38,8 +38,13 @@ pub(super) async fn until_done(run: &Execution<'_>) -> Result<Outcome, Error> {
         if let Some(MountUse::Changes(namespace)) = lock.mount_use {
             run.kernel.mount_holds.wait(namespace).await;
         }
+        let was_write = run.audit.is_write();
         if let Some(outcome) = finished(attempt(run, Start::Confirmed(point), &mut lock).await)? {
             return Ok(outcome);
+        }
+        if !was_write && run.audit.is_write() && lock.is_concurrent {
+            // A read that restarts as a write has had no conflict.
+            continue;
         }
         // After a conflict, take the path lock even if the route allows concurrent writes.
         lock.acquire(run).await?;
@@ -67,6 +72,8 @@ pub(super) fn finished<T>(result: Result<T, Interrupt>) -> Result<Option<T>, Err
 #[derive(Default)]
 pub(super) struct WriteLock<'a> {
     path: Option<PathGuard<'a>>,
+    /// Whether the route needs the lock only after a conflict.
+    is_concurrent: bool,
     /// The path of a system write's namespace.
     namespace: Option<String>,
     namespace_guard: Option<PathGuard<'a>>,
@@ -97,7 +104,8 @@ impl<'a> WriteLock<'a> {
             // Later attempts wait before they start.
             has_waited = run.kernel.mount_holds.wait(id).await;
         }
-        if target.access(operation) == Access::Write && !target.is_concurrent() {
+        self.is_concurrent = target.is_concurrent();
+        if target.access(operation) == Access::Write && !self.is_concurrent {
             has_waited |= self.acquire(run).await?;
             let is_system = matches!(target, Target::System { .. });
             if is_system && target.writes_rows(operation) && self.namespace.is_none() {

@@ -15,6 +15,7 @@ use conclave_mount::{
     Client, Context, Issued, IssuedLogin, Json, Lease, Login, NewLease, Renewal, Reply, Router,
     TokenFields, get, post,
 };
+use futures::FutureExt;
 use serde_json::{Value, json};
 
 thread_local! {
@@ -62,6 +63,11 @@ async fn rotate(mut cx: Context<'_>) -> Result<(), Error> {
     cx.effect("rotate")
 }
 
+async fn certify(mut cx: Context<'_>) -> Result<Reply<Value>, Error> {
+    cx.will_write()?;
+    Ok(Reply::new(&json!({}))?.with_lease(NewLease::default()))
+}
+
 async fn report(mut cx: Context<'_>) -> Result<(), Error> {
     cx.set_reply(&"rotated")
 }
@@ -71,6 +77,8 @@ fn bench() -> Bench {
         post("creds/:name", "Issue.", issue),
         get("token", "Sign.", token),
         get("rotate", "Rotate.", rotate),
+        post("concurrent", "Issue.", certify).read_only().concurrent(),
+        post("serial", "Issue.", certify).read_only(),
     ];
     let engine = Router::secrets("e").serving(routes).on_revoke(revoke).job("rotate", report);
     let routes = [post("login", "Log in.", login).public(), get("team", "Render.", team).head()];
@@ -84,6 +92,19 @@ fn bench() -> Bench {
 #[test]
 fn a_read_restarts_as_a_write_and_returns_the_reply_of_its_job() {
     assert_eq!(bench().read("e/rotate").unwrap(), "rotated");
+}
+
+#[test]
+fn a_concurrent_route_takes_no_lock_when_it_restarts_as_a_write() {
+    let bench = bench();
+    for (path, expected) in [("e/concurrent", Some(true)), ("e/serial", None)] {
+        let request = bench.request(Operation::Write, path, b"");
+        bench.ledger.faults.lock().unwrap().hang_commit = true;
+        let mut first = Box::pin(bench.core.handle(&request));
+        assert!(first.as_mut().now_or_never().is_none());
+        let second = bench.core.handle(&request).now_or_never();
+        assert_eq!(second.map(|result| result.is_ok()), expected, "{path}");
+    }
 }
 
 #[test]

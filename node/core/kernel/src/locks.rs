@@ -87,6 +87,23 @@ impl PathLocks {
         self.acquire(format!("/{path}").into()).await
     }
 
+    /// Waits until the earlier failed logins of a user are counted. A login that has failed holds
+    /// the lock in turn, so that concurrent guesses cannot exceed the lockout threshold.
+    pub(crate) async fn lock_login(
+        &self,
+        user: u128,
+        has_failed: bool,
+    ) -> Result<Option<PathGuard<'_>>, Error> {
+        // No namespace's path starts with a slash.
+        let key = format!("//{user:x}");
+        let is_needed = has_failed
+            || self.queues.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&key);
+        if !is_needed {
+            return Ok(None);
+        }
+        Ok(Some(self.acquire(key.into()).await?).filter(|_| has_failed))
+    }
+
     async fn acquire<'a>(&'a self, path: Cow<'a, str>) -> Result<PathGuard<'a>, Error> {
         let waiter = self.enter(path)?;
         if let Ok(permit) = waiter.semaphore.clone().try_acquire_owned() {

@@ -24,7 +24,7 @@ impl Engines {
         Ok(Self {
             storage_engines: plugins.storage_engines.unwrap_or(default_storage_engines),
             other_engines: plugins.engines.clone(),
-            workers: WorkerThreads::start().context("starting the worker threads")?,
+            workers: WorkerThreads::start_on_all_cores().context("starting the worker threads")?,
             key_workers: WorkerThreads::start().context("starting the key generation threads")?,
             network,
         })

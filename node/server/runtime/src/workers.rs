@@ -47,8 +47,18 @@ impl WorkerThreads {
     /// # Errors
     /// The operating system refuses a thread.
     pub fn start() -> io::Result<Self> {
-        let pool = |priority| Pool::start(tenant_share(), priority).map(Arc::new);
-        Ok(Self { root: pool(Priority::Same)?, tenants: pool(Priority::Lower)? })
+        Self::start_with(tenant_share(), Priority::Same)
+    }
+
+    /// Like [`Self::start`], but a namespace may occupy every core. Even the root namespace's
+    /// threads therefore yield to those that serve requests.
+    pub(crate) fn start_on_all_cores() -> io::Result<Self> {
+        Self::start_with(cores(), Priority::Reduced)
+    }
+
+    fn start_with(share: usize, root: Priority) -> io::Result<Self> {
+        let pool = |priority| Pool::start(share, priority).map(Arc::new);
+        Ok(Self { root: pool(root)?, tenants: pool(Priority::Lower)? })
     }
 }
 
@@ -92,12 +102,11 @@ const JOBS: &str = "";
 
 #[cfg(test)]
 mod tests {
-    use std::sync::RwLock;
     use std::sync::mpsc::{Receiver, channel};
+    use std::sync::{Barrier, RwLock};
 
     use rustix::process::getpriority_process;
 
-    use super::pool::NICENESS;
     use super::queue::WAITING_MAX;
     use super::*;
 
@@ -133,7 +142,8 @@ mod tests {
             offer(&workers, ("a/", hangup.clone()), move || drop(gate.read()))
         };
         let backlog = Vec::from_iter(std::iter::from_fn(blocked));
-        assert!((WAITING_MAX..=WAITING_MAX + tenant_share()).contains(&backlog.len()));
+        let waiting = WAITING_MAX * tenant_share();
+        assert!((waiting..=waiting + tenant_share()).contains(&backlog.len()));
         for other in ["", "a/child/", "b/"] {
             assert_eq!(offer(&workers, (other, Hangup::default()), || 7).unwrap().recv(), Ok(7));
         }
@@ -143,10 +153,28 @@ mod tests {
     }
 
     #[test]
+    fn one_namespace_can_use_all_cores_below_the_priority_of_requests() {
+        let workers = WorkerThreads::start_on_all_cores().unwrap();
+        for (namespace, lowered) in [("", 5), ("a/", 10)] {
+            let all_running = Arc::new(Barrier::new(cores()));
+            let results = vec![all_running; cores()].into_iter().map(|all_running| {
+                offer(&workers, (namespace, Hangup::default()), move || {
+                    all_running.wait();
+                    getpriority_process(None).unwrap()
+                })
+            });
+            let expected = (getpriority_process(None).unwrap() + lowered).min(19);
+            for result in Vec::from_iter(results) {
+                assert_eq!(result.unwrap().recv(), Ok(expected));
+            }
+        }
+    }
+
+    #[test]
     fn only_tenants_work_at_a_lower_priority() {
         let (workers, niceness) = (WorkerThreads::start().unwrap(), || getpriority_process(None));
         let of = |namespace| offer(&workers, (namespace, Hangup::default()), niceness).unwrap();
-        assert_eq!(of("a/").recv().unwrap(), niceness().map(|own| (own + NICENESS).min(19)));
+        assert_eq!(of("a/").recv().unwrap(), niceness().map(|own| (own + 10).min(19)));
         assert_eq!(of("").recv().unwrap(), niceness());
     }
 }

@@ -38,7 +38,9 @@ use record::UserRecord;
 static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     let user = "Create, update, read or delete a user. The password is never returned.";
     Router::auth("userpass").on_unknown_path(|path| crate::unknown_path(path == "users")).serving([
-        post("login/:user", "Log in with a username and password.", login::log_in).public(),
+        post("login/:user", "Log in with a username and password.", login::log_in)
+            .public()
+            .concurrent(),
         list("users/", "List users.", users::list),
         get("users/:user", user, users::read),
         post("users/:user", user, users::write).creates("users/:user"),

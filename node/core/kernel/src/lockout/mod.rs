@@ -99,6 +99,11 @@ impl LoginName {
         Some(Self { bucket, key, accessor: mount.accessor.clone(), name: cut(name), settings })
     }
 
+    /// Identifies the name and its mount.
+    pub(crate) fn id(&self) -> u128 {
+        u128::from_be_bytes(self.key)
+    }
+
     pub(crate) fn is_locked_out(&self, tx: &mut Transaction, now_ms: u64) -> Result<bool, Error> {
         Ok(load(tx, self.bucket)?.is_locked_out(self, now_ms))
     }

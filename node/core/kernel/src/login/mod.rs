@@ -55,6 +55,12 @@ pub(crate) async fn conclude(
 ) -> Result<Response, Error> {
     let LoginAttempt { kernel, call, mount } = attempt;
     let mut login_name = name.and_then(|name| LoginName::new(kernel, mount, name));
+    let _lock = match &login_name {
+        Some(name) if call.audit.local().is_none() => {
+            kernel.path_locks.lock_login(name.id(), engine_response.is_err()).await?
+        }
+        _ => None,
+    };
     let mut locked_out = match &login_name {
         Some(login_name) => is_locked_out(kernel, login_name, call.now_ms, tx)?,
         None => false,

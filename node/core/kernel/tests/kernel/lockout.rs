@@ -12,6 +12,7 @@ use conclave_kernel::{Error, ErrorCode, Operation, Settings};
 use conclave_mount::{
     Class, Engine, EngineError, Login, MountOptions, Request, Response, Route, Storage,
 };
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
@@ -48,7 +49,7 @@ impl Engine for PasswordAuth {
 
     fn routes(&self, _: &MountOptions) -> &'static [Route] {
         const ROUTES: &[Route] =
-            &[Route::new("login/:name", &[Operation::Write], "Logs in.").public()];
+            &[Route::new("login/:name", &[Operation::Write], "Logs in.").public().concurrent()];
         ROUTES
     }
 
@@ -330,6 +331,24 @@ fn a_login_that_races_with_the_last_failure_is_refused() {
 }
 
 /// The quota is checked before the password.
+#[test]
+fn concurrent_logins_wait_only_until_a_failure_of_their_user_is_counted() {
+    for (password, waits) in [("right", false), ("wrong", true)] {
+        let method = Arc::<PasswordAuth>::default();
+        let bench = bench_with(method.clone());
+        let requests = [password, "right"].map(|password| {
+            let body = json!({"password": password});
+            bench.request_as(None, Operation::Write, "auth/password/login/bob", &body)
+        });
+        let [mut first, mut second] = requests.each_ref().map(|it| Box::pin(bench.core.handle(it)));
+        bench.ledger.faults.lock().unwrap().hang_commit = true;
+        assert!(first.as_mut().now_or_never().is_none());
+        assert_eq!(second.as_mut().now_or_never().is_none(), waits);
+        assert_eq!(method.hashes.load(Ordering::Relaxed), 2);
+        assert!(log_in(&bench, "anna", "right").unwrap());
+    }
+}
+
 #[test]
 fn a_rate_quota_can_apply_to_one_login_name() {
     let bench = bench();

@@ -12,11 +12,15 @@ pub(super) type Work = Box<dyn FnOnce() + Send>;
 /// empty.
 pub(super) struct Pool(Arc<Shared>);
 
-/// The OS scheduling priority of a pool's threads, relative to the async runtime's threads.
+/// The OS scheduling priority of a pool's threads, relative to the async runtime's threads. Each
+/// value is added to the process's nice value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
-    Same,
-    Lower,
+    Same = 0,
+    /// A quarter of a busy core.
+    Reduced = 5,
+    /// A tenth of a busy core, so the thread is never starved.
+    Lower = 10,
 }
 
 struct Shared {
@@ -80,8 +84,8 @@ impl Drop for Pool {
 
 impl Shared {
     fn serve(&self) {
-        if self.priority == Priority::Lower
-            && let Err(error) = lower_priority()
+        if self.priority != Priority::Same
+            && let Err(error) = lower_priority(self.priority)
         {
             tracing::warn!(%error, "cannot lower the priority of a worker thread");
         }
@@ -106,12 +110,9 @@ impl Shared {
     }
 }
 
-/// Sets the calling thread's nice value to the main thread's plus [`NICENESS`]. On Linux, each
+/// Sets the calling thread's nice value to the main thread's plus `priority`. On Linux, each
 /// thread has its own value, and the process ID selects the main thread.
-fn lower_priority() -> rustix::io::Result<()> {
+fn lower_priority(priority: Priority) -> rustix::io::Result<()> {
     use rustix::process::{getpid, getpriority_process, setpriority_process};
-    setpriority_process(None, getpriority_process(Some(getpid()))? + NICENESS)
+    setpriority_process(None, getpriority_process(Some(getpid()))? + priority as i32)
 }
-
-/// A thread with this nice value still gets a tenth of a busy core, so it is never starved.
-pub(super) const NICENESS: i32 = 10;

@@ -38,9 +38,10 @@ impl<T> FairQueue<T> {
 
     /// Whether `owner` and its group are below their limits of waiting work.
     pub(super) fn has_room(&self, owner: &str) -> bool {
+        let waiting_max = WAITING_MAX * self.share;
         self.groups.get(group_of(owner)).is_none_or(|group| {
-            group.load.waiting < GROUP_SHARES * WAITING_MAX
-                && group.owners.get(owner).is_none_or(|owner| owner.load.waiting < WAITING_MAX)
+            group.load.waiting < GROUP_SHARES * waiting_max
+                && group.owners.get(owner).is_none_or(|owner| owner.load.waiting < waiting_max)
         })
     }
 
@@ -127,7 +128,8 @@ pub(super) fn group_of(owner: &str) -> &str {
     owner.split_once('/').map_or(owner, |(first, _)| first)
 }
 
-/// The most queued items per owner. At 50 ms per password hash, the last one waits a few seconds.
+/// The most queued items per thread of an owner. At 50 ms per password hash, the last one
+/// waits a few seconds.
 pub(super) const WAITING_MAX: usize = 128;
 
 const GROUP_SHARES: usize = 2;

@@ -1,9 +1,9 @@
 //! Delays commit notices, so that the commit index travels with the next entries.
 //!
 //! A commit notice is an append request without entries that only advances the commit index.
-//! openraft sends one to each follower after every commit, which doubles the number of messages. A
-//! follower needs the commit index only to serve a read, so a notice waits for the next entries, a
-//! follower's read or a short timeout.
+//! openraft sends one to each follower after every commit, which doubles the number of messages. On
+//! a busy stream, a notice therefore waits for the next entries, a follower's read or a short
+//! timeout. On a quiet one it is sent at once, for the follower's watchers and local reads.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,8 +17,9 @@ use futures::stream::{BoxStream, Fuse, unfold};
 
 use crate::progress::Progress;
 
-/// The longest delay of a commit notice. A busy leader has new entries much sooner.
-const DELAY_MAX: Duration = Duration::from_millis(10);
+/// The longest delay of a commit notice. A stream is *busy* if its latest entries followed the
+/// previous commit within this time, so that delaying that notice would have saved a message.
+const DELAY_MAX: Duration = Duration::from_millis(3);
 
 /// The indexes that this leader has announced to its followers.
 #[derive(Debug, Default)]
@@ -36,7 +37,14 @@ pub(crate) fn delay_commit_notices(
     commit_notices: Arc<CommitNotices>,
     clock: Arc<dyn Clock>,
 ) -> BoxStream<'static, v1::AppendRequest> {
-    let requests = DelayedRequests { input: requests.fuse(), committed: 0, commit_notices, clock };
+    let requests = DelayedRequests {
+        input: requests.fuse(),
+        committed: 0,
+        noticed: None,
+        is_busy: false,
+        commit_notices,
+        clock,
+    };
     unfold(requests, |mut requests| async move {
         let request = requests.next().await?;
         Some((request, requests))
@@ -48,6 +56,9 @@ struct DelayedRequests {
     input: Fuse<BoxStream<'static, v1::AppendRequest>>,
     /// The commit index last sent on this stream.
     committed: u64,
+    /// When the latest notice was ready, unless entries have been sent since.
+    noticed: Option<Duration>,
+    is_busy: bool,
     commit_notices: Arc<CommitNotices>,
     clock: Arc<dyn Clock>,
 }
@@ -57,7 +68,14 @@ impl DelayedRequests {
         let mut request = self.input.next().await?;
         // An empty request with an unchanged commit index probes the peer's log, and must not wait.
         if request.entries.is_empty() && committed(&request) > self.committed {
-            request = self.delay(request).await;
+            self.noticed = Some(self.clock.monotonic());
+            if self.is_busy {
+                request = self.delay(request).await;
+            }
+        }
+        if !request.entries.is_empty() {
+            self.is_busy =
+                self.noticed.take().is_none_or(|at| self.clock.monotonic() < at + DELAY_MAX);
         }
         self.committed = committed(&request);
         Some(request)
@@ -84,6 +102,8 @@ fn committed(request: &v1::AppendRequest) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering;
+
     use conclave_proto::v1::{Entry, LogId};
     use futures::FutureExt;
     use futures::channel::mpsc::{UnboundedSender, unbounded};
@@ -92,6 +112,7 @@ mod tests {
     use crate::test_clocks::ManualClock;
 
     struct Fixture {
+        clock: Arc<ManualClock>,
         sender: UnboundedSender<v1::AppendRequest>,
         commit_notices: Arc<CommitNotices>,
         requests: BoxStream<'static, v1::AppendRequest>,
@@ -101,13 +122,11 @@ mod tests {
         /// A stream that has already sent one entry, with commit index 5.
         fn new() -> Self {
             let (sender, receiver) = unbounded();
+            let clock = Arc::new(ManualClock::default());
             let commit_notices = Arc::new(CommitNotices::default());
-            let requests = delay_commit_notices(
-                receiver.boxed(),
-                commit_notices.clone(),
-                Arc::new(ManualClock::default()),
-            );
-            let mut stream = Self { sender, commit_notices, requests };
+            let requests =
+                delay_commit_notices(receiver.boxed(), commit_notices.clone(), clock.clone());
+            let mut stream = Self { clock, sender, commit_notices, requests };
             stream.send(1, 5);
             assert_eq!(stream.received(), Some((1, 5)));
             stream
@@ -137,6 +156,20 @@ mod tests {
         stream.send(2, 7);
         assert_eq!(stream.received(), Some((2, 7)));
         assert_eq!(stream.received(), None);
+    }
+
+    #[test]
+    fn notices_are_delayed_only_while_entries_follow_them_closely() {
+        let mut stream = Fixture::new();
+        stream.send(0, 6);
+        assert_eq!(stream.received(), None);
+        for (index, (pause_ms, is_delayed)) in (6..).zip([(5, false), (5, false), (1, true)]) {
+            stream.clock.monotonic_ms.fetch_add(pause_ms, Ordering::Relaxed);
+            stream.send(1, index);
+            assert_eq!(stream.received(), Some((1, index)));
+            stream.send(0, index + 1);
+            assert_eq!(stream.received().is_none(), is_delayed, "{index}");
+        }
     }
 
     #[test]

@@ -109,6 +109,16 @@ impl Cluster {
         Ok(Memory::of(self.leader().pid)?.resident)
     }
 
+    /// How many snapshots all nodes together have built since they started.
+    pub(crate) async fn snapshots_built(&self) -> anyhow::Result<f64> {
+        let mut built = 0.0;
+        for node in self.nodes() {
+            let metrics = Metrics::of(&connect(&node.api).await?).await?;
+            built += metrics.sum("conclave_snapshots_total").unwrap_or(0.0);
+        }
+        Ok(built)
+    }
+
     /// Two lines with the mean fsync and proposal times from the leader's metrics.
     pub(crate) async fn write_latency_breakdown(&self) -> anyhow::Result<String> {
         let metrics = Metrics::of(&connect(&self.leader().api).await?).await?;

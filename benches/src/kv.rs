@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Tuning};
 use crate::http::{Connection, HttpClient};
 use crate::load::{self, FILL_CLIENTS, Measurement, Mode, Worker};
 use crate::openbao::OpenBao;
-use crate::rounds::{Goal, Rounds, Schedule};
+use crate::rounds::{self, Goal, Rounds, Schedule, Series};
 use crate::target::Target;
 use crate::token;
 use crate::versions::Versions;
@@ -51,6 +51,12 @@ pub(crate) struct Arguments {
     /// Skip the writes.
     #[arg(long)]
     only_reads: bool,
+    /// Skip the reads at followers, without an audit log and at a fixed rate.
+    #[arg(long, conflicts_with = "rate")]
+    brief: bool,
+    /// Seconds per round of writes with several clients, to include snapshots [default: --seconds]
+    #[arg(long, value_parser = rounds::seconds)]
+    write_seconds: Option<Duration>,
     /// Measure only the CPU time that the access history adds to reads, at `--rate`.
     #[arg(long, conflicts_with_all = ["openbao", "vault", "baseline", "clients", "json"])]
     history: bool,
@@ -65,8 +71,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let vault = OpenBao::start_vault_if(arguments.vault.as_deref())?;
     let start_baseline = |program| Cluster::start_audited_build(program, arguments.tuning);
     let baseline = arguments.baseline.as_deref().map(start_baseline).transpose()?;
-    let (audited, unaudited_cluster) =
-        (Cluster::start_audited(arguments.tuning)?, Cluster::start(arguments.tuning)?);
+    let audited = Cluster::start_audited(arguments.tuning)?;
     let mut benches = vec![Bench::new("", audited.target()?, &arguments).await?];
     if let Some(baseline) = &baseline {
         benches.push(Bench::new(BASELINE, baseline.target()?, &arguments).await?);
@@ -77,12 +82,17 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     if let Some(openbao) = &openbao {
         benches.push(Bench::new("OpenBao: ", openbao.target(), &arguments).await?);
     }
-    let unaudited = Bench::new("no audit log: ", unaudited_cluster.target()?, &arguments).await?;
     let mut rounds = Rounds::new(&arguments.schedule);
-    compare_reads(&mut rounds, &benches, &unaudited, &arguments).await?;
-    unaudited_cluster.stop()?;
+    if arguments.brief {
+        compare_leader_reads(&mut rounds, &benches, &arguments).await?;
+    } else {
+        let cluster = Cluster::start(arguments.tuning)?;
+        let unaudited = Bench::new("no audit log: ", cluster.target()?, &arguments).await?;
+        compare_reads(&mut rounds, &benches, &unaudited, &arguments).await?;
+        cluster.stop()?;
+    }
     if !arguments.only_reads {
-        compare_writes(&mut rounds, &benches, &arguments).await?;
+        compare_writes(&mut rounds, &mut benches, &audited, &arguments).await?;
     }
     drop((openbao, vault));
     if let Some(baseline) = baseline {
@@ -128,12 +138,7 @@ async fn compare_reads(
         ] {
             add_ratio(what, all_nodes.rate_ratio_to(ours), Goal::AtLeast(0.9));
         }
-        for (peer, theirs) in benches[1..].iter().zip(theirs) {
-            let (name, rate) = (peer.name(), ours.rate_ratio_to(theirs));
-            add_ratio(&format!("reads/s, to {name}'s"), rate, peer.at_least(6.0));
-            let cpu = ours.ratio_to(theirs, |round| round.cpu_seconds_per_1000);
-            add_ratio(&format!("CPU per read, relative to {name}"), cpu, peer.at_most(0.125));
-        }
+        add_read_ratios(rounds, benches, &series[3..], clients);
     }
     let rate = arguments.rate.unwrap_or((best / 2.0) as u32);
     let name = format!("read, leader, {rate}/s");
@@ -148,16 +153,53 @@ async fn compare_reads(
     Ok(())
 }
 
-async fn compare_writes(
+async fn compare_leader_reads(
     rounds: &mut Rounds<'_>,
     benches: &[Bench],
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
     for &clients in &arguments.clients {
         let series = rounds.alternate(benches, async |bench| {
+            bench.measure("read, leader", Kind::Read, Mode::ClosedLoop, clients, 1).await
+        });
+        let series = series.await?;
+        if clients > 1 {
+            add_read_ratios(rounds, benches, &series, clients);
+        }
+    }
+    Ok(())
+}
+
+fn add_read_ratios(rounds: &mut Rounds<'_>, benches: &[Bench], series: &[Series], clients: usize) {
+    for (peer, theirs) in benches.iter().zip(series).skip(1) {
+        let (name, rate) = (peer.name(), series[0].rate_ratio_to(theirs));
+        let goal = peer.at_least(if clients < 128 { 10.0 } else { 14.0 });
+        rounds.add_ratio(&format!("reads/s, to {name}'s"), clients, rate, goal);
+        let cpu = series[0].ratio_to(theirs, |round| round.cpu_seconds_per_1000);
+        let what = format!("CPU per read, relative to {name}");
+        rounds.add_ratio(&what, clients, cpu, peer.at_most(0.125));
+    }
+}
+
+async fn compare_writes(
+    rounds: &mut Rounds<'_>,
+    benches: &mut [Bench],
+    cluster: &Cluster,
+    arguments: &Arguments,
+) -> anyhow::Result<()> {
+    let mut snapshots = Vec::new();
+    for &clients in &arguments.clients {
+        let long = arguments.write_seconds.filter(|_| clients > 1);
+        for bench in &mut *benches {
+            bench.duration = long.unwrap_or(arguments.schedule.duration());
+        }
+        let before = cluster.snapshots_built().await?;
+        let series = rounds.alternate(benches, async |bench| {
             bench.measure("write, leader", Kind::Write, Mode::ClosedLoop, clients, 1).await
         });
         let series = series.await?;
+        let built = cluster.snapshots_built().await? - before;
+        snapshots.push(format!("{built} with {clients} clients"));
         for (peer, theirs) in benches.iter().zip(&series).skip(1) {
             let (ours, name) = (&series[0], peer.name());
             if clients == 1 {
@@ -166,10 +208,12 @@ async fn compare_writes(
                 rounds.add_ratio(&what, clients, p50, peer.at_most(0.333));
             } else {
                 let what = format!("writes/s, to {name}'s");
-                rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), peer.at_least(6.0));
+                let goal = peer.at_least(if clients < 128 { 10.0 } else { 11.0 });
+                rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), goal);
             }
         }
     }
+    println!("\nSnapshots of all nodes during the writes and warm-ups: {}", snapshots.join(", "));
     Ok(())
 }
 

@@ -115,7 +115,7 @@ pub(crate) async fn with_warm_up(
     duration: Duration,
     run: impl AsyncFn(Duration) -> anyhow::Result<Measurement>,
 ) -> anyhow::Result<Measurement> {
-    let warm_up = run(duration.mul_f64(WARM_UP_SHARE)).await?;
+    let warm_up = run(duration.mul_f64(WARM_UP_SHARE).min(WARM_UP_MAX)).await?;
     let measurement = run(duration).await?;
     Ok(Measurement { errors: warm_up.errors + measurement.errors, ..measurement })
 }
@@ -198,5 +198,6 @@ static NEXT_INDEX: AtomicUsize = AtomicUsize::new(0);
 /// A prime, so that the sequence reaches every key and never two adjacent keys in a row.
 const INDEX_STEP: usize = 7_919;
 const WARM_UP_SHARE: f64 = 0.3;
+const WARM_UP_MAX: Duration = Duration::from_secs(1);
 const IDLE_SAMPLE: Duration = Duration::from_millis(150);
 const IDLE_WAIT_MAX: Duration = Duration::from_secs(120);

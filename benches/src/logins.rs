@@ -1,15 +1,18 @@
 //! Token creation by AppRole login, by another token and by password login. It uses persistent
 //! HTTPS connections, with a file audit device on every node.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use conclave_testkit::Api;
 use serde_json::json;
 
 use crate::cluster::{Cluster, Tuning};
 use crate::http::Repeat;
-use crate::load::{self, Mode};
+use crate::load::{self, Measurement, Mode};
 use crate::openbao::OpenBao;
 use crate::rounds::{Goal, Rounds, Schedule};
+use crate::target::Target;
 
 /// `conclave-benches logins`
 #[derive(clap::Args)]
@@ -24,7 +27,7 @@ pub(crate) struct Arguments {
     openbao: Option<std::path::PathBuf>,
 }
 
-/// Measures each kind at the leader.
+/// Measures each kind at the leader, and then reads during a flood of password logins.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 1)?;
     let cluster = Cluster::start_audited(Tuning::default())?;
@@ -52,12 +55,21 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 let (name, duration) = (format!("{prefix}{name}"), arguments.schedule.duration());
                 load::run(&name, workers, Mode::ClosedLoop, duration, &target.pids).await
             });
-            if let ([ours, theirs], APPROLE, 2..) = (&series.await?[..], path, clients) {
-                let what = "AppRole logins/s, relative to OpenBao";
-                rounds.add_ratio(what, clients, ours.rate_ratio_to(theirs), Goal::AtLeast(6.0));
+            if let ([ours, theirs], APPROLE | USERPASS, 2..) = (&series.await?[..], path, clients) {
+                let what = format!("{name}s/s, relative to OpenBao");
+                let goal = Goal::AtLeast(if path == APPROLE { 6.0 } else { 1.0 });
+                rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), goal);
             }
         }
     }
+    let floods = systems.iter().flat_map(|system| [(system, 0), (system, USERPASS_CLIENTS_MAX)]);
+    let floods = Vec::from_iter(floods.chain([(&systems[0], FLOOD_CLIENTS)]));
+    let duration = arguments.schedule.duration();
+    rounds
+        .alternate(&floods, async |&(system, clients)| {
+            read_beside_logins(system, clients, duration).await
+        })
+        .await?;
     for (_, target) in &systems {
         target.check_leader()?;
     }
@@ -66,11 +78,32 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     rounds.finish()
 }
 
-/// Creates a user, and a role whose secret ID has unlimited uses.
-fn prepare(root: &Api) {
+/// Measures reads at a fixed rate while `clients` log in with a password as fast as they can.
+async fn read_beside_logins(
+    (prefix, target): &(&str, Target),
+    clients: usize,
+    duration: Duration,
+) -> anyhow::Result<Measurement> {
+    let body = Bytes::from(json!({"password": PASSWORD}).to_string());
+    let login =
+        |connection| Repeat { connection, method: "PUT", path: USERPASS, body: body.clone() };
+    let read = |connection| Repeat { connection, method: "GET", path: SECRET, body: Bytes::new() };
+    let logins = target.nodes[0].with_token("").workers(clients, login).await?;
+    let reads = target.nodes[0].workers(READ_CLIENTS, read).await?;
+    let name = format!("{prefix}read beside {clients} userpass clients");
+    let (reads, logins) = tokio::try_join!(
+        load::run(&name, reads, Mode::FixedRate(READ_RATE), duration, &target.pids),
+        load::run(USERPASS, logins, Mode::ClosedLoop, duration, &target.pids),
+    )?;
+    Ok(Measurement { errors: reads.errors + logins.errors, ..reads })
+}
+
+/// Creates a secret, a user, and a role whose secret ID has unlimited uses.
+pub(crate) fn prepare(root: &Api) {
     let role = json!({"token_policies": "bench", "token_ttl": "1h"});
     let user = json!({"token_policies": "bench", "token_ttl": "1h", "password": PASSWORD});
     for (path, body) in [
+        (SECRET, json!({"data": {"key": "value"}})),
         ("sys/auth/approle", json!({"type": "approle"})),
         ("sys/auth/userpass", json!({"type": "userpass"})),
         ("auth/userpass/users/bench", user),
@@ -82,9 +115,13 @@ fn prepare(root: &Api) {
     }
 }
 
-const APPROLE: &str = "auth/approle/login";
+const SECRET: &str = "secret/data/bench";
+const READ_RATE: u32 = 300;
+const READ_CLIENTS: usize = 16;
+const FLOOD_CLIENTS: usize = 64;
+pub(crate) const APPROLE: &str = "auth/approle/login";
 const USERPASS: &str = "auth/userpass/login/bench";
 /// With more clients, OpenBao misses heartbeats and loses its leader.
 const USERPASS_CLIENTS_MAX: usize = 8;
 const CREATE: &str = "auth/token/create";
-const PASSWORD: &str = "correct horse battery staple";
+pub(crate) const PASSWORD: &str = "correct horse battery staple";

@@ -29,7 +29,7 @@ pub(crate) struct Arguments {
     openbao: Option<PathBuf>,
 }
 
-/// Measures issuing with and without storage, with a file audit device.
+/// Measures issuing without storage, with storage and with a lease, with a file audit device.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let Arguments { schedule, clients, openbao } = arguments;
     let openbao = OpenBao::start_if(openbao.as_deref(), 5)?;
@@ -40,7 +40,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         prepare(target.api());
     }
     let mut rounds = Rounds::new(&schedule);
-    for (path, goal) in [(UNSTORED, 5.0), (STORED, 6.0)] {
+    for (path, goal) in [(UNSTORED, 5.0), (STORED, 6.0), (LEASED, 10.0)] {
         let series = rounds
             .alternate(&systems, async |system| measure(system, path, clients, &schedule).await);
         if let [ours, theirs] = &series.await?[..] {
@@ -111,13 +111,15 @@ async fn fill(cluster: &Cluster, stored: usize, revoked: usize) -> anyhow::Resul
     Ok(())
 }
 
-fn prepare(root: &Api) {
-    let role = |no_store| json!({"allow_any_name": true, "key_type": "ec", "ttl": "72h", "no_store": no_store});
+/// Creates a CA and its roles.
+pub(crate) fn prepare(root: &Api) {
+    let role = |option: &str, value: bool| json!({"allow_any_name": true, "key_type": "ec", "ttl": "72h", option: value});
     for (path, body) in [
         ("sys/mounts/pki", json!({"type": "pki"})),
         ("pki/root/generate/internal", json!({"common_name": "bench", "key_type": "ec"})),
-        ("pki/roles/stored", role(false)),
-        ("pki/roles/unstored", role(true)),
+        ("pki/roles/stored", role("no_store", false)),
+        ("pki/roles/unstored", role("no_store", true)),
+        ("pki/roles/leased", role("generate_lease", true)),
     ] {
         root.post(path, body);
     }
@@ -156,5 +158,6 @@ impl Worker for Issue {
     }
 }
 
-const STORED: &str = "pki/issue/stored";
+const LEASED: &str = "pki/issue/leased";
+pub(crate) const STORED: &str = "pki/issue/stored";
 const UNSTORED: &str = "pki/issue/unstored";

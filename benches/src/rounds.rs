@@ -33,7 +33,8 @@ impl Schedule {
     }
 }
 
-fn seconds(argument: &str) -> anyhow::Result<Duration> {
+/// Parses a positive number of seconds.
+pub(crate) fn seconds(argument: &str) -> anyhow::Result<Duration> {
     let duration = Duration::try_from_secs_f64(argument.parse()?)?;
     anyhow::ensure!(!duration.is_zero(), "the duration must be positive");
     Ok(duration)

@@ -10,6 +10,7 @@ mod big_state;
 mod engines;
 mod failover;
 mod import;
+mod instructions;
 mod kv;
 mod leases;
 mod logins;
@@ -79,6 +80,8 @@ enum Command {
     FailOver(failover::Arguments),
     /// Time and peak memory of importing a snapshot of a real Vault.
     Import(import::Arguments),
+    /// Instructions per request under Valgrind, compared with the recorded counts.
+    Instructions(instructions::Arguments),
     /// KV over HTTP with a service token, a policy of 20 rules and an audit log in a file.
     Kv(kv::Arguments),
     /// Issuing leases, mass expiry, memory per lease, and failover with many leases.
@@ -89,7 +92,7 @@ enum Command {
     Memory(memory::Arguments),
     /// One tenant's read latency while another sends the costliest requests that it may.
     NoisyTenant(noisy_tenant::Arguments),
-    /// Issuing P-256 certificates, stored and unstored.
+    /// Issuing P-256 certificates, unstored, stored and leased.
     Pki(pki::Arguments),
     /// Issuing, failover and memory with many stored and revoked certificates.
     PkiLarge(pki::LargeArguments),
@@ -145,6 +148,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Engines(arguments)) => engines::run(arguments).await,
         Some(Command::FailOver(arguments)) => failover::run(arguments).await,
         Some(Command::Import(arguments)) => import::run(&arguments),
+        Some(Command::Instructions(arguments)) => instructions::run(arguments).await,
         Some(Command::Kv(arguments)) => kv::run(arguments).await,
         Some(Command::Leases(arguments)) => leases::run(arguments).await,
         Some(Command::Logins(arguments)) => logins::run(arguments).await,

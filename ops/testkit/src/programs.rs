@@ -68,6 +68,7 @@ const SOAK_PROGRAMS: &[(&[&str], Package)] = &[
     (&["mkfs.ext4"], Package::Debian("e2fsprogs")),
     (&["ip"], Package::Debian("iproute2")),
     (&["qemu-system-x86_64"], Package::Debian("qemu-system-x86")),
+    (&["valgrind", "vgdb"], Package::Debian("valgrind")),
     (&["coredns"], Package::Conda("coredns")),
     (&["mongod"], Package::Conda("mongodb")),
     (&["valkey-server"], Package::Conda("valkey-server")),

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use crate::report::Report;
-use crate::{deploy_test, released, step};
+use crate::{deploy_test, needs, released, step};
 
 /// `cargo xtask soak`
 #[derive(clap::Args)]
@@ -94,6 +94,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             report.step("public APIs", released::check_api);
             report.command("server without optional engines", step::cargo(&words(MINIMAL_SERVER)));
             report.command("documentation", documentation());
+            report.step("instruction counts", || instruction_counts(&optimized));
             deployments(&report);
         }
         upgrades(&report, &servers);
@@ -125,6 +126,13 @@ fn documentation() -> Command {
     // These pages are for developers, so links to private items are intended.
     docs.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links");
     docs
+}
+
+fn instruction_counts(server: &Path) -> anyhow::Result<()> {
+    needs::programs(&["valgrind"])?;
+    let mut count = step::built("conclave-benches", &["instructions", "--server"])?;
+    count.arg(server);
+    step::run("instruction counts", count)
 }
 
 fn deployments(report: &Report) {

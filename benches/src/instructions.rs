@@ -1,0 +1,188 @@
+//! Counts the server's instructions per request with Callgrind, and compares them with recorded
+//! counts. Unlike a rate, a count hardly depends on the machine or on its other work.
+//!
+//! One client calls one node, with TLS and a file audit device, so that no count depends on how
+//! requests are batched. The counts cover all threads, but neither replication nor the OS kernel.
+
+use std::collections::BTreeMap;
+use std::env::consts::ARCH;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use conclave_testkit::{Cluster, Node, program};
+use serde_json::{Value, json};
+
+use crate::cluster::STATIC_SEAL;
+use crate::http::HttpClient;
+use crate::{logins, pki, programs, token};
+
+/// `conclave-benches instructions`
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// A release build of `conclaved` [default: the one beside this program]
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
+    /// The recorded counts.
+    #[arg(long, value_name = "FILE", default_value = "benches/instructions.json")]
+    counts: PathBuf,
+    /// Replace the recorded counts of this CPU architecture.
+    #[arg(long)]
+    record: bool,
+    /// Keep a profile of each operation in this directory, for `callgrind_annotate`.
+    #[arg(long, value_name = "DIRECTORY")]
+    profiles: Option<PathBuf>,
+}
+
+/// Instructions per request, by operation.
+type Counts = BTreeMap<String, u64>;
+
+/// Measures the counts, and then records or checks them.
+pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
+    let file = &arguments.counts;
+    let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let mut recorded: BTreeMap<String, Counts> = serde_json::from_slice(&text)?;
+    let server = arguments.server.map_or_else(programs::conclaved, Ok)?;
+    let measured = measure(&server, arguments.profiles.as_deref()).await?;
+    if arguments.record {
+        recorded.insert(ARCH.to_owned(), measured.clone());
+        fs::write(file, serde_json::to_string_pretty(&recorded)? + "\n")?;
+    }
+    compare(&measured, &recorded.remove(ARCH).unwrap_or_default())
+}
+
+fn compare(measured: &Counts, recorded: &Counts) -> anyhow::Result<()> {
+    println!("| operation | instructions | recorded | change |\n|---|---|---|---|");
+    let mut risen = Vec::new();
+    for (name, &count) in measured {
+        let missing = || format!("no count is recorded for {name:?} on {ARCH}; use --record");
+        let before = *recorded.get(name).with_context(missing)?;
+        let percent = (count as f64 / before as f64 - 1.0) * 100.0;
+        println!("| {name} | {count} | {before} | {percent:+.1}% |");
+        if count * 100 >= before * (100 + RISE_PERCENT) {
+            risen.push(name);
+        }
+    }
+    ensure!(
+        risen.is_empty(),
+        "{risen:?} rose by {RISE_PERCENT}% or more; find the cause with --profiles, or accept it \
+         with --record"
+    );
+    Ok(())
+}
+
+async fn measure(server: &Path, profiles: Option<&Path>) -> anyhow::Result<Counts> {
+    let directory = tempfile::tempdir()?;
+    let flags = [["--nodes", "1"], STATIC_SEAL].concat();
+    let mut cluster = Cluster::launch(Command::new(server), &flags, directory.path())?;
+    let root = HttpClient::new(&cluster.api())?;
+    let app = root.with_token(&token::create(&root.api, SECRETS)?);
+    logins::prepare(&root.api);
+    pki::prepare(&root.api);
+    cluster.stop()?;
+    let mut callgrind = Callgrind::start(cluster.nodes.remove(0))?;
+
+    let login = json!({"role_id": "bench", "secret_id": logins::PASSWORD});
+    let mut counts = Counts::new();
+    for (name, client, path, body) in [
+        ("write", &app, SECRETS, Some(json!({"data": {"payload": "x".repeat(300)}}))),
+        ("read", &app, SECRETS, None),
+        ("login", &root.with_token(""), logins::APPROLE, Some(login)),
+        ("certificate", &root, pki::STORED, Some(json!({"common_name": "app.example.com"}))),
+    ] {
+        let (count, profile) = callgrind.count(client, path, body).await?;
+        counts.insert(name.to_owned(), count);
+        if let Some(profiles) = profiles {
+            fs::create_dir_all(profiles)?;
+            fs::copy(profile, profiles.join(name))?;
+        }
+    }
+    Ok(counts)
+}
+
+/// A node that runs under Callgrind.
+struct Callgrind {
+    node: Node,
+    dumps: usize,
+}
+
+impl Callgrind {
+    fn start(mut node: Node) -> anyhow::Result<Self> {
+        node.configure(&json!({
+            "audit": {"file": {"bench": {"options": {"file_path": "audit.log"}}}},
+            // Timers cost instructions by the second, so they should fire rarely.
+            "storage": {"raft": {"performance_multiplier": 5}},
+        }))?;
+        let directory = node.directory().display();
+        let mut command = node.command_under(&[
+            &*program("valgrind").to_string_lossy(),
+            "--tool=callgrind",
+            "--vgdb-poll=100",
+            &format!("--vgdb-prefix={directory}/vgdb"),
+            &format!("--callgrind-out-file={directory}/profile"),
+        ]);
+        node.spawn(&mut command)?;
+        node.wait_until_listening();
+        node.wait_until_active();
+        Ok(Self { node, dumps: 0 })
+    }
+
+    /// The instructions per request in the cheapest batch, and that batch's profile. Cold caches
+    /// and periodic work only add to a count. A request without a body is a read.
+    async fn count(
+        &mut self,
+        client: &HttpClient,
+        path: &str,
+        body: Option<Value>,
+    ) -> anyhow::Result<(u64, PathBuf)> {
+        let method = if body.is_some() { "PUT" } else { "GET" };
+        let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
+        let (mut connection, mut batches) = (client.connect().await?, Vec::new());
+        for _ in 0..BATCHES {
+            for index in 0..BATCH_REQUESTS {
+                connection.ok(method, &path.replace('+', &index.to_string()), body.clone()).await?;
+            }
+            let profile = self.dump()?;
+            let text = fs::read_to_string(&profile)?;
+            let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
+            let total: u64 = total.context("a profile has no total")?.parse()?;
+            batches.push((total / BATCH_REQUESTS, profile));
+        }
+        batches.into_iter().min().context("no batch has run")
+    }
+
+    /// Writes the profile of everything since the previous dump.
+    fn dump(&mut self) -> anyhow::Result<PathBuf> {
+        let directory = self.node.directory();
+        // The server forbids `ptrace`, so wait until Valgrind polls for the command.
+        let output = Command::new(program("vgdb"))
+            .arg(format!("--vgdb-prefix={}/vgdb", directory.display()))
+            .args([&format!("--pid={}", self.node.pid), "--max-invoke-ms=0", "dump"])
+            .output()?;
+        ensure!(output.status.success(), "vgdb: {}", String::from_utf8_lossy(&output.stderr));
+        self.dumps += 1;
+        Ok(directory.join(format!("profile.{}", self.dumps)))
+    }
+}
+
+/// The plus sign stands for a request's number in its batch.
+const SECRETS: &str = "secret/data/apps/+/settings";
+const BATCHES: usize = 5;
+const BATCH_REQUESTS: u64 = 100;
+const RISE_PERCENT: u64 = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rise_of_a_tenth_or_a_missing_record_fails() {
+        let read = |count| Counts::from([("read".to_owned(), count)]);
+        for (count, passes) in [(500, true), (1099, true), (1100, false)] {
+            assert_eq!(compare(&read(count), &read(1000)).is_ok(), passes, "{count}");
+        }
+        assert!(compare(&read(1), &Counts::new()).is_err());
+    }
+}

@@ -94,6 +94,11 @@ impl HttpClient {
 }
 
 impl Connection {
+    /// Changes the token of later requests.
+    pub(crate) fn set_token(&mut self, token: &str) {
+        token.clone_into(&mut self.token);
+    }
+
     /// Returns the response's body. Fails unless the status is 200.
     pub(crate) async fn ok(
         &mut self,

@@ -21,6 +21,7 @@ mod plot;
 mod provider_login;
 mod regions;
 mod replica;
+mod scale;
 mod sdk;
 mod watch;
 mod who_can;
@@ -102,6 +103,8 @@ enum Command {
     Regions(regions::Arguments),
     /// Time from the start of a new read replica until it serves every secret.
     Replica(replica::Arguments),
+    /// Requests, memory, disk, backup, join, restart and failover with millions of secrets.
+    Scale(scale::Arguments),
     /// Watch latency beside etcd, the time to the agent's rendered file, and the cost of many watchers.
     Watch(watch::Arguments),
     /// Access reviews of 20,000 entities and 2,000 policies.
@@ -159,6 +162,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Plot(arguments)) => plot::run(&arguments),
         Some(Command::Regions(arguments)) => regions::run(&arguments),
         Some(Command::Replica(arguments)) => replica::run(arguments).await,
+        Some(Command::Scale(arguments)) => scale::run(arguments).await,
         Some(Command::Watch(arguments)) => Box::pin(watch::run(arguments)).await,
         Some(Command::WhoCan(arguments)) => who_can::run(arguments).await,
         None => measure_load(arguments.load).await,

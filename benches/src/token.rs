@@ -7,15 +7,17 @@ use serde_json::{Value, json};
 /// Creates a service token with `default` and a policy of 20 rules, one of which allows reading and
 /// writing the path pattern `secrets`.
 pub(crate) fn create(root: &Api, secrets: &str) -> anyhow::Result<String> {
-    let mut rules =
-        vec![format!(r#"path "{secrets}" {{ capabilities = ["create", "read", "update"] }}"#)];
-    for number in 1..20 {
-        rules.push(format!(
-            r#"path "secret/data/team-{number}/*" {{ capabilities = ["read", "list"] }}"#
-        ));
-    }
-    root.post("sys/policies/acl/bench", json!({"policy": rules.join("\n")}));
+    root.post("sys/policies/acl/bench", json!({"policy": policy(&[secrets])}));
     from_response(&root.post("auth/token/create", json!({"policies": ["bench"], "ttl": "24h"})))
+}
+
+/// A policy of 20 rules, which allows reading and writing these path patterns.
+pub(crate) fn policy(paths: &[&str]) -> String {
+    let used = |path| format!(r#"path "{path}" {{ capabilities = ["create", "read", "update"] }}"#);
+    let other = |number| {
+        format!(r#"path "secret/data/team-{number}/*" {{ capabilities = ["read", "list"] }}"#)
+    };
+    Vec::from_iter(paths.iter().map(used).chain((paths.len()..20).map(other))).join("\n")
 }
 
 /// The token in the response to a login or a token creation.

@@ -1,0 +1,63 @@
+//! The cost of reads and writes: in one namespace, which stays cached, and spread over all.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::json;
+
+use super::cluster::Cluster;
+use super::fill::{Contents, path};
+use crate::http::Connection;
+use crate::load::{self, Measurement, Mode, Worker};
+use crate::procfs::cpu_seconds;
+
+pub(super) async fn measure(
+    cluster: &Cluster,
+    contents: &Contents,
+    duration: Duration,
+) -> anyhow::Result<()> {
+    let contents = Arc::new(contents.clone());
+    let secret = Bytes::from(json!({"data": contents.data()}).to_string());
+    for (name, method, body) in [("reads", "GET", Bytes::new()), ("writes", "POST", secret)] {
+        for (scope, namespaces) in [("one namespace", 1), ("all namespaces", contents.filled)] {
+            cluster.settle().await;
+            let client = |connection| {
+                let (contents, body) = (contents.clone(), body.clone());
+                Client { connection, contents, namespaces, method, body }
+            };
+            let clients = cluster.leader()?.workers(CLIENTS, client).await?;
+            // Given the nodes, `load::run` would fail if a large snapshot kept them busy.
+            let before = cpu_seconds(&cluster.pids())?;
+            let Measurement { per_second, p50_ms, p99_ms, errors, .. } =
+                load::run(name, clients, Mode::ClosedLoop, duration, &[]).await?;
+            let cpu = cpu_seconds(&cluster.pids())? - before;
+            println!(
+                "  {name} in {scope}: {per_second:.0}/s, p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms, \
+                 {:.0} us of node CPU each, {errors} errors",
+                1e6 * cpu / (per_second * duration.as_secs_f64())
+            );
+        }
+    }
+    Ok(())
+}
+
+struct Client {
+    connection: Connection,
+    contents: Arc<Contents>,
+    namespaces: usize,
+    method: &'static str,
+    body: Bytes,
+}
+
+impl Worker for Client {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
+        let namespace = index % self.namespaces;
+        let secret = index / self.namespaces % self.contents.size.secrets_each;
+        self.connection.set_token(&self.contents.tokens[namespace]);
+        let path = path(namespace, &format!("kv/data/{secret}"));
+        self.connection.ok(self.method, &path, self.body.clone()).await.map(drop)
+    }
+}
+
+const CLIENTS: usize = 16;

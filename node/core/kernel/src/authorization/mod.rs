@@ -168,7 +168,12 @@ fn deciding_acl(
     {
         return Ok(rights.acl.clone());
     }
-    let home = kernel.namespaces.at(tx)?.by_id(token.namespace()?).cloned().unwrap_or_default();
+    let home = kernel
+        .namespaces
+        .peek(&kernel.barrier, tx)?
+        .by_id(token.namespace()?)
+        .cloned()
+        .unwrap_or_default();
     Ok(rights_of(kernel, token, &home, now_ms, tx)?.acl)
 }
 
@@ -256,7 +261,7 @@ fn own_rights(
     if own == id {
         return kernel.in_namespace(tx, own, |tx| cache.rights(tx, policies, entity_id, now_ms));
     }
-    let table = kernel.namespaces.at(tx)?;
+    let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
     let above = if own == NamespaceId::ROOT { Some("") } else { table.path_of(own) };
     let path = above.and_then(|above| namespace.below(above));
     let path = path.ok_or_else(errors::permission_denied)?;

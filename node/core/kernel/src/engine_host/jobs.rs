@@ -303,7 +303,9 @@ fn mount_of(
     job: &JobRecord,
 ) -> Result<Option<Arc<MountRecord>>, Error> {
     let namespace = job.namespace()?;
-    if namespace != NamespaceId::ROOT && kernel.namespaces.at(tx)?.path_of(namespace).is_none() {
+    let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
+    table.require_unchanged(tx, namespace)?;
+    if namespace != NamespaceId::ROOT && table.path_of(namespace).is_none() {
         return Ok(None);
     }
     kernel.enter(tx, namespace)?;

@@ -51,7 +51,7 @@ impl Origin {
             issuer => issuer?,
         };
         let is_disabled = issuer.is_some() && kernel.mounts.at(tx)?.by_id(&lease.mount).is_none();
-        let table = kernel.namespaces.at(tx)?;
+        let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
         let namespace_path = table.by_id(namespace).map(|one| one.path.clone()).unwrap_or_default();
         Ok(Self { id: outbox::mount_of(lease)?, namespace, namespace_path, issuer, is_disabled })
     }

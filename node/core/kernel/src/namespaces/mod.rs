@@ -15,8 +15,8 @@
 mod record;
 mod table;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use conclave_barrier::{Barrier, NamespaceId, NamespaceKeys, Plain, Transaction};
@@ -31,7 +31,7 @@ pub use table::NamespaceTable;
 /// The most namespaces whose keys are cached.
 const KEYS_MAX: usize = 512;
 
-/// The most namespaces that one maintenance round visits.
+/// The most namespaces that one maintenance round visits in turn, and the most that it revisits.
 const ROUND_NAMESPACES: usize = 16;
 
 /// This node's cached namespace table and keys.
@@ -50,6 +50,10 @@ pub struct Namespaces {
     attempts: Mutex<BTreeMap<NamespaceId, Attempt>>,
     /// The last namespace that a maintenance round visited.
     cursor: Mutex<Option<NamespaceId>>,
+    /// Namespaces with unfinished maintenance.
+    revisits: Mutex<VecDeque<NamespaceId>>,
+    /// The position among the deleted namespaces at which their cleanup continues.
+    pub(crate) erase_cursor: AtomicUsize,
 }
 
 /// A namespace's unseal or rekey attempt.
@@ -93,6 +97,16 @@ impl Namespaces {
         Ok(table)
     }
 
+    /// The table in this transaction's view, without its own writes and without a condition. That
+    /// suffices for paths and parents, which never change.
+    pub fn peek(
+        &self,
+        barrier: &Arc<Barrier>,
+        tx: &Transaction,
+    ) -> Result<Arc<NamespaceTable>, Error> {
+        self.at(&mut barrier.transaction(tx.view().clone()))
+    }
+
     /// The cached table. It may be stale, so it must not be used for authorization.
     pub fn current(&self) -> Arc<NamespaceTable> {
         self.newest.read().unwrap_or_else(PoisonError::into_inner).clone()
@@ -104,7 +118,7 @@ impl Namespaces {
     /// `Sealed` if any of them is sealed; `NotFound` if the namespace was deleted.
     pub fn enter(
         &self,
-        barrier: &Barrier,
+        barrier: &Arc<Barrier>,
         tx: &mut Transaction,
         id: NamespaceId,
     ) -> Result<(), Error> {
@@ -115,7 +129,11 @@ impl Namespaces {
             tx.enter(None);
             return Ok(());
         }
-        let table = self.at(tx)?;
+        let mut table = self.peek(barrier, tx)?;
+        if table.by_id(id).is_none() {
+            // The transaction itself may have created it.
+            table = self.at(tx)?;
+        }
         let namespace = table.by_id(id).ok_or_else(not_found)?;
         self.enter(barrier, tx, namespace.parent()?)?;
         let row = tx.get(&rows::namespace_secret(id)).map_err(errors::from_barrier)?;
@@ -133,9 +151,22 @@ impl Namespaces {
         let table = self.at(&mut barrier.transaction(barrier.ledger().view()))?;
         let mut last = self.cursor.lock().unwrap_or_else(PoisonError::into_inner);
         let round = table.ids_after(last.unwrap_or(NamespaceId::ROOT));
-        let round: Vec<_> = round.take(ROUND_NAMESPACES).collect();
+        let mut round: Vec<_> = round.take(ROUND_NAMESPACES).collect();
         *last = round.last().copied();
+        let mut revisits = self.revisits.lock().unwrap_or_else(PoisonError::into_inner);
+        revisits.retain(|id| !round.contains(id) && table.path_of(*id).is_some());
+        let count = revisits.len().min(ROUND_NAMESPACES);
+        round.extend(revisits.drain(..count));
         Ok(round)
+    }
+
+    /// Adds a namespace with unfinished work to one of the next rounds. Among thousands, its turn
+    /// would come only after minutes.
+    pub fn revisit(&self, id: NamespaceId) {
+        let mut revisits = self.revisits.lock().unwrap_or_else(PoisonError::into_inner);
+        if !revisits.contains(&id) {
+            revisits.push_back(id);
+        }
     }
 
     /// Discards a namespace's unseal or rekey attempt, and starts a rekey if `new` is set.
@@ -199,7 +230,7 @@ impl Namespaces {
     /// Whether a namespace could be entered. It reads rows only for those that have their own seal.
     fn is_unsealed(
         &self,
-        barrier: &Barrier,
+        barrier: &Arc<Barrier>,
         tx: &mut Transaction,
         table: &NamespaceTable,
         id: NamespaceId,
@@ -228,8 +259,11 @@ impl Namespaces {
         let secret = <&[u8; NamespaceKeys::SECRET_BYTES]>::try_from(&*row.value);
         let secret = secret.map_err(|_| Error::internal("a namespace's secret is invalid"))?;
         let keys = Arc::new(NamespaceKeys::new(id, secret));
-        if known.len() >= KEYS_MAX {
-            known.pop_first();
+        // IDs are random, so this evicts a random namespace.
+        if known.len() >= KEYS_MAX
+            && let Some((&next, _)) = known.range(id..).next().or(known.first_key_value())
+        {
+            known.remove(&next);
         }
         known.insert(id, (row.revision, keys.clone()));
         if self.opened().insert(id) {

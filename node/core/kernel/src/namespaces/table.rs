@@ -105,6 +105,24 @@ impl NamespaceTable {
         (found, &path[end..])
     }
 
+    /// Makes the commit fail if the namespace or an ancestor has changed, as by a lock or deletion.
+    /// The conditions are their shards, so changes to most other namespaces do not conflict.
+    pub fn require_unchanged(
+        &self,
+        tx: &mut Transaction,
+        mut id: NamespaceId,
+    ) -> Result<(), Error> {
+        while let Some(namespace) = self.by_id(id) {
+            let row = match self.versions.is_empty() {
+                true => rows::namespaces(),
+                false => rows::namespace_shard(shard_of_id(id)),
+            };
+            tx.revision_of(&row).map_err(errors::from_barrier)?;
+            id = namespace.parent()?;
+        }
+        Ok(())
+    }
+
     /// The ID of each namespace that is not deleted, starting after `last` and wrapping around.
     pub(super) fn ids_after(&self, last: NamespaceId) -> impl Iterator<Item = NamespaceId> {
         let (later, earlier) =

@@ -118,8 +118,9 @@ pub(crate) fn locate<'a>(
             return Ok(Location { mounts: Some(mounts), ..in_root });
         }
     }
-    let table = kernel.namespaces.at(tx)?;
+    let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
     let location = Location::find(&table, &named, &request.path, request.operation)?;
+    table.require_unchanged(tx, location.namespace.id()?)?;
     check_unlocked(&table, &location.namespace, location.path.as_str())?;
     kernel.enter(tx, location.namespace.id()?)?;
     Ok(location)
@@ -170,11 +171,11 @@ pub(crate) fn cached_target(
         return Ok((Location::in_root(Cow::Owned(canonical), false), target));
     }
     let location = Location::find(&kernel.namespaces.current(), &named, path, operation)?;
-    let target = match kernel
-        .mounts
-        .current_in(location.namespace.id()?)
-        .filter(|_| !location.is_unknown_namespace)
-    {
+    let id = location.namespace.id()?;
+    let table = kernel.mounts.current_in(id).or_else(|| {
+        kernel.in_namespace(&mut kernel.transaction(), id, |tx| kernel.mounts.at(tx)).ok()
+    });
+    let target = match table.filter(|_| !location.is_unknown_namespace) {
         Some(table) => Target::find(kernel, &table, &location.path, operation),
         None if system_route::is_system_path(location.path.as_str()) => {
             Target::find(kernel, &root, &location.path, operation)

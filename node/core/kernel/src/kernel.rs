@@ -76,6 +76,8 @@ pub struct Kernel {
     pub report_slots: ReportSlots,
     pub(crate) mount_holds: MountHolds,
     pub(crate) jobs: JobLocks,
+    /// The revision and result of the last count of leases, by epoch and quota path.
+    pub(crate) lease_counts: Mutex<BTreeMap<(u64, String), (u64, u64)>>,
     /// Encoded lockout buckets with the logins that failed while this node was cut off.
     pub(crate) local_lockouts: Mutex<BTreeMap<u16, Vec<u8>>>,
     /// Rate-limits unauthenticated root token generation and rekey requests.
@@ -120,6 +122,7 @@ impl Kernel {
             report_slots: ReportSlots::default(),
             mount_holds: MountHolds::default(),
             jobs: JobLocks::default(),
+            lease_counts: Mutex::default(),
             local_lockouts: Mutex::default(),
             ceremony_limiter: CeremonyLimiter::default(),
             recipients: Recipients::default(),

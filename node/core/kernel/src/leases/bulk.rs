@@ -8,13 +8,13 @@ use std::sync::{Mutex, PoisonError};
 use conclave_barrier::{NamespaceId, Path, ScanCursor, Transaction};
 use futures::FutureExt;
 
-use super::bulk_order::BulkOrder;
+use super::bulk_order::{BulkOrder, is_queued};
 use super::record::{LeaseRecord, OutgoingRecord};
 use super::revoke::{self, Issuer};
 use super::{outbox, store, token_index};
 use crate::expiration::{LeaseId, RevocationRecord, enqueue, lease_prefix};
 use crate::mounts::{MountRecord, MountStorage};
-use crate::transaction::update;
+use crate::transaction::{has_children, update};
 use crate::{Error, Kernel, errors, rows};
 
 /// The most leases per log entry.
@@ -75,8 +75,7 @@ pub fn any_in(tx: &mut Transaction, namespace: NamespaceId) -> Result<bool, Erro
 }
 
 fn any_below(tx: &mut Transaction, prefix: &str) -> Result<bool, Error> {
-    let any = tx.list(&rows::lease(prefix), None, 1).map_err(errors::from_barrier)?;
-    Ok(!any.names.is_empty())
+    has_children(tx, &rows::lease(prefix))
 }
 
 /// Whether a bulk revocation is queued for this mount.
@@ -133,11 +132,6 @@ async fn advance(kernel: &Kernel, revocation: &BulkRevocation) -> Result<bool, E
         Ok(token) => revoke_by_token(kernel, &revocation.name, &token).await,
         Err(_) => revoke_by_prefix(kernel, revocation).await,
     }
-}
-
-/// Each step of a bulk revocation depends on its queue row, because a restore can undo the request.
-fn is_queued(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
-    Ok(tx.get(&rows::lease_ending(name)).map_err(errors::from_barrier)?.is_some())
 }
 
 async fn revoke_by_token(kernel: &Kernel, name: &str, token: &[u8; 32]) -> Result<bool, Error> {

@@ -90,8 +90,7 @@ pub(super) async fn visit(
 
 /// Whether the mount has pending revocations.
 pub(crate) fn has_pending(tx: &mut Transaction, mount: &[u8; 16]) -> Result<bool, Error> {
-    let page = tx.list(&rows::lease_outbox_of(mount), None, 1).map_err(errors::from_barrier)?;
-    Ok(!page.names.is_empty())
+    transaction::has_children(tx, &rows::lease_outbox_of(mount))
 }
 
 /// The mounts with pending revocations, sorted.

@@ -3,6 +3,8 @@
 //! There is no separate counter, because each directory stores its row count. Near the limit, the
 //! count becomes a condition of the commit, so concurrent requests cannot exceed it.
 
+use std::sync::PoisonError;
+
 use conclave_barrier::{NamespaceId, Path, Transaction};
 use prost::Message;
 
@@ -11,6 +13,9 @@ use crate::{Error, ErrorCode, Kernel, errors, rows};
 
 /// An upper bound on concurrent requests. With more headroom, the count is not a commit condition.
 const CONCURRENT_REQUESTS_MAX: u64 = 4096;
+
+/// The cache of counts is cleared when it reaches this size.
+const COUNTS_MAX: usize = 4096;
 
 /// All lease count quotas. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -67,6 +72,25 @@ impl LeaseQuota {
         Ok(count)
     }
 
+    /// Whether there is room for all concurrent requests. Counting visits every covered namespace,
+    /// so an earlier count is used if there is room even after one new lease per log entry since.
+    fn has_headroom(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<bool, Error> {
+        let fits = |count: u64| count.saturating_add(CONCURRENT_REQUESTS_MAX) < self.leases_max;
+        let counts = || kernel.lease_counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let (key, revision) = ((tx.view().epoch(), self.path.clone()), tx.view().revision());
+        if counts().get(&key).is_some_and(|(at, count)| fits(count + revision.saturating_sub(*at)))
+        {
+            return Ok(true);
+        }
+        let count = self.count(kernel, tx, false)?;
+        let mut counts = counts();
+        if counts.len() >= COUNTS_MAX {
+            counts.clear();
+        }
+        counts.insert(key, (revision, count));
+        Ok(fits(count))
+    }
+
     /// The lease directories that the quota covers, including those of child namespaces.
     fn directories(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Vec<Path>, Error> {
         if self.path.is_empty() {
@@ -87,9 +111,7 @@ impl LeaseQuota {
 pub(super) fn check(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result<(), Error> {
     let quotas = LeaseQuotas::load(tx)?;
     let Some(quota) = quotas.for_path(path) else { return Ok(()) };
-    if quota.count(kernel, tx, false)?.saturating_add(CONCURRENT_REQUESTS_MAX) < quota.leases_max
-        || quota.count(kernel, tx, true)? < quota.leases_max
-    {
+    if quota.has_headroom(kernel, tx)? || quota.count(kernel, tx, true)? < quota.leases_max {
         return Ok(());
     }
     metrics::counter!("conclave_core_lease_quota_refusals_total").increment(1);

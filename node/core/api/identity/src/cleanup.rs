@@ -46,6 +46,7 @@ pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error>
         return Ok(());
     }
     drop(tx);
+    kernel.namespaces.revisit(namespace);
     let mut count = MEMBERS_MAX;
     loop {
         let step = |tx: &mut Transaction, now_ms| {

@@ -3,6 +3,8 @@
 //! The leader moves rows in small entries. The old key is deleted when a full scan finds no row
 //! left, and every request that could still use it has timed out.
 
+use std::collections::VecDeque;
+
 use conclave_barrier::{NameScope, NamespaceId, Path, PathKeyRotation, RotationStart, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{self, disabled};
@@ -10,6 +12,7 @@ use conclave_kernel::transaction::{self, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, Response, errors, routing, rows, trash};
 use conclave_mount::fields::present;
 use conclave_mount::format_time;
+use futures::lock::Mutex;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -92,74 +95,104 @@ fn current(tx: &Transaction) -> Result<Option<PathKeyRotation>, Error> {
     tx.path_key_rotation().map_err(errors::from_barrier)
 }
 
+/// The leader's progress. A new leader starts again, and finds nothing in finished namespaces.
+#[derive(Default)]
+pub struct Progress(Mutex<Scan>);
+
+#[derive(Default)]
+struct Scan {
+    /// The epoch, the rotation, and whether its retention had ended. A change restarts the scan.
+    began_at: Option<(u64, PathKeyRotation, bool)>,
+    /// The namespaces that may have rows under the old key.
+    pending: VecDeque<NamespaceId>,
+}
+
 /// Runs one round of a re-encryption that is in progress.
-pub async fn step(kernel: &Kernel) -> Result<(), Error> {
+pub async fn step(kernel: &Kernel, progress: &Progress) -> Result<(), Error> {
     if current(&kernel.transaction())?.is_none() {
         return Ok(());
     }
+    let mut scan = progress.0.lock().await;
+    let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    let Some(rotation) = current(&tx)? else { return Ok(()) };
+    let is_final = now_ms >= rotation.since_ms.saturating_add(RETENTION_MS);
+    let epoch = tx.view().epoch();
+    let began_at = Some((epoch, rotation, is_final));
+    if scan.began_at != began_at {
+        *scan = Scan { began_at, pending: namespaces(kernel, &mut tx, rotation.scope)? };
+    }
+    drop(tx);
+    let mut waiting = 0;
     for _ in 0..ENTRIES_PER_ROUND {
-        match update(&kernel.barrier, |tx, _| move_batch(kernel, tx)).await? {
+        let Some(&id) = scan.pending.front().filter(|_| waiting < scan.pending.len()) else {
+            break;
+        };
+        match update(&kernel.barrier, |tx, _| move_batch(kernel, tx, id)).await? {
             Remaining::Some => {}
-            Remaining::Waiting => return Ok(()),
-            Remaining::None(rotation) => return end(kernel, rotation).await,
+            Remaining::None => _ = scan.pending.pop_front(),
+            Remaining::Waiting => {
+                waiting += 1;
+                scan.pending.rotate_left(1);
+            }
         }
     }
-    Ok(())
-}
-
-async fn end(kernel: &Kernel, rotation: PathKeyRotation) -> Result<(), Error> {
-    let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
-    if now_ms < rotation.since_ms.saturating_add(RETENTION_MS) {
-        return Ok(());
-    }
-    if kernel.barrier.danger_end_path_key_rotation(rotation).await.map_err(errors::from_barrier)? {
+    if is_final
+        && scan.pending.is_empty()
+        && kernel.transaction().view().epoch() == epoch
+        && kernel
+            .barrier
+            .danger_end_path_key_rotation(rotation)
+            .await
+            .map_err(errors::from_barrier)?
+    {
         tracing::info!("name re-encryption finished");
     }
     Ok(())
 }
 
+/// The namespaces in the scope. Those that are created later use only the new key.
+fn namespaces(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    scope: NameScope,
+) -> Result<VecDeque<NamespaceId>, Error> {
+    if let NameScope::Namespace(id) | NameScope::Mount(id, _) = scope {
+        return Ok([id].into());
+    }
+    let table = kernel.namespaces.at(tx)?;
+    let below = table.all().chain(table.removed()).map(|namespace| namespace.id());
+    [Ok(NamespaceId::ROOT)].into_iter().chain(below).collect()
+}
+
 enum Remaining {
     Some,
-    None(PathKeyRotation),
+    None,
     /// The old key is still needed by a sealed namespace, or by a deleted one with leases to
     /// revoke.
     Waiting,
 }
 
-fn move_batch(kernel: &Kernel, tx: &mut Transaction) -> Result<Remaining, Error> {
-    let Some(rotation) = current(tx)? else { return Ok(Remaining::Waiting) };
-    let table = kernel.namespaces.at(tx)?;
-    let only = match rotation.scope {
-        NameScope::Cluster => None,
-        NameScope::Namespace(id) | NameScope::Mount(id, _) => Some(id),
-    };
-    let mut waits = false;
-    let below = table.all().chain(table.removed()).map(|namespace| namespace.id());
-    for namespace in [Ok(NamespaceId::ROOT)].into_iter().chain(below) {
-        let namespace = namespace?;
-        if only.is_some_and(|only| only != namespace) {
-            continue;
+fn move_batch(kernel: &Kernel, tx: &mut Transaction, id: NamespaceId) -> Result<Remaining, Error> {
+    let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
+    table.require_unchanged(tx, id)?;
+    match table.by_id(id) {
+        None if id != NamespaceId::ROOT => return Ok(Remaining::None),
+        Some(namespace) if namespace.removed && !trash::has_namespace(tx, &table, id)? => {
+            return Ok(Remaining::Waiting);
         }
-        let is_deleted = table.by_id(namespace).is_some_and(|namespace| namespace.removed);
-        if is_deleted && !trash::has_namespace(tx, &table, namespace)? {
-            waits = true;
-            continue;
-        }
-        match kernel.enter(tx, namespace) {
-            Err(error) if error.code == ErrorCode::Sealed => {
-                waits = true;
-                continue;
-            }
-            entered => entered?,
-        }
-        // Mounts outside the scope have no rows to move.
-        for directory in directories(kernel, tx)? {
-            if tx.reencrypt_paths(&directory, ROWS_PER_ENTRY).map_err(errors::from_barrier)? > 0 {
-                return Ok(Remaining::Some);
-            }
+        _ => {}
+    }
+    match kernel.enter(tx, id) {
+        Err(error) if error.code == ErrorCode::Sealed => return Ok(Remaining::Waiting),
+        entered => entered?,
+    }
+    // Mounts outside the scope have no rows to move.
+    for directory in directories(kernel, tx)? {
+        if tx.reencrypt_paths(&directory, ROWS_PER_ENTRY).map_err(errors::from_barrier)? > 0 {
+            return Ok(Remaining::Some);
         }
     }
-    Ok(if waits { Remaining::Waiting } else { Remaining::None(rotation) })
+    Ok(Remaining::None)
 }
 
 /// The namespace's directories. Those of the root include the cluster's.

@@ -45,6 +45,7 @@ async fn sweep_engine(
         return Ok(());
     }
     drop(tx);
+    kernel.namespaces.revisit(namespace);
     update(&kernel.barrier, sweep).await
 }
 
@@ -99,6 +100,7 @@ pub fn upgrade(
     tx: &mut Transaction,
 ) -> Result<bool, Error> {
     let Ok(engine) = kernel.engines.of(mount) else { return Ok(false) };
+    kernel.namespaces.revisit(tx.namespace());
     engine.upgrade(&kernel.ports.random(), now_ms, names, &mut MountStorage::new(tx, mount))
 }
 
@@ -110,6 +112,7 @@ pub async fn sweep_disabled_mounts(kernel: &Kernel, namespace: NamespaceId) -> R
         return Ok(());
     }
     drop(tx);
+    kernel.namespaces.revisit(namespace);
     update(&kernel.barrier, |tx, _| {
         kernel.enter(tx, namespace)?;
         let Some(id) = first(tx)? else { return Ok(()) };

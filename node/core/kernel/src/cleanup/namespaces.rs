@@ -1,10 +1,15 @@
 //! Removes a deleted namespace: its leases, then its rows, then its secret and record.
 
+use std::sync::atomic::Ordering;
+
 use conclave_barrier::NamespaceId;
 
 use crate::tokens::tidy;
 use crate::transaction::{self, update};
 use crate::{Error, Kernel, errors, leases, rows, trash};
+
+/// The most deleted namespaces that one step examines. Thousands may be in the trash.
+const EXAMINED_MAX: usize = 32;
 
 /// Runs one step of removing a deleted namespace.
 pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
@@ -42,7 +47,9 @@ fn next_to_erase(kernel: &Kernel) -> Result<Option<NamespaceId>, Error> {
     for namespace in table.removed() {
         needed.insert(namespace.parent()?);
     }
-    for namespace in table.removed() {
+    let (removed, cursor) = (Vec::from_iter(table.removed()), &kernel.namespaces.erase_cursor);
+    for _ in 0..removed.len().min(EXAMINED_MAX) {
+        let namespace = removed[cursor.load(Ordering::Relaxed) % removed.len()];
         let id = namespace.id()?;
         // The namespace's secret is stored in its parent, which may be sealed.
         if !needed.contains(&id)
@@ -52,6 +59,7 @@ fn next_to_erase(kernel: &Kernel) -> Result<Option<NamespaceId>, Error> {
         {
             return Ok(Some(id));
         }
+        cursor.fetch_add(1, Ordering::Relaxed);
     }
     Ok(None)
 }

@@ -20,6 +20,11 @@ use crate::{Error, Kernel, errors, mounts, rows, trash};
 /// Tokens examined per log entry. Each can cause two deletions: its record and its accessor.
 const BATCH_NAMES: usize = 128;
 
+/// A pass takes one more batch per step for each this many rows that it has removed. At one batch
+/// per step, logins could create tokens faster than they are removed.
+const REMOVED_PER_BATCH: u64 = 1024;
+const STEP_BATCHES_MAX: u64 = 16;
+
 /// The interval between automatic sweeps of all tokens.
 const PASS_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -75,12 +80,15 @@ pub async fn finish_token_sweep(kernel: &Kernel) -> Result<(), Error> {
     Ok(())
 }
 
-/// Sweeps one batch of tokens, if a sweep is in progress, due or requested.
+/// Sweeps some batches of tokens, if a sweep is in progress, due or requested.
 pub async fn sweep_tokens(kernel: &Kernel, progress: &TokenSweep) -> Result<(), Error> {
     let lock = || progress.state.lock().unwrap_or_else(PoisonError::into_inner);
     let mut state = lock().clone();
     if state.begin(kernel)? {
-        state.advance(kernel).await?;
+        let removed = state.pass.as_ref().map_or(0, |pass| pass.removed);
+        for _ in 0..STEP_BATCHES_MAX.min(1 + removed / REMOVED_PER_BATCH) {
+            state.advance(kernel).await?;
+        }
     }
     *lock() = state;
     Ok(())
@@ -218,10 +226,13 @@ fn has_namespace(
     if namespace == NamespaceId::ROOT {
         return Ok(true);
     }
-    let table = kernel.namespaces.at(tx)?;
+    let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
+    if table.path_of(namespace).is_some() {
+        return Ok(true);
+    }
+    table.require_unchanged(tx, namespace)?;
     // The auth mounts of a restored namespace need their records for new logins.
-    Ok(table.path_of(namespace).is_some()
-        || (record.is_mount_parent() && trash::has_namespace(tx, &table, namespace)?))
+    Ok(record.is_mount_parent() && trash::has_namespace(tx, &table, namespace)?)
 }
 
 fn execute(

@@ -16,5 +16,6 @@ mod namespaces;
 mod pipeline;
 mod policy_rules;
 mod quotas;
+mod scale;
 mod settings;
 mod wrapping;

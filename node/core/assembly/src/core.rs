@@ -242,10 +242,17 @@ impl Core {
         self.kernel().trim_engine_cache();
     }
 
-    /// The request headers that are audited. The gateway collects no others.
+    /// The request headers that are audited, or may go to a plugin. The gateway collects no others.
     pub fn audited_headers(&self) -> Vec<String> {
-        let Some(enabled) = self.kernel().audit_devices.applied() else { return Vec::new() };
-        enabled.headers.iter().map(|(name, _)| name.to_owned()).collect()
+        let mut names = Vec::new();
+        if let Some(enabled) = self.kernel().audit_devices.applied() {
+            names.extend(enabled.headers.iter().map(|(name, _)| name.to_owned()));
+        }
+        // This node's mount tables may be stale, so the leader selects a plugin's headers.
+        if self.kernel().external_mounts.get().is_some() {
+            names.push(conclave_mount::Client::ALL_HEADERS.to_owned());
+        }
+        names
     }
 
     /// For how long no audit device has accepted records. `None` while one does.

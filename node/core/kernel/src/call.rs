@@ -1,10 +1,10 @@
 //! An authorized request, as the stages after authorization see it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use conclave_barrier::Transaction;
-use conclave_mount::{Computed, MountView};
+use conclave_mount::{Computed, HttpHead, MountView};
 
 use crate::authorization::{self, ChildAccess, MountRights, Permit};
 use crate::observer::{Deferred, Observed};
@@ -170,6 +170,8 @@ pub struct Progress {
     under_way: AtomicBool,
     /// Set once a full disk has refused to move data to the trash. It accepts only plain deletions.
     pub(crate) skips_trash: AtomicBool,
+    /// The headers that a plugin has set on its response.
+    pub(crate) http_head: OnceLock<Box<HttpHead>>,
 }
 
 impl Progress {

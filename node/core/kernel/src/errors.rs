@@ -75,6 +75,12 @@ pub fn after_commit(error: Error) -> Error {
     }
 }
 
+/// Keeps nodes and clients from repeating a request that a plugin has already run.
+pub(crate) fn after_plugin(computed: &conclave_mount::Computed, error: Error) -> Error {
+    // An exceeded lease quota keeps its status. The credential has been revoked.
+    if error.code != ErrorCode::Busy && computed.has_acted() { after_commit(error) } else { error }
+}
+
 /// Turns a panic in `work` into an internal error. The caller must discard the transaction that
 /// `work` used, as after any error. A panic in Raft, the store or the barrier stops the process first.
 pub fn contain_panic<T>(

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use conclave_barrier::ledger::LedgerError;
 use conclave_barrier::{Barrier, NamespaceId, Transaction};
 use conclave_mount::{RowCache, Services, Workers};
 use conclave_ports::Ports;
@@ -19,10 +20,11 @@ use crate::mounts::{EngineRegistry, MountCache, MountRecord};
 use crate::namespaces::Namespaces;
 use crate::observer::Observer;
 use crate::operator::Operator;
+use crate::plugins::{Backend, PluginMounts};
 use crate::system_route::SystemRoute;
 use crate::tokens::TokenCache;
 use crate::wall_time::WallTime;
-use crate::{Error, Settings};
+use crate::{Error, ErrorCode, Settings, errors};
 
 /// The dependencies from which a [`Kernel`] is built.
 pub struct CoreParts {
@@ -60,6 +62,8 @@ pub struct Kernel {
     pub(crate) workload_token: WorkloadTokenSigner,
     /// Sees every successful request, once it is set.
     pub observer: OnceLock<Arc<dyn Observer>>,
+    /// Set if this node can run external secrets engines and auth methods.
+    pub external_mounts: OnceLock<Arc<dyn PluginMounts>>,
 
     /// The namespace table and namespace keys.
     pub namespaces: Namespaces,
@@ -113,6 +117,7 @@ impl Kernel {
                 cache: RowCache::default(),
             },
             observer: OnceLock::new(),
+            external_mounts: OnceLock::new(),
             namespaces: Namespaces::default(),
             mounts: MountCache::open(&barrier, settings.clone())?,
             policies: AclCache::default(),
@@ -163,6 +168,36 @@ impl Kernel {
         let result = read(tx);
         self.enter(tx, current)?;
         result
+    }
+
+    /// The plugins of mounts. Only the leader runs them.
+    pub fn plugin_mounts(&self) -> Result<&Arc<dyn PluginMounts>, Error> {
+        if self.barrier.ledger().follows() {
+            return Err(errors::from_ledger(LedgerError::NotLeader));
+        }
+        self.external_mounts.get().ok_or_else(|| {
+            let message = "the leader cannot run plugins; set 'plugin_directory' on every node";
+            Error::new(ErrorCode::Unavailable, message)
+        })
+    }
+
+    pub(crate) async fn plugin_backend(
+        &self,
+        namespace: NamespaceId,
+        mount: &MountRecord,
+    ) -> Result<Arc<dyn Backend>, Error> {
+        self.plugin_mounts()?.backend(namespace, mount).await
+    }
+
+    /// Signs a workload identity token for a mount.
+    pub async fn sign_workload_token(
+        &self,
+        namespace: NamespaceId,
+        mount: &MountRecord,
+        audience: &str,
+        ttl: Duration,
+    ) -> Result<Zeroizing<String>, Error> {
+        (self.workload_token)(self, namespace, mount, audience, ttl).await
     }
 
     /// This node's wall clock, in milliseconds since the Unix epoch.

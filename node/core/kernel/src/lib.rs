@@ -51,6 +51,7 @@ pub mod spent_codes;
 // The state that everything above shares.
 pub mod kernel;
 pub mod observer;
+pub mod plugins;
 
 // Stored records and their caches.
 mod acl_cache;

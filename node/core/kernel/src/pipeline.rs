@@ -11,6 +11,7 @@ mod dispatch;
 mod issue;
 mod limits;
 mod local;
+mod plugin;
 mod retry;
 mod speculation;
 mod stream;
@@ -54,7 +55,14 @@ async fn attempt<'a>(
     let now_ms = transaction::now_ms(start.point(), &tx);
 
     // 1. Route, authenticate and authorize.
-    let decision = authorization::decide(kernel, request, path, approved, now_ms, &mut tx);
+    let decision = match authorization::route(kernel, request, path, &mut tx) {
+        Ok((location, Ok(target))) if target.is_plugin() => {
+            return Box::pin(plugin::attempt(run, start, location, target, tx)).await;
+        }
+        routed => routed.and_then(|routed| {
+            authorization::decide_routed(kernel, request, routed, approved, now_ms, &mut tx)
+        }),
+    };
     let (location, target, permit) = start.check_decision(request, decision)?;
 
     // 2. Queue behind other writes to the path.
@@ -169,7 +177,12 @@ impl Pipeline {
         let result = kernel.ports.within(idempotency::time_limit(request), serve).await;
         let result = result.unwrap_or_else(|Elapsed| Err(progress.out_of_time()));
         let result = result.map_err(|error| wrapping::map_unwrap_error(request, error));
-        audit.conclude(result).await.map_err(|error| errors::log_internal(&request.id, error))
+        let mut result = audit.conclude(result).await;
+        // Added after the audit, which logs the mount type unhashed.
+        if let (Some(head), Ok(response)) = (progress.http_head.get(), &mut result) {
+            head.append_to(&mut response.mount_type);
+        }
+        result.map_err(|error| errors::log_internal(&request.id, error))
     }
 
     async fn serve(
@@ -200,7 +213,8 @@ impl Pipeline {
         if let Some(local) = audit.local() {
             return Ok(Box::pin(local::attempt(&run, local)).await?.response);
         }
-        let Outcome { mut response, pending_lease, released } = retry::until_done(&run).await?;
+        let Outcome { mut response, pending_lease, released } =
+            retry::until_done(&run).await.map_err(|error| errors::after_plugin(computed, error))?;
         if progress.has_begun() {
             // A job or handler has committed entries of its own, which the client must read too.
             response.revision = kernel.barrier.ledger().view().revision();

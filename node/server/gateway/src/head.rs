@@ -91,7 +91,15 @@ pub(crate) fn pairs(text: &str) -> impl Iterator<Item = Option<(String, String)>
 }
 
 /// The headers with these names, for the audit log. Values that are not UTF-8 are omitted.
-pub(crate) fn audited(headers: &HeaderMap, names: Vec<String>) -> BTreeMap<String, Vec<String>> {
+pub(crate) fn audited(
+    headers: &HeaderMap,
+    mut names: Vec<String>,
+) -> BTreeMap<String, Vec<String>> {
+    if names.pop_if(|name| name == conclave_core::Client::ALL_HEADERS).is_some() {
+        let sent = headers.keys().map(http::HeaderName::as_str);
+        let is_own = |name: &str| matches!(name, "host" | "x-vault-token" | "x-vault-mfa");
+        names.extend(sent.filter(|name| !is_own(name)).map(str::to_owned));
+    }
     let mut found = BTreeMap::new();
     for name in names {
         let values = headers.get_all(name.as_str()).iter();

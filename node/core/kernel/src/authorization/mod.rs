@@ -39,6 +39,20 @@ pub(crate) fn decide<'a>(
     now_ms: u64,
     tx: &mut Transaction,
 ) -> Result<(Location<'a>, Target, Permit), Error> {
+    let routed = route(kernel, request, path, tx)?;
+    decide_routed(kernel, request, routed, approved, now_ms, tx)
+}
+
+/// A request's location, and its target or the error that only an authorized caller may see.
+pub(crate) type Routed<'a> = (Location<'a>, Result<Target, Error>);
+
+/// The first half of [`decide`].
+pub(crate) fn route<'a>(
+    kernel: &Kernel,
+    request: &Request,
+    path: &'a CanonicalPath,
+    tx: &mut Transaction,
+) -> Result<Routed<'a>, Error> {
     check_read_level(request.read_level, tx)?;
     let mut location = routing::locate(kernel, request, path, tx)?;
     let mut target = routing::target_of(kernel, &location, request.operation, tx);
@@ -48,6 +62,18 @@ pub(crate) fn decide<'a>(
     if let Ok(target) = &mut target {
         letter_case::fold(&mut location, target, request.operation, tx)?;
     }
+    Ok((location, target))
+}
+
+/// The second half of [`decide`].
+pub(crate) fn decide_routed<'a>(
+    kernel: &Kernel,
+    request: &Request,
+    (location, target): Routed<'a>,
+    approved: &[Factor],
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<(Location<'a>, Target, Permit), Error> {
     let permit = authorize(kernel, request, &location, target.as_ref(), approved, now_ms, tx)?;
     let target = target?;
     if !location.namespace.is_root() && target.is_root_only() {
@@ -338,6 +364,8 @@ fn exists(
 ) -> Result<bool, Error> {
     let (engine, mount, view, path) = match target {
         Target::System { route, path, .. } => return route.exists(path, tx),
+        // The pipeline has chosen the route by the plugin's existence check.
+        Target::Mount { route: Some(route), .. } if target.is_plugin() => return Ok(!route.creates),
         Target::Mount { engine, mount, view, path, .. } => (engine, mount, view, path),
     };
     let token_id = tokens::token_id(caller);

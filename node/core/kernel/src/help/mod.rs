@@ -50,7 +50,16 @@ pub(crate) async fn respond(
     let location = routing::locate(kernel, request, path, &mut tx)?;
     let path = &*location.path;
     let acl = authorization::request_acl(kernel, request, &location.namespace, now_ms, &mut tx)?;
-    let found = matching_routes(kernel, &*kernel.mounts.at(&mut tx)?, &acl, path.as_str());
+    let table = kernel.mounts.at(&mut tx)?;
+    if let Some(mount) = table.find(&[path.as_str(), "/"].concat())
+        && mount.plugin().is_some()
+        && is_visible(mount, Some(&acl))
+    {
+        let backend = kernel.plugin_backend(tx.namespace(), mount).await?;
+        let data = backend.help(path.as_str().get(mount.path.len()..).unwrap_or_default()).await?;
+        return Ok(Response { data, ..Response::empty() });
+    }
+    let found = matching_routes(kernel, &table, &acl, path.as_str());
     if found.is_empty() {
         return Err(errors::no_handler(path.as_str()));
     }

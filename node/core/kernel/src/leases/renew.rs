@@ -7,16 +7,41 @@ use conclave_mount::Request;
 use conclave_ports::Elapsed;
 
 use super::record::LeaseRecord;
-use super::{revoke, store};
+use super::{plugin, revoke, store};
+use crate::call::Call;
 use crate::engine_host::MountHost;
 use crate::expiration::LeaseId;
 use crate::pause::{Pause, Trigger};
 use crate::tokens::TtlLimits;
-use crate::{Error, ErrorCode, Kernel};
+use crate::{Error, ErrorCode, Kernel, Response};
 
 const RENEW_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Extends a lease up to its maximum TTL, and returns the new TTL. A `requested_ms` of 0 means the
+/// Serves a request to renew a lease of a built-in engine or a plugin.
+pub async fn renew_for(
+    kernel: &Kernel,
+    call: &Call<'_>,
+    tx: &mut Transaction,
+    id: &LeaseId,
+    lease: LeaseRecord,
+    requested_ms: u64,
+) -> Result<Response, Error> {
+    let table = kernel.mounts.at(tx)?;
+    if let Some(mount) = table.by_id(&lease.mount).filter(|mount| mount.plugin().is_some()) {
+        return Box::pin(plugin::renew(kernel, call, tx, mount, id, lease, requested_ms)).await;
+    }
+    let mut warnings = Vec::new();
+    let ttl_ms = renew(kernel, tx, id, lease, requested_ms, call.now_ms, &mut warnings).await?;
+    Ok(Response {
+        lease_id: id.shown().to_owned(),
+        renewable: true,
+        lease_duration_s: ttl_ms / 1000,
+        warnings,
+        ..Response::empty()
+    })
+}
+
+/// Extends a built-in engine's lease up to its maximum TTL, and returns the new TTL. A `requested_ms` of 0 means the
 /// original TTL.
 pub async fn renew(
     kernel: &Kernel,

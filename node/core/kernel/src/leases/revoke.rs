@@ -18,7 +18,7 @@ use futures::{StreamExt, stream};
 
 use super::origin::Origin;
 use super::record::{LeaseRecord, OutgoingRecord};
-use super::{outbox, store};
+use super::{outbox, plugin, store};
 use crate::engine_host::{MountHost, printable};
 use crate::expiration::{LeaseId, is_below};
 use crate::locks::shared;
@@ -309,8 +309,13 @@ async fn revoke(
     let issuer = issuer.ok_or_else(no_issuer)?;
     let view = store::view_for(kernel, &id, lease, &issuer.mount, now_ms);
     let request = Request::internal(&view.path, now_ms, view.mount.clone());
-    let mut host = MountHost::new(kernel, tx, &issuer.mount, now_ms);
-    let revocation = async { issuer.engine.revoke_lease(host.context(&request), &view).await };
+    let revocation = async {
+        if issuer.mount.plugin().is_some() {
+            return Box::pin(plugin::revoke(kernel, tx, &issuer.mount, &id, view)).await;
+        }
+        let mut host = MountHost::new(kernel, tx, &issuer.mount, now_ms);
+        issuer.engine.revoke_lease(host.context(&request), &view).await
+    };
     match kernel.ports.within(REVOKE_TIME_MAX, errors::contain_panic(revocation)).await {
         Ok(outcome) => outcome.map(|()| Revocation::Revoked),
         Err(Elapsed) => Err(Error::new(ErrorCode::DeadlineExceeded, "the revocation timed out")),

@@ -80,8 +80,14 @@ pub(crate) async fn conclude(
                 if let Some(login_name) = &login_name {
                     login_name.forget(tx, call.now_ms)?;
                 }
+                if details.private.len() > LOGIN_PRIVATE_BYTES_MAX {
+                    return Err(Error::internal(
+                        "an auth method's private token data is too large",
+                    ));
+                }
+                let warnings = engine_response.warnings;
                 // Boxed to keep the future of other requests small.
-                Box::pin(grant(attempt, *login, details, engine_response, second_factor, tx)).await
+                Box::pin(grant(attempt, *login, details, true, warnings, second_factor, tx)).await
             }
         },
         Err(error) if name.is_some() && error.code == ErrorCode::PermissionDenied => {
@@ -107,18 +113,16 @@ fn is_locked_out(
 }
 
 /// Creates the entity if needed, enforces MFA, and issues the token.
-async fn grant(
+pub(crate) async fn grant(
     attempt: LoginAttempt<'_>,
     mut login: Login,
     details: LoginDetails,
-    engine_response: conclave_mount::Response,
+    renewable: bool,
+    mut warnings: Vec<String>,
     second_factor: SecondFactor,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
     let LoginAttempt { kernel, call, mount } = attempt;
-    if details.private.len() > LOGIN_PRIVATE_BYTES_MAX {
-        return Err(Error::internal("an auth method's private token data is too large"));
-    }
     // `login.metadata` goes to the alias, so swap in the alias's own metadata if there is any.
     let token_metadata =
         details.alias_metadata.map(|of_alias| std::mem::replace(&mut login.metadata, of_alias));
@@ -146,7 +150,7 @@ async fn grant(
         period_ms: login.period_ms,
         num_uses: login.num_uses,
         bound_cidrs: login.bound_cidrs,
-        renewable: true,
+        renewable,
         kind: kind(login.kind, &mount.token_type),
         ..NewToken::default()
     }
@@ -159,7 +163,6 @@ async fn grant(
         ControlFlow::Break(challenge) => return Ok(challenge),
     };
     let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
-    let mut warnings = engine_response.warnings;
     warnings.extend(created.warnings);
     response::token_response(
         &created.text,

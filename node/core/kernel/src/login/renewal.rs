@@ -11,6 +11,7 @@ use crate::authorization::token_issuer::{auth_mount_of, fields_of, grants_polici
 use crate::call::Call;
 use crate::engine_host::MountHost;
 use crate::mounts::MountRecord;
+use crate::plugins::PluginRequest;
 use crate::tokens::{self, TokenRecord, tighter};
 use crate::{Error, ErrorCode, Kernel};
 
@@ -39,7 +40,10 @@ async fn refresh_here(
 ) -> Result<Option<u64>, Error> {
     let table = kernel.mounts.at(tx)?;
     if let Some(mount) = auth_mount_of(&table, token) {
-        let fields = renewed_fields(kernel, call, tx, mount, token).await?;
+        let fields = match mount.plugin() {
+            Some(_) => Some(Box::pin(renew_in_plugin(kernel, call, tx, mount, token)).await?),
+            None => renewed_fields(kernel, call, tx, mount, token).await?,
+        };
         let fields = fields.ok_or_else(|| not_renewed("its user or role was deleted"))?;
         if !grants_policies(&fields, token) {
             return Err(not_renewed("policies have changed"));
@@ -91,6 +95,31 @@ async fn renewed_fields(
     }
     let policies = tokens::derive_policies(&renewal.fields.policies, false);
     Ok(Some(TokenFields { policies, ..renewal.fields }))
+}
+
+/// Calls a plugin's renewal handler, which compares the policies itself.
+async fn renew_in_plugin(
+    kernel: &Kernel,
+    call: &Call<'_>,
+    tx: &mut Transaction,
+    mount: &MountRecord,
+    token: &mut TokenRecord,
+) -> Result<TokenFields, Error> {
+    let path = token.path.get(token.mount_path_bytes as usize..).unwrap_or_default();
+    let mut request = PluginRequest::new(call.request, mount, path);
+    request.routed.now_ms = call.now_ms;
+    let backend = kernel.plugin_backend(tx.namespace(), mount).await?;
+    let renewed = call.computed.act((), backend.renew_login(&request, token)).await?;
+    entity::renew_groups(tx, &token.entity_id, &mount.accessor, &renewed.groups)?;
+    (token.login_private, token.renewable) = (renewed.private, renewed.is_renewable);
+    Ok(TokenFields {
+        policies: token.policies.clone(),
+        ttl_ms: renewed.ttl_ms,
+        max_ttl_ms: renewed.max_ttl_ms,
+        period_ms: renewed.period_ms,
+        explicit_max_ttl_ms: renewed.explicit_max_ttl_ms,
+        ..TokenFields::default()
+    })
 }
 
 fn not_renewed(why: &str) -> Error {

@@ -47,10 +47,10 @@ pub struct MountRecord {
     /// Response fields that audit logs show unhashed.
     #[prost(string, repeated, tag = "11")]
     pub audit_non_hmac_response_keys: Vec<String>,
-    /// Stored and reported back to clients, but has no effect.
+    /// The request headers that a plugin receives.
     #[prost(string, repeated, tag = "12")]
     pub passthrough_request_headers: Vec<String>,
-    /// Stored and reported back to clients, but has no effect.
+    /// The response headers that a plugin may set.
     #[prost(string, repeated, tag = "13")]
     pub allowed_response_headers: Vec<String>,
     /// Only reported back to clients: every mount is replicated.

@@ -1,7 +1,7 @@
 //! The engines that can be mounted.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use conclave_mount::catalog::Launcher;
 use conclave_mount::{Class, Engine, Network, Offline, Workers};
@@ -76,11 +76,40 @@ impl EngineRegistry {
 
     /// The engine that serves a mount.
     pub fn of(&self, mount: &MountRecord) -> Result<&Arc<dyn Engine>, Error> {
+        static EXTERNAL: LazyLock<Arc<dyn Engine>> = LazyLock::new(|| Arc::new(External));
+        if mount.plugin().is_some() {
+            return Ok(&EXTERNAL);
+        }
         let class = if mount.is_auth() { Class::Auth } else { Class::Secret };
         self.get(class, &mount.kind).ok_or_else(|| {
             let kind = &mount.kind;
             let message = format!("this build has no engine of type {kind:?}; run one that has it");
             Error::new(ErrorCode::Internal, message)
         })
+    }
+}
+
+/// The properties that all plugins share. Their requests go to a [`crate::plugins::Backend`].
+struct External;
+
+impl Engine for External {
+    fn kind(&self) -> &'static str {
+        conclave_mount::catalog::MOUNT_KIND
+    }
+
+    fn feature_level(&self) -> u32 {
+        conclave_mount::catalog::FEATURE_LEVEL
+    }
+
+    fn is_storage_only(&self) -> bool {
+        false
+    }
+
+    fn serves_head(&self, _path: &str) -> bool {
+        true
+    }
+
+    fn lends_outside(&self) -> bool {
+        true
     }
 }

@@ -83,12 +83,13 @@ async fn run_handler(
 
 /// Refuses a typed gRPC KV call to a mount that is not KV version 2. It runs after authorization,
 /// so it does not reveal mounts to unauthorized callers.
-fn check_kv_mount(request: &Request, target: &Target) -> Result<(), Error> {
+pub(super) fn check_kv_mount(request: &Request, target: &Target) -> Result<(), Error> {
     if request.kv_mount.is_empty() {
         return Ok(());
     }
     if let Target::Mount { engine, mount, path, .. } = target
-        && engine.serves_versioned_secrets(&mount.options)
+        && (engine.serves_versioned_secrets(&mount.options)
+            || target.is_plugin() && mount.options.get("version").is_some_and(|it| it == "2"))
         && request.path.strip_prefix(request.kv_mount.as_str()) == Some(path.as_str())
     {
         return Ok(());

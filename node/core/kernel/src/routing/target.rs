@@ -119,7 +119,12 @@ impl Target {
 
     /// Whether it has an effect outside the request's transaction.
     pub(crate) fn acts_outside(&self) -> bool {
-        matches!(self, Self::System { route, .. } if route.acts_outside())
+        matches!(self, Self::System { route, .. } if route.acts_outside()) || self.is_plugin()
+    }
+
+    /// Whether an external plugin serves it.
+    pub(crate) fn is_plugin(&self) -> bool {
+        matches!(self, Self::Mount { mount, .. } if mount.plugin().is_some())
     }
 
     /// Whether the operation writes to storage through the request's transaction.

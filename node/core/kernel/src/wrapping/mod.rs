@@ -22,8 +22,8 @@ use crate::{Error, Kernel, Operation, mounts, request, rows};
 
 pub(crate) use unwrap::map_unwrap_error;
 pub use unwrap::{WrappingToken, not_valid};
-pub use wrap::rewrap;
-pub(crate) use wrap::{check_target, placeholder, wrap_if_requested};
+pub(crate) use wrap::{check_target, placeholder, wrap_if_requested, wrap_with};
+pub use wrap::{rewrap, wrap_data};
 
 /// The route that wraps client-supplied data.
 const WRAP_PATH: &str = "sys/wrapping/wrap";

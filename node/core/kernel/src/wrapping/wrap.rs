@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::unwrap::WrappingToken;
 use super::{WRAP_PATH, cubbyhole, envelope};
+use crate::authorization::Permit;
 use crate::call::Call;
 use crate::policy_store::WRAPPING_POLICY;
 use crate::request::{Wrap, WrapFormat, WrapInfo};
@@ -38,13 +39,24 @@ fn cannot_be_wrapped() -> Error {
 }
 
 /// Replaces the response with a wrapping token if requested. An empty response is not wrapped.
-pub(crate) async fn wrap_if_requested(
+pub(crate) fn wrap_if_requested<'a>(
+    kernel: &'a Kernel,
+    call: &'a Call<'a>,
+    response: Result<Response, Error>,
+    tx: &'a mut Transaction,
+) -> impl Future<Output = Result<Response, Error>> + Send + 'a {
+    wrap_with(kernel, call, call.request.wrap, response, tx)
+}
+
+/// Like [`wrap_if_requested`], with other options than the request's.
+pub(crate) async fn wrap_with(
     kernel: &Kernel,
     call: &Call<'_>,
+    wrap: Option<Wrap>,
     response: Result<Response, Error>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let Some(mut wrap) = call.request.wrap else { return response };
+    let Some(mut wrap) = wrap else { return response };
     // Do not return a deleted secret's metadata unwrapped. `null` data reveals nothing: it
     // accompanies the warning about a missing `data/` segment.
     let response = response.map_err(|error| match error.code {
@@ -74,7 +86,7 @@ pub(crate) async fn wrap_if_requested(
         response: &envelope::write(&call.request.id, &response)?,
     };
     // Boxed to keep the future of unwrapped requests small.
-    Box::pin(store(kernel, call, wrapping, tx)).await
+    Box::pin(store(kernel, Some(call.permit), call.now_ms, wrapping, tx)).await
 }
 
 /// Moves a response to a new wrapping token, with the original TTL or a shorter requested one.
@@ -95,7 +107,7 @@ pub async fn rewrap(
         lease_id: &inner.lease_id,
         response: &response,
     };
-    store(kernel, call, wrapping, tx).await
+    store(kernel, Some(call.permit), call.now_ms, wrapping, tx).await
 }
 
 /// A wrapping token for a response that does not exist yet.
@@ -112,12 +124,31 @@ pub(crate) async fn placeholder(
         lease_id: "",
         response: &envelope::write(&call.request.id, &Response::empty())?,
     };
-    store(kernel, call, wrapping, tx).await
+    store(kernel, Some(call.permit), call.now_ms, wrapping, tx).await
+}
+
+/// Wraps a plugin's data outside any request, and returns the JSON of `wrap_info`.
+pub async fn wrap_data(
+    kernel: &Kernel,
+    data: Bytes,
+    ttl_ms: u64,
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<Bytes, Error> {
+    let wrapping = Wrapping {
+        wrap: Wrap { ttl_ms, format: WrapFormat::Token },
+        path: WRAP_PATH,
+        wrapped_accessor: "",
+        lease_id: "",
+        response: &envelope::write("", &Response { data: Some(data), ..Response::empty() })?,
+    };
+    Ok(store(kernel, None, now_ms, wrapping, tx).await?.wrap_info.unwrap_or_default())
 }
 
 async fn store(
     kernel: &Kernel,
-    call: &Call<'_>,
+    permit: Option<&Permit>,
+    now_ms: u64,
     wrapping: Wrapping<'_>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
@@ -133,15 +164,15 @@ async fn store(
         wraps: true,
         ..NewToken::default()
     };
-    let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
-    if !call.permit.may_wrap(created.record.ttl_ms) {
+    let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, now_ms)?;
+    if permit.is_some_and(|permit| !permit.may_wrap(created.record.ttl_ms)) {
         return Err(errors::permission_denied());
     }
     let hash = tokens::hash(&kernel.barrier, &created.text)
         .ok_or_else(|| Error::internal("a wrapping token cannot be looked up"))?;
     let body = json!({ "response": response }).to_string();
     cubbyhole(kernel, &hash, Operation::Write, body.into(), tx).await?;
-    let wall = kernel.wall_time(call.now_ms);
+    let wall = kernel.wall_time(now_ms);
     let token = match wrap.format {
         WrapFormat::Token => created.text,
         WrapFormat::Jwt => {

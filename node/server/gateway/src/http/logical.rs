@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use conclave_core as core;
 use conclave_core::{CanonicalPath, Operation};
-use conclave_mount::ignored;
+use conclave_mount::{HttpHead, ignored};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
@@ -25,14 +25,16 @@ impl HttpApi {
         let shape = Shape::of(path, is_help_request(&request));
         let id = self.dispatcher.service.make_request_id();
         let endpoint = OidcEndpoint::at(path);
-        let reply = match (self.call_core(path, &id, request, peer).await, endpoint) {
+        let mut reply = match (self.call_core(path, &id, request, peer).await, endpoint) {
             (Ok(reply), _) => reply,
             (Err(error), Some(endpoint)) => {
                 return endpoint.error_response(with_request_id(&id)(error));
             }
             (Err(error), None) => return Err(with_request_id(&id)(error)),
         };
+        let plugin_head = HttpHead::take_from(&mut reply.mount_type);
         let mut response = raw::response(&reply).unwrap_or_else(|| enveloped(&id, &reply, shape));
+        raw::apply_head(plugin_head, &mut response);
         if let Some(endpoint) = endpoint {
             endpoint.add_cache_control(response.headers_mut());
         }

@@ -101,7 +101,9 @@ impl HttpApi {
 
     /// Builds the response for an error.
     pub(crate) fn error_response(&self, error: ApiError, peer: Peer) -> Response<ResponseBody> {
+        let plugin_head = error.data.as_deref().and_then(conclave_mount::HttpHead::from_error_data);
         let body = match &error.data {
+            _ if plugin_head.is_some() => envelope::errors(&error.message, None),
             // A deleted KV version or a path hint. Clients parse the envelope of a 404 before they
             // report "not found".
             Some(data) if error.code == ErrorCode::NotFound => {
@@ -125,6 +127,7 @@ impl HttpApi {
         if let Some(location) = location {
             response.headers_mut().insert(header::LOCATION, location);
         }
+        raw::apply_head(plugin_head, &mut response);
         finish(response, peer)
     }
 

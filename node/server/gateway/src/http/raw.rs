@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use conclave_core::Raw;
+use conclave_mount::HttpHead;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri};
 
 use crate::{head, path};
@@ -22,6 +23,19 @@ pub(super) fn response(response: &conclave_core::Response) -> Option<Response<By
             .append(HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?);
     }
     Some(response)
+}
+
+/// Applies the status and headers that a plugin has set.
+pub(super) fn apply_head<B>(head: Option<HttpHead>, response: &mut Response<B>) {
+    let Some(head) = head else { return };
+    if let Some(status) = head.status.and_then(|status| StatusCode::from_u16(status).ok()) {
+        *response.status_mut() = status;
+    }
+    for (name, value) in head.headers {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+            response.headers_mut().append(name, value);
+        }
+    }
 }
 
 /// An OCSP GET ends in base64 (RFC 6960 §A.1), whose slashes can create empty path segments.

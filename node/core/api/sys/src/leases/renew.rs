@@ -25,16 +25,7 @@ pub(super) async fn renew(
         return Err(Error::invalid("lease is not renewable"));
     }
     let requested_ms = increment.map_or(0, |DurationMs(ms)| ms);
-    let mut warnings = Vec::new();
-    let (kernel, tx) = (cx.kernel, &mut *cx.tx);
-    let ttl_ms = leases::renew(kernel, tx, &id, lease, requested_ms, now_ms, &mut warnings).await?;
-    Ok(Response {
-        lease_id: id.shown().to_owned(),
-        renewable: true,
-        lease_duration_s: ttl_ms / 1000,
-        warnings,
-        ..Response::empty()
-    })
+    leases::renew_for(cx.kernel, cx.call, cx.tx, &id, lease, requested_ms).await
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -1,0 +1,238 @@
+//! The stages of a request to an external plugin.
+//!
+//! The handler runs once, on the leader, behind a read barrier. Everything that can restart the
+//! request comes before it. The lease, token or wrapping of its response is committed afterwards,
+//! and a conflict repeats only that step.
+
+use std::sync::Arc;
+
+use conclave_barrier::{CommitOutcome, Transaction};
+use conclave_mount::{Lease, NewLease, Route};
+use conclave_ports::Ports;
+
+use super::commit::{self, Outcome};
+use super::retry::Interrupt;
+use super::speculation::Start;
+use super::{Execution, dispatch, limits, use_count};
+use crate::call::Call;
+use crate::login::{self, LoginAttempt};
+use crate::mounts::{MountRecord, MountStorage};
+use crate::observer::Deferred;
+use crate::plugins::{self, Backend, PluginRequest, PluginResponse};
+use crate::routing::{Location, Target};
+use crate::transaction::{self, ATTEMPTS_MAX};
+use crate::{
+    Error, ErrorCode, Operation, Response, authorization, errors, idempotency, leases, wrapping,
+};
+
+/// Serves a request that was routed to a plugin's mount.
+pub(super) async fn attempt(
+    run: &Execution<'_>,
+    start: Start,
+    location: Location<'_>,
+    mut target: Target,
+    mut tx: Transaction,
+) -> Result<Outcome, Interrupt> {
+    let &Execution { kernel, request, approved, unique, computed, audit, progress, .. } = run;
+    let Start::Confirmed(point) = start else { return Err(Interrupt::Retry) };
+    let now_ms = transaction::now_ms(&point, &tx);
+    limits::check_target(request, &target)?;
+    let Target::Mount { mount, view, path, route, .. } = &mut target else {
+        return Err(errors::unsupported_operation().into());
+    };
+    let (mount, view, path) = (&*mount.clone(), view.clone(), path.clone());
+    let mut call_to_plugin = PluginRequest::new(request, mount, &path);
+    let (backend, found) = find_route(run, &location, &call_to_plugin, now_ms, &mut tx).await?;
+    *route = Some(found);
+
+    // Starting the plugin or its existence check may have outlasted the view.
+    let (mut tx, now_ms) = reopen(run, &location, mount, now_ms)?.ok_or(Interrupt::Retry)?;
+    let routed = (location, Ok(target));
+    let (location, target, permit) =
+        authorization::decide_routed(kernel, request, routed, approved, now_ms, &mut tx)?;
+    audit.request(&location, &target, &permit, &mut tx).await?;
+    idempotency::check_target(request, &target, &permit)?;
+    let (location, permit, deferred) = (&location, &permit, &Deferred::default());
+    let call = Call { request, location, permit, now_ms, unique, computed, audit, deferred };
+    if permit.may_run().is_err() {
+        // A control group holds the request.
+        let (held, follow_up) = dispatch::dispatch(run, &call, &target, &mut tx).await?;
+        return commit::commit(run, &call, held, tx, follow_up).await;
+    }
+    dispatch::check_kv_mount(request, &target)?;
+    use_count::prepay(kernel, &target, permit, &tx).await?;
+    drop(tx);
+
+    (call_to_plugin.routed, call_to_plugin.creates) =
+        (call.engine_request(&path, &view), found.creates);
+    progress.begin();
+    computed.set_acted();
+    let reply = backend.handle(&call_to_plugin).await?;
+    let lease = reply.response.lease.as_ref().map(|lease| Lease {
+        path,
+        private: lease.private.clone(),
+        issued_ms: now_ms,
+        expires_ms: now_ms,
+        now_ms,
+        mount: view,
+    });
+    let mut undelivered = Undelivered { ports: &kernel.ports, backend, lease };
+    let head = reply.head.clone();
+    let mut response = conclude(run, &call, &target, mount, reply).await?;
+    undelivered.lease = None;
+    response.mount_type = mount.type_name().to_owned().into();
+    if response.wrap_info.is_some() {
+        response.lease_id.clear();
+    } else if let Some(head) = head {
+        progress.http_head.get_or_init(|| Box::new(head));
+    }
+    Ok(response.into())
+}
+
+/// Asks the plugin what the request requires of its caller.
+async fn find_route(
+    run: &Execution<'_>,
+    location: &Location<'_>,
+    request: &PluginRequest<'_>,
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<(Arc<dyn Backend>, &'static Route), Error> {
+    const PLAIN: Route = Route::new("*path", &[], "");
+    static ROUTES: [[Route; 2]; 3] = [
+        [PLAIN, PLAIN.creates()],
+        [PLAIN.sudo(), PLAIN.sudo().creates()],
+        [PLAIN.public(), PLAIN.public().creates()],
+    ];
+    let (kernel, PluginRequest { sent, mount, routed, .. }) = (run.kernel, request);
+    let acl = authorization::request_acl(kernel, sent, &location.namespace, now_ms, tx);
+    let has_access = acl.as_ref().is_ok_and(|acl| acl.shows_mount(&mount.path));
+    let backend = kernel.plugin_backend(tx.namespace(), mount).await.map_err(|error| {
+        if has_access || error.code == ErrorCode::NoLeader {
+            return error;
+        }
+        Error::new(ErrorCode::Unavailable, "this mount's plugin is not running; see the server log")
+    })?;
+    let is_public = backend.is_public(&routed.path);
+    let is_write = sent.operation == Operation::Write;
+    if is_write && !is_public && !has_access {
+        // Such a caller's body must not reach the existence check.
+        return Err(acl.err().unwrap_or_else(errors::permission_denied));
+    }
+    let creates = is_write && backend.creates(request).await?;
+    let row = if is_public { 2 } else { usize::from(backend.needs_sudo(&routed.path)) };
+    Ok((backend, &ROUTES[row][usize::from(creates)]))
+}
+
+/// A transaction on the newest state, and its time. `None` if the mount was moved or disabled.
+fn reopen(
+    run: &Execution<'_>,
+    location: &Location<'_>,
+    mount: &MountRecord,
+    now_ms: u64,
+) -> Result<Option<(Transaction, u64)>, Error> {
+    let mut tx = run.kernel.transaction();
+    run.kernel.enter(&mut tx, location.namespace.id()?)?;
+    let table = run.kernel.mounts.at(&mut tx)?;
+    let leader_ms = run.kernel.barrier.ledger().write_point().map_or(0, |point| point.leader_ms);
+    let now_ms = now_ms.max(leader_ms).max(tx.view().stamped_ms());
+    Ok(table.get(&mount.path).filter(|found| found.id == mount.id).map(|_| (tx, now_ms)))
+}
+
+/// Commits the lease, token and wrapping of a response.
+async fn conclude(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    target: &Target,
+    mount: &MountRecord,
+    reply: PluginResponse,
+) -> Result<Response, Error> {
+    let kernel = run.kernel;
+    let PluginResponse { mut response, details, is_renewable, wrap, .. } = reply;
+    let (login, lease) = (response.login.take(), response.lease.take());
+    let plain = Response::from(response);
+    let wrap = call.request.wrap.into_iter().chain(wrap).min_by_key(|wrap| wrap.ttl_ms);
+    let (mut path_lock, mut mount_hold) = (None, None);
+    for _ in 0..ATTEMPTS_MAX {
+        let gone = || Error::invalid("the mount was moved or disabled during the request");
+        let (mut tx, now_ms) = reopen(run, call.location, mount, call.now_ms)?.ok_or_else(gone)?;
+        let call = &Call { now_ms, deferred: &Deferred::default(), ..*call };
+        let mut response = plain.clone();
+        if let Some(login) = login.clone() {
+            let attempt = LoginAttempt { kernel, call, mount };
+            let (details, mfa) = (details.clone(), run.pipeline.second_factor);
+            let warnings = response.warnings;
+            response = login::grant(attempt, *login, details, is_renewable, warnings, mfa, &mut tx)
+                .await?;
+            response.data = response
+                .data
+                .or_else(|| plain.data.clone().filter(|_| has_token(response.auth.as_deref())));
+        }
+        if let Some(lease) = &lease {
+            issue(run, call, mount, lease, &mut tx, &mut response)?;
+        }
+        call.observe(kernel, target, &response, &[], &mut tx)?;
+        let response = call.permit.filter(&call.location.path, response);
+        let response = wrapping::wrap_with(kernel, call, wrap, response, &mut tx).await?;
+        let namespace = tx.namespace();
+        if let CommitOutcome::Applied { revision } =
+            tx.commit(None).await.map_err(errors::from_barrier)?
+        {
+            call.deferred.run();
+            return Ok(response.at(revision));
+        }
+        if path_lock.is_none() {
+            path_lock = Some(kernel.path_locks.lock(run.path).await?);
+        } else if mount_hold.is_none() {
+            mount_hold = kernel.mount_holds.hold(&kernel.ports, namespace).await;
+        }
+    }
+    Err(errors::outcome_unknown())
+}
+
+/// Whether a login's `auth` has a token, and not an MFA challenge.
+fn has_token(auth: Option<&[u8]>) -> bool {
+    let auth: Option<serde_json::Value> = auth.and_then(|auth| serde_json::from_slice(auth).ok());
+    auth.is_some_and(|auth| auth["client_token"].as_str().is_some_and(|token| !token.is_empty()))
+}
+
+/// Stores a lease, on the condition that the caller's token is still valid.
+fn issue(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    mount: &MountRecord,
+    lease: &NewLease,
+    tx: &mut Transaction,
+    response: &mut Response,
+) -> Result<(), Error> {
+    if call.permit.caller.is_none() {
+        return Err(Error::internal("a plugin returned a lease on an unauthenticated path"));
+    }
+    let (rows, name) = (&mut MountStorage::new(tx, mount), hex::encode(call.unique));
+    let private = plugins::store_private(rows, &name, lease.private.clone())?;
+    let lease = NewLease { private, effect: None, ..*lease };
+    let path = &call.location.path.as_str()[mount.path.len()..];
+    leases::issue(run.kernel, lease, (mount, path), call, tx, response)?;
+    authorization::authenticate(run.kernel, call.request, &call.location.namespace, call.now_ms, tx)
+        .map(drop)
+}
+
+/// Revokes a credential if its request fails or is cancelled before the lease is committed.
+struct Undelivered<'a> {
+    ports: &'a Ports,
+    backend: Arc<dyn Backend>,
+    lease: Option<Lease>,
+}
+
+impl Drop for Undelivered<'_> {
+    fn drop(&mut self) {
+        let Some(lease) = self.lease.take() else { return };
+        let backend = self.backend.clone();
+        let revoke = async move {
+            if backend.revoke_lease(&lease, "").await.is_err() {
+                let mount = &lease.mount.path;
+                tracing::warn!(mount, "a plugin did not revoke the credential of a failed request");
+            }
+        };
+        self.ports.spawn.spawn_contained("plugin-revocation", Box::pin(revoke));
+    }
+}

@@ -26,6 +26,7 @@ mod wait;
 
 mod moto;
 mod npm;
+pub mod plugins;
 mod postgres;
 mod programs;
 mod python;

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use conclave_testkit::plugins::GO_COMPILER_FLAGS;
 use conclave_testkit::program;
 
 use crate::report::Report;
@@ -9,7 +10,7 @@ use crate::{needs, step};
 
 pub(crate) fn lint(report: &Report) {
     report.step("console lints and types", console);
-    report.step("gofmt and go vet", history_checker);
+    report.step("gofmt and go vet", || GO_MODULES.into_iter().try_for_each(go_module));
     for (linter, patterns) in LINTERS {
         report.step(linter, || tracked_files(linter, patterns));
     }
@@ -23,14 +24,14 @@ fn console() -> anyhow::Result<()> {
     step::run("Prettier, ESLint and TypeScript", npm)
 }
 
-fn history_checker() -> anyhow::Result<()> {
+fn go_module(path: &str) -> anyhow::Result<()> {
     needs::programs(&["go"])?;
-    let directory = step::root().join("jepsen/porcupine");
+    let directory = step::root().join(path);
     let gofmt = program("go").canonicalize()?.with_file_name("gofmt");
     let diff = Command::new(gofmt).arg("-d").arg(&directory).output()?.stdout;
     anyhow::ensure!(diff.is_empty(), "gofmt:\n{}", String::from_utf8_lossy(&diff));
     let mut vet = Command::new(program("go"));
-    vet.current_dir(directory).env("CGO_ENABLED", "0").arg("vet");
+    vet.current_dir(directory).env("CGO_ENABLED", "0").args(["vet", GO_COMPILER_FLAGS]);
     step::run("go vet", vet)
 }
 
@@ -45,6 +46,8 @@ fn tracked_files(linter: &str, patterns: &str) -> anyhow::Result<()> {
     command.args(flags.split_whitespace()).args(files.lines());
     step::run(linter, command)
 }
+
+const GO_MODULES: [&str; 2] = ["jepsen/porcupine", "ops/testkit/plugin"];
 
 /// Each linter, and the Git patterns of its files. The tests that build other Go code run `go vet`.
 const LINTERS: [(&str, &str); 7] = [

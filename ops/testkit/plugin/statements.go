@@ -1,0 +1,62 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+
+	dbplugin "github.com/hashicorp/vault/sdk/database/dbplugin/v5"
+)
+
+// runStatements interprets a role's statements as faults, and as probes of the sandbox.
+func runStatements(statements dbplugin.Statements, secret string) error {
+	for _, statement := range statements.Commands {
+		if err := runStatement(statement, secret); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func runStatement(statement, secret string) (err error) {
+	verb, argument, _ := strings.Cut(os.ExpandEnv(statement), " ")
+	switch verb {
+	case "crash":
+		panic(secret)
+	case "hang":
+		select {}
+	case "allocate":
+		for blocks := [][]byte{}; ; {
+			blocks = append(blocks, bytes.Repeat([]byte{1}, 16<<20))
+		}
+	case "print":
+		text := strings.Repeat(secret+"\n", 100_000)
+		log.Print(text)
+		_, err = fmt.Print(text)
+	case "read":
+		var file *os.File
+		if file, err = os.Open(argument); err == nil {
+			err = file.Close()
+		}
+	case "write":
+		err = os.WriteFile(argument, nil, 0o600)
+	case "chmod":
+		err = os.Chmod(argument, 0o600)
+	case "signal":
+		pid, _ := strconv.Atoi(argument)
+		err = syscall.Kill(pid, 0)
+	case "spawn":
+		child := exec.Command("sleep", "600")
+		if err = child.Start(); err == nil {
+			err = os.WriteFile(argument, []byte(strconv.Itoa(child.Process.Pid)), 0o600)
+		}
+	default:
+		err = fmt.Errorf("cannot %s with %s", verb, secret)
+	}
+	return err
+}

@@ -10,10 +10,13 @@
 //! - Nothing that a child sends or fails to send can stop the node or grow its memory.
 //! - A child ends with its last client, after five idle minutes, and with the node.
 //!
+//! A [`Sandbox`] runs another program instead, without access to the node's files or memory.
+//!
 //! Messages are opaque bytes. This crate knows nothing about mounts, storage or databases.
 
 mod client;
 mod placement;
+mod sandbox;
 mod supervisor;
 
 mod child;
@@ -25,6 +28,8 @@ mod watchdog;
 use std::time::Duration;
 
 pub use client::Client;
+pub use placement::back_off;
+pub use sandbox::{Sandbox, Sandboxed, enable_sandboxes};
 pub use serve::{Instance, Parent, serve_if_child};
 pub use supervisor::{Namespace, Supervisor};
 
@@ -79,6 +84,13 @@ pub enum Exit {
 }
 
 impl Exit {
+    /// Counts the failure of a child of this kind in the metrics.
+    pub fn count(&self, kind: &'static str) {
+        let reason = self.label();
+        metrics::counter!("conclave_child_process_failures_total", "kind" => kind, "reason" => reason)
+            .increment(1);
+    }
+
     /// The `reason` label of the metric.
     fn label(&self) -> &'static str {
         match self {

@@ -93,11 +93,10 @@ impl Placement {
         self.0.values_mut().for_each(|record| record.lane = Lane::Quarantine);
     }
 
-    /// The first crash is retried at once, because the kernel or an operator may have caused it.
     fn quarantine(&mut self, suspect: &Suspect, exit: &Exit, now: Duration) {
         let earlier = self.0.remove(&suspect.name).and_then(|record| record.culprit);
         let crashes = earlier.map_or(0, |culprit| culprit.crashes).saturating_add(1);
-        let delay = Duration::from_secs((1 << crashes.min(10)) - 2).min(BACK_OFF_MAX);
+        let delay = back_off(crashes);
         let culprit =
             Culprit { client: suspect.client, exit: exit.clone(), crashes, retry: now + delay };
         let record = Record { lane: Lane::Quarantine, since: now, culprit: Some(culprit) };
@@ -109,6 +108,13 @@ impl Record {
     fn is_current(&self, now: Duration) -> bool {
         now < self.since + SEPARATION_TIME
     }
+}
+
+/// How long to wait before a restart after this many crashes in a row.
+///
+/// The first crash is retried at once, because the kernel or an operator may have caused it.
+pub fn back_off(crashes: u32) -> Duration {
+    Duration::from_secs((1 << crashes.clamp(1, 10)) - 2).min(BACK_OFF_MAX)
 }
 
 /// How long after its last crash a client returns to the shared child.

@@ -1,5 +1,6 @@
 //! Starts one child, moves its frames, and reaps it.
 
+use std::ffi::OsString;
 use std::process::Stdio;
 
 use rustix::process::{Pid, setpriority_process};
@@ -24,14 +25,13 @@ pub(crate) async fn run(
         Ok(process) => process,
         Err(error) => return Exit::NotStarted(error.to_string()),
     };
-    let pid = process.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
-    if let Some(pid) = pid {
+    if let Some(pid) = pid(&process) {
         _ = child.pid.set(pid);
         if has_low_priority {
             _ = setpriority_process(Some(pid), LOW_PRIORITY);
         }
     }
-    let running = metrics::gauge!("conclave_child_processes", "kind" => kind);
+    let running = running(kind);
     running.increment(1);
     let mut input = process.stdin.take().expect("standard input is piped");
     let mut output = process.stdout.take().expect("standard output is piped");
@@ -61,11 +61,23 @@ pub(crate) async fn run(
     }
 }
 
-fn command(kind: &str) -> Command {
+/// `None` once the process has been reaped.
+pub(crate) fn pid(process: &tokio::process::Child) -> Option<Pid> {
+    Pid::from_raw(process.id()?.try_into().ok()?)
+}
+
+pub(crate) fn running(kind: &'static str) -> metrics::Gauge {
+    metrics::gauge!("conclave_child_processes", "kind" => kind)
+}
+
+pub(crate) fn inherited_variables() -> impl Iterator<Item = (&'static str, OsString)> {
+    VARIABLES.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)))
+}
+
+pub(crate) fn command(kind: &str) -> Command {
     let mut command = Command::new(PROGRAM);
     command.arg0(std::env::args_os().next().unwrap_or_default()).args([ARGUMENT, kind]);
-    let kept = VARIABLES.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
-    command.env_clear().envs(kept);
+    command.env_clear().envs(inherited_variables());
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     command
 }

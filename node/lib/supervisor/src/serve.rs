@@ -94,17 +94,25 @@ impl Parent {
 }
 
 fn confine() -> io::Result<()> {
+    harden()?;
+    lower_limit(Resource::Data, MEMORY_BYTES_MAX)?;
+    // A panic's message may quote a secret, and nobody drains standard error.
+    std::panic::set_hook(Box::new(|_| {}));
+    Ok(())
+}
+
+pub(crate) fn harden() -> io::Result<()> {
     conclave_memory::close_inherited_descriptors()?;
     // These files belong to root once the process is hardened. Neither is essential.
     _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     _ = std::fs::write("/proc/self/comm", "conclave-child");
     drop(conclave_memory::harden_process());
-    let inherited = getrlimit(Resource::Data).current.unwrap_or(u64::MAX);
-    let limit = Some(inherited.min(MEMORY_BYTES_MAX));
-    setrlimit(Resource::Data, Rlimit { current: limit, maximum: limit })?;
-    // A panic's message may quote a secret, and nobody drains standard error.
-    std::panic::set_hook(Box::new(|_| {}));
     Ok(())
+}
+
+pub(crate) fn lower_limit(resource: Resource, limit: u64) -> io::Result<()> {
+    let limit = Some(getrlimit(resource).current.unwrap_or(u64::MAX).min(limit));
+    Ok(setrlimit(resource, Rlimit { current: limit, maximum: limit })?)
 }
 
 fn serve(open: Open, pulse: Arc<Pulse>) {

@@ -120,9 +120,8 @@ impl Supervisor {
         if *exit == Exit::Stopped && suspects.iter().all(|suspect| !suspect.is_busy) {
             return;
         }
-        let (kind, reason) = (self.kind, exit.label());
-        metrics::counter!("conclave_child_process_failures_total", "kind" => kind, "reason" => reason)
-            .increment(1);
+        let kind = self.kind;
+        exit.count(kind);
         let named = suspects.iter().filter(|suspect| suspect.is_busy || suspects.len() == 1);
         let in_use: Vec<_> = named.take(8).map(|suspect| suspect.name.as_str()).collect();
         tracing::warn!(kind, namespace = namespace.path, ?in_use, "a child process {exit}");
@@ -137,8 +136,13 @@ impl Namespace {
         Self { id, path: path.into() }
     }
 
-    /// Slots are shared between top-level namespaces, because a tenant can create more below its own.
-    fn tenant(&self) -> &str {
+    /// Its path.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Its top-level namespace. Limits apply to that, because a tenant can create more below it.
+    pub fn tenant(&self) -> &str {
         self.path.split('/').next().unwrap_or_default()
     }
 }

@@ -122,6 +122,8 @@ const COUNTERS: &[Description] = &[
     ("conclave_namespace_refusals_total", Unit::Count, "Requests beyond a namespace's share"),
     ("conclave_offloaded_steps_total", Unit::Count, "Request steps moved to a worker thread"),
     ("conclave_child_process_failures_total", Unit::Count, "Failed child processes, by reason"),
+    ("conclave_plugin_calls_total", Unit::Count, "Calls to plugins, by type"),
+    ("conclave_plugin_call_failures_total", Unit::Count, "Calls to plugins without a response"),
     ("conclave_alarms_total", Unit::Count, "Suspicious requests, by alarm"),
     ("conclave_audit_records_total", Unit::Count, "Audit records written"),
     ("conclave_audit_refusals_total", Unit::Count, "Requests that no audit device could log"),

@@ -29,7 +29,7 @@ impl Fixture {
         let config = format!(
             "plugin_directory = {plugins:?}\nplugin_writable_paths = [{shared:?}]\n{config}"
         );
-        let cluster = Cluster::start_with(nodes, &["--no-tls"], &config);
+        let cluster = Cluster::start_with(nodes, &["--plain-http"], &config);
         Self { api: cluster.api(), cluster, root }
     }
 

@@ -1,0 +1,98 @@
+//! The Landlock rules. They also deny tracing, and so the memory, of any process outside.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+
+use landlock::{
+    ABI, Access as _, AccessFs, CompatLevel, Compatible as _, Ruleset, RulesetAttr as _,
+    RulesetCreatedAttr as _, RulesetStatus, Scope, path_beneath_rules,
+};
+
+use super::Sandbox;
+use crate::process::inherited_variables;
+
+/// Restricts the calling thread, as far as the kernel's version of Landlock can.
+pub(super) fn restrict(sandbox: &Sandbox) -> Result<(), Box<dyn Error>> {
+    let mut readable: Vec<_> = SYSTEM_PATHS.split_whitespace().map(PathBuf::from).collect();
+    for (_, paths) in inherited_variables() {
+        readable.extend(std::env::split_paths(&paths).filter(|path| path.is_absolute()));
+    }
+    readable.extend_from_slice(&sandbox.readable_paths);
+    let mut writable = vec![sandbox.directory.clone(), "/dev/null".into()];
+    writable.extend_from_slice(&sandbox.writable_paths);
+    let private: Vec<_> = canonical(&sandbox.private_paths).collect();
+    let rules = |paths: &[PathBuf], access| {
+        let permitted: Vec<_> = canonical(paths).flat_map(|path| except(&path, &private)).collect();
+        path_beneath_rules(permitted, access)
+    };
+    let status = Ruleset::default()
+        .handle_access(AccessFs::from_all(VERSION))?
+        .scope(Scope::from_all(VERSION))?
+        .create()?
+        .add_rules(rules(&readable, AccessFs::from_read(VERSION)))?
+        .add_rules(rules(&writable, AccessFs::from_all(VERSION) & !AccessFs::Execute))?
+        .restrict_self()?;
+    match status.ruleset {
+        RulesetStatus::NotEnforced => Err("Landlock is not available".into()),
+        _ => Ok(()),
+    }
+}
+
+/// Whether [`restrict`] also denies signals to processes outside, as it does since Linux 6.12.
+pub(super) fn restricts_signals() -> bool {
+    Ruleset::default().set_compatibility(CompatLevel::HardRequirement).scope(Scope::Signal).is_ok()
+}
+
+fn canonical(paths: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
+    paths.iter().filter_map(|path| path.canonicalize().ok())
+}
+
+/// Landlock has no rules that deny, so a directory with a private path becomes its other entries.
+fn except(path: &Path, private: &[PathBuf]) -> Vec<PathBuf> {
+    if !private.iter().any(|private| private.starts_with(path)) {
+        return vec![path.to_owned()];
+    }
+    if private.iter().any(|private| private == path) {
+        return Vec::new();
+    }
+    let entries = path.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    entries.filter(|entry| !entry.is_symlink()).flat_map(|entry| except(&entry, private)).collect()
+}
+
+const VERSION: ABI = ABI::V9;
+
+/// Programs and libraries, name resolution, trusted CAs, Kerberos, and facts about the machine.
+const SYSTEM_PATHS: &str = "
+    /bin /lib /lib64 /usr/bin /usr/lib /usr/lib64 /usr/libexec /usr/share
+    /usr/local/bin /usr/local/lib /usr/local/share /etc/ld.so.cache
+
+    /etc/gai.conf /etc/group /etc/host.conf /etc/hosts /etc/nsswitch.conf /etc/passwd /etc/protocols
+    /etc/resolv.conf /etc/services /run/resolvconf /run/systemd/resolve
+
+    /etc/ca-certificates /etc/crypto-policies /etc/pki/ca-trust /etc/pki/tls/certs
+    /etc/pki/tls/openssl.cnf /etc/ssl/cert.pem /etc/ssl/certs /etc/ssl/openssl.cnf
+    /var/lib/ca-certificates
+
+    /etc/krb5.conf /etc/krb5.conf.d
+
+    /dev/random /dev/urandom /dev/zero /etc/localtime /etc/os-release /proc/cpuinfo /proc/meminfo
+    /proc/self /proc/sys/crypto /proc/sys/net/core/somaxconn /sys/devices/system/cpu /sys/fs/cgroup
+    /sys/kernel/mm/transparent_hugepage";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_private_path_is_left_out_of_a_permitted_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name);
+        for name in ["lib/a", "etc/conclave/keys", "etc/other"] {
+            std::fs::create_dir_all(path(name)).unwrap();
+        }
+        std::os::unix::fs::symlink(path("etc/conclave"), path("link")).unwrap();
+        let mut permitted = except(directory.path(), &[path("etc/conclave")]);
+        permitted.sort();
+        assert_eq!(permitted, [path("etc/other"), path("lib")]);
+    }
+}

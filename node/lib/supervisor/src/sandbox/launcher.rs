@@ -1,0 +1,45 @@
+//! Gives up the node's rights, then becomes the program.
+
+use std::convert::Infallible;
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use rustix::process::{Resource, Signal, set_parent_process_death_signal};
+use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities, set_no_new_privs};
+
+use super::{Sandbox, files, system_calls};
+use crate::process::inherited_variables;
+use crate::serve::lower_limit;
+
+pub(super) fn run(sandbox: &Sandbox) -> io::Result<Infallible> {
+    // The kernel names a process after the path that it executes.
+    let link = sandbox.directory.join(&sandbox.name);
+    std::os::unix::fs::symlink("/proc/self/fd/0", &link)?;
+    let mut command = Command::new(link);
+    command.args(&sandbox.arguments).current_dir(&sandbox.directory);
+    command.env_clear().envs(inherited_variables()).env("PATH", "/usr/local/bin:/usr/bin:/bin");
+    command.env("HOME", &sandbox.directory).env("TMPDIR", &sandbox.directory);
+    command.envs(sandbox.environment.iter().cloned());
+
+    // This also keeps root from regaining its capabilities when it executes the program.
+    set_no_new_privs(true)?;
+    let files = files::restrict(sandbox);
+    let none = CapabilitySet::empty();
+    set_capabilities(None, CapabilitySets { effective: none, permitted: none, inheritable: none })?;
+    set_parent_process_death_signal(Some(Signal::KILL))?;
+    let system_calls = system_calls::restrict(files::restricts_signals());
+    if let Err(error) = files.and(system_calls)
+        && !sandbox.is_optional
+    {
+        return Err(io::Error::other(format!("cannot set up the sandbox: {error}")));
+    }
+    lower_limit(Resource::Nofile, OPEN_FILES_MAX)?;
+    lower_limit(Resource::Fsize, FILE_BYTES_MAX)?;
+    lower_limit(Resource::Data, sandbox.memory_bytes_max)?;
+    let error = command.exec();
+    Err(io::Error::other(format!("cannot execute the file or its interpreter: {error}")))
+}
+
+const OPEN_FILES_MAX: u64 = 8192;
+const FILE_BYTES_MAX: u64 = 1 << 30;

@@ -12,14 +12,14 @@ use crate::fields::{ScheduleFields, Statements, update};
 use crate::pool::Pool;
 use crate::records::{Connection, connection_row};
 use crate::warnings::Warnings;
-use crate::{plugin, root_rotation, trash};
+use crate::{external, plugin, root_rotation, trash};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WriteRequest {
     /// The kind of database, such as `postgresql-database-plugin`.
     #[schemars(transform = Hint::Essential(1))]
     plugin_name: Option<String>,
-    /// Stored and returned; all plugins are built in.
+    /// The version of an external plugin. By default the unversioned one, or else the newest.
     plugin_version: Option<String>,
     /// The database's address, with `{{username}}` and `{{password}}` in place of the login.
     #[schemars(transform = Hint::Essential(2))]
@@ -86,7 +86,13 @@ pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
 pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<ReadResponse>, EngineError> {
     let row = connection_row(cx.param("name"));
     let connection: Connection = cx.load(&row)?.ok_or_else(EngineError::not_found)?;
-    let (mut details, account) = (connection.details()?.redacted(), connection.account);
+    let mut details = connection.details()?;
+    if external::is_external(&mut cx, &connection)? {
+        details.remove_plugin_secrets();
+    } else {
+        details = details.redacted();
+    }
+    let account = connection.account;
     if !account.username.is_empty() {
         details.0.insert("username".into(), account.username.into());
     }
@@ -116,11 +122,15 @@ pub(crate) async fn write(
     let stored: Connection = cx.load(&connection_row(name))?.unwrap_or_default();
     let key = stored.encode_to_vec();
     let sent: Vec<_> = body.details.changed().map(str::to_owned).collect();
-    let pool = Pool::new(&cx, name, body.apply(stored, cx.wall_time_ms())?)?;
+    let mut connection = body.apply(stored, cx.wall_time_ms())?;
+    external::select_version(&mut cx, &mut connection)?;
+    let mut pool = Pool::new(&mut cx, name, connection)?;
     if pool.connection.account.is_scheduled() {
         root_rotation::check_possible(&pool)?;
     }
-    if !pool.connection.skips_verification {
+    if let Some(plugin) = pool.external() {
+        pool.connection.details = cx.once(key, plugin.configure()).await?;
+    } else if !pool.connection.skips_verification {
         cx.once(key, log_in(&pool)).await?;
     }
     cx.store(&connection_row(name), &pool.connection)?;
@@ -129,10 +139,15 @@ pub(crate) async fn write(
 }
 
 /// Tests the settings in the body alone, so that a stored password never reaches another address.
-pub(crate) async fn verify(cx: Context<'_>, body: WriteRequest) -> Result<Response, EngineError> {
+pub(crate) async fn verify(
+    mut cx: Context<'_>,
+    body: WriteRequest,
+) -> Result<Response, EngineError> {
     let sent: Vec<_> = body.details.changed().map(str::to_owned).collect();
-    let connection = body.apply(Connection::default(), cx.wall_time_ms())?;
-    let pool = Pool::new(&cx, cx.param("name"), connection)?;
+    let name = cx.param("name");
+    let mut connection = body.apply(Connection::default(), cx.wall_time_ms())?;
+    external::select_version(&mut cx, &mut connection)?;
+    let pool = Pool::new(&mut cx, name, connection)?;
     cx.once((), log_in(&pool)).await?;
     Ok(warnings(&pool, &sent)?.into_response())
 }
@@ -141,7 +156,7 @@ pub(crate) async fn verify(cx: Context<'_>, body: WriteRequest) -> Result<Respon
 pub(crate) async fn ping(mut cx: Context<'_>) -> Result<(), EngineError> {
     let name = cx.param("name");
     let connection = Connection::load(&mut cx, name)?;
-    let pool = Pool::new(&cx, name, connection)?;
+    let pool = Pool::new(&mut cx, name, connection)?;
     cx.once(pool.connection.encode_to_vec(), log_in(&pool)).await
 }
 
@@ -156,11 +171,18 @@ async fn log_in(pool: &Pool) -> Result<(), EngineError> {
 fn warnings(pool: &Pool, sent: &[String]) -> Result<Warnings, EngineError> {
     let Connection { plugin_name, plugin_version, account, .. } = &pool.connection;
     let (mut warnings, details) = (Warnings::default(), pool.connection.details()?);
-    if pool.driver.login().has_literal_password() {
+    if pool.login().has_literal_password() {
         warnings.0.push(LITERAL_PASSWORD.to_owned());
     }
+    if pool.external().is_some() {
+        return Ok(warnings);
+    }
     let is_pinned = !plugin_version.is_empty() && !plugin_version.contains("+builtin");
-    warnings.no_effect(is_pinned, "plugin_version", "all plugins are built in");
+    warnings.no_effect(
+        is_pinned,
+        "plugin_version",
+        "it is not in the catalog, so the built-in plugin is used",
+    );
     warnings.unused_statements(plugin_name, Action::SetOwnPassword, &account.statements);
     let (escaping, others): (Vec<_>, Vec<_>) =
         sent.iter().map(String::as_str).partition(|name| *name == "disable_escaping");
@@ -203,7 +225,14 @@ fn replace_pool(cx: &mut Context<'_>, name: &str, old: Connection) -> Result<(),
 }
 
 impl WriteRequest {
-    fn apply(self, mut connection: Connection, now_ms: u64) -> Result<Connection, EngineError> {
+    pub(crate) fn apply(
+        self,
+        mut connection: Connection,
+        now_ms: u64,
+    ) -> Result<Connection, EngineError> {
+        if self.plugin_name.as_ref().is_some_and(|name| *name != connection.plugin_name) {
+            connection.plugin_version.clear();
+        }
         update(&mut connection.plugin_name, self.plugin_name);
         if connection.plugin_name.is_empty() {
             return Err(EngineError::invalid("empty plugin name"));

@@ -1,9 +1,10 @@
 //! `creds/`, and the renewal and revocation of its leases.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_mount::{
-    Context, Credential, EngineError, Hint, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease, Reply,
+    Context, Credential, EngineError, Hint, Issued, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease, Reply,
 };
 use prost::Message;
 use schemars::JsonSchema;
@@ -11,12 +12,15 @@ use serde::Serialize;
 
 use crate::account::make_password;
 use crate::driver::{Action, Change, FailureKind};
-use crate::pool::{self, Pool};
+use crate::external::{CREATION_TIME_MAX, External, NewUser};
+use crate::keys::{self, NewCredential, Secret};
+use crate::pool::{self, Backend, Pool};
 use crate::records::{LeasedUser, Role, role_row};
 
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Credentials {
-    password: String,
+    #[serde(flatten)]
+    secret: Secret,
     #[schemars(transform = Hint::Public)]
     username: String,
 }
@@ -26,7 +30,22 @@ pub(crate) async fn issue(mut cx: Context<'_>) -> Result<Reply<Credentials>, Eng
     let role: Role = cx.load(&role_row(name))?.ok_or_else(|| unknown_role(name))?;
     let pool = Pool::of(&mut cx, &role.db_name)?;
     pool.connection.check_allows(name)?;
-    let username = pool.make_username(&cx.request.caller.display_name, name)?;
+    pool.check_supports(keys::kind(role.key.as_ref())).await?;
+    match &pool.backend {
+        Backend::BuiltIn(built_in) => {
+            let username = built_in.make_username(&cx.request.caller.display_name, name)?;
+            issue_built_in(cx, pool, role, username).await
+        }
+        Backend::External(plugin) => issue_external(cx, &pool, role, plugin.clone()).await,
+    }
+}
+
+async fn issue_built_in(
+    mut cx: Context<'_>,
+    pool: Arc<Pool>,
+    role: Role,
+    username: String,
+) -> Result<Reply<Credentials>, EngineError> {
     let password = make_password(&mut cx, &pool, &role.password_policy)?;
     let creation = Change {
         password: Some(password.clone()),
@@ -34,27 +53,58 @@ pub(crate) async fn issue(mut cx: Context<'_>) -> Result<Reply<Credentials>, Eng
         ..Change::new(Action::Create, &username, &role.creation)
     };
     let revocation = match role.revocation.is_empty() {
-        true => pool.driver.default_revocation(&role.creation),
+        true => pool.default_revocation(&role.creation),
         false => role.revocation,
     };
     pool.check(&creation)?;
     pool.check(&Change::new(Action::Revoke, &username, &revocation))?;
     check_is_new(&pool, &creation).await?;
 
-    let reply = Reply::new(&Credentials { password, username: username.clone() })?;
-    let mut user = LeasedUser { db_name: role.db_name, role: name.into(), username, revocation };
+    let reply = Reply::new(&Credentials { secret: password.into(), username: username.clone() })?;
+    let lease = new_lease(cx.param("name"), &Role { revocation, ..role }, username);
+    let create = async move { pool.apply(&creation).await.map_err(|failure| pool.error(failure)) };
+    Ok(reply.with_lease(lease.after(pool::TIME_MAX + Duration::from_secs(1), create)))
+}
+
+async fn issue_external(
+    mut cx: Context<'_>,
+    pool: &Pool,
+    role: Role,
+    plugin: Arc<External>,
+) -> Result<Reply<Credentials>, EngineError> {
+    let (name, expires_ms) = (cx.param("name"), expiry_ms(&cx, first_ttl_ms(&cx, &role)));
+    let credential = match &role.key {
+        Some(key) => key.make_credential(&mut cx, name, expires_ms).await?,
+        None => {
+            let password = make_password(&mut cx, pool, &role.password_policy)?;
+            NewCredential { secret: password.into(), ..NewCredential::default() }
+        }
+    };
+    let lease = new_lease(name, &role, String::new());
+    let display_name = cx.request.caller.display_name.to_string();
+    let user = NewUser { display_name, role_name: name.to_owned(), role, credential, expires_ms };
+    Ok(cx.issue(lease, CREATION_TIME_MAX + Duration::from_secs(1), async move {
+        let username =
+            plugin.create(&user).await.map_err(|failure| failure.into_error(&user.role.db_name))?;
+        let private = new_lease(&user.role_name, &user.role, username.clone()).private;
+        Ok(Issued::new(Credentials { secret: user.credential.secret, username })
+            .with_private(private))
+    }))
+}
+
+fn new_lease(name: &str, role: &Role, username: String) -> NewLease {
+    let (db_name, revocation) = (role.db_name.clone(), role.revocation.clone());
+    let mut user = LeasedUser { db_name, role: name.into(), username, revocation };
     if user.encoded_len() > LEASE_PRIVATE_BYTES_MAX {
         user.revocation.clear();
     }
-    let lease = NewLease {
+    NewLease {
         ttl_ms: role.default_ttl_ms,
         max_ttl_ms: role.max_ttl_ms,
         renewable: true,
         private: user.encode_to_vec().into(),
         ..NewLease::default()
-    };
-    let create = async move { pool.apply(&creation).await.map_err(|failure| pool.error(failure)) };
-    Ok(reply.with_lease(lease.after(pool::TIME_MAX + Duration::from_secs(1), create)))
+    }
 }
 
 pub(crate) async fn renew(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
@@ -69,6 +119,10 @@ pub(crate) async fn renew(mut cx: Context<'_>, lease: &Lease) -> Result<(), Engi
 
 pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
     let (user, role) = leased_user(&mut cx, lease)?;
+    if user.username.is_empty() {
+        // The plugin never reported a user, so there is no name to delete.
+        return Ok(());
+    }
     // The role's current statements come first, so that correcting them repairs a revocation.
     let current = role.map(|role| role.revocation).filter(|statements| !statements.is_empty());
     let pool = Pool::of(&mut cx, &user.db_name)?;

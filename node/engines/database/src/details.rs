@@ -12,8 +12,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::driver::Login;
+
 /// Settings by name. A missing one, `null` and an empty string all mean the default.
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Details(pub(crate) BTreeMap<String, Value>);
 
 impl Details {
@@ -69,15 +71,32 @@ impl Details {
 
     /// The settings without keys and passwords.
     pub(crate) fn redacted(mut self) -> Self {
-        let is_secret = |name: &str| {
-            let words = ["password", "key", "secret", "token", "service_account"];
-            name != "password_authentication" && words.iter().any(|word| name.contains(word))
-        };
-        self.0.retain(|name, _| !is_secret(&name.to_ascii_lowercase()));
+        self.0.retain(|name, _| !is_secret(name));
         if let Some(Value::String(url)) = self.0.get_mut("connection_url") {
             *url = redact_url(url.trim_start_matches('\u{feff}'));
         }
         self
+    }
+
+    /// Removes what may be secret among settings whose meaning only a plugin knows, and returns it.
+    pub(crate) fn remove_plugin_secrets(&mut self) -> Vec<String> {
+        let mut secrets = Vec::new();
+        self.0.retain(|name, value| collect_secrets(value, is_secret(name), &mut secrets));
+        secrets
+    }
+
+    /// The login that a plugin will use, as far as the settings show it.
+    pub(crate) fn plugin_login(&self) -> Login {
+        let mut literals = Vec::new();
+        hide_passwords(&self.text("connection_url").unwrap_or_default(), &mut literals);
+        Login::from_url(None, literals.pop())
+    }
+
+    pub(crate) fn refuse_self_managed(&self) -> Result<(), EngineError> {
+        match self.flag("self_managed")? {
+            true => Err(EngineError::invalid("'self_managed' is not supported; set 'username'")),
+            false => Ok(()),
+        }
     }
 
     fn get(&self, name: &str) -> Option<&Value> {
@@ -119,6 +138,69 @@ pub(crate) fn read_ca_file(
     })
 }
 
+fn is_secret(name: &str) -> bool {
+    const WORDS: [&str; 10] = [
+        "credential",
+        "key",
+        "pass",
+        "pem_bundle",
+        "pem_json",
+        "pwd",
+        "secret",
+        "service_account",
+        "token",
+        "authorization",
+    ];
+    const PUBLIC: [&str; 5] = [
+        "access_key_id",
+        "keyspace",
+        "password_authentication",
+        "public_key",
+        "supported_credential_types",
+    ];
+    let name = name.to_ascii_lowercase();
+    !PUBLIC.contains(&name.as_str()) && WORDS.iter().any(|word| name.contains(word))
+}
+
+/// Moves the secrets in `value` to `secrets`, and returns whether the rest may be shown.
+fn collect_secrets(value: &mut Value, is_hidden: bool, secrets: &mut Vec<String>) -> bool {
+    match value {
+        Value::String(text) if is_hidden => secrets.push(std::mem::take(text)),
+        Value::String(text) => *text = hide_passwords(text, secrets),
+        Value::Array(items) => items.retain_mut(|item| collect_secrets(item, is_hidden, secrets)),
+        Value::Object(fields) => fields
+            .retain(|name, value| collect_secrets(value, is_hidden || is_secret(name), secrets)),
+        _ => {}
+    }
+    !is_hidden
+}
+
+/// Like [`redact_url`], for a connection string of any database. In doubt it hides too much.
+fn hide_passwords(text: &str, secrets: &mut Vec<String>) -> String {
+    static PATTERNS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
+        [
+            // `scheme://user:password@host`
+            r"^([^/@]*://[^:/?@]*:)([^?]*)@",
+            // `user:password@account`, or `user/password@service`
+            r"^([^:/=;@]+[:/])([^/].*)@",
+            // `password=value`, in a query or among pairs
+            r#"((?i-u:password|pwd|secret|token|key)\s*=\s*)('(?:\\.|[^'])*'|"[^"]*"|\{[^}]*\}+|[^;&]+)"#,
+        ]
+        .map(|pattern| Regex::new(pattern).expect("the patterns are valid"))
+    });
+    let mut hide = |found: &Captures<'_>| {
+        let (whole, [before, password]) = found.extract();
+        if password.trim_start_matches(['\'', '"', '{']).starts_with("password}}") {
+            return whole.to_owned();
+        }
+        secrets.push(password.to_owned());
+        format!("{before}xxxxx{}", &whole[before.len() + password.len()..])
+    };
+    PATTERNS
+        .iter()
+        .fold(text.to_owned(), |text, pattern| pattern.replace_all(&text, &mut hide).into_owned())
+}
+
 /// Hides literal passwords and keys in any of the supported forms of `connection_url`.
 fn redact_url(url: &str) -> String {
     static PATTERNS: LazyLock<[Regex; 4]> = LazyLock::new(|| {
@@ -150,6 +232,26 @@ fn expected(name: &str, what: &str) -> EngineError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn passwords_in_the_connection_strings_of_plugins_are_hidden() {
+        for url in [
+            "sqlserver://sa:PASSWORD@db:1433?database=app",
+            "server=db;user id=sa;Password=PASSWORD;port=1433",
+            "odbc:server=db;PWD=PASSWORD",
+            "{{username}}/PASSWORD@db:1521/service",
+            "user:PASSWORD@account.example.com/db",
+            "https://db:8086/?token=PASSWORD&org=a",
+        ] {
+            let (filled, mut secrets) = (|password| url.replace("PASSWORD", password), Vec::new());
+            assert_eq!(hide_passwords(&filled("a b@c"), &mut secrets), filled("xxxxx"));
+            assert_eq!(
+                hide_passwords(&filled("{{password}}"), &mut secrets),
+                filled("{{password}}")
+            );
+            assert_eq!(secrets, ["a b@c"]);
+        }
+    }
 
     #[test]
     fn passwords_in_urls_are_hidden() {

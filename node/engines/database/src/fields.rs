@@ -9,6 +9,8 @@ use schemars::JsonSchema;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
+use crate::keys;
+use crate::records::{CredentialType, KeySettings};
 use crate::warnings::Warnings;
 
 /// One statement or a list of them. Unlike in other lists, a comma separates nothing.
@@ -19,7 +21,7 @@ pub(crate) struct Statements(#[schemars(transform = Hint::Multiline)] Vec<String
 /// The kind of credential that a role manages.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct CredentialFields {
-    /// The kind of credential. Only `password` is supported.
+    /// `password`, or with an external plugin `rsa_private_key` or `client_certificate`.
     credential_type: Option<String>,
     /// Credential settings. `password_policy` overrides the connection's policy.
     credential_config: Option<Pairs>,
@@ -47,23 +49,47 @@ impl CredentialFields {
     pub(crate) fn update(
         self,
         password_policy: &mut String,
+        key: &mut Option<KeySettings>,
         warnings: &mut Warnings,
     ) -> Result<(), EngineError> {
-        if !matches!(self.credential_type.as_deref(), None | Some("" | "password")) {
-            return Err(EngineError::invalid("unsupported credential_type; it must be password"));
+        let kind = match self.credential_type.as_deref() {
+            None | Some("") => keys::kind(key.as_ref()),
+            Some(name) => {
+                let kind = CredentialType::ALL.into_iter().find(|kind| kind.name() == name);
+                kind.ok_or_else(|| EngineError::invalid(UNKNOWN_CREDENTIAL_TYPE))?
+            }
+        };
+        let stored = key.take().filter(|key| key.kind() == kind);
+        let mut config = stored.map(|key| key.config).unwrap_or_default();
+        if let Some(Pairs(pairs)) = self.credential_config {
+            let is_unused = pairs.keys().any(|name| !kind.settings().contains(&name.as_str()));
+            let reason = format!(
+                "a {} has no setting other than {}",
+                kind.name(),
+                kind.settings().join(", ")
+            );
+            warnings.no_effect(is_unused, "credential_config", &reason);
+            *password_policy = pairs.get("password_policy").cloned().unwrap_or_default();
+            // A client cannot read the key, so it need not send it again.
+            config.retain(|name, _| name == CA_PRIVATE_KEY);
+            config.extend(pairs);
         }
-        if let Some(Pairs(mut pairs)) = self.credential_config {
-            *password_policy = pairs.remove("password_policy").unwrap_or_default();
-            let reason = "a password has no setting other than password_policy";
-            warnings.no_effect(!pairs.is_empty(), "credential_config", reason);
+        if kind != CredentialType::Password {
+            *key = Some(KeySettings::new(kind, config)?);
         }
         Ok(())
     }
 }
 
 /// A role's `credential_config` in a response.
-pub(crate) fn credential_config(password_policy: String) -> Option<BTreeMap<String, String>> {
-    (!password_policy.is_empty()).then(|| [("password_policy".to_owned(), password_policy)].into())
+pub(crate) fn credential_config(
+    password_policy: String,
+    key: Option<KeySettings>,
+) -> Option<BTreeMap<String, String>> {
+    let mut config = key
+        .map_or_else(|| [("password_policy".to_owned(), password_policy)].into(), |key| key.config);
+    config.retain(|name, value| name != CA_PRIVATE_KEY && !value.is_empty());
+    (!config.is_empty()).then_some(config)
 }
 
 /// Dynamic and static roles share one namespace, because `allowed_roles` covers both.
@@ -116,3 +142,7 @@ impl<'de> Visitor<'de> for Statements {
         Ok(self)
     }
 }
+
+const CA_PRIVATE_KEY: &str = "ca_private_key";
+const UNKNOWN_CREDENTIAL_TYPE: &str =
+    "unsupported credential_type; it must be password, rsa_private_key or client_certificate";

@@ -11,11 +11,40 @@ use crate::records::{
 };
 use crate::static_roles::{self, WriteRequest};
 use crate::warnings::Warnings;
-use crate::{fields, plugin, root_rotation};
+use crate::{connections, external, fields, keys, plugin, root_rotation};
 
 /// Whether the engine has a plugin with this name, in this build or another.
 pub fn has_plugin(plugin_name: &str) -> bool {
     plugin::find(plugin_name).is_some()
+}
+
+/// Stores a connection of an external plugin without starting it. Its settings are the request's
+/// body. Returns what the operator must do if the plugin is not registered.
+///
+/// # Errors
+/// The settings are invalid.
+pub fn plugin_connection(cx: &mut Context<'_>, name: &str) -> Result<Option<String>, EngineError> {
+    let body: connections::WriteRequest = cx.request.parse()?;
+    let mut connection = body.apply(Connection::default(), cx.wall_time_ms())?;
+    connection.details()?.refuse_self_managed()?;
+    external::select_version(cx, &mut connection)?;
+    let is_missing = external::program(cx, &connection)?.is_none();
+    let version = &mut connection.plugin_version;
+    if is_missing && (version.is_empty() || version.contains("+builtin")) {
+        "latest".clone_into(version);
+    }
+    cx.store(&connection_row(name), &connection)?;
+    Ok(is_missing
+        .then(|| plugin::not_found(&connection.plugin_name, &connection.plugin_version).message))
+}
+
+/// Whether a connection with this plugin and version needs [`plugin_connection`].
+///
+/// # Errors
+/// The catalog cannot be read.
+pub fn is_external(cx: &mut Context<'_>, plugin: &str, version: &str) -> Result<bool, EngineError> {
+    let (plugin_name, plugin_version) = (plugin.to_owned(), version.to_owned());
+    external::is_external(cx, &Connection { plugin_name, plugin_version, ..Connection::default() })
 }
 
 /// Completes a connection that was written without verification. `verifies` is its
@@ -61,6 +90,7 @@ pub fn static_role(
         role.account.due_ms = password.due_ms;
     }
     let pool = Pool::of(cx, &role.db_name)?;
+    keys::check_connection(cx, role.key.as_ref(), &role.db_name)?;
     static_roles::check_is_not_root(&role, &pool)?;
     cx.store(&static_role_row(name), &role)?;
     role.account.plan(cx, &static_roles::job(name))?;
@@ -92,7 +122,7 @@ pub fn lease(
     };
     if let Some(role) = role.filter(|role| role.db_name == user.db_name) {
         user.revocation = match role.revocation.is_empty() {
-            true => pool.driver.default_revocation(&role.creation),
+            true => pool.default_revocation(&role.creation),
             false => role.revocation,
         };
         if user.encoded_len() > LEASE_PRIVATE_BYTES_MAX {

@@ -1,9 +1,10 @@
 //! The database secrets engine: leased users and rotated passwords for PostgreSQL, MySQL, MariaDB,
-//! Redis, Valkey and MongoDB.
+//! Redis, Valkey and MongoDB, and for any other database through a plugin from the catalog.
 //!
 //! Storage is always ahead of the database. A username is stored in its lease before the user is
 //! created, and a password is stored as pending before it is set. So a crash between any two steps
-//! leaves no user without a lease and no password that nobody knows.
+//! leaves no user without a lease and no password that nobody knows. The exception is a user that
+//! an external plugin is creating, because the plugin chooses its name.
 //!
 //! The drivers parse what a database sends, so they run in child processes. See
 //! [`enable_driver_processes`].
@@ -26,10 +27,13 @@ mod trash;
 mod undone;
 
 mod account;
+mod built_in;
 mod details;
 mod driver;
 mod driver_process;
+mod external;
 mod fields;
+mod keys;
 mod plugin;
 mod pool;
 mod records;
@@ -40,6 +44,7 @@ mod warnings;
 use conclave_mount::{Router, delete, get, list, post};
 
 pub use driver_process::enable_driver_processes;
+pub use plugin::BUILT_IN_PLUGINS;
 
 /// The engine of type `database`.
 pub fn engine() -> Router {

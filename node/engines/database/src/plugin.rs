@@ -3,25 +3,30 @@
 use std::sync::Arc;
 
 use conclave_mount::EngineError;
+use conclave_mount::catalog::{self, PluginType};
 
 use crate::details::Details;
 use crate::driver::{Action, Driver};
 use crate::sessions::Settings;
 
+/// The names of the plugins that need no program, in alphabetical order.
+pub const BUILT_IN_PLUGINS: &[&str] = &[
+    "mongodb-database-plugin",
+    "mysql-aurora-database-plugin",
+    "mysql-database-plugin",
+    "mysql-legacy-database-plugin",
+    "mysql-rds-database-plugin",
+    "postgresql-database-plugin",
+    "redis-database-plugin",
+    "valkey-database-plugin",
+];
+
 /// Builds the plugin's driver, and returns it with the plugin's default username template.
 pub(crate) fn open(settings: &Settings) -> Result<(Arc<dyn Driver>, &'static str), EngineError> {
     let Settings { plugin_name: name, details, .. } = settings;
     details.choice("auth_type", &["password"])?;
-    if details.flag("self_managed")? {
-        return Err(EngineError::invalid("'self_managed' is not supported; set 'username'"));
-    }
-    let Some((feature, template)) = find(name) else {
-        return Err(EngineError::invalid(
-            "plugin not found in the catalog; 'plugin_name' must be postgresql, mysql, \
-             mysql-aurora, mysql-rds, mysql-legacy, redis, valkey or mongodb, followed by \
-             -database-plugin",
-        ));
-    };
+    details.refuse_self_managed()?;
+    let (feature, template) = find(name).ok_or_else(|| not_found(name, ""))?;
     open_driver(feature, settings).map(|driver| (driver, template))
 }
 
@@ -34,6 +39,18 @@ pub(crate) fn find(plugin_name: &str) -> Option<(&'static str, &'static str)> {
         "redis" | "valkey" => ("redis", REDIS),
         "mongodb" => ("mongodb", MONGODB),
         _ => return None,
+    })
+}
+
+pub(crate) fn not_found(name: &str, version: &str) -> EngineError {
+    EngineError::invalid(match catalog::build_advice(PluginType::Database, name) {
+        Some(advice) if !version.starts_with('v') => {
+            format!("plugin not found in the catalog: {name}; {advice}")
+        }
+        _ => {
+            let problem = catalog::not_registered(name, version).message;
+            format!("{problem}, or set 'plugin_name' to one of {}", BUILT_IN_PLUGINS.join(", "))
+        }
     })
 }
 

@@ -1,21 +1,19 @@
-//! The node's side of a connection: it sends operations to the driver, limits their time, and removes
-//! passwords from their errors.
+//! The node's side of a connection, which a built-in driver or an external plugin serves.
 
-use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave_mount::{Context, EngineError, redact};
-use conclave_supervisor::{Client, Namespace};
+use conclave_mount::catalog::Program;
+use conclave_mount::{Context, EngineError};
+use conclave_ports::Ports;
 use conclave_template::{Environment, Template, TemplateError};
-use futures::FutureExt;
 
-use crate::details::NodeFiles;
-use crate::driver::{Change, Driver, Failure, Login, Node};
-use crate::driver_process::{self, SUPERVISOR};
-use crate::plugin;
-use crate::records::{Account, Connection, connection_row};
-use crate::sessions::{Operation, Sessions, Settings, limited};
+use crate::built_in::BuiltIn;
+use crate::driver::{Change, Failure, Login};
+use crate::external::{self, External};
+use crate::records::{Account, Connection, CredentialType, connection_row};
+use crate::sessions::Operation;
+use crate::{keys, plugin};
 
 /// How long one operation may take, including the wait for a session.
 pub(crate) const TIME_MAX: Duration = Duration::from_secs(8);
@@ -31,95 +29,95 @@ pub(crate) const PROBE_TIME_MAX: Duration = Duration::from_secs(3);
 pub(crate) struct Pool {
     name: String,
     pub(crate) connection: Connection,
-    /// Only [`Sessions`] may connect with it.
-    pub(crate) driver: Arc<dyn Driver>,
-    template: Template,
-    node: Node,
-    sessions: Location,
+    pub(crate) backend: Backend,
+    program: Option<Program>,
 }
 
-enum Location {
-    DriverProcess(Client),
-    /// For programs that do not call [`crate::enable_driver_processes`].
-    InProcess(Sessions),
+pub(crate) enum Backend {
+    BuiltIn(Box<BuiltIn>),
+    External(Arc<External>),
 }
 
-/// The mount that a pool belongs to.
-struct Owner<'a> {
-    node: Node,
-    namespace: Namespace,
-    accessor: &'a str,
-    files: NodeFiles,
+/// What is cached for a row. The pool is replaced when the catalog selects another program.
+struct Cached {
+    connection: Connection,
+    pool: Mutex<Option<Arc<Pool>>>,
 }
 
 impl Pool {
     /// The pool of a stored connection.
     pub(crate) fn of(cx: &mut Context<'_>, name: &str) -> Result<Arc<Self>, EngineError> {
-        let owner = Owner::of(cx);
-        let pool = cx.cached(&connection_row(name), |record| Self::build(name, record, owner))?;
-        pool.ok_or_else(|| Connection::missing(name))
+        let wrap = |connection| Ok(Cached { connection, pool: Mutex::default() });
+        let cached =
+            cx.cached(&connection_row(name), wrap)?.ok_or_else(|| Connection::missing(name))?;
+        let program = external::program(cx, &cached.connection)?;
+        let mut slot = cached.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(pool) = slot.as_ref().filter(|pool| pool.program == program) {
+            return Ok(pool.clone());
+        }
+        let pool = Self::build(cx, name, cached.connection.clone(), program)?;
+        Ok(slot.insert(Arc::new(pool)).clone())
     }
 
     /// A pool for settings that are not stored yet. It checks them without connecting.
     pub(crate) fn new(
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
         name: &str,
         connection: Connection,
     ) -> Result<Self, EngineError> {
-        let mut pool = Self::build(name, connection, Owner::of(cx))?;
-        pool.make_username("display", "role")?;
-        if let Location::DriverProcess(client) = pool.sessions {
-            pool.sessions = Location::DriverProcess(client.on_trial());
+        let program = external::program(cx, &connection)?;
+        let mut pool = Self::build(cx, name, connection, program)?;
+        if let Backend::BuiltIn(built_in) = pool.backend {
+            pool.backend = Backend::BuiltIn(built_in.on_trial()?.into());
         }
         Ok(pool)
     }
 
-    fn build(name: &str, connection: Connection, owner: Owner<'_>) -> Result<Self, EngineError> {
-        let Owner { node, namespace, accessor, files } = owner;
-        let settings = Settings {
-            plugin_name: connection.plugin_name.clone(),
-            details: connection.details()?,
-            files,
-            username: connection.account.username.clone(),
-            password: connection.account.password.clone(),
-            pending: connection.account.pending.clone(),
+    fn build(
+        cx: &mut Context<'_>,
+        name: &str,
+        connection: Connection,
+        program: Option<Program>,
+    ) -> Result<Self, EngineError> {
+        let backend = match (&program, plugin::find(&connection.plugin_name)) {
+            (None, Some(_)) => Backend::BuiltIn(BuiltIn::new(cx, name, &connection)?.into()),
+            _ => Backend::External(External::new(cx, connection.clone(), program.clone())?.into()),
         };
-        let (driver, default_template) = plugin::open(&settings)?;
-        let template = settings.details.text("username_template")?;
-        let template = if template.is_empty() { default_template } else { &template };
-        let template = Template::parse(template).map_err(invalid_template)?;
-        // This also validates the settings for a driver process.
-        let in_process = Sessions::new(driver.clone(), &settings)?;
-        let sessions = if SUPERVISOR.is_enabled() {
-            let (label, setup) = (format!("{accessor}/{name}"), driver_process::encode(&settings));
-            let client = Client::new(&SUPERVISOR, node.ports.clone(), namespace, label, setup);
-            Location::DriverProcess(client)
-        } else {
-            static WARNING: Once = Once::new();
-            WARNING.call_once(|| tracing::warn!("{NOT_CONTAINED}"));
-            Location::InProcess(in_process)
-        };
-        Ok(Self { name: name.to_owned(), connection, driver, template, node, sessions })
+        Ok(Self { name: name.to_owned(), connection, backend, program })
     }
 
-    pub(crate) fn make_username(&self, display: &str, role: &str) -> Result<String, EngineError> {
-        let rng = self.node.ports.rng.clone();
-        let environment = Environment {
-            now_ms: self.node.ports.clock.wall_ms(),
-            random: Arc::new(move |bytes| rng.fill(bytes)),
-        };
-        let fields = [("DisplayName", display), ("RoleName", role)];
-        let rendered = self.template.render(&fields, &environment).map_err(invalid_template)?;
-        // A template from a file ends in a newline.
-        match rendered.trim() {
-            "" => Err(EngineError::invalid("'username_template' produces an empty username")),
-            username => Ok(username.to_owned()),
+    pub(crate) fn external(&self) -> Option<&External> {
+        if let Backend::External(plugin) = &self.backend { Some(plugin) } else { None }
+    }
+
+    /// The login in `connection_url`, which may hold placeholders.
+    pub(crate) fn login(&self) -> Login {
+        match &self.backend {
+            Backend::BuiltIn(built_in) => built_in.driver.login(),
+            Backend::External(_) => self.connection.details().unwrap_or_default().plugin_login(),
         }
     }
 
-    /// Checks a change's statements without contacting the database.
+    /// The revocation statements of a role that specifies none. A plugin has its own.
+    pub(crate) fn default_revocation(&self, creation: &[String]) -> Vec<String> {
+        let Backend::BuiltIn(built_in) = &self.backend else { return Vec::new() };
+        built_in.driver.default_revocation(creation)
+    }
+
+    /// Checks a change's statements without contacting the database. A plugin cannot do that.
     pub(crate) fn check(&self, change: &Change) -> Result<(), EngineError> {
-        self.driver.check(change).map_err(|failure| self.error(failure))
+        let Backend::BuiltIn(built_in) = &self.backend else { return Ok(()) };
+        built_in.driver.check(change).map_err(|failure| self.error(failure))
+    }
+
+    pub(crate) async fn check_supports(&self, kind: CredentialType) -> Result<(), EngineError> {
+        match self.external() {
+            Some(plugin) => {
+                plugin.check_supports(kind).await.map_err(|failure| self.error(failure))
+            }
+            None if kind == CredentialType::Password => Ok(()),
+            None => Err(EngineError::invalid(keys::ONLY_PASSWORDS)),
+        }
     }
 
     pub(crate) async fn ping(&self) -> Result<(), Failure> {
@@ -136,7 +134,7 @@ impl Pool {
 
     /// Logs in as the connection's user on a new session.
     pub(crate) async fn try_password(&self, password: &str) -> Result<(), Failure> {
-        let login = self.driver.login().fill(&self.connection.account.username, password);
+        let login = self.login().fill(&self.connection.account.username, password);
         self.run(PROBE_TIME_MAX, Operation::LogIn(login)).await.map(drop)
     }
 
@@ -147,48 +145,45 @@ impl Pool {
             let login = Login { username: account.username.clone(), password: password.to_owned() };
             self.run(PROBE_TIME_MAX, Operation::LogIn(login)).await.is_ok()
         };
-        accepts(&account.pending).await && !accepts(&account.password).await
+        !keys::is_private_key(&account.pending)
+            && accepts(&account.pending).await
+            && !accepts(&account.password).await
     }
 
     pub(crate) fn error(&self, failure: Failure) -> EngineError {
         failure.into_error(&self.name)
     }
 
-    /// All text from a database passes through here.
+    /// A plugin has its own time limits, which allow for the start of a process.
     async fn run(&self, limit: Duration, operation: Operation) -> Result<bool, Failure> {
-        let work = match &self.sessions {
-            Location::DriverProcess(client) => {
-                driver_process::call(client, &operation, &self.node).boxed()
-            }
-            Location::InProcess(sessions) => AssertUnwindSafe(sessions.run(&operation, &self.node))
-                .catch_unwind()
-                .map(|caught| caught.unwrap_or_else(|_| Err(driver_process::panicked())))
-                .boxed(),
+        let plugin = match &self.backend {
+            Backend::BuiltIn(built_in) => return built_in.run(limit, operation).await,
+            Backend::External(plugin) => plugin,
         };
-        let work = work.map(|result| result.map_err(|failure| self.redacted(failure, &operation)));
-        limited(&self.node.ports, limit, work).await
-    }
-
-    fn redacted(&self, failure: Failure, operation: &Operation) -> Failure {
-        let Account { password, pending, .. } = &self.connection.account;
-        let in_url = self.driver.login().fill("", password).password;
-        let own = [password, pending, &in_url].map(String::as_str);
-        failure.kind.with(redact(&failure.message, own.into_iter().chain(operation.password())))
+        match &operation {
+            Operation::Ping => plugin.ping().await?,
+            Operation::Apply(change) => plugin.apply(change).await?,
+            Operation::LogIn(login) => plugin.log_in(login).await?,
+            Operation::Exists(_) => return Ok(false),
+        }
+        Ok(true)
     }
 }
 
-impl<'a> Owner<'a> {
-    fn of(cx: &Context<'a>) -> Self {
-        let node = Node { resolver: Arc::new(cx.network().clone()), ports: cx.ports().clone() };
-        let files = if cx.is_root_namespace() { NodeFiles::Allowed } else { NodeFiles::Refused };
-        let namespace = Namespace::new(cx.mount_key().namespace, cx.namespace_path());
-        Self { node, namespace, accessor: &cx.request.mount.accessor, files }
-    }
+/// Renders the template of a username or a common name.
+pub(crate) fn render_name(
+    template: &Template,
+    ports: &Ports,
+    display: &str,
+    role: &str,
+) -> Result<String, TemplateError> {
+    let rng = ports.rng.clone();
+    let environment = Environment {
+        now_ms: ports.clock.wall_ms(),
+        random: Arc::new(move |bytes| rng.fill(bytes)),
+    };
+    let rendered =
+        template.render(&[("DisplayName", display), ("RoleName", role)], &environment)?;
+    // A template from a file ends in a newline.
+    Ok(rendered.trim().to_owned())
 }
-
-fn invalid_template(error: TemplateError) -> EngineError {
-    EngineError::invalid(format!("invalid 'username_template': {error}"))
-}
-
-const NOT_CONTAINED: &str = "database drivers run inside this process, so a database can crash it; \
-                             call `enable_driver_processes` at the start of `main`, and mount /proc";

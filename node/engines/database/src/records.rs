@@ -6,6 +6,8 @@
 //! static-roles/NAME  StaticRole
 //! ```
 
+use std::collections::BTreeMap;
+
 use conclave_mount::pattern::matches_glob;
 use conclave_mount::{Context, EngineError};
 use prost::Message;
@@ -39,6 +41,7 @@ pub(crate) struct Connection {
 }
 
 #[derive(Clone, Message)]
+#[prost(skip_debug)]
 pub(crate) struct Role {
     #[prost(string, tag = "1")]
     pub(crate) db_name: String,
@@ -56,6 +59,27 @@ pub(crate) struct Role {
     pub(crate) rollback: Vec<String>,
     #[prost(string, tag = "8")]
     pub(crate) password_policy: String,
+    #[prost(message, optional, tag = "9")]
+    pub(crate) key: Option<KeySettings>,
+}
+
+/// How a role makes credentials that are not passwords. Since feature level 5.
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+pub(crate) struct KeySettings {
+    #[prost(enumeration = "CredentialType", tag = "1")]
+    pub(crate) kind: i32,
+    /// The role's `credential_config`, which may hold a CA's private key.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub(crate) config: BTreeMap<String, String>,
+}
+
+/// The numbers are also those of the plugin protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+pub(crate) enum CredentialType {
+    Password = 0,
+    RsaPrivateKey = 1,
+    ClientCertificate = 2,
 }
 
 #[derive(Clone, Message)]
@@ -69,6 +93,9 @@ pub(crate) struct StaticRole {
     pub(crate) skipped_import_rotation: bool,
     #[prost(message, required, tag = "4")]
     pub(crate) account: Account,
+    /// With this, the account's passwords are private keys in PEM.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) key: Option<KeySettings>,
 }
 
 /// An existing database user whose password is rotated. Times are wall-clock Unix milliseconds.
@@ -110,11 +137,41 @@ pub(crate) struct LeasedUser {
     pub(crate) db_name: String,
     #[prost(string, tag = "2")]
     pub(crate) role: String,
+    /// Empty until an external plugin has chosen it.
     #[prost(string, tag = "3")]
     pub(crate) username: String,
     /// For when the role is deleted or moves to another connection.
     #[prost(string, repeated, tag = "4")]
     pub(crate) revocation: Vec<String>,
+}
+
+impl CredentialType {
+    pub(crate) const ALL: [Self; 3] =
+        [Self::Password, Self::RsaPrivateKey, Self::ClientCertificate];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Password => "password",
+            Self::RsaPrivateKey => "rsa_private_key",
+            Self::ClientCertificate => "client_certificate",
+        }
+    }
+
+    /// What it uses of `credential_config`.
+    pub(crate) fn settings(self) -> &'static [&'static str] {
+        match self {
+            Self::Password => &["password_policy"],
+            Self::RsaPrivateKey => &["format", "key_bits"],
+            Self::ClientCertificate => &[
+                "ca_cert",
+                "ca_private_key",
+                "common_name_template",
+                "key_bits",
+                "key_type",
+                "signature_bits",
+            ],
+        }
+    }
 }
 
 impl Connection {
@@ -161,6 +218,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_layout_of_key_settings_does_not_change() {
+        let key = Some(KeySettings { kind: 1, config: [("k".into(), "v".into())].into() });
+        let role = Role { key: key.clone(), ..Role::default() };
+        assert_eq!(role.encode_to_vec(), b"\x4a\x0a\x08\x01\x12\x06\n\x01k\x12\x01v");
+        let role = StaticRole { key, ..StaticRole::default() };
+        assert_eq!(role.encode_to_vec(), b"\x22\x00\x2a\x0a\x08\x01\x12\x06\n\x01k\x12\x01v");
+    }
+
+    #[test]
     fn stored_layouts_do_not_change() {
         let text = |text: &str| text.to_owned();
         let account = Account {
@@ -203,6 +269,7 @@ mod tests {
             renewal: vec![text("n")],
             revocation: vec![text("v")],
             rollback: vec![text("b")],
+            key: None,
             password_policy: text("y"),
         };
         assert_eq!(
@@ -213,6 +280,7 @@ mod tests {
             db_name: text("d"),
             password_policy: text("y"),
             skipped_import_rotation: true,
+            key: None,
             account: Account::default(),
         };
         assert_eq!(role.encode_to_vec(), b"\n\x01d\x12\x01y\x18\x01\x22\x00");

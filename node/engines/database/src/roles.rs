@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::driver::Action;
 use crate::fields::{self, CredentialFields, Statements, update};
 use crate::records::{Connection, Role, connection_row, role_row, static_role_row};
-use crate::trash;
 use crate::warnings::Warnings;
+use crate::{external, keys, trash};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WriteRequest {
@@ -31,7 +31,7 @@ pub(crate) struct WriteRequest {
     renew_statements: Option<Statements>,
     /// The statements that remove a user, with `{{name}}`. By default the user is dropped.
     revocation_statements: Option<Statements>,
-    /// Stored and returned. A failed creation is undone by revocation instead.
+    /// The statements with which an external plugin undoes a failed creation.
     rollback_statements: Option<Statements>,
     #[serde(flatten)]
     credential: CredentialFields,
@@ -59,8 +59,8 @@ pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<ReadResponse>, Engi
     let role: Role = cx.load(&role_row(cx.param("name")))?.ok_or_else(EngineError::not_found)?;
     Ok(Json(ReadResponse {
         creation_statements: role.creation,
-        credential_config: fields::credential_config(role.password_policy),
-        credential_type: "password",
+        credential_type: keys::kind(role.key.as_ref()).name(),
+        credential_config: fields::credential_config(role.password_policy, role.key),
         db_name: role.db_name,
         default_ttl: role.default_ttl_ms / 1000,
         max_ttl: role.max_ttl_ms / 1000,
@@ -86,11 +86,18 @@ pub(crate) async fn write(
     update(&mut role.revocation, body.revocation_statements);
     update(&mut role.rollback, body.rollback_statements);
     let mut warnings = Warnings::default();
-    body.credential.update(&mut role.password_policy, &mut warnings)?;
+    body.credential.update(&mut role.password_policy, &mut role.key, &mut warnings)?;
+    keys::check_connection(&mut cx, role.key.as_ref(), &role.db_name)?;
     cx.store(&role_row(name), &role)?;
+    let connection = cx.load(&connection_row(&role.db_name))?;
+    if let Some(connection) = &connection
+        && external::is_external(&mut cx, connection)?
+    {
+        return Ok(warnings.into_response());
+    }
     let reason = "a failed creation is undone by revocation";
     warnings.no_effect(!role.rollback.is_empty(), "rollback_statements", reason);
-    if let Some(Connection { plugin_name, .. }) = cx.load(&connection_row(&role.db_name))? {
+    if let Some(Connection { plugin_name, .. }) = connection {
         warnings.unused_statements(&plugin_name, Action::Renew, &role.renewal);
         warnings.unused_statements(&plugin_name, Action::Revoke, &role.revocation);
     }

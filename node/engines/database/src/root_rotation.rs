@@ -49,7 +49,7 @@ pub(crate) fn check_possible(pool: &Pool) -> Result<(), EngineError> {
     let problem = match () {
         () if account.username.is_empty() => "no username in configuration",
         () if account.password.is_empty() => "no password in configuration",
-        () if !pool.driver.login().uses_password_field() => "connection_url lacks {{password}}",
+        () if !pool.login().uses_password_field() => "connection_url lacks {{password}}",
         () => return Ok(()),
     };
     Err(EngineError::invalid(format!("unable to rotate root credentials: {problem}")))
@@ -79,6 +79,13 @@ async fn set_password(pool: &Pool) -> Result<Option<Failure>, Failure> {
         // An earlier attempt or an earlier statement may have set it nevertheless.
         Err(refusal) if matches!(refusal.kind, FailureKind::Rejected | FailureKind::Invalid) => {
             match pool.try_password(&account.password).await {
+                // A plugin that verifies nothing accepts both passwords, so both are kept.
+                Ok(())
+                    if pool.external().is_some()
+                        && pool.try_password(&account.pending).await.is_ok() =>
+                {
+                    Err(refusal)
+                }
                 Ok(()) => Ok(Some(refusal)),
                 // A proxy may report a wrong password as any kind of failure.
                 Err(_) => pool.try_password(&account.pending).await.map(|()| None),

@@ -11,8 +11,11 @@ use serde::{Deserialize, Serialize};
 use crate::credentials::unknown_role;
 use crate::driver::{Action, FailureKind};
 use crate::fields::{self, CredentialFields, ScheduleFields, Statements, update};
+use crate::keys::{self, Secret};
 use crate::pool::Pool;
-use crate::records::{Account, Connection, StaticRole, connection_row, role_row, static_role_row};
+use crate::records::{
+    Account, Connection, CredentialType, StaticRole, connection_row, role_row, static_role_row,
+};
 use crate::trash;
 use crate::warnings::Warnings;
 
@@ -56,7 +59,8 @@ pub(crate) struct ReadResponse {
 
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Credentials {
-    password: String,
+    #[serde(flatten)]
+    secret: Secret,
     /// Seconds until the next rotation.
     ttl: u64,
     #[serde(flatten)]
@@ -84,8 +88,8 @@ pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
 pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<ReadResponse>, EngineError> {
     let role = load(&mut cx)?.ok_or_else(EngineError::not_found)?;
     Ok(Json(ReadResponse {
-        credential_config: fields::credential_config(role.password_policy),
-        credential_type: "password",
+        credential_type: keys::kind(role.key.as_ref()).name(),
+        credential_config: fields::credential_config(role.password_policy, role.key),
         db_name: role.db_name,
         skip_import_rotation: role.skipped_import_rotation,
         account: AccountView::of(&role.account),
@@ -105,7 +109,7 @@ pub(crate) async fn credentials(mut cx: Context<'_>) -> Result<Json<Credentials>
     Ok(Json(Credentials {
         ttl: role.account.due_ms.saturating_sub(cx.wall_time_ms()).saturating_add(500) / 1000,
         account: AccountView::of(&role.account),
-        password: role.account.password,
+        secret: role.account.password.into(),
     }))
 }
 
@@ -135,8 +139,11 @@ pub(crate) async fn write(
         let is_late = skip == Some(true) && !role.skipped_import_rotation;
         warnings.no_effect(is_late, "skip_import_rotation", "the role already exists");
     }
-    let plugin = &pool.connection.plugin_name;
-    warnings.unused_statements(plugin, Action::SetPassword, &role.account.statements);
+    if pool.external().is_none() {
+        let plugin = &pool.connection.plugin_name;
+        warnings.unused_statements(plugin, Action::SetPassword, &role.account.statements);
+    }
+    keys::check_connection(&mut cx, role.key.as_ref(), &role.db_name)?;
     check_is_not_root(&role, &pool)?;
     match role.is_importing() {
         true => begin(&mut cx, role).await?,
@@ -193,6 +200,10 @@ async fn begin(cx: &mut Context<'_>, mut role: StaticRole) -> Result<(), EngineE
     let pool = Pool::of(cx, &role.db_name)?;
     pool.connection.check_allows(name)?;
     check_is_not_root(&role, &pool)?;
+    pool.check_supports(keys::kind(role.key.as_ref())).await?;
+    if let Some(key) = role.key.as_ref().filter(|_| !role.account.is_rotating()) {
+        role.account.pending = key.make_key(cx).await?;
+    }
     role.account.begin(cx, &pool, Action::SetPassword, &role.password_policy).await?;
     cx.store(&static_role_row(name), &role)?;
     cx.effect(&job(name))
@@ -201,7 +212,7 @@ async fn begin(cx: &mut Context<'_>, mut role: StaticRole) -> Result<(), EngineE
 pub(crate) fn check_is_not_root(role: &StaticRole, pool: &Pool) -> Result<(), EngineError> {
     // The URL may name the user itself. Redis treats a login without a name as `default`.
     let field = pool.connection.account.username.as_str();
-    let login = pool.driver.login().fill(field, "").username;
+    let login = pool.login().fill(field, "").username;
     let login = if login.is_empty() { "default" } else { &login };
     if ![field, login].contains(&role.account.username.as_str()) {
         return Ok(());
@@ -264,7 +275,10 @@ impl WriteRequest {
                  account",
             );
         }
-        self.credential.update(&mut role.password_policy, warnings)?;
+        self.credential.update(&mut role.password_policy, &mut role.key, warnings)?;
+        if keys::kind(role.key.as_ref()) == CredentialType::ClientCertificate {
+            return refuse("a static role's credential_type must be password or rsa_private_key");
+        }
         Ok(role)
     }
 }

@@ -14,7 +14,7 @@ use crate::providers::{
     LogEntry, OUTDATED, PendingPasswords, each_log_entry, required, static_password,
     with_root_settings,
 };
-use crate::{Error, Fields, Kind, Mount, Result, Rule, View};
+use crate::{Fields, Kind, Mount, Result, Rule, View};
 
 pub(super) const KIND: Kind = Kind::new(import).with_lease(lease);
 
@@ -53,13 +53,21 @@ fn root_rotation(source: &View, entry: &LogEntry, pending: &mut PendingPasswords
 }
 
 fn connection(mount: &Mount, name: &str, config: &Fields, pending: String) -> Result {
-    check_plugin(config)?;
     let mut body: Map<String, Value> = config.get("connection_details")?;
     if let Value::Object(settings) = with_root_settings(config, config.body(CONNECTION)?)? {
         body.extend(settings);
     }
     body.insert("verify_connection".into(), false.into());
-    mount.write(&format!("config/{name}"), &body.into())?;
+    let (path, body) = (format!("config/{name}"), body.into());
+    let (plugin, version) = (config.text("plugin_name")?, config.text("plugin_version")?);
+    if mount.store(move |cx| import::is_external(cx, &plugin, &version))? {
+        let name = name.to_owned();
+        let advice =
+            mount.store_with(&path, &body, move |cx| import::plugin_connection(cx, &name))?;
+        advice.iter().for_each(|advice| mount.source.note(advice));
+    } else {
+        mount.write(&path, &body)?;
+    }
     let (name, verifies) = (name.to_owned(), config.flag("verify_connection")?);
     mount.store(move |cx| import::finish_connection(cx, &name, verifies, &pending))
 }
@@ -67,14 +75,17 @@ fn connection(mount: &Mount, name: &str, config: &Fields, pending: String) -> Re
 fn static_role(mount: &Mount, name: &str, role: &Fields, pending: String) -> Result {
     let path = format!("static-roles/{name}");
     mount.source.report_as(&path);
-    check_connection(&mount.source, &role.text("db_name")?)?;
     let mut body = role_body(role, STATIC_ROLE, &[("rotation_statements", &["rotation"])])?;
     let account = role.object("static_account")?;
     account.refuse(&["self_managed_password"])?;
     if let (Value::Object(body), Value::Object(more)) = (&mut body, account.body(ACCOUNT)?) {
         body.extend(more);
     }
-    let (name, password) = (name.to_owned(), static_password(&account, pending)?);
+    let (name, mut password) = (name.to_owned(), static_password(&account, pending)?);
+    let private_key = account.bytes("private_key")?;
+    if role.is_set("credential_type") && !private_key.is_empty() {
+        password.current = String::from_utf8_lossy(&private_key).into_owned();
+    }
     let warnings =
         mount.store_with(&path, &body, move |cx| import::static_role(cx, &name, &password))?;
     warnings.iter().for_each(|warning| mount.source.note(warning));
@@ -83,10 +94,13 @@ fn static_role(mount: &Mount, name: &str, role: &Fields, pending: String) -> Res
 
 /// `statements` has each request field with its stored names. The older ones hold a single string.
 fn role_body(role: &Fields, rules: &[Rule], statements: &[(&str, &[&str])]) -> Result<Value> {
-    if role.is_set("credential_type") {
-        return Err(Error::manual(NO_PASSWORD));
-    }
     let mut body = role.body(rules)?;
+    match role.get("credential_type")? {
+        0_u8 => {}
+        1 => body["credential_type"] = json!("rsa_private_key"),
+        2 => body["credential_type"] = json!("client_certificate"),
+        _ => return Err(role.malformed("credential_type")),
+    }
     // Early versions misspelled the word.
     let stored = role.object(role.either(&["statments", "statements"]))?;
     for (field, names) in statements {
@@ -107,24 +121,8 @@ fn lease(mount: &Mount, lease: &Lease<'_>) -> Result<Bytes> {
         Value::String(statement) => vec![statement],
         _ => lease.internal.get("revocation_statements")?,
     };
-    check_connection(&mount.source, &db_name)?;
     let private = mount.store(move |cx| import::lease(cx, &role, &db_name, &username, &revocation));
     private.map(Bytes::from)
-}
-
-fn check_connection(source: &View, name: &str) -> Result {
-    source.peek(&format!("config/{name}"))?.map_or(Ok(()), |config| check_plugin(&config))
-}
-
-fn check_plugin(config: &Fields) -> Result {
-    let plugin = config.text("plugin_name")?;
-    if import::has_plugin(&plugin) {
-        return Ok(());
-    }
-    Err(Error::manual(format!(
-        "not imported, because Conclave does not have the database plugin {plugin:?}; keep this \
-         database in Vault, or revoke its leases there and reset the passwords that Vault rotated"
-    )))
 }
 
 const CONNECTION: &[Rule] = &[Rule::NonZero(&[
@@ -159,9 +157,6 @@ const ACCOUNT: &[Rule] = &[
     Rule::Nanoseconds(&["rotation_period", "rotation_window"]),
     Rule::Ignored(&["schedule", "revoke_user_on_delete"]),
 ];
-
-const NO_PASSWORD: &str = "not imported, because Conclave's database roles issue only passwords; \
-                           create a role with credential_type password";
 
 const SEVERAL_ROTATIONS: &str = "several root rotations are unfinished, and only the latest is \
                                  imported; let Vault reach the database, and take another snapshot";

@@ -123,7 +123,8 @@ impl PendingPasswords {
         {
             return Err(OUTDATED);
         }
-        self.add(name, entry, entry.data.text("new_password")?);
+        let key = String::from_utf8_lossy(&entry.data.bytes("new_private_key")?).into_owned();
+        self.add(name, entry, if key.is_empty() { entry.data.text("new_password")? } else { key });
         Ok(())
     }
 

@@ -85,7 +85,7 @@ fn database_roles_with_legacy_statements_keep_them() {
 }
 
 #[test]
-fn everything_of_a_missing_database_plugin_is_reported() {
+fn a_database_without_its_plugin_is_imported_and_the_plugin_is_named() {
     let records = json!({"config/pg": connection("oracle"), "static-role/app": static_role("app")});
     let leases = json!({"creds/web/a": {"role": "web", "db_name": "pg", "username": "u"},
         "creds/web/b": {"role": "web", "username": "u"}});
@@ -94,11 +94,11 @@ fn everything_of_a_missing_database_plugin_is_reported() {
         &imported,
         &[
             ("db/config/pg", "oracle-database-plugin"),
-            ("db/static-roles/app", "oracle-database-plugin"),
-            ("sys/leases/db/creds/web/a", "oracle-database-plugin"),
             ("sys/leases/db/creds/web/b", "names no connection"),
         ],
     );
+    assert_eq!(imported.read("db/config/pg")["plugin_version"], "latest");
+    assert_eq!(imported.read("db/static-roles/app")["db_name"], "pg");
 }
 
 #[test]

@@ -144,7 +144,7 @@ impl Node {
 
 impl Login {
     /// A login from a URL. A missing part is taken from the `username` or `password` field.
-    fn from_url(username: Option<String>, password: Option<String>) -> Self {
+    pub(crate) fn from_url(username: Option<String>, password: Option<String>) -> Self {
         Self {
             username: username.unwrap_or_else(|| USERNAME.to_owned()),
             password: password.unwrap_or_else(|| PASSWORD.to_owned()),

@@ -1,0 +1,262 @@
+//! Connections that a program from the plugin catalog serves.
+//!
+//! A plugin reports every failure as text, and chooses its usernames itself. So its errors count as
+//! refusals, and a lease learns its username only after the user exists.
+
+mod wire;
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use conclave_mount::catalog::{self, PluginType, Program};
+use conclave_mount::{Context, EngineError, redact};
+use conclave_plugin::json::{from_struct, to_struct};
+use conclave_plugin::{Instance, Namespace, PluginError, PluginHost};
+use conclave_ports::Ports;
+use serde_json::Value;
+
+use crate::details::Details;
+use crate::driver::{Action, Change, Failure, FailureKind, Login};
+use crate::keys::{self, NewCredential};
+use crate::plugin;
+use crate::pool::TIME_MAX;
+use crate::records::{Connection, CredentialType, Role};
+use crate::sessions::limited;
+
+/// How long a plugin may take to verify settings or create a user. Some call slow cloud APIs.
+pub(crate) const CREATION_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// One revision of a connection, and its instance in the plugin's process.
+pub(crate) struct External {
+    /// An error only fails the calls, because an import stores roles before any plugin can run.
+    target: Result<(Weak<PluginHost>, Program), EngineError>,
+    namespace: Namespace,
+    ports: Ports,
+    connection: Connection,
+    details: Details,
+    current: tokio::sync::Mutex<Option<Arc<Initialized>>>,
+}
+
+struct Initialized {
+    instance: Instance,
+    /// The settings as the plugin returned them.
+    details: Details,
+}
+
+/// A user to create.
+pub(crate) struct NewUser {
+    pub(crate) display_name: String,
+    pub(crate) role_name: String,
+    pub(crate) role: Role,
+    pub(crate) credential: NewCredential,
+    pub(crate) expires_ms: u64,
+}
+
+impl External {
+    pub(crate) fn new(
+        cx: &mut Context<'_>,
+        connection: Connection,
+        program: Option<Program>,
+    ) -> Result<Self, EngineError> {
+        let program = program
+            .ok_or_else(|| plugin::not_found(&connection.plugin_name, &connection.plugin_version));
+        Ok(Self {
+            target: program.and_then(|program| Ok((Arc::downgrade(&PluginHost::of(cx)?), program))),
+            namespace: Namespace::new(cx.mount_key().namespace, cx.namespace_path()),
+            ports: cx.ports().clone(),
+            details: connection.details()?,
+            connection,
+            current: Default::default(),
+        })
+    }
+
+    /// Has the plugin check the settings. Returns the settings that it wants stored, as JSON.
+    pub(crate) async fn configure(&self) -> Result<String, EngineError> {
+        self.target.as_ref().map_err(EngineError::clone)?;
+        self.details.refuse_self_managed()?;
+        let opened = self.connect(!self.connection.skips_verification).await;
+        let Initialized { details: Details(mut details), .. } = opened.map_err(|failure| {
+            EngineError::invalid(format!("error creating database object: {}", failure.message))
+        })?;
+        if details.is_empty() {
+            return Ok(self.connection.details.clone());
+        }
+        details.retain(|name, _| name != "username" && name != "password");
+        Ok(Value::from_iter(details).to_string())
+    }
+
+    /// The protocol has no ping, so this logs in with a new instance.
+    pub(crate) async fn ping(&self) -> Result<(), Failure> {
+        limited(&self.ports, TIME_MAX, self.connect(true)).await.map(drop)
+    }
+
+    pub(crate) async fn log_in(&self, login: &Login) -> Result<(), Failure> {
+        let opening = self.open(&login.username, &login.password, true);
+        limited(&self.ports, TIME_MAX, opening).await.map(drop)
+    }
+
+    /// Starts the plugin if necessary, and checks that it supports `kind`.
+    pub(crate) async fn check_supports(&self, kind: CredentialType) -> Result<(), Failure> {
+        match self.instance().await?.details.0.get("supported_credential_types") {
+            Some(Value::Array(names)) if names.iter().any(|name| name == kind.name()) => Ok(()),
+            None if kind == CredentialType::Password => Ok(()),
+            _ => Err(FailureKind::Invalid
+                .with(format!("unsupported credential_type: {:?}", kind.name()))),
+        }
+    }
+
+    /// Returns the username.
+    pub(crate) async fn create(&self, user: &NewUser) -> Result<String, Failure> {
+        let NewUser { role, credential, .. } = user;
+        let request = wire::NewUserRequest {
+            names: wire::Names { display: user.display_name.clone(), role: user.role_name.clone() },
+            password: credential.secret.password.clone().unwrap_or_default(),
+            expiration: wire::timestamp(user.expires_ms),
+            statements: wire::Statements { commands: role.creation.clone() },
+            rollback: wire::Statements { commands: role.rollback.clone() },
+            credential_type: keys::kind(role.key.as_ref()).into(),
+            public_key: credential.public_key.clone(),
+            subject: credential.subject.clone(),
+        };
+        let instance = &self.instance().await?.instance;
+        let response = instance.call_within(CREATION_TIME_MAX, wire::NEW_USER, &request).await;
+        let username: String = response.map_err(|error| self.failure(&error, &request.password))?;
+        match username.len() {
+            1..=USERNAME_BYTES_MAX => Ok(username),
+            _ => Err(FailureKind::Unknown.with("the plugin returned an invalid username")),
+        }
+    }
+
+    /// Renews or deletes a user, or replaces its password or key.
+    pub(crate) async fn apply(&self, change: &Change) -> Result<(), Failure> {
+        let (instance, limit) = (&self.instance().await?.instance, change.action.time_max());
+        let statements = wire::Statements { commands: change.statements.clone() };
+        let (username, secret) =
+            (change.username.clone(), change.password.as_deref().unwrap_or(""));
+        let failure = |error| self.failure(&error, secret);
+        if change.action == Action::Revoke {
+            let request = wire::DeleteUserRequest { username, statements };
+            return instance.call_within(limit, wire::DELETE_USER, &request).await.map_err(failure);
+        }
+        let mut request = wire::UpdateUserRequest { username, ..Default::default() };
+        if let Some(time) = change.expires_ms.map(wire::timestamp) {
+            request.expiration = Some(wire::NewExpiration { time, statements });
+        } else if keys::is_private_key(secret) {
+            let value = keys::public_key(secret)
+                .map_err(|error| FailureKind::Invalid.with(error.message))?;
+            request.public_key = Some(wire::NewCredential { value, statements });
+            request.credential_type = CredentialType::RsaPrivateKey.into();
+        } else {
+            request.password = Some(wire::NewCredential { value: secret.to_owned(), statements });
+        }
+        instance.call_within(limit, wire::UPDATE_USER, &request).await.map_err(failure)
+    }
+
+    async fn instance(&self) -> Result<Arc<Initialized>, Failure> {
+        let mut current = self.current.lock().await;
+        current.take_if(|current| !current.instance.is_alive());
+        if let Some(current) = &*current {
+            return Ok(current.clone());
+        }
+        // During a rotation, only a login shows which of the two passwords is in effect.
+        let opened = self.connect(self.connection.account.is_rotating()).await;
+        let opened = opened.map_err(|failure| FailureKind::Unknown.with(failure.message))?;
+        Ok(current.insert(Arc::new(opened)).clone())
+    }
+
+    async fn connect(&self, verify: bool) -> Result<Initialized, Failure> {
+        let account = &self.connection.account;
+        match self.open(&account.username, &account.password, verify).await {
+            Err(_) if account.is_rotating() => {
+                self.open(&account.username, &account.pending, verify).await
+            }
+            result => result,
+        }
+    }
+
+    async fn open(
+        &self,
+        username: &str,
+        password: &str,
+        verify_connection: bool,
+    ) -> Result<Initialized, Failure> {
+        let (host, program) =
+            self.target.as_ref().map_err(|error| FailureKind::Unknown.with(&error.message))?;
+        let login = [("username", username), ("password", password)].into_iter();
+        let mut config = self.details.0.clone();
+        config.extend(
+            login
+                .filter(|(_, value)| !value.is_empty())
+                .map(|(name, value)| (name.into(), value.into())),
+        );
+        let request = wire::InitializeRequest { config: to_struct(config), verify_connection };
+        let opening = async {
+            let (host, name) =
+                (host.upgrade().ok_or(PluginError::Stopped)?, &self.connection.plugin_name);
+            let instance = host.open(PluginType::Database, name, program, &self.namespace).await?;
+            instance.close_with(wire::CLOSE);
+            let wire::InitializeResponse { config } =
+                instance.call_within(CREATION_TIME_MAX, wire::INITIALIZE, &request).await?;
+            Ok(Initialized {
+                instance,
+                details: Details(from_struct(config).into_iter().collect()),
+            })
+        };
+        Box::pin(opening).await.map_err(|error: PluginError| self.failure(&error, password))
+    }
+
+    /// All text from a plugin passes through here. `sent` is the call's own secret.
+    fn failure(&self, error: &PluginError, sent: &str) -> Failure {
+        let PluginError::Status(status) = error else {
+            return FailureKind::Unknown.with(error.to_string());
+        };
+        let (account, mut secrets) =
+            (&self.connection.account, self.details.clone().remove_plugin_secrets());
+        secrets.extend([sent, &account.password, &account.pending].map(str::to_owned));
+        let variables = self.target.iter().flat_map(|(_, program)| &program.env);
+        secrets
+            .extend(variables.filter_map(|variable| Some(variable.split_once('=')?.1.to_owned())));
+        FailureKind::Rejected.with(redact(&status.message, secrets))
+    }
+}
+
+/// The registered program that serves a connection. As in Vault, it overrides a built-in plugin.
+pub(crate) fn program(
+    cx: &mut Context<'_>,
+    connection: &Connection,
+) -> Result<Option<Program>, EngineError> {
+    let plugin = cx.plugin(PluginType::Database, &connection.plugin_name)?;
+    Ok(plugin.resolve(&connection.plugin_version).cloned())
+}
+
+/// Whether a connection needs a program, which may not be registered yet.
+pub(crate) fn is_external(
+    cx: &mut Context<'_>,
+    connection: &Connection,
+) -> Result<bool, EngineError> {
+    Ok(plugin::find(&connection.plugin_name).is_none() || program(cx, connection)?.is_some())
+}
+
+/// Replaces the version of a connection that is being written with the catalog's form of it.
+pub(crate) fn select_version(
+    cx: &mut Context<'_>,
+    connection: &mut Connection,
+) -> Result<(), EngineError> {
+    let Connection { plugin_name: name, plugin_version: version, .. } = connection;
+    let (registered, is_built_in) =
+        (cx.plugin(PluginType::Database, name)?, plugin::find(name).is_some());
+    let selected = match version.as_str() {
+        "" => registered.select(is_built_in),
+        text if text.contains("+builtin") => registered.select(false).filter(|_| !is_built_in),
+        text => registered.get(&format!("v{text}")),
+    };
+    if let Some(program) = selected {
+        version.clone_from(&program.version);
+    }
+    if registered.resolve(version).is_some() {
+        cx.require_feature_level(catalog::FEATURE_LEVEL, "database plugins")?;
+    }
+    Ok(())
+}
+
+const USERNAME_BYTES_MAX: usize = 1024;

@@ -43,6 +43,7 @@ pub struct Core {
 fn extensions() -> Extensions {
     let tables = [
         conclave_sys_api::routes(),
+        conclave_catalog::routes(),
         conclave_access::routes(),
         txn::routes(),
         watch::routes(),

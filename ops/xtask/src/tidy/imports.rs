@@ -105,6 +105,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "report",
             "seal",
             "ssh",
+            "catalog",
             "sys-api",
             "token-api",
             "totp",
@@ -139,17 +140,29 @@ const TABLE: &[(&str, &[&str])] = &[
         "conclave-access",
         &["barrier", "history", "kernel", "mount", "policy", "sys-api", "token-api"],
     ),
+    ("conclave-catalog", &["barrier", "kernel", "mount"]),
     ("conclave-mfa", &["barrier", "kernel", "mount", "otp"]),
     ("conclave-oidc", &["barrier", "jose", "kernel", "mount", "policy"]),
     ("conclave-identity-api", &["barrier", "kernel", "mfa", "mount"]),
     (
         "conclave-sys-api",
-        &["barrier", "hcl", "identity-api", "kernel", "mount", "oidc", "policy", "token-api"],
+        &[
+            "barrier",
+            "catalog",
+            "hcl",
+            "identity-api",
+            "kernel",
+            "mount",
+            "oidc",
+            "policy",
+            "token-api",
+        ],
     ),
     (
         "conclave-core",
         &[
             "access",
+            "catalog",
             "lost-writes",
             "audit",
             "barrier",
@@ -167,6 +180,7 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "conclave-runtime",
         &[
+            "catalog",
             "lost-writes",
             "promotion",
             "proto",

@@ -1,8 +1,8 @@
-//! The routes of CORS, plugins, tools and the console.
+//! The routes of CORS, tools and the console.
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
-use crate::{cors, ha_status, plugins, tools, user_interface, version_history};
+use crate::{cors, ha_status, tools, user_interface, version_history};
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
@@ -45,14 +45,6 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         )
         .read_only()
         .public(),
-        get("sys/plugins/catalog", "List the built-in engines and auth methods.", plugins::all),
-        list("sys/plugins/catalog/:type", "List the built-in plugins of a type.", plugins::list)
-            .sudo(),
-        get("sys/plugins/catalog/:type/:name", "Read a built-in plugin.", plugins::read).sudo(),
-        post("sys/plugins/catalog/:type/:name", NO_PLUGINS, plugins::refuse).read_only().sudo(),
-        delete("sys/plugins/catalog/:type/:name", NO_PLUGINS, plugins::refuse).read_only().sudo(),
-        post("sys/plugins/reload/backend", RELOAD, plugins::reload).read_only(),
-        post("sys/plugins/reload/:type/:name", RELOAD, plugins::reload_one).read_only(),
     ]
 }
 
@@ -63,6 +55,3 @@ fn random(pattern: &'static str) -> Endpoint {
 fn hash(pattern: &'static str) -> Endpoint {
     post(pattern, "Hash data.", tools::hash).read_only()
 }
-
-const NO_PLUGINS: &str = "Not supported: there are no external plugins.";
-const RELOAD: &str = "Confirm that engines use their current settings. They always do.";

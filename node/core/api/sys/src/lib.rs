@@ -27,7 +27,6 @@ mod namespaces;
 mod node;
 mod password_policies;
 mod pause;
-mod plugins;
 mod policies;
 mod policy_versions;
 mod quotas;

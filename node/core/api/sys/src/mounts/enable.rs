@@ -1,20 +1,23 @@
 //! Enabling an engine or auth method at a path.
 
+use conclave_catalog::binding;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{AUTH_PREFIX, GENERIC, MountRecord};
 use conclave_kernel::tokens::auth_mount;
 use conclave_kernel::{Error, Response};
+use conclave_mount::catalog::{MOUNT_KIND, build_advice};
 use conclave_mount::fields::{Boolean, Object, StringMap};
 use conclave_mount::{Class, Engine};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::extras::Extras;
-use super::tune::{Plugin, Tuning};
+use super::plugin::{self, Plugin};
+use super::tune::Tuning;
 use super::{check_addressable, check_free, path_to_change};
 use crate::{NOT_REPLICATED, no_effect};
 
-pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = path_to_change(cx)?;
     check_addressable(&path)?;
     let Object(body): Object<Body> = cx.request.parse()?;
@@ -28,28 +31,31 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (kind, version) = cx.kernel.engines.resolve(requested);
     let auth = path.starts_with(AUTH_PREFIX);
     let class = if auth { Class::Auth } else { Class::Secret };
-    let Some(engine) = cx.kernel.engines.get(class, kind) else {
-        return Err(unknown_type(cx, class, kind));
-    };
-    cx.kernel.require_feature_level(engine.feature_level(), &format!("the type {kind:?}"))?;
-    let table = cx.kernel.mounts.at(cx.tx)?;
-    check_free(cx, &path)?;
     let mut mount = MountRecord {
         path,
         description: body.description.unwrap_or_default(),
-        options: body.options.unwrap_or_default().0,
         local: matches!(body.local, Some(Boolean(true))),
         seal_wrap: matches!(body.seal_wrap, Some(Boolean(true))),
         is_generic: requested == GENERIC,
         ..MountRecord::make(&cx.kernel.ports, kind, auth)
     };
+    let plugin_version = tuning.plugin.version().or(body.plugin.version()).unwrap_or_default();
+    binding::select(cx.kernel, cx.tx, &mut mount, plugin_version)?;
+    let Ok(engine) = cx.kernel.engines.of(&mount) else {
+        return Err(unknown_type(cx, class, kind));
+    };
+    cx.kernel.require_feature_level(engine.feature_level(), &format!("the type {kind:?}"))?;
+    let table = cx.kernel.mounts.at(cx.tx)?;
+    check_free(cx, &mount.path)?;
+    let StringMap(options) = body.options.unwrap_or_default();
+    plugin::check_options(&mount, &options)?;
+    mount.options.extend(options);
     mount.options.retain(|_, value| !value.is_empty());
     if let Some(version) = version {
         mount.options.insert("version".into(), version.into());
     }
     check_version(&mount, &**engine)?;
     super::tune::check_max_age(&mount, &mount.options)?;
-    body.plugin.check()?;
     let external_entropy_access = matches!(body.external_entropy_access, Some(Boolean(true)));
     let mut warnings = no_effect([
         ("local", mount.local, NOT_REPLICATED),
@@ -63,6 +69,7 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut extras = Extras { external_entropy_access, ..Extras::default() };
     tuning.apply(cx.kernel, &mut mount, &mut extras)?;
     mount.check_sizes()?;
+    plugin::verify(cx, &mount).await?;
     extras.store(cx.tx, &mount.accessor)?;
     if auth {
         mount = auth_mount::create_parent(&cx.kernel.ports, cx.tx, mount)?;
@@ -82,7 +89,9 @@ fn unknown_type(cx: &Context<'_>, class: Class, kind: &str) -> Error {
     // Without the separator, `kv2` is nearer to `kv-v2` than to `kv`.
     let typed = kind.to_ascii_lowercase().replace("-v", "");
     let edits = |name: &&String| strsim::damerau_levenshtein(&typed, &name.replace("-v", ""));
-    let advice = if engines.get(Class::Auth, kind).is_some() {
+    let advice = if let Some(advice) = build_advice(class.into(), kind) {
+        advice
+    } else if engines.get(Class::Auth, kind).is_some() {
         "it is an auth method, not a secrets engine".to_owned()
     } else if engines.get(Class::Secret, kind).is_some() {
         "it is a secrets engine, not an auth method".to_owned()
@@ -104,7 +113,9 @@ fn check_version(mount: &MountRecord, engine: &dyn Engine) -> Result<(), Error> 
 
 fn check_kind(kind: &str) -> Result<(), Error> {
     match kind {
-        "" => Err(Error::invalid("backend type must be specified as a string; send 'type'")),
+        "" | MOUNT_KIND => {
+            Err(Error::invalid("backend type must be specified as a string; send 'type'"))
+        }
         // Token revocation cleans up only the built-in cubbyhole.
         "cubbyhole" => {
             Err(Error::invalid("mount type of \"cubbyhole\" is not mountable; use 'cubbyhole/'"))

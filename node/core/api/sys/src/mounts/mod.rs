@@ -3,6 +3,7 @@
 mod disable;
 mod enable;
 pub(crate) mod extras;
+mod plugin;
 mod remount;
 mod tune;
 mod ui;
@@ -29,26 +30,28 @@ pub(crate) use ui::{all as ui_all, one as ui_one};
 
 pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (table, extras) = (cx.kernel.mounts.at(cx.tx)?, ExtrasTable::load(cx.tx)?);
-    let engines = table.listed().filter(|mount| !mount.is_auth());
-    let views: BTreeMap<_, _> =
-        engines.map(|mount| (&mount.path, MountView::new(mount, &extras))).collect();
+    let mut views = BTreeMap::new();
+    for mount in table.listed().filter(|mount| !mount.is_auth()) {
+        views.insert(&mount.path, MountView::new(cx.tx, mount, &extras)?);
+    }
     Response::json(&views)
 }
 
 pub(crate) fn all_auth(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (table, extras) = (cx.kernel.mounts.at(cx.tx)?, ExtrasTable::load(cx.tx)?);
-    let views: BTreeMap<_, _> = table
-        .listed()
-        .filter_map(|mount| {
-            Some((mount.path.strip_prefix(AUTH_PREFIX)?, MountView::new(mount, &extras)))
-        })
-        .collect();
+    let mut views = BTreeMap::new();
+    for mount in table.listed() {
+        if let Some(path) = mount.path.strip_prefix(AUTH_PREFIX) {
+            views.insert(path, MountView::new(cx.tx, mount, &extras)?);
+        }
+    }
     Response::json(&views)
 }
 
 pub(crate) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (table, extras) = (cx.kernel.mounts.at(cx.tx)?, ExtrasTable::load(cx.tx)?);
-    Response::json(&MountView::new(listed_at(&table, &path(cx))?, &extras))
+    let mount = listed_at(&table, &path(cx))?;
+    Response::json(&MountView::new(cx.tx, mount, &extras)?)
 }
 
 fn listed_at<'t>(table: &'t MountTable, path: &str) -> Result<&'t MountRecord, Error> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_catalog::binding;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::lockout::{DURATION_MS_MAX, THRESHOLD_MAX};
 use conclave_kernel::mounts::{BuiltIn, LockoutSettings, MountRecord};
@@ -14,7 +15,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::extras::{Extras, ExtrasTable};
-use super::view::{ExtrasView, LockoutView};
+use super::plugin::{self, Plugin};
+use super::view::{self, ExtrasView, LockoutView, Options};
 use super::{listed_at, path};
 use crate::no_effect;
 
@@ -38,9 +40,9 @@ pub(crate) struct Tuning {
     audit_non_hmac_request_keys: Option<StringList>,
     /// Response fields that audit logs show unhashed.
     audit_non_hmac_response_keys: Option<StringList>,
-    /// Causes a warning: each engine gets the request headers that it needs.
+    /// Request headers that a plugin receives. Built-in types get those that they need.
     passthrough_request_headers: Option<StringList>,
-    /// Causes a warning: each engine may set the response headers that it needs.
+    /// Response headers that a plugin may set. Built-in types set those that they need.
     allowed_response_headers: Option<StringList>,
     /// Token type for logins whose user or role does not specify one.
     #[schemars(transform = Hint::OneOf(&["default-service", "default-batch", "service", "batch"]))]
@@ -88,10 +90,11 @@ impl Tuning {
         let enables_lockout =
             matches!(&self.user_lockout_config, Some(Object(body)) if body.enables_lockout());
         let locks = kernel.engines.of(mount).is_ok_and(|engine| engine.has_login_names());
+        let is_unused = |headers| has(headers) && mount.plugin().is_none();
         let headers = "each engine has the headers that it needs";
         let mut warnings = no_effect([
-            ("passthrough_request_headers", has(&self.passthrough_request_headers), headers),
-            ("allowed_response_headers", has(&self.allowed_response_headers), headers),
+            ("passthrough_request_headers", is_unused(&self.passthrough_request_headers), headers),
+            ("allowed_response_headers", is_unused(&self.allowed_response_headers), headers),
             ("force_no_cache", is_on(self.force_no_cache), "caches are never stale"),
             ("allowed_managed_keys", has(&self.allowed_managed_keys), "there are no managed keys"),
             (
@@ -121,7 +124,6 @@ impl Tuning {
         mount: &mut MountRecord,
         extras: &mut Extras,
     ) -> Result<(), Error> {
-        self.plugin.check()?;
         let ms = |slot: &mut u64, requested: Option<DurationMs>| {
             if let Some(DurationMs(ms)) = requested {
                 *slot = ms;
@@ -174,54 +176,17 @@ impl Tuning {
     }
 }
 
-/// The fields that select a plugin.
-#[derive(Default, Deserialize, JsonSchema)]
-pub(super) struct Plugin {
-    /// The mount's type, if `type` is `plugin`.
-    plugin_name: Option<String>,
-    /// Empty, or a version that ends in `+builtin`: there are no external plugins.
-    plugin_version: Option<String>,
-}
-
-impl Plugin {
-    pub(super) fn name(&self) -> Option<&str> {
-        self.plugin_name.as_deref().filter(|name| !name.is_empty())
-    }
-
-    pub(super) fn warning(&self, kernel: &Kernel, mount: &MountRecord) -> Option<String> {
-        let is_other = self.name().is_some_and(|name| kernel.engines.resolve(name).0 != mount.kind);
-        is_other.then(|| "\"plugin_name\" has no effect unless \"type\" is \"plugin\"".to_owned())
-    }
-
-    pub(super) fn check(&self) -> Result<(), Error> {
-        match self.plugin_version.as_deref() {
-            Some(version) if !version.is_empty() && !version.contains("+builtin") => {
-                Err(Error::invalid(
-                    "plugin not found in the catalog: every engine is built in; omit 'plugin_version'",
-                ))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
 /// The warnings for the options that a KV mount does not read.
 pub(super) fn unused_options(
     mount: &MountRecord,
     options: &BTreeMap<String, String>,
 ) -> Vec<String> {
-    let has_versions = options
-        .get("version")
-        .or(mount.options.get("version"))
-        .is_some_and(|version| version == "2");
     let is_unused = |(name, value): (&String, &String)| {
-        let is_read = ["version", "list_filter"].contains(&name.as_str())
-            || (has_versions && name == "max_age");
-        !value.is_empty() && !is_read
+        !value.is_empty() && !["version", "list_filter", "max_age"].contains(&name.as_str())
     };
     let has_unused = mount.kind == "kv" && options.iter().any(is_unused);
-    let warning = "KV reads only the options \"version\", \"list_filter\" and, in version 2, \
-                   \"max_age\"; the others have no effect";
+    let warning = "KV reads only the options \"version\", \"list_filter\" and \"max_age\"; \
+                   the others have no effect";
     Vec::from_iter(has_unused.then(|| warning.to_owned()))
 }
 
@@ -336,19 +301,21 @@ fn set_options(
             "a {kind} mount can only be upgraded from version {oldest} to {newest}"
         )));
     }
+    plugin::check_options(mount, &options)?;
     check_max_age(mount, &options)?;
     mount.options.extend(options);
     mount.options.retain(|_, value| !value.is_empty());
     Ok(())
 }
 
-pub(crate) fn write(cx: &mut Context<'_>, tuning: Tuning) -> Result<Response, Error> {
+pub(crate) async fn write(cx: &mut Context<'_>, tuning: Tuning) -> Result<Response, Error> {
     let path = path(cx);
     let table = cx.kernel.mounts.at(cx.tx)?;
     let mount = listed_at(&table, &path)?;
     let done = Response { warnings: tuning.warnings(cx.kernel, mount), ..Response::empty() };
     let mut tuned = mount.clone();
     let mut extras = ExtrasTable::load(cx.tx)?.of(&mount.accessor);
+    binding::tune(cx.tx, &mut tuned, tuning.plugin.version().unwrap_or_default())?;
     tuning.apply(cx.kernel, &mut tuned, &mut extras)?;
     tuned.check_sizes()?;
     extras.store(cx.tx, &mount.accessor)?;
@@ -358,6 +325,9 @@ pub(crate) fn write(cx: &mut Context<'_>, tuning: Tuning) -> Result<Response, Er
     }
     if mount.is_built_in() || table.get(&path).is_none() {
         return Err(Error::invalid(format!("{path:?} is built in and cannot be tuned")));
+    }
+    if tuned.plugin() != mount.plugin() {
+        plugin::verify(cx, &tuned).await?;
     }
     let engine = cx.kernel.engines.of(mount);
     if engine.is_ok_and(|engine| tuned.version(&**engine) != mount.version(&**engine)) {
@@ -405,7 +375,8 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
         force_no_cache: mount.force_no_cache,
         listing_visibility: &mount.listing_visibility,
         max_lease_ttl: mount.max_ttl_ms(settings) / 1000,
-        options: (!mount.options.is_empty()).then_some(&mount.options),
+        options: view::options(mount),
+        plugin_version: mount.plugin().unwrap_or_default().1,
         passthrough_request_headers: &mount.passthrough_request_headers,
         token_type: mount.is_auth().then_some(match mount.token_type.as_str() {
             "" => "default-service",
@@ -432,7 +403,9 @@ struct TuningView<'a> {
     listing_visibility: &'a str,
     max_lease_ttl: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    options: Option<&'a BTreeMap<String, String>>,
+    options: Option<Options<'a>>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    plugin_version: &'a str,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     passthrough_request_headers: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -17,9 +17,10 @@ pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = cx.kernel.mounts.at(cx.tx)?;
     let shown = table.listed().filter(|mount| is_visible(mount, Some(&acl)));
     if cx.call.request.token.is_none() {
-        return Response::json(&Mounts::new(shown, BriefView::new));
+        return Response::json(&Mounts::new(shown, |mount| Ok(BriefView::new(mount)))?);
     }
-    Response::json(&Mounts::new(shown, |mount| MountView::effective(mount, &cx.kernel.settings)))
+    let settings = &cx.kernel.settings;
+    Response::json(&Mounts::new(shown, |mount| MountView::effective(cx.tx, mount, settings))?)
 }
 
 /// Finds the mount of a path, possibly in a descendant namespace. Missing and hidden mounts get the
@@ -44,7 +45,7 @@ pub(crate) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
     })?;
     let path = &path[..path.len() - own.len() + mount.path.len()];
     let path = path.strip_prefix(AUTH_PREFIX).unwrap_or(path);
-    Response::json(&Mount { path, mount: MountView::effective(mount, &kernel.settings) })
+    Response::json(&Mount { path, mount: MountView::effective(cx.tx, mount, &kernel.settings)? })
 }
 
 #[derive(Serialize)]
@@ -56,16 +57,16 @@ struct Mounts<'a, V> {
 impl<'a, V> Mounts<'a, V> {
     fn new(
         shown: impl Iterator<Item = &'a MountRecord>,
-        view: impl Fn(&'a MountRecord) -> V,
-    ) -> Self {
+        mut view: impl FnMut(&'a MountRecord) -> Result<V, Error>,
+    ) -> Result<Self, Error> {
         let mut mounts = Self { auth: BTreeMap::new(), secret: BTreeMap::new() };
         for mount in shown {
             match mount.path.strip_prefix(AUTH_PREFIX) {
-                Some(short) => mounts.auth.insert(short, view(mount)),
-                None => mounts.secret.insert(&mount.path, view(mount)),
+                Some(short) => mounts.auth.insert(short, view(mount)?),
+                None => mounts.secret.insert(&mount.path, view(mount)?),
             };
         }
-        mounts
+        Ok(mounts)
     }
 }
 

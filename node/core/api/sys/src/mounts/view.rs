@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use conclave_kernel::Settings;
+use conclave_barrier::Transaction;
+use conclave_catalog::binding;
 use conclave_kernel::ids::format_uuid;
 use conclave_kernel::mounts::{LockoutSettings, MountRecord};
+use conclave_kernel::{Error, Settings};
 use serde::Serialize;
 
 use super::extras::{Extras, ExtrasTable};
@@ -13,15 +15,16 @@ use super::extras::{Extras, ExtrasTable};
 pub(super) struct MountView<'a> {
     accessor: &'a str,
     config: ConfigView<'a>,
-    deprecation_status: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deprecation_status: Option<&'a str>,
     description: &'a str,
     external_entropy_access: bool,
     local: bool,
     /// `null` if empty, as older clients expect.
-    options: Option<&'a BTreeMap<String, String>>,
+    options: Option<Options<'a>>,
     plugin_version: &'a str,
-    running_plugin_version: &'a str,
-    running_sha256: &'a str,
+    running_plugin_version: String,
+    running_sha256: String,
     seal_wrap: bool,
     #[serde(rename = "type")]
     kind: &'a str,
@@ -96,11 +99,18 @@ impl LockoutView {
 }
 
 impl<'a> MountView<'a> {
-    pub(super) fn new(mount: &'a MountRecord, extras: &ExtrasTable) -> Self {
+    pub(super) fn new(
+        tx: &mut Transaction,
+        mount: &'a MountRecord,
+        extras: &ExtrasTable,
+    ) -> Result<Self, Error> {
+        let is_built_in = mount.plugin().is_none();
+        let program = binding::program(tx, mount)?.unwrap_or_default();
+        let running = if is_built_in { env!("CARGO_PKG_VERSION") } else { &program.version };
         let extras = extras.of(&mount.accessor);
         let external_entropy_access = extras.external_entropy_access;
         let kind = if mount.token_type.is_empty() { "default-service" } else { &mount.token_type };
-        Self {
+        Ok(Self {
             accessor: &mount.accessor,
             config: ConfigView {
                 allowed_response_headers: &mount.allowed_response_headers,
@@ -115,26 +125,30 @@ impl<'a> MountView<'a> {
                 user_lockout_config: mount.lock_out.as_ref().map(LockoutView::new),
                 extras: extras.into(),
             },
-            deprecation_status: "supported",
+            deprecation_status: is_built_in.then_some("supported"),
             description: &mount.description,
             external_entropy_access,
             local: mount.local,
-            options: (!mount.options.is_empty()).then_some(&mount.options),
-            plugin_version: "",
-            running_plugin_version: env!("CARGO_PKG_VERSION"),
-            running_sha256: "",
+            options: options(mount),
+            plugin_version: mount.plugin().unwrap_or_default().1,
+            running_plugin_version: running.to_owned(),
+            running_sha256: hex::encode(&program.sha256),
             seal_wrap: mount.seal_wrap,
             kind: mount.shown_kind(),
             uuid: format_uuid(&mount.id().0),
-        }
+        })
     }
 
     /// Shows the effective lease TTLs instead of 0, and only the settings in the mount table.
-    pub(super) fn effective(mount: &'a MountRecord, settings: &Settings) -> Self {
-        let mut view = Self::new(mount, &ExtrasTable::default());
+    pub(super) fn effective(
+        tx: &mut Transaction,
+        mount: &'a MountRecord,
+        settings: &Settings,
+    ) -> Result<Self, Error> {
+        let mut view = Self::new(tx, mount, &ExtrasTable::default())?;
         view.config.default_lease_ttl = mount.default_ttl_ms(settings) / 1000;
         view.config.max_lease_ttl = mount.max_ttl_ms(settings) / 1000;
-        view
+        Ok(view)
     }
 }
 
@@ -142,14 +156,22 @@ impl<'a> MountView<'a> {
 #[derive(Serialize)]
 pub(super) struct BriefView<'a> {
     description: &'a str,
-    options: Option<&'a BTreeMap<String, String>>,
+    options: Option<Options<'a>>,
     #[serde(rename = "type")]
     kind: &'a str,
 }
 
 impl<'a> BriefView<'a> {
     pub(super) fn new(mount: &'a MountRecord) -> Self {
-        let options = (!mount.options.is_empty()).then_some(&mount.options);
+        let options = options(mount);
         Self { description: &mount.description, options, kind: mount.shown_kind() }
     }
+}
+
+pub(super) type Options<'a> = BTreeMap<&'a String, &'a String>;
+
+/// The options that clients have set; `None` if there are none.
+pub(super) fn options(mount: &MountRecord) -> Option<Options<'_>> {
+    let shown = mount.options.iter().filter(|(name, _)| !binding::is_reserved_option(mount, name));
+    Some(Options::from_iter(shown)).filter(|options| !options.is_empty())
 }

@@ -5,7 +5,7 @@ use conclave_kernel::ErrorCode;
 use serde_json::json;
 
 #[test]
-fn the_catalog_lists_built_in_engines_and_is_read_only() {
+fn the_catalog_lists_built_in_engines_and_is_closed_without_a_plugin_directory() {
     let bench = Bench::new();
     let all = bench.read("sys/plugins/catalog").unwrap();
     assert_eq!(all["secret"], json!(["kv"]), "cubbyhole cannot be mounted");
@@ -21,9 +21,9 @@ fn the_catalog_lists_built_in_engines_and_is_read_only() {
     let body = json!({"command": "program", "sha256": "00"});
     let error = bench.write("sys/plugins/catalog/secret/mine", &body).unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRequest);
-    assert!(error.message.contains("external plugins are not supported"));
+    assert!(error.message.contains("plugin_directory"));
     let gone = bench.delete("sys/plugins/catalog/secret/kv");
-    assert_invalid(gone);
+    assert!(gone.unwrap().warnings[0].contains("built-in"));
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod listener;
 mod local_reads;
 mod logging;
 mod overrides;
+mod plugins;
 mod sanitized;
 mod seal;
 mod section;
@@ -54,6 +55,7 @@ pub use listener::{Listener, ProxyProtocol, UnixSocket};
 pub use local_reads::LocalReads;
 pub use logging::{LogFormat, LogLevel};
 pub use overrides::{Overrides, variables};
+pub use plugins::PluginConfig;
 pub use seal::{KeyServiceFactory, Seal, SealBlocks};
 pub use source::Location;
 pub use storage::{RetryJoin, SpaceLimits, Storage, StorageKind};
@@ -123,6 +125,8 @@ pub struct Extensions {
     pub labels: Labels,
     /// Set if this node may serve reads from stale state.
     pub local_reads: Option<LocalReads>,
+    /// Set if this node may run external plugins.
+    pub plugins: Option<PluginConfig>,
 }
 
 /// The members to which an unsealed leader sends the root key.
@@ -160,7 +164,11 @@ impl Config {
         paths: &[PathBuf],
         overrides: &Overrides,
     ) -> Result<(Self, Extensions), ConfigError> {
-        Self::read(root_of_files(paths)?, overrides)
+        let (config, mut extensions) = Self::read(root_of_files(paths)?, overrides)?;
+        if let Some(plugins) = &mut extensions.plugins {
+            plugins.private_paths.extend(source::files_of(paths)?);
+        }
+        Ok((config, extensions))
     }
 
     /// Parses `text`, in which paths are relative to `base`.
@@ -219,7 +227,8 @@ impl Config {
             labels::check_tiebreaker(&root, &config)?;
         }
         let local_reads = local_reads::read(&mut root, &mut warnings)?;
-        let extensions = Extensions { labels, local_reads };
+        let plugins = plugins::read(&mut root, &config, &mut warnings)?;
+        let extensions = Extensions { labels, local_reads, plugins };
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;

@@ -63,7 +63,7 @@ pub fn variables() -> impl Iterator<Item = (String, &'static str)> {
 }
 
 /// Keys below `environment.` have no equivalent in a file.
-const VARIABLES: [(&str, &str); 16] = [
+const VARIABLES: [(&str, &str); 17] = [
     ("ADVERTISE_ADDR", "api_addr"),
     ("REDIRECT_ADDR", "api_addr"),
     ("API_ADDR", "api_addr"),
@@ -71,6 +71,7 @@ const VARIABLES: [(&str, &str); 16] = [
     ("LOG_LEVEL", "log_level"),
     ("UI", "ui"),
     ("LOG_FORMAT", "log_format"),
+    ("PLUGIN_TMPDIR", "plugin_tmpdir"),
     ("RAFT_PATH", "storage.path"),
     ("RAFT_NODE_ID", "storage.node_id"),
     ("RAFT_REGION", "storage.region"),

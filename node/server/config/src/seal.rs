@@ -122,6 +122,20 @@ impl Seal {
         all.map(|(kind, name, off)| json!({"type": kind, "name": name, "disabled": off})).collect()
     }
 
+    /// The files that hold static keys.
+    pub(crate) fn key_files(&self) -> Vec<PathBuf> {
+        let mut files = Vec::new();
+        for block in self.to_blocks().blocks {
+            let Key::Static { current, previous } = block.key else { continue };
+            for source in previous.into_iter().chain([current]) {
+                if let KeySource::File(file) = source {
+                    files.push(file);
+                }
+            }
+        }
+        files
+    }
+
     fn to_blocks(&self) -> SealBlocks {
         let (current, previous) = match self.clone() {
             Self::Blocks(set) => return set,

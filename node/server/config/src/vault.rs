@@ -53,17 +53,15 @@ pub(crate) const ROOT: &[Ignored] = &[
     ("log_rotate_duration", NO_ROTATION),
     ("log_rotate_max_files", NO_ROTATION),
     ("observations", NOT_IMPLEMENTED),
-    ("plugin", NO_PLUGINS),
-    ("plugin_auto_download", NO_PLUGINS),
-    ("plugin_auto_register", NO_PLUGINS),
-    ("plugin_directory", NO_PLUGINS),
-    ("plugin_download_behavior", NO_PLUGINS),
-    ("plugin_download_max_size", NO_PLUGINS),
+    ("plugin", NO_DOWNLOADS),
+    ("plugin_auto_download", NO_DOWNLOADS),
+    ("plugin_auto_register", NO_DOWNLOADS),
+    ("plugin_download_behavior", NO_DOWNLOADS),
+    ("plugin_download_max_size", NO_DOWNLOADS),
     ("plugin_file_permissions", None),
     ("plugin_file_uid", None),
-    ("plugin_oci_auth", NO_PLUGINS),
-    ("plugin_tmpdir", None),
-    ("plugins", NO_PLUGINS),
+    ("plugin_oci_auth", NO_DOWNLOADS),
+    ("plugins", NO_DOWNLOADS),
     ("post_unseal_trace_directory", NOT_IMPLEMENTED),
     ("raw_storage_endpoint", NOT_IMPLEMENTED),
     ("remove_irrevocable_lease_after", NOT_IMPLEMENTED),
@@ -193,7 +191,8 @@ const NO_ACME: Option<&str> = Some("ACME is not supported; set `tls_cert_file` a
 const AUTOPILOT: Option<&str> = Some("autopilot runs every second, without upgrade migration");
 const NO_CLUSTERING_SWITCH: Option<&str> =
     Some("a node with `storage \"raft\"` always accepts peers");
-const NO_PLUGINS: Option<&str> = Some("external plugins are not supported");
+const NO_DOWNLOADS: Option<&str> =
+    Some("install plugins in `plugin_directory`, and register them through the API");
 const NO_ROTATION: Option<&str> = Some("rotate `log_file` externally, then send SIGHUP");
 const NOT_IMPLEMENTED: Option<&str> = Some("this feature is not implemented");
 const NOT_PUSHED: Option<&str> = Some("metrics are not pushed; scrape sys/metrics");

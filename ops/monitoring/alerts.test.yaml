@@ -74,6 +74,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclavePaused"}', value: 1 }
       - { expr: ALERTS, eval_time: 15m, exp_samples: [] }
+  # A missing plugin raises an alert for its node only.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_plugins_missing{job="conclave", instance="a"}', values: 2x10 0x5 }
+      - { series: 'conclave_plugins_missing{job="conclave", instance="b"}', values: 0x15 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ConclavePluginMissing"}', value: 1 }
+      - { expr: ALERTS, eval_time: 15m, exp_samples: [] }
   # Failing revocations raise one alert, also across a leader change.
   - interval: 1m
     input_series:

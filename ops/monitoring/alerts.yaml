@@ -38,6 +38,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} is paused: revocations, rotations and scheduled backups are waiting."
+      - alert: ConclavePluginMissing
+        expr: conclave_plugins_missing > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot run a registered plugin. Its log names the file."
       - alert: ConclaveNoLeader
         expr: max by (job) (conclave_raft_leader) == 0
         for: 1m

@@ -17,7 +17,7 @@ use conclave_proto::v1::restore_part::Part as RestorePart;
 use conclave_raft::{PeerError, PeerTransport, SnapshotParts, Target};
 use conclave_resolver::Resolver;
 use conclave_tls::{Expect, NodeIdentity, SpkiPin};
-use conclave_topology::Labels;
+use conclave_topology::{Labels, MissingPlugins};
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
@@ -29,7 +29,10 @@ use crate::failure::{Failure, ForwardError};
 use crate::reused_stream::{ReplyStream, ReusedStream};
 use crate::route::{Origin, Route};
 use crate::sighting::with_reached;
-use crate::{MESSAGE_BYTES_MAX, labels};
+use crate::{MESSAGE_BYTES_MAX, labels, missing_plugins};
+
+/// A status response, the labels unless the member is too old to have any, and its missing plugins.
+type MemberStatus = (v1::StatusReply, Option<Labels>, MissingPlugins);
 
 /// Implements [`PeerTransport`] over gRPC, and sends the peer RPCs that are not part of Raft.
 pub struct TonicTransport {
@@ -114,12 +117,12 @@ impl TonicTransport {
         )
     }
 
-    /// Requests a member's status, and its labels unless it is too old to have any.
+    /// Requests a member's status.
     pub fn status_with_labels(
         &self,
         target: &Target,
         request: v1::StatusRequest,
-    ) -> BoxFuture<'static, Result<(v1::StatusReply, Option<Labels>), PeerError>> {
+    ) -> BoxFuture<'static, Result<MemberStatus, PeerError>> {
         self.request(
             target,
             CONTROL_TIMEOUT,
@@ -127,7 +130,8 @@ impl TonicTransport {
             move |mut client| async move {
                 let response = client.status(request).await?;
                 let labels = labels::get(response.metadata());
-                Ok(response.map(|reply| (reply, labels)))
+                let missing = missing_plugins::get(response.metadata());
+                Ok(response.map(|reply| (reply, labels, missing)))
             },
         )
     }
@@ -439,7 +443,7 @@ impl PeerTransport for TonicTransport {
         request: v1::StatusRequest,
     ) -> BoxFuture<'static, Result<v1::StatusReply, PeerError>> {
         self.status_with_labels(target, request)
-            .map(|result| result.map(|(reply, _)| reply))
+            .map(|result| result.map(|(reply, ..)| reply))
             .boxed()
     }
 }
@@ -582,4 +586,4 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const UNSEAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Covers both transfer and installation. Keep-alive detects a dead peer much sooner.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);

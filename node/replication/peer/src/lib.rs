@@ -15,6 +15,7 @@ mod handshakes;
 mod join;
 mod labels;
 mod listener;
+mod missing_plugins;
 mod probe;
 mod promotion;
 mod proof;
@@ -34,7 +35,7 @@ use bytes::Bytes;
 use conclave_barrier::SealRecord;
 use conclave_proto::v1;
 use conclave_raft::{Raft, SnapshotParts};
-use conclave_topology::Labels;
+use conclave_topology::{Labels, MissingPlugins};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tonic::Status;
@@ -107,6 +108,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// The node's version and free space, for status responses.
     fn info(&self) -> Option<v1::NodeInfo> {
         None
+    }
+
+    /// The plugins that the node cannot run, for status responses.
+    fn missing_plugins(&self) -> MissingPlugins {
+        MissingPlugins::default()
     }
 
     /// The node's labels, for status responses.

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::{Access, Caller, Kind};
 use crate::join::check_addresses;
-use crate::{PeerHandler, Sighting, labels};
+use crate::{PeerHandler, Sighting, labels, missing_plugins};
 
 #[derive(Clone)]
 pub(crate) struct PeerService {
@@ -178,6 +178,7 @@ impl Peer for PeerService {
         let reply = self.raft()?.on_status(request.into_inner()).await.map_err(status_of)?;
         let mut response = Response::new(v1::StatusReply { info: self.handler.info(), ..reply });
         labels::insert(response.metadata_mut(), &self.handler.labels());
+        missing_plugins::insert(response.metadata_mut(), &self.handler.missing_plugins());
         Ok(response)
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Labels, Record};
+use crate::{Labels, MissingPlugins, Record};
 
 /// The members at one moment.
 #[derive(Debug, Clone)]
@@ -27,6 +27,8 @@ pub struct Member {
     pub voter: bool,
     /// Its health.
     pub health: Health,
+    /// The plugins that it cannot run.
+    pub missing_plugins: MissingPlugins,
 }
 
 /// How far a member can be relied on, from least to most.
@@ -63,7 +65,7 @@ pub struct UnknownRegion {
 impl Member {
     /// Describes a member.
     pub fn new(id: u64, labels: Labels, voter: bool, health: Health) -> Self {
-        Self { id, labels, voter, health }
+        Self { id, labels, voter, health, missing_plugins: MissingPlugins::default() }
     }
 
     /// Whether it is in `region`, and is not a tiebreaker.
@@ -128,7 +130,7 @@ impl Cluster {
         let successors = self.members.iter().filter(|one| {
             goal.contains(&one.id) && !one.labels.tiebreaker && one.health >= Health::Stable
         });
-        let successor = successors.min_by_key(|one| !one.voter)?;
+        let successor = successors.min_by_key(|one| (!one.voter, one.missing_plugins.count()))?;
         let is_new = voters.insert(successor.id);
         Some(if is_new { Step::SetVoters(voters) } else { Step::Transfer(successor.id) })
     }
@@ -167,13 +169,19 @@ impl Cluster {
         self.members.iter().find(|member| member.id == id)
     }
 
+    /// A voter that runs more plugins than the leader, or the same ones in the preferred region.
+    /// No transfer loses a plugin, and each improves the rank, so leadership cannot flap.
     fn preferred_leader(&self, leader: &Member, region: &str) -> Option<u64> {
-        if region.is_empty() || leader.serves_in(region) {
-            return None;
-        }
-        let is_fit =
-            |one: &&Member| one.voter && one.serves_in(region) && one.health == Health::Steady;
-        self.members.iter().find(is_fit).map(|member| member.id)
+        let rank = |one: &Member| {
+            (one.missing_plugins.count(), !region.is_empty() && !one.serves_in(region))
+        };
+        let candidates = self.members.iter().filter(|one| {
+            one.can_lead()
+                && one.health == Health::Steady
+                && one.missing_plugins.is_subset(&leader.missing_plugins)
+        });
+        let best = candidates.min_by_key(|one| rank(one))?;
+        (rank(best) < rank(leader)).then_some(best.id)
     }
 }
 

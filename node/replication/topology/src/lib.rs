@@ -7,6 +7,7 @@
 //! This crate only decides. It has no I/O or clock, and does not know Raft.
 
 mod labels;
+mod missing_plugins;
 mod record;
 
 mod cluster;
@@ -21,5 +22,6 @@ mod tests;
 pub use cluster::{Cluster, Health, Member, Step, UnknownRegion};
 pub use commit_history::CommitHistory;
 pub use labels::Labels;
+pub use missing_plugins::MissingPlugins;
 pub use record::{Record, Switchover};
 pub use switchover::SwitchError;

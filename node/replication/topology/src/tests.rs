@@ -216,3 +216,30 @@ fn the_stored_format_is_stable() {
         \x22\x01p\x2a\x01v\x32\x06\x0a\x01s\x12\x01\x04";
     assert_eq!(record.encode_to_vec(), golden);
 }
+
+#[test]
+fn leadership_settles_on_a_voter_that_has_the_plugins() {
+    let (none, first, second): (&[u32], &[u32], &[u32]) = (&[], &[0], &[1]);
+    for (case, region, missing, leader) in [
+        ("one node has it", "", [(7, first), (7, first), (7, none)], 3),
+        ("all lack it", "", [(7, first); 3], 1),
+        ("all lack it, so the region decides", "w", [(7, first); 3], 3),
+        ("the preferred region lacks it", "w", [(7, first), (7, none), (7, first)], 2),
+        ("the preferred region has it too", "w", [(7, first), (7, none), (7, none)], 3),
+        ("the others lack another", "w", [(7, first), (7, second), (7, second)], 1),
+        ("the others have not checked it yet", "w", [(7, first), (6, none), (0, none)], 1),
+    ] {
+        let (mut cluster, mut record) = parse("e-V e-V w-V");
+        record.preferred_region = region.into();
+        for (member, (catalog, positions)) in cluster.members.iter_mut().zip(missing) {
+            member.missing_plugins = MissingPlugins::new(catalog, positions.into());
+        }
+        settle(&mut cluster, &mut record);
+        assert_eq!(cluster.leader, Some(leader), "{case}");
+    }
+}
+
+#[test]
+fn the_wire_format_of_missing_plugins_is_stable() {
+    assert_eq!(MissingPlugins::new(7, vec![1, 3]).encode_to_vec(), [8, 7, 18, 2, 1, 3]);
+}

@@ -10,6 +10,7 @@ pub use conclave_audit::sinks::{
     DeviceConfig, DeviceConfigError, RawDevice, SocketAddress, Target,
 };
 use conclave_audit::{Device, Head};
+use conclave_config::PluginConfig;
 use conclave_core::{AuditSinks, Ceremony, Error, Operation, WantedDevice};
 use conclave_ports::Ports;
 use futures::FutureExt as _;
@@ -22,6 +23,7 @@ const DEVICE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Starts devices and keeps them running across seal and unseal.
 pub struct AuditDevices {
     config: AuditConfig,
+    plugins: Option<PluginConfig>,
     node: String,
     ports: Ports,
     running: Mutex<BTreeMap<[u8; 16], Arc<Device>>>,
@@ -30,7 +32,12 @@ pub struct AuditDevices {
 impl AuditDevices {
     /// Devices start on first use.
     pub fn new(config: AuditConfig, node: String, ports: Ports) -> Self {
-        Self { config, node, ports, running: Mutex::default() }
+        Self { config, plugins: None, node, ports, running: Mutex::default() }
+    }
+
+    /// Keeps the devices of the API out of the plugin directory, whatever else is allowed.
+    pub(crate) fn protecting(self, plugins: Option<PluginConfig>) -> Self {
+        Self { plugins, ..self }
     }
 
     /// Reopens every sink for log rotation. A failure is logged, and the old sink stays in use.
@@ -83,6 +90,12 @@ impl AuditDevices {
             return Ok(Destination { config: config.clone(), from_api: None });
         }
         let config = DeviceConfig::new(raw(wanted), Path::new(""), &mut Vec::new())?;
+        if let (Target::File { path, .. }, Some(plugins)) = (&config.target, &self.plugins)
+            && plugins.contains(path)
+        {
+            let expected = "it must be outside `plugin_directory`".to_owned();
+            return Err(DeviceConfigError { key: "file_path", expected });
+        }
         // A file device's permission check runs each time the file is opened, so skip it here.
         if !matches!(config.target, Target::File { .. }) {
             config.check_allowed(&self.config)?;

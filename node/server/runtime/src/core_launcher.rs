@@ -58,7 +58,7 @@ impl CoreLauncher {
         self.base.check_may_hold_keys()?;
         let parts = CoreParts {
             barrier,
-            engines: self.engines.registry(),
+            engines: self.engines.registry(&self.base.ports),
             operator: self
                 .operator
                 .upgrade()
@@ -69,6 +69,7 @@ impl CoreLauncher {
         };
         let core = Core::open_with(parts, self.base.config.settings.clone())?;
         core.history().start();
+        self.engines.serve_plugins(&core);
         self.replica.reissue_certificate_if_ca_changed(running, &core);
         self.autopilot.delay_promotions(running);
         self.base.set_phase(Phase::Unsealed(running.clone(), Arc::new(core)));

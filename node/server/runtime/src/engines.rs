@@ -3,39 +3,60 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use conclave_core::EngineRegistry;
+use conclave_config::{Extensions, PluginConfig};
+use conclave_core::{Core, EngineRegistry};
 use conclave_mount::{Engine, Workers};
 use conclave_network::Outbound;
+use conclave_ports::Ports;
 
-use crate::plugins::{Plugins, StorageEngineFactory};
+use crate::plugins::{ExternalPlugins, Plugins, StorageEngineFactory};
 use crate::workers::WorkerThreads;
 
 /// Outlives sealing, and supplies each new core with its engines.
 pub(crate) struct Engines {
     storage_engines: StorageEngineFactory,
     other_engines: Vec<Arc<dyn Engine>>,
+    external: Option<(&'static dyn ExternalPlugins, PluginConfig)>,
+    database_drivers: Vec<&'static str>,
     workers: WorkerThreads,
     key_workers: WorkerThreads,
     network: Arc<Outbound>,
 }
 
 impl Engines {
-    pub(crate) fn start(plugins: &Plugins, network: Arc<Outbound>) -> anyhow::Result<Self> {
+    pub(crate) fn start(
+        plugins: &Plugins,
+        extensions: &Extensions,
+        network: Arc<Outbound>,
+    ) -> anyhow::Result<Self> {
+        let config = extensions.plugins.clone();
         Ok(Self {
             storage_engines: plugins.storage_engines.unwrap_or(default_storage_engines),
             other_engines: plugins.engines.clone(),
+            external: config.and_then(|config| Some((plugins.external_for(&config)?, config))),
+            database_drivers: plugins.database_drivers.clone(),
             workers: WorkerThreads::start_on_all_cores().context("starting the worker threads")?,
             key_workers: WorkerThreads::start().context("starting the key generation threads")?,
             network,
         })
     }
 
-    pub(crate) fn registry(&self) -> EngineRegistry {
+    pub(crate) fn registry(&self, ports: &Ports) -> EngineRegistry {
         let mut engines = (self.storage_engines)(self.workers());
         engines.extend(self.other_engines.iter().cloned());
-        EngineRegistry::new(engines)
+        let mut registry = EngineRegistry::new(engines);
+        registry.plugin_host =
+            self.external.as_ref().map(|(external, config)| external.host(config, ports));
+        registry.database_drivers.clone_from(&self.database_drivers);
+        registry
             .with_key_workers(Arc::new(self.key_workers.clone()))
             .with_network(self.network.clone())
+    }
+
+    pub(crate) fn serve_plugins(&self, core: &Core) {
+        if let Some((external, _)) = &self.external {
+            external.serve(core);
+        }
     }
 
     /// The threads for password hashing and other CPU-heavy work, except key generation.

@@ -44,6 +44,7 @@ mod history;
 mod key_ceremonies;
 mod membership;
 mod peer_unseal;
+mod plugin_check;
 
 // Services that the others build on.
 mod auditor;
@@ -87,4 +88,4 @@ pub use conclave_backup as backup;
 pub use conclave_config::{self as config, KeyServiceFactory};
 pub use conclave_system::{self as system, files};
 pub use conclave_tls as tls;
-pub use plugins::{Plugins, S3StoreFactory, StorageEngineFactory};
+pub use plugins::{ExternalPlugins, Plugins, S3StoreFactory, StorageEngineFactory};

@@ -93,6 +93,7 @@ const GAUGES: &[Description] = &[
     ("conclave_core_paused", Unit::Count, "1 if revocations, rotations and backups are paused"),
     ("conclave_child_processes", Unit::Count, "Running child processes, by kind"),
     ("conclave_access_history_pending_bytes", Unit::Bytes, "Access history not yet in a batch"),
+    ("conclave_plugins_missing", Unit::Count, "Registered plugins that this node cannot run"),
     ("conclave_core_sealed", Unit::Count, "1 if this node is sealed"),
     ("conclave_lease_revocations_pending", Unit::Count, "Ended leases that await revocation"),
     ("conclave_lease_revocations_failing", Unit::Count, "Leases whose revocation has failed"),

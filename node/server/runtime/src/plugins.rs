@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use conclave_backup::BackupStore;
-use conclave_config::{KeyServiceFactory, S3Location};
+use conclave_config::{KeyServiceFactory, PluginConfig, S3Location};
+use conclave_core::Core;
+use conclave_mount::catalog::Launcher;
 use conclave_mount::{Engine, Network, Workers};
 use conclave_ports::Ports;
 
@@ -22,6 +24,40 @@ pub struct Plugins {
     pub key_services: Option<KeyServiceFactory>,
     /// Creates the S3 client. Without it, scheduled backups can go only to a directory.
     pub s3_store: Option<S3StoreFactory>,
+    /// Runs plugin programs. Without it, `plugin_directory` has no effect.
+    pub external: Option<&'static dyn ExternalPlugins>,
+    /// The plugin names of the database engine's own drivers, which the catalog lists.
+    pub database_drivers: Vec<&'static str>,
+}
+
+impl Plugins {
+    /// [`Self::external`], if it can run with this configuration. Otherwise it logs why not.
+    pub(crate) fn external_for(
+        &self,
+        config: &PluginConfig,
+    ) -> Option<&'static dyn ExternalPlugins> {
+        let checked = match self.external {
+            Some(external) => external.check(config),
+            None => Err("this build cannot run them".to_owned()),
+        };
+        checked.map_err(|reason| tracing::warn!("plugins are disabled: {reason}")).ok()?;
+        self.external
+    }
+}
+
+/// Runs the programs in a node's plugin directory.
+pub trait ExternalPlugins: Sync {
+    /// Validates the configuration.
+    ///
+    /// # Errors
+    /// The reason why no plugin can run.
+    fn check(&self, config: &PluginConfig) -> Result<(), String>;
+
+    /// Creates the host of one unsealed core. Dropping it ends its processes.
+    fn host(&self, config: &PluginConfig, ports: &Ports) -> Arc<dyn Launcher>;
+
+    /// Starts serving the plugin mounts of a core that has such a host.
+    fn serve(&self, core: &Core);
 }
 
 /// Creates engines, given the worker threads on which they hash passwords.

@@ -78,6 +78,9 @@ impl Reloader<'_> {
             if extensions.local_reads != self.node.extensions().local_reads {
                 changed.push("local_reads");
             }
+            if extensions.plugins != self.node.extensions().plugins {
+                changed.push("plugin_*");
+            }
             let changed = changed.join("`, `");
             if !changed.is_empty() {
                 outcome.warnings.push(format!("restart the node to apply changes to `{changed}`"));

@@ -91,6 +91,11 @@ impl StatusReporter {
                 Err(error) => error.message,
             };
         }
+        let missing = self.topology.missing_plugins(status.node_id).count();
+        if !status.sealed && missing > 0 {
+            status.reason =
+                format!("this node cannot run {missing} of the registered plugins; see its log");
+        }
         status
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use conclave_core::Error;
 use conclave_raft::RaftStatus;
-use conclave_topology::{Labels, Record};
+use conclave_topology::{Labels, MissingPlugins, Record};
 use prost::Message;
 
 use crate::base::Base;
@@ -20,6 +20,8 @@ pub(crate) struct Topology {
 struct Known {
     /// The labels in each member's latest status response.
     reported: BTreeMap<u64, Labels>,
+    /// The plugins that each member, including this node, last reported as missing.
+    missing_plugins: BTreeMap<u64, MissingPlugins>,
     /// The record as it was last read.
     record: Option<Record>,
 }
@@ -49,9 +51,18 @@ impl Topology {
         self.known().reported.insert(node_id, labels);
     }
 
+    pub(crate) fn missing_plugins(&self, node_id: u64) -> MissingPlugins {
+        self.known().missing_plugins.get(&node_id).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn set_missing_plugins(&self, node_id: u64, missing: MissingPlugins) {
+        self.known().missing_plugins.insert(node_id, missing);
+    }
+
     pub(crate) fn forget_former_members(&self, status: &RaftStatus) {
         let is_member = |id: u64| status.members.iter().any(|view| view.member.node_id == id);
         self.known().reported.retain(|id, _| is_member(*id));
+        self.known().missing_plugins.retain(|id, _| is_member(*id));
     }
 
     /// Reads the record from this node's state. The node must be unsealed.

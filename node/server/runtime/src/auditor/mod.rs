@@ -23,7 +23,8 @@ pub(crate) struct Auditor {
 impl Auditor {
     pub(crate) fn new(base: &Arc<Base>, transport: &Arc<TonicTransport>) -> Arc<Self> {
         let (config, name) = (base.config.audit.clone(), base.node_name().to_owned());
-        let devices = Arc::new(AuditDevices::new(config, name, base.ports.clone()));
+        let devices = AuditDevices::new(config, name, base.ports.clone());
+        let devices = Arc::new(devices.protecting(base.extensions.plugins.clone()));
         Arc::new(Self { base: base.clone(), devices, transport: transport.clone() })
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use conclave_core::AutopilotConfig;
 use conclave_proto::v1;
 use conclave_raft::{MemberView, RaftStatus};
-use conclave_topology::{Cluster, CommitHistory, Health, Labels, Member};
+use conclave_topology::{Cluster, CommitHistory, Health, Labels, Member, MissingPlugins};
 
 /// The members as of the latest check.
 #[derive(Default)]
@@ -28,6 +28,7 @@ pub(super) struct ClusterHealth {
 pub(super) struct Check {
     pub(super) reply: Option<v1::StatusReply>,
     pub(super) labels: Labels,
+    pub(super) missing_plugins: MissingPlugins,
     pub(super) sent_at: Duration,
     pub(super) round_trip: Duration,
 }
@@ -37,6 +38,7 @@ pub(super) struct Server {
     pub(super) member: v1::Member,
     pub(super) voter: bool,
     pub(super) labels: Labels,
+    pub(super) missing_plugins: MissingPlugins,
     /// The member's latest status response.
     pub(super) report: Option<v1::StatusReply>,
     /// When the member last responded, or else when it was first checked.
@@ -79,11 +81,12 @@ impl ClusterHealth {
         self.is_changing = !is_settled;
         let mut known = std::mem::take(&mut self.servers);
         for (MemberView { member, voter }, check) in status.members.iter().cloned().zip(checks) {
-            let Check { reply, labels, sent_at, round_trip } = check;
+            let Check { reply, labels, missing_plugins, sent_at, round_trip } = check;
             let round_trip = reply.is_some().then_some(round_trip);
             let new = || Server { contact_at: now, stable_since: now, ..Server::default() };
             let before = known.remove(&member.node_id).unwrap_or_else(new);
-            let mut server = Server { member, voter, labels, round_trip, ..before };
+            let mut server =
+                Server { member, voter, labels, missing_plugins, round_trip, ..before };
             server.record(reply, status.committed_index, self.feature_level, config, now);
             server.lag_time = server.applied_index().map(|index| self.commits.lag(index, sent_at));
             self.servers.insert(server.member.node_id, server);
@@ -97,7 +100,10 @@ impl ClusterHealth {
     /// The members, for decisions about regions and zones.
     pub(super) fn cluster(&self, leader: Option<u64>, config: &AutopilotConfig) -> Cluster {
         let members = self.servers.iter().map(|(id, server)| {
-            Member::new(*id, server.labels.clone(), server.voter, self.grade(server, config))
+            let health = self.grade(server, config);
+            let mut member = Member::new(*id, server.labels.clone(), server.voter, health);
+            member.missing_plugins.clone_from(&server.missing_plugins);
+            member
         });
         Cluster::new(members.collect(), leader, config.min_quorum)
     }

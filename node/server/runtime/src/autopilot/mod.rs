@@ -204,7 +204,13 @@ impl Autopilot {
         let sent_at = self.base.ports.clock.monotonic();
         let reply = self.status_of(running, member).await;
         let round_trip = self.base.ports.clock.monotonic().saturating_sub(sent_at);
-        Check { reply, labels: self.topology.labels(member.node_id), sent_at, round_trip }
+        Check {
+            reply,
+            labels: self.topology.labels(member.node_id),
+            missing_plugins: self.topology.missing_plugins(member.node_id),
+            sent_at,
+            round_trip,
+        }
     }
 
     async fn status_of(&self, running: &Running, member: &v1::Member) -> Option<v1::StatusReply> {

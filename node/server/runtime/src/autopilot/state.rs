@@ -65,6 +65,7 @@ fn render_server(server: &Server, leads: bool, now: Duration, wall_ms: u64) -> V
         "zone": server.labels.zone,
         "sealed": report.map(|report| report.sealed),
         "disk_unfit": report.map(|report| report.unfit),
+        "missing_plugins": server.missing_plugins.count(),
         "disk_free_bytes": info.map(|info| info.disk_free_bytes),
         "feature_level": info.map_or(0, |info| info.feature_level),
     })

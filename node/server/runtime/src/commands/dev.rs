@@ -54,6 +54,9 @@ pub struct Arguments {
     /// and root tokens through a role
     #[arg(long)]
     relaxed: bool,
+    /// Use this plugin directory, and register its programs under their file names
+    #[arg(long, value_name = "DIR")]
+    plugin_dir: Option<PathBuf>,
     /// Additional configuration file or directory for every node; can be repeated
     #[arg(long, value_name = "PATH")]
     config: Vec<PathBuf>,
@@ -79,7 +82,9 @@ impl Arguments {
         let log = log.into_iter().filter_map(|(flag, value)| {
             value.as_ref().map(|value| format!("--log-{flag}={value}").into())
         });
-        configs.chain(log).collect()
+        let plugins =
+            self.plugin_dir.iter().flat_map(|path| ["--plugin-directory".into(), path.into()]);
+        configs.chain(log).chain(plugins).collect()
     }
 }
 
@@ -137,12 +142,13 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     // The temporary directory must also be deleted when the terminal is closed.
     let mut hangup = signal(SignalKind::hangup())?;
     let mut cluster = DevCluster::start(&options)?;
+    let plugin_dir = arguments.plugin_dir;
     let outcome = tokio::select! {
         biased;
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
         _ = hangup.recv() => Ok(()),
-        ended = serve(&mut cluster, arguments.ready_file, arguments.ca_copy) => ended,
+        ended = serve(&mut cluster, arguments.ready_file, arguments.ca_copy, plugin_dir) => ended,
     };
     cluster.stop().await;
     if outcome.is_err()
@@ -158,11 +164,15 @@ async fn serve(
     cluster: &mut DevCluster,
     ready_file: Option<PathBuf>,
     ca_copy: Option<PathBuf>,
+    plugin_dir: Option<PathBuf>,
 ) -> anyhow::Result<()> {
     let progress = Phases::new();
     let ready = cluster.make_ready(&progress).await;
     progress.finish();
     let ready = ready?;
+    if let Some(directory) = plugin_dir {
+        cluster.register_plugins(&directory, &ready.root_token).await?;
+    }
     if let (Some(copy), Some(authority)) = (ca_copy, &ready.ca_file) {
         // Copy only the contents: the original is private, and other users may need to read the
         // copy.

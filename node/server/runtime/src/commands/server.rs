@@ -40,6 +40,9 @@ pub struct Arguments {
     /// Also append the log to this file
     #[arg(long, value_name = "FILE")]
     log_file: Option<String>,
+    /// Directory of the plugins, for the nodes of `conclaved dev`
+    #[arg(long, hide = true)]
+    plugin_directory: Option<String>,
     /// Validate the configuration and exit
     #[arg(long, alias = "test-verify-only")]
     verify_only: bool,
@@ -54,6 +57,7 @@ impl Arguments {
         overrides.set("log_level", self.log_level.clone(), "--log-level");
         overrides.set("log_format", self.log_format.clone(), "--log-format");
         overrides.set("log_file", self.log_file.clone(), "--log-file");
+        overrides.set("plugin_directory", self.plugin_directory.clone(), "--plugin-directory");
         Config::load_extended(&self.config, &overrides)
     }
 }
@@ -114,6 +118,9 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
             load_public_tls(listener, &config)?;
         }
         config.seal.open(plugins.key_services, &system::ports())?;
+        if let Some(config) = &extensions.plugins {
+            plugins.external_for(config);
+        }
         println!("The configuration is valid.");
         return Ok(());
     }

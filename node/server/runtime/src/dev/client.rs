@@ -1,5 +1,6 @@
 //! The gRPC calls that `conclaved dev` makes to its nodes.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -7,6 +8,7 @@ use conclave_proto::v1;
 use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::operator_client::OperatorClient;
 use hyper_util::rt::TokioIo;
+use ring::digest::{SHA256, digest};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use serde_json::json;
@@ -63,6 +65,18 @@ pub(super) async fn replace_root_token(
         .context("creating the token for --root-token")?;
     let ended = write(layout, node, first, "auth/token/revoke-self", &json!({})).await;
     ended.context("revoking the first root token")
+}
+
+/// Registers a program under its file name. The leader detects its type.
+pub(super) async fn register_plugin(
+    layout: &Layout,
+    token: &str,
+    file: &Path,
+) -> anyhow::Result<()> {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let sha256 = hex::encode(digest(&SHA256, &std::fs::read(file)?));
+    let body = json!({"command": name, "sha256": sha256});
+    write(layout, &layout.nodes[0], token, &format!("sys/plugins/catalog/{name}"), &body).await
 }
 
 async fn write(

@@ -2,7 +2,8 @@
 
 use std::ffi::OsString;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -11,7 +12,9 @@ use conclave_proto::{ErrorCode, v1};
 use tonic::transport::Channel;
 
 use super::child::NodeProcess;
-use super::client::{is_ready, mount_secret, operator_of, replace_root_token, status};
+use super::client::{
+    is_ready, mount_secret, operator_of, register_plugin, replace_root_token, status,
+};
 use super::layout::{DevSeal, Layout};
 use super::phases::Phases;
 use super::report::{Ready, ReadyNode};
@@ -125,6 +128,25 @@ impl DevCluster {
         let ready = self.describe(root_token, unseal_keys).await?;
         ready.write(&self.saved_file())?;
         Ok(ready)
+    }
+
+    /// Registers each executable file. One that is not a plugin only causes a warning.
+    pub(crate) async fn register_plugins(
+        &self,
+        directory: &Path,
+        token: &str,
+    ) -> anyhow::Result<()> {
+        for entry in directory.read_dir().context("cannot read --plugin-dir")? {
+            let file = entry?.path();
+            if file.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+            {
+                match register_plugin(&self.layout, token, &file).await {
+                    Ok(()) => eprintln!("registered the plugin {}", file.display()),
+                    Err(error) => eprintln!("warning: cannot register {}: {error}", file.display()),
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The file that stores the keys, so that a later start in the same directory can unseal the

@@ -126,8 +126,9 @@ impl Membership {
         let target = Target { node_id: member.node_id, member: member.clone() };
         let request = v1::StatusRequest { from: running.node_id, ..Default::default() };
         let reply = self.transport.status_with_labels(&target, request);
-        let (reply, labels) = self.base.ports.within(limit, reply).await.ok()?.ok()?;
+        let (reply, labels, missing) = self.base.ports.within(limit, reply).await.ok()?.ok()?;
         self.topology.on_report(member.node_id, labels.unwrap_or_default());
+        self.topology.set_missing_plugins(member.node_id, missing);
         Some(reply)
     }
 

@@ -28,6 +28,7 @@ use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer::{TonicTransport, read_join_secret};
 use crate::peer_unseal::PeerUnsealer;
+use crate::plugin_check::PluginCheck;
 use crate::plugins::Plugins;
 use crate::promotion::{Promoter, Rejoiner};
 use crate::readiness::ReadinessReporter;
@@ -54,7 +55,7 @@ impl Node {
         let secret = config.join_secret_file.as_deref().map(read_join_secret).transpose()?;
         let spool = Spool::open(&config.storage.path).context("preparing the backup spool")?;
         let network = Arc::new(Outbound::new(ports.clone(), config.outbound_allow.clone()));
-        let engines = Engines::start(plugins, network.clone())?;
+        let engines = Engines::start(plugins, &base.extensions, network.clone())?;
         let scheduler = Scheduler::start(&ports.clock).context("starting the worker threads")?;
 
         let topology = Topology::new(&base);
@@ -91,6 +92,7 @@ impl Node {
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             Self {
                 history: HistoryWriter::new(&base, &transport),
+                plugin_check: PluginCheck::new(&base, &topology),
                 promoter: Promoter::new(&base, &topology, &unsealer, &housekeeper, &auditor),
                 rejoiner: Rejoiner::new(&base, &replica, &joiner, &unsealer, &contacts, &transport),
                 base,

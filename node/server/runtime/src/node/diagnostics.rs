@@ -33,6 +33,9 @@ impl Diagnostics for Node {
 
     fn sanitized_config(&self) -> serde_json::Value {
         let mut config = self.base.config.sanitized();
+        let plugins = self.base.extensions.plugins.clone().unwrap_or_default();
+        config["plugin_directory"] = plugins.directory.to_string_lossy().into();
+        config["plugin_tmpdir"] = plugins.tmpdir.unwrap_or_default().to_string_lossy().into();
         // SIGHUP may have changed the log level since start-up.
         if let Some(log) = LogControl::installed() {
             config["log_level"] = log.configured_level().name().into();

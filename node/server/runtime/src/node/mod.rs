@@ -48,6 +48,7 @@
 //! | `key_ceremonies` | Rekeys; generates root tokens | The attempts in progress |
 //! | `membership` | Admits and removes members | The names being admitted |
 //! | `peer_unseal` | Passes the root key between members | The ephemeral key; who received the root key |
+//! | `plugin_check` | Verifies the files of registered plugins | |
 //! | `auditor` | Audits init, unseal and join; commits log hashes | The audit devices |
 //! | `contacts` | Tracks which members are reachable, and where | The saved addresses |
 //! | `forwarding` | Runs requests here or on the leader | The request scheduler |
@@ -99,6 +100,7 @@ use crate::local_reads::LocalReads;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer_unseal::PeerUnsealer;
+use crate::plugin_check::PluginCheck;
 use crate::plugins::{Console, Plugins};
 use crate::promotion::{Promoter, Rejoiner};
 use crate::replica::Replica;
@@ -135,6 +137,7 @@ pub struct Node {
     ceremonies: Arc<Ceremonies>,
     membership: Arc<Membership>,
     peer_unsealer: Arc<PeerUnsealer>,
+    plugin_check: Arc<PluginCheck>,
     auditor: Arc<Auditor>,
     forwarder: Arc<Forwarder>,
     local_reads: Option<Arc<LocalReads>>,
@@ -212,6 +215,7 @@ impl Node {
         self.rejoiner.spawn();
         self.health.spawn();
         self.history.spawn();
+        self.plugin_check.spawn();
         self.local_reads.iter().for_each(LocalReads::spawn);
         if let Some(scaler) = &self.scaler {
             scaler.spawn();

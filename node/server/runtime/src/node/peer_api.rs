@@ -4,7 +4,7 @@ use bytes::Bytes;
 use conclave_barrier::SealRecord;
 use conclave_proto::v1;
 use conclave_raft::{Raft, SnapshotParts};
-use conclave_topology::Labels;
+use conclave_topology::{Labels, MissingPlugins};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tonic::Status;
@@ -72,6 +72,11 @@ impl PeerHandler for Node {
 
     fn labels(&self) -> Labels {
         self.topology.own().clone()
+    }
+
+    fn missing_plugins(&self) -> MissingPlugins {
+        let own = self.base.phase().running().map(|running| running.node_id);
+        own.map(|id| self.topology.missing_plugins(id)).unwrap_or_default()
     }
 
     fn announce(&self, request: v1::AnnounceRequest) -> v1::AnnounceReply {

@@ -143,8 +143,8 @@ pub(crate) const GLOBAL: Contents =
 
 pub(crate) const TOKENS: &str = "tokens, cubbyholes and leases cannot be exported; have clients \
     log in again, and keep the source running until its leases have expired or are revoked";
-pub(crate) const SERVER_SETTINGS: &str = "audit devices, audited headers, CORS and \
-    sys/quotas/config are not copied; configure them on the target";
+pub(crate) const SERVER_SETTINGS: &str = "audit devices, audited headers, CORS, the plugin catalog \
+    and sys/quotas/config are not copied; configure them on the target";
 
 const EMPTY: Rule = Defaults("{}");
 const CRL_DEFAULTS: &str = r#"{

@@ -57,8 +57,7 @@ async fn copy_table(
         let name = &path[base.len()..];
         let (source, existing) = (&sources[name], targets.get(name));
         let Some(contents) = contents_of(kind(source)) else {
-            let advice = "keep it on the source or replace it";
-            let message = format!("the mount type {} cannot be migrated; {advice}", source["type"]);
+            let message = format!("the mount type {} {NEEDS_PLUGIN}", source["type"]);
             return Ok(Outcome::Noted(Status::Manual, message));
         };
         if existing
@@ -125,3 +124,6 @@ fn kv_version(mount: &Value) -> Option<u8> {
 }
 
 const BUILT_IN: &[&str] = &["system", "identity", "cubbyhole", "agent_registry"];
+const NEEDS_PLUGIN: &str = "is not built in, and its data cannot be copied through the API; \
+    register its plugin on the target and configure a new mount, or use `conclaved import-vault`, \
+    which carries the data";

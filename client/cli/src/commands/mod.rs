@@ -22,6 +22,7 @@ mod operator;
 mod patch;
 mod path_help;
 mod pki;
+mod plugin;
 mod policy;
 mod print;
 mod read;
@@ -145,6 +146,11 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  conclave auth enable approle")]
     #[command(subcommand)]
     Auth(auth::Auth),
+    /// Register, pin and reload external plugins
+    #[command(after_help = "Example:
+  conclave plugin register -sha256=\"$SUM\" -command=vault-plugin-auth-kerberos auth kerberos")]
+    #[command(subcommand)]
+    Plugin(plugin::Plugin),
     /// Manage namespaces, which isolate secrets, policies and tokens
     #[command(after_help = "Examples:
   conclave namespace create team
@@ -233,6 +239,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Access(access) => access.run(context).await,
         Command::Secrets(secrets) => secrets.run(context).await,
         Command::Auth(auth) => auth.run(context).await,
+        Command::Plugin(plugin) => plugin.run(context).await,
         Command::Namespace(namespace) => namespace.run(context).await,
         Command::Trash(trash) => trash.run(context).await,
         Command::Audit(audit) => audit.run(context).await,

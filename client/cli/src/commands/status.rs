@@ -101,7 +101,8 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>) -> Vec<Vec<String>> {
         ("Raft Applied Index", status.applied_index.to_string()),
     ]);
     if !status.reason.is_empty() {
-        rows.push(("Inactive Reason", status.reason.clone()));
+        let is_active = !status.sealed && !status.quarantined;
+        rows.push((if is_active { "Warning" } else { "Inactive Reason" }, status.reason.clone()));
     }
     rows.into_iter().map(|(key, value)| vec![key.to_owned(), value]).collect()
 }

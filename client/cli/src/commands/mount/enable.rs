@@ -23,7 +23,7 @@ pub(crate) struct Enable {
     /// Accepted for compatibility; has no effect
     #[arg(long)]
     force_no_cache: bool,
-    /// Name of the built-in plugin, if TYPE is `plugin`
+    /// Name of the plugin, if TYPE is `plugin`
     #[arg(long, value_name = "NAME")]
     plugin_name: Option<String>,
     /// Type, such as kv, transit, database, approle, userpass or jwt

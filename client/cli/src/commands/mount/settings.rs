@@ -35,7 +35,7 @@ pub(super) struct Settings {
     /// Token type of an auth method: default-service, default-batch, service or batch
     #[arg(long, value_name = "TYPE")]
     token_type: Option<String>,
-    /// Plugin version; built-in plugins have none
+    /// Registered version of the plugin, or `latest`
     #[arg(long, value_name = "VERSION")]
     plugin_version: Option<String>,
     /// Mount option as key=value; can be repeated

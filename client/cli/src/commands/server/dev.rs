@@ -38,6 +38,9 @@ pub(super) struct DevServer {
     /// Do not mount secret/
     #[arg(long)]
     dev_no_kv: bool,
+    /// Use this plugin directory, and register its programs under their file names
+    #[arg(long, value_name = "DIR")]
+    dev_plugin_dir: Option<PathBuf>,
     /// Same as -dev
     #[arg(long = "dev-ha")]
     _dev_ha: bool,
@@ -74,6 +77,9 @@ impl DevServer {
         }
         if let Some(folder) = &self.dev_tls_cert_dir {
             arguments.extend(["--ca-copy".into(), folder.join("vault-ca.pem").into()]);
+        }
+        if let Some(directory) = &self.dev_plugin_dir {
+            arguments.extend(["--plugin-dir".into(), directory.into()]);
         }
         if self.dev_kv_v1 {
             arguments.push("--kv-v1".into());

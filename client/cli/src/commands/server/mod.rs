@@ -83,12 +83,12 @@ fn translate(arguments: &[OsString]) -> Result<(Vec<OsString>, Vec<String>), Fai
 const SWITCHES: &str = "dev dev-tls dev-kv-v1 dev-ha dev-no-kv dev-no-store-token \
     test-verify-only verify-only recovery";
 const WITH_VALUE: &str = "config log-level log-format log-file dev-root-token-id \
-    dev-listen-address dev-tls-cert-dir dev-tls-san";
+    dev-listen-address dev-tls-cert-dir dev-tls-san dev-plugin-dir";
 const IGNORED_SWITCHES: &str = "exit-on-core-shutdown combine-logs disable-gated-logs \
     disable-redirects non-interactive output-curl-string output-policy policy-override \
     tls-skip-verify dev-transactional dev-plugin-init dev-leased-kv";
 const IGNORED_WITH_VALUE: &str = "experiment log-rotate-bytes log-rotate-duration \
-    log-rotate-max-files pprof-dump-dir dev-cluster-json dev-plugin-dir address agent-address \
+    log-rotate-max-files pprof-dump-dir dev-cluster-json address agent-address \
     ca-cert ca-path client-cert client-key header mfa namespace ns tls-server-name unlock-key \
     wrap-ttl";
 

@@ -1,0 +1,41 @@
+//! `plugin reload`.
+
+use clap::Args;
+use serde_json::json;
+
+use super::TYPES;
+use crate::{Context, Failure, Output};
+
+#[derive(Debug, Args)]
+pub(crate) struct Reload {
+    /// Name of the plugin
+    #[arg(long, value_name = "NAME", required_unless_present = "mounts")]
+    plugin: Option<String>,
+    /// Type of the plugin [default: every type]
+    #[arg(long = "type", value_name = "TYPE", value_parser = TYPES)]
+    kind: Option<String>,
+    /// Reload the plugins of these mounts instead; can be repeated
+    #[arg(long, value_name = "PATH", value_delimiter = ',', conflicts_with_all = ["plugin", "kind"])]
+    mounts: Vec<String>,
+    /// Accepted for compatibility; a reload always applies to the whole cluster
+    #[arg(long, value_name = "SCOPE", value_parser = ["global"])]
+    scope: Option<String>,
+}
+
+impl Reload {
+    pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let format = context.message_format()?;
+        let mut body = json!({"scope": self.scope.as_deref().unwrap_or_default()});
+        let (route, subject) = if let Some(name) = &self.plugin {
+            let kind = self.kind.as_deref().unwrap_or("unknown");
+            (format!("{kind}/{name}"), format!("plugin: {name}"))
+        } else {
+            body["mounts"] = json!(self.mounts);
+            ("backend".to_owned(), format!("mounts: [{}]", self.mounts.join(" ")))
+        };
+        let path = format!("sys/plugins/reload/{route}");
+        let response = context.api().await?.write("reloading plugins", &path, &body).await?;
+        let done = format!("Success! Reloaded {subject}");
+        Ok(Output::message(format, &done).with_notes(&response.warning_text()))
+    }
+}

@@ -45,6 +45,7 @@ server:
   # More configuration in HCL, such as `audit` and `backup` blocks.
   extraConfig: ""
   extraEnv: []
+  extraInitContainers: []
   extraVolumes: []
   extraVolumeMounts: []
   podAnnotations: {}

@@ -57,6 +57,9 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: {{ toJson $labels }} }
       {{- end }}
+      {{- with $server.extraInitContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: conclave
           {{- include "conclave.container" $ | nindent 10 }}

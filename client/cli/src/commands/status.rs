@@ -101,8 +101,10 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>) -> Vec<Vec<String>> {
         ("Raft Applied Index", status.applied_index.to_string()),
     ]);
     if !status.reason.is_empty() {
-        let is_active = !status.sealed && !status.quarantined;
-        rows.push((if is_active { "Warning" } else { "Inactive Reason" }, status.reason.clone()));
+        rows.push((
+            if status.sealed { "Inactive Reason" } else { "Warning" },
+            status.reason.clone(),
+        ));
     }
     rows.into_iter().map(|(key, value)| vec![key.to_owned(), value]).collect()
 }

@@ -1,6 +1,7 @@
 //! `conclaved` as a library: the node runtime with every engine that Conclave ships.
 
 mod engines;
+mod external_plugins;
 pub mod import_vault;
 mod s3;
 
@@ -15,6 +16,8 @@ pub fn plugins() -> Plugins {
     plugins.s3_store = Some(s3::open);
     plugins.storage_engines = Some(engines::storage_engines);
     plugins.engines = engines();
+    plugins.external = Some(&external_plugins::Processes);
+    plugins.database_drivers = conclave_database::BUILT_IN_PLUGINS.to_vec();
     plugins.key_services = Some(conclave_kms::key_service);
     plugins
 }

@@ -2,7 +2,7 @@
 //! leadership away from a node that does not.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use conclave_catalog::store::{self, Entry};
@@ -12,29 +12,23 @@ use conclave_topology::MissingPlugins;
 use crate::base::Base;
 use crate::topology::Topology;
 
-pub(crate) struct PluginCheck {
-    base: Arc<Base>,
-    topology: Arc<Topology>,
+/// Runs until the node is dropped.
+pub(crate) fn spawn(base: &Arc<Base>, topology: &Arc<Topology>) {
+    let check = PluginCheck { topology: Arc::downgrade(topology), logged: BTreeSet::new() };
+    base.spawn_periodic("plugin check", base, INTERVAL, check, |base, check| {
+        Box::pin(check.run_round(base))
+    });
+}
+
+struct PluginCheck {
+    topology: Weak<Topology>,
+    /// The problems of the last round, so that each is logged once.
+    logged: BTreeSet<String>,
 }
 
 impl PluginCheck {
-    pub(crate) fn new(base: &Arc<Base>, topology: &Arc<Topology>) -> Arc<Self> {
-        Arc::new(Self { base: base.clone(), topology: topology.clone() })
-    }
-
-    pub(crate) fn spawn(self: &Arc<Self>) {
-        self.base.spawn_periodic(
-            "plugin check",
-            self,
-            INTERVAL,
-            BTreeSet::new(),
-            |this, logged| Box::pin(this.run_round(logged)),
-        );
-    }
-
-    /// `logged` holds the problems of the last round, so that each is logged once.
-    async fn run_round(&self, logged: &mut BTreeSet<String>) {
-        let (entries, launcher) = self.catalog().unwrap_or_default();
+    async fn run_round(&mut self, base: &Base) {
+        let (entries, launcher) = Self::catalog(base);
         let (mut positions, mut problems, mut position) = (Vec::new(), BTreeSet::new(), 0);
         for Entry { name, plugin, .. } in &entries {
             for program in &plugin.programs {
@@ -50,22 +44,25 @@ impl PluginCheck {
                 position += 1;
             }
         }
-        for problem in problems.difference(logged) {
+        for problem in problems.difference(&self.logged) {
             tracing::warn!("this node cannot run the plugin {problem}");
         }
-        *logged = problems;
+        self.logged = problems;
         metrics::gauge!("conclave_plugins_missing").set(positions.len() as f64);
-        if let Some(running) = self.base.phase().running() {
+        if let Some(running) = base.phase().running()
+            && let Some(topology) = self.topology.upgrade()
+        {
             let state = entries.iter().map(|entry| entry.revision).sum();
             let missing = MissingPlugins::new(state, positions);
-            self.topology.set_missing_plugins(running.node_id, missing);
+            topology.set_missing_plugins(running.node_id, missing);
         }
     }
 
-    /// `None` while the node is sealed. The core is not held while files are hashed.
-    fn catalog(&self) -> Option<(Vec<Entry>, Option<Arc<dyn Launcher>>)> {
-        let kernel = self.base.core().ok()?.kernel().clone();
-        Some((store::all(&mut kernel.transaction()).ok()?, kernel.engines.plugin_host.clone()))
+    /// Empty while the node is sealed. The core is not held while files are hashed.
+    fn catalog(base: &Base) -> (Vec<Entry>, Option<Arc<dyn Launcher>>) {
+        let Ok(core) = base.core() else { return (Vec::new(), None) };
+        let entries = store::all(&mut core.kernel().transaction()).unwrap_or_default();
+        (entries, core.kernel().engines.plugin_host.clone())
     }
 }
 

@@ -28,7 +28,6 @@ use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer::{TonicTransport, read_join_secret};
 use crate::peer_unseal::PeerUnsealer;
-use crate::plugin_check::PluginCheck;
 use crate::plugins::Plugins;
 use crate::promotion::{Promoter, Rejoiner};
 use crate::readiness::ReadinessReporter;
@@ -92,7 +91,6 @@ impl Node {
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             Self {
                 history: HistoryWriter::new(&base, &transport),
-                plugin_check: PluginCheck::new(&base, &topology),
                 promoter: Promoter::new(&base, &topology, &unsealer, &housekeeper, &auditor),
                 rejoiner: Rejoiner::new(&base, &replica, &joiner, &unsealer, &contacts, &transport),
                 base,

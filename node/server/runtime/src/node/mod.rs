@@ -100,7 +100,6 @@ use crate::local_reads::LocalReads;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer_unseal::PeerUnsealer;
-use crate::plugin_check::PluginCheck;
 use crate::plugins::{Console, Plugins};
 use crate::promotion::{Promoter, Rejoiner};
 use crate::replica::Replica;
@@ -137,7 +136,6 @@ pub struct Node {
     ceremonies: Arc<Ceremonies>,
     membership: Arc<Membership>,
     peer_unsealer: Arc<PeerUnsealer>,
-    plugin_check: Arc<PluginCheck>,
     auditor: Arc<Auditor>,
     forwarder: Arc<Forwarder>,
     local_reads: Option<Arc<LocalReads>>,
@@ -215,7 +213,7 @@ impl Node {
         self.rejoiner.spawn();
         self.health.spawn();
         self.history.spawn();
-        self.plugin_check.spawn();
+        crate::plugin_check::spawn(&self.base, &self.topology);
         self.local_reads.iter().for_each(LocalReads::spawn);
         if let Some(scaler) = &self.scaler {
             scaler.spawn();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_mount::Networks;
 
-use super::record::{TokenRecord, Wrapping};
+use super::record::TokenRecord;
 use super::{import, store, tidy};
 use crate::{Error, Token, errors, rows};
 
@@ -142,13 +142,7 @@ pub(crate) fn mark_unwrapped(
 ) -> Result<(), Error> {
     tidy::empty_cubbyhole(tx, hash)?;
     store::delete(barrier, tx, hash, record)?;
-    let mark = TokenRecord {
-        created_ms: record.created_ms,
-        expires_ms: record.expires_ms,
-        wrapping: Wrapping::Opened as i32,
-        ..TokenRecord::default()
-    };
-    store::put(tx, hash, &mark)
+    store::put(tx, hash, &record.tombstone())
 }
 
 /// The ID under which the caller's cubbyhole is stored. Empty for a batch token, which has none.

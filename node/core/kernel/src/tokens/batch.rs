@@ -1,13 +1,22 @@
 //! Batch tokens, which carry their own encrypted record.
+//!
+//! Revoking one stores a tombstone among the token records, which the sweep deletes when the token
+//! has expired. Only requests with a batch token look for it.
 
-use conclave_barrier::Barrier;
+use conclave_barrier::{Barrier, Path, Transaction};
 use conclave_ports::Ports;
 use prost::Message;
 use zeroize::Zeroizing;
 
 use super::record::{Kind, TokenRecord};
 use super::{BATCH_TEXT_BYTES_MAX, stateless};
-use crate::Error;
+use crate::{Error, errors, rows};
+
+/// The feature level from which every member looks for the tombstones of batch tokens.
+pub const BATCH_REVOCATION_LEVEL: u32 = 5;
+
+/// The leading bytes of a batch token's hash that identify it.
+const ID_BYTES: usize = 16;
 
 const PREFIX: &str = "hvb.";
 /// The AEAD associated data of batch tokens. A new format needs a new value.
@@ -38,6 +47,23 @@ pub(super) fn decrypt(barrier: &Barrier, text: &str) -> Option<TokenRecord> {
     (record.kind() == Kind::Batch).then_some(record)
 }
 
+/// Revokes a batch token, given at least the first 16 bytes of its hash. Its leases belong to its
+/// parent, and stay. The cluster must have [`BATCH_REVOCATION_LEVEL`].
+pub fn revoke_batch(tx: &mut Transaction, hash: &[u8], record: &TokenRecord) -> Result<(), Error> {
+    rows::write(tx, &tombstone_row(hash), &record.tombstone())
+}
+
+/// Whether [`revoke_batch`] has revoked the token. The result is a condition of the commit.
+pub fn is_batch_revoked(tx: &mut Transaction, hash: &[u8]) -> Result<bool, Error> {
+    Ok(tx.revision_of(&tombstone_row(hash)).map_err(errors::from_barrier)? > 0)
+}
+
+pub(super) fn tombstone_row(hash: &[u8]) -> Path {
+    let (mut padded, length) = ([0; 32], hash.len().min(ID_BYTES));
+    padded[..length].copy_from_slice(&hash[..length]);
+    rows::token(&padded)
+}
+
 #[cfg(test)]
 mod tests {
     use base64::Engine;
@@ -54,6 +80,13 @@ mod tests {
             expires_ms: 5,
             ..TokenRecord::default()
         }
+    }
+
+    #[test]
+    fn golden_tombstone() {
+        let name = "_____________________wAAAAAAAAAAAAAAAAAAAAA";
+        assert_eq!(tombstone_row(&[0xff; 32]).segments, ["tokens", name]);
+        assert_eq!(hex::encode(record().tombstone().encode_to_vec()), "4805a80102");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use conclave_barrier::{Barrier, Path, Transaction};
 
 use super::authenticate::{Caller, authenticate, check_address};
 use super::record::TokenRecord;
-use super::store;
+use super::{batch, store};
 use crate::{Error, Token, errors, rows};
 
 /// The most tokens that are cached. Reaching the limit clears the cache.
@@ -22,6 +22,7 @@ pub(crate) struct TokenCache(RwLock<BTreeMap<[u8; 32], Arc<CachedToken>>>);
 struct CachedToken {
     caller: Caller,
     /// The rows of the token, its ancestors and its namespace's last restore, with their revisions.
+    /// A batch token's row is its absent tombstone.
     rows: Vec<(Path, u64)>,
     /// The earliest expiry of the token and its ancestors.
     end_ms: u64,
@@ -73,6 +74,7 @@ impl TokenCache {
             return Ok(());
         }
         let (mut found, mut end_ms) = (Vec::new(), end_of(record));
+        found.extend(record.is_batch().then(|| (batch::tombstone_row(hash), 0)));
         let mut next = if record.is_batch() { record.parent.clone() } else { hash.to_vec() };
         while let Ok(hash) = <&[u8; 32]>::try_from(next.as_slice()) {
             let Some(record) = store::load(tx, hash)? else { return Ok(()) };

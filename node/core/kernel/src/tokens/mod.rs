@@ -33,6 +33,7 @@ pub(crate) use authenticate::{
     Caller, authenticate, charge_use, check_address, mark_unwrapped, token_id,
 };
 pub use authenticate::{has_lost_parent, is_valid, predates_restore};
+pub use batch::{BATCH_REVOCATION_LEVEL, is_batch_revoked, revoke_batch};
 pub(crate) use cache::TokenCache;
 pub use create::{
     NewToken, TtlLimits, create, create_root, derive_policies, explicit_end, tighter,

@@ -13,8 +13,8 @@ use crate::{Error, policy_store};
 pub enum Kind {
     /// Stored; can be renewed, revoked, and have children.
     Service = 0,
-    /// Not stored, and cannot be renewed or have children. Valid until it or its parent expires, or
-    /// the parent is revoked.
+    /// Not stored, and cannot be renewed or have children. Valid until it or its parent expires or
+    /// is revoked.
     Batch = 1,
 }
 
@@ -25,7 +25,7 @@ pub(crate) enum Wrapping {
     None = 0,
     /// Not yet unwrapped.
     Closed = 1,
-    /// Unwrapped. The record is only a tombstone.
+    /// The record is only a tombstone.
     Opened = 2,
 }
 
@@ -134,7 +134,13 @@ impl TokenRecord {
         self.wrapping() == Wrapping::Closed
     }
 
-    /// Whether it is the unexpired tombstone of a wrapping token.
+    /// What is stored of a used wrapping token or a revoked batch token until it expires.
+    pub(super) fn tombstone(&self) -> Self {
+        let &Self { created_ms, expires_ms, .. } = self;
+        Self { created_ms, expires_ms, wrapping: Wrapping::Opened as i32, ..Self::default() }
+    }
+
+    /// Whether it is an unexpired tombstone.
     pub(crate) fn is_tombstone(&self, now_ms: u64) -> bool {
         self.wrapping() == Wrapping::Opened && self.keeps_children_valid(now_ms)
     }

@@ -24,7 +24,9 @@ pub fn find(
     text: &str,
 ) -> Result<Option<([u8; 32], TokenRecord)>, Error> {
     if let Some(record) = batch::decrypt(barrier, text) {
-        return Ok(Some((barrier.keyed_hash(HashPurpose::Token, text.as_bytes()), record)));
+        let hash = barrier.keyed_hash(HashPurpose::Token, text.as_bytes());
+        let revoked_alone = batch::is_batch_revoked(tx, &hash)?;
+        return Ok(Some((hash, TokenRecord { revoked_alone, ..record })));
     }
     let inner = match envelope::verify(tx, text)? {
         None => wrapping_jwt::verify(tx, text)?,

@@ -48,7 +48,7 @@ pub(super) async fn status(
                 None => false,
             }
         }
-        (Kind::BatchToken, _) => return batch_status(tx, record, compromised, now_ms),
+        (Kind::BatchToken, _) => return batch_status(scope, tx, record, compromised),
         (Kind::Lease, _) => return lease_status(scope, tx, &record.id),
         (Kind::SecretId, None) => false,
         (Kind::SecretId, Some(mount)) => {
@@ -67,27 +67,37 @@ pub(super) async fn status(
     Ok(if is_active { Status::Active } else { Status::Ended })
 }
 
-/// A batch token can only be revoked through its parent.
 fn batch_status(
+    scope: &Scope<'_>,
     tx: &mut Transaction,
     record: &Credential,
     compromised: &BTreeSet<Vec<u8>>,
-    now_ms: u64,
 ) -> Result<Status, Error> {
-    let token = TokenRecord {
+    if tokens::is_batch_revoked(tx, &record.digest)?
+        || !tokens::is_valid(tx, &batch_token(record), scope.wall.cluster_ms)?
+    {
+        return Ok(Status::Ended);
+    }
+    Ok(match record.parent.first_chunk() {
+        Some(parent) if compromised.contains(&digest(parent)) => Status::Active,
+        _ if can_revoke_batch_tokens(scope) => Status::Active,
+        _ => Status::Irrevocable,
+    })
+}
+
+/// The fields of a batch token that decide its validity.
+fn batch_token(record: &Credential) -> TokenRecord {
+    TokenRecord {
         kind: tokens::Kind::Batch as i32,
         parent: record.parent.clone(),
         created_ms: record.created_ms,
         expires_ms: record.expires_ms,
         ..TokenRecord::default()
-    };
-    if !tokens::is_valid(tx, &token, now_ms)? {
-        return Ok(Status::Ended);
     }
-    Ok(match record.parent.first_chunk() {
-        Some(parent) if compromised.contains(&digest(parent)) => Status::Active,
-        _ => Status::Irrevocable,
-    })
+}
+
+fn can_revoke_batch_tokens(scope: &Scope<'_>) -> bool {
+    scope.kernel.operator.feature_level() >= tokens::BATCH_REVOCATION_LEVEL
 }
 
 fn lease_status(scope: &Scope<'_>, tx: &mut Transaction, id: &str) -> Result<Status, Error> {
@@ -128,6 +138,13 @@ async fn revoke_one(
         (Kind::Token, _) => {
             if let Some((hash, token)) = tokens::find_by_accessor(barrier, tx, id)? {
                 tokens::delete(barrier, tx, &hash, &token)?;
+            }
+        }
+        (Kind::BatchToken, _) if can_revoke_batch_tokens(scope) => {
+            let token = batch_token(record);
+            // One that has ended with its parent needs no tombstone, which a full disk would refuse.
+            if tokens::is_valid(tx, &token, scope.wall.cluster_ms)? {
+                tokens::revoke_batch(tx, &record.digest, &token)?;
             }
         }
         (Kind::Lease, _) => {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, ErrorCode, Response, errors, tokens};
 
-use crate::record::{Kind, digest};
+use crate::record::digest;
 use credentials::{Found, Status};
 use scope::Scope;
 use subject::{LeakBody, Subject};
@@ -76,6 +76,10 @@ async fn revoke_batch(
     while let Some(batch) = rest.pop() {
         match (credentials::revoke(scope, batch).await, batch) {
             (Ok(()), _) => revoked += batch.len(),
+            // A full disk still accepts the revocations that only delete.
+            (Err(error), [_, _, ..]) if error.code == ErrorCode::DiskFull => {
+                rest.extend(batch.chunks(1).rev());
+            }
             (Err(error), _) if is_outage(&error) => return Err(errors::after_commit(error)),
             (Err(error), [one]) => drop(failures.insert(one.record.id.clone(), error.message)),
             (Err(_), _) => rest.extend(batch.chunks(1)),
@@ -95,8 +99,7 @@ fn check_caller(cx: &Context<'_>, trace: &Trace<'_>) -> Result<(), Error> {
         parent = tokens::load(tx, &hash)?.map(|token| token.parent).unwrap_or_default();
     }
     let all = trace.parts.iter().flat_map(|part| &part.credentials);
-    let mut active =
-        all.filter(|it| it.status == Status::Active && it.record.kind() == Kind::Token);
+    let mut active = all.filter(|it| it.status == Status::Active);
     if active.any(|found| own.contains(&found.record.digest)) {
         return Err(Error::invalid(
             "this would revoke the request's own token; log in as someone else, or generate a new \

@@ -152,8 +152,8 @@ impl Report {
         let (path, id) = (scope.path(&record.origin), &record.id);
         let action = match (status, record.kind()) {
             (Status::Irrevocable, Kind::BatchToken) => Some(format!(
-                "Batch token {id} is valid until {}: revoke its parent, disable its entity or \
-                 change its policies.",
+                "Batch token {id} is valid until {}: finish the cluster's upgrade and revoke again, \
+                 or disable its entity or change its policies.",
                 scope.wall.format(record.expires_ms)
             )),
             (Status::Irrevocable, Kind::SshCertificate) => {

@@ -109,9 +109,12 @@ impl<'a> Tracer<'a, '_> {
             for record in segment.credentials {
                 let is_recent = record.created_ms >= *since_ms;
                 let is_entitys = is_home && entity_ids.contains(&record.entity_id);
+                // Revoking a service token ends its older leases, but a batch token owns none.
+                let is_batch_lease = record.kind() == Kind::Lease
+                    && record.creator.as_ref().is_some_and(|it| it.accessor.is_empty());
                 let source = match (&record.creator, &record.secret_id) {
                     _ if is_entitys && (is_recent || record.expires_ms > now_ms) => None,
-                    _ if !is_recent => continue,
+                    _ if !is_recent && !is_batch_lease => continue,
                     (Some(creator), _) if self.is_compromised(creator) => None,
                     (_, Some(secret_id)) => Some(secret_id.id.clone().into_bytes()),
                     (Some(creator), _) => Some(creator.digest.clone()),

@@ -123,6 +123,7 @@ fn a_secret_id_is_found_when_it_is_spent_or_older_than_the_history() {
 #[test]
 fn an_entity_loses_all_its_tokens_and_what_cannot_be_revoked_is_listed() {
     let bench = bench();
+    bench.set_feature_level(4);
     let secret_id = secret_id(&bench, &bench.root_token);
     let old = log_in(&bench, &secret_id).unwrap();
     bench.get_as(&old, "secret/data/a").unwrap();
@@ -226,4 +227,50 @@ fn a_downloaded_backup_is_reported() {
     let report = report(&bench, json!({"token": token}));
     assert_eq!(rows(&report["activity"], "path action"), ["sys/storage/raft/snapshot export"]);
     assert!(rows(&report["manual"], "action")[0].starts_with("A backup was downloaded"));
+}
+
+#[test]
+fn orphan_batch_tokens_are_revoked_on_every_node_until_they_expire() {
+    let bench = bench();
+    let (leaked, peer) = (token(&bench), bench.peer());
+    let batch = |creator: &str, bytes: usize| {
+        let meta = json!({"padding": "x".repeat(bytes)});
+        let body = json!({"type": "batch", "no_parent": true, "ttl": "10h", "meta": meta});
+        bench.create_child(creator, &body)
+    };
+    // Nodes cache only the short ones.
+    let tokens = [batch(&leaked, 1), batch(&leaked, 500), batch(&token(&bench), 1)];
+    let can_read = |token: &String| {
+        let request = bench.request_as(Some(token), Operation::Read, "secret/data/a", &json!({}));
+        finish(peer.handle(&request)).is_ok()
+    };
+    let sweep = || {
+        bench.post("auth/token/tidy", &json!({})).unwrap();
+        bench.maintain(5);
+        bench.transaction().scan(&conclave_kernel::rows::tokens(), 100).unwrap().names.len()
+    };
+    assert_eq!(tokens.each_ref().map(can_read), [true; 3]);
+    assert_eq!(revoke(&bench, json!({"token": leaked}))["revoked"], 3);
+    bench.wait_ms(9 * 3_600_000);
+    let records = sweep();
+    assert_eq!(tokens.each_ref().map(can_read), [false, false, true]);
+    bench.write("auth/token/lookup", &json!({"token": tokens[0]})).unwrap_err();
+    assert_eq!(revoke(&bench, json!({"token": leaked}))["revoked"], 0);
+    bench.wait_ms(2 * 3_600_000);
+    assert_eq!(sweep(), records - 2);
+}
+
+#[test]
+fn a_leaked_batch_token_loses_its_older_leases_and_its_write_in_progress() {
+    let bench = bench();
+    let parent = token(&bench);
+    let leaked = bench.create_child(&parent, &json!({"type": "batch"}));
+    let lease = bench.issue_lease_as(&leaked, "leasing/keys/600");
+    bench.wait_ms(120_000);
+    let subject = json!({"token": leaked, "since": "1m"});
+    assert!(bench.post_as(&leaked, REVOKE, &subject).unwrap_err().message.contains("own token"));
+    bench.race(vec![bench.json_request(Operation::Write, REVOKE, &subject)]);
+    bench.post_as(&leaked, "kv/planted", &json!({"a": 1})).unwrap_err();
+    assert!(!bench.is_valid_token(&leaked) && !bench.has_lease(&lease));
+    assert!(bench.is_valid_token(&parent));
 }

@@ -41,7 +41,7 @@ pub(super) async fn status(
     compromised: &BTreeSet<Vec<u8>>,
 ) -> Result<Status, Error> {
     let (tx, now_ms) = (&mut scope.begin()?, scope.wall.cluster_ms);
-    let is_active = match (record.kind(), scope.mounts.of(&record.origin)) {
+    let is_active = match (record.kind(), &scope.issuer(tx, &record.origin)?) {
         (Kind::Token, _) => {
             match tokens::find_by_accessor(&scope.kernel.barrier, tx, &record.id)? {
                 Some((_, token)) => tokens::is_valid(tx, &token, now_ms)?,
@@ -134,7 +134,7 @@ async fn revoke_one(
     record: &Credential,
 ) -> Result<(), Error> {
     let (barrier, Credential { id, origin, certificate, .. }) = (&scope.kernel.barrier, record);
-    match (record.kind(), scope.mounts.of(origin)) {
+    match (record.kind(), &scope.issuer(tx, origin)?) {
         (Kind::Token, _) => {
             if let Some((hash, token)) = tokens::find_by_accessor(barrier, tx, id)? {
                 tokens::delete(barrier, tx, &hash, &token)?;

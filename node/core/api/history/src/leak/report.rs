@@ -160,7 +160,7 @@ impl Report {
                 Some(format!("Add serial {id} to the hosts' RevokedKeys, unless it has expired."))
             }
             (Status::Irrevocable, _) => {
-                Some(format!("Stop trusting the issuer of {id}: its mount is disabled."))
+                Some(format!("Stop trusting the issuer of {id}: its mount was erased."))
             }
             _ => (!error.is_empty()).then(|| format!("Revoke {id}: {error}")),
         };

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::mounts::{MountRecord, disabled};
 use conclave_kernel::wall_time::WallTime;
-use conclave_kernel::{Error, ErrorCode, Kernel, Operation};
+use conclave_kernel::{Error, ErrorCode, Kernel, Operation, trash};
 use conclave_mount::Request;
 use serde_json::Value;
 
@@ -30,6 +30,27 @@ impl Scope<'_> {
 
     pub(super) fn path(&self, object: &Object) -> String {
         format!("{}{}", self.prefix, self.mounts.path(object))
+    }
+
+    /// The mount that issued a credential. It may be in the trash, from which the credential would
+    /// return with it. The commit fails if it is purged meanwhile.
+    pub(super) fn issuer(
+        &self,
+        tx: &mut Transaction,
+        origin: &Object,
+    ) -> Result<Option<Arc<MountRecord>>, Error> {
+        let enabled = self.mounts.of(origin);
+        if enabled.is_some() || origin.mount.is_empty() {
+            return Ok(enabled.cloned());
+        }
+        for id in disabled::ids(tx)? {
+            if let Some(mount) = disabled::load(tx, &id)?
+                && mount.accessor == origin.mount
+            {
+                return Ok(trash::has_mount(tx, &id)?.then(|| Arc::new(mount)));
+            }
+        }
+        Ok(None)
     }
 
     /// Sends a POST, or without a body a GET, to an engine. `None` if the path is not found.

@@ -274,3 +274,25 @@ fn a_leaked_batch_token_loses_its_older_leases_and_its_write_in_progress() {
     assert!(!bench.is_valid_token(&leaked) && !bench.has_lease(&lease));
     assert!(bench.is_valid_token(&parent));
 }
+
+#[test]
+fn credentials_are_revoked_inside_the_trash() {
+    let bench = bench();
+    let token = token(&bench);
+    bench.write("sys/config/trash", &json!({"retention": "7d"})).unwrap();
+    let root = json!({"common_name": "root", "key_type": "ec", "ttl": "100h"});
+    bench.write("pki/root/generate/internal", &root).unwrap();
+    bench.write("pki/roles/web", &json!({"allow_any_name": true, "key_type": "ec"})).unwrap();
+    let issued = bench.post_as(&token, "pki/issue/web", &json!({"common_name": "a", "ttl": "1h"}));
+    let serial = parsed(issued.unwrap().data)["serial_number"].take();
+    let (bad, good) = (secret_id(&bench, &token), secret_id(&bench, &bench.root_token));
+    for path in ["sys/mounts/pki", "sys/auth/approle"] {
+        bench.delete(path).unwrap();
+    }
+    assert_eq!(revoke(&bench, json!({"token": token}))["revoked"], 3);
+    for path in ["pki", "auth/approle"] {
+        bench.write(&format!("sys/trash/restore/{path}"), &json!({})).unwrap();
+    }
+    assert!(log_in(&bench, &bad).is_err() && log_in(&bench, &good).is_ok());
+    assert_eq!(bench.keys("pki/certs/revoked/"), [serial.as_str().unwrap()]);
+}

@@ -135,7 +135,7 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("conclave-token-api", &["barrier", "kernel", "mount"]),
-    ("conclave-history", &["barrier", "kernel", "mount"]),
+    ("conclave-history", &["barrier", "kernel", "mfa", "mount"]),
     (
         "conclave-access",
         &["barrier", "history", "kernel", "mount", "policy", "sys-api", "token-api"],

@@ -160,13 +160,15 @@ impl Recorder<'_> {
         let hash = barrier.keyed_hash(HashPurpose::Fingerprint, token.entity_id.as_bytes());
         let count = |path| self.count((&hash, &entity), mount, (path, Action::Use), None);
         count(role.clone());
-        // A batch token has no private data, and no engine runs for an MFA validation.
-        let private =
-            if token.is_batch() { self.seen.login_private } else { &token.login_private[..] };
-        if mount.kind != "approle" || private.is_empty() {
+        if mount.kind != "approle" {
             return None;
         }
-        let accessor = str::from_utf8(private).ok()?;
+        // No engine runs for the second step of an MFA login.
+        let private = match self.seen.mount {
+            Some(_) => self.seen.login_private.to_vec(),
+            None => conclave_mfa::login_private(self.kernel, self.seen.request)?,
+        };
+        let accessor = str::from_utf8(&private).ok().filter(|text| !text.is_empty())?;
         count(format!("{role}/secret-id/{accessor}"));
         let body: serde_json::Value =
             serde_json::from_slice(&self.seen.request.body).unwrap_or_default();

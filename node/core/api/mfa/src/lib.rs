@@ -34,6 +34,7 @@ use conclave_kernel::{Error, Response};
 use requirement::Requirement;
 
 pub use keys::{forget_keys, merge_keys};
+pub use validate::login_private;
 
 /// The routes of `identity/mfa/` and `sys/mfa/validate`.
 pub fn routes() -> Vec<Endpoint> {

@@ -78,6 +78,12 @@ pub(crate) fn challenge(
     Ok(Response { auth, warnings: vec![warning.into()], ..Response::default() })
 }
 
+/// What the auth method keeps with the login of an MFA request ID, even an expired or redeemed one.
+pub(crate) fn login_private(kernel: &Kernel, request_id: &str) -> Option<Vec<u8>> {
+    let decrypted = stateless::decrypt(&kernel.barrier, FORMAT, request_id)?;
+    Some(PendingRecord::decode(decrypted.record.as_slice()).ok()?.token.login_private.to_vec())
+}
+
 pub(crate) struct Pending {
     record: PendingRecord,
     salt: [u8; 32],

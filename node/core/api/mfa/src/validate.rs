@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::request::PassCodes;
-use conclave_kernel::{Error, Response, errors, identity, login, tokens};
+use conclave_kernel::request::{PassCodes, without_body};
+use conclave_kernel::{Error, Kernel, Request, Response, errors, identity, login, tokens};
 use conclave_mount::fields::StringList;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::pending::Pending;
+use crate::pending::{self, Pending};
 use crate::requirement::Requirement;
 
 /// Rechecks the user, policies, entity, alias, mount and enforcements, which may have changed since
@@ -44,6 +44,13 @@ pub(crate) async fn validate(cx: &mut Context<'_>, body: Body) -> Result<Respons
         created.warnings,
         call.now_ms,
     )
+}
+
+/// What the auth method keeps with the login that a request to `sys/mfa/validate` has completed.
+pub fn login_private(kernel: &Kernel, request: &Request) -> Option<Vec<u8>> {
+    let mut validation = without_body(request.operation, "");
+    validation.body = request.body.clone();
+    pending::login_private(kernel, &validation.parse::<Body>().ok()?.mfa_request_id)
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -296,3 +296,35 @@ fn credentials_are_revoked_inside_the_trash() {
     assert!(log_in(&bench, &bad).is_err() && log_in(&bench, &good).is_ok());
     assert_eq!(bench.keys("pki/certs/revoked/"), [serial.as_str().unwrap()]);
 }
+
+#[test]
+fn a_two_step_mfa_login_is_traced_to_its_secret_id() {
+    use conclave_otp::{Algorithm, Totp, decode_key};
+    let bench = bench();
+    let first = log_in(&bench, &secret_id(&bench, &bench.root_token)).unwrap();
+    let method = bench.write("identity/mfa/method/totp", &json!({"issuer": "shop", "qr_size": 0}));
+    let method = method.unwrap()["method_id"].as_str().unwrap().to_owned();
+    let entity = bench.lookup_self(&first).unwrap()["entity_id"].take();
+    let body = json!({"method_id": method, "entity_id": entity});
+    let url = bench.write("identity/mfa/method/totp/admin-generate", &body).unwrap()["url"].take();
+    let key = url.as_str().unwrap().split(['?', '&']).find_map(|it| it.strip_prefix("secret="));
+    let rule = json!({"mfa_method_ids": method, "auth_method_types": "approle"});
+    bench.write("identity/mfa/login-enforcement/all", &rule).unwrap();
+    let algorithm = Algorithm::named("SHA1").unwrap();
+    let totp = Totp { algorithm, digits: 6, period_s: 30, skew: 0 };
+    for kind in ["batch", "service"] {
+        bench.wait_ms(120_000);
+        bench.write(ROLE, &json!({"token_type": kind})).unwrap();
+        let leaked = secret_id(&bench, &bench.root_token)["secret_id"].take();
+        let login = json!({"role_id": "ci", "secret_id": leaked});
+        let pending = parsed(bench.post("auth/approle/login", &login).unwrap().auth);
+        let code = totp.code(&decode_key(key.unwrap()).unwrap(), bench.now_ms() / 30_000);
+        let body = json!({
+            "mfa_request_id": pending["mfa_requirement"]["mfa_request_id"],
+            "mfa_payload": {&method: [code.to_string()]},
+        });
+        let token = client_token(&parsed(bench.post("sys/mfa/validate", &body).unwrap().auth));
+        assert_eq!(revoke(&bench, json!({"secret_id": leaked}))["revoked"], 2, "{kind}");
+        assert!(!bench.is_valid_token(&token) && bench.is_valid_token(&first));
+    }
+}

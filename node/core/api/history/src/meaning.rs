@@ -57,6 +57,9 @@ const USES: &[(&str, &str, &str)] = &[
 /// A GET of this path downloads a backup.
 pub(crate) const SNAPSHOT: &str = "sys/storage/raft/snapshot";
 
+/// A POST to one of these paths restores a backup.
+pub(crate) const RESTORES: [&str; 2] = [SNAPSHOT, "sys/storage/raft/snapshot-force"];
+
 /// Writes below these paths are routine, or are recorded in another way.
 const UNRECORDED: [&str; 10] = [
     "auth/token/create",

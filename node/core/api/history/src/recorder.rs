@@ -48,6 +48,11 @@ impl Recorder<'_> {
         }
         if operation == Operation::Read && seen.pattern == meaning::SNAPSHOT {
             self.count(caller, mount, (path.to_owned(), Action::Export), None);
+        } else if meaning::RESTORES.contains(&seen.pattern)
+            && seen.request.forwarded_from.is_empty()
+        {
+            // A follower and the leader both admit an upload, but only the first counts it.
+            self.count(caller, mount, (path.to_owned(), Action::Write), None);
         }
         let mut credentials = self.issued(mount, path, tx.is_empty());
         credentials.extend(self.token(tx)?);

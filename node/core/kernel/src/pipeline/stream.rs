@@ -18,6 +18,8 @@ use crate::{Error, Kernel, Request, Response, authorization, errors, transaction
 pub struct Admitted {
     revision: u64,
     audit: PendingAudit,
+    /// Runs if the stream succeeds.
+    deferred: Deferred,
 }
 
 impl Admitted {
@@ -36,6 +38,9 @@ impl Admitted {
         request: &Request,
         response: Result<Response, Error>,
     ) -> Result<Response, Error> {
+        if response.is_ok() {
+            self.deferred.run();
+        }
         self.audit.conclude(request, response).await
     }
 }
@@ -43,13 +48,14 @@ impl Admitted {
 /// Authorizes and audits a request to a streaming route.
 pub async fn admit(kernel: &Kernel, request: &Request) -> Result<Admitted, Error> {
     let audit = AuditContext::new(kernel, request);
-    let check = Box::pin(check_stream(kernel, request, &audit));
+    let deferred = Deferred::default();
+    let check = Box::pin(check_stream(kernel, request, &audit, &deferred));
     let admitted = match kernel.ports.within(request.time_limit, check).await {
         Ok(admitted) => admitted,
         Err(Elapsed) => Err(Progress::default().out_of_time()),
     };
     match admitted {
-        Ok(revision) => Ok(Admitted { revision, audit: audit.leave_open() }),
+        Ok(revision) => Ok(Admitted { revision, audit: audit.leave_open(), deferred }),
         Err(error) => {
             let error = audit.refuse(error).await;
             Err(errors::log_internal(&request.id, error))
@@ -71,6 +77,7 @@ async fn check_stream(
     kernel: &Kernel,
     request: &Request,
     audit: &AuditContext<'_>,
+    deferred: &Deferred,
 ) -> Result<u64, Error> {
     let path = CanonicalPath::new(&request.path, request.operation)?;
     limits::check(request)?;
@@ -84,10 +91,13 @@ async fn check_stream(
     }
     let paid = retry::finished(use_count::prepay(kernel, &target, &permit, &tx).await)?;
     paid.ok_or_else(errors::lost_too_many_races)?;
-    let (location, permit, deferred) = (&location, &permit, &Deferred::default());
+    let (location, permit) = (&location, &permit);
     let (unique, computed) = (kernel.ports.random(), &Computed::default());
     let call = Call { request, location, permit, now_ms, unique, computed, audit, deferred };
     call.observe(kernel, &target, &Response::default(), &[], &mut tx)?;
-    deferred.run();
+    // Even a part of a download reveals data. A restore would erase an earlier record of itself.
+    if request.operation.reads() {
+        deferred.run();
+    }
     Ok(tx.view().revision())
 }

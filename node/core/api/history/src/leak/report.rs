@@ -103,6 +103,10 @@ impl Report {
                     "A backup was downloaded: rotate every secret if its unseal keys leaked too.",
                 ),
                 Action::Export => self.by_hand(&path, "Rotate the key: it was exported."),
+                Action::Write if meaning::RESTORES.contains(&path.as_str()) => self.by_hand(
+                    &path,
+                    "A backup was restored: search the audit log for what that has undone.",
+                ),
                 Action::Write => self.by_hand(&path, "Review the change."),
                 Action::Delete => self.by_hand(&path, "Review the deletion."),
                 Action::Read | Action::Use => {}

@@ -328,3 +328,21 @@ fn a_two_step_mfa_login_is_traced_to_its_secret_id() {
         assert!(!bench.is_valid_token(&token) && bench.is_valid_token(&first));
     }
 }
+
+#[test]
+fn a_restore_is_recorded_once_it_has_succeeded() {
+    let bench = bench();
+    let token = token(&bench);
+    let upload = |route: &str, result| {
+        let path = format!("sys/storage/raft/{route}");
+        let request = bench.request_as(Some(&token), Operation::Write, &path, &json!({}));
+        let admitted = finish(bench.core.admit(&request)).unwrap();
+        assert_eq!(history(&bench, "sys/storage/")["entries"], json!([]));
+        drop(finish(admitted.conclude(&request, result)));
+    };
+    upload("snapshot", Err(Error::invalid("the archive is damaged")));
+    upload("snapshot-preview", Ok(conclave_core::Response::empty()));
+    upload("snapshot-force", Ok(conclave_core::Response::empty()));
+    let report = report(&bench, json!({"token": token}));
+    assert!(rows(&report["manual"], "action")[0].starts_with("A backup was restored"));
+}

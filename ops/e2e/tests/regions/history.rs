@@ -45,6 +45,7 @@ fn a_replicas_reads_survive_a_partition_and_its_crash_leaves_a_gap() {
     wait_for(&east, 21, &[]);
 
     // No query collects this read: the replica sends it by itself.
+    east.post("secret/data/app", json!({"data": {"password": "new"}}));
     west.wait_for_status(HISTORY, 200);
     let before = batches(&west);
     west.wait_for_status("secret/data/app", 200);

@@ -1,7 +1,9 @@
 //! The records that a node has not sent yet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_barrier::NamespaceId;
@@ -16,8 +18,17 @@ const BYTES_MAX: usize = 32 << 20;
 /// The memory of a record beyond its encoded size.
 const OVERHEAD_BYTES: usize = 320;
 
+/// With this much pending, about a hundred entries, waiting lets each count more reads.
+const BUSY_BYTES: usize = 64 << 10;
+
+/// With this much pending, the buffer is filling up and cannot wait.
+const FILLING_BYTES: usize = 8 << 20;
+
+/// The most keys that are recognized as repeats. Reaching the limit clears them.
+const RECENT_MAX: usize = 4096;
+
 /// Identifies the requests that one entry counts. It is cheap to compute.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Key {
     pub(crate) token: u128,
     /// Of the response, to notice a new value without parsing it.
@@ -34,11 +45,17 @@ pub(crate) struct Buffer(Arc<Mutex<Pending>>);
 struct Pending {
     namespaces: BTreeMap<NamespaceId, Records>,
     bytes: usize,
+    /// Whether a record does more than repeat a recent read or use.
+    has_news: bool,
+    /// The hashes of recent keys, which outlast their batch.
+    recent: BTreeSet<u64>,
 }
 
 #[derive(Default)]
 struct Records {
-    entries: BTreeMap<Key, Box<(Actor, Entry)>>,
+    /// By token and mount, because an entity has another display name at each auth mount.
+    actors: BTreeMap<(u128, u128), Actor>,
+    entries: BTreeMap<Key, Box<Entry>>,
     credentials: Vec<Credential>,
     bytes: usize,
     /// The records that did not fit.
@@ -52,26 +69,46 @@ impl Buffer {
         namespace: NamespaceId,
         key: Key,
         now_ms: u64,
-        describe: impl FnOnce(&Key) -> (Actor, Access),
+        actor: impl FnOnce() -> Actor,
+        describe: impl FnOnce(&Key) -> Access,
     ) {
         if let Some(records) = self.lock().namespaces.get_mut(&namespace)
             && let Some(known) = records.entries.get_mut(&key)
         {
-            known.1.span.merge(Span::at(now_ms));
+            known.span.merge(Span::at(now_ms));
             return;
         }
-        let (actor, access) = describe(&key);
-        let bytes = actor.encoded_len() + access.encoded_len() + key.path.len();
-        let new = Box::new((actor, Entry { access, span: Span::default() }));
-        if let Some(records) = self.lock().reserve(namespace, bytes, now_ms) {
-            records.entries.entry(key).or_insert(new).1.span.merge(Span::at(now_ms));
+        let new = Box::new(Entry { access: describe(&key), span: Span::default() });
+        let bytes = new.access.encoded_len() + key.path.len();
+        let mut pending = self.lock();
+        pending.note(&key);
+        let id = (key.token, key.mount);
+        let known = pending.namespaces.get(&namespace).and_then(|it| it.actors.get(&id));
+        let actor = known.is_none().then(actor);
+        let bytes = bytes + actor.as_ref().map_or(0, |it| it.encoded_len() + OVERHEAD_BYTES);
+        if let Some(records) = pending.reserve(namespace, bytes, now_ms) {
+            records.actors.extend(actor.map(|actor| (id, actor)));
+            records.entries.entry(key).or_insert(new).span.merge(Span::at(now_ms));
         }
     }
 
     pub(crate) fn add(&self, namespace: NamespaceId, credential: Credential) {
         let (bytes, now_ms) = (credential.encoded_len(), credential.created_ms);
-        if let Some(records) = self.lock().reserve(namespace, bytes, now_ms) {
+        let mut pending = self.lock();
+        pending.has_news = true;
+        if let Some(records) = pending.reserve(namespace, bytes, now_ms) {
             records.credentials.push(credential);
+        }
+    }
+
+    /// The time between batches. Each costs a log entry, which higher counts alone do not justify
+    /// every second.
+    pub(crate) fn interval(&self) -> Duration {
+        let pending = self.lock();
+        match pending.bytes {
+            FILLING_BYTES.. => Duration::ZERO,
+            ..BUSY_BYTES if pending.has_news || pending.bytes == 0 => Duration::from_secs(1),
+            _ => Duration::from_secs(10),
         }
     }
 
@@ -81,13 +118,13 @@ impl Buffer {
 
     /// Empties the buffer. It is synchronous, so that cancelling a flush cannot lose records.
     pub(crate) fn take(&self) -> Vec<Part> {
-        let pending = std::mem::take(&mut *self.lock());
+        let namespaces = self.lock().take();
         let mut parts = Vec::new();
-        for (namespace, records) in pending.namespaces {
+        for (namespace, records) in namespaces {
             let (mut packer, mut span) = (Packer::default(), Span::default());
-            for (actor, entry) in records.entries.into_values().map(|boxed| *boxed) {
+            for (key, entry) in records.entries {
                 span.merge(entry.span);
-                packer.entry(&actor, entry);
+                packer.entry(&records.actors[&(key.token, key.mount)], *entry);
             }
             for credential in records.credentials {
                 span.merge(Span::at(credential.created_ms));
@@ -106,6 +143,22 @@ impl Buffer {
 }
 
 impl Pending {
+    fn take(&mut self) -> BTreeMap<NamespaceId, Records> {
+        (self.bytes, self.has_news) = (0, false);
+        std::mem::take(&mut self.namespaces)
+    }
+
+    /// Notes whether a new entry is a repeat, while that can affect the interval.
+    fn note(&mut self, key: &Key) {
+        if self.bytes < BUSY_BYTES {
+            if self.recent.len() >= RECENT_MAX {
+                self.recent.clear();
+            }
+            let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(key);
+            self.has_news |= key.action.is_change() || self.recent.insert(hash);
+        }
+    }
+
     /// Makes room for a record, or counts it as dropped.
     fn reserve(&mut self, id: NamespaceId, bytes: usize, now_ms: u64) -> Option<&mut Records> {
         let (records, bytes) = (self.namespaces.entry(id).or_default(), bytes + OVERHEAD_BYTES);

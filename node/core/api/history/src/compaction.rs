@@ -4,7 +4,6 @@
 //! deletes whatever an interrupted compaction left behind.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
@@ -165,7 +164,9 @@ fn drain_inbox(tx: &mut Transaction) -> Result<(), Error> {
 /// The sum of some segments.
 #[derive(Default)]
 struct Table {
-    entries: BTreeMap<(Arc<Actor>, Access), Span>,
+    /// Entries refer to their actor by a number, which is cheaper to compare.
+    actors: BTreeMap<Actor, usize>,
+    entries: BTreeMap<(usize, Access), Span>,
     credentials: Vec<Credential>,
     last_uses: BTreeMap<Object, u64>,
 }
@@ -173,9 +174,10 @@ struct Table {
 impl Table {
     fn add(&mut self, segment: Segment) {
         for activity in segment.activities {
-            let actor = Arc::new(activity.actor);
+            let next = self.actors.len();
+            let actor = *self.actors.entry(activity.actor).or_insert(next);
             for Entry { access, span } in activity.entries {
-                self.entries.entry((actor.clone(), access)).or_default().merge(span);
+                self.entries.entry((actor, access)).or_default().merge(span);
             }
         }
         self.credentials.extend(segment.credentials);
@@ -184,13 +186,18 @@ impl Table {
 
     /// Encodes the newest records that fit. A quarter of the space is reserved for last uses.
     async fn pack(mut self, expired_ms: u64, bytes_max: u64, evicted: &mut Evicted) -> Vec<Bytes> {
-        let [uses_ms, changes_ms, credentials_ms] = cutoffs(self.sizes().await, bytes_max / 4 * 3);
+        let mut actors = vec![Actor::default(); self.actors.len()];
+        for (actor, number) in std::mem::take(&mut self.actors) {
+            actors[number] = actor;
+        }
+        let [uses_ms, changes_ms, credentials_ms] =
+            cutoffs(self.sizes(&actors).await, bytes_max / 4 * 3);
         let is_kept = |ms: u64, cutoff_ms: u64| ms >= expired_ms && ms > cutoff_ms;
         let mut packer = Packer::default();
         for (index, ((actor, access), span)) in self.entries.into_iter().enumerate() {
             let is_change = access.action().is_change();
             if is_kept(span.last_ms, if is_change { changes_ms } else { uses_ms }) {
-                packer.entry(&actor, Entry { access, span });
+                packer.entry(&actors[actor], Entry { access, span });
             } else if !is_change {
                 let last_ms = self.last_uses.entry(access.object).or_default();
                 *last_ms = span.last_ms.max(*last_ms);
@@ -221,17 +228,17 @@ impl Table {
     }
 
     /// The sizes of uses, changes and credentials. An actor lasts as long as its newest entry.
-    async fn sizes(&self) -> [Sizes; 3] {
+    async fn sizes(&self, actors: &[Actor]) -> [Sizes; 3] {
         let mut sizes: [Sizes; 3] = Default::default();
-        let mut actors: [Option<(&Arc<Actor>, usize)>; 2] = [None; 2];
+        let mut previous: [Option<(&usize, usize)>; 2] = [None; 2];
         for (index, ((actor, access), span)) in self.entries.iter().enumerate() {
             let class = usize::from(access.action().is_change());
             let sizes = &mut sizes[class];
-            match actors[class].filter(|(last, _)| *last == actor) {
+            match previous[class].filter(|(last, _)| *last == actor) {
                 Some((_, at)) => sizes[at].0 = sizes[at].0.max(span.last_ms),
                 None => {
-                    actors[class] = Some((actor, sizes.len()));
-                    sizes.push((span.last_ms, size(&**actor)));
+                    previous[class] = Some((actor, sizes.len()));
+                    sizes.push((span.last_ms, size(&actors[*actor])));
                 }
             }
             sizes.push((span.last_ms, size(access) + size(span)));

@@ -111,7 +111,7 @@ impl History {
         };
         let is_last = flush == Flush::Last;
         let announces = (is_recording && outbox.epoch != epoch) || (is_last && outbox.sequence > 0);
-        let is_early = outbox.tried.is_some_and(|tried| now < tried + interval(bytes));
+        let is_early = outbox.tried.is_some_and(|tried| now < tried + self.buffer.interval());
         let has_news = announces || bytes > 0;
         if (flush == Flush::IfDue && is_early) || (!has_news && outbox.batches.is_empty()) {
             return Ok(());
@@ -318,18 +318,6 @@ fn namespace_of(part: &Part) -> Result<NamespaceId, Error> {
 
 fn malformed() -> Error {
     Error::invalid("a batch of access history cannot be read; upgrade this node")
-}
-
-/// The time between batches. With hundreds of entries, waiting lets each count more reads. A buffer
-/// that is filling up cannot wait.
-fn interval(pending_bytes: usize) -> Duration {
-    const BUSY: usize = 64 << 10;
-    const FILLING: usize = 8 << 20;
-    match pending_bytes {
-        ..BUSY => Duration::from_secs(1),
-        BUSY..FILLING => Duration::from_secs(10),
-        FILLING.. => Duration::ZERO,
-    }
 }
 
 /// The most namespaces in one batch.

@@ -100,7 +100,9 @@ pub(crate) struct Object {
     pub(crate) mount_path: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, prost::Enumeration)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, prost::Enumeration,
+)]
 #[serde(rename_all = "snake_case")]
 #[repr(i32)]
 pub(crate) enum Action {

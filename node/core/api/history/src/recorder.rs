@@ -81,16 +81,17 @@ impl Recorder<'_> {
         };
         let (hash, token, mount) = (*hash, token.clone(), mount.clone());
         let barrier = self.kernel.barrier.clone();
+        let actor = move || Actor::new(&hash, &token);
         let describe = move |key: &Key| {
             let read = secret.map(|(format, data)| fingerprint::of(&barrier, format, &data));
             let (version, fields) = read.unwrap_or_default();
             let fingerprints = fields.iter().take(FIELDS_MAX).map(|field| field.1).collect();
             let (object, action) = (object(&mount, &key.path), action as i32);
-            (Actor::new(&hash, &token), Access { object, action, version, fingerprints })
+            Access { object, action, version, fingerprints }
         };
         let (buffer, namespace, now_ms) =
             (self.buffer.clone(), self.seen.namespace, self.seen.now_ms);
-        self.seen.defer(move || buffer.count(namespace, key, now_ms, describe));
+        self.seen.defer(move || buffer.count(namespace, key, now_ms, actor, describe));
     }
 
     /// The lease, secret ID or certificate that an engine has issued to a token.

@@ -179,3 +179,19 @@ fn the_history_is_encrypted_and_survives_a_rotation_of_the_name_keys() {
     assert_eq!(bench.read("sys/rotate/names").unwrap()["in_progress"], false);
     assert_eq!(history(&bench, "secret")["entries"], before);
 }
+
+#[test]
+fn a_first_read_is_sent_within_a_second_and_a_repeat_within_ten() {
+    let bench = bench();
+    let is_sent = |name: &str, after_ms| {
+        bench.get(&format!("secret/data/{name}")).unwrap();
+        bench.wait_ms(after_ms);
+        let commits = bench.commits();
+        flush(&bench, &bench.core, "local", Flush::IfDue).unwrap();
+        bench.commits() > commits
+    };
+    let reads = [("a", 1000), ("a", 1000), ("b", 1000), ("b", 9000), ("a", 1000)];
+    assert_eq!(reads.map(|(name, ms)| is_sent(name, ms)), [true, false, true, false, true]);
+    let entries = history(&bench, "secret")["entries"].take();
+    assert_eq!(rows(&entries, "path count"), ["secret/a 3", "secret/b 2"]);
+}

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::mounts::disabled;
 use conclave_kernel::transaction::{ROWS_MAX, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors};
 use futures::lock::Mutex;
@@ -14,10 +15,13 @@ use prost::Message;
 
 use crate::config::{Config, DAY_MS};
 use crate::journal::{self, BASE, Evicted, Head, INBOX, JOURNAL, Segments, yield_now};
+use crate::meaning;
 use crate::record::{
-    Access, Actor, Credential, Entry, LastUse, Object, Packer, SEGMENT_BYTES, Segment, Span,
+    Access, Action, Actor, Credential, Entry, LastUse, Object, Packer, SEGMENT_BYTES, Segment, Span,
 };
 
+/// The feature level from which every leader keeps last writes.
+const LAST_WRITES_LEVEL: u32 = 5;
 /// A smaller journal is compacted only once a day.
 const JOURNAL_BYTES_MIN: u64 = 1 << 20;
 /// A record's tag and length in its segment.
@@ -63,7 +67,7 @@ impl Compaction<'_> {
         config: Config,
         now_ms: u64,
     ) -> Result<(), Error> {
-        let mut table = Table::default();
+        let mut table = Table { unversioned: self.unversioned_mounts()?, ..Table::default() };
         segments.visit(|segment| table.add(segment)).await?;
         drop(segments);
         let mut new = Head {
@@ -73,6 +77,9 @@ impl Compaction<'_> {
             expired_ms: old.expired_ms.max(now_ms.saturating_sub(config.retention_ms)),
             ..old
         };
+        if self.kernel.operator.feature_level() >= LAST_WRITES_LEVEL {
+            new.evicted.last_writes_ms = Some(old.lost_writes_ms());
+        }
         let base = table.pack(new.expired_ms, config.bytes_max, &mut new.evicted).await;
         new.base_rows = base.len() as u64;
         new.base_bytes = base.iter().map(|segment| segment.len() as u64).sum();
@@ -91,6 +98,17 @@ impl Compaction<'_> {
             Head { journal_end: current.journal_end, journal_bytes, ..new }.store(tx)
         })
         .await
+    }
+
+    /// The accessors of the KV version 1 mounts, including those in the trash.
+    fn unversioned_mounts(&self) -> Result<BTreeSet<String>, Error> {
+        let tx = &mut self.begin()?;
+        let mut mounts = Vec::from_iter(self.kernel.mounts.at(tx)?.listed().cloned());
+        for id in disabled::ids(tx)? {
+            mounts.extend(disabled::load(tx, &id)?);
+        }
+        mounts.retain(|mount| meaning::is_kv(mount) && !meaning::is_versioned(mount));
+        Ok(mounts.into_iter().map(|mount| mount.accessor).collect())
     }
 
     /// Deletes the segments that are not current.
@@ -168,7 +186,10 @@ struct Table {
     actors: BTreeMap<Actor, usize>,
     entries: BTreeMap<(usize, Access), Span>,
     credentials: Vec<Credential>,
-    last_uses: BTreeMap<Object, u64>,
+    /// The last uses, and the last writes.
+    last: [BTreeMap<Object, u64>; 2],
+    /// The mounts whose last writes are kept.
+    unversioned: BTreeSet<String>,
 }
 
 impl Table {
@@ -181,10 +202,12 @@ impl Table {
             }
         }
         self.credentials.extend(segment.credentials);
-        self.last_uses.extend(segment.last_uses.into_iter().map(|it| (it.object, it.last_ms)));
+        for (times, list) in self.last.iter_mut().zip([segment.last_uses, segment.last_writes]) {
+            times.extend(list.into_iter().map(|it| (it.object, it.last_ms)));
+        }
     }
 
-    /// Encodes the newest records that fit. A quarter of the space is reserved for last uses.
+    /// Encodes the newest records that fit. A quarter of the space is for last uses and writes.
     async fn pack(mut self, expired_ms: u64, bytes_max: u64, evicted: &mut Evicted) -> Vec<Bytes> {
         let mut actors = vec![Actor::default(); self.actors.len()];
         for (actor, number) in std::mem::take(&mut self.actors) {
@@ -198,8 +221,8 @@ impl Table {
             let is_change = access.action().is_change();
             if is_kept(span.last_ms, if is_change { changes_ms } else { uses_ms }) {
                 packer.entry(&actors[actor], Entry { access, span });
-            } else if !is_change {
-                let last_ms = self.last_uses.entry(access.object).or_default();
+            } else if access.action() != Action::Delete {
+                let last_ms = self.last[usize::from(is_change)].entry(access.object).or_default();
                 *last_ms = span.last_ms.max(*last_ms);
             }
             step(index).await;
@@ -210,19 +233,15 @@ impl Table {
             }
             step(index).await;
         }
-        let last_uses = self.last_uses.into_iter();
-        let last_uses =
-            Vec::from_iter(last_uses.map(|(object, last_ms)| LastUse { object, last_ms }));
-        let sizes = last_uses.iter().map(|it| (it.last_ms, size(it))).collect();
-        let [last_uses_ms] = cutoffs([sizes], bytes_max / 4);
-        for last_use in last_uses.into_iter().filter(|it| it.last_ms > last_uses_ms) {
-            packer.last_use(last_use);
-        }
+        let keeps_writes = evicted.last_writes_ms.is_some();
+        self.last[1].retain(|object, _| keeps_writes && self.unversioned.contains(&object.mount));
+        let [last_uses_ms, last_writes_ms] = pack_last(self.last, bytes_max / 4, &mut packer);
         *evicted = Evicted {
             uses_ms: evicted.uses_ms.max(uses_ms),
             changes_ms: evicted.changes_ms.max(changes_ms),
             credentials_ms: evicted.credentials_ms.max(credentials_ms),
             last_uses_ms: evicted.last_uses_ms.max(last_uses_ms),
+            last_writes_ms: evicted.last_writes_ms.map(|ms| ms.max(last_writes_ms)),
         };
         packer.finish()
     }
@@ -247,6 +266,20 @@ impl Table {
         sizes[2] = self.credentials.iter().map(|it| (it.created_ms, size(it))).collect();
         sizes
     }
+}
+
+/// Packs the newest last uses and last writes that fit, and returns their cutoffs.
+fn pack_last(last: [BTreeMap<Object, u64>; 2], bytes_max: u64, packer: &mut Packer) -> [u64; 2] {
+    let record = |(object, last_ms)| LastUse { object, last_ms };
+    let last = last.map(|times| Vec::from_iter(times.into_iter().map(record)));
+    let sizes = last.each_ref().map(|list| list.iter().map(|it| (it.last_ms, size(it))).collect());
+    let cutoffs = cutoffs(sizes, bytes_max);
+    for (class, list) in last.into_iter().enumerate() {
+        for record in list.into_iter().filter(|it| it.last_ms > cutoffs[class]) {
+            packer.last_use(record, class == 1);
+        }
+    }
+    cutoffs
 }
 
 /// The time and size of each record of a class.

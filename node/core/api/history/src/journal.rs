@@ -67,6 +67,9 @@ pub(crate) struct Evicted {
     pub(crate) credentials_ms: u64,
     #[prost(uint64, tag = "4")]
     pub(crate) last_uses_ms: u64,
+    /// `None` until compactions keep last writes.
+    #[prost(uint64, optional, tag = "5")]
+    pub(crate) last_writes_ms: Option<u64>,
 }
 
 impl Head {
@@ -86,6 +89,11 @@ impl Head {
         tx.put(&journal_row(self.journal_end), segment).map_err(errors::from_barrier)?;
         self.journal_end += 1;
         self.store(tx)
+    }
+
+    /// The time up to which a KV version 1 secret's last write may have been removed.
+    pub(crate) fn lost_writes_ms(&self) -> u64 {
+        self.evicted.last_writes_ms.unwrap_or(self.expired_ms.max(self.evicted.changes_ms))
     }
 
     pub(crate) fn base(&self) -> Vec<Path> {
@@ -189,12 +197,20 @@ mod tests {
             journal_bytes: 6,
             compacted_ms: 7,
             expired_ms: 8,
-            evicted: Evicted { uses_ms: 1, changes_ms: 2, credentials_ms: 3, last_uses_ms: 4 },
+            evicted: Evicted {
+                uses_ms: 1,
+                changes_ms: 2,
+                credentials_ms: 3,
+                last_uses_ms: 4,
+                last_writes_ms: None,
+            },
         };
         assert_eq!(
             hex::encode(head.encode_to_vec()),
             "090a0000000000000010011803200428053006380740084a080801100218032004"
         );
+        let evicted = Evicted { last_writes_ms: Some(0), ..Evicted::default() };
+        assert_eq!(hex::encode(evicted.encode_to_vec()), "2800");
         assert_eq!(head.rows(), [path(&["base", "a.0"]), path(&["journal", "4"])]);
     }
 }

@@ -13,14 +13,15 @@ use serde_json::json;
 use crate::config::{FEATURE, FEATURE_LEVEL};
 use crate::coverage::Window;
 use crate::query::{self, Page, Selection};
-use crate::record::{Action, Object};
+use crate::record::{Action, Object, Span};
 use crate::snapshot::{Mounts, Reader};
 
 /// The last uses in one namespace.
 pub struct LastUses {
     /// The objects have no mount path.
     times: BTreeMap<Object, u64>,
-    first_writes: BTreeMap<Object, u64>,
+    writes: BTreeMap<Object, Span>,
+    writes_since_ms: u64,
     since_ms: Option<u64>,
     window: Window,
     mounts: Mounts,
@@ -35,13 +36,15 @@ impl LastUses {
         let reader = Reader::open(kernel).await?;
         let mut snapshot = reader.load(namespace).await?;
         let mut times = BTreeMap::<Object, u64>::new();
-        let mut first_writes = BTreeMap::<Object, u64>::new();
+        let mut writes = BTreeMap::<Object, Span>::new();
         let visit = snapshot.segments.visit(|segment| {
             let entries = segment.activities.iter().flat_map(|activity| &activity.entries);
-            for write in entries.filter(|entry| entry.access.action() == Action::Write) {
-                let object = Object { mount_path: String::new(), ..write.access.object.clone() };
-                let first_ms = first_writes.entry(object).or_insert(u64::MAX);
-                *first_ms = write.span.first_ms.min(*first_ms);
+            let recent = entries.filter(|entry| entry.access.action() == Action::Write);
+            let recent = recent.map(|entry| (entry.access.object.clone(), entry.span));
+            let older = segment.last_writes.into_iter().map(|it| (it.object, Span::at(it.last_ms)));
+            for (object, span) in recent.chain(older) {
+                let object = Object { mount_path: String::new(), ..object };
+                writes.entry(object).or_default().merge(span);
             }
             let entries = segment.activities.into_iter().flat_map(|activity| activity.entries);
             let uses = entries.filter(|entry| !entry.access.action().is_change());
@@ -58,7 +61,8 @@ impl LastUses {
         let evicted_ms = snapshot.head.evicted.last_uses_ms;
         Ok(Self {
             times,
-            first_writes,
+            writes,
+            writes_since_ms: snapshot.head.lost_writes_ms().max(snapshot.started_ms.unwrap_or(0)),
             since_ms: snapshot.started_ms.map(|ms| ms.max(evicted_ms)),
             window: snapshot.window(0, evicted_ms),
             mounts: snapshot.mounts,
@@ -68,14 +72,24 @@ impl LastUses {
     /// The cluster time of an object's last use. `path` is relative to the mount: a KV secret's
     /// name, or the path that manages the object, such as `roles/web`.
     pub fn get(&self, mount_accessor: &str, path: &str) -> Option<u64> {
-        let (mount, path) = (mount_accessor.to_owned(), path.to_owned());
-        self.times.get(&Object { path, mount, mount_path: String::new() }).copied()
+        self.times.get(&key(mount_accessor, path)).copied()
     }
 
     /// The cluster time of the earliest write to an object that the history still has.
     pub fn first_write(&self, mount_accessor: &str, path: &str) -> Option<u64> {
-        let (mount, path) = (mount_accessor.to_owned(), path.to_owned());
-        self.first_writes.get(&Object { path, mount, mount_path: String::new() }).copied()
+        self.writes.get(&key(mount_accessor, path)).map(|span| span.first_ms)
+    }
+
+    /// The cluster time of the last write to a KV version 1 secret; `None` if that was before
+    /// [`Self::writes_since_ms`].
+    pub fn last_write(&self, mount_accessor: &str, path: &str) -> Option<u64> {
+        let span = self.writes.get(&key(mount_accessor, path))?;
+        (span.last_ms >= self.writes_since_ms).then_some(span.last_ms)
+    }
+
+    /// The cluster time since which the writes to KV version 1 secrets are known.
+    pub fn writes_since_ms(&self) -> u64 {
+        self.writes_since_ms
     }
 
     /// The cluster time since which uses are known; `None` if the cluster is not recording.
@@ -87,6 +101,10 @@ impl LastUses {
     pub fn window(&self) -> &Window {
         &self.window
     }
+}
+
+fn key(mount_accessor: &str, path: &str) -> Object {
+    Object { path: path.to_owned(), mount: mount_accessor.to_owned(), mount_path: String::new() }
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -19,6 +19,9 @@ pub(crate) struct Segment {
     pub(crate) credentials: Vec<Credential>,
     #[prost(message, repeated, tag = "3")]
     pub(crate) last_uses: Vec<LastUse>,
+    /// Of KV version 1 secrets, which store no time themselves.
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) last_writes: Vec<LastUse>,
 }
 
 /// The accesses of one token.
@@ -256,9 +259,10 @@ impl Packer {
         self.grow(bytes);
     }
 
-    pub(crate) fn last_use(&mut self, last_use: LastUse) {
+    pub(crate) fn last_use(&mut self, last_use: LastUse, is_write: bool) {
         let bytes = last_use.encoded_len();
-        self.open.last_uses.push(last_use);
+        let list = if is_write { &mut self.open.last_writes } else { &mut self.open.last_uses };
+        list.push(last_use);
         self.grow(bytes);
     }
 
@@ -351,11 +355,14 @@ mod tests {
             activities: vec![Activity::default()],
             credentials: vec![credential],
             last_uses: vec![LastUse { object: Object::default(), last_ms: 7 }],
+            last_writes: Vec::new(),
         };
         assert_eq!(
             hex::encode(segment.encode_to_vec()),
             "0a020a00121f08041201691a01012200280230033a00420222004a016550015a01046201631a040a001007"
         );
+        let segment = Segment { last_writes: segment.last_uses, ..Segment::default() };
+        assert_eq!(hex::encode(segment.encode_to_vec()), "22040a001007");
         let parts = vec![Part { namespace: vec![1], segment: "s".into(), span: Span::default() }];
         let batch = Batch { run: 1, sequence: 2, complete_ms: 3, is_last: true, parts };
         assert_eq!(

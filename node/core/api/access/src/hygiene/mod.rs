@@ -75,11 +75,13 @@ impl Report {
         reader: &mut Reader<'_>,
         held: BTreeSet<String>,
     ) -> Result<(), Error> {
-        if self.page.wants(UNREAD_SECRET) || self.page.wants(UNUSED_ROLE) {
+        let table = reader.kernel.mounts.at(&mut reader.tx)?;
+        let needs_writes =
+            self.page.wants(OLD_SECRET) && table.listed().any(mounts::needs_write_times);
+        if needs_writes || self.page.wants(UNREAD_SECRET) || self.page.wants(UNUSED_ROLE) {
             let (kernel, namespace) = (reader.kernel, reader.tx.namespace());
             self.set_uses(LastUses::load(kernel, namespace).await?);
         }
-        let table = reader.kernel.mounts.at(&mut reader.tx)?;
         for mount in Vec::from_iter(table.mounts()) {
             self.check_mount(reader, mount).await?;
         }

@@ -1,5 +1,6 @@
 //! The findings about a mount's secrets, roles and certificates.
 
+use conclave_history::LastUses;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::{Error, Operation, errors, rows};
 use conclave_mount::parse_duration;
@@ -38,6 +39,7 @@ impl Report {
             reader.kernel.engines.of(mount)?.serves_versioned_secrets(&mount.options);
         let mut names =
             Keys::of(reader, mount, Operation::Scan, if has_versions { "metadata/" } else { "" });
+        let max_age_ms = if has_versions { None } else { self.unversioned_max_age(mount) };
         while let Some(name) = names.next(reader).await? {
             let mut created_ms = None;
             if has_versions {
@@ -45,10 +47,45 @@ impl Report {
                 let Some(written_ms) = written_ms(&metadata, reader.now_ms) else { continue };
                 self.check_age(mount, &name, &metadata, written_ms)?;
                 created_ms = time_ms(&metadata["created_time"]);
+            } else if let Some(max_age_ms) = max_age_ms {
+                self.check_unversioned_age(mount, &name, max_age_ms)?;
             }
             self.check_use(UNREAD_SECRET, mount, &name, created_ms)?;
         }
         Ok(())
+    }
+
+    /// A version 1 secret stores no time, so this warns if the history is too short for the limit.
+    fn unversioned_max_age(&mut self, mount: &MountRecord) -> Option<u64> {
+        let max_ms = max_age_ms(mount).filter(|_| self.page.wants(OLD_SECRET))?;
+        let (path, since_ms) = (&mount.path, self.uses.as_ref().map(LastUses::writes_since_ms));
+        match since_ms {
+            None => self.warn(format!("the max_age of {path} needs the access history")),
+            Some(ms) if self.wall.cluster_ms.saturating_sub(ms) <= max_ms => self.warn(format!(
+                "secrets in {path} that were last written before {} have an unknown age",
+                self.wall.format(ms)
+            )),
+            Some(_) => {}
+        }
+        Some(max_ms)
+    }
+
+    fn check_unversioned_age(
+        &mut self,
+        mount: &MountRecord,
+        name: &str,
+        max_ms: u64,
+    ) -> Result<(), Error> {
+        let Some(uses) = &self.uses else { return Ok(()) };
+        if let Some(written_ms) = uses.last_write(&mount.accessor, name) {
+            return self.check_age(mount, name, &Value::Null, written_ms);
+        }
+        let since_ms = uses.writes_since_ms();
+        if self.wall.cluster_ms.saturating_sub(since_ms) <= max_ms {
+            return Ok(());
+        }
+        let detail = format!("no recorded write since {}", self.wall.format(since_ms));
+        self.add(OLD_SECRET, &format!("{}{name}", mount.path), None, &detail)
     }
 
     fn check_age(
@@ -169,6 +206,16 @@ impl Report {
             }
         }
     }
+}
+
+/// Whether the ages of a mount's secrets come from the access history.
+pub(super) fn needs_write_times(mount: &MountRecord) -> bool {
+    let is_unversioned = mount.options.get("version").is_none_or(|version| version != "2");
+    mount.kind == "kv" && is_unversioned && max_age_ms(mount).is_some()
+}
+
+fn max_age_ms(mount: &MountRecord) -> Option<u64> {
+    parse_duration(mount.options.get(MAX_AGE)?).filter(|ms| *ms > 0)
 }
 
 /// When a secret's current version was written; `None` if it is deleted or destroyed.

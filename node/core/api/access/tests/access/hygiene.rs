@@ -54,9 +54,6 @@ fn a_secrets_maximum_age_overrides_that_of_its_mount() {
     let options = |max_age| json!({"type": "kv", "options": {"max_age": max_age}});
     assert_invalid(bench.write("sys/mounts/secret/tune", &options("soon")));
     bench.write("sys/mounts/secret/tune", &options("30d")).unwrap();
-    assert!(
-        bench.post("sys/mounts/old", &options("30d")).unwrap().warnings[0].contains("no effect")
-    );
     for (name, max_age) in [("exempt", "0"), ("short", "1d"), ("typo", "1 day")] {
         bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
         bench
@@ -72,6 +69,36 @@ fn a_secrets_maximum_age_overrides_that_of_its_mount() {
     bench.write("secret/data/short", &json!({"data": {}})).unwrap();
     bench.write("secret/metadata/app", &json!({"max_versions": 3})).unwrap();
     assert_eq!(findings(&bench, "old_secret"), ["secret/app", "secret/typo"]);
+}
+
+#[test]
+fn a_version_1_secret_has_an_age_beyond_the_historys_retention() {
+    let bench = bench();
+    let mount = json!({"type": "kv", "options": {"max_age": "200d"}});
+    let mounted = bench.post("sys/mounts/old", &mount).unwrap();
+    let write = |path| bench.write(path, &json!({"a": 1})).unwrap();
+    let warnings = || {
+        bench.post("sys/access/hygiene", &json!({"kinds": "old_secret"})).unwrap().warnings.concat()
+    };
+    let old_after = |days: u64| {
+        for wait_s in [0, days * DAY_S] {
+            findings(&bench, "old_secret");
+            bench.wait_ms(wait_s * 1000);
+            finish(bench.core.history().maintain(&["local".to_owned()])).unwrap();
+        }
+        findings(&bench, "old_secret")
+    };
+    write("old/before");
+    assert!(warnings().contains("needs the access history"));
+    bench.core.history().start();
+    assert!(warnings().contains("unknown age"));
+    write("old/rotated");
+    assert_eq!(old_after(100), [""; 0]);
+    write("old/rotated");
+    assert_eq!(old_after(150), ["old/before"]);
+    assert_eq!(old_after(40), ["old/before"]);
+    assert_eq!(old_after(20), ["old/before", "old/rotated"]);
+    assert_eq!(warnings() + mounted.warnings.concat().as_str(), "");
 }
 
 #[test]

@@ -45,9 +45,10 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         times.sort();
         let (response, slowest_read) = beside_reads(target.api(), review);
         println!(
-            "{name}: median {:.0?}, maximum {:.0?}, CPU {cpu_s:.2} s, slowest read meanwhile {slowest_read:.0?}, found {}",
-            times[ROUNDS / 2],
-            times[ROUNDS - 1],
+            "{name}: median {} ms, maximum {} ms, CPU {cpu_s:.2} s, slowest read meanwhile {} ms, found {}",
+            times[ROUNDS / 2].as_millis(),
+            times[ROUNDS - 1].as_millis(),
+            slowest_read.as_millis(),
             response["data"]["counts"]
         );
     }

@@ -162,7 +162,8 @@ impl<'d> Holders<'d> {
     async fn next_entity(&mut self, reader: &mut Reader<'_>) -> Result<Option<Subject>, Error> {
         while let Some(mut record) = self.entities.next::<EntityRecord>(reader).await? {
             let mut ids = std::mem::take(&mut record.merged_ids);
-            if let Some(entity) = self.directory.entity(record)
+            if self.may_hold(&record)
+                && let Some(entity) = self.directory.entity(record)
                 && !entity.policies.is_disjoint(&self.policies)
             {
                 ids.push(entity.id.clone());
@@ -172,6 +173,13 @@ impl<'d> Holders<'d> {
             }
         }
         Ok(None)
+    }
+
+    /// Rejects most entities before a subject is built for them.
+    fn may_hold(&self, entity: &EntityRecord) -> bool {
+        self.policies.contains(DEFAULT_POLICY)
+            || self.directory.memberships.contains_key(&entity.id)
+            || assignable(entity.policies.clone()).iter().any(|name| self.policies.contains(name))
     }
 
     async fn next_token(&mut self, reader: &mut Reader<'_>) -> Result<Option<Subject>, Error> {

@@ -78,6 +78,11 @@ fn a_new_leader_rotates_and_revokes_accounts() {
     assert!(works(&first) && leased.iter().all(works));
 
     api.post("ldap/static-role/team/app", json!({"rotation_period": 5}));
+    // The trash keeps the roles, and the rotation's schedule.
+    for path in ["ldap/static-role/team/app", "ldap/role/dev"] {
+        api.ok("DELETE", path, Value::Null);
+        api.post(&format!("sys/trash/restore/{path}"), json!({}));
+    }
     cluster.kill_leader();
     wait_for("a scheduled rotation", || (!works(&first)).then_some(()));
     let api = cluster.api();

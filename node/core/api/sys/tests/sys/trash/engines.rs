@@ -102,6 +102,52 @@ fn an_engine_without_hooks_gets_its_objects_back_and_overwrites_none() {
 }
 
 #[test]
+fn the_roles_of_auth_methods_without_hooks_return_alone_and_with_their_mount() {
+    let jwt = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": "ci"});
+    let aws = json!({"auth_type": "ec2", "bound_account_id": "123456789012"});
+    let gcp = json!({"type": "iam", "bound_service_accounts": "ci@shop.iam.gserviceaccount.com"});
+    let pod = json!({"bound_service_account_names": "ci", "bound_service_account_namespaces": "a"});
+    for (engine, kind, path, role) in [
+        (conclave_jwt::jwt(), "jwt", "role/CI", jwt),
+        (conclave_ldap::auth(), "ldap", "groups/Ops/Berlin", json!({"policies": "ops"})),
+        (conclave_ldap::auth(), "ldap", "users/Ada", json!({"groups": "ops"})),
+        (conclave_aws::auth(), "aws", "role/CI", aws),
+        (conclave_azure::auth(), "azure", "role/CI", json!({"bound_group_ids": "ops"})),
+        (conclave_gcp::auth(), "gcp", "role/CI", gcp),
+        (conclave_kubernetes::auth(), "kubernetes", "role/CI", pod),
+    ] {
+        let (bench, path) = (bench().with_engine(Arc::new(engine)), format!("auth/m/{path}"));
+        post(&bench, "sys/auth/m", json!({"type": kind}));
+        post(&bench, &path, role);
+        let before = bench.read(&path).unwrap();
+        bench.delete(&path).unwrap();
+        restore(&bench, &path).expect(kind);
+        bench.delete(&path).unwrap();
+        bench.delete("sys/auth/m").unwrap();
+        assert_eq!(restore(&bench, "auth/m").unwrap()["contents_restored"], 1, "{kind}");
+        assert_eq!(bench.read(&path).unwrap(), before, "{kind}");
+    }
+}
+
+#[test]
+fn the_roles_and_configurations_of_cloud_engines_return_with_their_mount() {
+    let aws = json!({"credential_type": "assumed_role",
+        "role_arns": "arn:aws:iam::123456789012:role/deploy"});
+    let azure = json!({"subscription_id": "s", "tenant_id": "t", "client_id": "c",
+        "client_secret": "secret"});
+    let pod = json!({"allowed_kubernetes_namespaces": "a", "service_account_name": "ci"});
+    for (engine, kind, path, object) in [
+        (conclave_aws::engine(), "aws", "m/roles/Deploy", aws),
+        (conclave_azure::engine(), "azure", "m/config", azure),
+        (conclave_kubernetes::engine(), "kubernetes", "m/roles/Deploy", pod),
+    ] {
+        let bench = mounted(engine, kind);
+        post(&bench, path, object);
+        destroy_and_restore(&bench, &[path]);
+    }
+}
+
+#[test]
 fn a_deletion_that_plans_a_job_or_empties_the_cubbyhole_is_final() {
     async fn create(mut cx: Context<'_>) -> Result<(), Error> {
         cx.schedule(&cx.request.path, Duration::from_secs(WEEK_S))?;

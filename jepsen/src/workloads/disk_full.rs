@@ -124,7 +124,7 @@ async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     }
     let root = cluster.http(1)?;
     root.post(NAMESPACE, &json!({})).await?.check(&[507], "a namespace without space")?;
-    root.delete("secret/metadata/to-delete").await?.check(&[204], "a delete without space")?;
+    root.delete("secret/metadata/to-delete").await?.check(&[200], "a delete without space")?;
     for node in 0..3 {
         set_full(cluster, node, false)?;
     }

@@ -223,6 +223,12 @@ export const metadataBadges = (metadata) =>
     Object.entries(metadata ?? {}).map(([key, value]) => badge(`${key}: ${value}`, "long")),
   );
 
+/** Ends a deletion, which warns if it missed the trash. @type {(response: {warnings?: string[] | null}, link?: string) => Promise<void>} */
+export async function deleted(response, link) {
+  if (response.warnings?.length) await dialog("Deleted", () => warnings(response));
+  go(link);
+}
+
 /** Ends a successful change: shows the server's warnings, then opens `link`. @type {(response: {warnings?: string[] | null}, link?: string, message?: string) => Promise<void>} */
 export async function saved(response, link, message = "Saved") {
   markSaved();

@@ -7,10 +7,9 @@ import { grid, line } from "../lib/inputs.js";
 import { nameOf, namesAt } from "../lib/names.js";
 import { PARAMETER, capabilityOf, shape } from "../lib/openapi.js";
 import { requires } from "../lib/permissions.js";
-import { go } from "../lib/route.js";
 import { schemaFields } from "../lib/schema-form.js";
 import { outcome, record } from "../lib/schema-view.js";
-import { RESTORABLE, card, empty, entry, filtered, saved, subheader } from "../lib/views.js";
+import { RESTORABLE, card, deleted, empty, entry, filtered, saved, subheader } from "../lib/views.js";
 import { subjectReview } from "./access.js";
 import { tasks } from "./operation.js";
 
@@ -97,7 +96,7 @@ async function item(objects, tab) {
           destructive(
             "Delete",
             `${name} is deleted${endpoints.find("POST", "encrypt/*") ? `. ${RESTORABLE}` : " permanently."}`,
-            () => remove(path).then(() => go(link())),
+            async () => deleted(await remove(path), link()),
           ),
         ),
       editing &&

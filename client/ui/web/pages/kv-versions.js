@@ -6,7 +6,7 @@ import { div } from "../lib/dom.js";
 import { requires } from "../lib/permissions.js";
 import { go } from "../lib/route.js";
 import { time } from "../lib/text.js";
-import { RESTORABLE, badge, entry, masked, muted, table } from "../lib/views.js";
+import { RESTORABLE, badge, deleted, entry, masked, muted, table } from "../lib/views.js";
 
 /** @import {Json} from "../lib/text.js" */
 
@@ -77,8 +77,8 @@ export async function versions(store, name) {
     "Delete all versions",
     `${name} and its history are removed. ${RESTORABLE}`,
     async () => {
-      await remove(store.path("metadata", name));
-      go(store.link(name.replace(/[^/]*$/, "")));
+      const response = await remove(store.path("metadata", name));
+      await deleted(response, store.link(name.replace(/[^/]*$/, "")));
     },
   );
   return div(

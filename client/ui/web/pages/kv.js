@@ -13,6 +13,7 @@ import {
   ancestors,
   badge,
   card,
+  deleted,
   empty,
   entry,
   filtered,
@@ -204,7 +205,7 @@ async function secret(store, name, wanted) {
           requires(
             "delete",
             path,
-            destructive("Delete", consequence, () => remove(path).then(() => go())),
+            destructive("Delete", consequence, () => remove(path).then(deleted)),
           ),
         requires(
           data || version ? "update" : "create",

@@ -11,6 +11,7 @@ import { trimSlashes } from "../lib/text.js";
 import {
   RESTORABLE,
   badge,
+  deleted,
   details,
   empty,
   entry,
@@ -69,7 +70,7 @@ function row(name, { locked, custom_metadata }) {
         destructive(
           "Delete",
           `${name} is deleted with all its secrets, and its tokens and leases are revoked. ${RESTORABLE}`,
-          () => remove(NAMESPACES + name).then(() => go()),
+          () => remove(NAMESPACES + name).then(deleted),
         ),
       ),
     ),

@@ -26,12 +26,13 @@ impl Delete {
         let target = self.location.secret(&api).await?;
         let path = target.path("data");
         let action = format!("deleting {path}");
-        if self.versions.is_empty() {
-            api.delete(&action, &path).await?;
+        let response = if self.versions.is_empty() {
+            api.delete(&action, &path).await?
         } else {
             let body = json!({ "versions": self.versions });
-            api.write(&action, &target.versioned("delete")?, &body).await?;
-        }
-        Ok(Output::deleted(format, &path).unless_field(self.field.as_deref()))
+            api.write(&action, &target.versioned("delete")?, &body).await?
+        };
+        let output = Output::deleted(format, &path).unless_field(self.field.as_deref());
+        Ok(output.with_notes(&response.warning_text()))
     }
 }

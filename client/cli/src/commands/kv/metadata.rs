@@ -174,8 +174,8 @@ impl Delete {
         self.location.check_name()?;
         let api = context.api().await?;
         let path = self.location.secret(&api).await?.versioned("metadata")?;
-        api.delete(&format!("deleting {path}"), &path).await?;
-        Ok(Output::deleted(format, &path))
+        let response = api.delete(&format!("deleting {path}"), &path).await?;
+        Ok(Output::deleted(format, &path).with_notes(&response.warning_text()))
     }
 }
 

@@ -32,6 +32,7 @@ impl Delete {
         }
         let path = self.path.trim().trim_matches('/');
         Output::message(format, &format!("Success! Namespace deletion scheduled: {path}/"))
+            .with_notes(&response.warning_text())
     }
 }
 

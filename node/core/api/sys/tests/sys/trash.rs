@@ -239,7 +239,8 @@ fn a_full_disk_still_deletes_but_permanently() {
     let bench = bench();
     post(&bench, "old/a", json!({"a": 1}));
     bench.fail_next_commit(LedgerError::DiskFull);
-    bench.delete("old/a").unwrap();
+    let response = bench.send(&bench.request(Operation::Delete, "old/a", b"")).unwrap();
+    assert_eq!(response.warnings, ["the disk is full, so this deletion is permanent"]);
     assert_eq!(code(bench.read("old/a")), ErrorCode::NotFound);
     assert_eq!(code(restore(&bench, "old/a")), ErrorCode::NotFound);
 }

@@ -218,3 +218,23 @@ fn a_deny_rule_in_another_letter_case_prevents_a_restore() {
     delete_and_restore("web").unwrap();
     assert_eq!(code(delete_and_restore("admin")), ErrorCode::PermissionDenied);
 }
+
+#[test]
+fn an_object_that_is_too_large_for_the_trash_is_deleted_with_a_warning() {
+    async fn create(mut cx: Context<'_>) -> Result<(), Error> {
+        cx.store(&cx.request.path, &"x".repeat(700_000))
+    }
+    async fn remove(mut cx: Context<'_>) -> Result<(), Error> {
+        cx.delete("parts/a").and_then(|()| cx.delete("parts/b"))
+    }
+    let routes =
+        [conclave_mount::post("parts/:name", "Create.", create), delete("all", "Delete.", remove)];
+    let bench = mounted(Router::secrets("large").serving(routes), "large");
+    for path in ["m/parts/a", "m/parts/b"] {
+        post(&bench, path, json!({}));
+    }
+    let warnings = || bench.send(&bench.request(Operation::Delete, "m/all", b"")).unwrap().warnings;
+    assert!(warnings()[0].starts_with("the object is too large"));
+    assert!(warnings().is_empty(), "nothing is left to delete");
+    assert_eq!(code(restore(&bench, "m/all")), ErrorCode::NotFound);
+}

@@ -120,11 +120,17 @@ impl<'a> Scope<'a> {
         if found.is_empty() { Err(hint.unwrap_or_else(not_in_trash)) } else { Ok(found) }
     }
 
-    /// The error for a KV version 2 API path. As an alias, it would evade rules on `sys/trash/`.
+    /// The error for a KV version 2 API path, or a role's name in another letter case. As an alias,
+    /// it would evade rules on `sys/trash/`.
     fn api_path_hint(&self, mount: &MountRecord, path: &str) -> Option<Error> {
-        let (route, _) = path.strip_prefix(&mount.path)?.split_once('/')?;
-        let is_versioned =
-            self.kernel.engines.of(mount).ok()?.serves_versioned_secrets(&mount.options);
+        let (engine, inside) =
+            (self.kernel.engines.of(mount).ok()?, path.strip_prefix(&mount.path)?);
+        if engine.fold_case(inside).is_some_and(|folded| folded != inside) {
+            let text = "the trash has no such entry; this mount stores names in lower case";
+            return Some(Error::new(ErrorCode::NotFound, text));
+        }
+        let (route, _) = inside.split_once('/')?;
+        let is_versioned = engine.serves_versioned_secrets(&mount.options);
         let text =
             format!("the trash has no such entry; omit '{route}/' and use {}NAME", mount.path);
         (is_versioned && matches!(route, "data" | "metadata"))

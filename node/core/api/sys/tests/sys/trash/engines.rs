@@ -121,7 +121,8 @@ fn the_roles_of_auth_methods_without_hooks_return_alone_and_with_their_mount() {
         post(&bench, &path, role);
         let before = bench.read(&path).unwrap();
         bench.delete(&path).unwrap();
-        restore(&bench, &path).expect(kind);
+        assert!(restore(&bench, &path).unwrap_err().message.contains("lower case"), "{kind}");
+        restore(&bench, &path.to_lowercase()).expect(kind);
         bench.delete(&path).unwrap();
         bench.delete("sys/auth/m").unwrap();
         assert_eq!(restore(&bench, "auth/m").unwrap()["contents_restored"], 1, "{kind}");

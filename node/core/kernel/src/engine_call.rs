@@ -37,8 +37,8 @@ pub(crate) async fn serve(
     let request = call.engine_request(path, view);
     let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
     host.is_read = follow_up.is_read;
-    let deleter = call.permit.caller.as_ref().filter(|_| !follow_up.skips_trash);
-    host.deleter = deleter.map(|caller| &*caller.record);
+    host.deleter = call.permit.caller.as_ref().map(|caller| &*caller.record);
+    host.skips_trash = follow_up.skips_trash;
     if call.request.operation == Operation::Delete
         && engine.trash().is_none()
         && !mount.is_built_in()
@@ -50,8 +50,10 @@ pub(crate) async fn serve(
     });
     let cx = host.context(&request).with_headers(&call.request.headers);
     let mut response = engine.serve(cx).await;
-    if response.is_ok() {
+    if let Ok(response) = &mut response {
         host.keep_removed(path)?;
+        let warning = |cause| format!("{cause}, so this deletion is permanent");
+        response.warnings.extend(host.trash_failure.map(warning));
     }
     let (details, issue) = (host.login, host.issue);
     follow_up.login_private = details.private.clone();

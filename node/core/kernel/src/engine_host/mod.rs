@@ -24,7 +24,7 @@ use crate::mounts::{MountRecord, MountStorage};
 use crate::pause::{Pause, Trigger};
 use crate::tokens::TokenRecord;
 use crate::trash::{self, Actor};
-use crate::{Error, ErrorCode, Kernel, events, identity, password_policy};
+use crate::{Error, Kernel, events, identity, password_policy};
 
 pub(crate) use job_report::printable;
 
@@ -65,6 +65,10 @@ pub(crate) struct MountHost<'a> {
     pub(crate) removed: Option<trash::Removed>,
     /// Whether the engine has put something into the trash.
     pub(crate) has_trashed: bool,
+    /// Whether a full disk has refused an earlier attempt's trash entry.
+    pub(crate) skips_trash: bool,
+    /// Why a deletion could not go to the trash.
+    pub(crate) trash_failure: Option<&'static str>,
     /// A job's name for logs and metrics, if the engine has set one.
     job_label: Option<String>,
     /// Set for requests only. It is a callback because `leases` depends on this module.
@@ -94,6 +98,8 @@ impl<'a> MountHost<'a> {
             deleter: None,
             removed: None,
             has_trashed: false,
+            skips_trash: false,
+            trash_failure: None,
             job_label: None,
             release_connection: None,
         }
@@ -110,11 +116,7 @@ impl<'a> MountHost<'a> {
         };
         let folded = self.kernel.engines.of(self.mount)?.fold_case(path);
         let name = folded.as_deref().unwrap_or(path);
-        match self.keep_deleted("object", name, removed.encode_to_vec().into()) {
-            // What exceeds one row must still be deletable.
-            Err(error) if error.code == ErrorCode::TooLarge => Ok(()),
-            kept => kept.map(drop),
-        }
+        self.keep_deleted("object", name, removed.encode_to_vec().into()).map(drop)
     }
 
     fn rows(&mut self) -> MountStorage<'_> {
@@ -198,10 +200,21 @@ impl Storage for MountHost<'_> {
         if trash::retention_ms(self.tx)? == 0 {
             return Ok(false);
         }
+        if self.skips_trash {
+            self.trash_failure = Some("the disk is full");
+            return Ok(false);
+        }
         let mut entry =
             trash::Entry::make(&self.kernel.ports, self.tx, Actor::of(token), self.now_ms);
         (entry.kind, entry.name, entry.mount) = (kind.into(), name.into(), self.mount.id.clone());
-        self.put(&Item::new(kind, name, &entry.id).row(), record)?;
+        match self.put(&Item::new(kind, name, &entry.id).row(), record) {
+            // What exceeds one row must still be deletable.
+            Err(StorageError::TooLarge { .. }) => {
+                self.trash_failure = Some("the object is too large for the trash");
+                return Ok(false);
+            }
+            stored => stored?,
+        }
         self.has_trashed = true;
         entry.store(self.tx).map(|()| true)
     }

@@ -6,9 +6,10 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{GROUPS, entity, validate};
 use conclave_kernel::ids::make_id;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
-use conclave_kernel::{Error, Response};
+use conclave_kernel::{Error, Response, catalog};
+use conclave_mount::catalog::{MOUNT_KIND, PluginType};
 use conclave_mount::fields::StringList;
-use conclave_mount::{Hint, names};
+use conclave_mount::{Class, Hint, names};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -71,10 +72,13 @@ fn check_new(
         table.by_accessor(accessor).ok_or_else(|| unknown("auth_method_accessors"))?;
     }
     for kind in added(&known.mount_types, &rule.mount_types) {
-        cx.kernel
-            .engines
-            .get(conclave_mount::Class::Auth, kind)
-            .ok_or_else(|| unknown("auth_method_types"))?;
+        let is_built_in = kind != MOUNT_KIND && cx.kernel.engines.get(Class::Auth, kind).is_some();
+        if !is_built_in
+            && !table.mounts().any(|mount| mount.is_auth() && mount.type_name() == kind)
+            && catalog::load(cx.tx, PluginType::Auth, kind)?.programs.is_empty()
+        {
+            return Err(unknown("auth_method_types"));
+        }
     }
     for id in added(&known.group_ids, &rule.group_ids) {
         GROUPS.load(cx.tx, id)?.ok_or_else(|| unknown("identity_group_ids"))?;

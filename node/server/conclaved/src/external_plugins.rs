@@ -4,7 +4,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_core::Core;
+use conclave_core::{API_VERSION, Core};
 use conclave_mount::catalog::Launcher;
 use conclave_plugin::{PluginHost, Settings};
 use conclave_ports::Ports;
@@ -26,6 +26,7 @@ impl ExternalPlugins for Processes {
         let kernel = core.kernel();
         let host = kernel.engines.plugin_host.clone().map(|it| it as Arc<dyn Any + Send + Sync>);
         let Some(Ok(host)) = host.map(|host| host.downcast::<PluginHost>()) else { return };
+        conclave_plugin_mounts::install(kernel, host.clone(), API_VERSION);
         // Engines outlive sealing, and may still hold processes that know secrets.
         let (unsealed, clock) = (Arc::downgrade(kernel), kernel.ports.clock.clone());
         let stop_when_sealed = async move {

@@ -22,6 +22,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-topology", &[]),
     ("conclave-promotion", &["proto", "raft", "store"]),
     ("conclave-lost-writes", &["barrier", "kernel"]),
+    ("conclave-plugin-mounts", &["barrier", "kernel", "mount", "plugin"]),
     ("conclave-barrier", &["memory"]),
     ("conclave-seal", &["barrier", "memory"]),
     ("conclave-mount", &["glob"]),

@@ -46,7 +46,9 @@ pub(super) fn check_options(
 
 /// Starts the mount's plugin, if it has one, so that a plugin that does not run fails the request.
 pub(super) async fn verify(cx: &mut Context<'_>, mount: &MountRecord) -> Result<(), Error> {
-    let Some(program) = binding::program(cx.tx, mount)? else { return Ok(()) };
-    let host = cx.kernel.engines.plugin_host.as_ref();
-    host.ok_or_else(conclave_mount::catalog::disabled)?.verify(&program).await
+    if mount.plugin().is_none() {
+        return Ok(());
+    }
+    let namespace = cx.tx.namespace();
+    cx.kernel.plugin_mounts()?.verify(namespace, mount).await
 }

@@ -1,0 +1,182 @@
+//! A plugin's instance for one mount, and the calls to it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_kernel::plugins::{Backend, Pending, PluginRequest, PluginResponse, Renewed};
+use conclave_kernel::tokens::TokenRecord;
+use conclave_kernel::{Error, ErrorCode, ids};
+use conclave_mount::catalog::{Program, VERSION_OPTION};
+use conclave_mount::{Lease, Storage};
+use conclave_plugin::Instance;
+
+use crate::callbacks::Services;
+use crate::events::Events;
+use crate::import::UUID_ROW;
+use crate::scope::Scope;
+use crate::wire::{self, Time};
+use crate::{errors, request, response, special_paths};
+
+/// A backend that is set up. Dropping it lets the plugin clean up.
+pub(crate) struct Running {
+    pub(crate) scope: Arc<Scope>,
+    pub(crate) program: Program,
+    instance: Instance,
+    paths: wire::Paths,
+    /// The mount's path, with that of its namespace.
+    pub(crate) mount_point: String,
+}
+
+impl Running {
+    /// Creates the backend in the plugin's process.
+    pub(crate) async fn set_up(
+        instance: Instance,
+        scope: Arc<Scope>,
+        program: Program,
+        namespace_path: &str,
+        api_version: &'static str,
+    ) -> Result<Self, Error> {
+        let (mount, events) = (&scope.mount, Events::start(&*scope.kernel()?, scope.clone()));
+        let uuid = match scope.rows(&mut scope.begin()?).get(UUID_ROW)? {
+            Some(row) => String::from_utf8_lossy(&row.value).into_owned(),
+            None => ids::format_uuid(&mount.id().0),
+        };
+        let mut config = mount.options.clone();
+        config.insert(VERSION_OPTION.into(), program.version.clone());
+        config.insert("plugin_type".into(), if mount.is_auth() { "auth" } else { "secret" }.into());
+        let services = Services { scope: scope.clone(), events, api_version };
+        let setup =
+            wire::Setup { broker_id: instance.serve(Arc::new(services)).await?, config, uuid };
+        instance.close_with("/pb.Backend/Cleanup");
+        let wire::Text { text: refusal } = instance.call("/pb.Backend/Setup", &setup).await?;
+        if !refusal.is_empty() {
+            let message = format!("the plugin refused the mount: {refusal}");
+            return Err(errors::with_status(400, &message, Vec::new()));
+        }
+        let wire::PathsReply { paths } = instance.call("/pb.Backend/SpecialPaths", &()).await?;
+        let mount_point = [namespace_path, &mount.path].concat();
+        Ok(Self { scope, program, instance, paths: paths.unwrap_or_default(), mount_point })
+    }
+
+    /// Checks that a secrets engine is not mounted as an auth method, or the reverse.
+    pub(crate) async fn check_type(&self) -> Result<(), Error> {
+        let wire::Number { value } = self.instance.call("/pb.Backend/Type", &()).await?;
+        match (value, self.scope.mount.is_auth()) {
+            (1, true) => Err(Error::invalid("the plugin is a secrets engine, not an auth method")),
+            (2, false) => Err(Error::invalid("the plugin is an auth method, not a secrets engine")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets the plugin load its state and start its background work. As in Vault, a backend that
+    /// reports an error still serves requests, so that its configuration can be corrected.
+    pub(crate) async fn initialize(&self) -> Result<(), Error> {
+        match self.instance.call("/pb.Backend/Initialize", &()).await {
+            Ok(wire::Initialized { error: Some(failure) }) => {
+                let error = errors::from_failure(&failure).message;
+                tracing::warn!(mount = self.mount_point, error, "a plugin failed to initialize");
+                Ok(())
+            }
+            Err(error) if !error.is_unimplemented() => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn is_alive(&self) -> bool {
+        self.instance.is_alive()
+    }
+
+    /// Runs the plugin's periodic function, and rolls back its old write-ahead log entries.
+    pub(crate) async fn run_periodic(&self) -> Result<(), Error> {
+        match response::check(self.send(request::internal("rollback", "")).await?, &[]) {
+            Err(error) if error.code != ErrorCode::UnsupportedOperation => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn send(&self, request: wire::Request) -> Result<wire::Reply, Error> {
+        let reply = self.instance.call("/pb.Backend/HandleRequest", &self.address(request)).await;
+        // The handler may have run, so the error must not invite a retry.
+        reply.map_err(|error| Error { code: ErrorCode::Internal, ..error.into() })
+    }
+
+    fn address(&self, mut request: wire::Request) -> wire::Call {
+        request.mount_point.clone_from(&self.mount_point);
+        request.mount_type = self.scope.mount.type_name().to_owned();
+        request.mount_accessor.clone_from(&self.scope.mount.accessor);
+        wire::Call { request: Some(request) }
+    }
+
+    fn wall_time(&self, cluster_ms: u64, now_ms: u64) -> Result<Time, Error> {
+        Ok(Time::from_ms(self.scope.kernel()?.wall_time(now_ms).of(cluster_ms)))
+    }
+}
+
+impl Backend for Running {
+    fn is_public(&self, path: &str) -> bool {
+        special_paths::contain(&self.paths.public, path) && !self.needs_sudo(path)
+    }
+
+    fn needs_sudo(&self, path: &str) -> bool {
+        special_paths::contain(&self.paths.sudo, path)
+    }
+
+    fn creates<'a>(&'a self, request: &'a PluginRequest<'a>) -> Pending<'a, bool> {
+        Box::pin(async move {
+            let call = self.address(wire::Request {
+                operation: "create".into(),
+                ..request::of_client(request)
+            });
+            let wire::Existence { is_checked, exists, error } =
+                self.instance.call("/pb.Backend/HandleExistenceCheck", &call).await?;
+            match error {
+                None => Ok(is_checked && !exists),
+                Some(failure) => errors::of_existence_check(&failure).map_or(Ok(false), Err),
+            }
+        })
+    }
+
+    fn handle<'a>(&'a self, request: &'a PluginRequest<'a>) -> Pending<'a, PluginResponse> {
+        Box::pin(async move {
+            let is_public = self.is_public(&request.routed.path);
+            let reply =
+                self.send(wire::Request { is_public, ..request::of_client(request) }).await?;
+            response::for_client(reply, request, is_public && request.mount.is_auth())
+        })
+    }
+
+    fn help<'a>(&'a self, path: &'a str) -> Pending<'a, Option<Bytes>> {
+        Box::pin(async move {
+            let reply = self.send(request::internal("help", path)).await?;
+            Ok(response::check(reply, &[])?.map(|response| response.data))
+        })
+    }
+
+    fn renew_lease<'a>(&'a self, lease: &'a Lease, increment_ms: u64) -> Pending<'a, Renewed> {
+        Box::pin(async move {
+            let issued = self.wall_time(lease.issued_ms, lease.now_ms)?;
+            let request = request::of_lease("renew", lease, "", increment_ms, issued)?;
+            let data = request.data.clone();
+            response::renewed_lease(self.send(request).await?, data)
+        })
+    }
+
+    fn revoke_lease<'a>(&'a self, lease: &'a Lease, id: &'a str) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let issued = self.wall_time(lease.issued_ms, lease.now_ms)?;
+            let reply = self.send(request::of_lease("revoke", lease, id, 0, issued)?).await?;
+            response::check(reply, &[]).map(drop)
+        })
+    }
+
+    fn renew_login<'a>(
+        &'a self,
+        request: &'a PluginRequest<'a>,
+        token: &'a TokenRecord,
+    ) -> Pending<'a, Renewed> {
+        Box::pin(async move {
+            let issued = self.wall_time(token.created_ms, request.routed.now_ms)?;
+            response::renewed_login(self.send(request::of_token(request, token, issued)?).await?)
+        })
+    }
+}

@@ -1,0 +1,228 @@
+//! Starts each mount's backend on demand, and replaces it when it is out of date.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use conclave_barrier::{MountId, NamespaceId, Transaction};
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::pause::Pause;
+use conclave_kernel::plugins::{Backend, Pending, PluginMounts};
+use conclave_kernel::{Error, ErrorCode, Kernel, catalog};
+use conclave_mount::catalog::{PluginType, Program, not_registered};
+use conclave_plugin::{Namespace, PluginHost};
+
+use crate::backend::Running;
+use crate::scope::{self, Scope};
+
+/// How long a failed start is reported without another attempt.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// How long a backend may finish its requests before its replacement takes over the storage.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
+const DRAIN_POLL: Duration = Duration::from_millis(5);
+
+/// Identifies a mount in the cluster.
+pub(crate) type Key = (NamespaceId, MountId);
+
+/// The backends of one unsealed node.
+pub(crate) struct Backends {
+    pub(crate) kernel: Weak<Kernel>,
+    host: Arc<PluginHost>,
+    api_version: &'static str,
+    running: Mutex<BTreeMap<Key, Arc<Running>>>,
+    /// Serializes the starts of each mount's backend, and has the last one's failure.
+    starts: Mutex<BTreeMap<Key, Arc<futures::lock::Mutex<Option<FailedStart>>>>>,
+}
+
+struct FailedStart {
+    wanted: Wanted,
+    retry_at: Duration,
+    error: Error,
+}
+
+/// What should run for a mount.
+#[derive(PartialEq)]
+struct Wanted {
+    mount: Arc<MountRecord>,
+    program: Program,
+}
+
+impl Backends {
+    pub(crate) fn new(
+        kernel: &Arc<Kernel>,
+        host: Arc<PluginHost>,
+        api_version: &'static str,
+    ) -> Self {
+        let (running, starts) = Default::default();
+        Self { kernel: Arc::downgrade(kernel), host, api_version, running, starts }
+    }
+
+    /// A mount's backend, with the current program, options and data.
+    pub(crate) async fn get(&self, key: Key) -> Result<Arc<Running>, Error> {
+        match self.look_up(key)? {
+            (_, Some(running)) => Ok(running),
+            (_, None) => Box::pin(self.replace(key)).await,
+        }
+    }
+
+    /// Drops the backends that must not run, and returns the mounts that need a new one. A backend
+    /// that is in use stops after its last request.
+    pub(crate) fn retire(&self, kernel: &Kernel) -> Vec<Key> {
+        let (follows, now) = (kernel.barrier.ledger().follows(), kernel.ports.clock.monotonic());
+        let mut keys: Vec<Key> = lock(&self.running).keys().copied().collect();
+        keys.retain(|&key| {
+            let found = self.look_up(key).map(|(_, running)| running.is_some());
+            if follows || found.is_err() {
+                lock(&self.running).remove(&key);
+            } else if is_enabled(kernel, key).unwrap_or(false) {
+                return matches!(found, Ok(false));
+            } else {
+                // A disabled mount keeps its backend while leases are being revoked.
+                lock(&self.running).retain(|of, it| *of != key || Arc::strong_count(it) > 1);
+            }
+            false
+        });
+        lock(&self.starts).retain(|_, start| {
+            let is_recent = |failed: &FailedStart| now < failed.retry_at;
+            Arc::strong_count(start) > 1
+                || start.try_lock().is_some_and(|failed| failed.as_ref().is_some_and(is_recent))
+        });
+        keys
+    }
+
+    /// Drops a mount's backend if it is out of date.
+    pub(crate) fn stop_outdated(&self, key: Key) {
+        if !matches!(self.look_up(key), Ok((_, Some(_)))) {
+            lock(&self.running).remove(&key);
+        }
+    }
+
+    /// What should run for a mount, and its backend if that is up to date.
+    fn look_up(&self, key: Key) -> Result<(Wanted, Option<Arc<Running>>), Error> {
+        let kernel = scope::upgrade(&self.kernel)?;
+        let running = lock(&self.running).get(&key).cloned();
+        let tx = &mut scope::begin(&kernel, key.0)?;
+        let wanted = Wanted::load(scope::find_mount(&kernel, tx, &key.1.0)?, tx)?;
+        let running = running.filter(|running| {
+            let (then, now) = (&running.scope.mount, &wanted.mount);
+            running.is_alive()
+                && running.program == wanted.program
+                && (&then.path, &then.options) == (&now.path, &now.options)
+                && running.scope.check_owner(tx).is_ok()
+        });
+        Ok((wanted, running))
+    }
+
+    async fn replace(&self, key: Key) -> Result<Arc<Running>, Error> {
+        let clock = scope::upgrade(&self.kernel)?.ports.clock.clone();
+        let start = lock(&self.starts).entry(key).or_default().clone();
+        let mut failed = start.lock().await;
+        let wanted = match (self.look_up(key)?, &*failed) {
+            ((_, Some(running)), _) => return Ok(running),
+            ((wanted, _), Some(last))
+                if wanted == last.wanted && clock.monotonic() < last.retry_at =>
+            {
+                return Err(last.error.clone());
+            }
+            ((wanted, _), _) => wanted,
+        };
+        let old = lock(&self.running).remove(&key).map(|old| Arc::downgrade(&old));
+        let deadline = clock.monotonic() + DRAIN_TIME_MAX;
+        while old.as_ref().is_some_and(|old| old.strong_count() > 0) && clock.monotonic() < deadline
+        {
+            clock.sleep(DRAIN_POLL).await;
+        }
+        let started = self.start(key.0, &wanted).await;
+        match &started {
+            Ok(running) => drop(lock(&self.running).insert(key, running.clone())),
+            Err(error) if error.code == ErrorCode::NoLeader => {}
+            Err(error) => {
+                tracing::warn!(
+                    mount = wanted.mount.path,
+                    error = error.message,
+                    "a plugin did not start"
+                );
+                let retry_at = clock.monotonic() + RETRY_DELAY;
+                *failed = Some(FailedStart { wanted, retry_at, error: error.clone() });
+            }
+        }
+        started
+    }
+
+    async fn start(&self, namespace: NamespaceId, wanted: &Wanted) -> Result<Arc<Running>, Error> {
+        let running = self.set_up(namespace, wanted, true).await?;
+        running.initialize().await?;
+        Ok(Arc::new(running))
+    }
+
+    async fn set_up(
+        &self,
+        id: NamespaceId,
+        wanted: &Wanted,
+        may_write: bool,
+    ) -> Result<Running, Error> {
+        let Wanted { mount, program } = wanted;
+        let kernel = scope::upgrade(&self.kernel)?;
+        let scope = Arc::new(Scope::new(&kernel, id, mount.clone()));
+        let record = kernel.namespaces.at(&mut kernel.transaction())?.by_id(id).cloned();
+        let path = &record.unwrap_or_default().path;
+        // A plugin that hangs must not keep a sealed node's keys in memory.
+        drop(kernel);
+        let namespace = Namespace::new(id.0, path);
+        let instance =
+            self.host.open(type_of(mount), mount.type_name(), program, &namespace).await?;
+        if may_write {
+            scope.claim().await?;
+        }
+        Running::set_up(instance, scope, program.clone(), path, self.api_version).await
+    }
+}
+
+impl PluginMounts for Backends {
+    fn verify<'a>(&'a self, namespace: NamespaceId, mount: &'a MountRecord) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let wanted = Wanted::load(
+                Arc::new(mount.clone()),
+                &mut scope::upgrade(&self.kernel)?.transaction(),
+            )?;
+            self.set_up(namespace, &wanted, false).await?.check_type().await
+        })
+    }
+
+    fn backend(
+        &self,
+        namespace: NamespaceId,
+        mount: &MountRecord,
+    ) -> Pending<'_, Arc<dyn Backend>> {
+        let key = (namespace, mount.id());
+        Box::pin(async move { Ok(self.get(key).await? as Arc<dyn Backend>) })
+    }
+}
+
+impl Wanted {
+    fn load(mount: Arc<MountRecord>, tx: &mut Transaction) -> Result<Self, Error> {
+        // A plugin can rotate the original cluster's credentials as soon as it starts.
+        if Pause::at(tx)?.is_copy() {
+            return Err(Pause::refusal());
+        }
+        let (name, version) = mount.plugin().unwrap_or_default();
+        let program = catalog::load(tx, type_of(&mount), name)?.resolve(version).cloned();
+        Ok(Self { program: program.ok_or_else(|| not_registered(name, version))?, mount })
+    }
+}
+
+fn is_enabled(kernel: &Kernel, (namespace, mount): Key) -> Result<bool, Error> {
+    let tx = &mut scope::begin(kernel, namespace)?;
+    let has_namespace =
+        namespace == NamespaceId::ROOT || kernel.namespaces.at(tx)?.path_of(namespace).is_some();
+    Ok(has_namespace && kernel.mounts.at(tx)?.by_id(&mount.0).is_some())
+}
+
+fn type_of(mount: &MountRecord) -> PluginType {
+    if mount.is_auth() { PluginType::Auth } else { PluginType::Secret }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,91 @@
+//! Serves the calls that a plugin makes to its host, during requests or in the background.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_kernel::Error;
+use conclave_mount::Storage;
+use conclave_plugin::{Callbacks, Status};
+use futures::future::BoxFuture;
+use prost::Message;
+
+use crate::events::Events;
+use crate::scope::Scope;
+use crate::wire::{self, Text, decode};
+use crate::{keys, system_view};
+
+/// The host's services for one backend.
+pub(crate) struct Services {
+    pub(crate) scope: Arc<Scope>,
+    pub(crate) events: Events,
+    pub(crate) api_version: &'static str,
+}
+
+impl Callbacks for Services {
+    fn call<'a>(&'a self, method: &'a str, request: Bytes) -> BoxFuture<'a, Result<Bytes, Status>> {
+        Box::pin(async move {
+            let reply = self.serve(method, request).await;
+            let reply = reply.map_err(|error| Status::unknown(error.message))?;
+            reply.map(Bytes::from).ok_or_else(Status::unimplemented)
+        })
+    }
+}
+
+impl Services {
+    /// `None` if the method is unknown.
+    async fn serve(&self, method: &str, request: Bytes) -> Result<Option<Vec<u8>>, Error> {
+        match method.rsplit_once('/').unwrap_or_default() {
+            ("/pb.Storage", name) => storage(&self.scope, name, request).await,
+            ("/pb.SystemView", name) => {
+                Box::pin(system_view::serve(&self.scope, self.api_version, name, request)).await
+            }
+            ("/pb.Events", "SendEvent") => {
+                self.events.send(decode(request)?).await.map(|()| Some(Vec::new()))
+            }
+            // Usage records for a ledger that is optional in Vault. An error would fill the log.
+            ("/pb.Observations", "RecordObservation") => Ok(Some(Vec::new())),
+            _ => Ok(None),
+        }
+    }
+}
+
+async fn storage(scope: &Scope, method: &str, request: Bytes) -> Result<Option<Vec<u8>>, Error> {
+    let list =
+        |prefix: &str| Ok::<_, Error>(keys::list(&mut scope.rows(&mut scope.begin()?), prefix)?);
+    Ok(Some(match method {
+        "Get" => {
+            let Text { text: key } = decode(request)?;
+            let row = scope.rows(&mut scope.begin()?).get(&keys::row(&key))?;
+            let entry = row.map(|row| wire::Entry { key, value: row.value });
+            wire::MaybeEntry { entry }.encode_to_vec()
+        }
+        "Put" => {
+            let entry = decode::<wire::MaybeEntry>(request)?.entry;
+            let entry = entry.ok_or_else(|| Error::invalid("cannot write nil entry"))?;
+            let row = keys::row(&entry.key);
+            written(scope.write(|tx| scope.rows(tx).put(&row, entry.value.clone())).await)
+        }
+        "Delete" => {
+            let row = keys::row(&decode::<Text>(request)?.text);
+            written(scope.write(|tx| scope.rows(tx).delete(&row)).await)
+        }
+        "List" => wire::Texts { values: list(&decode::<Text>(request)?.text)? }.encode_to_vec(),
+        "ListPage" => {
+            let wire::Page { prefix, after, limit } = decode(request)?;
+            let mut values = list(&prefix)?;
+            values.retain(|key| after.is_empty() || *key > after);
+            if let Ok(limit @ 1..) = usize::try_from(limit) {
+                values.truncate(limit);
+            }
+            wire::Texts { values }.encode_to_vec()
+        }
+        // An empty message means "no". OpenBao's SDK then uses single operations.
+        "IsTransactional" => Vec::new(),
+        _ => return Ok(None),
+    }))
+}
+
+/// The response to a write: its error, if any.
+fn written(result: Result<(), Error>) -> Vec<u8> {
+    Text { text: result.err().map(|error| error.message).unwrap_or_default() }.encode_to_vec()
+}

@@ -19,6 +19,10 @@ func main() {
 		} else {
 			dbplugin.ServeMultiplex(func() (any, error) { return &database{}, nil })
 		}
+	case "secret":
+		serveBackend(newSecretsEngine, single)
+	case "auth":
+		serveBackend(newAuthMethod, single)
 	default:
 		log.Fatalf("unknown mode %q", flag.Arg(0))
 	}

@@ -65,6 +65,9 @@ const PROGRAMS: &[(&[&str], Package)] = &[
 const SOAK_PROGRAMS: &[(&[&str], Package)] = &[
     (&["debootstrap"], Package::Debian("debootstrap")),
     (&["eatmydata"], Package::Debian("eatmydata")),
+    (&["krb5kdc", "kdb5_util"], Package::Debian("krb5-kdc")),
+    (&["kadmin.local"], Package::Debian("krb5-admin-server")),
+    (&["kinit"], Package::Debian("krb5-user")),
     (&["mkfs.ext4"], Package::Debian("e2fsprogs")),
     (&["ip"], Package::Debian("iproute2")),
     (&["qemu-system-x86_64"], Package::Debian("qemu-system-x86")),

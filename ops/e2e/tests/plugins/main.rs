@@ -4,3 +4,4 @@
 #![cfg(test)]
 
 mod fixture;
+mod mounts;

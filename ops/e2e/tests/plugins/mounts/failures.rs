@@ -1,0 +1,104 @@
+//! Crashes, leader changes, restores and seals.
+
+use conclave_testkit::{Api, Cluster, wait_until};
+use serde_json::Value::Null;
+use serde_json::json;
+
+use super::{calls, start, storage, wait_for_calls};
+
+/// The number of plugin processes on a node.
+pub(super) fn processes(api: &Api) -> usize {
+    let metrics = api.metrics();
+    let line =
+        metrics.lines().find(|line| line.starts_with(r#"conclave_child_processes{kind="plugin"}"#));
+    line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
+}
+
+fn change_leader(cluster: &Cluster) {
+    let old = cluster.leader();
+    wait_until("another node leads", || {
+        cluster.nodes[old].api.request("POST", "sys/step-down", Null);
+        cluster.leader() != old
+    });
+}
+
+#[test]
+fn a_crash_fails_one_request_and_a_reload_fails_none() {
+    let fixture = start(1);
+    let api = &fixture.api;
+    api.expect(500, "POST", "p/exit", Null);
+    assert_eq!(calls(api, "p", "exit"), 1);
+    api.post("p/items/a", json!({"value": "cached"}));
+    storage(api, "p", "put", "items/a");
+    assert_eq!(api.get("p/items/a")["data"]["value"], "cached");
+    api.post("sys/plugins/reload/backend", json!({"plugin": "test"}));
+    assert_eq!(api.get("p/items/a")["data"]["value"], "");
+}
+
+#[test]
+fn a_deposed_leaders_plugin_cannot_write_and_is_not_repeated() {
+    let fixture = start(3);
+    let (cluster, api) = (&fixture.cluster, &fixture.cluster.follower());
+    std::thread::scope(|scope| {
+        let write = scope.spawn(|| api.request("POST", "p/items/a", json!({"gate": "deposed"})));
+        let issue = scope.spawn(|| api.request("GET", "p/creds?gate=deposed", Null));
+        wait_for_calls(api, "deposed", 2);
+        change_leader(cluster);
+        storage(api, "p", "put", "deposed");
+        for (status, body) in [write, issue].map(|request| request.join().unwrap()) {
+            assert!(status >= 500, "{status} {body}");
+        }
+    });
+    assert_eq!(calls(api, "p", "deposed"), 2);
+    assert_eq!(storage(api, "p", "list", "items/"), json!([]));
+
+    // Among four leaders of three nodes, one has led before.
+    for value in ["1", "2", "3"] {
+        api.retry("POST", "p/items/a", json!({"value": value}));
+        change_leader(cluster);
+        assert_eq!(api.retry("GET", "p/items/a", Null)["data"]["value"], value);
+    }
+}
+
+#[test]
+fn a_new_leader_takes_over_leases_and_periodic_work_unless_paused() {
+    let mut fixture = start(3);
+    let lease = json!({"lease_id": fixture.api.retry("GET", "p/creds", Null)["lease_id"]});
+    fixture.api.retry("POST", "sys/pause", Null);
+    storage(&fixture.api, "p", "wal", "unfinished");
+    fixture.cluster.kill_leader();
+    let api = &fixture.cluster.api();
+    let periods = calls(api, "p", "periodic");
+    api.retry("POST", "sys/leases/revoke", lease);
+    wait_for_calls(api, "revoke", 1);
+    assert_eq!(calls(api, "p", "periodic"), periods);
+    api.retry("POST", "sys/resume", Null);
+    wait_for_calls(api, "periodic", periods + 1);
+    wait_for_calls(api, "rollback", 1);
+}
+
+#[test]
+fn a_restore_or_a_seal_replaces_the_backend() {
+    let fixture = start(1);
+    let api = &fixture.api;
+    api.post("p/items/a", json!({"value": "saved"}));
+    let backup = api.send_raw("GET", "sys/storage/raft/snapshot", &[], b"").unwrap().body;
+    api.post("p/items/a", json!({"value": "later"}));
+    let restored = api.send_raw("POST", "sys/storage/raft/snapshot", &[], &backup).unwrap();
+    assert!(restored.is_success(), "{}", restored.text());
+    assert_eq!(api.retry("GET", "p/items/a", Null)["data"]["value"], "saved");
+
+    storage(api, "p", "put", "items/a");
+    api.post("sys/seal", Null);
+    api.wait_for("sys/seal-status", |status| status["sealed"] == true);
+    fixture.cluster.nodes[0].unseal(&fixture.cluster.unseal_keys());
+    assert_eq!(api.retry("GET", "p/items/a", Null)["data"]["value"], "");
+
+    let create = ["namespace", "create", "-key-shares=1", "-key-threshold=1", "team"];
+    conclave_testkit::run(&mut fixture.cluster.cli(&create));
+    api.post("team/sys/mounts/p", json!({"type": "test"}));
+    api.get("team/p/echo");
+    wait_until("each namespace has a process", || processes(api) == 2);
+    api.post("sys/namespaces/team/seal", Null);
+    wait_until("the sealed namespace has no process", || processes(api) == 1);
+}

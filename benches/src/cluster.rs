@@ -67,7 +67,11 @@ impl Cluster {
     }
 
     /// Creates a cluster, and restarts it with `patch` applied to each node's configuration.
-    fn start_configured(program: &Path, tuning: Tuning, mut patch: Value) -> anyhow::Result<Self> {
+    pub(crate) fn start_configured(
+        program: &Path,
+        tuning: Tuning,
+        mut patch: Value,
+    ) -> anyhow::Result<Self> {
         let mut cluster = Self::launch(program, &[])?;
         cluster.dev.stop()?;
         let mut command = Command::new(program);

@@ -18,6 +18,7 @@ mod memory;
 mod noisy_tenant;
 mod pki;
 mod plot;
+mod plugin;
 mod provider_login;
 mod regions;
 mod replica;
@@ -99,6 +100,8 @@ enum Command {
     PkiLarge(pki::LargeArguments),
     /// Plot the measured memory use and failover times.
     Plot(plot::Arguments),
+    /// Reads and writes through HashiCorp's KV plugin.
+    Plugin(plugin::Arguments),
     /// Latency, lag, switchover and promotion with two regions.
     Regions(regions::Arguments),
     /// Time from the start of a new read replica until it serves every secret.
@@ -160,6 +163,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Pki(arguments)) => pki::run(arguments).await,
         Some(Command::PkiLarge(arguments)) => pki::run_large(arguments).await,
         Some(Command::Plot(arguments)) => plot::run(&arguments),
+        Some(Command::Plugin(arguments)) => plugin::run(arguments).await,
         Some(Command::Regions(arguments)) => regions::run(&arguments),
         Some(Command::Replica(arguments)) => replica::run(arguments).await,
         Some(Command::Scale(arguments)) => scale::run(arguments).await,

@@ -26,7 +26,7 @@ impl OpenBao {
     /// Starts three nodes of `program`. `multiplier` is `performance_multiplier`, which scales the
     /// election timeout: 1 is the minimum, and 5 the default.
     pub(crate) fn start(program: &Path, multiplier: u8) -> anyhow::Result<Self> {
-        Self::launch(program, multiplier, false)
+        Self::launch(program, multiplier, None)
     }
 
     /// Starts OpenBao if a program is given.
@@ -37,14 +37,19 @@ impl OpenBao {
     /// Starts Vault if a program is given. Vault has no static seal, and its audit devices cannot be
     /// declared in the configuration.
     pub(crate) fn start_vault_if(program: Option<&Path>) -> anyhow::Result<Option<Self>> {
-        let Some(program) = program else { return Ok(None) };
-        let vault = Self::launch(program, 5, true)?;
-        let audit = json!({"type": "file", "options": {"file_path": "audit.log"}});
-        vault.target.api().post("sys/audit/bench", audit);
-        Ok(Some(vault))
+        program.map(|program| Self::start_vault(program, &json!({}))).transpose()
     }
 
-    fn launch(program: &Path, multiplier: u8, is_vault: bool) -> anyhow::Result<Self> {
+    /// Starts Vault with `patch` applied to each node's configuration.
+    pub(crate) fn start_vault(program: &Path, patch: &Value) -> anyhow::Result<Self> {
+        let vault = Self::launch(program, 5, Some(patch))?;
+        let audit = json!({"type": "file", "options": {"file_path": "audit.log"}});
+        vault.target.api().post("sys/audit/bench", audit);
+        Ok(vault)
+    }
+
+    fn launch(program: &Path, multiplier: u8, vault_patch: Option<&Value>) -> anyhow::Result<Self> {
+        let is_vault = vault_patch.is_some();
         // Each node runs in its own directory. A bare name is looked up in `PATH`.
         let program = program.canonicalize().unwrap_or_else(|_| program.to_owned());
         let directory = tempfile::tempdir()?;
@@ -56,7 +61,8 @@ impl OpenBao {
             node.api = Api::new(&format!("https://{}", node.api.authority()), "", Some(&tls.ca));
             std::fs::create_dir(node.directory().join("data"))?;
             node.configure(&config(&node, &tls, multiplier, nodes.first()))?;
-            if is_vault {
+            if let Some(patch) = vault_patch {
+                node.configure(patch)?;
                 node.configure(&json!({"seal": null, "audit": null, "disable_mlock": true}))?;
             }
             spawn(&mut node)?;

@@ -1,0 +1,98 @@
+//! Reads and writes through HashiCorp's KV plugin, which runs as an external process.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use bytes::Bytes;
+use conclave_testkit::plugins::{Published, published};
+use serde_json::json;
+
+use crate::cluster::{Cluster, Tuning};
+use crate::http::Connection;
+use crate::load::{self, Mode, Worker};
+use crate::openbao::OpenBao;
+use crate::programs;
+use crate::rounds::{Goal, Rounds, Schedule};
+use crate::target::Target;
+
+const SECRETS: usize = 1000;
+
+/// `conclave-benches plugin`
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    schedule: Schedule,
+    /// Concurrent clients.
+    #[arg(long, default_value_t = 32)]
+    clients: usize,
+    /// Alternate with three nodes of this Vault program.
+    #[arg(long, value_name = "PATH")]
+    vault: Option<PathBuf>,
+}
+
+/// Measures KV version 2 at the leader, with a file audit device. The CPU times omit the plugin's.
+pub(crate) async fn run(Arguments { schedule, clients, vault }: Arguments) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let program = directory.path().join("kv");
+    fs::copy(published(Published::Kv), &program)?;
+    let checksum = conclave_testkit::run(Command::new("sha256sum").arg(&program));
+    let mut config = json!({"plugin_directory": directory.path()});
+    let vault = vault.map(|vault| OpenBao::start_vault(&vault, &config)).transpose()?;
+    config["audit"] = json!({"file": {"bench": {"options": {"file_path": "audit.log"}}}});
+    let cluster = Cluster::start_configured(&programs::conclaved()?, Tuning::default(), config)?;
+    let mut systems = vec![("", cluster.target()?)];
+    systems.extend(vault.iter().map(|vault| ("Vault: ", vault.target())));
+    for (_, target) in &systems {
+        prepare(target, &checksum[..64]).await?;
+    }
+    let mut rounds = Rounds::new(&schedule);
+    for method in ["GET", "PUT"] {
+        let series = rounds.alternate(&systems, async |(prefix, target)| {
+            let (name, target) =
+                (format!("{prefix}plugin {method}"), target.with_current_leader()?);
+            let workers = target.nodes[0]
+                .workers(clients, |connection| Client { connection, method })
+                .await?;
+            load::run(&name, workers, Mode::ClosedLoop, schedule.duration(), &target.pids).await
+        });
+        if let [ours, theirs] = &series.await?[..] {
+            let title = format!("plugin {method}/s, relative to Vault");
+            rounds.add_ratio(&title, clients, ours.rate_ratio_to(theirs), Goal::AtLeast(1.0));
+        }
+    }
+    drop(vault);
+    cluster.stop()?;
+    rounds.finish()
+}
+
+async fn prepare(target: &Target, sha256: &str) -> anyhow::Result<()> {
+    for (path, body) in [
+        ("sys/plugins/catalog/secret/external", json!({"command": "kv", "sha256": sha256})),
+        ("sys/mounts/external", json!({"type": "external", "options": {"version": "2"}})),
+        // Every measured write then deletes a version, however many came before it.
+        ("external/config", json!({"max_versions": 1})),
+    ] {
+        target.api().retry("POST", path, body);
+    }
+    let writer = |connection| Client { connection, method: "PUT" };
+    load::run_once_each(target.nodes[0].workers(load::FILL_CLIENTS, writer).await?, SECRETS)
+        .await?;
+    Ok(())
+}
+
+struct Client {
+    connection: Connection,
+    method: &'static str,
+}
+
+impl Worker for Client {
+    async fn execute(&mut self, number: usize) -> anyhow::Result<()> {
+        let body = match self.method {
+            "PUT" => format!(r#"{{"data":{{"value":"{number:0300}"}}}}"#).into(),
+            _ => Bytes::new(),
+        };
+        let path = format!("external/data/{}", number % SECRETS);
+        self.connection.ok(self.method, &path, body).await.map(drop)
+    }
+}

@@ -38,9 +38,11 @@ use crate::snapshot::{Snapshot, StoredSnapshot, read_chunk};
 use crate::types::{MemberInfo, TypeConfig, Vote};
 use crate::{PeerError, PeerTransport, Target};
 
-/// A snapshot transfer fails if the peer takes no chunk for this long. The limit is generous
-/// because it also covers the installation after the last chunk.
+/// A snapshot transfer fails if the peer takes no chunk for this long.
 const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Extends that limit for each chunk sent, because the peer imports all of them before it responds.
+/// This allows an import at 5 MiB/s.
+const IMPORT_TIME_PER_CHUNK: Duration = Duration::from_millis(50);
 
 /// Creates openraft's clients, and holds what they share.
 #[derive(Clone)]
@@ -349,7 +351,9 @@ impl<R: AsyncRuntime> Client<R> {
     ) -> RpcResult<R, v1::SnapshotReply> {
         loop {
             let before = pulled.load(Ordering::Acquire);
-            match self.network.ports.within(SNAPSHOT_IDLE_TIMEOUT, &mut sending).await {
+            let import_time = IMPORT_TIME_PER_CHUNK * u32::try_from(before).unwrap_or(u32::MAX);
+            match self.network.ports.within(SNAPSHOT_IDLE_TIMEOUT + import_time, &mut sending).await
+            {
                 Ok(reply) => return reply.map_err(|error| unreachable::<R>(&error)),
                 Err(Elapsed) if pulled.load(Ordering::Acquire) > before => {}
                 Err(Elapsed) => return Err(timed_out::<R>(self.target.node_id)),

@@ -30,7 +30,7 @@ fn inherit(
     all: &mut SettingsRecord,
 ) -> Result<(), Error> {
     while id != NamespaceId::ROOT {
-        let table = kernel.namespaces.at(tx)?;
+        let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
         id = table.by_id(id).ok_or_else(namespaces::not_found)?.parent()?;
         kernel.enter(tx, id)?;
         let above = load(tx)?;

@@ -58,6 +58,9 @@ pub(super) fn api_path(entry: &Entry) -> String {
 /// restored an old backup can extend the retention first.
 pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error> {
     let ids = expired(kernel, namespace).await?;
+    if ids.len() == ROUND_ENTRIES {
+        kernel.namespaces.revisit(namespace);
+    }
     let mut pending: Vec<_> = ids.chunks(BATCH_ENTRIES).rev().collect();
     while let Some(batch) = pending.pop() {
         let step = |tx: &mut Transaction, now_ms| {

@@ -300,9 +300,9 @@ fn append_part(
         entered => entered?,
     }
     // A deleted namespace's rows are being erased, so it must get no new ones.
-    if namespace != NamespaceId::ROOT
-        && kernel.namespaces.at(tx)?.by_id(namespace).is_none_or(|it| it.removed)
-    {
+    let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
+    table.require_unchanged(tx, namespace)?;
+    if namespace != NamespaceId::ROOT && table.path_of(namespace).is_none() {
         return Ok(Some(Reason::Sealed));
     }
     let (head, bytes_max) = (Head::load(tx)?, Config::load(tx)?.bytes_max);

@@ -1,10 +1,13 @@
 //! Work does not grow with the number of unrelated namespaces, rows and leases. These tests count
 //! the rows that are read, and the rounds and commits that are needed.
 
+use std::sync::Arc;
+
 use conclave_core::testing::{Bench, code};
 use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation, placement};
 use conclave_mount::Access;
+use conclave_mount::testing::LeasingEngine;
 use serde_json::json;
 
 use crate::leases::external_system::lease_bench;
@@ -52,7 +55,7 @@ fn a_write_loses_to_the_lock_of_an_ancestor_and_to_a_deletion() {
 #[test]
 fn a_request_is_placed_by_a_mount_table_that_is_not_cached() {
     let mut bench = with_namespaces(lease_bench(), 1);
-    bench.fail_over();
+    bench.core = bench.core_with(Arc::new(LeasingEngine { kind: "kv", outside: None }));
     bench.list("sys/namespaces").unwrap();
     let request = bench.request(Operation::Read, "team-0/kv/keys/60", b"");
     assert_eq!(placement::access(bench.kernel(), &request), Access::Write);
@@ -94,7 +97,7 @@ fn a_distant_lease_quota_is_not_counted_for_each_lease() {
     let set = |max: u64| bench.write("sys/quotas/lease-count/all", &json!({"max_leases": max}));
     set(1_000_000).unwrap();
     let issue = |number| {
-        rows_read(&bench, || drop(bench.issue_lease(&format!("team-{number}/kv/keys/60"))))
+        rows_read(&bench, || drop(bench.get(&format!("team-{number}/kv/keys/60")).unwrap()))
     };
     let reads = Vec::from_iter((0..30).map(issue));
     assert!(reads[29] <= reads[1], "{reads:?}");

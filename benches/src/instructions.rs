@@ -13,6 +13,10 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use conclave_testkit::{Cluster, Node, program};
+use seccompiler::{
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
+    SeccompRule,
+};
 use serde_json::{Value, json};
 
 use crate::cluster::STATIC_SEAL;
@@ -119,10 +123,10 @@ impl Callgrind {
         let mut command = node.command_under(&[
             &*program("valgrind").to_string_lossy(),
             "--tool=callgrind",
-            "--vgdb-poll=100",
             &format!("--vgdb-prefix={directory}/vgdb"),
             &format!("--callgrind-out-file={directory}/profile"),
         ]);
+        disable_auxv_query()?;
         node.spawn(&mut command)?;
         node.wait_until_listening();
         node.wait_until_active();
@@ -167,10 +171,22 @@ impl Callgrind {
     }
 }
 
+/// Makes `prctl(PR_GET_AUXV)` fail in this process and its children, as it does before Linux 6.4.
+/// Valgrind unmaps the vDSO but does not emulate this call, so rustix would read unmapped memory.
+/// It now falls back to `/proc/self/auxv`, which Valgrind emulates.
+fn disable_auxv_query() -> anyhow::Result<()> {
+    let query = SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, PR_GET_AUXV)?;
+    let rules = [(libc::SYS_prctl, vec![SeccompRule::new(vec![query])?])].into();
+    let failure = SeccompAction::Errno(libc::EINVAL.unsigned_abs());
+    let filter = SeccompFilter::new(rules, SeccompAction::Allow, failure, ARCH.try_into()?)?;
+    Ok(seccompiler::apply_filter_all_threads(&BpfProgram::try_from(filter)?)?)
+}
+
+const PR_GET_AUXV: u64 = 0x4155_5856;
 /// The plus sign stands for a request's number in its batch.
 const SECRETS: &str = "secret/data/apps/+/settings";
-const BATCHES: usize = 5;
-const BATCH_REQUESTS: u64 = 100;
+const BATCHES: usize = 8;
+const BATCH_REQUESTS: u64 = 50;
 const RISE_PERCENT: u64 = 10;
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use conclave_kernel::{Error, Response};
 use conclave_mount::catalog::{self, FEATURE_LEVEL, Launcher, PluginType, Program};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 
 use crate::{built_in, store, target, version};
 
@@ -17,7 +16,7 @@ pub(crate) async fn register(cx: &mut Context<'_>, body: Body) -> Result<Respons
     kernel.require_feature_level(FEATURE_LEVEL, "external plugins")?;
     store::check_name(name)?;
     let kind = match target::optional_kind(cx)? {
-        None => target::parse_kind(body.kind.as_ref().and_then(Value::as_str).unwrap_or_default())?,
+        None => target::parse_kind(body.kind.as_deref().unwrap_or_default())?,
         kind => kind,
     };
     let mut program = body.into_program()?;
@@ -90,14 +89,13 @@ pub(crate) struct Body {
     version: Option<String>,
     /// The program's arguments.
     #[schemars(with = "Option<Vec<String>>")]
-    args: Option<Value>,
+    args: Option<Strings>,
     /// The program's environment, as `NAME=VALUE`. It is never returned.
     #[schemars(with = "Option<Vec<String>>")]
-    env: Option<Value>,
+    env: Option<Strings>,
     /// `auth`, `database` or `secret`, if the path has no type.
     #[serde(rename = "type")]
-    #[schemars(with = "Option<String>")]
-    kind: Option<Value>,
+    kind: Option<String>,
     /// Not supported: plugins do not run in containers.
     oci_image: Option<String>,
     /// Not supported: plugins do not run in containers.
@@ -123,7 +121,7 @@ impl Body {
         let sha256 = if is_set(&self.sha256) { self.sha256 } else { self.sha_256 };
         let sha256 = hex::decode(sha256.unwrap_or_default()).ok().filter(|sum| sum.len() == 32);
         program.sha256 = sha256.ok_or_else(|| Error::invalid("'sha256' must be 64 hex digits"))?;
-        (program.args, program.env) = (strings("args", self.args)?, strings("env", self.env)?);
+        (program.args, program.env) = (strings(self.args), strings(self.env));
 
         let command = self.command.unwrap_or_default();
         let mut words = command.split_whitespace().map(str::to_owned).peekable();
@@ -137,15 +135,17 @@ impl Body {
 }
 
 /// A list of strings, or one string. Commas do not separate: they are common in arguments.
-fn strings(field: &str, value: Option<Value>) -> Result<Vec<String>, Error> {
-    let values = match value {
-        Some(Value::Array(values)) => values,
-        one => Vec::from_iter(one.filter(|one| one != "")),
-    };
-    let text = |value| match value {
-        Value::String(text) => Ok(text),
-        Value::Number(number) => Ok(number.to_string()),
-        _ => Err(Error::invalid(format!("'{field}' must be a list of strings"))),
-    };
-    values.into_iter().map(text).collect()
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a list of strings")]
+enum Strings {
+    One(String),
+    List(Vec<String>),
+}
+
+fn strings(field: Option<Strings>) -> Vec<String> {
+    match field {
+        Some(Strings::List(list)) => list,
+        Some(Strings::One(text)) if !text.is_empty() => vec![text],
+        _ => Vec::new(),
+    }
 }

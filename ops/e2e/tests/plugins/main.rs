@@ -3,5 +3,9 @@
 
 #![cfg(test)]
 
+mod catalog;
 mod fixture;
+mod import;
+mod missing;
 mod mounts;
+mod tools;

@@ -11,6 +11,8 @@ use crate::{Fields, Mount, Namespace, Result};
 
 /// A lease on a secret. Every mount has been imported by the time that it is translated.
 pub(crate) struct Lease<'a> {
+    /// Vault's whole record.
+    pub(crate) record: &'a Fields,
     /// The engine's `secret.internal_data`.
     pub(crate) internal: &'a Fields,
     pub(crate) issued_ms: u64,
@@ -32,6 +34,8 @@ impl Lease<'_> {
 
 /// The login that created a token.
 pub(crate) struct Login<'a> {
+    /// The `auth` of the token's lease.
+    pub(crate) auth: &'a Fields,
     /// The auth method's `auth.internal_data`.
     pub(crate) internal: &'a Fields,
     /// The token's metadata, which the renewal hook reads.

@@ -73,7 +73,8 @@ fn import_one(mount: &Mount, id: &str, lease: &Fields, tokens: &Outcomes) -> Res
     let internal = &secret.object("internal_data")?;
     internal.ignore_all();
     let (issued_ms, expires_ms) = (new.issued_ms, new.expires_ms);
-    new.private = translate(mount, &Lease { internal, issued_ms, expires_ms, token })?;
+    new.private =
+        translate(mount, &Lease { record: lease, internal, issued_ms, expires_ms, token })?;
     if new.is_irrevocable {
         mount.source.note(
             "Vault failed to revoke this lease, and Conclave retries once it is resumed; watch \

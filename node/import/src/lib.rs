@@ -17,6 +17,7 @@ mod auth;
 mod engines;
 mod identity;
 mod leases;
+mod plugins;
 mod providers;
 mod system;
 mod tokens;

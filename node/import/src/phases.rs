@@ -10,7 +10,7 @@ use conclave_seal::Share;
 use crate::journal::Journal;
 use crate::system::{audit, leftovers, mounts, namespaces, policies, settings};
 use crate::target::{Target, block_on};
-use crate::{Error, ImportError, Records, Result, View, identity, tokens};
+use crate::{Error, ImportError, Records, Result, View, identity, plugins, tokens};
 
 /// The new cluster.
 #[non_exhaustive]
@@ -23,6 +23,9 @@ pub struct Cluster<'a> {
     pub requires_audit: bool,
     /// Whether the cluster is discarded. A missing audit device is then only reported.
     pub is_dry_run: bool,
+    /// Whether the node has a plugin directory. If not, an external build of a built-in type is
+    /// converted to that type.
+    pub runs_plugins: bool,
 }
 
 impl<'a> Cluster<'a> {
@@ -34,6 +37,7 @@ impl<'a> Cluster<'a> {
             audit_devices: Vec::new(),
             requires_audit: false,
             is_dry_run: false,
+            runs_plugins: false,
         }
     }
 }
@@ -64,7 +68,8 @@ pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, Import
     let created = namespaces::create(&source, &target)?;
     let entries = mounts::read_tables(&created)?;
     let namespaces = namespaces::connect(&created, &entries, &target);
-    let mounts = mounts::create(&source, &namespaces, &entries)?;
+    plugins::import_catalog(&namespaces[0])?;
+    let mounts = mounts::create(&source, &namespaces, &entries, cluster.runs_plugins)?;
     for namespace in &namespaces {
         policies::import(namespace)?;
     }

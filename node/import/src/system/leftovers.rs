@@ -64,8 +64,8 @@ const DISCARDED: &[(&str, &[&str])] = &[
 
 const LEFT_OUT: &[(&str, &[&str])] = &[
     (
-        "not imported, because Conclave runs no external plugins; use the built-in engines",
-        &["core/plugin-catalog/", "core/plugin-runtime-catalog/"],
+        "not imported, because plugins do not run in containers; install their programs",
+        &["core/plugin-runtime-catalog/"],
     ),
     (
         "the web console's headers and messages are not imported; set headers in the listener's \

@@ -2,21 +2,25 @@
 
 use std::rc::Rc;
 
+use conclave_catalog::binding;
 use conclave_kernel::mounts::{BuiltIn, MountRecord};
 use conclave_mount::EngineError;
+use conclave_mount::catalog::PluginType;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::namespaces::Created;
 use crate::snapshot::decompress;
-use crate::{Error, Fields, Mount, Namespace, Result, Rule, View, auth, engines};
+use crate::{Error, Fields, Kind, Mount, Namespace, Result, Rule, View, auth, engines, plugins};
 
 /// An entry of a mount table.
 pub(crate) struct Entry {
     pub(crate) namespace_id: String,
     /// The type, without the prefix that built-in mounts have in a namespace.
     pub(crate) kind: String,
+    /// Its name in Vault's plugin catalog.
+    plugin: String,
     pub(crate) uuid: String,
     /// The path in the namespace, with `auth/` before that of an auth method.
     path: String,
@@ -68,6 +72,7 @@ impl Entry {
             "aws-ec2" => kind = "aws".into(),
             _ => {}
         }
+        let plugin = kind.clone();
         // An external build of an engine has a name such as `vault-plugin-secrets-kv`.
         let external = ["-plugin-secrets-", "-plugin-auth-"].map(|part| kind.split_once(part));
         let kind = external.into_iter().flatten().next().map_or(&*kind, |(_, kind)| kind);
@@ -75,6 +80,7 @@ impl Entry {
         Ok(Self {
             namespace_id: namespace_id.unwrap_or_else(|| "root".into()),
             kind: kind.strip_prefix("ns_").unwrap_or(kind).into(),
+            plugin,
             uuid: entry.text("uuid")?,
             path: format!("{prefix}{}", entry.text("path")?),
             json,
@@ -86,11 +92,12 @@ impl Entry {
     }
 }
 
-/// Creates the mounts that Conclave supports, and reports the others.
+/// Creates the mounts. A type that is not built in becomes a plugin's mount.
 pub(crate) fn create(
     root: &View,
     namespaces: &[Rc<Namespace>],
     entries: &[Entry],
+    runs_plugins: bool,
 ) -> Result<Vec<Mount>> {
     let mut mounts = Vec::new();
     for entry in entries {
@@ -103,13 +110,14 @@ pub(crate) fn create(
             format!("{}/{}/", if entry.is_auth() { "auth" } else { "logical" }, entry.uuid);
         let source = namespace.source.mounted(&directory, &entry.path);
         let fields = || source.parse(entry.json.get().as_bytes());
+        let create = || create_one(namespace, &source, entry, &fields()?, runs_plugins);
         match entry.kind.as_str() {
             "system" | "identity" | "cubbyhole" => {}
             "agent_registry" => source.leave_out("", "Conclave has no agent registry"),
             "token" => {
                 source.object("", || tune_token_mount(namespace, &fields()?))?;
             }
-            _ => match source.object("", || create_one(namespace, &source, entry, &fields()?))? {
+            _ => match source.object("", create)? {
                 Some(mount) => mounts.push(mount),
                 None => drop(source.drop_unread("")),
             },
@@ -123,17 +131,11 @@ fn create_one(
     source: &View,
     entry: &Entry,
     fields: &Fields,
+    runs_plugins: bool,
 ) -> Result<Mount> {
     if fields.flag("tainted")? {
         return Err(Error::manual(TAINTED));
     }
-    let kind = if entry.is_auth() { auth::kind(&entry.kind) } else { engines::kind(&entry.kind) };
-    let kind = kind.ok_or_else(|| {
-        Error::manual(format!(
-            "not imported, because this build of Conclave has no mount type {:?}; keep Vault for it",
-            entry.kind
-        ))
-    })?;
     let config = fields.object("config")?;
     let mut body = fields.body(ENTRY)?;
     (body["type"], body["config"]) = (json!(entry.kind), config.body(&[LEASE_TTLS])?);
@@ -141,7 +143,7 @@ fn create_one(
         let name = TOKEN_TYPES.get(config.get::<usize>("token_type")?);
         body["config"]["token_type"] = json!(name.ok_or_else(|| config.malformed("token_type"))?);
     }
-    namespace.write(&route(&entry.path), &body)?;
+    let kind = enable(namespace, entry, fields, &body, runs_plugins)?;
     // The record below must have the tuning, because lockouts depend on it.
     tune(namespace, &entry.path, fields, &config)?;
 
@@ -171,6 +173,49 @@ fn create_one(
         options: fields.get("options")?,
         kind,
     })
+}
+
+/// Enables a mount with the request `body`, and returns the importer of its records.
+fn enable(
+    namespace: &Namespace,
+    entry: &Entry,
+    fields: &Fields,
+    body: &Value,
+    runs_plugins: bool,
+) -> Result<Kind> {
+    let (class, built_in) = match entry.is_auth() {
+        true => (PluginType::Auth, auth::kind(&entry.kind)),
+        false => (PluginType::Secret, engines::kind(&entry.kind)),
+    };
+    let (name, version) = (&entry.plugin, fields.text("plugin_version")?);
+    let is_registered = plugins::is_registered(namespace, class, name, &version)?;
+    if let Some(kind) = built_in.filter(|_| !(is_registered && runs_plugins)) {
+        let mut body = body.clone();
+        // The catalog may have a plugin of the same name.
+        body["plugin_version"] = json!(conclave_catalog::BUILT_IN_VERSION);
+        return namespace.write(&route(&entry.path), &body).map(|()| kind);
+    }
+    // The API would start the plugin, so the record is written directly.
+    let mut mount = MountRecord {
+        path: entry.path.clone(),
+        options: fields.get("options")?,
+        local: fields.flag("local")?,
+        seal_wrap: fields.flag("seal_wrap")?,
+        ..MountRecord::make(&namespace.kernel().ports, name, entry.is_auth())
+    };
+    let version = match is_registered {
+        true => version.as_str(),
+        false => plugins::await_plugin(namespace, class, name, &version),
+    };
+    binding::bind(&mut mount, name, version);
+    let here = namespace.path.clone();
+    namespace.transact(move |kernel, tx, _| {
+        conclave_sys_api::import_mount(kernel, tx, &here, mount.clone())
+    })?;
+    for (name, value) in body["config"].as_object().into_iter().flatten() {
+        tune_one(namespace, &entry.path, name, value)?;
+    }
+    Ok(plugins::KIND)
 }
 
 fn tune_token_mount(namespace: &Namespace, fields: &Fields) -> Result {
@@ -251,7 +296,7 @@ const ENTRY: &[Rule] = &[
     Rule::Ignored(&["table", "path", "type", "uuid", "backend_aware_uuid", "namespace_id"]),
     // It stays set after a move. `tainted` marks a change that is still in progress.
     Rule::Ignored(&["mount_state"]),
-    // Every engine is built in.
+    // The catalog decides what runs.
     Rule::Ignored(&["plugin_version", "running_plugin_version", "running_sha256", "version"]),
 ];
 const LEASE_TTLS: Rule = Rule::Nanoseconds(&["default_lease_ttl", "max_lease_ttl"]);

@@ -79,6 +79,27 @@ fn a_namespace_with_its_own_seal_needs_its_shares_and_gets_new_ones() {
 }
 
 #[test]
+fn without_a_plugin_directory_an_external_build_becomes_the_built_in_type() {
+    let mut vault = Vault::default();
+    let catalog = "core/plugin-catalog/secret";
+    vault.put(&format!("{catalog}/kv"), json!({"name": "kv", "type": 3, "command": "own-kv"}));
+    vault.put(&format!("{catalog}/boxed"), json!({"name": "boxed", "oci_image": "image"}));
+    let prefix = vault.mount("old/", "kv");
+    vault.put(&format!("{prefix}app"), json!({"a": "b"}));
+    vault.mount_with("box/", "boxed", json!({"plugin_version": "v1.0.0"}));
+    let imported = vault.import();
+    assert_findings(
+        &imported,
+        &[
+            ("sys/plugins/catalog/secret/boxed", "containers"),
+            ("sys/plugins/catalog/secret/kv", "own-kv"),
+            ("box/", "v1.0.0"),
+        ],
+    );
+    assert_eq!(imported.read("old/app"), json!({"a": "b"}));
+}
+
+#[test]
 fn every_mount_and_record_that_is_left_out_is_named() {
     let mut vault = Vault::default();
     let prefix = vault.mount("queue/", "rabbitmq");
@@ -96,7 +117,7 @@ fn every_mount_and_record_that_is_left_out_is_named() {
     assert_findings(
         &imported,
         &[
-            ("queue/", "no mount type \"rabbitmq\""),
+            ("queue/", "logical/rabbitmq/cmd/rabbitmq"),
             ("moving/", "being disabled or moved"),
             ("namespaces/Ab1cD/theirs/", "Vault Enterprise"),
             ("long/", "imported without description"),

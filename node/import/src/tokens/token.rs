@@ -133,7 +133,8 @@ impl Stored<'_> {
         auth.ignore_all();
         let internal = &auth.object("internal_data")?;
         internal.ignore_all();
-        let mut login = Login { internal, metadata: &mut record.metadata, private: Bytes::new() };
+        let mut login =
+            Login { auth: &auth, internal, metadata: &mut record.metadata, private: Bytes::new() };
         let cause = match translate(mount, &mut login) {
             Ok(()) if login.private.len() <= LOGIN_PRIVATE_BYTES_MAX => {
                 record.login_private = login.private;

@@ -106,6 +106,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "report",
             "seal",
             "ssh",
+            "plugin-mounts",
             "catalog",
             "sys-api",
             "token-api",

@@ -5,7 +5,8 @@ use conclave_kernel::mounts::is_mountable;
 use conclave_mount::Engine;
 use conclave_mount::catalog::PluginType;
 
-pub(crate) const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"), "+builtin");
+/// The version that selects a built-in type.
+pub const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"), "+builtin");
 
 pub(crate) fn names(kernel: &Kernel, kind: PluginType) -> Vec<&'static str> {
     if kind == PluginType::Database {

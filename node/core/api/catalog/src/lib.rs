@@ -23,6 +23,8 @@ mod version;
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
+pub use built_in::VERSION as BUILT_IN_VERSION;
+
 /// The routes below `sys/plugins/`. The kernel serves them only in the root namespace.
 pub fn routes() -> Vec<Endpoint> {
     vec![

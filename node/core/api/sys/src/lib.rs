@@ -49,6 +49,7 @@ use conclave_kernel::{Error, Response, errors, help};
 pub use autopilot::{AutopilotConfig, autopilot_config};
 pub use cors::{CorsCache, CorsRules, ORIGINS_MAX, STANDARD_HEADERS};
 pub use explain::operation_of;
+pub use mounts::import_mount;
 pub use namespaces::import;
 pub use policies::parse_policy;
 pub use rotate::rotate_if_due;

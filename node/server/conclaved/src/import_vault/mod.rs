@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use anyhow::{Context, anyhow, ensure};
 use conclave_import::{Cluster, Imported, Snapshot};
 use conclave_runtime::commands::check_owner;
-use conclave_runtime::config::{Config, Seal, StorageKind};
+use conclave_runtime::config::{Config, Overrides, Seal, StorageKind};
 use conclave_runtime::files::explain_read_only;
 use conclave_runtime::node::offline::OfflineNode;
 use conclave_runtime::system;
@@ -69,7 +69,8 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
         "standard output is closed or /dev/null, so the new shares would be lost; use a terminal, \
          a file or a pipe"
     );
-    let mut config = Config::load(&arguments.config)?;
+    let (mut config, extensions) =
+        Config::load_extended(&arguments.config, &Overrides::from_environment())?;
     let plan = arguments.keys.plan(&config.seal)?;
     let vault_seal = match arguments.vault_config.as_slice() {
         [] => config.seal.clone(),
@@ -103,7 +104,7 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
         biased;
         () = interrupted => Err(anyhow!("interrupted; nothing was imported")),
         error = node.failure() => Err(error),
-        outcome = Box::pin(job.run(&node)) => outcome,
+        outcome = Box::pin(job.run(&node, extensions.plugins.is_some())) => outcome,
     };
     drop(terminal);
     // A full disk is the cause of whatever error it has led to.
@@ -137,7 +138,7 @@ struct Job<'a> {
 }
 
 impl Job<'_> {
-    async fn run(self, node: &OfflineNode) -> anyhow::Result<(Keys, Imported)> {
+    async fn run(self, node: &OfflineNode, runs_plugins: bool) -> anyhow::Result<(Keys, Imported)> {
         let Self { arguments, config, snapshot, vault_seal, mut input, plan } = self;
         let seals = vault_seal.open(crate::plugins().key_services, &system::ports())?;
         // The file has no name, so it disappears however the process ends.
@@ -158,6 +159,7 @@ impl Job<'_> {
             cluster.audit_devices = audit_devices;
             cluster.requires_audit = !without_audit;
             cluster.is_dry_run = dry_run;
+            cluster.runs_plugins = runs_plugins;
             conclave_import::import(records, cluster)
         });
         let imported = imported.await??;

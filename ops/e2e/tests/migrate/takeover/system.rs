@@ -37,7 +37,7 @@ pub(super) fn fill(scenario: &mut Scenario) {
     scenario.same("system-kv/later", &[]);
 
     vault.post("sys/mounts/system-queue", json!({"type": "rabbitmq"}));
-    scenario.expect_finding("system-queue/", "no mount type \"rabbitmq\"");
+    scenario.expect_finding("system-queue/", "logical/rabbitmq/cmd/rabbitmq");
     scenario.check(|conclave| {
         wait_until("the pause", || conclave.metrics().contains("conclave_core_paused 1"));
     });

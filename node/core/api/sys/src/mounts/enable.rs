@@ -1,10 +1,11 @@
 //! Enabling an engine or auth method at a path.
 
+use conclave_barrier::Transaction;
 use conclave_catalog::binding;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{AUTH_PREFIX, GENERIC, MountRecord};
 use conclave_kernel::tokens::auth_mount;
-use conclave_kernel::{Error, Response};
+use conclave_kernel::{Error, Kernel, Response};
 use conclave_mount::catalog::{MOUNT_KIND, build_advice};
 use conclave_mount::fields::{Boolean, Object, StringMap};
 use conclave_mount::{Class, Engine};
@@ -14,7 +15,7 @@ use serde::Deserialize;
 use super::extras::Extras;
 use super::plugin::{self, Plugin};
 use super::tune::Tuning;
-use super::{check_addressable, check_free, path_to_change};
+use super::{check_addressable, check_free, check_free_in, check_path, path_to_change};
 use crate::{NOT_REPLICATED, no_effect};
 
 pub(crate) async fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -45,7 +46,6 @@ pub(crate) async fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
         return Err(unknown_type(cx, class, kind));
     };
     cx.kernel.require_feature_level(engine.feature_level(), &format!("the type {kind:?}"))?;
-    let table = cx.kernel.mounts.at(cx.tx)?;
     check_free(cx, &mount.path)?;
     let StringMap(options) = body.options.unwrap_or_default();
     plugin::check_options(&mount, &options)?;
@@ -71,11 +71,29 @@ pub(crate) async fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     mount.check_sizes()?;
     plugin::verify(cx, &mount).await?;
     extras.store(cx.tx, &mount.accessor)?;
-    if auth {
-        mount = auth_mount::create_parent(&cx.kernel.ports, cx.tx, mount)?;
-    }
-    table.rewrite(cx.tx, |mounts| mounts.push(mount))?;
+    insert(cx.kernel, cx.tx, mount)?;
     Ok(Response { warnings, ..Response::empty() })
+}
+
+/// Adds a mount without starting its plugin. `tx` is in the namespace whose path is `here`.
+pub fn import_mount(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    here: &str,
+    mount: MountRecord,
+) -> Result<(), Error> {
+    check_path(&mount.path)?;
+    check_addressable(&mount.path)?;
+    check_free_in(kernel, tx, here, &mount.path)?;
+    mount.check_sizes()?;
+    insert(kernel, tx, mount)
+}
+
+fn insert(kernel: &Kernel, tx: &mut Transaction, mut mount: MountRecord) -> Result<(), Error> {
+    if mount.is_auth() {
+        mount = auth_mount::create_parent(&kernel.ports, tx, mount)?;
+    }
+    kernel.mounts.at(tx)?.rewrite(tx, |mounts| mounts.push(mount))
 }
 
 /// Vault's clients match on the start of this message.

@@ -23,6 +23,7 @@ use extras::ExtrasTable;
 use view::MountView;
 
 pub(crate) use disable::disable;
+pub use enable::import_mount;
 pub(crate) use enable::{Body as EnableBody, enable};
 pub(crate) use remount::{remount, status};
 pub(crate) use tune::{read as read_tuning, write as tune};

@@ -3,8 +3,9 @@
 use conclave_barrier::Transaction;
 use prost::Message;
 
-use super::PasswordPolicy;
 use crate::{Error, errors, policy_store, rows};
+
+pub use conclave_password_policy::{PasswordPolicy, PasswordPolicyError};
 
 /// The maximum size of a policy.
 pub const TEXT_BYTES_MAX: usize = 64 << 10;

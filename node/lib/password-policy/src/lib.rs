@@ -12,16 +12,11 @@
 //! equally likely. Placing each rule's characters first would bias them. A policy that few
 //! candidates satisfy is rejected when it is written, which bounds the generation time.
 
-mod store;
-
 use conclave_hcl::{Body, Item, Value};
 use conclave_mount::path::is_plain;
+use conclave_mount::{EngineError as Error, ErrorCode};
 use conclave_ports::Rng;
 use zeroize::{Zeroize, Zeroizing};
-
-use crate::{Error, ErrorCode};
-
-pub use store::{TEXT_BYTES_MAX, delete, entropy_source, load, names, put, put_with_source, text};
 
 const LENGTH_MIN: usize = 4;
 const LENGTH_MAX: usize = 100;

@@ -1,7 +1,8 @@
 use std::collections::BTreeMap;
 
+use conclave_kernel::testing::World;
+
 use super::*;
-use crate::testing::World;
 
 const LOWER: &str = "abcdefghijklmnopqrstuvwxyz";
 

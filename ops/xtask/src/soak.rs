@@ -59,7 +59,7 @@ const BIG_STATE: &str = "big-state --mib 96 --small-percent 1 --rate 100 --basel
                          --pause-ms 250 --growth-mib 128 --check";
 
 /// Tests that `ci` leaves out, as arguments of `cargo test`.
-const TESTS: [(&str, &str); 4] = [
+const TESTS: [(&str, &str); 5] = [
     ("timed store tests", "-p conclave-store --features timed-tests --lib timed"),
     ("timed policy tests", "-p conclave-policy --features timing-tests --lib tests::speed"),
     (
@@ -67,6 +67,7 @@ const TESTS: [(&str, &str); 4] = [
         "-p conclave-policy --features timing-tests --lib tests::comparison",
     ),
     ("MongoDB and Valkey", "--workspace --test soak"),
+    ("published plugins", "--workspace --test plugins -- --ignored"),
 ];
 
 /// Runs passes until one fails. The next seed is kept in `target/soak-seed`, so a stopped soak resumes.

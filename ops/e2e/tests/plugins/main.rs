@@ -4,8 +4,11 @@
 #![cfg(test)]
 
 mod catalog;
+mod database;
 mod fixture;
 mod import;
 mod missing;
 mod mounts;
+mod processes;
+mod redis;
 mod tools;

@@ -85,6 +85,13 @@ impl Account {
             self.pending = make_password(cx, pool, role_policy)?;
         }
         pool.check(&self.change(action))?;
+        // A plugin's verification may need privileges that the connection's user lacks.
+        if action == Action::SetPassword
+            && pool.external().is_some()
+            && pool.connection.skips_verification
+        {
+            return Ok(());
+        }
         // A rotation that is committed has to be finished, so none starts during an outage.
         pool.ping().await.map_err(|failure| pool.error(failure))
     }

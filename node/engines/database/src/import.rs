@@ -31,7 +31,7 @@ pub fn plugin_connection(cx: &mut Context<'_>, name: &str) -> Result<Option<Stri
     let is_missing = external::program(cx, &connection)?.is_none();
     let version = &mut connection.plugin_version;
     if is_missing && (version.is_empty() || version.contains("+builtin")) {
-        "latest".clone_into(version);
+        conclave_mount::catalog::LATEST.clone_into(version);
     }
     cx.store(&connection_row(name), &connection)?;
     Ok(is_missing

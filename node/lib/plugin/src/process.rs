@@ -103,12 +103,13 @@ impl Launch {
         });
         let connecting = ports.within(START_TIME_MAX, self.connect(&mut stdout, &identity));
         let (session, driver) = tokio::select! {
-            connected = connecting => connected.map_err(|_| not_started(NO_HANDSHAKE))??,
-            exit = &mut exited => {
-                let values = self.sandbox.environment.iter().map(|(_, value)| value.as_str());
-                return Err(output.explain(&exit, values));
-            }
-        };
+                    connected = connecting => connected.map_err(|_| not_started(NO_HANDSHAKE))??,
+                    exit = &mut exited => {
+                        let values = self.sandbox.environment.iter().map(|(_, value)| value);
+        let values = values.chain(&self.sandbox.arguments).map(String::as_str);
+                        return Err(output.explain(&exit, values));
+                    }
+                };
         let failed = async {
             let hung = driver.await;
             if hung.is_none() {

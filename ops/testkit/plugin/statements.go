@@ -6,9 +6,11 @@ import (
 	"log"
 	"os"
 	"os/exec"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	dbplugin "github.com/hashicorp/vault/sdk/database/dbplugin/v5"
 )
@@ -31,9 +33,9 @@ func runStatement(statement, secret string) (err error) {
 	case "hang":
 		select {}
 	case "allocate":
-		for blocks := [][]byte{}; ; {
-			blocks = append(blocks, bytes.Repeat([]byte{1}, 16<<20))
-		}
+		block := bytes.Repeat([]byte{1}, 272<<20)
+		time.Sleep(time.Hour)
+		runtime.KeepAlive(block)
 	case "print":
 		text := strings.Repeat(secret+"\n", 100_000)
 		log.Print(text)

@@ -22,20 +22,28 @@ pub(crate) struct Output {
 impl Output {
     /// Reads a pipe to its end.
     pub(crate) async fn drain(&self, mut pipe: impl AsyncRead + Unpin, ports: &Ports) {
-        let mut buffer = vec![0; BURST_BYTES];
+        let (mut buffer, mut line) = (vec![0; BURST_BYTES], Vec::new());
         while let Ok(length @ 1..) = pipe.read(&mut buffer).await {
-            self.record(&buffer[..length]);
+            self.record(&buffer[..length], &mut line);
             ports.clock.sleep(PAUSE).await;
         }
     }
 
-    fn record(&self, bytes: &[u8]) {
+    /// `line` is the start of the current line, which Go's runtime writes in pieces.
+    fn record(&self, bytes: &[u8], line: &mut Vec<u8>) {
         let mut start = lock(&self.start);
         let room = START_BYTES_MAX - start.len();
         start.extend(bytes.iter().take(room));
-        let is_fatal = |line: &str| line.starts_with("fatal error: ") && line.contains(" memory");
-        if String::from_utf8_lossy(bytes).lines().any(is_fatal) {
-            self.is_out_of_memory.store(true, Ordering::Relaxed);
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            line.extend(piece.iter().take(LINE_BYTES_MAX - line.len()));
+            if line.starts_with(b"fatal error: ")
+                && String::from_utf8_lossy(line).contains("memory")
+            {
+                self.is_out_of_memory.store(true, Ordering::Relaxed);
+            }
+            if piece.ends_with(b"\n") {
+                line.clear();
+            }
         }
     }
 
@@ -74,4 +82,5 @@ pub(crate) async fn drain_stream(response: ResponseFuture, ports: &Ports) -> Res
 
 const BURST_BYTES: usize = 64 << 10;
 const PAUSE: Duration = Duration::from_millis(10);
+const LINE_BYTES_MAX: usize = 64;
 const START_BYTES_MAX: usize = 2048;

@@ -36,7 +36,8 @@ pub(super) fn run(sandbox: &Sandbox) -> io::Result<Infallible> {
     }
     lower_limit(Resource::Nofile, OPEN_FILES_MAX)?;
     lower_limit(Resource::Fsize, FILE_BYTES_MAX)?;
-    lower_limit(Resource::Data, sandbox.memory_bytes_max)?;
+    // The monitor limits resident memory. This also counts freed pages, so it only stops a burst.
+    lower_limit(Resource::Data, sandbox.memory_bytes_max.saturating_mul(2))?;
     let error = command.exec();
     Err(io::Error::other(format!("cannot execute the file or its interpreter: {error}")))
 }

@@ -60,7 +60,6 @@ async fn supervise(sandbox: &Sandbox, node: u32, mut stop: unix::Signal) -> io::
     Ok(if is_too_large { MEMORY_STATUS } else { code })
 }
 
-/// `RLIMIT_DATA` misses shared mappings, and one large allocation in reserved address space.
 fn resident_bytes(pid: Pid) -> Option<u64> {
     let sizes = fs::read_to_string(format!("/proc/{}/statm", pid.as_raw_nonzero())).ok()?;
     let pages: usize = sizes.split(' ').nth(1)?.parse().ok()?;

@@ -87,8 +87,10 @@ impl Details {
 
     /// The login that a plugin will use, as far as the settings show it.
     pub(crate) fn plugin_login(&self) -> Login {
-        let mut literals = Vec::new();
-        hide_passwords(&self.text("connection_url").unwrap_or_default(), &mut literals);
+        let (url, mut literals) = (self.text("connection_url").unwrap_or_default(), Vec::new());
+        if !url.contains("{{password}}") {
+            hide_passwords(&url, &mut literals);
+        }
         Login::from_url(None, literals.pop())
     }
 
@@ -188,17 +190,23 @@ fn hide_passwords(text: &str, secrets: &mut Vec<String>) -> String {
         ]
         .map(|pattern| Regex::new(pattern).expect("the patterns are valid"))
     });
-    let mut hide = |found: &Captures<'_>| {
-        let (whole, [before, password]) = found.extract();
-        if password.trim_start_matches(['\'', '"', '{']).starts_with("password}}") {
-            return whole.to_owned();
+    // Matches may overlap, so all are found before any is replaced.
+    let matches = PATTERNS.iter().flat_map(|pattern| pattern.captures_iter(text));
+    let mut passwords: Vec<_> =
+        matches.filter(|found| &found[1] != "odbc:").filter_map(|found| found.get(2)).collect();
+    passwords.retain(|found| {
+        !found.as_str().trim_start_matches(['\'', '"', '{']).starts_with("password}}")
+    });
+    passwords.sort_by_key(regex::Match::start);
+    let (mut shown, mut end) = (String::new(), 0);
+    for password in passwords {
+        if let Some(before) = text.get(end..password.start()) {
+            shown.extend([before, "xxxxx"]);
         }
-        secrets.push(password.to_owned());
-        format!("{before}xxxxx{}", &whole[before.len() + password.len()..])
-    };
-    PATTERNS
-        .iter()
-        .fold(text.to_owned(), |text, pattern| pattern.replace_all(&text, &mut hide).into_owned())
+        end = end.max(password.end());
+        secrets.push(password.as_str().to_owned());
+    }
+    shown + &text[end..]
 }
 
 /// Hides literal passwords and keys in any of the supported forms of `connection_url`.
@@ -251,6 +259,7 @@ mod tests {
             );
             assert_eq!(secrets, ["a b@c"]);
         }
+        assert_eq!(hide_passwords("user:monkey=1@db", &mut Vec::new()), "user:xxxxx");
     }
 
     #[test]

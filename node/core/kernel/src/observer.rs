@@ -11,7 +11,7 @@ use crate::{Error, Request, Response};
 
 /// Sees each successful handler's response, before it is wrapped and committed.
 pub trait Observer: Any + Send + Sync {
-    /// May add rows to `tx` if it already has writes. Other effects belong in [`Observed::defer`],
+    /// May add rows to `tx` if the request is a write. Other effects belong in [`Observed::defer`],
     /// because the attempt may still be discarded.
     fn observe(&self, observed: &Observed<'_>, tx: &mut Transaction) -> Result<(), Error>;
 }

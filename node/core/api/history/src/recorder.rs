@@ -184,11 +184,16 @@ impl Recorder<'_> {
     }
 
     /// Adds the credentials to the request's log entry if it has one, and otherwise to the buffer.
+    ///
+    /// An orphan batch token that another token creates gets a log entry for this alone: only this
+    /// record links the two, so a crash would let it survive a leak revocation.
     fn store(&self, mut credentials: Vec<Credential>, tx: &mut Transaction) -> Result<bool, Error> {
         for credential in &mut credentials {
             credential.creator = self.seen.caller.map(|(hash, it)| Box::new(Actor::new(hash, it)));
         }
-        if tx.is_empty() || credentials.is_empty() {
+        let creates_orphan = self.seen.pattern.starts_with("auth/token/create")
+            && credentials.iter().any(|credential| credential.is_orphan);
+        if (tx.is_empty() && !creates_orphan) || credentials.is_empty() {
             for credential in credentials {
                 let (buffer, namespace) = (self.buffer.clone(), self.seen.namespace);
                 self.seen.defer(move || buffer.add(namespace, credential));

@@ -346,3 +346,17 @@ fn a_restore_is_recorded_once_it_has_succeeded() {
     let report = report(&bench, json!({"token": token}));
     assert!(rows(&report["manual"], "action")[0].starts_with("A backup was restored"));
 }
+
+#[test]
+fn an_orphan_batch_token_is_revoked_although_its_leader_crashed() {
+    let mut bench = bench();
+    let leaked = token(&bench);
+    let commits = bench.commits();
+    bench.create_child(&leaked, &json!({"type": "batch"}));
+    assert_eq!(bench.commits(), commits, "a child is revoked with its parent");
+    let orphan = bench.create_child(&leaked, &json!({"type": "batch", "no_parent": true}));
+    bench.fail_over();
+    bench.core.history().start();
+    assert_eq!(revoke(&bench, json!({"token": leaked}))["revoked"], 2);
+    assert!(!bench.is_valid_token(&orphan));
+}

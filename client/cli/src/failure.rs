@@ -116,6 +116,12 @@ impl From<Error> for Failure {
 }
 
 fn describe(error: &Error) -> String {
+    // A node's own message already has the explanation and the advice.
+    if let Error::OutcomeUnknown { message } = error
+        && message.contains("may or may not have been executed")
+    {
+        return message.clone();
+    }
     let message = error.to_string();
     // This message is fixed by Vault's clients and contains no advice.
     if error.code() == Some(ErrorCode::Sealed) && message == "Vault is sealed" {
@@ -177,6 +183,14 @@ mod tests {
         let expected = "Vault is sealed; run `conclave operator unseal` on the node";
         assert_eq!(refused("Vault is sealed"), expected);
         assert_eq!(refused("the namespace is locked"), "the namespace is locked");
+    }
+
+    #[test]
+    fn an_unknown_outcome_is_explained_once() {
+        for message in ["timed out", "the request may or may not have been executed; check it"] {
+            let text = describe(&Error::OutcomeUnknown { message: message.into() });
+            assert_eq!(text.matches("may or may not").count(), 1, "{text}");
+        }
     }
 
     #[test]

@@ -1,17 +1,24 @@
 //! `conclave access leak`.
 
 use std::io::{IsTerminal, Write, stderr, stdin};
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use conclave_sdk::{ErrorCode, parse_duration};
 use serde_json::{Value, json};
 
 use super::history::{show, table};
 use crate::commands::confirmation::Confirmation;
+use crate::commands::monitor::sleep;
 use crate::output::Format;
 use crate::{Context, Failure, Output, exit, terminal};
 
 const REPORT: &str = "sys/access/leak/report";
 const REVOKE: &str = "sys/access/leak/revoke";
+
+/// How often a revocation is resumed after the loss of a leader.
+const RETRIES_MAX: usize = 5;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Leak {
@@ -100,7 +107,8 @@ impl Revoke {
         let mut total = 0;
         loop {
             let action = "revoking (repeat the command to resume)";
-            let mut response = api.write(action, REVOKE, &body).await?;
+            let send = async |body: Value| api.write(action, REVOKE, &body).await;
+            let mut response = resume(body.clone(), send).await?;
             let [revoked, remaining] =
                 ["revoked", "remaining"].map(|name| response.data[name].as_u64().unwrap_or(0));
             total += revoked;
@@ -115,6 +123,30 @@ impl Revoke {
             body["since"] = response.data["since"].clone();
         }
     }
+}
+
+/// Repeats a revocation whose outcome is unknown, which is safe. A relative start time is extended
+/// by the delay, so that it covers the same credentials.
+async fn resume<T>(
+    mut body: Value,
+    mut send: impl AsyncFnMut(Value) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    #[expect(clippy::disallowed_methods, reason = "the command runs in real time")]
+    let started = Instant::now();
+    let ago = body["since"].as_str().filter(|text| !text.is_empty()).and_then(parse_duration);
+    for _ in 0..RETRIES_MAX {
+        match send(body.clone()).await {
+            Err(failure) if failure.code() == Some(ErrorCode::OutcomeUnknown) => {}
+            result => return result,
+        }
+        let _ = writeln!(stderr(), "Resuming after an interruption; the count may be too low.");
+        sleep(RETRY_PAUSE).await;
+        if let Some(ago) = ago {
+            body["since"] =
+                format!("{}ms", ago.saturating_add(started.elapsed()).as_millis()).into();
+        }
+    }
+    send(body).await
 }
 
 impl Query {
@@ -155,4 +187,33 @@ fn sections(data: &Value) -> String {
         section("To do by hand", "manual", &[path, action]),
     ]
     .join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_sdk::{Error, Operation};
+
+    use super::*;
+    use crate::failure::ApiFailure;
+
+    #[tokio::test]
+    async fn only_an_unknown_outcome_is_resumed_and_keeps_its_start_time() {
+        let mut sent = Vec::new();
+        let send = async |body: Value| {
+            sent.extend(body["since"].as_str().and_then(parse_duration));
+            if sent.len() > 1 {
+                return Err::<(), _>(Failure::Server("denied".into()));
+            }
+            Err(Failure::Api(Box::new(ApiFailure {
+                action: String::new(),
+                operation: Operation::Write,
+                url: String::new(),
+                hint: None,
+                error: Error::OutcomeUnknown { message: String::new() },
+            })))
+        };
+        assert_eq!(resume(json!({"since": "1h"}), send).await.unwrap_err().to_string(), "denied");
+        assert_eq!(sent.len(), 2);
+        assert!(sent[1] >= sent[0] + RETRY_PAUSE);
+    }
 }

@@ -54,12 +54,14 @@ impl List {
         let mut query: BTreeMap<String, String> =
             filters.filter_map(|(name, value)| Some((name.into(), value?.into()))).collect();
         let mut entries = Vec::new();
-        let is_off = loop {
-            let page = api.read("sys/trash", &query).await?.ok_or_else(unsupported)?.data;
+        let notes = loop {
+            let response = api.read("sys/trash", &query).await?.ok_or_else(unsupported)?;
+            let page = &response.data;
             entries.extend(page["entries"].as_array().cloned().unwrap_or_default());
             match page["next"].as_str().filter(|next| !next.is_empty()) {
                 Some(next) => query.insert("after".into(), next.into()),
-                None => break page["retention"] == 0,
+                None if page["retention"] == 0 => break OFF.to_owned(),
+                None => break response.warning_text(),
             };
         };
         let output = match entries.is_empty() {
@@ -67,7 +69,7 @@ impl List {
             true => Output::message(format, "Nothing to restore."),
             false => Output::new(table(&entries)),
         };
-        Ok(output.with_notes(if is_off { OFF } else { "" }))
+        Ok(output.with_notes(&notes))
     }
 }
 

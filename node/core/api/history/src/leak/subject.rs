@@ -105,6 +105,9 @@ impl Subject {
             }
             _ => {}
         }
+        if let [(_, token)] = &live[..] {
+            refuse_descendant(cx, token)?;
+        }
         live.retain(|(_, token)| token.is_of(tx));
         subject.credentials.extend(live.iter().map(|(hash, it)| Credential::of_token(hash, it)));
         Ok(subject)
@@ -221,6 +224,21 @@ impl LeakBody {
             )
         })
     }
+}
+
+/// Names the namespace of a descendant's token, to a caller that may send the request there.
+fn refuse_descendant(cx: &Context<'_>, token: &tokens::TokenRecord) -> Result<(), Error> {
+    let table = cx.kernel.namespaces.at(&mut cx.kernel.transaction())?;
+    if let Some(home) = table.by_id(token.namespace()?).filter(|home| !home.removed)
+        && home.below(&cx.call.location.namespace.path).is_some()
+        && cx.call.is_allowed_in(cx.kernel, &home.path)
+    {
+        return Err(Error::invalid(format!(
+            "the token belongs to the namespace {:?}; send the request there",
+            home.path
+        )));
+    }
+    Ok(())
 }
 
 fn given(value: &Option<String>) -> Option<&str> {

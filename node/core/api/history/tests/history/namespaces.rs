@@ -70,3 +70,17 @@ fn a_deleted_namespace_does_not_block_the_batch_of_the_others() {
     assert_eq!(rows(&found["entries"], "count"), ["1"]);
     assert_eq!(found["window"]["complete"], true);
 }
+
+#[test]
+fn the_namespace_of_a_leaked_token_is_named_to_a_caller_that_may_search_it() {
+    let bench = bench();
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    let tenant = bench.post("team/auth/token/create", &json!({"policies": ["default"]})).unwrap();
+    let subject = json!({"token": client_token(&parsed(tenant.auth))});
+    assert!(bench.write(REPORT, &subject).unwrap_err().message.contains("team/"));
+    bench.write_policy("here", r#"path "sys/access/*" { capabilities = ["update", "sudo"] }"#);
+    let local = bench.create_token(&json!({"policies": ["here"]}));
+    assert!(
+        bench.post_as(&local, REPORT, &subject).unwrap_err().message.contains("matches nothing")
+    );
+}

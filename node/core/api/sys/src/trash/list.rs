@@ -74,7 +74,9 @@ pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response,
     .await?;
     let has_more = examined < ids.len() || examined == EXAMINED_MAX;
     let next = if has_more { ids[examined - 1].as_str() } else { "" };
-    Response::json(&json!({"retention": retention_ms / 1000, "entries": entries, "next": next}))
+    let page = json!({"retention": retention_ms / 1000, "entries": entries, "next": next});
+    let warnings = Vec::from_iter(scope.child_hint(cx.tx, &prefix)?);
+    Ok(Response { warnings, ..Response::json(&page)? })
 }
 
 /// Whether a `deny` rule covers the entry, which must then not be revealed here either.

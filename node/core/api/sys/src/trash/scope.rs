@@ -117,7 +117,25 @@ impl<'a> Scope<'a> {
                 found.push(name);
             }
         }
-        if found.is_empty() { Err(hint.unwrap_or_else(not_in_trash)) } else { Ok(found) }
+        if !found.is_empty() {
+            return Ok(found);
+        }
+        let below = self.child_hint(tx, path)?.map(|text| Error::new(ErrorCode::NotFound, text));
+        Err(hint.or(below).unwrap_or_else(not_in_trash))
+    }
+
+    /// Advice for a path inside a child namespace in which the caller may send this request.
+    pub(super) fn child_hint(
+        &self,
+        tx: &mut Transaction,
+        path: &str,
+    ) -> Result<Option<String>, Error> {
+        let table = self.kernel.namespaces.at(tx)?;
+        let (child, rest) = self.call.location.follow(&table, path);
+        let is_inside = rest != path && (!rest.is_empty() || path.ends_with('/'));
+        Ok((is_inside && self.call.is_allowed_in(self.kernel, &child.path)).then(|| {
+            format!("the namespace {:?} has its own trash; send the request there", child.path)
+        }))
     }
 
     /// The error for a KV version 2 API path, or a role's name in another letter case. As an alias,

@@ -299,3 +299,15 @@ fn a_secrets_api_path_is_answered_with_its_path_in_the_trash() {
     restore(&bench, "secret/app").unwrap();
     restore(&bench, "secret/data/nested").unwrap();
 }
+
+#[test]
+fn a_path_in_a_child_namespace_refers_to_its_trash() {
+    let bench = bench();
+    post(&bench, "sys/namespaces/team", json!({}));
+    assert!(restore(&bench, "team/kv/a").unwrap_err().message.contains("its own trash"));
+    let list = bench.query_request(Operation::Read, "sys/trash", &[("prefix", "team/")]);
+    assert!(bench.send(&list).unwrap().warnings[0].contains("its own trash"));
+    let local = token_with(&bench, &[("sys/trash/*", "update")]);
+    let error = bench.post_as(&local, "sys/trash/restore/team/kv/a", &json!({})).unwrap_err();
+    assert!(error.message.contains("no such entry"));
+}

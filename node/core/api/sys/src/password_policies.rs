@@ -54,7 +54,9 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
-    password_policy::delete(cx.tx, cx.name())?;
+    let name = cx.name();
+    crate::trash::password_policy::keep(cx, name)?;
+    password_policy::delete(cx.tx, name)?;
     Ok(Response::empty())
 }
 

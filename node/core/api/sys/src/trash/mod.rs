@@ -22,6 +22,7 @@ mod item;
 pub(crate) mod mount;
 pub(crate) mod namespace;
 mod object;
+pub(crate) mod password_policy;
 pub(crate) mod policy;
 
 mod index;

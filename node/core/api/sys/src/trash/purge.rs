@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::index::{self, Order};
 use super::scope::{Found, Scope};
-use super::{item, mount, namespace, policy};
+use super::{item, mount, namespace, password_policy, policy};
 
 /// The most entries that one log entry erases.
 const BATCH_ENTRIES: usize = 64;
@@ -48,7 +48,7 @@ pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response,
 /// The path that creates and deletes a mount, namespace or policy.
 pub(super) fn api_path(entry: &Entry) -> String {
     match entry.kind.as_str() {
-        policy::KIND => entry.name.clone(),
+        policy::KIND | password_policy::KIND => entry.name.clone(),
         namespace::KIND => namespace::api_path(&entry.name),
         _ => mount::api_path(&entry.name),
     }
@@ -102,6 +102,7 @@ fn erase(kernel: &Kernel, tx: &mut Transaction, entry: &Entry, now_ms: u64) -> R
     match entry.kind.as_str() {
         _ if !entry.mount.is_empty() => item::expire(kernel, tx, entry, now_ms),
         policy::KIND => policy::erase(tx, entry),
+        password_policy::KIND => Ok(()),
         namespace::KIND => namespace::erase(tx, entry),
         _ => mount::erase(tx, entry),
     }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::scope::{Found, Scope, not_in_trash};
-use super::{contents, index, item, mount, namespace, policy};
+use super::{contents, index, item, mount, namespace, password_policy, policy};
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
@@ -42,7 +42,8 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: Body) -> Result<Response
     // The pipeline commits this last, so a mount or namespace appears with all its contents.
     let mut warnings = apply(&scope, cx.tx, &found, to)?;
     let mut skipped = 0;
-    if found.owner.is_none() && found.entry.kind != policy::KIND {
+    let is_policy = matches!(found.entry.kind.as_str(), policy::KIND | password_policy::KIND);
+    if found.owner.is_none() && !is_policy {
         cx.progress.begin();
         let inside = prepare(cx, scope, &found, to).await?;
         if !matches!(body.contents, Some(Boolean(false))) {
@@ -80,10 +81,13 @@ pub(super) fn apply(
     let Found { entry, path, owner } = found;
     let warnings = match (owner, entry.kind.as_str()) {
         (Some(owner), _) => item::restore(scope, tx, owner, entry, to).map(|()| Vec::new()),
-        (None, policy::KIND | namespace::KIND) if to != path => {
+        (None, policy::KIND | password_policy::KIND | namespace::KIND) if to != path => {
             Err(Error::invalid(format!("a {} cannot be renamed; omit 'to'", entry.kind)))
         }
         (None, policy::KIND) => policy::restore(scope, tx, entry),
+        (None, password_policy::KIND) => {
+            password_policy::restore(scope, tx, entry).map(|()| Vec::new())
+        }
         (None, namespace::KIND) => namespace::restore(scope, tx, entry),
         (None, _) => mount::restore(scope, tx, entry, to),
     }?;

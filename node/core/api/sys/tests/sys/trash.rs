@@ -311,3 +311,25 @@ fn a_path_in_a_child_namespace_refers_to_its_trash() {
     let error = bench.post_as(&local, "sys/trash/restore/team/kv/a", &json!({})).unwrap_err();
     assert!(error.message.contains("no such entry"));
 }
+
+#[test]
+fn a_password_policy_is_restorable_from_level_5() {
+    let (bench, path) = (bench(), "sys/policies/password/db");
+    let policy = json!({"policy": "length = 20\nrule \"charset\" { charset = \"abcdef\" }"});
+    for _ in 0..2 {
+        post(&bench, path, policy.clone());
+        bench.delete(path).unwrap();
+    }
+    let token = token_with(&bench, &[("sys/trash/*", "update")]);
+    for action in ["restore", "purge"] {
+        let denied = bench.post_as(&token, &format!("sys/trash/{action}/{path}"), &json!({}));
+        assert_eq!(code(denied), ErrorCode::PermissionDenied);
+    }
+    restore(&bench, path).unwrap();
+    assert_eq!(bench.read(path).unwrap(), policy);
+    assert_eq!(code(restore(&bench, path)), ErrorCode::InvalidRequest);
+    assert_eq!(post(&bench, &format!("sys/trash/purge/{path}"), json!({}))["purged"], 1);
+    bench.set_feature_level(4);
+    bench.delete(path).unwrap();
+    assert_eq!(code(restore(&bench, path)), ErrorCode::NotFound);
+}

@@ -47,10 +47,11 @@ pub(super) fn subject_rows(
     for subject in items(&data["subjects"]) {
         let [kind, namespace, name, id] =
             ["kind", "namespace", "name", "id"].map(|key| output::plain(&subject[key]));
-        let name = if kind == "token" {
-            format!("{namespace}{name} ({id})")
-        } else {
+        let detail = if kind == "token" { id } else { joined(&subject["aliases"], ", ") };
+        let name = if detail.is_empty() {
             [namespace, name].concat()
+        } else {
+            format!("{namespace}{name} ({detail})")
         };
         rows.extend(
             items(&subject[field])

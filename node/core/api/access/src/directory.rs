@@ -64,12 +64,15 @@ impl Directory {
 
     /// A token of the entity that has only `default` itself. `None` if the entity is disabled.
     pub(crate) fn entity(&self, entity: EntityRecord) -> Option<Subject> {
-        let subject = Subject::new(
+        let mut subject = Subject::new(
             Kind::Entity,
             entity.name.clone(),
             entity.id.clone(),
             vec![DEFAULT_POLICY.into()],
         );
+        if entity.name.starts_with("entity_") {
+            subject.alias_ids.clone_from(&entity.alias_ids);
+        }
         self.with_entity(subject, entity)
     }
 

@@ -59,8 +59,9 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
         if changes.is_empty() {
             continue;
         }
+        let aliases = subject.aliases(&mut reader.tx)?;
         page.add(subject.kind.name(), &[&subject.name, &subject.id], || {
-            let mut row = subject.view(&home.path);
+            let mut row = subject.view(&home.path, &aliases);
             row["changes"] = json!(Vec::from_iter(changes.iter().take(CHANGES_MAX)));
             row["truncated"] = (changes.len() > CHANGES_MAX).into();
             row

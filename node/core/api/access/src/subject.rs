@@ -49,6 +49,8 @@ pub(crate) struct Subject {
     pub(crate) groups: Vec<usize>,
     /// Until [`Self::resolve`], it lacks aliases and groups.
     pub(crate) entity: Option<IdentityView>,
+    /// The aliases of an entity whose name is generated.
+    pub(crate) alias_ids: Vec<String>,
     /// Set for a token that inherits restrictions from its creators.
     pub(crate) inheriting: Option<Box<TokenRecord>>,
     pub(crate) bound_cidrs: Vec<String>,
@@ -69,6 +71,7 @@ impl Subject {
             direct_policies: policies,
             groups: Vec::new(),
             entity: None,
+            alias_ids: Vec::new(),
             inheriting: None,
             bound_cidrs: Vec::new(),
             assigns_entities: false,
@@ -94,8 +97,21 @@ impl Subject {
         Ok(())
     }
 
-    pub(crate) fn view(&self, namespace: &str) -> Value {
-        json!({"kind": self.kind.name(), "namespace": namespace, "name": self.name, "id": self.id})
+    /// The login names that identify an entity whose own name is generated.
+    pub(crate) fn aliases(&self, tx: &mut Transaction) -> Result<Vec<String>, Error> {
+        let mut names = Vec::new();
+        for id in &self.alias_ids {
+            names.extend(identity::ENTITY_ALIASES.load(tx, id)?.map(|alias| alias.name));
+        }
+        Ok(names)
+    }
+
+    pub(crate) fn view(&self, namespace: &str, aliases: &[String]) -> Value {
+        let mut view = json!({"kind": self.kind.name(), "namespace": namespace, "name": self.name, "id": self.id});
+        if !aliases.is_empty() {
+            view["aliases"] = aliases.into();
+        }
+        view
     }
 }
 

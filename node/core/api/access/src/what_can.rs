@@ -78,7 +78,8 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
         .iter()
         .map(|(method, grant)| method.view(grant.view(&subject, &evaluator, groups, wall)))
         .collect();
-    let summary = json!({"subject": subject.view(&home.path), "policies": subject.policies, "escalations": escalations});
+    let aliases = subject.aliases(&mut reader.tx)?;
+    let summary = json!({"subject": subject.view(&home.path, &aliases), "policies": subject.policies, "escalations": escalations});
     page.into_response("grants", summary)
 }
 

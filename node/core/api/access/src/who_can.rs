@@ -175,10 +175,11 @@ impl Query {
                 && let Some(access) = search.assess(reader, &mut subject).await?
             {
                 let Access { grants, escalations } = &*access;
+                let aliases = subject.aliases(&mut reader.tx)?;
                 page.add(subject.kind.name(), &[&home.path, &subject.name, &subject.id], || {
                     let view =
                         |grant: &Grant| grant.view(&subject, &search.evaluator, groups, wall);
-                    let mut row = subject.view(&home.path);
+                    let mut row = subject.view(&home.path, &aliases);
                     row["grants"] = grants.iter().map(view).collect();
                     row["escalations"] = escalations
                         .iter()

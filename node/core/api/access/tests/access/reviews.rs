@@ -230,3 +230,14 @@ fn a_route_of_the_node_is_open_to_anyone() {
     let response = bench().post("sys/access/who-can", &json!({"path": "sys/health"})).unwrap();
     assert_eq!(response.warnings, ["this path is served without a token, so anyone can use it"]);
 }
+
+#[test]
+fn an_entity_with_a_generated_name_is_shown_with_its_login_names() {
+    let bench = bench();
+    let id = bench.write("identity/entity", &json!({"policies": "reader"})).unwrap()["id"].take();
+    let accessor = bench.read("sys/auth").unwrap()["userpass/"]["accessor"].take();
+    let alias = json!({"name": "ada", "canonical_id": id, "mount_accessor": accessor});
+    bench.write("identity/entity-alias", &alias).unwrap();
+    let found = subject(&readers(&bench, "secret/app"), id.as_str().unwrap());
+    assert_eq!(found["aliases"], json!(["ada"]));
+}

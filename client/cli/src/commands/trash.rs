@@ -195,7 +195,7 @@ fn unsupported() -> Failure {
 
 const CONFIG: &str = "sys/config/trash";
 
-const KINDS: [&str; 11] = [
+const KINDS: [&str; 14] = [
     "mount",
     "auth",
     "namespace",
@@ -207,6 +207,9 @@ const KINDS: [&str; 11] = [
     "ca",
     "connection",
     "role",
+    "user",
+    "object",
+    "password-policy",
 ];
 
 const OFF: &str = "The trash is off. Turn it on with: conclave trash config -retention=7d\n";

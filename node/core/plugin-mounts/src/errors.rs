@@ -2,6 +2,7 @@
 
 use conclave_kernel::{Error, ErrorCode};
 use conclave_mount::HttpHead;
+use serde_json::Value;
 
 use crate::wire::Failure;
 
@@ -61,6 +62,15 @@ pub(crate) fn with_status(status: u16, message: &str, headers: Vec<(String, Stri
     let mut head = HttpHead::default();
     (head.status, head.headers) = (Some(status), headers);
     error.with_data(head.to_error_data())
+}
+
+/// Adds the JSON that accompanies an error response. It is nested in an [`HttpHead`], so that it
+/// cannot pass for one and set headers.
+pub(crate) fn with_details(error: Error, details: &str) -> Error {
+    let head = error.data.clone().unwrap_or_else(|| HttpHead::default().to_error_data());
+    let mut data: Value = serde_json::from_slice(&head).unwrap_or_default();
+    data["data"] = serde_json::from_str(details).unwrap_or_default();
+    error.with_data(data.to_string().into())
 }
 
 /// The error for a response that breaks the protocol.

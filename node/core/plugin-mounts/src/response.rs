@@ -62,13 +62,13 @@ pub(crate) fn check(
         return status.zip(failure).map(error).map_or(Ok(None), Err);
     };
     let fields = Fields::parse(&response.data)?;
-    let details = fields.error().and(fields.json("data")).map(|json| Bytes::from(json.to_owned()));
     let Some(message) = fields.error().or(failure) else { return Ok(Some(response)) };
     let headers = headers::of_response(&response.headers, allowed_headers);
     let error = errors::with_status(status.unwrap_or(400), &message, headers);
-    // The details must not pass for headers, which only the mount's settings can allow.
-    let details = details.filter(|json| conclave_mount::HttpHead::from_error_data(json).is_none());
-    Err(Error { data: error.data.or(details), ..error })
+    Err(match fields.error().and(fields.json("data")) {
+        Some(details) => errors::with_details(error, details),
+        None => error,
+    })
 }
 
 /// Converts the reply to a client's request. Only a public path of an auth method `may_log_in`.
@@ -87,15 +87,23 @@ pub(crate) fn for_client(
         return Err(Error::not_found());
     }
     let headers = headers::of_response(&response.headers, allowed);
+    // As in Vault, a response that has only headers counts as none.
+    let has_content = headers.is_empty()
+        || !fields.0.is_empty()
+        || !response.warnings.is_empty()
+        || response.secret.is_some()
+        || response.auth.is_some();
     if let Some(mut raw) = raw(&fields, &response.redirect)? {
         raw.headers.extend(headers);
         converted.response = unless_deleted(raw)?.into_unchecked_response()?;
+    } else if !has_content && operation.reads() {
+        return Err(errors::with_status(404, "", headers));
     } else {
         if !headers.is_empty() {
             converted.head.get_or_insert_default().headers = headers;
         }
         // `null` stays: a response without data has the status 200, unlike no response.
-        converted.response.data = Some(response.data.clone());
+        converted.response.data = has_content.then(|| response.data.clone());
         converted.response.warnings = response.warnings;
     }
     converted.wrap = response.wrap.filter(|wrap| wrap.ttl_ns > 0).map(|wrap| Wrap {

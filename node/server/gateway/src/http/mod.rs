@@ -103,7 +103,9 @@ impl HttpApi {
     pub(crate) fn error_response(&self, error: ApiError, peer: Peer) -> Response<ResponseBody> {
         let plugin_head = error.data.as_deref().and_then(conclave_mount::HttpHead::from_error_data);
         let body = match &error.data {
-            _ if plugin_head.is_some() => envelope::errors(&error.message, None),
+            Some(data) if plugin_head.is_some() => {
+                envelope::errors(&error.message, raw::error_details(data).as_ref())
+            }
             // A deleted KV version or a path hint. Clients parse the envelope of a 404 before they
             // report "not found".
             Some(data) if error.code == ErrorCode::NotFound => {

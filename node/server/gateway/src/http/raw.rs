@@ -38,6 +38,12 @@ pub(super) fn apply_head<B>(head: Option<HttpHead>, response: &mut Response<B>) 
     }
 }
 
+/// The `data` of a plugin's error, which is nested in its encoded [`HttpHead`].
+pub(super) fn error_details(head: &[u8]) -> Option<Bytes> {
+    let head: serde_json::Value = serde_json::from_slice(head).ok()?;
+    Some(head.get("data")?.to_string().into())
+}
+
 /// An OCSP GET ends in base64 (RFC 6960 §A.1), whose slashes can create empty path segments.
 /// Returns such a path, decoded and with `_` for those slashes. A valid path is never rewritten.
 pub(super) fn ocsp_path(uri: &Uri) -> Option<String> {

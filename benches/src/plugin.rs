@@ -69,12 +69,16 @@ pub(crate) async fn run(Arguments { schedule, clients, vault }: Arguments) -> an
 async fn prepare(target: &Target, sha256: &str) -> anyhow::Result<()> {
     for (path, body) in [
         ("sys/plugins/catalog/secret/external", json!({"command": "kv", "sha256": sha256})),
-        ("sys/mounts/external", json!({"type": "external", "options": {"version": "2"}})),
+        ("sys/mounts/external", json!({"type": "external"})),
+        // Vault refuses this option when it enables a plugin.
+        ("sys/mounts/external/tune", json!({"options": {"version": "2"}})),
         // Every measured write then deletes a version, however many came before it.
         ("external/config", json!({"max_versions": 1})),
     ] {
         target.api().retry("POST", path, body);
     }
+    let mount = target.api().get("sys/mounts/external");
+    anyhow::ensure!(mount["data"]["running_sha256"] == sha256, "the built-in engine was mounted");
     let writer = |connection| Client { connection, method: "PUT" };
     load::run_once_each(target.nodes[0].workers(load::FILL_CLIENTS, writer).await?, SECRETS)
         .await?;

@@ -102,3 +102,18 @@ fn a_restore_or_a_seal_replaces_the_backend() {
     api.post("sys/namespaces/team/seal", Null);
     wait_until("the sealed namespace has no process", || processes(api) == 1);
 }
+
+#[test]
+fn a_restored_copy_starts_no_plugin_until_it_is_resumed() {
+    let (original, copy) = (start(1), start(1));
+    original.api.post("p/items/a", json!({"value": "saved"}));
+    let backup = original.api.send_raw("GET", "sys/storage/raft/snapshot", &[], b"").unwrap().body;
+    let api = &copy.api;
+    let restored = api.send_raw("POST", "sys/storage/raft/snapshot-force", &[], &backup).unwrap();
+    assert!(restored.is_success(), "{}", restored.text());
+    api.wait_for("sys/seal-status", |status| status["sealed"] == true);
+    copy.cluster.nodes[0].unseal(&original.cluster.unseal_keys());
+    api.wait_for("p/items/a", |error| error.to_string().contains("paused copy"));
+    api.post("sys/resume", Null);
+    assert_eq!(api.get("p/items/a")["data"]["value"], "saved");
+}

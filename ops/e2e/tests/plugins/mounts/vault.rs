@@ -18,13 +18,13 @@ pub(super) struct Pair {
 impl Pair {
     pub(super) fn start(kind: &str, program: &Path, args: &[&str]) -> Self {
         let fixture = Fixture::start(3);
-        fixture.register_program(kind, "external", program, args);
         let config = json!({"plugin_directory": fixture.directory()});
         let (vault, _) = start_raft_vault(&fixture.shared().join("vault"), &config);
         let (command, sha256) = fixture.install(program);
         let entry = json!({"command": command, "sha256": sha256, "args": args});
-        vault.api.post(&format!("sys/plugins/catalog/{kind}/external"), entry);
-        Self { vault, fixture }
+        let pair = Self { vault, fixture };
+        pair.both("POST", &format!("sys/plugins/catalog/{kind}/external"), entry);
+        pair
     }
 
     /// A follower of Conclave, and Vault.
@@ -59,11 +59,18 @@ impl Pair {
     }
 }
 
-/// Masks IDs and times, and removes the list around Vault's error messages.
+/// Masks IDs, times and server versions, and removes the list around Vault's error messages.
 pub(super) fn normalize(value: Value) -> Value {
-    let varies =
-        |name: &str| ["_id", "_time", "accessor", "token"].iter().any(|it| name.ends_with(it));
+    let varies = |name: &str| {
+        ["_id", "_time", "accessor", "token", "actor", "version"]
+            .iter()
+            .any(|it| name.ends_with(it))
+    };
     match value {
+        // Vault leaves the rest of a wrapped response's envelope empty.
+        _ if value["wrap_info"].is_object() => {
+            normalize(json!([value["wrap_info"], value["data"]]))
+        }
         Value::Object(fields) => Value::from_iter(fields.into_iter().map(|(name, value)| {
             let masked =
                 value.as_str().filter(|_| varies(&name)).map(|text| json!(!text.is_empty()));
@@ -79,10 +86,18 @@ pub(super) fn normalize(value: Value) -> Value {
 #[ignore = "builds a published plugin: `cargo xtask soak` runs it"]
 fn the_published_kv_plugin_upgrades_and_survives_a_leader_kill() {
     let mut pair = Pair::start("secret", &published(Published::Kv), &[]);
-    pair.both("POST", "sys/mounts/kv", json!({"type": "external", "options": {"version": "1"}}));
+    pair.both("POST", "sys/mounts/kv", json!({"type": "external"}));
     pair.compare(KV_1);
+    // Vault also stores a lease for this read, which the plugin cannot revoke.
+    let [ours, theirs] = pair.apis().map(|api| api.get("kv/old/a"));
+    assert_eq!(ours["lease_id"], "");
+    for field in ["data", "lease_duration"] {
+        assert_eq!(ours[field], theirs[field]);
+    }
     pair.both("POST", "sys/mounts/kv/tune", json!({"options": {"version": "2"}}));
-    pair.both("POST", "sys/plugins/reload/backend", json!({"plugin": "external"}));
+    for api in pair.apis() {
+        assert_eq!(api.get("sys/mounts/kv")["data"]["running_sha256"].as_str().unwrap().len(), 64);
+    }
     pair.both("GET", "kv/data/old/a", Null);
     pair.compare(KV_2);
     pair.fixture.cluster.kill_leader();
@@ -108,8 +123,6 @@ const KV_1: &str = r#"
     PUT kv/old/a {"a": "1", "ttl": "1h"}
     PUT kv/b {"nested": {"n": 1.5, "text": "<é>"}}
     PUT kv/empty {}
-    GET kv/old/a
-    GET kv/b
     GET kv/missing
     LIST kv/
     LIST kv/missing/
@@ -117,6 +130,7 @@ const KV_1: &str = r#"
 
 const KV_2: &str = r#"
     GET kv/data/old/a
+    GET kv/data/b
     PUT kv/config {"max_versions": 5}
     GET kv/config
     PUT kv/data/a {"data": {"a": "1"}}
@@ -145,7 +159,8 @@ const KV_2: &str = r#"
 
 const UNUSUAL: &str = r#"
     PUT p/respond {}
-    LIST p/respond
+    GET p/respond
+    LIST p/items/
     PUT p/respond {"data": {}, "warnings": "a b"}
     PUT p/respond {"data": {"error": "no"}}
     PUT p/respond {"data": {"error": "no", "other": 1}}

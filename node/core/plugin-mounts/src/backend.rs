@@ -164,8 +164,11 @@ impl Backend for Running {
     fn revoke_lease<'a>(&'a self, lease: &'a Lease, id: &'a str) -> Pending<'a, ()> {
         Box::pin(async move {
             let issued = self.wall_time(lease.issued_ms, lease.now_ms)?;
-            let reply = self.send(request::of_lease("revoke", lease, id, 0, issued)?).await?;
-            response::check(reply, &[]).map(drop)
+            let request = request::of_lease("revoke", lease, id, 0, issued)?;
+            // An import brings Vault's leases of KV reads, which the plugin always refuses to revoke.
+            let is_empty = request.secret.as_ref().is_some_and(|secret| secret.internal == "null");
+            let reply = self.send(request).await?;
+            if is_empty { Ok(()) } else { response::check(reply, &[]).map(drop) }
         })
     }
 

@@ -39,6 +39,8 @@ fn comparable(data: &Value) -> Value {
     }
     let mut fields = data.as_object().cloned().unwrap_or_default();
     fields.retain(|name, _| !["accessor", "uuid", "reload_id"].contains(&name.as_str()));
+    // Vault returns either form, depending on the client that enabled the mount.
+    fields.retain(|name, value| name != "options" || !(value.is_null() || *value == json!({})));
     fields.into()
 }
 
@@ -84,8 +86,7 @@ fn only_sudo_in_the_root_namespace_registers_and_only_files_of_the_directory() {
     let user = api.with_token(token["auth"]["client_token"].as_str().unwrap());
     for path in [path, "sys/plugins/catalog/test", "sys/plugins/pins/secret/test"] {
         user.expect(403, "POST", path, entry.clone());
-        let (status, _) = api.with_namespace("team").request("POST", path, entry.clone());
-        assert!([403, 404].contains(&status), "{path}: {status}");
+        assert_refused(&api.with_namespace("team"), path, entry.clone(), "root namespace");
     }
 
     std::os::unix::fs::symlink(test_plugin(), fixture.directory().join("link")).unwrap();

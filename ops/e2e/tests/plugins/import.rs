@@ -22,7 +22,7 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
     vault.post("sys/mounts/test", json!({"type": "test", "options": {"a": "b"}, "config": config}));
     vault.post("test/items/a/b", json!({"value": "kept"}));
     let account = vault.post("test/creds", json!({"name": "app"}));
-    vault.post("sys/auth/test", json!({"type": "test"}));
+    vault.post("sys/auth/test", json!({"type": "test", "options": {"a": "b"}}));
     vault.post("auth/test/storage", json!({"do": "put", "key": "users/app/dev"}));
     let login = vault.with_token("").post("auth/test/login", json!({"user": "app"}));
     fs::write(users.join("admin"), r#"{"credential": "one"}"#).unwrap();
@@ -63,9 +63,9 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
 #[ignore = "builds published plugins"]
 fn published_plugins_read_the_imported_data() {
     let takeover = Takeover::start();
-    let (vault, kv) = (&takeover.vault.api, "vault-plugin-secrets-kv");
-    takeover.register(vault, &format!("secret/{kv}"), &published(Published::Kv), json!({}));
-    vault.post("sys/mounts/kv", json!({"type": kv, "options": {"version": "2"}}));
+    let (vault, version) = (&takeover.vault.api, "v0.25.0");
+    takeover.register(vault, "secret/kv", &published(Published::Kv), json!({"version": version}));
+    vault.post("sys/mounts/kv", json!({"type": "kv-v2", "config": {"plugin_version": version}}));
     vault.wait_for_status("kv/config", 200);
     vault.post("kv/data/app", json!({"data": {"a": "b"}}));
     vault.post("sys/auth/kerberos", json!({"type": "kerberos"}));

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use conclave_core::FEATURE_LEVEL;
-use conclave_testkit::{Node, run};
+use conclave_testkit::plugins::test_plugin;
+use conclave_testkit::{Api, Node, run};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -37,6 +38,11 @@ fn format_4_remains_readable() -> anyhow::Result<()> {
     check_fixture("4")
 }
 
+#[test]
+fn format_5_remains_readable() -> anyhow::Result<()> {
+    check_fixture("5")
+}
+
 fn check_fixture(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
     let mut expected: Expected =
@@ -44,6 +50,9 @@ fn check_fixture(format: &str) -> anyhow::Result<()> {
     let (base, mut config) = (tempfile::tempdir()?, static_seal(SEAL_KEY));
     // No stored configuration may make the node contact a cloud.
     config["outbound_allow"] = json!(["127.0.0.1"]);
+    if !expected.plugins.is_empty() {
+        config["plugin_directory"] = json!(test_plugin().parent());
+    }
     let files = base.path().join(NODE);
     std::fs::create_dir(&files)?;
     run(Command::new("tar")
@@ -72,6 +81,11 @@ fn check_fixture(format: &str) -> anyhow::Result<()> {
 #[derive(Deserialize)]
 struct Expected {
     root_token: String,
+    /// The catalog entries that the requests run.
+    #[serde(default)]
+    plugins: Vec<String>,
+    #[serde(default)]
+    revoked_tokens: Vec<String>,
     requests: Vec<Recorded>,
 }
 
@@ -102,6 +116,10 @@ impl Expected {
         for entry in root.get("sys/trash")["data"]["entries"].as_array().unwrap() {
             root.post(&format!("sys/trash/restore/{}", entry["path"].as_str().unwrap()), json!({}));
         }
+        self.plugins.iter().for_each(|entry| allow_plugin(&root, entry));
+        for token in &self.revoked_tokens {
+            node.api.with_token(token).expect(403, "GET", "auth/token/lookup-self", Value::Null);
+        }
         for Recorded { method, path, token, body, expect, .. } in &self.requests {
             let api = node.api.with_token(token.as_ref().unwrap_or(&self.root_token));
             let body = body.as_ref().map(Value::to_string).unwrap_or_default();
@@ -116,6 +134,16 @@ impl Expected {
             }
         }
     }
+}
+
+/// Gives a catalog entry the checksum of this build of the test plugin. A restored copy runs no
+/// plugins until it is resumed.
+fn allow_plugin(root: &Api, entry: &str) {
+    let path = format!("sys/plugins/catalog/{entry}");
+    let mut entry = root.get(&path)["data"].take();
+    entry["sha256"] = run(Command::new("sha256sum").arg(test_plugin()))[..64].into();
+    root.post(&path, entry);
+    root.post("sys/resume", Value::Null);
 }
 
 const NODE: &str = "node-1";

@@ -1,7 +1,7 @@
 //! The plugin that a request names.
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Response};
+use conclave_kernel::{Error, ErrorCode, Response};
 use conclave_mount::catalog::PluginType;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -28,7 +28,11 @@ pub(crate) fn parse_kind(name: &str) -> Result<Option<PluginType>, Error> {
 }
 
 /// Vault's response to the clients that predate plugin types.
-pub(crate) fn needs_type(_: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn needs_type(cx: &mut Context<'_>) -> Result<Response, Error> {
+    // The path of a type can only be listed.
+    if parse_kind(cx.name()).is_ok() {
+        return Err(Error::new(ErrorCode::UnsupportedOperation, "unsupported operation"));
+    }
     let warning = "Deprecated API endpoint: use sys/plugins/catalog/TYPE/NAME";
     Ok(Response { warnings: vec![warning.to_owned()], ..Response::empty() })
 }

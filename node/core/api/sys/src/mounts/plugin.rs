@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use conclave_catalog::binding;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::MountRecord;
-use conclave_kernel::{Error, Kernel};
+use conclave_kernel::{Error, ErrorCode, Kernel};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -50,5 +50,11 @@ pub(super) async fn verify(cx: &mut Context<'_>, mount: &MountRecord) -> Result<
         return Ok(());
     }
     let namespace = cx.tx.namespace();
-    cx.kernel.plugin_mounts()?.verify(namespace, mount).await
+    cx.kernel.plugin_mounts()?.verify(namespace, mount).await.map_err(|mut error| {
+        // Clients would retry a 500.
+        if error.code == ErrorCode::Internal {
+            error.code = ErrorCode::InvalidRequest;
+        }
+        error
+    })
 }

@@ -63,9 +63,10 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
 #[ignore = "builds published plugins"]
 fn published_plugins_read_the_imported_data() {
     let takeover = Takeover::start();
-    let (vault, version) = (&takeover.vault.api, "v0.25.0");
-    takeover.register(vault, "secret/kv", &published(Published::Kv), json!({"version": version}));
-    vault.post("sys/mounts/kv", json!({"type": "kv-v2", "config": {"plugin_version": version}}));
+    let (vault, kv) = (&takeover.vault.api, "vault-plugin-secrets-kv");
+    takeover.register(vault, &format!("secret/{kv}"), &published(Published::Kv), json!({}));
+    vault.post("sys/mounts/kv", json!({"type": kv}));
+    vault.post("sys/mounts/kv/tune", json!({"options": {"version": "2"}}));
     vault.wait_for_status("kv/config", 200);
     vault.post("kv/data/app", json!({"data": {"a": "b"}}));
     vault.post("sys/auth/kerberos", json!({"type": "kerberos"}));

@@ -22,7 +22,11 @@ fn the_catalog_lists_built_in_engines_and_is_closed_without_a_plugin_directory()
     let error = bench.write("sys/plugins/catalog/secret/mine", &body).unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRequest);
     assert!(error.message.contains("plugin_directory"));
-    let gone = bench.delete("sys/plugins/catalog/secret/kv");
+    let gone = bench.send(&bench.request(
+        conclave_kernel::Operation::Delete,
+        "sys/plugins/catalog/secret/kv",
+        b"",
+    ));
     assert!(gone.unwrap().warnings[0].contains("built-in"));
 }
 

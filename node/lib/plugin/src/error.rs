@@ -95,6 +95,16 @@ impl From<PluginError> for EngineError {
     }
 }
 
+/// Adds advice to a plugin's error text if that is Go's error for a file that the sandbox denies.
+pub fn with_sandbox_hint(mut text: String) -> String {
+    if text.contains("open /") && text.contains(": permission denied") {
+        text.push_str(
+            "; a plugin needs its files in plugin_readable_paths or plugin_writable_paths",
+        );
+    }
+    text
+}
+
 pub(crate) fn not_started(cause: impl ToString) -> Exit {
     Exit::NotStarted(cause.to_string())
 }

@@ -10,7 +10,8 @@
 //! - The bytes that run are the bytes that were hashed.
 //! - A process serves one namespace. It ends with its last instance, with the host and with the node.
 //! - No call is sent twice.
-//! - What a plugin prints after its handshake is never logged or returned.
+//! - What a plugin prints after its handshake is never returned. Only the source locations of a
+//!   panic are logged, unless [`Settings::log_output`] is set.
 //!
 //! This crate does not know what the calls mean, apart from those that identify a plugin.
 
@@ -33,7 +34,7 @@ mod tls;
 
 pub use broker::Callbacks;
 pub use conclave_supervisor::{Namespace, enable_sandboxes as enable};
-pub use error::{PluginError, Status};
+pub use error::{PluginError, Status, with_sandbox_hint};
 pub use host::PluginHost;
 pub use instance::Instance;
 pub use settings::{Settings, validate_program};

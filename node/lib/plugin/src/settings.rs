@@ -25,6 +25,8 @@ pub struct Settings {
     pub memory_bytes_max: u64,
     /// Whether plugins fail to start on a kernel that cannot confine them.
     pub require_sandbox: bool,
+    /// Whether what plugins print is logged, **with any secrets in it**.
+    pub log_output: bool,
 }
 
 impl Settings {
@@ -38,6 +40,7 @@ impl Settings {
             private_paths: Vec::new(),
             memory_bytes_max: 1 << 30,
             require_sandbox: true,
+            log_output: false,
         }
     }
 

@@ -62,6 +62,10 @@ func newSecretsEngine(ctx context.Context, config *logical.BackendConfig) (logic
 	engine.PeriodicFunc = func(ctx context.Context, request *logical.Request) error {
 		return logCall(ctx, request, "periodic")
 	}
+	engine.InitializeFunc = func(ctx context.Context, request *logical.InitializationRequest) error {
+		gated := &logical.Request{Storage: request.Storage, Data: object{"gate": config.Config["gate"]}}
+		return errors.Join(waitAtGate(ctx, gated), logCall(ctx, gated, "initialize"))
+	}
 	engine.WALRollbackMinAge = time.Nanosecond
 	engine.WALRollback = func(ctx context.Context, request *logical.Request, _ string, _ any) error {
 		return logCall(ctx, request, "rollback")

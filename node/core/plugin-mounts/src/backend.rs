@@ -1,6 +1,7 @@
 //! A plugin's instance for one mount, and the calls to it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_kernel::plugins::{Backend, Pending, PluginRequest, PluginResponse, Renewed};
@@ -9,19 +10,28 @@ use conclave_kernel::{Error, ErrorCode, ids};
 use conclave_mount::catalog::{Program, VERSION_OPTION};
 use conclave_mount::{Lease, Storage};
 use conclave_plugin::Instance;
+use futures::FutureExt;
+use futures::channel::oneshot;
+use futures::future::select;
 
 use crate::callbacks::Services;
 use crate::events::Events;
 use crate::import::UUID_ROW;
 use crate::scope::Scope;
 use crate::wire::{self, Time};
-use crate::{errors, request, response, special_paths};
+use crate::{copy, errors, request, response, special_paths};
+
+/// How long requests wait for a backend to initialize, and how long that may take in all.
+const INITIALIZE_WAIT_MAX: Duration = Duration::from_secs(10);
+const INITIALIZE_TIME_MAX: Duration = Duration::from_secs(3600);
 
 /// A backend that is set up. Dropping it lets the plugin clean up.
 pub(crate) struct Running {
     pub(crate) scope: Arc<Scope>,
     pub(crate) program: Program,
-    instance: Instance,
+    instance: Arc<Instance>,
+    /// Cancels an unfinished initialization when it is dropped.
+    initialization: Option<oneshot::Sender<()>>,
     paths: wire::Paths,
     /// The mount's path, with that of its namespace.
     pub(crate) mount_point: String,
@@ -42,6 +52,7 @@ impl Running {
             None => ids::format_uuid(&mount.id().0),
         };
         let mut config = mount.options.clone();
+        config.remove(copy::OPTION);
         config.insert(VERSION_OPTION.into(), program.version.clone());
         config.insert("plugin_type".into(), if mount.is_auth() { "auth" } else { "secret" }.into());
         let services = Services { scope: scope.clone(), events, api_version };
@@ -55,7 +66,14 @@ impl Running {
         }
         let wire::PathsReply { paths } = instance.call("/pb.Backend/SpecialPaths", &()).await?;
         let mount_point = [namespace_path, &mount.path].concat();
-        Ok(Self { scope, program, instance, paths: paths.unwrap_or_default(), mount_point })
+        Ok(Self {
+            scope,
+            program,
+            instance: Arc::new(instance),
+            initialization: None,
+            paths: paths.unwrap_or_default(),
+            mount_point,
+        })
     }
 
     /// Checks that a secrets engine is not mounted as an auth method, or the reverse.
@@ -68,18 +86,32 @@ impl Running {
         }
     }
 
-    /// Lets the plugin load its state and start its background work. As in Vault, a backend that
-    /// reports an error still serves requests, so that its configuration can be corrected.
-    pub(crate) async fn initialize(&self) -> Result<(), Error> {
-        match self.instance.call("/pb.Backend/Initialize", &()).await {
-            Ok(wire::Initialized { error: Some(failure) }) => {
-                let error = errors::from_failure(&failure).message;
-                tracing::warn!(mount = self.mount_point, error, "a plugin failed to initialize");
-                Ok(())
-            }
-            Err(error) if !error.is_unimplemented() => Err(error.into()),
-            _ => Ok(()),
+    /// Lets the plugin load its state and start its background work. A backend that reports an error
+    /// or takes long still serves requests, so that its configuration can be corrected.
+    pub(crate) async fn initialize(&mut self) -> Result<(), Error> {
+        let (instance, mount) = (self.instance.clone(), self.mount_point.clone());
+        let call = Box::pin(async move {
+            let reply =
+                instance.call_within(INITIALIZE_TIME_MAX, "/pb.Backend/Initialize", &()).await;
+            let error = match reply {
+                Ok(wire::Initialized { error: Some(failure) }) => errors::from_failure(&failure),
+                Err(error) if !error.is_unimplemented() => error.into(),
+                _ => return,
+            };
+            tracing::warn!(mount, error = error.message, "a plugin failed to initialize");
+        });
+        let ports = self.scope.kernel()?.ports.clone();
+        let (handle, cancelled) = oneshot::channel();
+        ports
+            .spawn
+            .spawn_contained("plugin-initialize", Box::pin(select(cancelled, call).map(drop)));
+        let ended = self.initialization.insert(handle).cancellation();
+        if ports.within(INITIALIZE_WAIT_MAX, ended).await.is_err() {
+            tracing::warn!(mount = self.mount_point, "a plugin is still initializing");
         }
+        let crashed =
+            || Error::new(ErrorCode::Unavailable, "the plugin ended while it initialized");
+        self.is_alive().then_some(()).ok_or_else(crashed)
     }
 
     pub(crate) fn is_alive(&self) -> bool {
@@ -154,6 +186,7 @@ impl Backend for Running {
 
     fn renew_lease<'a>(&'a self, lease: &'a Lease, increment_ms: u64) -> Pending<'a, Renewed> {
         Box::pin(async move {
+            copy::check_renewal(&self.scope, lease)?;
             let issued = self.wall_time(lease.issued_ms, lease.now_ms)?;
             let request = request::of_lease("renew", lease, "", increment_ms, issued)?;
             let data = request.data.clone();

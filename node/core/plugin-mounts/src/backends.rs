@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use conclave_barrier::{MountId, NamespaceId, Transaction};
 use conclave_kernel::mounts::MountRecord;
-use conclave_kernel::pause::Pause;
 use conclave_kernel::plugins::{Backend, Pending, PluginMounts};
 use conclave_kernel::{Error, ErrorCode, Kernel, catalog};
-use conclave_mount::catalog::{PluginType, Program, not_registered};
+use conclave_mount::catalog::{PluginType, Program, build_advice, not_registered};
 use conclave_plugin::{Namespace, PluginHost};
 
 use crate::backend::Running;
+use crate::copy;
 use crate::scope::{self, Scope};
 
 /// How long a failed start is reported without another attempt.
@@ -133,12 +133,14 @@ impl Backends {
         {
             clock.sleep(DRAIN_POLL).await;
         }
-        let started = self.start(key.0, &wanted).await;
+        let started = self.start(key.0, &wanted).await.map_err(unavailable);
         match &started {
             Ok(running) => drop(lock(&self.running).insert(key, running.clone())),
             Err(error) if error.code == ErrorCode::NoLeader => {}
             Err(error) => {
+                let namespace = namespace_path(&*scope::upgrade(&self.kernel)?, key.0)?;
                 tracing::warn!(
+                    namespace,
                     mount = wanted.mount.path,
                     error = error.message,
                     "a plugin did not start"
@@ -151,7 +153,7 @@ impl Backends {
     }
 
     async fn start(&self, namespace: NamespaceId, wanted: &Wanted) -> Result<Arc<Running>, Error> {
-        let running = self.set_up(namespace, wanted, true).await?;
+        let mut running = self.set_up(namespace, wanted, true).await?;
         running.initialize().await?;
         Ok(Arc::new(running))
     }
@@ -165,8 +167,7 @@ impl Backends {
         let Wanted { mount, program } = wanted;
         let kernel = scope::upgrade(&self.kernel)?;
         let scope = Arc::new(Scope::new(&kernel, id, mount.clone()));
-        let record = kernel.namespaces.at(&mut kernel.transaction())?.by_id(id).cloned();
-        let path = &record.unwrap_or_default().path;
+        let path = &namespace_path(&kernel, id)?;
         // A plugin that hangs must not keep a sealed node's keys in memory.
         drop(kernel);
         let namespace = Namespace::new(id.0, path);
@@ -182,10 +183,10 @@ impl Backends {
 impl PluginMounts for Backends {
     fn verify<'a>(&'a self, namespace: NamespaceId, mount: &'a MountRecord) -> Pending<'a, ()> {
         Box::pin(async move {
-            let wanted = Wanted::load(
-                Arc::new(mount.clone()),
-                &mut scope::upgrade(&self.kernel)?.transaction(),
-            )?;
+            let mut tx = scope::upgrade(&self.kernel)?.transaction();
+            let wanted = Wanted::load(Arc::new(mount.clone()), &mut tx)
+                .map_err(|error| Error::invalid(error.message))?;
+            drop(tx);
             self.set_up(namespace, &wanted, false).await?.check_type().await
         })
     }
@@ -202,14 +203,29 @@ impl PluginMounts for Backends {
 
 impl Wanted {
     fn load(mount: Arc<MountRecord>, tx: &mut Transaction) -> Result<Self, Error> {
-        // A plugin can rotate the original cluster's credentials as soon as it starts.
-        if Pause::at(tx)?.is_copy() {
-            return Err(Pause::refusal());
-        }
+        copy::check_mount(tx, &mount)?;
         let (name, version) = mount.plugin().unwrap_or_default();
         let program = catalog::load(tx, type_of(&mount), name)?.resolve(version).cloned();
-        Ok(Self { program: program.ok_or_else(|| not_registered(name, version))?, mount })
+        let Some(program) = program else {
+            let mut error = not_registered(name, version);
+            error.message.extend(build_advice(type_of(&mount), name).map(|it| format!(" ({it})")));
+            return Err(unavailable(error));
+        };
+        Ok(Self { program, mount })
     }
+}
+
+/// A mount that cannot start is not the fault of the request that finds it so.
+fn unavailable(error: Error) -> Error {
+    match error.code {
+        ErrorCode::InvalidRequest => Error { code: ErrorCode::Unavailable, ..error },
+        _ => error,
+    }
+}
+
+fn namespace_path(kernel: &Kernel, id: NamespaceId) -> Result<String, Error> {
+    let table = kernel.namespaces.at(&mut kernel.transaction())?;
+    Ok(table.by_id(id).map(|record| record.path.clone()).unwrap_or_default())
 }
 
 fn is_enabled(kernel: &Kernel, (namespace, mount): Key) -> Result<bool, Error> {

@@ -19,6 +19,7 @@
 
 // Which backends run.
 mod backends;
+mod copy;
 mod upkeep;
 
 // Calls to a plugin.

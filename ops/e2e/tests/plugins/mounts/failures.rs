@@ -104,16 +104,33 @@ fn a_restore_or_a_seal_replaces_the_backend() {
 }
 
 #[test]
-fn a_restored_copy_starts_no_plugin_until_it_is_resumed() {
+fn a_restored_copy_starts_only_the_plugins_that_opt_in() {
     let (original, copy) = (start(1), start(1));
     original.api.post("p/items/a", json!({"value": "saved"}));
+    let lease = json!({"lease_id": original.api.get("p/creds")["lease_id"]});
     let backup = original.api.send_raw("GET", "sys/storage/raft/snapshot", &[], b"").unwrap().body;
     let api = &copy.api;
     let restored = api.send_raw("POST", "sys/storage/raft/snapshot-force", &[], &backup).unwrap();
     assert!(restored.is_success(), "{}", restored.text());
     api.wait_for("sys/seal-status", |status| status["sealed"] == true);
     copy.cluster.nodes[0].unseal(&original.cluster.unseal_keys());
-    api.wait_for("p/items/a", |error| error.to_string().contains("paused copy"));
-    api.post("sys/resume", Null);
+    let refusal = api.wait_for("p/items/a", |error| error.to_string().contains("paused copy"));
+    let value = refusal["errors"][0].as_str().unwrap().rsplit('=').next().unwrap();
+    api.post("sys/mounts/p/tune", json!({"options": {"run_on_copy": value}}));
     assert_eq!(api.get("p/items/a")["data"]["value"], "saved");
+    api.expect(400, "POST", "sys/leases/renew", lease.clone());
+    api.post("sys/leases/renew", json!({"lease_id": api.get("p/creds")["lease_id"]}));
+    api.post("sys/resume", Null);
+    api.post("sys/leases/renew", lease);
+}
+
+#[test]
+fn a_backend_that_hangs_while_it_initializes_can_be_repaired() {
+    let fixture = start(1);
+    let api = &fixture.api;
+    api.post("sys/mounts/slow", json!({"type": "test", "options": {"gate": "repaired"}}));
+    assert_eq!(calls(api, "slow", "initialize"), 0);
+    storage(api, "slow", "put", "repaired");
+    wait_until("the same call finishes", || calls(api, "slow", "initialize") == 1);
+    assert_eq!(calls(api, "slow", "repaired"), 1);
 }

@@ -104,6 +104,8 @@ fn the_published_kv_plugin_upgrades_and_survives_a_leader_kill() {
     pair.both("GET", "kv/data/old/a", Null);
     pair.compare(KV_2);
     run(&mut pair.fixture.cluster.cli(&["kv", "put", "kv/cli", "a=b"]));
+    let print = ["run", "-env", "A=kv/cli#a", "--", "printenv", "A"];
+    assert_eq!(run(&mut pair.fixture.cluster.cli(&print)).trim(), "b");
     assert_eq!(
         run(&mut pair.fixture.cluster.cli(&["kv", "get", "-field=a", "kv/cli"])).trim(),
         "b"

@@ -1,0 +1,35 @@
+//! Plugins on a paused copy of another cluster, as in a restore drill or an import rehearsal.
+//!
+//! A plugin can rotate the original's credentials as soon as it starts, so each mount must opt in.
+
+use conclave_barrier::Transaction;
+use conclave_kernel::Error;
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::pause::{Pause, Trigger};
+use conclave_mount::Lease;
+
+use crate::scope::Scope;
+
+/// The mount option that opts in. Its value is the start of the pause, so no later copy inherits it.
+pub(crate) const OPTION: &str = "run_on_copy";
+
+/// Checks that the mount's plugin may run.
+pub(crate) fn check_mount(tx: &Transaction, mount: &MountRecord) -> Result<(), Error> {
+    let pause = Pause::at(tx)?;
+    let Some(since_ms) = pause.paused_since_ms().filter(|_| pause.is_copy()) else { return Ok(()) };
+    if mount.options.get(OPTION) == Some(&since_ms.to_string()) {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "this cluster is a paused copy of another cluster, whose external accounts a plugin could \
+         change; to run it anyway, tune the mount with -options={OPTION}={since_ms}"
+    )))
+}
+
+/// Refuses to renew a lease of the original cluster.
+pub(crate) fn check_renewal(scope: &Scope, lease: &Lease) -> Result<(), Error> {
+    let kernel = scope.kernel()?;
+    let (pause, engine) = (Pause::at(&kernel.transaction())?, kernel.engines.of(&scope.mount)?);
+    let is_held = pause.holds_lease(&**engine, lease.issued_ms, Trigger::Request);
+    if is_held { Err(Pause::refusal()) } else { Ok(()) }
+}

@@ -38,7 +38,10 @@ impl Client {
         let found = self.logical().call(Operation::Read, &path, None).await?.value()?;
         let [path, kind] = ["path", "type"].map(|name| found[name].as_str().unwrap_or_default());
         let version = if found["options"]["version"] == "2" { 2 } else { 1 };
-        let kv_version = matches!(kind, "kv" | "generic").then_some(version);
+        // The KV plugin can be registered under any name.
+        let is_plugin = found["running_sha256"].as_str().is_some_and(|sum| !sum.is_empty());
+        let is_kv = matches!(kind, "kv" | "generic") || (is_plugin && version == 2);
+        let kv_version = is_kv.then_some(version);
         Ok(Mount { path: path.to_owned(), kind: kind.to_owned(), kv_version })
     }
 }

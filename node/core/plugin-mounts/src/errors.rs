@@ -55,7 +55,8 @@ pub(crate) fn with_status(status: u16, message: &str, headers: Vec<(String, Stri
         ..500 => (ErrorCode::InvalidRequest, 400),
         _ => (ErrorCode::Internal, 500),
     };
-    let error = Error::new(code, &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)]);
+    let message = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)];
+    let error = Error::new(code, conclave_plugin::with_sandbox_hint(message.to_owned()));
     if status == usual_status && headers.is_empty() {
         return error;
     }

@@ -27,12 +27,18 @@ pub(super) fn restrict(are_signals_restricted: bool) -> Result<(), Box<dyn Error
     }
     if cfg!(target_arch = "x86_64") {
         // The x32 interface has the same calls under other numbers.
-        let aliases: Vec<_> = denied.keys().copied().chain(512..548).collect();
+        let aliases: Vec<_> = denied.keys().chain(IGNORED).copied().chain(512..548).collect();
         denied.extend(aliases.into_iter().map(|call| (call | 0x4000_0000, Vec::new())));
     }
-    let refusal = SeccompAction::Errno(libc::EPERM.unsigned_abs());
+    intercept(denied, libc::EPERM)?;
+    intercept(IGNORED.iter().map(|call| (*call, Vec::new())).collect(), 0)
+}
+
+/// Makes the matching calls return `error` without running.
+fn intercept(calls: BTreeMap<i64, Vec<SeccompRule>>, error: i32) -> Result<(), Box<dyn Error>> {
+    let action = SeccompAction::Errno(error.unsigned_abs());
     let architecture = std::env::consts::ARCH.try_into()?;
-    let filter = SeccompFilter::new(denied, SeccompAction::Allow, refusal, architecture)?;
+    let filter = SeccompFilter::new(calls, SeccompAction::Allow, action, architecture)?;
     Ok(seccompiler::apply_filter(&BpfProgram::try_from(filter)?)?)
 }
 
@@ -62,13 +68,9 @@ const DENIED: &[i64] = &[
     libc::SYS_request_key,
     // The permissions and sizes of files that it cannot open.
     #[cfg(target_arch = "x86_64")]
-    libc::SYS_chmod,
-    #[cfg(target_arch = "x86_64")]
     libc::SYS_chown,
     #[cfg(target_arch = "x86_64")]
     libc::SYS_lchown,
-    libc::SYS_fchmod,
-    libc::SYS_fchmodat,
     libc::SYS_fchown,
     libc::SYS_fchownat,
     libc::SYS_fremovexattr,
@@ -78,11 +80,20 @@ const DENIED: &[i64] = &[
     libc::SYS_removexattr,
     libc::SYS_setxattr,
     libc::SYS_truncate,
-    452, // fchmodat2
     463, // setxattrat
     466, // removexattrat
     // Its operations bypass this filter.
     libc::SYS_io_uring_setup,
+];
+
+/// These succeed without effect. The filter cannot tell the node's files from the program's, which
+/// the umask has already made private.
+const IGNORED: &[i64] = &[
+    #[cfg(target_arch = "x86_64")]
+    libc::SYS_chmod,
+    libc::SYS_fchmod,
+    libc::SYS_fchmodat,
+    452, // fchmodat2
 ];
 
 /// These change the process in their first argument, where 0 means the caller.

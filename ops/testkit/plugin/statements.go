@@ -40,6 +40,9 @@ func runStatement(statement, secret string) (err error) {
 		text := strings.Repeat(secret+"\n", 100_000)
 		log.Print(text)
 		_, err = fmt.Print(text)
+	case "log":
+		log.Print("logged ", argument)
+		fmt.Println("printed", argument)
 	case "read":
 		var file *os.File
 		if file, err = os.Open(argument); err == nil {
@@ -48,7 +51,7 @@ func runStatement(statement, secret string) (err error) {
 	case "write":
 		err = os.WriteFile(argument, nil, 0o600)
 	case "chmod":
-		err = os.Chmod(argument, 0o600)
+		err = os.Chmod(argument, 0o777)
 	case "signal":
 		pid, _ := strconv.Atoi(argument)
 		err = syscall.Kill(pid, 0)

@@ -120,6 +120,12 @@ pub(crate) fn unframe(mut body: Bytes) -> Result<Bytes, PluginError> {
     }
 }
 
+/// Removes the first message from a stream's buffer, if it is complete.
+pub(crate) fn next_message(buffer: &mut BytesMut) -> Option<Bytes> {
+    let length = usize::try_from(buffer.get(1..PREFIX_BYTES)?.get_u32()).ok()? + PREFIX_BYTES;
+    (buffer.len() >= length).then(|| buffer.split_to(length).freeze().slice(PREFIX_BYTES..))
+}
+
 pub(crate) fn decode<M: Message + Default>(message: Bytes) -> Result<M, PluginError> {
     M::decode(message).map_err(|_| INVALID)
 }

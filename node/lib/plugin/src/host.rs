@@ -12,6 +12,7 @@ use conclave_supervisor::{Exit, Namespace, back_off};
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
 
 use crate::executable::Executables;
+use crate::output::Output;
 use crate::process::{KIND, Launch, Process, State};
 use crate::{Instance, PluginError, Settings, lock, probe, validate_program};
 
@@ -98,7 +99,8 @@ impl PluginHost {
         let process = match shared.upgrade().filter(|process| process.state.is_running()) {
             Some(process) => process,
             None => {
-                group.check_back_off(self.ports.clock.monotonic())?;
+                let delay = group.restart_delay(self.ports.clock.monotonic())?;
+                self.ports.clock.sleep(delay).await;
                 let (owner, clock) = (group.clone(), self.ports.clock.clone());
                 let on_exit = move |exit: &Exit| owner.record(exit, clock.monotonic());
                 Arc::new(self.start(&group, on_exit).await?)
@@ -145,7 +147,9 @@ impl PluginHost {
         let executable = self.with_file(&group.program, Executables::load).await?;
         let sandbox = self.settings.sandbox(&group.program, self.ports.random());
         let (state, ports) = (self.admit(group)?, self.ports.clone());
-        Launch { kind: group.kind, sandbox, executable, state, ports }.start(on_exit).await
+        let output =
+            Output::new(&group.name, group.namespace.path(), self.settings.log_output).into();
+        Launch { kind: group.kind, sandbox, output, executable, state, ports }.start(on_exit).await
     }
 
     /// Tenants cannot use up the root namespace's processes, nor one tenant those of all.
@@ -230,10 +234,17 @@ impl Group {
         lock(&self.last_crash).clone().filter(|crash| now < crash.time + BACK_OFF_RESET_TIME)
     }
 
-    fn check_back_off(&self, now: Duration) -> Result<(), PluginError> {
-        let Some(Crash { exit, time, count }) = self.recent_crash(now) else { return Ok(()) };
+    /// One bad request can cause a panic, so that only delays the others. Failed starts, hangs and
+    /// exhausted memory cost the node more, and are refused for a growing time.
+    fn restart_delay(&self, now: Duration) -> Result<Duration, PluginError> {
+        let Some(Crash { exit, time, count }) = self.recent_crash(now) else {
+            return Ok(Duration::ZERO);
+        };
+        if matches!(exit, Exit::Crashed(_)) {
+            return Ok((time + back_off(count).min(PANIC_DELAY)).saturating_sub(now));
+        }
         let wait = (time + back_off(count)).saturating_sub(now);
-        if wait.is_zero() { Ok(()) } else { Err(PluginError::BackingOff { exit, wait }) }
+        if wait.is_zero() { Ok(wait) } else { Err(PluginError::BackingOff { exit, wait }) }
     }
 }
 
@@ -244,4 +255,5 @@ fn unusable(program: &Program, error: &io::Error) -> PluginError {
 /// For the root namespace, and for all others together.
 const PROCESSES_MAX: usize = 256;
 const TENANT_PROCESSES_MAX: usize = 32;
+const PANIC_DELAY: Duration = Duration::from_secs(1);
 const BACK_OFF_RESET_TIME: Duration = Duration::from_secs(300);

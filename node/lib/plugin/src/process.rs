@@ -40,6 +40,7 @@ pub(crate) struct State(watch::Sender<Option<Exit>>);
 pub(crate) struct Launch {
     pub(crate) kind: PluginType,
     pub(crate) sandbox: Sandbox,
+    pub(crate) output: Arc<Output>,
     pub(crate) executable: Arc<File>,
     pub(crate) state: State,
     pub(crate) ports: Ports,
@@ -96,10 +97,10 @@ impl Launch {
             &certificate,
         ));
         let (mut child, mut stdout, stderr) = sandbox.start(KIND, &self.executable)?;
-        let (output, ports) = (Output::default(), &self.ports);
+        let (output, ports) = (&self.output, &self.ports);
         let mut exited = pin!(async {
             output.drain(stderr, ports).await;
-            output.refine(child.wait().await)
+            output.conclude(child.wait().await)
         });
         let connecting = ports.within(START_TIME_MAX, self.connect(&mut stdout, &identity));
         let (session, driver) = tokio::select! {
@@ -149,9 +150,15 @@ impl Launch {
         }
         let handshake =
             Handshake::parse(&String::from_utf8_lossy(&line), directory).map_err(not_started)?;
-        Box::pin(Session::connect(handshake, identity, directory, self.ports.clone()))
-            .await
-            .map_err(not_started)
+        Box::pin(Session::connect(
+            handshake,
+            identity,
+            directory,
+            self.output.clone(),
+            self.ports.clone(),
+        ))
+        .await
+        .map_err(not_started)
     }
 
     /// Passes the process to its first user, and waits until the last one has dropped it.

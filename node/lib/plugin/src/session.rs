@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_ports::Ports;
 use conclave_supervisor::Exit;
-use futures::future::{BoxFuture, FutureExt as _, join, pending};
+use futures::future::{BoxFuture, FutureExt as _, pending};
 use h2::SendStream;
 use http::HeaderMap;
 use prost::Message;
@@ -20,7 +20,7 @@ use crate::broker::{Callbacks, Server};
 use crate::error::not_started;
 use crate::grpc::{self, Budget, Client, HEADER_BYTES_MAX, WINDOW_BYTES};
 use crate::handshake::Handshake;
-use crate::output::drain_stream;
+use crate::output::Output;
 use crate::tls::{self, Identity};
 use crate::{PluginError, lock};
 
@@ -51,6 +51,7 @@ impl Session {
         handshake: Handshake,
         identity: &Identity,
         directory: &Path,
+        output: Arc<Output>,
         ports: Ports,
     ) -> Result<(Self, Driver), Box<dyn std::error::Error + Send + Sync>> {
         let (connector, acceptor) = identity.trust(handshake.certificate)?;
@@ -63,15 +64,15 @@ impl Session {
         builder.max_local_error_reset_streams(None);
         let (sender, connection) = builder.handshake(stream).await?;
         let (client, checker) = (Client(sender.clone()), Client(sender));
-        let (announcements, broker) = client.open(BROKER, HeaderMap::new()).await?;
-        let (output, mut request) = client.open(OUTPUT, HeaderMap::new()).await?;
+        // A plugin announces nothing to the node, so that direction is never read.
+        let (_, broker) = client.open(BROKER, HeaderMap::new()).await?;
+        let (printed, mut request) = client.open(OUTPUT, HeaderMap::new()).await?;
         request.send_data(grpc::frame(&[]), true)?;
         let driver = async move {
-            let streams = join(drain_stream(announcements, &ports), drain_stream(output, &ports));
             tokio::select! {
                 _ = connection => None,
                 exit = heartbeat(checker, &ports) => exit,
-                never = streams.then(|_| pending()) => never,
+                never = output.drain_stream(printed, &ports).then(|_| pending()) => never,
             }
         };
         let (budget, directory) = (Arc::new(Budget::new()), directory.to_owned());

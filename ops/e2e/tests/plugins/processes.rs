@@ -55,7 +55,9 @@ fn a_plugin_reaches_shared_files_but_not_the_node() {
     ] {
         assert_fails(&fixture, &statement, "permission denied");
     }
-    assert_fails(&fixture, &format!("chmod {config}"), "operation not permitted");
+    assert_fails(&fixture, &format!("read {config}"), "plugin_readable_paths");
+    execute(&fixture, &format!("chmod {config}")).unwrap();
+    assert_eq!(fs::metadata(&node.config_file).unwrap().permissions().mode() & 0o111, 0);
     assert_fails(&fixture, &format!("signal {pid}"), "operation not permitted");
 
     let plugin = fixture.process_of(&fixture.api, "main");
@@ -94,15 +96,16 @@ fn only_a_multiplexed_plugin_shares_a_process_and_only_within_a_namespace() {
 }
 
 #[test]
-fn a_failing_plugin_backs_off_and_its_output_is_not_logged() {
+fn a_failing_plugin_restarts_and_its_output_is_not_logged() {
     let fixture = start(1, "plugin_memory_limit = 268435456");
     let password = execute(&fixture, "print").unwrap();
     assert_fails(&fixture, "grant", "cannot grant with [redacted]");
     assert_fails(&fixture, "allocate", "exceeded its memory limit");
-    wait_for("the back-off", || {
-        execute(&fixture, "crash").unwrap_err().find("the next attempt is in")
-    });
-    fixture.process_of(&fixture.api, "main");
+    for _ in 0..2 {
+        assert_fails(&fixture, "crash", "the plugin crashed");
+        fixture.api.get("db/creds/main");
+    }
+    wait_for("the panic's location", || fixture.cluster.log().find("statements.go:"));
     let (log, metrics) = (fixture.cluster.log(), fixture.api.metrics());
     assert!(
         log.contains("a plugin crashed") && !log.contains(&password) && !log.contains("goroutine")
@@ -148,6 +151,17 @@ fn a_program_that_does_not_start_is_explained() {
         assert!(error.contains(cause), "{error}");
         fs::write(&file, "replaced").unwrap();
         assert!(refusal(name).contains("checksums did not match"));
+    }
+    fixture.register("database", "wrong", &["unknown-mode"]);
+    wait_for("the back-off", || refusal("wrong").find("the next attempt is in"));
+}
+
+#[test]
+fn output_is_logged_if_the_operator_chooses_so() {
+    let fixture = start(1, "unsafe_log_plugin_output = true");
+    execute(&fixture, "log hello").unwrap();
+    for text in ["logged hello", "printed hello"] {
+        wait_for(text, || fixture.cluster.log().find(text));
     }
 }
 

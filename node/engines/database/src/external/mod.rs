@@ -11,7 +11,7 @@ use std::time::Duration;
 use conclave_mount::catalog::{self, PluginType, Program};
 use conclave_mount::{Context, EngineError, redact};
 use conclave_plugin::json::{from_struct, to_struct};
-use conclave_plugin::{Instance, Namespace, PluginError, PluginHost};
+use conclave_plugin::{Instance, Namespace, PluginError, PluginHost, with_sandbox_hint};
 use conclave_ports::Ports;
 use serde_json::Value;
 
@@ -216,7 +216,7 @@ impl External {
         let variables = self.target.iter().flat_map(|(_, program)| &program.env);
         secrets
             .extend(variables.filter_map(|variable| Some(variable.split_once('=')?.1.to_owned())));
-        FailureKind::Rejected.with(redact(&status.message, secrets))
+        FailureKind::Rejected.with(with_sandbox_hint(redact(&status.message, secrets)))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The order of an import.
 
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -23,9 +24,9 @@ pub struct Cluster<'a> {
     pub requires_audit: bool,
     /// Whether the cluster is discarded. A missing audit device is then only reported.
     pub is_dry_run: bool,
-    /// Whether the node has a plugin directory. If not, an external build of a built-in type is
+    /// The node's plugin directory. Without one, an external build of a built-in type is
     /// converted to that type.
-    pub runs_plugins: bool,
+    pub plugin_directory: Option<PathBuf>,
 }
 
 impl<'a> Cluster<'a> {
@@ -37,7 +38,7 @@ impl<'a> Cluster<'a> {
             audit_devices: Vec::new(),
             requires_audit: false,
             is_dry_run: false,
-            runs_plugins: false,
+            plugin_directory: None,
         }
     }
 }
@@ -68,8 +69,9 @@ pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, Import
     let created = namespaces::create(&source, &target)?;
     let entries = mounts::read_tables(&created)?;
     let namespaces = namespaces::connect(&created, &entries, &target);
-    plugins::import_catalog(&namespaces[0])?;
-    let mounts = mounts::create(&source, &namespaces, &entries, cluster.runs_plugins)?;
+    plugins::import_catalog(&namespaces[0], cluster.plugin_directory.as_deref())?;
+    let mounts =
+        mounts::create(&source, &namespaces, &entries, cluster.plugin_directory.is_some())?;
     for namespace in &namespaces {
         policies::import(namespace)?;
     }

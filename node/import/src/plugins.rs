@@ -6,6 +6,8 @@
 //! core/plugin-catalog/pinned/TYPE/NAME
 //! ```
 
+use std::path::Path;
+
 use bytes::Bytes;
 use conclave_catalog::store;
 use conclave_kernel::catalog;
@@ -18,15 +20,18 @@ use crate::{Error, Fields, Kind, Mount, Namespace, Result};
 
 pub(crate) const KIND: Kind = Kind::new(records).with_lease(lease).with_login(login);
 
-pub(crate) fn import_catalog(root: &Namespace) -> Result {
+pub(crate) fn import_catalog(root: &Namespace, directory: Option<&Path>) -> Result {
     let source = root.source.mounted("core/plugin-catalog/", "sys/plugins/catalog/");
     for &kind in PluginType::ALL {
         source.each(&format!("{}/", kind.as_str()), |_, entry| {
             let (name, program) = (entry.text("name")?, program(entry)?);
             let advice =
                 format!("install {:?} in every node's `plugin_directory`", program.command);
+            let is_installed = directory.is_some_and(|it| it.join(&program.command).is_file());
             root.transact(move |_, tx, _| store::register(tx, kind, &name, program.clone()))?;
-            source.note(&format!("imported without its file; {advice}"));
+            if !is_installed {
+                source.note(&format!("imported without its file; {advice}"));
+            }
             Ok(())
         })?;
         source.each(&format!("pinned/{}/", kind.as_str()), |_, pin| {

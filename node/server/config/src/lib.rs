@@ -125,7 +125,7 @@ pub struct Extensions {
     pub labels: Labels,
     /// Set if this node may serve reads from stale state.
     pub local_reads: Option<LocalReads>,
-    /// Set if this node may run external plugins.
+    /// Set if this node has a plugin directory.
     pub plugins: Option<PluginConfig>,
 }
 
@@ -227,7 +227,7 @@ impl Config {
             labels::check_tiebreaker(&root, &config)?;
         }
         let local_reads = local_reads::read(&mut root, &mut warnings)?;
-        let plugins = plugins::read(&mut root, &config, &mut warnings)?;
+        let plugins = plugins::read(&mut root, &config)?;
         let extensions = Extensions { labels, local_reads, plugins };
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;

@@ -25,6 +25,8 @@ pub struct PluginConfig {
     pub memory_bytes_max: Option<u64>,
     /// Whether plugins fail to start on a kernel that cannot confine them.
     pub require_sandbox: bool,
+    /// The key of a setting that writes to the directory. If there is one, no plugin may run.
+    pub overlap: Option<&'static str>,
 }
 
 impl PluginConfig {
@@ -61,7 +63,6 @@ impl PluginConfig {
 pub(crate) fn read(
     root: &mut Section,
     config: &Config,
-    warnings: &mut Vec<String>,
 ) -> Result<Option<PluginConfig>, ConfigError> {
     let mut plugins = PluginConfig {
         tmpdir: root.path("plugin_tmpdir")?,
@@ -74,13 +75,7 @@ pub(crate) fn read(
     };
     let Some(directory) = root.path("plugin_directory")? else { return Ok(None) };
     plugins.directory = std::path::absolute(&directory).unwrap_or(directory);
-    if let Some(key) = plugins.writer(config) {
-        warnings.push(format!(
-            "plugins are disabled, because `{key}` can write to `plugin_directory`; give plugins \
-             a directory of their own"
-        ));
-        return Ok(None);
-    }
+    plugins.overlap = plugins.writer(config);
     Ok(Some(plugins))
 }
 
@@ -145,9 +140,8 @@ mod tests {
             let node = r#"listener "tcp" {} storage "raft" { path = "data" node_id = "n" }"#;
             std::fs::write(&file, format!("{node}\nplugin_directory = {directory:?}\n{extra}"))
                 .unwrap();
-            let (config, more) = Config::load_extended(&[file], &Overrides::default()).unwrap();
-            let is_named = config.warnings.concat().contains(&format!("`{key}` can write"));
-            assert_eq!([more.plugins.is_none(), is_named], [!key.is_empty(); 2], "{key}");
+            let (_, more) = Config::load_extended(&[file], &Overrides::default()).unwrap();
+            assert_eq!(more.plugins.unwrap().overlap.unwrap_or_default(), key);
         }
     }
 }

@@ -37,7 +37,7 @@ impl AuditDevices {
 
     /// Keeps the devices of the API out of the plugin directory, whatever else is allowed.
     pub(crate) fn protecting(self, plugins: Option<PluginConfig>) -> Self {
-        Self { plugins, ..self }
+        Self { plugins: plugins.filter(|plugins| plugins.overlap.is_none()), ..self }
     }
 
     /// Reopens every sink for log rotation. A failure is logged, and the old sink stays in use.

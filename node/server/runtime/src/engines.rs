@@ -9,14 +9,14 @@ use conclave_mount::{Engine, Workers};
 use conclave_network::Outbound;
 use conclave_ports::Ports;
 
-use crate::plugins::{ExternalPlugins, Plugins, StorageEngineFactory};
+use crate::plugins::{Disabled, ExternalPlugins, Plugins, StorageEngineFactory};
 use crate::workers::WorkerThreads;
 
 /// Outlives sealing, and supplies each new core with its engines.
 pub(crate) struct Engines {
     storage_engines: StorageEngineFactory,
     other_engines: Vec<Arc<dyn Engine>>,
-    external: Option<(&'static dyn ExternalPlugins, PluginConfig)>,
+    external: Option<(Result<&'static dyn ExternalPlugins, Disabled>, PluginConfig)>,
     database_drivers: Vec<&'static str>,
     workers: WorkerThreads,
     key_workers: WorkerThreads,
@@ -29,11 +29,15 @@ impl Engines {
         extensions: &Extensions,
         network: Arc<Outbound>,
     ) -> anyhow::Result<Self> {
-        let config = extensions.plugins.clone();
+        let external =
+            extensions.plugins.clone().map(|config| (plugins.external_for(&config), config));
+        if let Some((Err(Disabled(reason)), _)) = &external {
+            tracing::warn!("{reason}");
+        }
         Ok(Self {
             storage_engines: plugins.storage_engines.unwrap_or(default_storage_engines),
             other_engines: plugins.engines.clone(),
-            external: config.and_then(|config| Some((plugins.external_for(&config)?, config))),
+            external,
             database_drivers: plugins.database_drivers.clone(),
             workers: WorkerThreads::start_on_all_cores().context("starting the worker threads")?,
             key_workers: WorkerThreads::start().context("starting the key generation threads")?,
@@ -45,8 +49,10 @@ impl Engines {
         let mut engines = (self.storage_engines)(self.workers());
         engines.extend(self.other_engines.iter().cloned());
         let mut registry = EngineRegistry::new(engines);
-        registry.plugin_host =
-            self.external.as_ref().map(|(external, config)| external.host(config, ports));
+        registry.plugin_host = self.external.as_ref().map(|(external, config)| match external {
+            Ok(external) => external.host(config, ports),
+            Err(disabled) => Arc::new(disabled.clone()) as _,
+        });
         registry.database_drivers.clone_from(&self.database_drivers);
         registry
             .with_key_workers(Arc::new(self.key_workers.clone()))
@@ -54,7 +60,7 @@ impl Engines {
     }
 
     pub(crate) fn serve_plugins(&self, core: &Core) {
-        if let Some((external, _)) = &self.external {
+        if let Some((Ok(external), _)) = &self.external {
             external.serve(core);
         }
     }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use conclave_backup::BackupStore;
 use conclave_config::{KeyServiceFactory, PluginConfig, S3Location};
-use conclave_core::Core;
-use conclave_mount::catalog::Launcher;
+use conclave_core::{Core, Error};
+use conclave_mount::catalog::{Launcher, PluginType, Program};
 use conclave_mount::{Engine, Network, Workers};
 use conclave_ports::Ports;
+use futures::future::BoxFuture;
 
 /// Implementations that the runtime does not depend on. Every node of a cluster must have the same.
 #[derive(Clone, Default)]
@@ -31,17 +32,40 @@ pub struct Plugins {
 }
 
 impl Plugins {
-    /// [`Self::external`], if it can run with this configuration. Otherwise it logs why not.
+    /// [`Self::external`], if it can run with this configuration.
     pub(crate) fn external_for(
         &self,
         config: &PluginConfig,
-    ) -> Option<&'static dyn ExternalPlugins> {
-        let checked = match self.external {
-            Some(external) => external.check(config),
-            None => Err("this build cannot run them".to_owned()),
+    ) -> Result<&'static dyn ExternalPlugins, Disabled> {
+        let checked = match (self.external, config.overlap) {
+            (None, _) => Err("this build cannot run them".to_owned()),
+            (_, Some(key)) => Err(format!("`{key}` overlaps `plugin_directory`; separate them")),
+            (Some(external), None) => external.check(config).map(|()| external),
         };
-        checked.map_err(|reason| tracing::warn!("plugins are disabled: {reason}")).ok()?;
-        self.external
+        checked.map_err(|reason| Disabled(format!("plugins are disabled: {reason}")))
+    }
+}
+
+/// Takes the place of a plugin host whose configuration is unusable, and fails with the reason.
+#[derive(Clone)]
+pub(crate) struct Disabled(pub(crate) String);
+
+impl Launcher for Disabled {
+    fn validate(&self, _: &Program) -> Result<(), Error> {
+        Err(Error::invalid(&self.0))
+    }
+
+    fn verify<'a>(&'a self, _: &'a Program) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async { Err(Error::invalid(&self.0)) })
+    }
+
+    fn probe<'a>(
+        &'a self,
+        _: PluginType,
+        _: &'a str,
+        _: &'a Program,
+    ) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async { Err(Error::invalid(&self.0)) })
     }
 }
 

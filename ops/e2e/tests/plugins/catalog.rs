@@ -69,7 +69,7 @@ fn mounts_follow_the_catalog_and_keep_their_data() {
 
     // Only a new backend sees a write that bypasses the plugin's cache.
     team.post("own/storage", json!({"do": "put", "key": "items/a"}));
-    root.post("sys/plugins/reload/secret/kv", json!({}));
+    root.post("sys/plugins/reload/backend", json!({"mounts": "team/own"}));
     assert_eq!(team.get("own/items/a")["data"]["value"], "");
 }
 
@@ -105,6 +105,32 @@ fn only_sudo_in_the_root_namespace_registers_and_only_files_of_the_directory() {
         assert_refused(api, "sys/audit/file", device, "plugin_directory");
     }
     assert!(!log.exists());
+}
+
+#[test]
+fn a_mistake_in_the_catalog_leaves_mounts_running() {
+    let fixture = Fixture::start(1);
+    let (api, path) = (&fixture.api, "sys/plugins/catalog/secret/test");
+    let (command, sha256) = fixture.install(&test_plugin());
+    api.post(path, json!({"command": command, "sha256": sha256, "args": "bad", "version": "2"}));
+    fixture.register("secret", "test", &["secret"]);
+    assert_refused(api, "sys/mounts/test", json!({"type": "tset"}), "did you mean");
+    api.post("sys/mounts/test", json!({"type": "test"}));
+    api.post("test/items/a", json!({"value": "b"}));
+
+    assert_refused(api, path, json!({"command": command, "sha256": "00".repeat(32)}), "SHA-256");
+    assert_refused(api, "sys/plugins/pins/secret/test", json!({"version": "2"}), "cannot pin");
+    std::fs::remove_file(fixture.directory().join(command)).unwrap();
+    assert_refused(api, "sys/plugins/reload/secret/test", json!({}), "not reloaded");
+    assert_eq!(api.get("test/items/a")["data"]["value"], "b");
+}
+
+#[test]
+fn a_node_names_the_key_that_disables_its_plugins() {
+    let fixture =
+        Fixture::start_with(1, &format!("audit_api_directory = {:?}", std::env::temp_dir()));
+    let entry = json!({"command": "plugin", "sha256": "00".repeat(32)});
+    assert_refused(&fixture.api, "sys/plugins/catalog/secret/test", entry, "audit_api_directory");
 }
 
 #[track_caller]

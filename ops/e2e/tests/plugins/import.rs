@@ -131,9 +131,11 @@ impl Takeover {
         );
         node.wait_until_active();
         node.api.post("sys/resume", Value::Null);
-        let findings = result["report"]["findings"].as_array().unwrap().iter().filter(|it| {
-            it["path"] != "auth/token/" && !it["message"].to_string().contains("without its file")
-        });
+        let findings = result["report"]["findings"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|it| it["path"] != "auth/token/");
         (node, findings.map(|it| it["path"].as_str().unwrap().to_owned()).collect())
     }
 }

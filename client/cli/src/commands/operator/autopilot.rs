@@ -109,11 +109,15 @@ pub(super) fn names(list: &Value) -> String {
 }
 
 fn state_table(state: &Value) -> String {
-    let fields = ["name", "role", "healthy", "sealed", "last_contact", "lag", "version"];
-    let titles = fields.map(|field| capitalize(field, " "));
-    let row = |server: &Value| fields.map(|field| output::plain(&server[field])).to_vec();
+    let mut fields = vec!["name", "role", "healthy", "sealed", "last_contact", "lag", "version"];
+    if servers(state).any(|server| server["missing_plugins"].as_u64() > Some(0)) {
+        fields.push("missing_plugins");
+    }
+    let titles: Vec<_> = fields.iter().map(|field| capitalize(field, " ")).collect();
+    let row =
+        |server: &Value| Vec::from_iter(fields.iter().map(|field| output::plain(&server[field])));
     let servers: Vec<_> = servers(state).map(row).collect();
-    let table = output::table(&titles.each_ref().map(String::as_str), &servers);
+    let table = output::table(&Vec::from_iter(titles.iter().map(String::as_str)), &servers);
     format!("{}\n{table}", output::columns(&rows(state, SUMMARY)))
 }
 

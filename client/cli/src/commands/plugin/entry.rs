@@ -7,6 +7,7 @@ use conclave_sdk::Operation;
 use serde_json::json;
 
 use super::{CATALOG, TYPES};
+use crate::api::Api;
 use crate::{Context, Failure, Output, output, response};
 
 #[derive(Debug, Args)]
@@ -24,6 +25,20 @@ impl Name {
         let (format, name) = (context.message_format()?, &self.name);
         context.api().await?.delete(&format!("unpinning {name}"), &self.below(PINS)).await?;
         Ok(Output::message(format, &format!("Success! Unpinned plugin: {name}")))
+    }
+
+    /// A line that names the registered versions; empty if there are none or they cannot be read.
+    async fn version_hint(&self, api: &Api) -> String {
+        let Ok(Some(catalog)) = api.read(CATALOG, &BTreeMap::new()).await else {
+            return String::new();
+        };
+        let all = catalog.data["detailed"].as_array().into_iter().flatten();
+        let own = all.filter(|it| it["type"] == self.kind && it["name"] == self.name);
+        let versions = own.filter_map(|it| it["version"].as_str()).filter(|it| !it.is_empty());
+        match Vec::from_iter(versions).join(", ").as_str() {
+            "" => String::new(),
+            versions => format!("Set -version to one of: {versions}\n"),
+        }
     }
 
     fn below(&self, route: &str) -> String {
@@ -46,7 +61,10 @@ impl Entry {
         let (Name { kind, name }, path) = (&self.plugin, self.plugin.below(CATALOG));
         // A caller may be allowed to delete the entry, but not to read it.
         match api.read(&path, &self.query()).await {
-            Ok(None) => return Ok(Output::message(format, &self.absent())),
+            Ok(None) => {
+                return Ok(Output::message(format, &self.absent())
+                    .with_notes(&self.plugin.version_hint(&api).await));
+            }
             Ok(Some(found)) if found.data["builtin"] == true => {
                 return Err(Failure::local(format!(
                     "{name} is built in and cannot be deregistered"
@@ -91,9 +109,12 @@ pub(crate) struct Info {
 impl Info {
     pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, path) = (context.format()?, self.entry.plugin.below(CATALOG));
-        let found = context.api().await?.read(&path, &self.entry.query()).await?;
-        let mut fields =
-            found.ok_or_else(|| Failure::no_value(&path))?.object().cloned().unwrap_or_default();
+        let api = context.api().await?;
+        let Some(found) = api.read(&path, &self.entry.query()).await? else {
+            let hint = self.entry.plugin.version_hint(&api).await;
+            return Err(Failure::no_value(format!("{path}\n{hint}").trim_end()));
+        };
+        let mut fields = found.object().cloned().unwrap_or_default();
         // Vault's CLI prints these even if they are unset.
         for name in ["deprecation_status", "oci_image", "runtime"] {
             fields.entry(name).or_insert(json!(""));

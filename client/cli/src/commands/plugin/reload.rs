@@ -35,6 +35,9 @@ impl Reload {
         };
         let path = format!("sys/plugins/reload/{route}");
         let response = context.api().await?.write("reloading plugins", &path, &body).await?;
+        if response.warning_text().contains("no plugins were reloaded") {
+            return Ok(Output::silent().with_notes(&response.warning_text()));
+        }
         let done = format!("Success! Reloaded {subject}");
         Ok(Output::message(format, &done).with_notes(&response.warning_text()))
     }

@@ -5,6 +5,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::transaction::read_each;
 use conclave_kernel::{Error, Kernel, Response, catalog};
+use conclave_mount::catalog::PluginType;
 
 use crate::target::{self, VersionBody};
 use crate::{binding, built_in, store};
@@ -28,6 +29,9 @@ pub(crate) async fn deregister(cx: &mut Context<'_>, body: VersionBody) -> Resul
     }
     plugin.programs.retain(|program| program.version != version);
     store::write(cx.tx, kind, name, &plugin)?;
+    if kind == PluginType::Database {
+        return Ok(Response { warnings: vec![CONNECTIONS.to_owned()], ..Response::empty() });
+    }
     let paths = find_mounts(cx.kernel, |mount| {
         let is_lost = |(used, version)| used == name && plugin.resolve(version).is_none();
         binding::kind(mount) == kind && mount.plugin().is_some_and(is_lost)
@@ -62,3 +66,5 @@ async fn find_mounts(
 const PATHS_MAX: usize = 20;
 const BUILT_IN: &str = "a built-in type cannot be deregistered";
 const NEEDS_VERSION: &str = "nothing was deregistered; set 'version'";
+const CONNECTIONS: &str =
+    "any connection with this version can neither issue nor revoke credentials now";

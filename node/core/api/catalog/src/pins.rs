@@ -2,7 +2,7 @@
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, ErrorCode, Response, catalog};
-use conclave_mount::catalog::PluginType;
+use conclave_mount::catalog::{PluginType, disabled};
 use serde_json::{Value, json};
 
 use crate::store;
@@ -23,10 +23,18 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     }
 }
 
-pub(crate) fn write(cx: &mut Context<'_>, body: VersionBody) -> Result<Response, Error> {
+/// A pin applies to every mount at once, so its program must run.
+pub(crate) async fn write(cx: &mut Context<'_>, body: VersionBody) -> Result<Response, Error> {
     let (kind, name, version) = (target::kind(cx)?, cx.name(), body.normalized()?);
     if version.is_empty() {
         return Err(Error::invalid("missing plugin version; set 'version'"));
+    }
+    let plugin = catalog::load(cx.tx, kind, name)?;
+    if let Some(program) = plugin.get(&version) {
+        let launcher = cx.kernel.engines.plugin_host.as_deref().ok_or_else(disabled)?;
+        let refusal =
+            |error: Error| Error::invalid(format!("cannot pin {version}: {}", error.message));
+        launcher.probe(kind, name, program).await.map_err(refusal)?;
     }
     store::pin(cx.tx, kind, name, &version).map(|()| Response::empty())
 }

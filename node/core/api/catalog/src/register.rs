@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::{built_in, store, target, version};
 
 /// As in Vault, a program that does not start can be registered, so that its file can be replaced
-/// afterward.
+/// afterward. That is refused if mounts could lose a working program to it.
 pub(crate) async fn register(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let (kernel, name) = (cx.kernel, cx.name());
     let launcher = kernel.engines.plugin_host.as_deref().ok_or_else(catalog::disabled)?;
@@ -30,7 +30,17 @@ pub(crate) async fn register(cx: &mut Context<'_>, body: Body) -> Result<Respons
     let mut warnings = Vec::new();
     match reported {
         Ok(reported) => adopt_version(&mut program, &reported)?,
-        Err(error) => warnings.push(format!("registered, but it does not run: {}", error.message)),
+        Err(Error { message, .. }) => {
+            let plugin = conclave_kernel::catalog::load(cx.tx, kind, name)?;
+            if let Some(current) = plugin.get(&program.version).or(plugin.programs.last())
+                && launcher.probe(kind, name, current).await.is_ok()
+            {
+                return Err(Error::invalid(format!(
+                    "the registered program works, and this one does not: {message}"
+                )));
+            }
+            warnings.push(format!("registered, but it does not run: {message}"));
+        }
     }
     let is_mount_type = kind != PluginType::Database && built_in::contains(kernel, kind, name);
     if is_mount_type && program.version.is_empty() {

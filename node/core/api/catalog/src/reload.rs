@@ -5,7 +5,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::ids::make_id;
 use conclave_kernel::mounts::AUTH_PREFIX;
 use conclave_kernel::{Error, Response, catalog};
-use conclave_mount::catalog::{PluginType, not_registered};
+use conclave_mount::catalog::{PluginType, Program, disabled, not_registered};
 use conclave_mount::fields::StringList;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -13,61 +13,90 @@ use serde_json::json;
 
 use crate::{binding, built_in, store, target};
 
-pub(crate) fn backends(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+/// A registered version, with its plugin's type and name.
+type Selected = (PluginType, String, Program);
+
+pub(crate) async fn backends(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let (name, StringList(paths)) =
         (body.plugin.unwrap_or_default(), body.mounts.unwrap_or_default());
     if name.is_empty() == paths.is_empty() {
         return Err(Error::invalid("specify either 'plugin' or 'mounts'"));
     }
-    paths.iter().try_for_each(|path| by_mount(cx, path))?;
-    let is_found = name.is_empty() || by_name(cx, None, &name)?;
-    respond(cx, &body.scope, is_found)
-}
-
-pub(crate) fn plugin(cx: &mut Context<'_>, scope: Scope) -> Result<Response, Error> {
-    let (kind, name) = (target::optional_kind(cx)?, cx.name());
-    let is_found = by_name(cx, kind, name)?;
-    respond(cx, &scope, is_found)
-}
-
-/// Reloads all versions. Returns whether the catalog has the name.
-fn by_name(cx: &mut Context<'_>, only: Option<PluginType>, name: &str) -> Result<bool, Error> {
-    let mut is_found = false;
-    for &kind in only.as_ref().map_or(PluginType::ALL, std::slice::from_ref) {
-        let mut plugin = catalog::load(cx.tx, kind, name)?;
-        is_found |= built_in::contains(cx.kernel, kind, name);
-        if !plugin.programs.is_empty() {
-            plugin.programs.iter_mut().for_each(|program| program.generation += 1);
-            store::write(cx.tx, kind, name, &plugin)?;
-            is_found = true;
-        }
+    if paths.is_empty() {
+        return by_name(cx, None, &name, &body.scope).await;
     }
-    Ok(is_found)
+    let mut selected = Vec::new();
+    for path in &paths {
+        let new = of_mount(cx, path)?.filter(|one| !selected.contains(one));
+        selected.extend(new);
+    }
+    reload(cx, &selected, &body.scope).await
 }
 
-/// Reloads the version that a mount runs. Mounts share processes, so that affects all its mounts.
-fn by_mount(cx: &mut Context<'_>, path: &str) -> Result<(), Error> {
-    let path = [path.trim_matches('/'), "/"].concat();
-    let path =
-        path.strip_prefix("sys/").filter(|rest| rest.starts_with(AUTH_PREFIX)).unwrap_or(&path);
-    let table = cx.kernel.mounts.at(cx.tx)?;
-    let Some(mount) = table.listed().find(|mount| mount.path == path) else {
+pub(crate) async fn plugin(cx: &mut Context<'_>, scope: Scope) -> Result<Response, Error> {
+    let (kind, name) = (target::optional_kind(cx)?, cx.name());
+    by_name(cx, kind, name, &scope).await
+}
+
+async fn by_name(
+    cx: &mut Context<'_>,
+    only: Option<PluginType>,
+    name: &str,
+    scope: &Scope,
+) -> Result<Response, Error> {
+    let (mut selected, mut is_built_in) = (Vec::new(), false);
+    for &kind in only.as_ref().map_or(PluginType::ALL, std::slice::from_ref) {
+        let programs = catalog::load(cx.tx, kind, name)?.programs.into_iter();
+        selected.extend(programs.map(|program| (kind, name.to_owned(), program)));
+        is_built_in |= built_in::contains(cx.kernel, kind, name);
+    }
+    let mut response = reload(cx, &selected, scope).await?;
+    if selected.is_empty() && !is_built_in {
+        response.warnings.push("no plugins were reloaded".to_owned());
+    }
+    Ok(response)
+}
+
+/// The version that a mount of any namespace runs; `None` for a built-in type.
+fn of_mount(cx: &mut Context<'_>, path: &str) -> Result<Option<Selected>, Error> {
+    let (kernel, path) = (cx.kernel, [path.trim_matches('/'), "/"].concat());
+    let namespaces = kernel.namespaces.at(cx.tx)?;
+    let (namespace, own) = cx.call.location.follow(&namespaces, &path);
+    let own = own.strip_prefix("sys/").filter(|rest| rest.starts_with(AUTH_PREFIX)).unwrap_or(own);
+    let table = kernel.in_namespace(cx.tx, namespace.id()?, |tx| kernel.mounts.at(tx))?;
+    let Some(mount) = table.listed().find(|mount| mount.path == own) else {
         return Err(Error::invalid(format!("'mounts' has {path:?}, where nothing is mounted")));
     };
-    let Some((name, version)) = mount.plugin() else { return Ok(()) };
-    let mut plugin = catalog::load(cx.tx, binding::kind(mount), name)?;
-    let running = plugin.resolve(version).cloned().ok_or_else(|| not_registered(name, version))?;
-    for program in plugin.programs.iter_mut().filter(|program| **program == running) {
-        program.generation += 1;
-    }
-    store::write(cx.tx, binding::kind(mount), name, &plugin)
+    let Some((name, version)) = mount.plugin() else { return Ok(None) };
+    let program = binding::program(cx.tx, mount)?.ok_or_else(|| not_registered(name, version))?;
+    Ok(Some((binding::kind(mount), name.to_owned(), program)))
 }
 
-fn respond(cx: &Context<'_>, Scope { scope }: &Scope, is_found: bool) -> Result<Response, Error> {
-    if !matches!(scope.as_deref(), None | Some("" | "global")) {
+/// A version whose file has changed keeps its processes, because no new one could start.
+async fn reload(
+    cx: &mut Context<'_>,
+    selected: &[Selected],
+    scope: &Scope,
+) -> Result<Response, Error> {
+    if !matches!(scope.scope.as_deref(), None | Some("" | "global")) {
         return Err(Error::invalid("'scope' must be 'global' or empty"));
     }
-    let warnings = Vec::from_iter((!is_found).then(|| "no plugins were reloaded".to_owned()));
+    let mut warnings = Vec::new();
+    for (kind, name, program) in selected {
+        let launcher = cx.kernel.engines.plugin_host.as_deref().ok_or_else(disabled)?;
+        if let Err(error) = launcher.verify(program).await {
+            warnings.push(format!("not reloaded: {}", error.message));
+            continue;
+        }
+        let mut plugin = catalog::load(cx.tx, *kind, name)?;
+        for stored in plugin.programs.iter_mut().filter(|it| it.version == program.version) {
+            stored.generation += 1;
+        }
+        store::write(cx.tx, *kind, name, &plugin)?;
+    }
+    if !selected.is_empty() && warnings.len() == selected.len() {
+        return Err(Error::invalid(warnings.join("; ")));
+    }
     Ok(Response { warnings, ..Response::json(&json!({"reload_id": make_id(&cx.kernel.ports)}))? })
 }
 

@@ -104,7 +104,7 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
         biased;
         () = interrupted => Err(anyhow!("interrupted; nothing was imported")),
         error = node.failure() => Err(error),
-        outcome = Box::pin(job.run(&node, extensions.plugins.is_some())) => outcome,
+        outcome = Box::pin(job.run(&node, extensions.plugins.map(|it| it.directory))) => outcome,
     };
     drop(terminal);
     // A full disk is the cause of whatever error it has led to.
@@ -138,7 +138,11 @@ struct Job<'a> {
 }
 
 impl Job<'_> {
-    async fn run(self, node: &OfflineNode, runs_plugins: bool) -> anyhow::Result<(Keys, Imported)> {
+    async fn run(
+        self,
+        node: &OfflineNode,
+        plugin_directory: Option<PathBuf>,
+    ) -> anyhow::Result<(Keys, Imported)> {
         let Self { arguments, config, snapshot, vault_seal, mut input, plan } = self;
         let seals = vault_seal.open(crate::plugins().key_services, &system::ports())?;
         // The file has no name, so it disappears however the process ends.
@@ -159,7 +163,7 @@ impl Job<'_> {
             cluster.audit_devices = audit_devices;
             cluster.requires_audit = !without_audit;
             cluster.is_dry_run = dry_run;
-            cluster.runs_plugins = runs_plugins;
+            cluster.plugin_directory = plugin_directory;
             conclave_import::import(records, cluster)
         });
         let imported = imported.await??;

@@ -20,6 +20,9 @@ pub(super) struct ClusterHealth {
     membership_index: u64,
     /// Whether a membership change is under way. The earlier voters then still need a quorum too.
     pub(super) is_changing: bool,
+    /// When a member last reported other plugins. An update of the files reaches one node after
+    /// another, and leadership should not follow it.
+    plugins_changed_at: Duration,
     commits: CommitHistory,
 }
 
@@ -85,6 +88,9 @@ impl ClusterHealth {
             let round_trip = reply.is_some().then_some(round_trip);
             let new = || Server { contact_at: now, stable_since: now, ..Server::default() };
             let before = known.remove(&member.node_id).unwrap_or_else(new);
+            if missing_plugins != before.missing_plugins {
+                self.plugins_changed_at = now;
+            }
             let mut server =
                 Server { member, voter, labels, missing_plugins, round_trip, ..before };
             server.record(reply, status.committed_index, self.feature_level, config, now);
@@ -111,7 +117,10 @@ impl ClusterHealth {
     fn grade(&self, server: &Server, config: &AutopilotConfig) -> Health {
         // A new leader waits too, or it would hand leadership back to a node that is shutting down.
         let leading_since = self.leading.map_or(self.checked_at, |(_, since)| since);
-        let quiet_since = leading_since.max(server.stable_since).max(server.failed_at);
+        let quiet_since = leading_since
+            .max(server.stable_since)
+            .max(server.failed_at)
+            .max(self.plugins_changed_at);
         if !server.healthy {
             Health::Unhealthy
         } else if server.failing_since.is_some() || !self.is_stable(server.member.node_id, config) {

@@ -118,10 +118,10 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
             load_public_tls(listener, &config)?;
         }
         config.seal.open(plugins.key_services, &system::ports())?;
-        if let Some(config) = &extensions.plugins {
-            plugins.external_for(config);
+        match extensions.plugins.as_ref().map(|config| plugins.external_for(config)) {
+            Some(Err(disabled)) => println!("The configuration is valid, but {}", disabled.0),
+            _ => println!("The configuration is valid."),
         }
-        println!("The configuration is valid.");
         return Ok(());
     }
     let mut temporary = None;

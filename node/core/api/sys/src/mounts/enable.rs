@@ -1,7 +1,7 @@
 //! Enabling an engine or auth method at a path.
 
 use conclave_barrier::Transaction;
-use conclave_catalog::binding;
+use conclave_catalog::{binding, store};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{AUTH_PREFIX, GENERIC, MountRecord};
 use conclave_kernel::tokens::auth_mount;
@@ -104,6 +104,9 @@ fn unknown_type(cx: &Context<'_>, class: Class, kind: &str) -> Error {
         types.extend(engine.versions().iter().map(|it| format!("{}-v{it}", engine.kind())));
         types.push(engine.kind().to_owned());
     }
+    // Only a close match is revealed, because the catalog belongs to the root namespace.
+    let plugins = store::all(&mut cx.kernel.transaction()).unwrap_or_default().into_iter();
+    let plugins = Vec::from_iter(plugins.filter(|it| it.kind == class.into()).map(|it| it.name));
     // Without the separator, `kv2` is nearer to `kv-v2` than to `kv`.
     let typed = kind.to_ascii_lowercase().replace("-v", "");
     let edits = |name: &&String| strsim::damerau_levenshtein(&typed, &name.replace("-v", ""));
@@ -113,7 +116,9 @@ fn unknown_type(cx: &Context<'_>, class: Class, kind: &str) -> Error {
         "it is an auth method, not a secrets engine".to_owned()
     } else if engines.get(Class::Secret, kind).is_some() {
         "it is a secrets engine, not an auth method".to_owned()
-    } else if let Some(similar) = types.iter().min_by_key(edits).filter(|it| edits(it) <= 1) {
+    } else if let Some(similar) =
+        types.iter().chain(&plugins).min_by_key(edits).filter(|it| edits(it) <= 1)
+    {
         format!("did you mean {similar:?}?")
     } else {
         format!("this build has {}", types.join(", "))

@@ -47,6 +47,7 @@ fn settings(config: &PluginConfig) -> Settings {
     settings.private_paths.clone_from(&config.private_paths);
     settings.memory_bytes_max = config.memory_bytes_max.unwrap_or(settings.memory_bytes_max);
     settings.require_sandbox = config.require_sandbox;
+    settings.log_output = config.log_output;
     settings
 }
 

@@ -25,6 +25,8 @@ pub struct PluginConfig {
     pub memory_bytes_max: Option<u64>,
     /// Whether plugins fail to start on a kernel that cannot confine them.
     pub require_sandbox: bool,
+    /// Whether the plugins' output, which may contain secrets, goes to the node's log.
+    pub log_output: bool,
     /// The key of a setting that writes to the directory. If there is one, no plugin may run.
     pub overlap: Option<&'static str>,
 }
@@ -71,6 +73,7 @@ pub(crate) fn read(
         private_paths: private_paths(config),
         memory_bytes_max: root.integer("plugin_memory_limit", MEMORY_BYTES)?,
         require_sandbox: root.boolean("plugin_require_sandbox")?.unwrap_or(true),
+        log_output: root.boolean("unsafe_log_plugin_output")?.unwrap_or(false),
         ..PluginConfig::default()
     };
     let Some(directory) = root.path("plugin_directory")? else { return Ok(None) };

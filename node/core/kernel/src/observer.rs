@@ -14,7 +14,21 @@ pub trait Observer: Any + Send + Sync {
     /// May add rows to `tx` if the request is a write. Other effects belong in [`Observed::defer`],
     /// because the attempt may still be discarded.
     fn observe(&self, observed: &Observed<'_>, tx: &mut Transaction) -> Result<(), Error>;
+
+    /// Sees a new wrapping token in the transaction that stores it, once for each of its sources:
+    /// the caller's token, and the wrapping token that it replaces.
+    fn observe_wrapping(
+        &self,
+        _source: HashedToken<'_>,
+        _wrapping: HashedToken<'_>,
+        _tx: &mut Transaction,
+    ) -> Result<(), Error> {
+        Ok(())
+    }
 }
+
+/// The hash and record of a token.
+pub type HashedToken<'a> = (&'a [u8; 32], &'a TokenRecord);
 
 /// One attempt at a request, with its result.
 pub struct Observed<'a> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::cleanup::Round;
-use conclave_kernel::observer::{Observed, Observer};
+use conclave_kernel::observer::{HashedToken, Observed, Observer};
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors};
 use futures::lock::Mutex;
@@ -19,8 +19,8 @@ use crate::buffer::Buffer;
 use crate::compaction::Compaction;
 use crate::config::{Config, FEATURE, FEATURE_LEVEL};
 use crate::coverage::{Gap, Reason, Runs};
-use crate::journal::{Head, yield_now};
-use crate::record::{Batch, Part, SEGMENT_BYTES};
+use crate::journal::{Head, add_to_inbox, yield_now};
+use crate::record::{Actor, Batch, Credential, Part, SEGMENT_BYTES};
 use crate::recorder::Recorder;
 
 /// When [`History::flush`] sends.
@@ -239,6 +239,22 @@ impl Observer for History {
         let recorder = Recorder { kernel, buffer: &self.buffer, seen };
         if self.is_recording(kernel, tx)? && recorder.record(tx)? {
             self.schedule().grown.insert(seen.namespace);
+        }
+        Ok(())
+    }
+
+    fn observe_wrapping(
+        &self,
+        source: HashedToken<'_>,
+        (hash, token): HashedToken<'_>,
+        tx: &mut Transaction,
+    ) -> Result<(), Error> {
+        let kernel = &*self.kernel()?;
+        if self.is_recording(kernel, tx)? {
+            let creator = Some(Box::new(Actor::new(source.0, source.1)));
+            let credential = Credential { creator, ..Credential::of_token(hash, token) };
+            add_to_inbox(kernel, tx, vec![credential])?;
+            self.schedule().grown.insert(tx.namespace());
         }
         Ok(())
     }

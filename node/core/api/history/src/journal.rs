@@ -18,7 +18,7 @@ use conclave_kernel::transaction::read_each;
 use conclave_kernel::{Error, Kernel, errors, mounts, rows};
 use prost::Message;
 
-use crate::record::{SEGMENT_BYTES, Segment};
+use crate::record::{Credential, SEGMENT_BYTES, Segment};
 
 pub(crate) const BASE: &str = "base";
 pub(crate) const JOURNAL: &str = "journal";
@@ -111,6 +111,16 @@ impl Head {
 pub(crate) fn path(segments: &[&str]) -> Path {
     let segments = segments.iter().map(|segment| (*segment).to_owned()).collect();
     Path { owner: Owner::Namespace, mount: mounts::HISTORY_ID, segments, flat: false }
+}
+
+/// Adds the credentials to a request's own log entry.
+pub(crate) fn add_to_inbox(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    credentials: Vec<Credential>,
+) -> Result<(), Error> {
+    let name = rows::encode(&kernel.ports.random::<16>());
+    rows::write(tx, &path(&[INBOX, &name]), &Segment { credentials, ..Segment::default() })
 }
 
 fn journal_row(number: u64) -> Path {

@@ -6,14 +6,14 @@ use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_kernel::mounts::{BuiltIn, MountRecord};
 use conclave_kernel::observer::Observed;
 use conclave_kernel::tokens::{self, TokenRecord};
-use conclave_kernel::{Error, Kernel, Operation, rows};
+use conclave_kernel::{Error, Kernel, Operation};
 use serde::Deserialize;
 
 use crate::buffer::{Buffer, Key};
 use crate::fingerprint::{self, FIELDS_MAX, Format};
-use crate::journal::{self, INBOX};
+use crate::journal;
 use crate::meaning;
-use crate::record::{Access, Action, Actor, Credential, Kind, Object, Segment, digest};
+use crate::record::{Access, Action, Actor, Credential, Kind, Object, digest};
 
 /// A larger certificate that its mount does not store must be revoked by hand.
 const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
@@ -200,9 +200,7 @@ impl Recorder<'_> {
             }
             return Ok(false);
         }
-        let name = rows::encode(&self.kernel.ports.random::<16>());
-        let segment = Segment { credentials, ..Segment::default() };
-        rows::write(tx, &journal::path(&[INBOX, &name]), &segment).map(|()| true)
+        journal::add_to_inbox(self.kernel, tx, credentials).map(|()| true)
     }
 }
 

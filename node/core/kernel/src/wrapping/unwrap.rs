@@ -10,7 +10,7 @@ use crate::{Error, ErrorCode, Kernel, Operation, Request, Response};
 
 /// An unused wrapping token.
 pub struct WrappingToken {
-    hash: [u8; 32],
+    pub(super) hash: [u8; 32],
     /// The token's record, with its creation path, time and TTL.
     pub record: TokenRecord,
 }

@@ -8,6 +8,7 @@ use super::unwrap::WrappingToken;
 use super::{WRAP_PATH, cubbyhole, envelope};
 use crate::authorization::Permit;
 use crate::call::Call;
+use crate::observer::HashedToken;
 use crate::policy_store::WRAPPING_POLICY;
 use crate::request::{Wrap, WrapFormat, WrapInfo};
 use crate::routing::Target;
@@ -23,6 +24,8 @@ struct Wrapping<'a> {
     lease_id: &'a str,
     /// The serialized envelope.
     response: &'a str,
+    /// The token that is being rewrapped.
+    replaced: Option<HashedToken<'a>>,
 }
 
 /// Rejects wrapping for effects outside storage: if wrapping failed, the response would be lost and
@@ -83,6 +86,7 @@ pub(crate) async fn wrap_with(
         path,
         wrapped_accessor: &accessor_in(&response),
         lease_id: &response.lease_id,
+        replaced: None,
         response: &envelope::write(&call.request.id, &response)?,
     };
     // Boxed to keep the future of unwrapped requests small.
@@ -96,15 +100,16 @@ pub async fn rewrap(
     token: WrappingToken,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let (ttl_ms, path) = (token.record.ttl_ms, token.record.path.clone());
+    let (ttl_ms, hash, record) = (token.record.ttl_ms, token.hash, token.record.clone());
     let response = token.take(kernel, tx).await?;
     let wrap = call.request.wrap.unwrap_or(Wrap { ttl_ms, format: WrapFormat::Token });
     let inner = envelope::read(&response)?;
     let wrapping = Wrapping {
         wrap: Wrap { ttl_ms: ttl_ms.min(wrap.ttl_ms), ..wrap },
-        path: &path,
+        path: &record.path,
         wrapped_accessor: &accessor_in(&inner),
         lease_id: &inner.lease_id,
+        replaced: Some((&hash, &record)),
         response: &response,
     };
     store(kernel, Some(call.permit), call.now_ms, wrapping, tx).await
@@ -122,6 +127,7 @@ pub(crate) async fn placeholder(
         path: call.location.path.as_str(),
         wrapped_accessor: "",
         lease_id: "",
+        replaced: None,
         response: &envelope::write(&call.request.id, &Response::empty())?,
     };
     store(kernel, Some(call.permit), call.now_ms, wrapping, tx).await
@@ -140,6 +146,7 @@ pub async fn wrap_data(
         path: WRAP_PATH,
         wrapped_accessor: "",
         lease_id: "",
+        replaced: None,
         response: &envelope::write("", &Response { data: Some(data), ..Response::empty() })?,
     };
     Ok(store(kernel, None, now_ms, wrapping, tx).await?.wrap_info.unwrap_or_default())
@@ -152,7 +159,7 @@ async fn store(
     wrapping: Wrapping<'_>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let Wrapping { wrap, path, wrapped_accessor, lease_id, response } = wrapping;
+    let Wrapping { wrap, path, wrapped_accessor, lease_id, response, replaced } = wrapping;
     let new = NewToken {
         policies: vec![WRAPPING_POLICY.into()],
         no_default_policy: true,
@@ -170,6 +177,12 @@ async fn store(
     }
     let hash = tokens::hash(&kernel.barrier, &created.text)
         .ok_or_else(|| Error::internal("a wrapping token cannot be looked up"))?;
+    if let Some(observer) = kernel.observer.get() {
+        let caller = permit.and_then(|permit| permit.caller.as_ref());
+        for source in caller.map(|it| (&it.hash, &*it.record)).into_iter().chain(replaced) {
+            observer.observe_wrapping(source, (&hash, &created.record), tx)?;
+        }
+    }
     let body = json!({ "response": response }).to_string();
     cubbyhole(kernel, &hash, Operation::Write, body.into(), tx).await?;
     let wall = kernel.wall_time(now_ms);

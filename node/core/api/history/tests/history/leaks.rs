@@ -360,3 +360,22 @@ fn an_orphan_batch_token_is_revoked_although_its_leader_crashed() {
     assert_eq!(revoke(&bench, json!({"token": leaked}))["revoked"], 2);
     assert!(!bench.is_valid_token(&orphan));
 }
+
+#[test]
+fn wrapped_responses_are_revoked_even_after_a_rewrap() {
+    use conclave_kernel::request::{Wrap, WrapFormat};
+    let bench = bench();
+    let (leaked, bystander) = (token(&bench), token(&bench));
+    let wrap = |token: &str| {
+        let mut request =
+            bench.request_as(Some(token), Operation::Read, "secret/data/a", &json!({}));
+        request.wrap = Some(Wrap { ttl_ms: 600_000, format: WrapFormat::Token });
+        json!({"token": parsed(bench.send(&request).unwrap().wrap_info)["token"]})
+    };
+    let rewrapped = bench.post_as(&bystander, "sys/wrapping/rewrap", &wrap(&leaked)).unwrap();
+    let rewrapped = json!({"token": parsed(rewrapped.wrap_info)["token"]});
+    let all = [wrap(&leaked), rewrapped, wrap(&bystander)];
+    assert_eq!(revoke(&bench, json!({"token": leaked}))["revoked"], 3);
+    let unwraps = all.map(|body| bench.post("sys/wrapping/unwrap", &body).is_ok());
+    assert_eq!(unwraps, [false, false, true]);
+}

@@ -67,7 +67,7 @@ impl Compaction<'_> {
         config: Config,
         now_ms: u64,
     ) -> Result<(), Error> {
-        let mut table = Table { unversioned: self.unversioned_mounts()?, ..Table::default() };
+        let mut table = Table { kv_mounts: self.kv_mounts()?, ..Table::default() };
         segments.visit(|segment| table.add(segment)).await?;
         drop(segments);
         let mut new = Head {
@@ -100,15 +100,15 @@ impl Compaction<'_> {
         .await
     }
 
-    /// The accessors of the KV version 1 mounts, including those in the trash.
-    fn unversioned_mounts(&self) -> Result<BTreeSet<String>, Error> {
+    /// The KV mounts, including those in the trash.
+    fn kv_mounts(&self) -> Result<BTreeMap<String, bool>, Error> {
         let tx = &mut self.begin()?;
         let mut mounts = Vec::from_iter(self.kernel.mounts.at(tx)?.listed().cloned());
         for id in disabled::ids(tx)? {
             mounts.extend(disabled::load(tx, &id)?);
         }
-        mounts.retain(|mount| meaning::is_kv(mount) && !meaning::is_versioned(mount));
-        Ok(mounts.into_iter().map(|mount| mount.accessor).collect())
+        mounts.retain(meaning::is_kv);
+        Ok(mounts.iter().map(|it| (it.accessor.clone(), meaning::is_unversioned(it))).collect())
     }
 
     /// Deletes the segments that are not current.
@@ -188,8 +188,8 @@ struct Table {
     credentials: Vec<Credential>,
     /// The last uses, and the last writes.
     last: [BTreeMap<Object, u64>; 2],
-    /// The mounts whose last writes are kept.
-    unversioned: BTreeSet<String>,
+    /// Whether a KV mount has version 1, by accessor.
+    kv_mounts: BTreeMap<String, bool>,
 }
 
 impl Table {
@@ -197,7 +197,10 @@ impl Table {
         for activity in segment.activities {
             let next = self.actors.len();
             let actor = *self.actors.entry(activity.actor).or_insert(next);
-            for Entry { access, span } in activity.entries {
+            for Entry { mut access, span } in activity.entries {
+                // Older versions do not set it.
+                access.is_unversioned_write |= access.action() == Action::Write
+                    && self.kv_mounts.get(&access.object.mount) == Some(&true);
                 self.entries.entry((actor, access)).or_default().merge(span);
             }
         }
@@ -221,7 +224,7 @@ impl Table {
             let is_change = access.action().is_change();
             if is_kept(span.last_ms, if is_change { changes_ms } else { uses_ms }) {
                 packer.entry(&actors[actor], Entry { access, span });
-            } else if access.action() != Action::Delete {
+            } else if !is_change || access.is_unversioned_write {
                 let last_ms = self.last[usize::from(is_change)].entry(access.object).or_default();
                 *last_ms = span.last_ms.max(*last_ms);
             }
@@ -234,7 +237,7 @@ impl Table {
             step(index).await;
         }
         let keeps_writes = evicted.last_writes_ms.is_some();
-        self.last[1].retain(|object, _| keeps_writes && self.unversioned.contains(&object.mount));
+        self.last[1].retain(|object, _| keeps_writes && self.kv_mounts.contains_key(&object.mount));
         let [last_uses_ms, last_writes_ms] = pack_last(self.last, bytes_max / 4, &mut packer);
         *evicted = Evicted {
             uses_ms: evicted.uses_ms.max(uses_ms),

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use crate::config::{FEATURE, FEATURE_LEVEL};
 use crate::coverage::Window;
+use crate::meaning;
 use crate::query::{self, Page, Selection};
 use crate::record::{Action, Object, Span};
 use crate::snapshot::{Mounts, Reader};
@@ -21,6 +22,7 @@ pub struct LastUses {
     /// The objects have no mount path.
     times: BTreeMap<Object, u64>,
     writes: BTreeMap<Object, Span>,
+    unversioned_writes: BTreeMap<Object, Span>,
     writes_since_ms: u64,
     since_ms: Option<u64>,
     window: Window,
@@ -37,14 +39,20 @@ impl LastUses {
         let mut snapshot = reader.load(namespace).await?;
         let mut times = BTreeMap::<Object, u64>::new();
         let mut writes = BTreeMap::<Object, Span>::new();
+        let mut unversioned_writes = writes.clone();
         let visit = snapshot.segments.visit(|segment| {
             let entries = segment.activities.iter().flat_map(|activity| &activity.entries);
             let recent = entries.filter(|entry| entry.access.action() == Action::Write);
-            let recent = recent.map(|entry| (entry.access.object.clone(), entry.span));
-            let older = segment.last_writes.into_iter().map(|it| (it.object, Span::at(it.last_ms)));
-            for (object, span) in recent.chain(older) {
-                let object = Object { mount_path: String::new(), ..object };
-                writes.entry(object).or_default().merge(span);
+            let recent =
+                recent.map(|it| (&it.access.object, it.span, it.access.is_unversioned_write));
+            let older =
+                segment.last_writes.iter().map(|it| (&it.object, Span::at(it.last_ms), true));
+            for (object, span, is_unversioned) in recent.chain(older) {
+                let (mount, key) = (snapshot.mounts.of(object), key(&object.mount, &object.path));
+                if is_unversioned || mount.is_some_and(|mount| meaning::is_unversioned(mount)) {
+                    unversioned_writes.entry(key.clone()).or_default().merge(span);
+                }
+                writes.entry(key).or_default().merge(span);
             }
             let entries = segment.activities.into_iter().flat_map(|activity| activity.entries);
             let uses = entries.filter(|entry| !entry.access.action().is_change());
@@ -62,6 +70,7 @@ impl LastUses {
         Ok(Self {
             times,
             writes,
+            unversioned_writes,
             writes_since_ms: snapshot.head.lost_writes_ms().max(snapshot.started_ms.unwrap_or(0)),
             since_ms: snapshot.started_ms.map(|ms| ms.max(evicted_ms)),
             window: snapshot.window(0, evicted_ms),
@@ -83,7 +92,7 @@ impl LastUses {
     /// The cluster time of the last write to a KV version 1 secret; `None` if that was before
     /// [`Self::writes_since_ms`].
     pub fn last_write(&self, mount_accessor: &str, path: &str) -> Option<u64> {
-        let span = self.writes.get(&key(mount_accessor, path))?;
+        let span = self.unversioned_writes.get(&key(mount_accessor, path))?;
         (span.last_ms >= self.writes_since_ms).then_some(span.last_ms)
     }
 

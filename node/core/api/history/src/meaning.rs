@@ -82,6 +82,10 @@ pub(crate) fn is_versioned(mount: &MountRecord) -> bool {
     is_kv(mount) && mount.options.get("version").is_some_and(|version| version == "2")
 }
 
+pub(crate) fn is_unversioned(mount: &MountRecord) -> bool {
+    is_kv(mount) && !is_versioned(mount)
+}
+
 /// The secret that a GET of `path` returns, if any.
 pub(crate) fn secret<'a>(mount: &MountRecord, path: &'a str) -> Option<(&'a str, Format)> {
     if is_versioned(mount) {

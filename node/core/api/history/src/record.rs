@@ -88,6 +88,9 @@ pub(crate) struct Access {
     /// A fingerprint of each field that was read.
     #[prost(fixed32, repeated, tag = "4")]
     pub(crate) fingerprints: Vec<u32>,
+    /// Whether it is a write to KV version 1. The mount may have been upgraded since.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_unversioned_write: bool,
 }
 
 /// A path in a mount.
@@ -333,7 +336,8 @@ mod tests {
             namespace: vec![2],
         };
         let span = Span { first_ms: 1, last_ms: 2, count: 3 };
-        let access = Access { object, action: 4, version: 5, fingerprints: vec![6] };
+        let access =
+            Access { object, action: 4, version: 5, fingerprints: vec![6], ..Access::default() };
         let activity = Activity { actor, entries: vec![Entry { access, span }] };
         assert_eq!(
             hex::encode(activity.encode_to_vec()),
@@ -363,6 +367,8 @@ mod tests {
         );
         let segment = Segment { last_writes: segment.last_uses, ..Segment::default() };
         assert_eq!(hex::encode(segment.encode_to_vec()), "22040a001007");
+        let access = Access { is_unversioned_write: true, ..Access::default() };
+        assert_eq!(hex::encode(access.encode_to_vec()), "0a002801");
         let parts = vec![Part { namespace: vec![1], segment: "s".into(), span: Span::default() }];
         let batch = Batch { run: 1, sequence: 2, complete_ms: 3, is_last: true, parts };
         assert_eq!(

@@ -72,9 +72,11 @@ impl Recorder<'_> {
         format: Option<Format>,
     ) {
         let secret = format.zip(self.seen.response.data.clone());
+        // Writes before and after a mount's upgrade are different entries.
+        let of_mount = || u32::from(meaning::is_unversioned(mount));
         let key = Key {
             token: number(hash),
-            checksum: secret.as_ref().map_or(0, |(_, data)| crc32fast::hash(data)),
+            checksum: secret.as_ref().map_or_else(of_mount, |(_, data)| crc32fast::hash(data)),
             mount: number(&mount.id),
             path,
             action,
@@ -86,8 +88,9 @@ impl Recorder<'_> {
             let read = secret.map(|(format, data)| fingerprint::of(&barrier, format, &data));
             let (version, fields) = read.unwrap_or_default();
             let fingerprints = fields.iter().take(FIELDS_MAX).map(|field| field.1).collect();
+            let is_unversioned_write = action == Action::Write && meaning::is_unversioned(&mount);
             let (object, action) = (object(&mount, &key.path), action as i32);
-            Access { object, action, version, fingerprints }
+            Access { object, action, version, fingerprints, is_unversioned_write }
         };
         let (buffer, namespace, now_ms) =
             (self.buffer.clone(), self.seen.namespace, self.seen.now_ms);

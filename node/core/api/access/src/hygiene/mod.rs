@@ -78,9 +78,15 @@ impl Report {
         let table = reader.kernel.mounts.at(&mut reader.tx)?;
         let needs_writes =
             self.page.wants(OLD_SECRET) && table.listed().any(mounts::needs_write_times);
-        if needs_writes || self.page.wants(UNREAD_SECRET) || self.page.wants(UNUSED_ROLE) {
+        let needs_history =
+            needs_writes || self.page.wants(UNREAD_SECRET) || self.page.wants(UNUSED_ROLE);
+        if needs_history || self.page.wants(OLD_SECRET) {
             let (kernel, namespace) = (reader.kernel, reader.tx.namespace());
-            self.set_uses(LastUses::load(kernel, namespace).await?);
+            let uses = LastUses::load(kernel, namespace).await?;
+            if needs_history {
+                self.warn_of_gaps(&uses);
+            }
+            self.uses = Some(uses).filter(|uses| uses.since_ms().is_some());
         }
         for mount in Vec::from_iter(table.mounts()) {
             self.check_mount(reader, mount).await?;
@@ -92,7 +98,7 @@ impl Report {
         Ok(())
     }
 
-    fn set_uses(&mut self, uses: LastUses) {
+    fn warn_of_gaps(&mut self, uses: &LastUses) {
         match uses.since_ms() {
             None => self.warn(
                 "the access history is off, so unread secrets and unused roles are not reported"
@@ -109,7 +115,6 @@ impl Report {
             ),
             Some(_) => {}
         }
-        self.uses = Some(uses).filter(|uses| uses.since_ms().is_some());
     }
 
     /// Adds a finding with the time that it refers to.

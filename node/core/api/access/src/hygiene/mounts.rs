@@ -45,6 +45,8 @@ impl Report {
             if has_versions {
                 let metadata = reader.get(mount, &format!("metadata/{name}"), &[]).await?;
                 let Some(written_ms) = written_ms(&metadata, reader.now_ms) else { continue };
+                let earlier_ms = self.written_before_upgrade(mount, &name, &metadata);
+                let written_ms = earlier_ms.map_or(written_ms, |ms| ms.min(written_ms));
                 self.check_age(mount, &name, &metadata, written_ms)?;
                 created_ms = time_ms(&metadata["created_time"]);
             } else if let Some(max_age_ms) = max_age_ms {
@@ -53,6 +55,20 @@ impl Report {
             self.check_use(UNREAD_SECRET, mount, &name, created_ms)?;
         }
         Ok(())
+    }
+
+    /// The latest time at which a value can have been written, if it stems from KV version 1. The
+    /// upgrade stores it as a first version without an author, and with the upgrade's time.
+    fn written_before_upgrade(
+        &self,
+        mount: &MountRecord,
+        name: &str,
+        metadata: &Value,
+    ) -> Option<u64> {
+        let is_upgraded =
+            metadata["current_version"] == 1 && metadata["versions"]["1"]["created_by"].is_null();
+        let uses = self.uses.as_ref().filter(|_| is_upgraded)?;
+        Some(uses.last_write(&mount.accessor, name).unwrap_or(uses.writes_since_ms()))
     }
 
     /// A version 1 secret stores no time, so this warns if the history is too short for the limit.

@@ -96,6 +96,10 @@ fn a_version_1_secret_has_an_age_beyond_the_historys_retention() {
     assert_eq!(old_after(100), [""; 0]);
     write("old/rotated");
     assert_eq!(old_after(150), ["old/before"]);
+    bench.write("sys/mounts/old/tune", &json!({"options": {"version": "2"}})).unwrap();
+    bench.maintain(3);
+    bench.write("old/metadata/rotated", &json!({"max_versions": 3})).unwrap();
+    bench.write("old/data/new", &json!({"data": {}})).unwrap();
     assert_eq!(old_after(40), ["old/before"]);
     assert_eq!(old_after(20), ["old/before", "old/rotated"]);
     assert_eq!(warnings() + mounted.warnings.concat().as_str(), "");

@@ -79,7 +79,8 @@ pub(crate) fn is_kv(mount: &MountRecord) -> bool {
 }
 
 pub(crate) fn is_versioned(mount: &MountRecord) -> bool {
-    is_kv(mount) && mount.options.get("version").is_some_and(|version| version == "2")
+    (is_kv(mount) || mount.plugin().is_some())
+        && mount.options.get("version").is_some_and(|version| version == "2")
 }
 
 pub(crate) fn is_unversioned(mount: &MountRecord) -> bool {

@@ -45,6 +45,8 @@ impl Recorder<'_> {
             if meaning::is_kv(mount) {
                 return Ok(false);
             }
+        } else if self.may_be_plugin_secret(mount) {
+            self.count(caller, mount, (path.to_owned(), Action::Read), None);
         }
         if operation == Operation::Read && seen.pattern == meaning::SNAPSHOT {
             self.count(caller, mount, (path.to_owned(), Action::Export), None);
@@ -56,12 +58,24 @@ impl Recorder<'_> {
         }
         let mut credentials = self.issued(mount, path, tx.is_empty());
         credentials.extend(self.token(tx)?);
-        let changes = credentials.is_empty() && seen.caller.is_some() && !tx.is_empty();
+        // A plugin writes in transactions of its own.
+        let writes = !tx.is_empty() || (mount.plugin().is_some() && !operation.reads());
+        let changes = credentials.is_empty() && seen.caller.is_some() && writes;
         let change = || meaning::changed(mount, path, operation == Operation::Delete);
         if let Some(access) = meaning::used(mount, path).or_else(|| changes.then(change)?) {
             self.count(caller, mount, access, None);
         }
         self.store(credentials, tx)
+    }
+
+    /// A plugin does not say which of its responses are secret, so all without a lease count.
+    fn may_be_plugin_secret(&self, mount: &MountRecord) -> bool {
+        let &Observed { request, response, caller, .. } = self.seen;
+        let is_opaque = mount.plugin().is_some() && !meaning::is_versioned(mount);
+        is_opaque
+            && request.operation == Operation::Read
+            && caller.is_some()
+            && response.lease_id.is_empty()
     }
 
     fn count(

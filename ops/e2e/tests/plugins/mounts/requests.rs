@@ -148,3 +148,21 @@ fn storage_accepts_any_key_and_belongs_to_one_mount() {
     let refused = json!({"type": "test", "options": {"refuse": "bad option"}});
     assert!(api.expect(400, "POST", "sys/mounts/q", refused).to_string().contains("bad option"));
 }
+
+#[test]
+fn a_leak_report_lists_reads_and_writes_of_a_plugin() {
+    let fixture = start(1);
+    let root = &fixture.api;
+    root.post("p/items/a", json!({"value": "v"}));
+    let leaked = client(root, &["create", "read"], 0);
+    leaked.get("p/items/a");
+    leaked.post("p/items/b", json!({"value": "v"}));
+
+    let report = root.post("sys/access/leak/report", json!({"token": leaked.token()}));
+    assert_eq!(report["data"]["secrets"][0]["status"], "unknown");
+    let expected = json!([
+        {"path": "p/items/a", "action": "Rotate the secret."},
+        {"path": "p/items/b", "action": "Review the change."},
+    ]);
+    assert_eq!(report["data"]["manual"], expected);
+}

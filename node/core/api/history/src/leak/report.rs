@@ -195,6 +195,9 @@ async fn current_fields(
     object: &Object,
 ) -> Result<Option<Vec<(String, u32)>>, Error> {
     let Some(mount) = scope.mounts.of(object) else { return Ok(None) };
+    if mount.plugin().is_some() {
+        return Err(Error::invalid("a read from a plugin may have external effects"));
+    }
     let path = meaning::read_path(mount, &object.path);
     let data = scope.call(&mut scope.begin()?, mount, &path, None).await?;
     let secret = data.zip(meaning::secret(mount, &path));

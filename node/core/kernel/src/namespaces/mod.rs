@@ -46,6 +46,9 @@ pub struct Namespaces {
     /// The ledger's core revision (its last write to kernel rows) at which all of `opened` were
     /// last found unsealed, or 0 if one was added since.
     checked: AtomicU64,
+    /// A revision of the table, and those of `opened` that were erased or had a seal. Only a change to
+    /// the table can make the others unreachable.
+    sealable: Mutex<(u64, Vec<NamespaceId>)>,
     /// Unseal and rekey attempts, held by the current leader.
     attempts: Mutex<BTreeMap<NamespaceId, Attempt>>,
     /// The last namespace that a maintenance round visited.
@@ -211,13 +214,19 @@ impl Namespaces {
     /// Drops the keys of namespaces that were sealed or deleted through other nodes.
     pub fn forget_sealed(&self, barrier: &Arc<Barrier>) -> Result<(), Error> {
         let view = barrier.ledger().view();
-        if self.checked.swap(view.core_revision(), Ordering::SeqCst) == view.core_revision() {
+        let last_checked = self.checked.swap(view.core_revision(), Ordering::SeqCst);
+        if last_checked == view.core_revision() {
             return Ok(());
         }
-        let opened = self.opened().clone();
         let mut tx = barrier.transaction(view);
         let checked = self.at(&mut tx).and_then(|table| {
-            for id in opened {
+            let mut sealable = self.sealable.lock().unwrap_or_else(PoisonError::into_inner);
+            if last_checked == 0 || sealable.0 != table.revision {
+                let mut opened = Vec::from_iter(self.opened().iter().copied());
+                opened.retain(|id| !table.is_always_unsealed(*id));
+                *sealable = (table.revision, opened);
+            }
+            for &id in &sealable.1 {
                 if !self.is_unsealed(barrier, &mut tx, &table, id)? {
                     self.forget(barrier, id);
                 }

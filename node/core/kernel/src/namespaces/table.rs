@@ -105,6 +105,15 @@ impl NamespaceTable {
         (found, &path[end..])
     }
 
+    /// Whether the namespace exists, and neither it nor an ancestor has its own seal.
+    pub(super) fn is_always_unsealed(&self, id: NamespaceId) -> bool {
+        id == NamespaceId::ROOT
+            || self.by_id(id).is_some_and(|namespace| {
+                namespace.seal.is_none()
+                    && namespace.parent().is_ok_and(|parent| self.is_always_unsealed(parent))
+            })
+    }
+
     /// Makes the commit fail if the namespace or an ancestor has changed, as by a lock or deletion.
     /// The conditions are their shards, so changes to most other namespaces do not conflict.
     pub fn require_unchanged(

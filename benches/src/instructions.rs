@@ -2,7 +2,8 @@
 //! counts. Unlike a rate, a count hardly depends on the machine or on its other work.
 //!
 //! One client calls one node, with TLS and a file audit device, so that no count depends on how
-//! requests are batched. The counts cover all threads, but neither replication nor the OS kernel.
+//! requests are batched. The counts cover all threads, but not periodic tasks, replication or the
+//! OS kernel.
 
 use std::collections::BTreeMap;
 use std::env::consts::ARCH;
@@ -117,20 +118,30 @@ impl Callgrind {
         node.configure(&json!({
             "audit": {"file": {"bench": {"options": {"file_path": "audit.log"}}}},
             // Timers cost instructions by the second, so they should fire rarely.
-            "storage": {"raft": {"performance_multiplier": 5}},
+            "storage": {"raft": {"performance_multiplier": 5, "scrub_mib_per_s": 0}},
         }))?;
         let directory = node.directory().display();
         let mut command = node.command_under(&[
             &*program("valgrind").to_string_lossy(),
             "--tool=callgrind",
+            "--instr-atstart=no",
+            // Counting pauses inside these periodic tasks. None of them may call another.
+            "--toggle-collect=conclave_runtime::base::Base::spawn_periodic::{{closure}}",
+            "--toggle-collect=conclave_runtime::housekeeping::leases::spawn::{{closure}}",
+            "--toggle-collect=conclave_store::state::State::flush",
+            "--collect-atstart=yes",
             &format!("--vgdb-prefix={directory}/vgdb"),
             &format!("--callgrind-out-file={directory}/profile"),
         ]);
+        // By default, jemalloc trims its thread caches by the clock.
+        command.env("_RJEM_MALLOC_CONF", "tcache_gc_incr_bytes:1073741824");
         disable_auxv_query()?;
         node.spawn(&mut command)?;
         node.wait_until_listening();
         node.wait_until_active();
-        Ok(Self { node, dumps: 0 })
+        let callgrind = Self { node, dumps: 0 };
+        callgrind.send("instrumentation on")?;
+        Ok(callgrind)
     }
 
     /// The instructions per request in the cheapest batch, and that batch's profile. Cold caches
@@ -144,9 +155,10 @@ impl Callgrind {
         let method = if body.is_some() { "PUT" } else { "GET" };
         let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
         let (mut connection, mut batches) = (client.connect().await?, Vec::new());
-        for _ in 0..BATCHES {
+        for batch in 0..BATCHES {
             for index in 0..BATCH_REQUESTS {
-                connection.ok(method, &path.replace('+', &index.to_string()), body.clone()).await?;
+                let path = path.replace('+', &format!("{batch}-{index}"));
+                connection.ok(method, &path, body.clone()).await?;
             }
             let profile = self.dump()?;
             let text = fs::read_to_string(&profile)?;
@@ -159,15 +171,20 @@ impl Callgrind {
 
     /// Writes the profile of everything since the previous dump.
     fn dump(&mut self) -> anyhow::Result<PathBuf> {
+        self.send("dump")?;
+        self.dumps += 1;
+        Ok(self.node.directory().join(format!("profile.{}", self.dumps)))
+    }
+
+    fn send(&self, command: &str) -> anyhow::Result<()> {
         let directory = self.node.directory();
         // The server forbids `ptrace`, so wait until Valgrind polls for the command.
         let output = Command::new(program("vgdb"))
             .arg(format!("--vgdb-prefix={}/vgdb", directory.display()))
-            .args([&format!("--pid={}", self.node.pid), "--max-invoke-ms=0", "dump"])
+            .args([&format!("--pid={}", self.node.pid), "--max-invoke-ms=0", command])
             .output()?;
         ensure!(output.status.success(), "vgdb: {}", String::from_utf8_lossy(&output.stderr));
-        self.dumps += 1;
-        Ok(directory.join(format!("profile.{}", self.dumps)))
+        Ok(())
     }
 }
 
@@ -183,10 +200,10 @@ fn disable_auxv_query() -> anyhow::Result<()> {
 }
 
 const PR_GET_AUXV: u64 = 0x4155_5856;
-/// The plus sign stands for a request's number in its batch.
+/// The plus sign stands for a request's number, so each secret is written and read once.
 const SECRETS: &str = "secret/data/apps/+/settings";
-const BATCHES: usize = 8;
-const BATCH_REQUESTS: u64 = 50;
+const BATCHES: usize = 3;
+const BATCH_REQUESTS: u64 = 100;
 const RISE_PERCENT: u64 = 10;
 
 #[cfg(test)]

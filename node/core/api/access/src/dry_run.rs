@@ -59,12 +59,11 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
         if changes.is_empty() {
             continue;
         }
-        let aliases = subject.aliases(&mut reader.tx)?;
-        page.add(subject.kind.name(), &[&subject.name, &subject.id], || {
-            let mut row = subject.view(&home.path, &aliases);
+        page.try_add(subject.kind.name(), &[&subject.name, &subject.id], || {
+            let mut row = subject.view(&home.path, &subject.aliases(&mut reader.tx)?);
             row["changes"] = json!(Vec::from_iter(changes.iter().take(CHANGES_MAX)));
             row["truncated"] = (changes.len() > CHANGES_MAX).into();
-            row
+            Ok(row)
         })?;
     }
     page.into_response("subjects", json!({"name": comparison.name}))

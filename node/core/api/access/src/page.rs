@@ -55,14 +55,24 @@ impl Page {
         key: &[&str],
         row: impl FnOnce() -> T,
     ) -> Result<(), Error> {
+        self.try_add(kind, key, || Ok(row()))
+    }
+
+    /// Like [`Self::add`], for a row that needs further reads.
+    pub(crate) fn try_add<T: Serialize>(
+        &mut self,
+        kind: &str,
+        key: &[&str],
+        row: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<(), Error> {
         let Some(count) = self.counts.get_mut(kind) else { return Ok(()) };
         *count += 1;
         let key = [kind, &key.join("\t")].join("\t");
         if key <= self.after || self.end.as_ref().is_some_and(|end| key >= *end) {
             return Ok(());
         }
-        let row =
-            to_raw_value(&row()).map_err(|_| Error::internal("a row cannot be written as JSON"))?;
+        let row = to_raw_value(&row()?)
+            .map_err(|_| Error::internal("a row cannot be written as JSON"))?;
         self.bytes += row.get().len();
         self.rows.insert(key, row);
         while (self.rows.len() > self.limit || (self.bytes > BYTES_MAX && self.rows.len() > 1))

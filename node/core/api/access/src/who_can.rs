@@ -175,18 +175,21 @@ impl Query {
                 && let Some(access) = search.assess(reader, &mut subject).await?
             {
                 let Access { grants, escalations } = &*access;
-                let aliases = subject.aliases(&mut reader.tx)?;
-                page.add(subject.kind.name(), &[&home.path, &subject.name, &subject.id], || {
-                    let view =
-                        |grant: &Grant| grant.view(&subject, &search.evaluator, groups, wall);
-                    let mut row = subject.view(&home.path, &aliases);
-                    row["grants"] = grants.iter().map(view).collect();
-                    row["escalations"] = escalations
-                        .iter()
-                        .map(|(method, grant)| method.view(view(grant)))
-                        .collect();
-                    row
-                })?;
+                page.try_add(
+                    subject.kind.name(),
+                    &[&home.path, &subject.name, &subject.id],
+                    || {
+                        let view =
+                            |grant: &Grant| grant.view(&subject, &search.evaluator, groups, wall);
+                        let mut row = subject.view(&home.path, &subject.aliases(&mut reader.tx)?);
+                        row["grants"] = grants.iter().map(view).collect();
+                        row["escalations"] = escalations
+                            .iter()
+                            .map(|(method, grant)| method.view(view(grant)))
+                            .collect();
+                        Ok(row)
+                    },
+                )?;
             }
         }
         Ok(())

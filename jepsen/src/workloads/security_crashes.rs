@@ -42,6 +42,8 @@ async fn delete_namespace_under_kill(
     client: &Client,
     case: &TestCase,
 ) -> anyhow::Result<String> {
+    // The history would add records for each backup that counts them.
+    case.set_up("sys/config/access-history", &json!({"enabled": false})).await?;
     let neighbour = Tenant::create(case, "kept").await?;
     let (before, _) = wait_for_records(cluster, 0, |_| true).await?;
     for attempt in 0..ATTEMPTS_MAX {

@@ -24,7 +24,7 @@ impl Maintenance {
         round.after(conclave_sys_api::record_version(kernel).await)?;
         round.after(cleanup::sweep_tokens(kernel, &self.tokens).await)?;
         round.after(spent_codes::sweep(kernel, &self.spent_codes).await)?;
-        round.after(name_rotation::step(kernel, &self.names).await)?;
+        round.after(name_rotation::advance(kernel, &self.names).await)?;
         round.after(cleanup::sweep_namespaces(kernel).await)?;
         self.run_in(kernel, NamespaceId::ROOT, &mut round).await?;
         for namespace in kernel.namespaces.next_round(&kernel.barrier)? {

@@ -150,7 +150,7 @@ impl Kernel {
 
     /// Moves the transaction into a namespace.
     pub fn enter(&self, tx: &mut Transaction, id: NamespaceId) -> Result<(), Error> {
-        self.namespaces.enter(&self.barrier, tx, id)
+        self.namespaces.enter_peeking(&self.barrier, tx, id)
     }
 
     /// Runs `read` in another namespace, then returns the transaction to its own.

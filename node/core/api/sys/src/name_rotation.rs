@@ -107,8 +107,22 @@ struct Scan {
     pending: VecDeque<NamespaceId>,
 }
 
+/// Like [`advance`], but scans the finished namespaces again.
+#[deprecated(since = "0.2.0", note = "use `advance`")]
+pub async fn step(kernel: &Kernel) -> Result<(), Error> {
+    let (progress, mut before) = (Progress::default(), usize::MAX);
+    loop {
+        advance(kernel, &progress).await?;
+        let pending = progress.0.lock().await.pending.len();
+        if pending == 0 || pending >= before {
+            return Ok(());
+        }
+        before = pending;
+    }
+}
+
 /// Runs one round of a re-encryption that is in progress.
-pub async fn step(kernel: &Kernel, progress: &Progress) -> Result<(), Error> {
+pub async fn advance(kernel: &Kernel, progress: &Progress) -> Result<(), Error> {
     if current(&kernel.transaction())?.is_none() {
         return Ok(());
     }

@@ -121,9 +121,29 @@ impl Namespaces {
     /// `Sealed` if any of them is sealed; `NotFound` if the namespace was deleted.
     pub fn enter(
         &self,
+        barrier: &Barrier,
+        tx: &mut Transaction,
+        id: NamespaceId,
+    ) -> Result<(), Error> {
+        self.enter_with(barrier, tx, id, &|tx| self.at(tx))
+    }
+
+    /// Like [`Self::enter`], but does not conflict with changes to other namespaces.
+    pub(crate) fn enter_peeking(
+        &self,
         barrier: &Arc<Barrier>,
         tx: &mut Transaction,
         id: NamespaceId,
+    ) -> Result<(), Error> {
+        self.enter_with(barrier, tx, id, &|tx| self.peek(barrier, tx))
+    }
+
+    fn enter_with(
+        &self,
+        barrier: &Barrier,
+        tx: &mut Transaction,
+        id: NamespaceId,
+        read_table: &impl Fn(&mut Transaction) -> Result<Arc<NamespaceTable>, Error>,
     ) -> Result<(), Error> {
         if id == tx.namespace() {
             return Ok(());
@@ -132,13 +152,13 @@ impl Namespaces {
             tx.enter(None);
             return Ok(());
         }
-        let mut table = self.peek(barrier, tx)?;
+        let mut table = read_table(tx)?;
         if table.by_id(id).is_none() {
             // The transaction itself may have created it.
             table = self.at(tx)?;
         }
         let namespace = table.by_id(id).ok_or_else(not_found)?;
-        self.enter(barrier, tx, namespace.parent()?)?;
+        self.enter_with(barrier, tx, namespace.parent()?, read_table)?;
         let row = tx.get(&rows::namespace_secret(id)).map_err(errors::from_barrier)?;
         let Some(row) = row else {
             self.forget(barrier, id);
@@ -254,7 +274,7 @@ impl Namespaces {
         if namespace.seal.is_none() {
             return Ok(true);
         }
-        self.enter(barrier, tx, namespace.parent()?)?;
+        self.enter_peeking(barrier, tx, namespace.parent()?)?;
         Ok(tx.revision_of(&rows::namespace_secret(id)).map_err(errors::from_barrier)? > 0)
     }
 

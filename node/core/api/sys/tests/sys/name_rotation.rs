@@ -101,7 +101,7 @@ fn a_rotation_re_encrypts_exactly_the_rows_in_its_scope() {
         bench.write(PATH, &body).unwrap();
         assert_eq!(bench.read(PATH).unwrap()["scope"], scope);
         bench.wait_ms(700_000);
-        finish(name_rotation::step(bench.kernel(), &Default::default())).unwrap();
+        finish(name_rotation::advance(bench.kernel(), &Default::default())).unwrap();
         crash(&mut bench);
         assert!(!in_progress(&bench), "{body}");
         let after = bench.ledger.named_rows();
@@ -148,7 +148,7 @@ fn a_crash_after_each_log_entry_of_a_rotation_loses_nothing() {
         }
         // The leader commits one entry, and its reply is lost.
         bench.lose_next_reply();
-        finish(name_rotation::step(bench.kernel(), &Default::default())).unwrap_err();
+        finish(name_rotation::advance(bench.kernel(), &Default::default())).unwrap_err();
     }
     panic!("the rotation does not finish");
 }

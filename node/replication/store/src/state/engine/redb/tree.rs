@@ -5,6 +5,7 @@
 //! are not synced, so they survive a process crash but not necessarily a power cut.
 
 use std::fs::File;
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
@@ -114,7 +115,8 @@ impl Tree {
         let transaction = self.db.begin_write().map_err(failure)?;
         let mut pairs = transaction.open_table(PAIRS).map_err(failure)?;
         let mut replaced = Vec::new();
-        for (key, stored) in writes {
+        let inserted = insert_into_gap(&mut pairs, writes)?;
+        for (key, stored) in writes.iter().skip(inserted) {
             let encoded = stored.as_ref().map(StoredValue::encode);
             let before = match &encoded {
                 Some(encoded) => pairs.insert(&key[..], &encoded[..]),
@@ -171,6 +173,27 @@ impl Drop for Tree {
     fn drop(&mut self) {
         self.is_dropped.store(true, Ordering::Release);
     }
+}
+
+/// Inserts the first of `writes`, as long as no stored key lies among them, and returns their
+/// number. An import consists of such runs. A cursor needs no search for each key, and fills pages
+/// that `insert` would split in half.
+fn insert_into_gap(
+    pairs: &mut redb::Table<'_, &'static [u8], &'static [u8]>,
+    writes: &Pairs,
+) -> Result<usize, EngineError> {
+    let Some(first) = writes.keys().next() else { return Ok(0) };
+    let mut cursor = pairs.lower_bound_mut(Bound::Included(&first[..])).map_err(failure)?;
+    let end = cursor.peek_next().map_err(failure)?.map(|(key, _)| key.value().to_vec());
+    let mut inserted = 0;
+    for (key, stored) in writes {
+        let is_in_gap = end.as_ref().is_none_or(|end| key < end);
+        let (true, Some(stored)) = (is_in_gap, stored) else { break };
+        cursor.insert_before(&key[..], &stored.encode()[..]).map_err(failure)?;
+        inserted += 1;
+    }
+    cursor.close().map_err(failure)?;
+    Ok(inserted)
 }
 
 /// Locks the file, with retries. Its previous owner, or a child that the owner has just forked, may
@@ -240,6 +263,20 @@ mod tests {
     use redb::ReadableTableMetadata;
 
     use super::*;
+
+    #[test]
+    fn ascending_batches_fill_their_pages_even_before_other_keys() {
+        let directory = tempfile::tempdir().unwrap();
+        let tree = Tree::open(Tree::open_file(directory.path()).unwrap(), 1 << 20, false).unwrap();
+        let stored = StoredValue::Inline(vec![0; 200].into());
+        let pair = |number: u32| (number.to_be_bytes().to_vec(), Some(stored.clone()));
+        for first in (0..5_000).step_by(500) {
+            tree.write(&(first..first + 500).chain([u32::MAX]).map(pair).collect()).unwrap();
+        }
+        assert_eq!(tree.pairs().len().unwrap(), 5_001);
+        let stats = tree.pairs().stats().unwrap();
+        assert!(4 * stats.fragmented_bytes() < stats.stored_bytes(), "{stats:?}");
+    }
 
     #[test]
     fn pages_merge_when_pointers_replace_inline_values() {

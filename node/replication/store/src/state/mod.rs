@@ -258,6 +258,12 @@ impl State {
         self.shared.read().overlay.bytes()
     }
 
+    /// The number of records after the newest applied entry.
+    #[must_use]
+    pub fn record_count(&self) -> u64 {
+        self.shared.read().position.record_count
+    }
+
     /// The engine's size on disk.
     #[must_use]
     pub fn engine_bytes(&self) -> u64 {

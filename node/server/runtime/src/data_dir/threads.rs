@@ -48,7 +48,8 @@ impl Threads {
             let (flag, fails) = (stopping.clone(), flush_fails.clone());
             let scrub = move || {
                 let mut scrub = Scrub::default();
-                let step = || state.scrub(&mut scrub, SCRUB_STEP_RECORDS);
+                let records = || scrub_step_records(state.record_count(), state.engine_bytes());
+                let step = || state.scrub(&mut scrub, records());
                 scrub_until_stopped(step, scrub_bytes_per_s, &flag, &fails, &on_damage);
             };
             handles.push(spawn("state-scrub", scrub)?);
@@ -130,6 +131,14 @@ fn flush_until_stopped(state: &State, space: &Space, stopping: &AtomicBool, fail
     }
 }
 
+/// The records per scrub step. A round ends once both the files and the records are verified, so
+/// millions of small records must keep pace with the files. A small state takes cheaper steps.
+fn scrub_step_records(records: u64, file_bytes: u64) -> usize {
+    let steps = (file_bytes / SCRUB_STEP_BYTES).max(SCRUB_UNHURRIED_STEPS);
+    let per_step = usize::try_from(records.div_ceil(steps)).unwrap_or(usize::MAX);
+    per_step.clamp(SCRUB_STEP_RECORDS_MIN, SCRUB_STEP_RECORDS_MAX)
+}
+
 /// Reads the state in steps, at about `bytes_per_s`.
 ///
 /// The storage engine reports some corruption only as a read error. Repeated read errors while
@@ -181,10 +190,13 @@ fn pause_unless(stopping: &AtomicBool, pause: Duration) -> bool {
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// After this many polls, the overlay is flushed however small it is.
 const FLUSH_POLLS_MAX: u32 = 40;
-/// The most bytes that one scrub step reads: a part of a file, or [`SCRUB_STEP_RECORDS`] records of
-/// 4 KiB.
+/// The bytes that one scrub step reads from a file.
 const SCRUB_STEP_BYTES: u64 = 512 << 10;
-const SCRUB_STEP_RECORDS: usize = 128;
+const SCRUB_STEP_RECORDS_MIN: usize = 128;
+/// A step holds up to 4 KiB of each record in memory.
+const SCRUB_STEP_RECORDS_MAX: usize = 2_048;
+/// A round may always take this many steps, which is an hour at the default rate.
+const SCRUB_UNHURRIED_STEPS: u64 = 7_200;
 const SCRUB_PAUSE_MIN: Duration = Duration::from_millis(5);
 /// Consecutive failed steps that count as damage.
 const SCRUB_FAILURES_MAX: u32 = 3;
@@ -216,6 +228,14 @@ mod tests {
 
     fn unreadable() -> StateError {
         StateError::Engine(conclave_store::state::EngineError("unreadable".to_owned()))
+    }
+
+    #[test]
+    fn the_records_of_a_large_state_take_no_more_steps_than_its_files() {
+        let (records, bytes) = (30_000_000, 12 << 30);
+        assert!(records / scrub_step_records(records, bytes) as u64 <= bytes / SCRUB_STEP_BYTES);
+        assert_eq!(scrub_step_records(100_000, 40 << 20), SCRUB_STEP_RECORDS_MIN);
+        assert_eq!(scrub_step_records(0, 0), SCRUB_STEP_RECORDS_MIN);
     }
 
     #[test]

@@ -14,6 +14,7 @@
 //! depends on neither the barrier nor Raft.
 
 mod archive;
+mod gzip;
 mod manifest;
 mod sign;
 mod verify;
@@ -30,6 +31,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use gzip::{GZIP_EMPTY_BLOCK, GZIP_HEADER};
 pub use manifest::{Manifest, Peer};
 pub use schedule::{ScheduleStatus, Series};
 pub use sign::{BackupKey, PublicKey};

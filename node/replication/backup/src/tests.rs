@@ -87,12 +87,14 @@ fn a_saved_backup_verifies_and_round_trips() {
     assert_eq!(inspect(file).unwrap(), verified.manifest);
 }
 
-/// Operators can inspect a backup with `tar` and `sha256sum`.
+/// Operators can inspect a backup with `tar` and `sha256sum`, even one with empty blocks.
 #[test]
 fn tar_and_sha256sum_read_a_backup() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("b.tar.gz");
-    std::fs::write(&file, save(&state(3), SEED)).unwrap();
+    let backup = save(&state(300), SEED);
+    let data = backup.strip_prefix(GZIP_HEADER).unwrap();
+    std::fs::write(&file, [GZIP_HEADER, &GZIP_EMPTY_BLOCK.repeat(1_000), data].concat()).unwrap();
     let run = |line: &str| {
         let shell = std::process::Command::new("sh")
             .args(["-c", line])

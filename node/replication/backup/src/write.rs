@@ -1,24 +1,23 @@
 //! Streams a backup.
 
 use std::fs::File;
-use std::io::{self, Read, Write as _};
+use std::io::{self, Read};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_store::disk::RealDisk;
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::{State, StateError};
-use flate2::write::GzEncoder;
-use flate2::{Compression, GzBuilder};
 use ring::digest::{Context, SHA256, digest};
 
 use crate::archive::{BLOCK_BYTES, END_BYTES, META, SIGNATURE, STATE, SUMS, header, padding};
+use crate::gzip::Gzip;
 use crate::manifest::ManifestInfo;
 use crate::{BackupError, BackupKey, Manifest, SpoolDir, verify};
 
 /// Produces a backup on demand, so a slow reader holds only a file on disk.
 pub struct BackupWriter {
-    gzip: Option<GzEncoder<Vec<u8>>>,
+    gzip: Option<Gzip>,
     manifest: Manifest,
     mtime_seconds: u64,
     key: BackupKey,
@@ -82,10 +81,8 @@ impl BackupWriter {
         state: File,
         dir: SpoolDir,
     ) -> Self {
-        // Ciphertext does not compress.
-        let gzip = GzBuilder::new().write(Vec::new(), Compression::none());
         Self {
-            gzip: Some(gzip),
+            gzip: Some(Gzip::new()),
             left: manifest.state_bytes,
             manifest,
             mtime_seconds,
@@ -97,7 +94,7 @@ impl BackupWriter {
         }
     }
 
-    /// The next chunk, or `None` at the end.
+    /// The next chunk, or `None` at the end. The first one includes all of [`crate::GZIP_HEADER`].
     ///
     /// # Errors
     /// An I/O error, which invalidates the earlier chunks.
@@ -105,49 +102,45 @@ impl BackupWriter {
         let Some(mut gzip) = self.gzip.take() else { return Ok(None) };
         match self.stage {
             Stage::Meta => {
-                self.write_member(&mut gzip, META, &self.manifest.encode())?;
-                gzip.write_all(&header(STATE, self.left, self.mtime_seconds))?;
+                self.write_member(&mut gzip, META, &self.manifest.encode());
+                gzip.write(&header(STATE, self.left, self.mtime_seconds));
                 self.stage = Stage::State;
             }
             Stage::State if self.left > 0 => self.write_state(&mut gzip)?,
             Stage::State => {
-                gzip.write_all(&vec![0; padding(self.manifest.state_bytes)])?;
+                gzip.write(&vec![0; padding(self.manifest.state_bytes)]);
                 self.stage = Stage::Sums;
             }
-            Stage::Sums => return self.finish(gzip).map(Some),
+            Stage::Sums => return Ok(Some(self.finish(gzip))),
         }
-        let chunk = Bytes::from(std::mem::take(gzip.get_mut()));
+        let chunk = gzip.take();
         self.gzip = Some(gzip);
         Ok(Some(chunk))
     }
 
-    fn write_member(
-        &self,
-        gzip: &mut GzEncoder<Vec<u8>>,
-        name: &str,
-        content: &[u8],
-    ) -> io::Result<()> {
+    fn write_member(&self, gzip: &mut Gzip, name: &str, content: &[u8]) {
         let bytes = content.len() as u64;
-        gzip.write_all(&header(name, bytes, self.mtime_seconds))?;
-        gzip.write_all(content)?;
-        gzip.write_all(&[0; BLOCK_BYTES][..padding(bytes)])
+        gzip.write(&header(name, bytes, self.mtime_seconds));
+        gzip.write(content);
+        gzip.write(&[0; BLOCK_BYTES][..padding(bytes)]);
     }
 
-    fn write_state(&mut self, gzip: &mut GzEncoder<Vec<u8>>) -> io::Result<()> {
+    fn write_state(&mut self, gzip: &mut Gzip) -> io::Result<()> {
         let room = usize::try_from(self.left).unwrap_or(usize::MAX).min(CHUNK_BYTES);
         let mut chunk = vec![0; room];
         self.state.read_exact(&mut chunk)?;
         self.digest.update(&chunk);
         self.left -= chunk.len() as u64;
-        gzip.write_all(&chunk)
+        gzip.write(&chunk);
+        Ok(())
     }
 
-    fn finish(&self, mut gzip: GzEncoder<Vec<u8>>) -> io::Result<Bytes> {
+    fn finish(&self, mut gzip: Gzip) -> Bytes {
         let sums = sums(&self.manifest.encode(), self.digest.clone().finish().as_ref());
-        self.write_member(&mut gzip, SUMS, &sums)?;
-        self.write_member(&mut gzip, SIGNATURE, &self.key.sign(&sums))?;
-        gzip.write_all(&[0; END_BYTES])?;
-        gzip.finish().map(Bytes::from)
+        self.write_member(&mut gzip, SUMS, &sums);
+        self.write_member(&mut gzip, SIGNATURE, &self.key.sign(&sums));
+        gzip.write(&[0; END_BYTES]);
+        gzip.finish()
     }
 }
 

@@ -3,6 +3,7 @@
 //! `conclave-backup` defines the file format, and [`crate::restore`] replicates a verified state.
 
 mod audited_stream;
+mod download;
 mod plan;
 mod restore;
 mod schedule;
@@ -26,6 +27,7 @@ use crate::peer::TonicTransport;
 use crate::running::Running;
 use crate::seal_migration::SealMigrator;
 use audited_stream::AuditedStream;
+use download::Download;
 
 pub(crate) use schedule::BackupScheduler;
 
@@ -74,31 +76,30 @@ impl Backups {
         let revision = audit.revision();
         let begun = async {
             let permit = self.permits.save()?;
-            Ok((self.begin_backup(running, core, revision).await?, permit))
+            let export = self.prepare_export(running, core, revision)?;
+            let mut download = Download::start(export, permit, self.base.ports.clone());
+            Ok((download.next().await.map_err(internal)?, download))
         };
-        let (writer, permit) = match begun.await {
+        let (first, download) = match begun.await {
             Ok(begun) => begun,
             Err(error) => return Err(audit.fail(error).await),
         };
-        let start = (Some(writer), audit, permit);
-        let pieces = stream::unfold(start, |(writer, mut audit, permit)| async move {
-            let mut writer = writer?;
-            let next = blocking(move || writer.next_piece().map(|piece| (piece, writer))).await;
-            let error = match next {
-                Ok((Some(piece), writer)) => {
-                    return Some((Ok(piece), (Some(writer), audit, permit)));
-                }
+        let rest = stream::unfold(Some((download, audit)), |unfinished| async move {
+            let (mut download, mut audit) = unfinished?;
+            let error = match download.next().await {
+                Ok(Some(piece)) => return Some((Ok(piece), Some((download, audit)))),
                 // End of the archive: the download succeeds only if its completion is audited.
-                Ok((None, _)) => io::Error::other(audit.finish(Ok(Response::empty())).await.err()?),
+                Ok(None) => io::Error::other(audit.finish(Ok(Response::empty())).await.err()?),
                 Err(error) => {
+                    tracing::warn!(%error, "a backup failed during its download");
                     let logged = Error::new(ErrorCode::Unavailable, "the backup was interrupted");
                     let _ = audit.fail(logged).await;
                     error
                 }
             };
-            Some((Err(error), (None, audit, permit)))
+            Some((Err(error), None))
         });
-        Ok(pieces.boxed())
+        Ok(stream::iter(first.map(Ok)).chain(rest).boxed())
     }
 
     /// Authorizes and audits a streaming request. It waits for a leader first, because a streamed
@@ -116,13 +117,13 @@ impl Backups {
         Ok(AuditedStream::new(admitted, request, self.base.ports.clone()))
     }
 
-    /// Starts a backup of the applied state, which has reached `revision`.
-    async fn begin_backup(
+    /// Returns a blocking function that exports the applied state, which has reached `revision`.
+    fn prepare_export(
         &self,
         running: &Running,
         core: &Core,
         revision: u64,
-    ) -> Result<BackupWriter, Error> {
+    ) -> Result<impl FnOnce() -> io::Result<BackupWriter> + Send + use<>, Error> {
         let seed = core.cluster_secret(BACKUP_SEED)?;
         let key = seed.as_deref().and_then(|seed| BackupKey::from_seed(seed));
         let key = key.ok_or_else(|| Error::internal("the cluster has no backup signing key"))?;
@@ -136,11 +137,10 @@ impl Backups {
             now_ms: self.base.ports.clock.wall_ms(),
         };
         let dir = self.spool.make_dir().map_err(from_io)?;
-        let begin = move || {
+        Ok(move || {
             BackupWriter::begin(&state, info, key, dir)
                 .map_err(|error| io::Error::other(error.to_string()))
-        };
-        blocking(begin).await.map_err(internal)
+        })
     }
 
     fn require_free_bytes(&self, bytes: u64) -> Result<(), Error> {

@@ -145,8 +145,8 @@ impl BackupScheduler {
         let _writing = self.writing.lock().await;
         // Require room for the archive and for one unpacked copy, each about the size of the state.
         self.backups.require_free_bytes(running.state.engine_bytes().saturating_mul(2))?;
-        let writer = self.backups.begin_backup(&running, self.base.core()?.as_ref(), 0).await;
-        let mut writer = writer.map_err(with_detail)?;
+        let export = self.backups.prepare_export(&running, self.base.core()?.as_ref(), 0);
+        let mut writer = super::blocking(export.map_err(with_detail)?).await?;
         tokio::task::block_in_place(|| {
             let mut file = File::create_new(path)?;
             while let Some(piece) = writer.next_piece()? {

@@ -16,7 +16,7 @@ mod cluster;
 mod memory_limit;
 mod report;
 mod sampler;
-mod snapshots;
+pub(crate) mod snapshots;
 mod value_limit;
 mod writers;
 

@@ -13,16 +13,24 @@ use conclave_testkit::{Api, Node, Signal, free_ports};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::big_state::snapshots::Snapshots;
 use crate::cluster::{STATIC_SEAL, connect};
 use crate::failover::Killable;
 use crate::http::HttpClient;
-use crate::runtime::{now, wait_until};
+use crate::runtime::{now, sleep, timeout, wait_until};
 use crate::{load, programs};
 
 pub(super) struct Cluster {
     nodes: Vec<Node>,
     /// The number of nodes that have joined.
     pub(super) members: usize,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Settings {
+    Default,
+    /// No snapshots, and a large cache.
+    Fill,
 }
 
 /// The content of `nodes.json`.
@@ -37,7 +45,7 @@ struct Setup {
 
 impl Cluster {
     /// Creates the cluster unless `directory` has one, and starts its members.
-    pub(super) async fn open(directory: &Path) -> anyhow::Result<Self> {
+    pub(super) async fn open(directory: &Path, settings: Settings) -> anyhow::Result<Self> {
         fs::create_dir_all(directory)?;
         let file = directory.join("nodes.json");
         if !file.exists() {
@@ -46,6 +54,12 @@ impl Cluster {
         let setup: Setup = serde_json::from_slice(&fs::read(file)?)?;
         let nodes = (0..NODES).map(|node| setup.node(&directory.join("cluster"), node));
         let nodes = nodes.collect::<anyhow::Result<Vec<_>>>()?;
+        if let Settings::Fill = settings {
+            let raft = json!({"snapshot_entries": 100_000_000, "state_cache_mib": 256});
+            nodes
+                .iter()
+                .try_for_each(|node| node.configure(&json!({"storage": {"raft": raft}})))?;
+        }
         let members =
             nodes.iter().take_while(|node| node.directory().join("data").exists()).count();
         let mut cluster = Self { nodes, members };
@@ -56,12 +70,31 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Adds a voter, and returns the time until it served its first read.
+    /// Adds the remaining voters, and returns the time until each had served a read.
     pub(super) async fn join(&mut self) -> anyhow::Result<Duration> {
-        self.members += 1;
-        let time = self.start(self.members - 1).await?;
-        Node::wait_for_voters(&Vec::from_iter(&self.nodes[..self.members]));
+        let (first, started) = (std::mem::replace(&mut self.members, NODES), now());
+        self.nodes[first..].iter_mut().try_for_each(Node::start)?;
+        for node in first..NODES {
+            self.wait_until_serving(node).await?;
+        }
+        let time = started.elapsed();
+        Node::wait_for_voters(&Vec::from_iter(&self.nodes));
         Ok(time)
+    }
+
+    /// Waits for the snapshot that the first node builds when it starts after a fill, and returns
+    /// the time that it took. `None` if there was none, or if it was too quick to be seen.
+    pub(super) async fn wait_for_snapshot(&self) -> anyhow::Result<Option<Duration>> {
+        let (data, started) = (self.nodes[0].directory().join("data"), now());
+        let is_building = || Snapshots::of(&data).in_progress;
+        if wait_until(SNAPSHOT_DELAY_MAX, "a snapshot", async || Ok(is_building())).await.is_err() {
+            return Ok(None);
+        }
+        wait_until(STEP_MAX, "the end of a snapshot", async || Ok(!is_building())).await?;
+        let time = started.elapsed();
+        // The node now deletes most of its log.
+        self.settle().await;
+        Ok(Some(time))
     }
 
     /// Starts a node, after killing it if it runs. Returns the time until its first read.
@@ -80,6 +113,10 @@ impl Cluster {
         Ok(started.elapsed())
     }
 
+    pub(super) fn stop_all(&mut self) -> anyhow::Result<()> {
+        (0..self.members).try_for_each(|node| self.stop(node).map(drop))
+    }
+
     /// A read alone proves nothing, because a node that lags forwards it to the leader.
     async fn wait_until_serving(&mut self, node: usize) -> anyhow::Result<()> {
         let applied_index = async |api: &Api| {
@@ -89,8 +126,10 @@ impl Cluster {
         let other = &self.nodes[usize::from(node == 0)].api;
         let index = if self.members > 1 { applied_index(other).await.unwrap_or(0) } else { 0 };
         let node = &mut self.nodes[node];
-        let client = HttpClient::new(&node.api)?;
-        wait_until(START_MAX, "a serving node", async || {
+        let (client, started) = (HttpClient::new(&node.api)?, now());
+        wait_until(STEP_MAX, "a serving node", async || {
+            // Frequent TLS handshakes would slow a long start down.
+            sleep(started.elapsed() / 100).await;
             ensure!(node.exit_status().is_none(), "{} exited:\n{}", node.name, node.log());
             Ok(client.get(PROBE).await.is_ok()
                 && applied_index(&client.api).await.is_ok_and(|applied| applied >= index))
@@ -109,7 +148,7 @@ impl Cluster {
 
     /// Gives snapshots and other background work some time to end.
     pub(super) async fn settle(&self) {
-        if load::wait_until_idle(&self.pids()).await.is_err() {
+        if timeout(SETTLE_MAX, load::wait_until_idle(&self.pids())).await.is_err() {
             println!("  (the next figure includes background work)");
         }
     }
@@ -122,11 +161,18 @@ impl Cluster {
         })
     }
 
-    /// Whether the disk can take this many further copies of the first node's data.
-    pub(super) fn has_room_for(&self, copies: u64) -> anyhow::Result<bool> {
+    /// Whether the disk can take the members' next snapshots beside their logs, and afterwards a
+    /// backup or the data of this many `nodes`.
+    pub(super) fn has_room_for(&self, nodes: usize) -> anyhow::Result<bool> {
         let disk = rustix::fs::statvfs(self.nodes[0].directory())?;
-        let needed = copies * self.disk_bytes(0).iter().sum::<u64>() + SPARE_BYTES;
-        Ok(disk.f_bavail * disk.f_frsize > needed)
+        let free = (disk.f_bavail * disk.f_frsize).saturating_sub(SPARE_BYTES);
+        let [state, _, log] = self.disk_bytes(0);
+        // A snapshot and an imported state lack the unused quarter of the tree's pages.
+        let tree = fs::metadata(self.nodes[0].directory().join("data/state/pairs.redb"))?;
+        let copy = state.saturating_sub(tree.blocks() * 512 / 4);
+        let snapshots = self.members as u64 * copy;
+        let joins = nodes.saturating_sub(self.members) as u64 * 2 * copy;
+        Ok(free > snapshots && free + log > snapshots + joins.max(state))
     }
 }
 
@@ -192,4 +238,6 @@ impl Setup {
 pub(super) const NODES: usize = 3;
 const PROBE: &str = "secret/data/probe";
 const SPARE_BYTES: u64 = 2 << 30;
-const START_MAX: Duration = Duration::from_secs(2 * 3600);
+const STEP_MAX: Duration = Duration::from_secs(1800);
+const SETTLE_MAX: Duration = Duration::from_secs(10);
+const SNAPSHOT_DELAY_MAX: Duration = Duration::from_secs(2);

@@ -1,8 +1,9 @@
-//! Creates all namespaces, and then fills one after another through the API.
+//! Creates all namespaces, then all secrets and then all leases, through the API.
 
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -30,15 +31,17 @@ pub(super) struct Contents {
     pub(super) size: Size,
     /// The token of each namespace that exists.
     pub(super) tokens: Vec<String>,
-    /// The number of namespaces that have their secrets and leases.
-    pub(super) filled: usize,
+    /// The number of namespaces that have their secrets.
+    pub(super) with_secrets: usize,
+    /// The number of namespaces that have their leases.
+    with_leases: usize,
 }
 
 impl Contents {
     pub(super) fn load(directory: &Path, size: Size) -> anyhow::Result<Self> {
         let file = directory.join(FILE);
         if !file.exists() {
-            return Ok(Self { size, tokens: Vec::new(), filled: 0 });
+            return Ok(Self { size, tokens: Vec::new(), with_secrets: 0, with_leases: 0 });
         }
         let contents: Self = serde_json::from_slice(&fs::read(file)?)?;
         ensure!(contents.size == size, "--keep has a cluster of another size: {:?}", contents.size);
@@ -46,59 +49,47 @@ impl Contents {
     }
 
     pub(super) fn summary(&self) -> String {
-        let Size { namespaces, secrets_each, leases_each, .. } = self.size;
-        let (secrets, leases) = (self.filled * secrets_each, self.filled * leases_each);
-        format!(
-            "{secrets} secrets and {leases} leases in {} of {namespaces} namespaces",
-            self.filled
-        )
+        let secrets = self.with_secrets * self.size.secrets_each;
+        let leases = self.with_leases * self.size.leases_each;
+        format!("{} namespaces, {secrets} secrets, {leases} leases", self.tokens.len())
     }
 
-    /// Fills the cluster, until `limit` returns a reason to stop.
-    pub(super) async fn fill(
-        &mut self,
-        root: &HttpClient,
-        directory: &Path,
-        limit: impl Fn() -> anyhow::Result<Option<&'static str>>,
-    ) -> anyhow::Result<()> {
-        let Size { namespaces, secrets_each, leases_each, .. } = self.size;
-        while self.tokens.len() < namespaces {
-            let step = self.tokens.len()..namespaces.min(self.tokens.len() + STEP_NAMESPACES);
-            let started = now();
+    pub(super) fn is_complete(&self) -> bool {
+        self.with_leases == self.size.namespaces
+    }
+
+    /// Creates the next few namespaces, secrets or leases, and returns their number.
+    pub(super) async fn fill_step(&mut self, root: &HttpClient) -> anyhow::Result<usize> {
+        let Size { namespaces, secrets_each, leases_each, value_bytes } = self.size;
+        let next = |done: usize, count: usize| done..namespaces.min(done + count.max(1));
+        if self.tokens.len() < namespaces {
+            let step = next(self.tokens.len(), STEP_NAMESPACES);
             self.tokens.extend(each(root, SLOW_CLIENTS, step.clone(), create_namespace).await?);
-            self.save(directory)?;
-            println!("{} namespaces: {:.0}/s", step.end, rate(step.len(), started.elapsed()));
-        }
-        while self.filled < namespaces {
-            if let Some(reason) = limit()? {
-                println!("the fill stops because {reason}");
-                break;
-            }
-            let count = STEP_OBJECTS.div_ceil(secrets_each + leases_each);
-            let (step, started) = (self.filled..namespaces.min(self.filled + count), now());
+            Ok(step.len())
+        } else if self.with_secrets < namespaces {
+            let secrets = STEP_SECRETS.min(STEP_BYTES / value_bytes.max(1));
+            let step = next(self.with_secrets, secrets / secrets_each);
             self.write_secrets(root, &step).await?;
-            let (secrets, started) = (rate(step.len() * secrets_each, started.elapsed()), now());
+            self.with_secrets = step.end;
+            Ok(step.len() * secrets_each)
+        } else {
+            let step = next(self.with_leases, STEP_LEASES / leases_each.max(1));
             self.issue_leases(root, &step).await?;
-            let leases = rate(step.len() * leases_each, started.elapsed());
-            self.filled = step.end;
-            self.save(directory)?;
-            println!("{}: {secrets:.0} secrets/s, {leases:.0} leases/s", self.summary());
+            self.with_leases = step.end;
+            Ok(step.len() * leases_each)
         }
-        ensure!(self.filled > 0, "no namespace was filled");
-        Ok(())
     }
 
     async fn write_secrets(&self, root: &HttpClient, step: &Range<usize>) -> anyhow::Result<()> {
         let Size { secrets_each, value_bytes, .. } = self.size;
         let batch = (TRANSACTION_BYTES / value_bytes.max(1)).clamp(1, TRANSACTION_SECRETS);
-        let (batches, data) = (secrets_each.div_ceil(batch), self.data());
+        let (batches, data) = (secrets_each.div_ceil(batch), self.data().to_string());
         let write = async |connection: &mut Connection, index: usize| {
             let (namespace, first) = (index / batches, index % batches * batch);
-            let write =
-                |secret| json!({"op": "write", "path": format!("kv/{secret}"), "data": data});
+            let write = |secret| format!(r#"{{"op":"write","path":"kv/{secret}","data":{data}}}"#);
             let operations = Vec::from_iter((first..secrets_each.min(first + batch)).map(write));
             connection.set_token(&self.tokens[namespace]);
-            let body = json!({"operations": operations});
+            let body = format!(r#"{{"operations":[{}]}}"#, operations.join(","));
             post(connection, &path(namespace, "sys/txn"), &body).await.map(drop)
         };
         each(root, SLOW_CLIENTS, step.start * batches..step.end * batches, write).await.map(drop)
@@ -118,7 +109,7 @@ impl Contents {
         json!({"value": "x".repeat(self.size.value_bytes)})
     }
 
-    fn save(&self, directory: &Path) -> anyhow::Result<()> {
+    pub(super) fn save(&self, directory: &Path) -> anyhow::Result<()> {
         let draft = directory.join(FILE).with_extension("tmp");
         fs::write(&draft, serde_json::to_vec(self)?)?;
         Ok(fs::rename(draft, directory.join(FILE))?)
@@ -159,9 +150,12 @@ async fn each<T>(
     indexes: Range<usize>,
     work: impl AsyncFn(&mut Connection, usize) -> anyhow::Result<T>,
 ) -> anyhow::Result<Vec<T>> {
-    let client = async |number: usize| {
+    // A shared counter keeps the clients in the same namespace, whose rows share pages.
+    let next = AtomicUsize::new(indexes.start);
+    let take = || Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < indexes.end);
+    let client = async |_: usize| {
         let (mut connection, mut results) = (root.connect().await?, Vec::new());
-        for index in indexes.clone().skip(number).step_by(clients) {
+        while let Some(index) = take() {
             results.push((index, work(&mut connection, index).await?));
         }
         anyhow::Ok(results)
@@ -173,7 +167,11 @@ async fn each<T>(
 }
 
 /// Reports and repeats a request that an overloaded node refuses.
-async fn post(connection: &mut Connection, path: &str, body: &Value) -> anyhow::Result<Bytes> {
+async fn post(
+    connection: &mut Connection,
+    path: &str,
+    body: &impl ToString,
+) -> anyhow::Result<Bytes> {
     let (body, started) = (Bytes::from(body.to_string()), now());
     loop {
         let (status, response) = connection.send("POST", path, body.clone()).await?;
@@ -181,20 +179,18 @@ async fn post(connection: &mut Connection, path: &str, body: &Value) -> anyhow::
             return Ok(response);
         }
         let failure = format!("{path}: {status} {response:?}");
-        ensure!(matches!(status, 429 | 503 | 504) && started.elapsed() < RETRY_MAX, failure);
+        ensure!(matches!(status, 409 | 429 | 503 | 504) && started.elapsed() < RETRY_MAX, failure);
         eprintln!("retrying {failure}");
         sleep(RETRY_INTERVAL).await;
     }
 }
 
-fn rate(count: usize, time: Duration) -> f64 {
-    count as f64 / time.as_secs_f64()
-}
-
 const FILE: &str = "contents.json";
+/// The work between two checks of the time and the free space.
 const STEP_NAMESPACES: usize = 1_000;
-/// The secrets and leases between two checks of the free space.
-const STEP_OBJECTS: usize = 150_000;
+const STEP_SECRETS: usize = 250_000;
+const STEP_BYTES: usize = 256 << 20;
+const STEP_LEASES: usize = 50_000;
 /// The number of clients that create namespaces or send transactions.
 const SLOW_CLIENTS: usize = 8;
 const TRANSACTION_SECRETS: usize = 128;

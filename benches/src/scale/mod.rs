@@ -1,7 +1,8 @@
 //! Request cost, memory, disk, backup, join, restart and failover, at a small and a large size.
 //!
-//! One node is filled, which is three times cheaper, and the two others then join it. The nodes
-//! have default settings and TLS, but no audit log, which would take more space than the data.
+//! One node is filled, which is three times cheaper, and the two others then join it. All
+//! measurements use default settings and TLS, but no audit log, which would take more space than
+//! the data. The fill runs without snapshots and access history, and with a larger cache.
 
 mod cluster;
 mod fill;
@@ -11,11 +12,14 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::ensure;
+use serde_json::json;
+
 use crate::cluster::connect;
 use crate::failover;
 use crate::procfs::{cpu_seconds, field_kib};
 use crate::runtime::{now, sleep};
-use cluster::{Cluster, NODES};
+use cluster::{Cluster, NODES, Settings};
 use fill::{Contents, Size};
 
 /// `conclave-benches scale`
@@ -31,7 +35,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value = "10000")]
     namespaces: NonZeroUsize,
     /// Value size in bytes.
-    #[arg(long, default_value_t = 300)]
+    #[arg(long, default_value_t = 32)]
     value_bytes: usize,
     /// First measure a cluster with this percentage of the namespaces. 0 skips it.
     #[arg(long, default_value_t = 1)]
@@ -39,14 +43,17 @@ pub(crate) struct Arguments {
     /// Keep the large cluster in this directory, and continue with the one that is there.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
-    /// Stop filling after this many minutes, and measure what is there.
+    /// Stop filling after this many minutes, and measure what is there. Leases come last.
     #[arg(long)]
     fill_minutes: Option<u64>,
     /// Skip the joins and the failover, so that more data fits on the disk.
     #[arg(long)]
     single_node: bool,
+    /// Only fill the cluster. A later run can add more, or measure it with `--fill-minutes 0`.
+    #[arg(long, requires = "keep")]
+    fill_only: bool,
     /// Seconds per measurement of requests.
-    #[arg(long, default_value_t = 10)]
+    #[arg(long, default_value_t = 6)]
     seconds: u64,
     /// Number of leader kills.
     #[arg(long, default_value_t = 1)]
@@ -61,46 +68,100 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         leases_each: arguments.leases.div_ceil(namespaces),
         value_bytes: arguments.value_bytes,
     };
-    if arguments.small_percent > 0 {
+    if arguments.small_percent > 0 && !arguments.fill_only {
         let small =
             Size { namespaces: (namespaces * arguments.small_percent).div_ceil(100), ..size };
-        Box::pin(measure(&arguments, small, tempfile::tempdir()?.path())).await?;
+        Box::pin(run_at(&arguments, small, tempfile::tempdir()?.path(), Duration::MAX)).await?;
     }
     let temporary = tempfile::tempdir()?;
-    Box::pin(measure(&arguments, size, arguments.keep.as_deref().unwrap_or(temporary.path()))).await
+    let directory = arguments.keep.as_deref().unwrap_or(temporary.path());
+    let fill_seconds = arguments.fill_minutes.unwrap_or(u64::MAX).saturating_mul(60);
+    Box::pin(run_at(&arguments, size, directory, Duration::from_secs(fill_seconds))).await
 }
 
-async fn measure(arguments: &Arguments, size: Size, directory: &Path) -> anyhow::Result<()> {
+async fn run_at(
+    arguments: &Arguments,
+    size: Size,
+    directory: &Path,
+    fill_time: Duration,
+) -> anyhow::Result<()> {
     let mut contents = Contents::load(directory, size)?;
-    let mut cluster = Cluster::open(directory).await?;
-    let started = now();
-    let limit = || {
-        // The other nodes need room for their copies, and a backup needs less than one copy.
-        let copies = if arguments.single_node || cluster.members > 1 { 1 } else { 2 };
-        let is_late = |minutes: u64| started.elapsed().as_secs() >= 60 * minutes;
-        if !cluster.has_room_for(copies)? {
-            return Ok(Some("the disk has no room for more"));
-        }
-        Ok(arguments.fill_minutes.is_some_and(is_late).then_some("the time is up"))
-    };
-    contents.fill(&cluster.leader()?, directory, limit).await?;
-    println!("\n{}", contents.summary());
-    cluster.settle().await;
-    back_up(&cluster).await?;
-    while !arguments.single_node && cluster.members < NODES {
-        println!("  join to first read: {:.1} s", cluster.join().await?.as_secs_f64());
+    if !contents.is_complete() && !fill_time.is_zero() {
+        let mut cluster = Cluster::open(directory, Settings::Fill).await?;
+        let nodes = if arguments.single_node { 1 } else { NODES };
+        fill(&cluster, &mut contents, directory, nodes, fill_time).await?;
+        cluster.stop_all()?;
     }
-    requests::measure(&cluster, &contents, Duration::from_secs(arguments.seconds)).await?;
-    print_resources(&cluster).await?;
+    if arguments.fill_only {
+        return Ok(());
+    }
+    ensure!(contents.with_secrets > 0, "the cluster has no secrets yet");
+    println!("\n{}", contents.summary());
+    let mut cluster = Cluster::open(directory, Settings::Default).await?;
+    measure(arguments, &mut cluster, &contents).await?;
+    println!();
+    cluster.stop_all()
+}
+
+/// Fills the cluster, until `time` is up or the disk could not hold more on this many `nodes`.
+async fn fill(
+    cluster: &Cluster,
+    contents: &mut Contents,
+    directory: &Path,
+    nodes: usize,
+    time: Duration,
+) -> anyhow::Result<()> {
+    let (root, started) = (cluster.leader()?, now());
+    root.api.post(HISTORY_SETTINGS, json!({"enabled": false}));
+    while !contents.is_complete() && started.elapsed() < time {
+        if !cluster.has_room_for(nodes)? {
+            println!("the fill stops because the disk has no room for more");
+            break;
+        }
+        let (step, cpu) = (now(), cpu_seconds(&cluster.pids())?);
+        let count = contents.fill_step(&root).await? as f64;
+        contents.save(directory)?;
+        if count > 0.0 {
+            println!(
+                "{:>4} s: {}; {:.0}/s, {:.0} us of node CPU each; state {} MiB",
+                started.elapsed().as_secs(),
+                contents.summary(),
+                count / step.elapsed().as_secs_f64(),
+                1e6 * (cpu_seconds(&cluster.pids())? - cpu) / count,
+                cluster.disk_bytes(0)[0] >> 20
+            );
+        }
+    }
+    Ok(())
+}
+
+async fn measure(
+    arguments: &Arguments,
+    cluster: &mut Cluster,
+    contents: &Contents,
+) -> anyhow::Result<()> {
+    if let Some(time) = cluster.wait_for_snapshot().await? {
+        println!("  snapshot: {:.1} s", time.as_secs_f64());
+    }
+    cluster.leader()?.api.post(HISTORY_SETTINGS, json!({"enabled": true}));
+    // Once all nodes have joined, the disk may have no room for a backup.
+    if let Err(error) = back_up(cluster).await {
+        println!("  backup: FAILED: {error:#}");
+    }
+    if !arguments.single_node && cluster.members < NODES {
+        let seconds = cluster.join().await?.as_secs_f64();
+        println!("  concurrent joins to first read on all nodes: {seconds:.1} s");
+    }
+    requests::measure(cluster, contents, Duration::from_secs(arguments.seconds)).await?;
+    print_resources(cluster).await?;
     println!("  clean stop: {:.1} s", cluster.stop(0)?.as_secs_f64());
     println!("  restart after it to first read: {:.1} s", cluster.start(0).await?.as_secs_f64());
     if arguments.kills > 0 && cluster.members == NODES {
-        println!("  failover: {:.0} ms", failover::median_ms(&mut cluster, arguments.kills).await?);
+        println!("  failover: {:.0} ms", failover::median_ms(cluster, arguments.kills).await?);
     } else if arguments.kills > 0 {
-        failover::Killable::restart(&mut cluster, 0).await?;
+        failover::Killable::restart(cluster, 0).await?;
     }
-    println!();
-    (0..cluster.members).try_for_each(|node| cluster.stop(node).map(drop))
+    Ok(())
 }
 
 /// Downloads a backup and discards it.
@@ -136,4 +197,5 @@ async fn print_resources(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
+const HISTORY_SETTINGS: &str = "sys/config/access-history";
 const IDLE_SAMPLE: Duration = Duration::from_secs(3);

@@ -20,17 +20,22 @@ pub(super) async fn measure(
     let contents = Arc::new(contents.clone());
     let secret = Bytes::from(json!({"data": contents.data()}).to_string());
     for (name, method, body) in [("reads", "GET", Bytes::new()), ("writes", "POST", secret)] {
-        for (scope, namespaces) in [("one namespace", 1), ("all namespaces", contents.filled)] {
+        for (scope, namespaces) in [("one namespace", 1), ("all namespaces", contents.with_secrets)]
+        {
             cluster.settle().await;
             let client = |connection| {
                 let (contents, body) = (contents.clone(), body.clone());
                 Client { connection, contents, namespaces, method, body }
             };
-            let clients = cluster.leader()?.workers(CLIENTS, client).await?;
             // Given the nodes, `load::run` would fail if a large snapshot kept them busy.
+            let run = async |duration| {
+                let clients = cluster.leader()?.workers(CLIENTS, &client).await?;
+                load::run(name, clients, Mode::ClosedLoop, duration, &[]).await
+            };
+            let warm_up = run(duration / 2).await?;
             let before = cpu_seconds(&cluster.pids())?;
-            let Measurement { per_second, p50_ms, p99_ms, errors, .. } =
-                load::run(name, clients, Mode::ClosedLoop, duration, &[]).await?;
+            let Measurement { per_second, p50_ms, p99_ms, errors, .. } = run(duration).await?;
+            let errors = errors + warm_up.errors;
             let cpu = cpu_seconds(&cluster.pids())? - before;
             println!(
                 "  {name} in {scope}: {per_second:.0}/s, p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms, \

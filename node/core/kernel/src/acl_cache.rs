@@ -12,16 +12,22 @@ use conclave_policy::{Acl, weight};
 
 use crate::identity::{self, Identity};
 use crate::policy_store::{PolicyRevision, ROOT_POLICY, load, load_parsed};
+use crate::weighted_map::WeightedMap;
 use crate::{Error, errors, rows};
 
 /// The most cache entries per namespace. Reaching the limit clears them all.
-const COMPILED_MAX: usize = 4096;
+const COMPILED_MAX: usize = 32_768;
 
-/// Memory limit in bytes for all namespaces. Above it, the largest namespace is evicted.
-const WEIGHT_MAX: usize = 128 << 20;
+/// The memory limit in bytes starts here, and rises with each cached namespace to [`WEIGHT_MAX`].
+const WEIGHT_BASE: usize = 128 << 20;
+const WEIGHT_PER_NAMESPACE: usize = 32 << 10;
+const WEIGHT_MAX: usize = 512 << 20;
 
-/// The most namespaces that are cached. Reaching the limit clears the cache.
-const NAMESPACES_MAX: usize = 1024;
+/// In a full cache, a namespace above this size evicts its own entries, not those of other tenants.
+const WEIGHT_SHARE: usize = 16 << 20;
+
+/// The memory of the maps that hold an entry.
+const ENTRY_BYTES: usize = 1024;
 
 /// A token's compiled policies and identity.
 #[derive(Clone)]
@@ -62,8 +68,8 @@ struct Entries {
 /// Compiled policies by a token's policy names and entity.
 #[derive(Default)]
 pub struct AclCache {
-    /// By the namespace that stores the policies. Bounded by [`NAMESPACES_MAX`] and [`WEIGHT_MAX`].
-    newest: Mutex<BTreeMap<NamespaceId, Compiled>>,
+    /// By the namespace that stores the policies.
+    newest: Mutex<WeightedMap<NamespaceId, Compiled>>,
 }
 
 impl AclCache {
@@ -93,6 +99,7 @@ impl AclCache {
         if let Some(rights) = self.find(scope, revision, names, entity_id, now_ms) {
             return Ok(rights);
         }
+        self.make_room(tx.namespace());
         let identity = match entity_id {
             "" => None,
             id => Some(identity::resolve(tx, id)?.ok_or_else(errors::permission_denied)?),
@@ -180,8 +187,19 @@ impl AclCache {
         is_current(acl, now_ms).then(|| acl.clone())
     }
 
-    /// Inserts an entry of `weight` bytes with `put`. Eviction runs first, so an oversized entry
-    /// stays cached until the next insertion.
+    /// Evicts before a namespace adds entries, so an oversized one stays cached until the next miss.
+    fn make_room(&self, namespace: NamespaceId) {
+        let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let limit = WEIGHT_MAX.min(WEIGHT_BASE + newest.len() * WEIGHT_PER_NAMESPACE);
+        if newest.get(&namespace).is_some_and(|own| {
+            own.count >= COMPILED_MAX || (newest.weight() > limit && own.weight > WEIGHT_SHARE)
+        }) {
+            newest.remove(&namespace);
+        }
+        newest.shrink_to(limit);
+    }
+
+    /// Inserts an entry of `weight` bytes with `put`.
     fn store(
         &self,
         (of, used_in): (NamespaceId, NamespaceId),
@@ -190,29 +208,15 @@ impl AclCache {
         put: impl FnOnce(&mut Entries),
     ) {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        if newest.len() >= NAMESPACES_MAX && !newest.contains_key(&of) {
-            newest.clear();
-        }
-        evict(&mut newest);
-        let compiled = newest.entry(of).or_default();
-        if revision < compiled.revision {
+        if newest.get(&of).is_some_and(|compiled| revision < compiled.revision) {
             return;
         }
-        if revision > compiled.revision || compiled.count >= COMPILED_MAX {
-            *compiled = Compiled { revision, ..Compiled::default() };
-        }
-        compiled.count += 1;
-        compiled.weight += weight;
+        let current = newest.remove(&of).filter(|compiled| compiled.revision == revision);
+        let mut compiled = current.unwrap_or_else(|| Compiled { revision, ..Compiled::default() });
+        let weight = compiled.weight + ENTRY_BYTES + weight;
+        (compiled.count, compiled.weight) = (compiled.count + 1, weight);
         put(compiled.by_namespace.entry(used_in).or_default());
-    }
-}
-
-/// Evicts the largest namespace, so that one tenant cannot flush the entries of others.
-fn evict(newest: &mut BTreeMap<NamespaceId, Compiled>) {
-    while newest.values().map(|compiled| compiled.weight).sum::<usize>() > WEIGHT_MAX
-        && let Some(heaviest) = newest.values_mut().max_by_key(|compiled| compiled.weight)
-    {
-        *heaviest = Compiled { revision: heaviest.revision, ..Compiled::default() };
+        newest.insert(of, compiled, weight);
     }
 }
 
@@ -253,7 +257,7 @@ mod tests {
             Arc::downgrade(&cache.rights(&mut tx, &names, "", 0).unwrap().acl)
         };
         let first = compile(0);
-        let fitting = WEIGHT_MAX / first.upgrade().unwrap().weight();
+        let fitting = WEIGHT_BASE.div_ceil(first.upgrade().unwrap().weight());
         let others: Vec<_> = (1..fitting).map(compile).collect();
         assert!(first.upgrade().is_some(), "the cache is not full yet");
         let last = compile(fitting);
@@ -262,12 +266,17 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_namespace_is_evicted() {
-        let compiled = |weight| Compiled { revision: 7, weight, ..Compiled::default() };
-        let [light, heavy] = [1, 2].map(|number| NamespaceId([number; 16]));
-        let mut newest = BTreeMap::from([(light, compiled(1)), (heavy, compiled(WEIGHT_MAX))]);
-        evict(&mut newest);
-        assert_eq!((newest[&light].weight, newest[&heavy].weight), (1, 0));
-        assert_eq!(newest[&heavy].revision, 7, "an older view must not fill it again");
+    fn ten_thousand_namespaces_stay_cached_beside_one_that_floods_the_cache() {
+        let cache = AclCache::default();
+        let add = |number: u128, weight| {
+            let id = NamespaceId(number.to_be_bytes());
+            cache.make_room(id);
+            cache.store((id, id), 1, weight, |_| {});
+        };
+        (0..10_000).for_each(|number| add(number, 36 << 10));
+        (0..1_000).for_each(|_| add(10_000, 1 << 20));
+        let newest = cache.newest.lock().unwrap();
+        assert_eq!(newest.len(), 10_001);
+        assert!(newest.weight() < WEIGHT_MAX);
     }
 }

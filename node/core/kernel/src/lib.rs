@@ -82,6 +82,7 @@ pub mod request;
 pub mod settings;
 pub mod system_route;
 pub mod wall_time;
+mod weighted_map;
 
 mod deprecated;
 

@@ -7,13 +7,13 @@ mod record;
 mod registry;
 mod storage;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 
 use conclave_barrier::{Barrier, MountId, NamespaceId, Owner, Plain, Transaction};
 use conclave_mount::MountView;
 use prost::Message;
 
+use crate::weighted_map::WeightedMap;
 use crate::{Error, Settings, errors, rows};
 
 pub use built_in::BuiltIn;
@@ -151,8 +151,9 @@ impl MountTable {
 /// Caches each namespace's mount table by revision. Lookups use the request's view, so a follower
 /// never routes with a table that is older than the data it reads.
 pub struct MountCache {
-    /// Holds at most [`TABLES_MAX`] tables. That of the root namespace is never evicted.
-    newest: RwLock<BTreeMap<NamespaceId, Arc<MountTable>>>,
+    root: RwLock<Arc<MountTable>>,
+    /// Bounded by [`CACHE_BYTES_MAX`].
+    children: RwLock<WeightedMap<NamespaceId, Arc<MountTable>>>,
     settings: Settings,
 }
 
@@ -161,7 +162,7 @@ impl MountCache {
     pub fn open(barrier: &Arc<Barrier>, settings: Settings) -> Result<Self, Error> {
         let mut tx = barrier.transaction(barrier.ledger().view());
         let table = Arc::new(MountTable::decode(read_row(&mut tx)?, &settings)?);
-        Ok(Self { newest: RwLock::new(BTreeMap::from([(NamespaceId::ROOT, table)])), settings })
+        Ok(Self { root: RwLock::new(table), children: RwLock::default(), settings })
     }
 
     /// The table of the transaction's namespace in its view. The row becomes a condition of the
@@ -175,24 +176,34 @@ impl MountCache {
         }
         let table = Arc::new(MountTable::decode(read_row(tx)?, &self.settings)?);
         if table.revision > known {
-            let mut newest = self.newest.write().unwrap_or_else(PoisonError::into_inner);
-            if newest.len() >= TABLES_MAX {
-                newest.retain(|namespace, _| *namespace == NamespaceId::ROOT);
-            }
-            newest.insert(tx.namespace(), table.clone());
+            self.insert(tx.namespace(), table.clone());
         }
         Ok(table)
+    }
+
+    fn insert(&self, namespace: NamespaceId, table: Arc<MountTable>) {
+        if namespace == NamespaceId::ROOT {
+            *self.root.write().unwrap_or_else(PoisonError::into_inner) = table;
+            return;
+        }
+        let bytes = table.mounts().map(|mount| MOUNT_BYTES + 4 * mount.encoded_len()).sum();
+        let mut children = self.children.write().unwrap_or_else(PoisonError::into_inner);
+        children.shrink_to(CACHE_BYTES_MAX);
+        children.insert(namespace, table, bytes);
     }
 
     /// The root namespace's cached table. It may be stale, so it must not be used for
     /// authorization.
     pub fn current(&self) -> Arc<MountTable> {
-        self.current_in(NamespaceId::ROOT).expect("the root's table is never forgotten")
+        self.root.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Like [`Self::current`] for any namespace. `None` if it is not cached.
     pub(crate) fn current_in(&self, namespace: NamespaceId) -> Option<Arc<MountTable>> {
-        self.newest.read().unwrap_or_else(PoisonError::into_inner).get(&namespace).cloned()
+        if namespace == NamespaceId::ROOT {
+            return Some(self.current());
+        }
+        self.children.read().unwrap_or_else(PoisonError::into_inner).get(&namespace).cloned()
     }
 }
 
@@ -244,8 +255,11 @@ pub const AUTH_PREFIX: &str = "auth/";
 /// The most mounts per namespace. They must all fit into one row.
 const MOUNTS_MAX: usize = 2048;
 
-/// The most mount tables that are cached.
-const TABLES_MAX: usize = 1024;
+/// The memory limit of the cached tables, which holds about 50,000 mounts.
+const CACHE_BYTES_MAX: usize = 64 << 20;
+
+/// The memory of a cached mount, apart from its text.
+const MOUNT_BYTES: usize = 1024;
 
 const CUBBYHOLE_ID: [u8; 16] = *b"cubbyhole-mount\0";
 

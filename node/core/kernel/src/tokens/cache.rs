@@ -1,23 +1,27 @@
 //! Caches validated tokens. A hit still checks the revisions of the token's and its ancestors'
 //! records, which makes them conditions of the commit.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use conclave_barrier::{Barrier, Path, Transaction};
+use prost::Message;
 
 use super::authenticate::{Caller, authenticate, check_address};
 use super::record::TokenRecord;
 use super::{batch, store};
+use crate::weighted_map::WeightedMap;
 use crate::{Error, Token, errors, rows};
 
-/// The most tokens that are cached. Reaching the limit clears the cache.
-const TOKENS_MAX: usize = 4096;
+/// The cache's memory limit in bytes, which holds about 15,000 typical tokens.
+const WEIGHT_MAX: usize = 24 << 20;
+
+/// The memory of an entry in [`CachedToken::rows`].
+const ROW_BYTES: usize = 256;
 
 /// Validated tokens by the keyed hashes of the strings that clients sent.
 #[derive(Default)]
-pub(crate) struct TokenCache(RwLock<BTreeMap<[u8; 32], Arc<CachedToken>>>);
+pub(crate) struct TokenCache(RwLock<WeightedMap<[u8; 32], Arc<CachedToken>>>);
 
 struct CachedToken {
     caller: Caller,
@@ -93,12 +97,11 @@ impl TokenCache {
             let revision = tx.revision_of(&row).map_err(errors::from_barrier)?;
             found.push((row, revision));
         }
+        let weight = size_of::<TokenRecord>() + 4 * record.encoded_len() + ROW_BYTES * found.len();
         let known = CachedToken { caller: caller.clone(), rows: found, end_ms };
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        if all.len() >= TOKENS_MAX {
-            all.clear();
-        }
-        all.insert(*sent_hash, Arc::new(known));
+        all.shrink_to(WEIGHT_MAX);
+        all.insert(*sent_hash, Arc::new(known), weight);
         Ok(())
     }
 }

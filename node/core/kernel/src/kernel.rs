@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use conclave_barrier::ledger::LedgerError;
 use conclave_barrier::{Barrier, NamespaceId, Transaction};
-use conclave_mount::{RowCache, Services, Workers};
+use conclave_mount::{MountKey, RowCache, Services, Workers};
 use conclave_ports::Ports;
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
@@ -25,6 +25,9 @@ use crate::system_route::SystemRoute;
 use crate::tokens::TokenCache;
 use crate::wall_time::WallTime;
 use crate::{Error, ErrorCode, Settings, errors};
+
+/// The most mounts that one trim of the engine cache looks up.
+const TRIMMED_MOUNTS_MAX: usize = 128;
 
 /// The dependencies from which a [`Kernel`] is built.
 pub struct CoreParts {
@@ -80,8 +83,10 @@ pub struct Kernel {
     pub report_slots: ReportSlots,
     pub(crate) mount_holds: MountHolds,
     pub(crate) jobs: JobLocks,
-    /// The revision and result of the last count of leases, by epoch and quota path.
-    pub(crate) lease_counts: Mutex<BTreeMap<(u64, String), (u64, u64)>>,
+    /// The last count of leases, by epoch and quota path.
+    pub(crate) lease_counts: Mutex<BTreeMap<(u64, String), LeaseCount>>,
+    /// The mount at which the next trim of the engine cache continues.
+    trim_cursor: Mutex<MountKey>,
     /// Encoded lockout buckets with the logins that failed while this node was cut off.
     pub(crate) local_lockouts: Mutex<BTreeMap<u16, Vec<u8>>>,
     /// Rate-limits unauthenticated root token generation and rekey requests.
@@ -90,6 +95,15 @@ pub struct Kernel {
     pub recipients: Recipients,
     /// Caches the epoch in which the feature level allows events. Only a restore lowers the level.
     pub(crate) events_epoch: AtomicU64,
+}
+
+/// The number of leases below a quota's path at one revision.
+#[derive(Clone, Copy)]
+pub(crate) struct LeaseCount {
+    pub(crate) leases: u64,
+    pub(crate) revision: u64,
+    /// Until this monotonic time, a full quota is not counted again.
+    pub(crate) rests_until: Duration,
 }
 
 /// Signs a workload identity token for a mount, with an audience and a TTL.
@@ -128,6 +142,7 @@ impl Kernel {
             mount_holds: MountHolds::default(),
             jobs: JobLocks::default(),
             lease_counts: Mutex::default(),
+            trim_cursor: Mutex::default(),
             local_lockouts: Mutex::default(),
             ceremony_limiter: CeremonyLimiter::default(),
             recipients: Recipients::default(),
@@ -210,10 +225,20 @@ impl Kernel {
         WallTime::new(cluster_ms, self.wall_ms())
     }
 
-    /// Drops cached engine values that are idle, or whose mount is disabled or sealed.
+    /// Drops cached engine values that are idle, or whose mount is disabled or sealed. Finding a
+    /// disabled mount takes reads, so each call looks up only the next few mounts.
     pub fn trim_engine_cache(&self) {
         let view = self.barrier.ledger().view();
+        let mut cursor = self.trim_cursor.lock().unwrap_or_else(PoisonError::into_inner);
+        let (start, mut seen) = (*cursor, 0);
         self.services.cache.trim(self.ports.clock.monotonic(), |key| {
+            seen += usize::from(key >= start);
+            if seen <= TRIMMED_MOUNTS_MAX {
+                *cursor = if seen == TRIMMED_MOUNTS_MAX { key } else { MountKey::default() };
+            }
+            if !(1..=TRIMMED_MOUNTS_MAX).contains(&seen) {
+                return self.namespaces.is_open(NamespaceId(key.namespace));
+            }
             let mut tx = self.barrier.transaction(view.clone());
             self.enter(&mut tx, NamespaceId(key.namespace)).is_ok()
                 && self.mounts.at(&mut tx).is_ok_and(|table| table.by_id(&key.mount).is_some())

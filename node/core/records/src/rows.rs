@@ -52,6 +52,7 @@
 //! lease-tidy                    the last request to retry failed revocations
 //! jobs/<hash>                   a scheduled job of an engine, also in the expiry index
 //! lease-quotas                  lease count quotas
+//! lease-quota-guards/<hash>     rewritten by each new lease of a nearly full quota
 //! ```
 //!
 //! Flat directories have no revision, so insertions and deletions in them do not conflict.
@@ -129,6 +130,11 @@ pub fn namespaces() -> Path {
 /// One shard of the namespace table.
 pub fn namespace_shard(shard: u8) -> Path {
     cluster(&["namespace-shards", &format!("{shard:02x}")], false)
+}
+
+/// The directory of the secrets of a namespace's children.
+pub fn namespace_secrets() -> Path {
+    path(&["namespace-secrets"], false)
 }
 
 /// A namespace's secret, stored in its parent.
@@ -384,6 +390,11 @@ pub fn job(id: &[u8; 32]) -> Path {
 /// The last request to retry failed revocations.
 pub fn lease_tidy() -> Path {
     cluster(&["lease-tidy"], false)
+}
+
+/// The empty row on which the new leases of a nearly full quota conflict.
+pub fn lease_quota_guard(name_hash: &[u8]) -> Path {
+    cluster(&["lease-quota-guards", &encode(name_hash)], false)
 }
 
 /// The lease count quotas.

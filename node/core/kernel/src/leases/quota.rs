@@ -1,21 +1,39 @@
 //! Lease count quotas: global, per mount or per path.
 //!
-//! There is no separate counter, because each directory stores its row count. Near the limit, the
-//! count becomes a condition of the commit, so concurrent requests cannot exceed it.
+//! There is no separate counter, because each directory stores its row count. Near the limit, each
+//! new lease reads and rewrites the quota's *guard* row, so concurrent requests cannot exceed it.
 
 use std::sync::PoisonError;
+use std::time::Duration;
 
+use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Path, Transaction};
 use prost::Message;
+use ring::digest::{SHA256, digest};
 
 use crate::expiration::{is_below, lease_prefix};
+use crate::kernel::LeaseCount;
 use crate::{Error, ErrorCode, Kernel, errors, rows};
 
-/// An upper bound on concurrent requests. With more headroom, the count is not a commit condition.
+/// An upper bound on concurrent requests. With more headroom, new leases do not conflict.
 const CONCURRENT_REQUESTS_MAX: u64 = 4096;
 
 /// The cache of counts is cleared when it reaches this size.
 const COUNTS_MAX: usize = 4096;
+
+/// A full quota that covers more namespaces is counted only once per [`WIDE_COUNT_INTERVAL`], so
+/// that refused requests stay cheap.
+const WIDE_NAMESPACES: usize = 256;
+const WIDE_COUNT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How many more leases a quota allows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Room {
+    /// Enough for all concurrent requests.
+    Ample,
+    Scarce,
+    Full,
+}
 
 /// All lease count quotas. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -47,6 +65,11 @@ impl LeaseQuotas {
 
     /// Replaces all quotas.
     pub fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
+        for old in Self::load(tx)?.quotas {
+            if self.quotas.iter().all(|quota| quota.name != old.name) {
+                tx.delete(&old.guard()).map_err(errors::from_barrier)?;
+            }
+        }
         rows::write(tx, &rows::lease_quotas(), self)
     }
 
@@ -72,23 +95,46 @@ impl LeaseQuota {
         Ok(count)
     }
 
-    /// Whether there is room for all concurrent requests. Counting visits every covered namespace,
-    /// so an earlier count is used if there is room even after one new lease per log entry since.
-    fn has_headroom(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<bool, Error> {
-        let fits = |count: u64| count.saturating_add(CONCURRENT_REQUESTS_MAX) < self.leases_max;
+    /// Counting visits every covered namespace, so an earlier count is used if one new lease per log
+    /// entry since then would not change the result.
+    fn room(&self, kernel: &Kernel, tx: &Transaction) -> Result<Room, Error> {
         let counts = || kernel.lease_counts.lock().unwrap_or_else(PoisonError::into_inner);
         let (key, revision) = ((tx.view().epoch(), self.path.clone()), tx.view().revision());
-        if counts().get(&key).is_some_and(|(at, count)| fits(count + revision.saturating_sub(*at)))
-        {
-            return Ok(true);
+        let now = kernel.ports.clock.monotonic();
+        if let Some(last) = counts().get(&key) {
+            let room = self.room_beside(last.leases);
+            let leases_max = last.leases + revision.saturating_sub(last.revision);
+            let is_valid = match room {
+                Room::Full => tx.view().core_revision() <= last.revision || now < last.rests_until,
+                _ => room == self.room_beside(leases_max),
+            };
+            if is_valid {
+                return Ok(room);
+            }
         }
-        let count = self.count(kernel, tx, false)?;
+        let aside = &mut kernel.barrier.transaction(tx.view().clone());
+        let leases = self.count(kernel, aside, false)?;
+        let above = if self.path.is_empty() { String::new() } else { format!("{}/", self.path) };
+        let is_wide = kernel.namespaces.at(aside)?.below(&above).count() > WIDE_NAMESPACES;
+        let rests_until = if is_wide { now + WIDE_COUNT_INTERVAL } else { Duration::ZERO };
         let mut counts = counts();
         if counts.len() >= COUNTS_MAX {
             counts.clear();
         }
-        counts.insert(key, (revision, count));
-        Ok(fits(count))
+        counts.insert(key, LeaseCount { leases, revision, rests_until });
+        Ok(self.room_beside(leases))
+    }
+
+    fn room_beside(&self, leases: u64) -> Room {
+        match self.leases_max.saturating_sub(leases) {
+            0 => Room::Full,
+            1..=CONCURRENT_REQUESTS_MAX => Room::Scarce,
+            _ => Room::Ample,
+        }
+    }
+
+    fn guard(&self) -> Path {
+        rows::lease_quota_guard(digest(&SHA256, self.name.as_bytes()).as_ref())
     }
 
     /// The lease directories that the quota covers, including those of child namespaces.
@@ -111,8 +157,12 @@ impl LeaseQuota {
 pub(super) fn check(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result<(), Error> {
     let quotas = LeaseQuotas::load(tx)?;
     let Some(quota) = quotas.for_path(path) else { return Ok(()) };
-    if quota.has_headroom(kernel, tx)? || quota.count(kernel, tx, true)? < quota.leases_max {
-        return Ok(());
+    let guard = quota.guard();
+    tx.revision_of(&guard).map_err(errors::from_barrier)?;
+    match quota.room(kernel, tx)? {
+        Room::Ample => return Ok(()),
+        Room::Scarce => return tx.put(&guard, Bytes::new()).map_err(errors::from_barrier),
+        Room::Full => {}
     }
     metrics::counter!("conclave_core_lease_quota_refusals_total").increment(1);
     Err(Error::new(
@@ -156,6 +206,8 @@ mod tests {
         let quota = LeaseQuota { name: "a".into(), path: "b".into(), leases_max: 3 };
         let table = LeaseQuotas { quotas: vec![quota] };
         assert_eq!(hex::encode(table.encode_to_vec()), "0a080a01611201621803");
+        let hash = "ypeBEsobvcr6wjGzmiPcTaeG7_gUfE5yuYB3ha_uSLs";
+        assert_eq!(table.quotas[0].guard().segments, ["lease-quota-guards", hash]);
     }
 
     #[test]

@@ -23,6 +23,7 @@ use conclave_barrier::{Barrier, NamespaceId, NamespaceKeys, Plain, Transaction};
 use subtle::ConstantTimeEq;
 
 use crate::key_ceremonies::{RekeyPlan, Share};
+use crate::weighted_map::WeightedMap;
 use crate::{Error, ErrorCode, errors, rows};
 
 pub use record::{NamespaceRecord, ShareRecord};
@@ -40,7 +41,7 @@ pub struct Namespaces {
     /// The newest table that any request has seen.
     newest: RwLock<Arc<NamespaceTable>>,
     /// Each namespace's keys, with the revision of its secret's row. Bounded by [`KEYS_MAX`].
-    keys: Mutex<BTreeMap<NamespaceId, (u64, Arc<NamespaceKeys>)>>,
+    keys: Mutex<WeightedMap<NamespaceId, (u64, Arc<NamespaceKeys>)>>,
     /// Namespaces whose decrypted names may be cached on this node.
     opened: Mutex<BTreeSet<NamespaceId>>,
     /// The ledger's core revision (its last write to kernel rows) at which all of `opened` were
@@ -288,17 +289,17 @@ impl Namespaces {
         let secret = <&[u8; NamespaceKeys::SECRET_BYTES]>::try_from(&*row.value);
         let secret = secret.map_err(|_| Error::internal("a namespace's secret is invalid"))?;
         let keys = Arc::new(NamespaceKeys::new(id, secret));
-        // IDs are random, so this evicts a random namespace.
-        if known.len() >= KEYS_MAX
-            && let Some((&next, _)) = known.range(id..).next().or(known.first_key_value())
-        {
-            known.remove(&next);
-        }
-        known.insert(id, (row.revision, keys.clone()));
+        known.shrink_to(KEYS_MAX - 1);
+        known.insert(id, (row.revision, keys.clone()), 1);
         if self.opened().insert(id) {
             self.checked.store(0, Ordering::SeqCst);
         }
         Ok(keys)
+    }
+
+    /// Whether this node has entered the namespace, and has not found it sealed or erased since.
+    pub(crate) fn is_open(&self, id: NamespaceId) -> bool {
+        id == NamespaceId::ROOT || self.opened().contains(&id)
     }
 
     fn opened(&self) -> MutexGuard<'_, BTreeSet<NamespaceId>> {

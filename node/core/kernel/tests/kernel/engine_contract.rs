@@ -16,6 +16,8 @@ thread_local! {
     /// The engine's effects outside storage. A test and its core share one thread.
     static CALLS: RefCell<Vec<String>> = RefCell::default();
     static IS_DOWN: Cell<bool> = Cell::default();
+    /// Its reference count shows how many values are cached.
+    static CACHED: RefCell<Option<Arc<()>>> = RefCell::default();
 }
 
 fn note(call: impl Into<String>) {
@@ -52,6 +54,10 @@ async fn sign(mut cx: Context<'_>) -> Result<Json<Text>, Error> {
     Ok(Json(Text { text: key.to_string() }))
 }
 
+async fn hold(mut cx: Context<'_>) -> Result<(), Error> {
+    cx.cached("key", |_: Text| Ok(CACHED.with_borrow(Clone::clone))).map(drop)
+}
+
 async fn spend(mut cx: Context<'_>) -> Result<(), Error> {
     cx.store("key", &Text { text: "spent".into() })?;
     cx.commit_on_error();
@@ -78,6 +84,7 @@ fn bench() -> Bench {
         post("key", "Set the key.", set).creates("key"),
         get("key", "Read the key.", sign),
         post("sign", "Sign.", sign).read_only(),
+        get("hold", "Cache a value.", hold),
         post("spend", "Fail and commit.", spend),
         post("rotate", "Rotate.", rotate),
     ];
@@ -104,6 +111,25 @@ fn a_read_only_post_runs_once_on_a_cached_key_and_may_still_write() {
     assert_eq!(bench.ledger.revision(), revision);
     bench.write("e/key", &json!({"text": 2})).unwrap();
     assert_eq!(signed(&bench), "2");
+}
+
+#[test]
+fn trimming_the_cache_reaches_every_mount_in_steps_of_bounded_cost() {
+    let alive = Arc::new(());
+    CACHED.set(Some(alive.clone()));
+    let bench = bench();
+    for number in 0..300 {
+        bench.write(&format!("sys/mounts/{number}"), &json!({"type": "both"})).unwrap();
+        bench.write(&format!("{number}/key"), &json!({"text": "a"})).unwrap();
+        bench.get(&format!("{number}/hold")).unwrap();
+        bench.delete(&format!("sys/mounts/{number}")).unwrap();
+    }
+    CACHED.take();
+    for expected in [172, 44, 0] {
+        bench.wait_ms(1000);
+        bench.core.trim_engine_cache();
+        assert_eq!(Arc::strong_count(&alive) - 1, expected);
+    }
 }
 
 #[test]

@@ -36,6 +36,15 @@ fn a_write_commits_while_other_namespaces_are_created() {
     bench.race((0..40).map(create).collect());
     bench.write("team-0/kv/a", &json!({"a": 1})).unwrap();
     bench.write("team-0/auth/token/create", &json!({"policies": ["default"]})).unwrap();
+    bench.write("team-0/sys/mounts/more", &json!({"type": "kv"})).unwrap();
+}
+
+#[test]
+fn a_new_mount_loses_to_a_new_namespace_at_its_path() {
+    let bench = with_namespaces(Bench::new(), 1);
+    bench.race(vec![bench.json_request(Operation::Write, "team-0/sys/namespaces/a", &json!({}))]);
+    let error = bench.write("team-0/sys/mounts/a/b", &json!({"type": "kv"})).unwrap_err();
+    assert_eq!(error.message, "path is already in use at a/");
 }
 
 #[test]
@@ -103,6 +112,28 @@ fn a_distant_lease_quota_is_not_counted_for_each_lease() {
     assert!(reads[29] <= reads[1], "{reads:?}");
     set(30).unwrap();
     assert_eq!(code(bench.get("team-0/kv/keys/60")), ErrorCode::Busy);
+}
+
+#[test]
+fn a_nearly_full_lease_quota_over_many_namespaces_is_exact_and_cheap() {
+    let bench = with_namespaces(lease_bench(), 260);
+    for number in 0..50 {
+        bench.issue_lease(&format!("team-{number}/kv/keys/60"));
+    }
+    bench.write("sys/quotas/lease-count/all", &json!({"max_leases": 52})).unwrap();
+    bench.ledger.take_entry_bytes();
+    bench.issue_lease("team-0/kv/keys/60");
+    let sizes = bench.ledger.take_entry_bytes();
+    assert!(sizes.iter().all(|bytes| *bytes < 5_000), "{sizes:?}");
+
+    let refuse = || assert_eq!(code(bench.get("team-0/kv/keys/60")), ErrorCode::Busy);
+    bench.race(vec![bench.request(Operation::Read, "team-259/kv/keys/60", b"")]);
+    refuse();
+    bench.create_token(&json!({}));
+    let reads = rows_read(&bench, refuse);
+    assert!(reads < 50, "{reads}");
+    bench.tend_after(61);
+    bench.issue_lease("team-0/kv/keys/60");
 }
 
 #[test]

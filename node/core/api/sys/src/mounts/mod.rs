@@ -16,7 +16,7 @@ use conclave_kernel::canonical::CanonicalPath;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::events::emit;
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, MountTable};
-use conclave_kernel::{Error, Kernel, Operation, Response};
+use conclave_kernel::{Error, Kernel, Operation, Response, errors, rows};
 use conclave_mount::{Event, StorageError};
 
 use extras::ExtrasTable;
@@ -102,12 +102,17 @@ pub(crate) fn check_free_in(
     here: &str,
     path: &str,
 ) -> Result<(), Error> {
-    let (mounts, namespaces) = (kernel.mounts.at(tx)?, kernel.namespaces.at(tx)?);
-    let mut below = namespaces.below(here).filter_map(|namespace| namespace.below(here));
+    let (mounts, namespaces) =
+        (kernel.mounts.at(tx)?, kernel.namespaces.peek(&kernel.barrier, tx)?);
+    let name = path.split_inclusive('/').next().unwrap_or_default();
+    let child = [here, name].concat();
+    // The commit conflicts with a new or restored child, but not with namespaces elsewhere.
+    tx.count(&rows::namespace_secrets(), true).map_err(errors::from_barrier)?;
+    for deleted in namespaces.removed().filter(|deleted| deleted.path == child) {
+        namespaces.require_unchanged(tx, deleted.id()?)?;
+    }
     let mount = mounts.conflict(path).map(|mount| mount.path.as_str());
-    let taken = mount.or_else(|| {
-        below.find(|namespace| path.starts_with(namespace) || namespace.starts_with(path))
-    });
+    let taken = mount.or_else(|| namespaces.get(&child).map(|_| name));
     match taken {
         Some(taken) => Err(Error::invalid(format!("path is already in use at {taken}"))),
         None => Ok(()),

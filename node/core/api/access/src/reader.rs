@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_barrier::{Path, ScanCursor, Transaction};
+use conclave_barrier::{NamespaceId, Path, ScanCursor, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::transaction::{READ_BATCH, aside};
@@ -21,6 +21,8 @@ pub(crate) struct Reader<'k> {
     pub(crate) now_ms: u64,
     /// Whether it moves on to newer states. A long scan on one view would outlive that view.
     pub(crate) follows_writes: bool,
+    /// Whether no client waits for the report, so that it can rest between time slices.
+    pub(crate) is_background: bool,
     slice_start: Duration,
     bytes: usize,
     _slot: Box<dyn Send + Sync + 'k>,
@@ -47,6 +49,7 @@ impl<'k> Reader<'k> {
             tx,
             now_ms,
             follows_writes: false,
+            is_background: false,
             slice_start,
             bytes: 0,
             _slot: Box::new(()),
@@ -59,7 +62,10 @@ impl<'k> Reader<'k> {
         if kernel.ports.clock.monotonic() < self.slice_start + SLICE {
             return Ok(());
         }
-        conclave_ports::yield_once().await;
+        match self.is_background {
+            true => kernel.ports.clock.sleep(BACKGROUND_REST).await,
+            false => conclave_ports::yield_once().await,
+        }
         self.slice_start = kernel.ports.clock.monotonic();
         if self.follows_writes {
             let namespace = std::mem::replace(&mut self.tx, kernel.transaction()).namespace();
@@ -67,6 +73,13 @@ impl<'k> Reader<'k> {
         }
         self.tx = aside(&kernel.barrier, &mut self.tx);
         Ok(())
+    }
+
+    /// Continues in another namespace, on the newest state and with a new memory budget.
+    pub(crate) async fn move_to(&mut self, namespace: NamespaceId) -> Result<(), Error> {
+        (self.tx, self.bytes) = (self.kernel.transaction(), 0);
+        self.step().await?;
+        self.kernel.enter(&mut self.tx, namespace)
     }
 
     /// Accounts for memory that the report keeps.
@@ -190,5 +203,7 @@ pub(crate) fn strings(value: &Value) -> Vec<String> {
 }
 
 const SLICE: Duration = Duration::from_millis(2);
+/// Limits a background report to about 5% of a core.
+const BACKGROUND_REST: Duration = Duration::from_millis(38);
 const BYTES_MAX: usize = 128 << 20;
 const PAGE_KEYS: usize = 1000;

@@ -35,7 +35,19 @@ impl LastUses {
     /// # Errors
     /// As a read.
     pub async fn load(kernel: &Kernel, namespace: NamespaceId) -> Result<Self, Error> {
-        let reader = Reader::open(kernel).await?;
+        Self::read(Reader::open(kernel).await?, namespace).await
+    }
+
+    /// Like [`Self::load`], without the last seconds of history that members have pending. It costs
+    /// no round trip or log entry.
+    ///
+    /// # Errors
+    /// As a read.
+    pub async fn load_committed(kernel: &Kernel, namespace: NamespaceId) -> Result<Self, Error> {
+        Self::read(Reader::committed(kernel).await, namespace).await
+    }
+
+    async fn read(reader: Reader<'_>, namespace: NamespaceId) -> Result<Self, Error> {
         let mut snapshot = reader.load(namespace).await?;
         let mut times = BTreeMap::<Object, u64>::new();
         let mut writes = BTreeMap::<Object, Span>::new();

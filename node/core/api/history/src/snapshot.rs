@@ -27,15 +27,23 @@ pub(crate) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(crate) async fn open(kernel: &'a Kernel) -> Result<Self, Error> {
-        let (mut flushed, mut guard) = (Vec::new(), None);
-        if let Some(history) = History::of(kernel)
-            && kernel.operator.feature_level() >= FEATURE_LEVEL
-        {
-            flushed = history.flush_members(kernel).await?;
-            guard = Some(history.queries.clone().lock_owned().await);
-        }
+        let flushed = match history_of(kernel) {
+            Some(history) => history.flush_members(kernel).await?,
+            None => Vec::new(),
+        };
+        let committed = Self::committed(kernel).await;
         let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
-        Ok(Self { kernel, flushed, wall: kernel.wall_time(now_ms), guard })
+        Ok(Self { flushed, wall: kernel.wall_time(now_ms), ..committed })
+    }
+
+    /// Reads only what this node has applied, and contacts no other node.
+    pub(crate) async fn committed(kernel: &'a Kernel) -> Self {
+        let guard = match history_of(kernel) {
+            Some(history) => Some(history.queries.clone().lock_owned().await),
+            None => None,
+        };
+        let now_ms = kernel.barrier.ledger().view().stamped_ms();
+        Self { kernel, flushed: Vec::new(), wall: kernel.wall_time(now_ms), guard }
     }
 
     pub(crate) async fn load(&self, namespace: NamespaceId) -> Result<Snapshot, Error> {
@@ -56,6 +64,10 @@ impl<'a> Reader<'a> {
             wall,
         })
     }
+}
+
+fn history_of(kernel: &Kernel) -> Option<&History> {
+    History::of(kernel).filter(|_| kernel.operator.feature_level() >= FEATURE_LEVEL)
 }
 
 /// A namespace's history at one revision.

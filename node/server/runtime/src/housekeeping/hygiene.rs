@@ -52,5 +52,5 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A new leader has more urgent work.
 const FIRST_DELAY: Duration = Duration::from_secs(60);
 const INTERVAL: Duration = Duration::from_secs(15 * 60);
-/// Keeps the scans of a large cluster below 1% of the time.
-const REST_FACTOR: u32 = 100;
+/// A scan uses about 5% of a core, so this keeps the average of a large cluster below 1%.
+const REST_FACTOR: u32 = 5;

@@ -29,17 +29,18 @@ impl HygieneGauges {
         drop(tx);
         let body = Body { limit: Some(Integer(1)), ..Body::default() };
         let mut report = Report::new(body, kernel.wall_time(now_ms))?;
-        let mut held =
-            report.check_tokens(&mut reader(kernel, NamespaceId::ROOT, now_ms)?, None).await?;
+        let reader = &mut Reader::new(kernel, kernel.transaction(), now_ms);
+        (reader.follows_writes, reader.is_background) = (true, true);
+        let mut held = report.check_tokens(reader, None).await?;
         let mut skipped = 0_u32;
         for namespace in namespaces {
             let held = held.remove(&namespace).unwrap_or_default();
             let check = async {
-                report.check_namespace(&mut reader(kernel, namespace, now_ms)?, held).await
+                reader.move_to(namespace).await?;
+                report.check_namespace(reader, held).await
             };
             // A sealed or oversized namespace must not hide the findings of the others.
             skipped += u32::from(Box::pin(check).await.is_err());
-            conclave_ports::yield_once().await;
         }
         self.publish(&report, skipped);
         Ok(())
@@ -64,10 +65,4 @@ impl Drop for HygieneGauges {
     fn drop(&mut self) {
         self.published.iter().for_each(|gauge| gauge.set(0));
     }
-}
-
-fn reader(kernel: &Kernel, namespace: NamespaceId, now_ms: u64) -> Result<Reader<'_>, Error> {
-    let mut reader = Reader::new(kernel, kernel.transaction(), now_ms);
-    reader.follows_writes = true;
-    kernel.enter(&mut reader.tx, namespace).map(|()| reader)
 }

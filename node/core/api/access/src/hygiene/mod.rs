@@ -82,7 +82,10 @@ impl Report {
             needs_writes || self.page.wants(UNREAD_SECRET) || self.page.wants(UNUSED_ROLE);
         if needs_history || self.page.wants(OLD_SECRET) {
             let (kernel, namespace) = (reader.kernel, reader.tx.namespace());
-            let uses = LastUses::load(kernel, namespace).await?;
+            let uses = match reader.is_background {
+                true => LastUses::load_committed(kernel, namespace).await?,
+                false => LastUses::load(kernel, namespace).await?,
+            };
             if needs_history {
                 self.warn_of_gaps(&uses);
             }

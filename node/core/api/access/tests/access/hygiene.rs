@@ -145,3 +145,16 @@ fn a_report_covers_its_namespace_and_the_metrics_cover_all() {
     drop(gauges);
     assert!(has("root_token", 0));
 }
+
+#[test]
+fn the_metrics_need_no_round_trip_per_namespace() {
+    let bench = bench();
+    bench.core.history().start();
+    for number in 0..20 {
+        bench.write(&format!("sys/namespaces/team-{number}"), &json!({})).unwrap();
+    }
+    let (barriers, commits) = (bench.read_barriers(), bench.commits());
+    finish(bench.core.refresh_hygiene(&mut HygieneGauges::default())).unwrap();
+    assert!(bench.read_barriers() <= barriers + 1);
+    assert_eq!(bench.commits(), commits);
+}

@@ -240,6 +240,13 @@ impl Node {
         !process::parse_pid(self.pid).is_ok_and(|pid| test_kill_process(pid).is_ok())
     }
 
+    /// The IDs of the running child processes.
+    pub fn children(&self) -> Vec<u32> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.filter(|pid| process::parent_of(*pid) == Some(self.pid)).collect()
+    }
+
     /// The file with the output of all of this node's processes.
     pub fn log_file(&self) -> PathBuf {
         self.directory.join("node.log")
@@ -345,7 +352,12 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        if self.child.is_some() {
+        if self.child.is_some() && !self.has_exited() {
+            // Vault's plugins would outlive it. While it is stopped, it cannot restart them.
+            let _ = self.signal(Signal::STOP);
+            for pid in self.children() {
+                let _ = process::signal(pid, Signal::KILL);
+            }
             let _ = self.kill();
         }
         if std::thread::panicking() {

@@ -47,6 +47,13 @@ pub fn signal(pid: u32, signal: Signal) -> io::Result<()> {
     Ok(kill_process(parse_pid(pid)?, signal)?)
 }
 
+/// The parent of a process. `None` if the process has exited, even if it has not been reaped.
+pub fn parent_of(pid: u32) -> Option<u32> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+    fields.next().filter(|state| *state != "Z").and(fields.next()?.parse().ok())
+}
+
 pub(crate) fn parse_pid(pid: u32) -> io::Result<Pid> {
     let parsed = i32::try_from(pid).ok().and_then(Pid::from_raw);
     parsed.ok_or_else(|| io::Error::other(format!("{pid} is not a process ID")))

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::ensure;
-use conclave_testkit::{Api, Node, Postgres, Signal, signal, wait_until};
+use conclave_testkit::{Api, Node, Postgres, Signal, parent_of, signal, wait_until};
 use serde_json::{Value, json};
 
 use crate::broken_databases::{self, PASSWORD};
@@ -75,7 +75,7 @@ fn a_driver_process_is_confined_and_exits_with_its_node() -> anyhow::Result<()> 
         connection["verify_connection"] = json!(false);
         node.api.post(&format!("tenant/database/config/{name}"), connection);
     }
-    ensure!(children(&node).is_empty(), "a child started before it was needed");
+    ensure!(node.children().is_empty(), "a child started before it was needed");
     fails(&node.api, "tenant/database/rotate-root/barred", &json!({}), "outbound_allow")?;
     let hung = start_child(&node)?;
     check_confinement(hung)?;
@@ -85,7 +85,7 @@ fn a_driver_process_is_confined_and_exits_with_its_node() -> anyhow::Result<()> 
     ensure!(start_child(&node)? != hung);
 
     node.api.post("sys/seal", json!({}));
-    wait_until("the child of a sealed node to exit", || children(&node).is_empty());
+    wait_until("the child of a sealed node to exit", || node.children().is_empty());
     unseal(&node, &shares);
     let orphan = start_child(&node)?;
     node.kill()?;
@@ -154,15 +154,9 @@ fn add_postgres(api: &Api, namespace: &str, postgres: &Postgres) {
 /// Uses the connection `closing`, and returns the node's only child.
 fn start_child(node: &Node) -> anyhow::Result<u32> {
     fails(&node.api, ROTATE, &json!({}), "\"closing\": error")?;
-    let children = children(node);
+    let children = node.children();
     ensure!(children.len() == 1, "{children:?}");
     Ok(children[0])
-}
-
-fn children(node: &Node) -> Vec<u32> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(|pid| parent_of(*pid) == Some(node.pid)).collect()
 }
 
 /// Checks that a POST fails with an error that contains `expected`.
@@ -171,13 +165,6 @@ fn fails(api: &Api, path: &str, body: &Value, expected: &str) -> anyhow::Result<
     let is_expected = response.text().replace("\\\"", "\"").contains(expected);
     ensure!(response.status >= 400 && is_expected, "{path}: {response}");
     Ok(())
-}
-
-/// `None` if the process has exited, even if it has not been reaped.
-fn parent_of(pid: u32) -> Option<u32> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
-    fields.next().filter(|state| *state != "Z").and(fields.next()?.parse().ok())
 }
 
 const ROTATE: &str = "tenant/database/rotate-root/closing";

@@ -73,7 +73,16 @@ func (d *database) UpdateUser(_ context.Context, request dbplugin.UpdateUserRequ
 	default:
 		user.Expires, statements = request.Expiration.NewExpiration.Unix(), request.Expiration.Statements
 	}
-	return dbplugin.UpdateUserResponse{}, errors.Join(d.save(request.Username, user), runStatements(statements, user.Credential))
+	return dbplugin.UpdateUserResponse{}, errors.Join(d.save(request.Username, user), runStatements(statements, user.Credential), d.disconnect())
+}
+
+// disconnect fails once if the file "glitch" or "outage" exists. An outage lasts until the file "down" is removed.
+func (d *database) disconnect() error {
+	file := func(name string) string { return filepath.Join(d.directory, name) }
+	if os.Remove(file("glitch")) == nil || os.Rename(file("outage"), file("down")) == nil {
+		return errors.New("connection lost")
+	}
+	return nil
 }
 
 func (d *database) DeleteUser(_ context.Context, request dbplugin.DeleteUserRequest) (dbplugin.DeleteUserResponse, error) {
@@ -92,6 +101,9 @@ func (d *database) PluginVersion() logical.PluginVersion {
 }
 
 func (d *database) logIn() error {
+	if _, err := os.Stat(filepath.Join(d.directory, "down")); err == nil {
+		return errors.New("connection refused")
+	}
 	user, err := d.load(d.username)
 	if err == nil && user.Credential != d.password {
 		return fmt.Errorf("wrong password %s", d.password)

@@ -5,7 +5,7 @@
 
 use conclave_mount::{Context, EngineError};
 
-use crate::driver::{Action, Failure, FailureKind};
+use crate::driver::{Action, Failure};
 use crate::pool::Pool;
 use crate::records::{Connection, connection_row};
 
@@ -77,7 +77,7 @@ async fn set_password(pool: &Pool) -> Result<Option<Failure>, Failure> {
             failure.kind.with(format!("{problem}: {}", failure.message))
         }),
         // An earlier attempt or an earlier statement may have set it nevertheless.
-        Err(refusal) if matches!(refusal.kind, FailureKind::Rejected | FailureKind::Invalid) => {
+        Err(refusal) if refusal.is_refusal() => {
             match pool.try_password(&account.password).await {
                 // A plugin that verifies nothing accepts both passwords, so both are kept.
                 Ok(())

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::credentials::unknown_role;
-use crate::driver::{Action, FailureKind};
+use crate::driver::{Action, Failure, FailureKind};
 use crate::fields::{self, CredentialFields, ScheduleFields, Statements, update};
 use crate::keys::{self, Secret};
 use crate::pool::Pool;
@@ -172,17 +172,11 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
         return if is_due { begin(&mut cx, role).await } else { save(&mut cx, &role) };
     }
     let pool = Pool::of(&mut cx, &role.db_name)?;
-    let outcome = pool.apply(&role.account.change(Action::SetPassword)).await;
-    let is_refused = outcome
-        .as_ref()
-        .is_err_and(|failure| matches!(failure.kind, FailureKind::Rejected | FailureKind::Invalid));
-    // An earlier attempt or an earlier statement may have set the password despite the refusal.
-    let is_set = is_refused && pool.has_pending_password(&role.account).await;
-    let Some(failure) = outcome.err().filter(|_| !is_set) else {
+    let Err(failure) = set_password(&pool, &role.account).await else {
         role.account.finish(cx.wall_time_ms());
         return save(&mut cx, &role);
     };
-    if is_refused {
+    if failure.is_refusal() {
         cx.commit_on_error();
         if role.is_importing() {
             cx.delete(&static_role_row(cx.param("name")))?;
@@ -193,6 +187,38 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
         }
     }
     Err(pool.error(failure))
+}
+
+/// Sets the pending password. After any failure but a refusal, either password may be in effect.
+async fn set_password(pool: &Pool, account: &Account) -> Result<(), Failure> {
+    let (change, is_plugin) = (account.change(Action::SetPassword), pool.external().is_some());
+    let mut outcome = pool.apply(&change).await;
+    // A plugin reports a lost connection like a refusal. Only a real refusal recurs while the
+    // database is reachable.
+    if is_plugin
+        && let Err(failure) = &outcome
+        && failure.is_refusal()
+    {
+        check_reachable(pool, failure).await?;
+        outcome = pool.apply(&change).await;
+    }
+    if let Err(failure) = &outcome
+        && failure.is_refusal()
+    {
+        // An earlier attempt or an earlier statement may have set the password despite the refusal.
+        if pool.has_pending_password(account).await {
+            return Ok(());
+        }
+        if is_plugin {
+            check_reachable(pool, failure).await?;
+        }
+    }
+    outcome
+}
+
+/// Turns `failure` into an unknown outcome if the database is unreachable.
+async fn check_reachable(pool: &Pool, failure: &Failure) -> Result<(), Failure> {
+    pool.ping().await.map_err(|_| FailureKind::Unknown.with(&failure.message))
 }
 
 async fn begin(cx: &mut Context<'_>, mut role: StaticRole) -> Result<(), EngineError> {

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use conclave_testkit::plugins::test_plugin;
 use conclave_testkit::{
-    Api, Node, built, program, run, save_snapshot, start_raft_vault, wait_until,
+    Api, Node, built, parent_of, program, run, save_snapshot, start_raft_vault, wait_until,
 };
 use serde_json::{Value, json};
 
@@ -110,6 +110,26 @@ fn a_root_password_survives_an_error_or_a_crash_after_the_change() {
 }
 
 #[test]
+fn a_static_role_keeps_the_password_that_was_set_before_an_outage() {
+    let fixture = start(1, "");
+    let (api, file) = (&fixture.api, |name: &str| fixture.shared().join(name));
+    let role = json!({"db_name": "main", "username": "batch", "rotation_period": "1h"});
+    api.expect(500, "POST", "db/static-roles/batch", role.clone());
+    api.expect(404, "GET", "db/static-roles/batch", Value::Null);
+
+    fixture.add_user("batch", "first");
+    for (path, body) in [("db/static-roles/batch", role), ("db/rotate-role/batch", Value::Null)] {
+        fs::write(file("outage"), "").unwrap();
+        api.expect(500, "POST", path, body);
+        let set = fixture.user("batch")["credential"].clone();
+        fs::remove_file(file("down")).unwrap();
+        wait_until("the password that was set", || {
+            api.retry("GET", "db/static-creds/batch", Value::Null)["data"]["password"] == set
+        });
+    }
+}
+
+#[test]
 fn settings_reach_the_plugin_and_their_secrets_stay_hidden() {
     let fixture = start(1, "");
     let api = &fixture.api;
@@ -167,6 +187,8 @@ fn roles_issue_rsa_keys_and_client_certificates() {
     fixture.add_user("batch", "first");
     let role = json!({"db_name": "main", "username": "batch", "rotation_period": "1h",
         "credential_type": "rsa_private_key"});
+    // No login can show that a key was set before the connection was lost.
+    fs::write(fixture.shared().join("glitch"), "").unwrap();
     api.post("db/static-roles/batch", role);
     for issued in [api.get("db/creds/main"), api.get("db/static-creds/batch")] {
         let public_key =
@@ -239,4 +261,8 @@ fn a_vault_snapshot_carries_connections_keys_and_leases() {
     assert_ne!(key(&node.api), key(&vault.api));
     node.api.post("sys/leases/revoke", json!({"lease_id": issued["lease_id"]}));
     wait_until("the user's deletion", || fixture.issued_user(&issued).is_null());
+
+    let plugin = fixture.process_of(&vault.api, "main");
+    drop(vault);
+    wait_until("the exit of Vault's plugin", || parent_of(plugin).is_none());
 }

@@ -230,6 +230,11 @@ impl FailureKind {
 }
 
 impl Failure {
+    /// Whether repeating the same change is pointless.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self.kind, FailureKind::Rejected | FailureKind::Invalid)
+    }
+
     /// The error that a caller sees.
     pub(crate) fn into_error(self, connection: &str) -> EngineError {
         let text: String = self.message.chars().take(MESSAGE_CHARACTERS_MAX).collect();

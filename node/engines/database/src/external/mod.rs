@@ -1,7 +1,7 @@
 //! Connections that a program from the plugin catalog serves.
 //!
-//! A plugin reports every failure as text, and chooses its usernames itself. So its errors count as
-//! refusals, and a lease learns its username only after the user exists.
+//! A plugin reports every failure as text, and chooses its usernames itself. So a rotation must check
+//! that an error is really a refusal, and a lease learns its username only after the user exists.
 
 mod wire;
 

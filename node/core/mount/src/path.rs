@@ -23,25 +23,28 @@ pub fn check(path: &str) -> Result<(), String> {
     if path.len() > PATH_BYTES_MAX {
         return Err(format!("it is longer than {PATH_BYTES_MAX} bytes"));
     }
-    if path.chars().any(is_forbidden) {
+    // Every request is checked several times, and few paths have any other byte.
+    let is_simple = path.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'%' | b'\\'));
+    if !is_simple && path.chars().any(is_forbidden) {
         return Err("it has a control character or an invisible character".into());
     }
-    if hides_dot_segment(path) {
+    if !is_simple && hides_dot_segment(path) {
         return Err("it has a '.' or '..' segment behind a backslash or percent-encoding".into());
     }
-    if path.split('/').count() > SEGMENTS_MAX {
+    let mut segments = path.as_bytes().split(|byte| *byte == b'/');
+    if segments.clone().count() > SEGMENTS_MAX {
         return Err(format!("it has more than {SEGMENTS_MAX} segments"));
     }
-    path.split('/').try_for_each(check_segment)
+    segments.try_for_each(check_segment)
 }
 
-fn check_segment(segment: &str) -> Result<(), String> {
+fn check_segment(segment: &[u8]) -> Result<(), String> {
     match segment {
-        "" => {
+        b"" => {
             Err("it has an empty segment; use one '/' between segments and none at either end"
                 .into())
         }
-        "." | ".." => Err("it has a '.' or '..' segment".into()),
+        b"." | b".." => Err("it has a '.' or '..' segment".into()),
         _ if segment.len() > SEGMENT_BYTES_MAX => {
             Err(format!("a segment is longer than {SEGMENT_BYTES_MAX} bytes"))
         }

@@ -10,6 +10,11 @@ const COMPARED_BYTES_MAX: usize = 256 << 20;
 /// Whether `path` matches. `:name` matches one segment. `*name` matches one or more, up to the rest
 /// of the pattern. At the end of a pattern, it also matches the empty last segment of a LIST.
 pub fn matches(pattern: &str, path: &str) -> bool {
+    // Most routes of a table differ from the path before their first parameter.
+    let literal = pattern.bytes().take_while(|byte| !matches!(byte, b':' | b'*'));
+    if literal.zip(path.bytes()).any(|(expected, byte)| expected != byte) {
+        return false;
+    }
     let (mut parts, mut segments) = (pattern.split('/'), path.split('/'));
     while let Some(part) = parts.next() {
         if part.starts_with('*') {

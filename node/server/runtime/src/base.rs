@@ -61,7 +61,13 @@ impl Base {
     }
 
     pub(crate) fn phase(&self) -> Phase {
-        self.phase.read().expect("no code panics while it holds the phase").clone()
+        self.inspect_phase(Phase::clone)
+    }
+
+    /// Saves a clone, whose reference counts all threads contend for. **`inspect` runs under the
+    /// phase's lock**, so it must not block or read the phase again.
+    pub(crate) fn inspect_phase<T>(&self, inspect: impl FnOnce(&Phase) -> T) -> T {
+        inspect(&self.phase.read().expect("no code panics while it holds the phase"))
     }
 
     /// The core of an unsealed node. Hold it only briefly: it keeps the keys in memory after
@@ -97,7 +103,7 @@ impl Base {
 
     pub(crate) async fn wait_for_phase(&self, is_reached: impl Fn(&Phase) -> bool) {
         // This cannot fail, because `self` owns the sender.
-        let _ = self.phase_changed.subscribe().wait_for(|()| is_reached(&self.phase())).await;
+        let _ = self.phase_changed.subscribe().wait_for(|()| self.inspect_phase(&is_reached)).await;
     }
 
     /// Waits up to [`HANDSHAKE_WAIT_MAX`] for the node to finish its start-up check with its peers

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conclave_audit::{Blocked, DeferredLines};
 use conclave_barrier::Transaction;
 use conclave_barrier::ledger::LedgerError;
-use conclave_ports::Ports;
+use conclave_ports::Clock;
 
 use crate::audit_devices::OpenDevices;
 use crate::authorization::{self, Permit};
@@ -178,7 +178,7 @@ impl<'a> AuditContext<'a> {
             return response;
         }
         if matches!(self.state(), State::Unlogged) {
-            self.log_refused(&response).await?;
+            Box::pin(self.log_refused(&response)).await?;
         }
         let response = if self.nested().is_empty() {
             response
@@ -202,7 +202,7 @@ impl<'a> AuditContext<'a> {
             State::Logged(logged) => Some(logged),
             State::Unlogged | State::Blocked | State::Silent => None,
         };
-        PendingAudit { logged, ports: self.kernel.ports.clone() }
+        PendingAudit { logged, clock: self.kernel.ports.clock.clone() }
     }
 
     async fn log(
@@ -279,7 +279,7 @@ impl<'a> AuditContext<'a> {
 /// A logged request whose response is not logged yet. It remains usable after the node seals.
 pub(crate) struct PendingAudit {
     logged: Option<Arc<Logged>>,
-    ports: Ports,
+    clock: Arc<dyn Clock>,
 }
 
 impl PendingAudit {
@@ -295,7 +295,7 @@ impl PendingAudit {
         let Some(logged) = self.logged.as_deref() else { return response };
         let Logged { enabled, entry, .. } = logged;
         let audited = AuditedResponse::new(&response);
-        let time_ms = self.ports.clock.wall_ms();
+        let time_ms = self.clock.wall_ms();
         let record = entry.record(request, &enabled.headers, audited.refusal(), time_ms);
         let held = logged.take_held();
         let taken = enabled.audit.response_after(held, &record, &audited.part()).await;

@@ -75,8 +75,10 @@ impl Service for Node {
     }
 
     fn namespace_bytes(&self, named: &str, path: &str) -> usize {
-        let Phase::Unsealed(_, core) = self.base.phase() else { return 0 };
-        core.namespace_bytes(named, path)
+        self.base.inspect_phase(|phase| match phase {
+            Phase::Unsealed(_, core) => core.namespace_bytes(named, path),
+            _ => 0,
+        })
     }
 
     fn status(&self) -> NodeStatus {
@@ -194,6 +196,9 @@ impl Node {
     /// Refuses a request for a reason that the phase alone would misreport.
     fn check_may_serve(&self, request: &Request) -> Result<(), Error> {
         self.base.check_not_initializing()?;
+        if self.base.inspect_phase(Phase::is_unsealed) {
+            return Ok(());
+        }
         match self.base.phase() {
             // It has found its cluster and waits for key shares, so it must not be initialized.
             Phase::Uninitialized if self.joiner.pending_record().is_some() => Err(sealed()),

@@ -8,6 +8,7 @@
 //! Reading a thread's CPU time costs a system call, so only *suspects* are measured. An owner
 //! becomes a suspect when a step takes long in elapsed time, which preemption can also cause.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -47,8 +48,8 @@ impl Meter {
 
     /// Runs `step`. If it takes too long, makes `owner` a suspect or adds to its debt.
     pub(super) fn run<T>(&self, owner: &str, verdict: Verdict, step: impl FnOnce() -> T) -> T {
-        let (began, cpu_before) =
-            (self.clock.monotonic(), (verdict != Verdict::Fast).then(cpu_time));
+        let began = self.clock.monotonic();
+        let cpu_before = (verdict != Verdict::Fast).then(|| self.cpu_time_at(began));
         let result = step();
         if self.clock.monotonic().saturating_sub(began) > self.step_max {
             match cpu_before.map(|before| cpu_time().saturating_sub(before)) {
@@ -58,6 +59,19 @@ impl Meter {
             }
         }
         result
+    }
+
+    /// An upper bound on this thread's CPU time. A recent reading is extrapolated as if the thread
+    /// had been busy since, so a step is never overcharged.
+    fn cpu_time_at(&self, now: Duration) -> Duration {
+        if let Some((read_at, reading)) = LAST_READING.get()
+            && let Some(age) = now.checked_sub(read_at).filter(|age| *age < self.step_max / 4)
+        {
+            return reading + age;
+        }
+        let reading = cpu_time();
+        LAST_READING.set(Some((now, reading)));
+        reading
     }
 
     fn charge(&self, owner: &str, spent: Duration) {
@@ -73,6 +87,11 @@ impl Meter {
 
 pub(super) fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+thread_local! {
+    /// A monotonic time, and this thread's CPU time then.
+    static LAST_READING: Cell<Option<(Duration, Duration)>> = const { Cell::new(None) };
 }
 
 const ALLOWANCE: Duration = Duration::from_millis(10);
@@ -107,6 +126,15 @@ mod tests {
             *self.0.lock().unwrap() += duration;
             Box::pin(async {})
         }
+    }
+
+    #[test]
+    fn only_a_recent_reading_of_the_cpu_time_is_extrapolated() {
+        let hour = Duration::from_secs(3600);
+        let meter = Meter::new(Arc::new(Manual::default()), hour * 8);
+        let first = meter.cpu_time_at(hour * 10);
+        assert_eq!(meter.cpu_time_at(hour * 11), first + hour);
+        assert!(meter.cpu_time_at(hour * 12) <= cpu_time());
     }
 
     #[test]

@@ -64,7 +64,7 @@ impl Audit {
 
     /// Formats the record of a read request, to be written together with its response.
     pub fn hold_request(&self, record: &Record<'_>) -> DeferredLines {
-        let lines = self.lines(record, None).into_iter();
+        let lines = self.lines(record, None);
         DeferredLines(lines.filter_map(|(device, line)| Some((device.clone(), line?))).collect())
     }
 
@@ -147,35 +147,33 @@ impl Audit {
         response: Option<&ResponsePart<'_>>,
     ) -> Result<(), Blocked> {
         let records = 1 + u64::from(!deferred.0.is_empty());
-        let (waiting, eligible) = self.offer(deferred, record, response);
-        if eligible.is_empty() {
-            return Ok(());
-        }
+        let Some(waiting) = self.offer(deferred, record, response) else { return Ok(()) };
         if self.ports.within(RECORD_WAIT_MAX, first_ack(waiting)).await == Ok(true) {
             self.records.increment(records);
             return Ok(());
         }
         metrics::counter!("conclave_audit_refusals_total").increment(1);
+        let eligible = self.eligible(subject(record)).map(|(device, _)| device.clone()).collect();
         *self.last_eligible.lock().unwrap_or_else(PoisonError::into_inner) = eligible;
         Err(Blocked)
     }
 
-    /// Queues the record. Returns the acknowledgement channels and the eligible devices.
+    /// Queues the record. Returns the acknowledgement channels, unless no device is eligible.
     fn offer(
         &self,
         mut deferred: DeferredLines,
         record: &Record<'_>,
         response: Option<&ResponsePart<'_>>,
-    ) -> (Vec<oneshot::Receiver<()>>, Vec<Arc<Device>>) {
-        let (mut waiting, mut eligible) = (Vec::new(), Vec::new());
+    ) -> Option<Vec<oneshot::Receiver<()>>> {
+        let mut waiting = None;
         for (device, line) in self.lines(record, response) {
+            let waiting = waiting.get_or_insert_with(Vec::new);
             if let Some(line) = line {
                 let lines = deferred.take(device).into_iter().chain([line]).collect();
                 waiting.extend(device.offer(lines));
             }
-            eligible.push(device.clone());
         }
-        (waiting, eligible)
+        waiting
     }
 
     /// Formats a line for each eligible device, unless it is too long. A response line is longer
@@ -184,9 +182,8 @@ impl Audit {
         &self,
         record: &Record<'_>,
         response: Option<&ResponsePart<'_>>,
-    ) -> Vec<(&Arc<Device>, Option<OpenLine>)> {
-        let eligible = self.eligible(&subject(record)).into_iter();
-        let lines = eligible.map(|(device, key)| {
+    ) -> impl Iterator<Item = (&Arc<Device>, Option<OpenLine>)> {
+        self.eligible(subject(record)).map(move |(device, key)| {
             let format =
                 Format { options: device.options(), key, line_bytes_max: device.line_bytes_max() };
             let line = format.line(record, response).ok();
@@ -194,21 +191,18 @@ impl Audit {
                 device.count_missed();
             }
             (device, line)
-        });
-        lines.collect()
+        })
     }
 
-    fn eligible(&self, subject: &Subject<'_>) -> Vec<(&Arc<Device>, &HashKey)> {
-        let chosen = |fallback: bool| {
-            let devices = self.devices.iter().filter(move |(device, _)| {
-                let options = device.options();
-                options.fallback == fallback
-                    && options.filter.as_ref().is_none_or(|filter| filter.accepts(subject))
-            });
-            devices.map(|(device, key)| (device, key)).collect::<Vec<_>>()
+    /// The devices that accept a record, or else the fallback devices that do.
+    fn eligible(&self, subject: Subject<'_>) -> impl Iterator<Item = &(Arc<Device>, HashKey)> {
+        let accepts = move |device: &Device, fallback: bool| {
+            let options = device.options();
+            options.fallback == fallback
+                && options.filter.as_ref().is_none_or(|filter| filter.accepts(&subject))
         };
-        let eligible = chosen(false);
-        if eligible.is_empty() { chosen(true) } else { eligible }
+        let fallback = !self.devices().any(|device| accepts(device, false));
+        self.devices.iter().filter(move |(device, _)| accepts(device, fallback))
     }
 }
 

@@ -17,6 +17,8 @@ use std::str::FromStr;
 
 use ring::digest::{Context, SHA256};
 
+use crate::object::write_number;
+
 /// The end of a hash chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Head {
@@ -106,7 +108,7 @@ impl OpenLine {
         let Self { text: mut line, start, hashing } = self;
         let (seq, end) = (head.seq + 1, line.len());
         line.extend_from_slice(SEQ);
-        line.extend_from_slice(seq.to_string().as_bytes());
+        write_number(seq, &mut line);
         line.extend_from_slice(PREV);
         write_digits(&head.hash, &mut line);
         line.push(b'"');

@@ -105,7 +105,9 @@ impl Line<'_> {
         if let Some(response) = response {
             line.object("response", |object| self.response(request, response, object));
         }
-        line.string("error", &self.message(record.error));
+        if !record.error.is_empty() {
+            line.string("error", &self.message(record.error));
+        }
         line.string("alarm", record.alarm);
         line.string("forwarded_from", record.forwarded_from);
         line.number("state_age_ms", record.told.map_or(0, |shared| shared.state_age_ms));

@@ -2,16 +2,18 @@
 //!
 //! User-chosen names can be secret, as in a map keyed by API key. Only the API's own field names,
 //! listed in `names.txt`, are exempt from hashing.
+#![expect(clippy::disallowed_types, reason = "nothing iterates over the set")]
 
+use std::collections::HashSet;
 use std::sync::LazyLock;
 
 /// Whether any route has a request or response field with this name.
 pub fn is_api_field(name: &str) -> bool {
-    FIELDS.binary_search(&name).is_ok()
+    FIELDS.contains(name)
 }
 
-static FIELDS: LazyLock<Vec<&str>> =
-    LazyLock::new(|| include_str!("names.txt").split_whitespace().collect());
+const NAMES: &str = include_str!("names.txt");
+static FIELDS: LazyLock<HashSet<&str>> = LazyLock::new(|| NAMES.split_whitespace().collect());
 
 #[cfg(test)]
 mod tests {
@@ -19,6 +21,6 @@ mod tests {
 
     #[test]
     fn the_names_are_sorted() {
-        assert!(FIELDS.is_sorted_by(|one, next| one < next));
+        assert!(NAMES.split_whitespace().is_sorted_by(|one, next| one < next));
     }
 }

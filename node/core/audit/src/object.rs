@@ -49,7 +49,7 @@ impl<'o> Object<'o> {
 
     pub(crate) fn number(&mut self, name: &'static str, value: u64) {
         if value != 0 {
-            self.field(name).extend_from_slice(value.to_string().as_bytes());
+            write_number(value, self.field(name));
         }
     }
 
@@ -96,6 +96,10 @@ impl<'o> Object<'o> {
 
 pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
     serde_json::to_writer(out, text).expect("a string can be written to memory");
+}
+
+pub(crate) fn write_number(number: u64, out: &mut Vec<u8>) {
+    serde_json::to_writer(out, &number).expect("a number can be written to memory");
 }
 
 /// Truncates `text` to `bytes_max` at a character boundary.

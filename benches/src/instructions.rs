@@ -1,5 +1,6 @@
 //! Counts the server's instructions per request with Callgrind, and compares them with recorded
-//! counts. Unlike a rate, a count hardly depends on the machine or on its other work.
+//! counts. Unlike a rate, a count hardly depends on the machine. Heavy other load can raise it,
+//! because Raft's timers then fire more often per request.
 //!
 //! One client calls one node, with TLS and a file audit device, so that no count depends on how
 //! requests are batched. The counts cover all threads, but not periodic tasks, replication or the
@@ -202,7 +203,7 @@ fn disable_auxv_query() -> anyhow::Result<()> {
 const PR_GET_AUXV: u64 = 0x4155_5856;
 /// The plus sign stands for a request's number, so each secret is written and read once.
 const SECRETS: &str = "secret/data/apps/+/settings";
-const BATCHES: usize = 3;
+const BATCHES: usize = 5;
 const BATCH_REQUESTS: u64 = 100;
 const RISE_PERCENT: u64 = 10;
 

@@ -249,6 +249,14 @@ pub(crate) fn everything() -> Range<Bytes> {
     Bytes::from_static(&[SPACE_TREE])..Bytes::from_static(&[SPACE_HISTORY + 1])
 }
 
+/// Splits `range` into up to eight adjacent ranges with about equal shares of all directories.
+pub(crate) fn split(range: &Range<Bytes>) -> Vec<Range<Bytes>> {
+    let cuts = (1..8_u8).map(|eighth| join(SPACE_TREE, &[&[eighth << 5]]));
+    let ends = cuts.filter(|cut| range.contains(cut)).chain([range.end.clone()]);
+    let mut start = range.start.clone();
+    ends.map(|end| std::mem::replace(&mut start, end.clone())..end).collect()
+}
+
 /// Whether a key has a valid layout. Imports, restores and conditions are checked with it.
 pub(crate) fn is_well_formed(key: &[u8]) -> bool {
     let Some((space, rest)) = key.split_first() else { return false };

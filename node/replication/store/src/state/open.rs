@@ -4,7 +4,9 @@
 //! snapshot import or a restore *stages* its records in a new generation, beside the live one.
 
 use std::ops::Range;
+use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::thread::ScopedJoinHandle;
 
 use bytes::Bytes;
 
@@ -102,6 +104,38 @@ fn scan(
     expected_count: u64,
     expected_hash: &SetHash,
 ) -> Result<(), StateError> {
+    let sum = |range| sum_records(engine, generation, range);
+    let parts = if expected_count < PARALLEL_RECORDS_MIN {
+        vec![sum(range)]
+    } else {
+        // Each thread waits for one page at a time, so even threads beyond the cores help.
+        std::thread::scope(|scope| {
+            let spawn = |part| scope.spawn(move || sum(part));
+            let threads = Vec::from_iter(key::split(&range).into_iter().map(spawn));
+            let ended = threads.into_iter().map(ScopedJoinHandle::join);
+            ended.map(|part| part.unwrap_or_else(|panic| resume_unwind(panic))).collect()
+        })
+    };
+    let (mut count, mut hash) = (0, SetHash::default());
+    for part in parts {
+        let (part_count, part_hash) = part?;
+        count += part_count;
+        hash.plus(&part_hash);
+    }
+    if count != expected_count || hash != *expected_hash {
+        let what =
+            format!("found {count} of {expected_count} records, or one belongs to another entry");
+        return Err(StateError::Damaged(what));
+    }
+    Ok(())
+}
+
+/// Verifies every record in `range`, and returns their count and hash.
+fn sum_records(
+    engine: &dyn StateEngine,
+    generation: Generation,
+    range: Range<Bytes>,
+) -> Result<(u64, SetHash), StateError> {
     let Range { start, end } = range;
     let (mut from, to) = (generation.head(&start), generation.head(&end));
     let mut hash = SetHash::default();
@@ -119,12 +153,7 @@ fn scan(
             count += 1;
         }
     }
-    if count != expected_count || hash != *expected_hash {
-        let what =
-            format!("found {count} of {expected_count} records, or one belongs to another entry");
-        return Err(StateError::Damaged(what));
-    }
-    Ok(())
+    Ok((count, hash))
 }
 
 /// Whether an unfinished import or a replaced state left records in another generation.
@@ -135,3 +164,5 @@ fn has_garbage(engine: &dyn StateEngine, current: Generation) -> Result<bool, St
 }
 
 const SCAN_PAGE: usize = 256;
+/// Fewer records are verified in a few milliseconds.
+pub(super) const PARALLEL_RECORDS_MIN: u64 = 10_000;

@@ -175,3 +175,19 @@ fn check_persistence(kind: EngineKind) {
     engine.clear().unwrap();
     assert_eq!(open().unwrap().applied().log_id, None);
 }
+
+#[test]
+fn the_parallel_check_finds_a_missing_record_in_each_of_its_ranges() {
+    use crate::state::{key, open, record};
+    let engine = Arc::new(MemoryEngine::new());
+    let state = State::open(engine.clone(), ROOMY).unwrap();
+    super::export::fill(&state, open::PARALLEL_RECORDS_MIN, 1);
+    assert_eq!(State::open(engine.clone(), ROOMY).unwrap().applied_id(), state.applied_id());
+    for range in key::split(&key::everything()) {
+        let [from, to] = [range.start, range.end].map(|key| record::GENERATION_FIRST.head(&key));
+        let (key, value) = engine.range(&from, &to, 1).unwrap().remove(0);
+        engine.write(vec![(key.clone(), None)]).unwrap();
+        assert!(matches!(State::open(engine.clone(), ROOMY), Err(StateError::Damaged(_))));
+        engine.write(vec![(key, Some(value))]).unwrap();
+    }
+}

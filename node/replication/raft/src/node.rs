@@ -181,7 +181,8 @@ impl<R: AsyncRuntime> Node<R> {
             return Ok(point);
         }
         let election = self.config.election_timeout_max;
-        let confirming = confirmed(&self.read_queue, &self.ports, self.config.heartbeat / 4);
+        let confirming =
+            confirmed(|| self.queue_for_reads(), &self.ports, self.config.heartbeat / 4);
         let point = self.ports.within(election * CONFIRM_ELECTIONS, confirming).await;
         let point = point.map_err(|Elapsed| ReadError::Unavailable)??;
         let mut waits = 1..LEADER_LAG_ELECTIONS;
@@ -192,6 +193,12 @@ impl<R: AsyncRuntime> Node<R> {
             }
         }
         Ok(point)
+    }
+
+    /// The leader's reads join its confirmations directly, unless they should linger first.
+    fn queue_for_reads(&self) -> &RoundQueue {
+        let is_direct = self.config.read_linger.is_zero() && self.is_leader();
+        if is_direct { &self.leader_queue } else { &self.read_queue }
     }
 }
 

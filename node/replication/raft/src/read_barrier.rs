@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_ports::{Clock, Elapsed, Ports, yield_once};
+use conclave_ports::{Clock, Elapsed, Ports};
 use conclave_proto::v1;
 use futures::future::{BoxFuture, Either, FutureExt, select};
 use openraft::AsyncRuntime;
@@ -31,6 +31,9 @@ const READS_WAITING_MAX: usize = 65_536;
 
 /// A round waits for at most this many reads before it starts, because more would save little.
 const READS_EXPECTED_MAX: usize = 8;
+
+/// A round stops yielding to other tasks once it has this many reads.
+const READS_COLLECTED_MAX: usize = 16;
 
 /// The result of a ReadIndex round.
 pub(crate) type Round = Result<v1::ReadPoint, RoundError>;
@@ -80,14 +83,10 @@ pub(crate) async fn run_rounds(
     clock: Arc<dyn Clock>,
     linger: Duration,
 ) {
+    let rounds = metrics::counter!("conclave_raft_read_barrier_rounds_total");
     let mut expected = 0;
     while let Some(first) = waiting.recv().await {
-        // Yield, so that reads that arrive at the same moment share this round.
-        yield_once().await;
-        let mut joined = vec![first];
-        while let Ok(next) = waiting.try_recv() {
-            joined.push(next);
-        }
+        let mut joined = collect(first, &mut waiting).await;
         if joined.len() < expected && !linger.is_zero() {
             let gathering = async {
                 while joined.len() < expected
@@ -96,12 +95,29 @@ pub(crate) async fn run_rounds(
             };
             select(pin!(gathering), clock.sleep(linger)).await;
         }
-        metrics::counter!("conclave_raft_read_barrier_rounds_total").increment(1);
+        rounds.increment(1);
         let outcome = round().await;
         expected = (joined.len() + waiting.len()).min(READS_EXPECTED_MAX);
         for reader in joined {
             // Sending fails only if the reader has stopped waiting.
             drop(reader.send(outcome.clone()));
+        }
+    }
+}
+
+/// Yields for as long as that brings more reads, so that requests that have already reached the node
+/// share a round. tokio runs the ready tasks and polls the sockets meanwhile, but never sleeps.
+async fn collect(
+    first: oneshot::Sender<Round>,
+    waiting: &mut QueuedReads,
+) -> Vec<oneshot::Sender<Round>> {
+    let mut joined = vec![first];
+    loop {
+        tokio::task::yield_now().await;
+        let before = joined.len();
+        joined.extend(std::iter::from_fn(|| waiting.try_recv().ok()));
+        if joined.len() == before || joined.len() >= READS_COLLECTED_MAX {
+            return joined;
         }
     }
 }
@@ -195,14 +211,15 @@ impl<R: AsyncRuntime> Reader<R> {
     }
 }
 
-/// Joins rounds until one succeeds or Raft stops. The caller must apply a timeout.
-pub(crate) async fn confirmed(
-    rounds: &RoundQueue,
+/// Joins rounds until one succeeds or Raft stops. `rounds` selects the queue for each attempt. The
+/// caller must apply a timeout.
+pub(crate) async fn confirmed<'a>(
+    rounds: impl Fn() -> &'a RoundQueue,
     ports: &Ports,
     pause: Duration,
 ) -> Result<v1::ReadPoint, ReadError> {
     loop {
-        match rounds.join().await {
+        match rounds().join().await {
             Ok(point) => return Ok(point),
             Err(RoundError::Stopped(why)) => return Err(ReadError::Stopped(why)),
             Err(RoundError::NotLeader | RoundError::Unavailable) => ports.clock.sleep(pause).await,
@@ -239,6 +256,21 @@ mod tests {
             panic!("the rounds ended before their queue");
         };
         served
+    }
+
+    #[test]
+    fn a_round_collects_reads_until_none_arrives_or_it_has_enough() {
+        for (arrivals, collected) in [(0, 1), (5, 6), (100, READS_COLLECTED_MAX)] {
+            let (rounds, mut waiting) = RoundQueue::new();
+            let mut collecting = pin!(collect(oneshot::channel().0, &mut waiting));
+            let joined = (0..=arrivals + 1).find_map(|yields| {
+                if (1..=arrivals).contains(&yields) {
+                    assert_eq!(rounds.join().now_or_never(), None);
+                }
+                collecting.as_mut().now_or_never()
+            });
+            assert_eq!(joined.map(|joined| joined.len()), Some(collected));
+        }
     }
 
     #[tokio::test(start_paused = true)]

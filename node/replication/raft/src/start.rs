@@ -236,8 +236,7 @@ fn spawn_rounds<R: AsyncRuntime>(
     local_reads: QueuedReads,
 ) {
     let (ports, linger) = (&node.ports, node.config.read_linger);
-    // The leader's rounds do not wait for more reads to batch, because their reads already waited
-    // on the node that received them.
+    // The leader's rounds do not linger, because reads do that on the node that received them.
     let task = run_rounds(leader_reads, leader_rounds(node), ports.clock.clone(), Duration::ZERO);
     spawn(ports, "raft leader rounds", task);
     let task = run_rounds(local_reads, reader_rounds(node), ports.clock.clone(), linger);

@@ -15,11 +15,13 @@ use futures::StreamExt;
 use futures::future::{Either, select};
 use futures::stream::{BoxStream, Fuse, unfold};
 
+use crate::batching::LINGER_MAX;
 use crate::progress::Progress;
 
-/// The longest delay of a commit notice. A stream is *busy* if its latest entries followed the
-/// previous commit within this time, so that delaying that notice would have saved a message.
+/// The longest delay of a commit notice after a single entry.
 const DELAY_MAX: Duration = Duration::from_millis(3);
+/// The longest delay after several entries, when the next batch may linger.
+const BATCH_DELAY_MAX: Duration = DELAY_MAX.saturating_add(LINGER_MAX);
 
 /// The indexes that this leader has announced to its followers.
 #[derive(Debug, Default)]
@@ -42,6 +44,7 @@ pub(crate) fn delay_commit_notices(
         committed: 0,
         noticed: None,
         is_busy: false,
+        delay_max: DELAY_MAX,
         commit_notices,
         clock,
     };
@@ -58,7 +61,10 @@ struct DelayedRequests {
     committed: u64,
     /// When the latest notice was ready, unless entries have been sent since.
     noticed: Option<Duration>,
+    /// Whether the latest entries followed the previous commit within `delay_max`, so that
+    /// delaying that notice would have saved a message.
     is_busy: bool,
+    delay_max: Duration,
     commit_notices: Arc<CommitNotices>,
     clock: Arc<dyn Clock>,
 }
@@ -75,7 +81,8 @@ impl DelayedRequests {
         }
         if !request.entries.is_empty() {
             self.is_busy =
-                self.noticed.take().is_none_or(|at| self.clock.monotonic() < at + DELAY_MAX);
+                self.noticed.take().is_none_or(|at| self.clock.monotonic() < at + self.delay_max);
+            self.delay_max = if request.entries.len() > 1 { BATCH_DELAY_MAX } else { DELAY_MAX };
         }
         self.committed = committed(&request);
         Some(request)
@@ -84,7 +91,7 @@ impl DelayedRequests {
     /// Waits for entries, a follower's read or the timeout. Returns the latest request, which
     /// supersedes the earlier ones.
     async fn delay(&mut self, mut request: v1::AppendRequest) -> v1::AppendRequest {
-        let mut timeout = self.clock.sleep(DELAY_MAX);
+        let mut timeout = self.clock.sleep(self.delay_max);
         while request.entries.is_empty() {
             let read_pending = pin!(self.commit_notices.read_index.reached(self.committed + 1));
             match select(self.input.next(), select(read_pending, &mut timeout)).await {
@@ -167,6 +174,18 @@ mod tests {
             stream.clock.monotonic_ms.fetch_add(pause_ms, Ordering::Relaxed);
             stream.send(1, index);
             assert_eq!(stream.received(), Some((1, index)));
+            stream.send(0, index + 1);
+            assert_eq!(stream.received().is_none(), is_delayed, "{index}");
+        }
+    }
+
+    #[test]
+    fn a_stream_stays_busy_while_batches_linger() {
+        let mut stream = Fixture::new();
+        for (index, (pause_ms, is_delayed)) in (5..).zip([(0, true), (5, true), (9, false)]) {
+            stream.clock.monotonic_ms.fetch_add(pause_ms, Ordering::Relaxed);
+            stream.send(4, index);
+            assert_eq!(stream.received(), Some((4, index)));
             stream.send(0, index + 1);
             assert_eq!(stream.received().is_none(), is_delayed, "{index}");
         }

@@ -63,6 +63,7 @@ mod snapshot_fetch;
 mod start;
 
 // Writes and reads.
+mod batching;
 mod commit_notices;
 mod leadership;
 mod propose;

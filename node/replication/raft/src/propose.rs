@@ -1,17 +1,11 @@
 //! Proposals: a bounded queue, and one task that submits its commands to openraft in batches.
 //!
 //! Each command of a batch gets its own log entry, whose index is the command's *revision*.
-//!
-//! A batch has a fixed cost: one sync on every node and one round trip to each follower. While one
-//! batch is in flight, the next therefore accumulates, for a few milliseconds at most. Load
-//! produces few large batches, a lone command never waits, and a slow batch does not hold up the
-//! next.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_ports::{Ports, yield_once};
+use conclave_ports::Ports;
 use conclave_proto::v1;
 use conclave_store::state::{COMMAND_BYTES_MAX, InvalidCommand, VALUE_BYTES_MAX, validate};
 use futures::StreamExt;
@@ -23,16 +17,10 @@ use openraft::raft::WriteResult;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
+use crate::batching::Batcher;
 use crate::types::{CommandBytes, RaftOf, TypeConfig};
 use crate::{ProposeError, Proposed};
 
-/// The maximum number of commands in a batch.
-const BATCH_COMMANDS_MAX: usize = 1024;
-/// The size at which a batch takes no more commands.
-const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How long a batch may accumulate while the previous one is in flight. Busy nodes that share a
-/// machine need several milliseconds per batch, and benefit most from large ones.
-const BATCH_DELAY_MAX: Duration = Duration::from_millis(5);
 /// The maximum total size of pending commands, in KiB. Beyond it, proposals fail as busy.
 const PENDING_KIB_MAX: u32 = 256 * 1024;
 
@@ -129,25 +117,18 @@ pub(crate) fn frees_space(command: &v1::Command) -> bool {
 /// Submits queued commands to openraft in batches until the queue is closed.
 pub(crate) async fn run_proposer<R: AsyncRuntime>(
     raft: RaftOf<R>,
-    mut queue: mpsc::Receiver<Proposal>,
+    queue: mpsc::Receiver<Proposal>,
     ports: Ports,
 ) {
-    let mut previous_batch = None;
-    while let Some(first) = queue.recv().await {
-        if let Some(finished) = previous_batch.take() {
-            // If the previous batch is slow, stop waiting and submit this one alongside it.
-            let _ = ports.within(BATCH_DELAY_MAX, finished).await;
-        }
-        // Yield, so that tasks that are about to propose join this batch.
-        yield_once().await;
-        let (commands, waiters) = collect(first, &mut queue);
+    let mut batcher = Batcher::new(queue, |proposal| proposal.command.0.len(), ports.clock);
+    while let Some((batch, in_flight)) = batcher.next().await {
+        let (commands, waiters): (Vec<_>, Vec<_>) =
+            batch.into_iter().map(|proposal| (proposal.command, proposal.waiter)).unzip();
         match raft.client_write_many(commands).await {
             Ok(results) => {
-                let (in_flight, finished) = oneshot::channel::<()>();
-                previous_batch = Some(finished);
                 drop(R::spawn(async move {
                     respond_to_all::<R>(results, waiters).await;
-                    drop(in_flight);
+                    in_flight.finish();
                 }));
             }
             Err(fatal) => {
@@ -174,22 +155,6 @@ impl Waiter {
         // Sending fails only if the caller has stopped waiting.
         drop(self.responder.send(result));
     }
-}
-
-fn collect(
-    first: Proposal,
-    queue: &mut mpsc::Receiver<Proposal>,
-) -> (Vec<CommandBytes>, Vec<Waiter>) {
-    let (mut commands, mut waiters, mut bytes) = (Vec::new(), Vec::new(), 0);
-    let mut next = Some(first);
-    while let Some(Proposal { command, waiter }) = next {
-        bytes += command.0.len();
-        commands.push(command);
-        waiters.push(waiter);
-        let full = commands.len() >= BATCH_COMMANDS_MAX || bytes >= BATCH_BYTES_MAX;
-        next = if full { None } else { queue.try_recv().ok() };
-    }
-    (commands, waiters)
 }
 
 async fn respond_to_all<R: AsyncRuntime>(
@@ -236,10 +201,9 @@ mod tests {
             join_all([one(), one(), one()]).await
         };
         let responding = async {
-            let first = received.recv().await.expect("the queue is open");
-            yield_once().await;
-            let (commands, waiters) = collect(first, &mut received);
-            assert_eq!((commands.len(), waiters.len()), (3, 3));
+            let mut batch = Vec::new();
+            assert_eq!(received.recv_many(&mut batch, 3).await, 3);
+            let waiters = batch.into_iter().map(|proposal| proposal.waiter).collect();
             // Like openraft's stream, this one panics if it is polled after its end. It has one
             // result.
             let results = futures::stream::unfold(true, |begins| async move {

@@ -257,13 +257,16 @@ impl Quotas {
     /// This node's newest rules. After a read error, the previous ones stay in effect.
     fn known_rules(&self, kernel: &Kernel) -> Arc<Rules> {
         let ledger = kernel.barrier.ledger();
-        let held = &self.rules;
-        let (looked, known) = held.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let (looked, known) = self.rules.read().unwrap_or_else(PoisonError::into_inner).clone();
         if ledger.core_revision() <= looked {
             return known;
         }
         let mut tx = kernel.barrier.transaction(ledger.view());
         let changed = tx.view().core_revision();
+        // Every login and lease raises the core revision.
+        if tx.revision_of(&rows::quotas()).is_ok_and(|at| at == known.revision) {
+            return self.keep_rules(changed, known);
+        }
         let row = tx.get(&rows::quotas()).map_err(errors::from_barrier);
         let (row, options) = match row.and_then(|row| Ok((row, QuotaOptions::load(&mut tx)?))) {
             Ok(rows) => rows,
@@ -277,14 +280,18 @@ impl Quotas {
             None => (0, Ok(QuotaTable::default())),
         };
         let rules = match table {
-            Ok(_) if revision == known.revision => known,
             Ok(table) => Arc::new(Rules::new((&table, &options), revision, &known, &kernel.routes)),
             Err(error) => {
                 tracing::error!(%error, "the stored quotas are corrupt; the previous ones stay in effect");
                 return known;
             }
         };
-        let mut held = held.write().unwrap_or_else(PoisonError::into_inner);
+        self.keep_rules(changed, rules)
+    }
+
+    /// Caches the rules as of the core revision `changed`.
+    fn keep_rules(&self, changed: u64, rules: Arc<Rules>) -> Arc<Rules> {
+        let mut held = self.rules.write().unwrap_or_else(PoisonError::into_inner);
         if held.0 < changed {
             *held = (changed, rules.clone());
         }

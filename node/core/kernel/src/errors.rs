@@ -11,6 +11,12 @@ pub(crate) use conclave_records::errors::{
     into_storage_error, lost_too_many_races, not_initialized, outcome_unknown,
 };
 
+/// Whether other background work can still succeed, unlike after a loss of leadership or quorum.
+pub(crate) fn affects_one_step(error: &Error) -> bool {
+    use ErrorCode::{Busy, Internal, InvalidRequest, TooLarge};
+    matches!(error.code, Busy | Internal | InvalidRequest | TooLarge)
+}
+
 /// For a missing token, or one whose policies do not allow the request: clients compare the text.
 pub fn permission_denied() -> Error {
     Error::new(ErrorCode::PermissionDenied, "permission denied")

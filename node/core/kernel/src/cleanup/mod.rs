@@ -7,7 +7,7 @@ mod mounts;
 mod namespaces;
 mod tokens;
 
-use crate::{Error, ErrorCode};
+use crate::{Error, errors};
 
 pub use mounts::{sweep_disabled_mounts, sweep_engines, upgrade};
 pub use namespaces::sweep_namespaces;
@@ -22,9 +22,8 @@ pub struct Round {
 impl Round {
     /// Records a step's result. An error that affects only that step is deferred to [`Self::end`].
     pub fn after(&mut self, step: Result<(), Error>) -> Result<(), Error> {
-        use ErrorCode::{Busy, Internal, InvalidRequest, TooLarge};
         match step {
-            Err(error) if matches!(error.code, Busy | Internal | InvalidRequest | TooLarge) => {
+            Err(error) if errors::affects_one_step(&error) => {
                 self.first_failure.get_or_insert(error);
                 Ok(())
             }

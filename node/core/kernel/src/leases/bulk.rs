@@ -15,13 +15,19 @@ use super::{outbox, store, token_index};
 use crate::expiration::{LeaseId, RevocationRecord, enqueue, lease_prefix};
 use crate::mounts::{MountRecord, MountStorage};
 use crate::transaction::{has_children, update};
-use crate::{Error, Kernel, errors, rows};
+use crate::{Error, ErrorCode, Kernel, errors, rows};
 
 /// The most leases per log entry.
 pub(super) const BATCH_LEASES: usize = 512;
 
 /// The most bytes of lease IDs per log entry.
 const BATCH_ID_BYTES: usize = 64 << 10;
+
+/// The most token revocations that share a step.
+const BATCH_TOKENS: usize = 128;
+
+/// The row name of a token's queued revocation, the token, and a batch of what it holds.
+type TokenBatch = (String, [u8; 32], token_index::Held);
 
 /// A set of leases to revoke.
 pub struct BulkRevocation {
@@ -104,17 +110,56 @@ fn of_mount(mount: &[u8]) -> String {
     format!("mount-{}-", hex::encode(mount))
 }
 
-/// Advances one queued revocation. Returns `false` if the queue is empty.
+/// Advances the next queued revocations. Returns `false` if the queue is empty.
 pub(super) async fn step(kernel: &Kernel, order: &Mutex<BulkOrder>) -> Result<bool, Error> {
-    let mut tx = kernel.transaction();
-    let next = order.lock().unwrap_or_else(PoisonError::into_inner).next(&mut tx)?;
-    let Some(name) = next else { return Ok(false) };
-    let record = rows::read::<RevocationRecord>(&mut tx, &rows::lease_ending(&name))?;
-    drop(tx);
-    if let Some(record) = record {
-        advance(kernel, &BulkRevocation { name, record }).await?;
+    let (tokens, other) = select(&mut kernel.transaction(), order)?;
+    let mut outcome = revoke_by_tokens(kernel, &tokens).await;
+    if tokens.len() > 1 && outcome.as_ref().is_err_and(errors::affects_one_step) {
+        // One failing revocation must not block the others.
+        outcome = Ok(());
+        for token in tokens.chunks(1) {
+            match revoke_by_tokens(kernel, token).await {
+                Err(error) if errors::affects_one_step(&error) => outcome = Err(error),
+                done => done?,
+            }
+        }
     }
-    Ok(true)
+    if let Some(other) = &other {
+        advance(kernel, other).await?;
+    }
+    outcome.map(|()| !tokens.is_empty() || other.is_some())
+}
+
+/// The next token revocations that fit into one batch, up to a revocation that must run alone. Most
+/// tokens hold few leases, and a log entry for each could not keep up with logins.
+fn select(
+    tx: &mut Transaction,
+    order: &Mutex<BulkOrder>,
+) -> Result<(Vec<TokenBatch>, Option<BulkRevocation>), Error> {
+    let mut order = order.lock().unwrap_or_else(PoisonError::into_inner);
+    let (mut tokens, mut room) = (Vec::<TokenBatch>::new(), BATCH_LEASES);
+    for index in 0..BATCH_TOKENS {
+        let next = if index == 0 { order.next(tx) } else { order.rotate(tx) };
+        let Some(name) = next? else { break };
+        if tokens.iter().any(|(selected, ..)| *selected == name) {
+            continue;
+        }
+        let record: RevocationRecord = match rows::read(tx, &rows::lease_ending(&name)) {
+            Ok(Some(record)) => record,
+            Err(error) if tokens.is_empty() => return Err(error),
+            _ => continue,
+        };
+        if let Ok(token) = <[u8; 32]>::try_from(record.token.as_slice())
+            && let Ok(held) = token_index::held(tx, &token, room)
+            && held.is_complete
+        {
+            room -= held.leases.len() + held.tokens.len();
+            tokens.push((name, token, held));
+        } else {
+            return Ok((tokens, Some(BulkRevocation { name, record })));
+        }
+    }
+    Ok((tokens, None))
 }
 
 /// Processes a bulk revocation until none of its leases is active.
@@ -128,29 +173,33 @@ async fn advance(kernel: &Kernel, revocation: &BulkRevocation) -> Result<bool, E
     if !is_queued(&mut kernel.transaction(), &revocation.name)? {
         return Ok(false);
     }
-    match <[u8; 32]>::try_from(revocation.record.token.as_slice()) {
-        Ok(token) => revoke_by_token(kernel, &revocation.name, &token).await,
-        Err(_) => revoke_by_prefix(kernel, revocation).await,
-    }
+    let Ok(token) = <[u8; 32]>::try_from(revocation.record.token.as_slice()) else {
+        return revoke_by_prefix(kernel, revocation).await;
+    };
+    let held = token_index::held(&mut kernel.transaction(), &token, BATCH_LEASES)?;
+    revoke_by_tokens(kernel, &[(revocation.name.clone(), token, held)]).await.map(|()| true)
 }
 
-async fn revoke_by_token(kernel: &Kernel, name: &str, token: &[u8; 32]) -> Result<bool, Error> {
-    let mut tx = kernel.transaction();
-    let held = token_index::held(&mut tx, token, BATCH_LEASES)?;
-    drop(tx);
-    end_all(kernel, &held.leases, Some(name), false, |_, _| true).await?;
+async fn revoke_by_tokens(kernel: &Kernel, tokens: &[TokenBatch]) -> Result<(), Error> {
+    if tokens.is_empty() {
+        return Ok(());
+    }
+    let names = Vec::from_iter(tokens.iter().map(|(name, ..)| name.as_str()));
+    let leases = Vec::from_iter(tokens.iter().flat_map(|(.., held)| held.leases.clone()));
+    end_all(kernel, &leases, &names, false, |_, _| true).await?;
     update(&kernel.barrier, |tx, now_ms| {
-        if !is_queued(tx, name)? {
-            return Ok(false);
+        for (name, token, held) in tokens {
+            if !is_queued(tx, name)? {
+                continue;
+            }
+            for below in &held.tokens {
+                token_index::release_child(tx, token, below, now_ms)?;
+            }
+            if held.is_complete && held.tokens.is_empty() && token_index::forget(tx, token)? {
+                tx.delete(&rows::lease_ending(name)).map_err(errors::from_barrier)?;
+            }
         }
-        for below in &held.tokens {
-            token_index::release_child(tx, token, below, now_ms)?;
-        }
-        let has_more = !held.is_empty() || !token_index::forget(tx, token)?;
-        if !has_more {
-            tx.delete(&rows::lease_ending(name)).map_err(errors::from_barrier)?;
-        }
-        Ok(has_more)
+        Ok(())
     })
     .await
 }
@@ -177,7 +226,7 @@ async fn revoke_by_prefix(kernel: &Kernel, revocation: &BulkRevocation) -> Resul
         .await?;
         return Ok(false);
     }
-    end_all(kernel, &found, Some(&revocation.name), record.forced, |lease, _| is_selected(lease))
+    end_all(kernel, &found, &[&revocation.name], record.forced, |lease, _| is_selected(lease))
         .await?;
     Ok(true)
 }
@@ -224,27 +273,33 @@ fn next_page(
 }
 
 /// Revokes the leases in `ids` that still exist and satisfy `is_due`, in bounded log entries.
-/// `bulk` names the queued revocation that selected them, if any.
+/// `bulk` names the queued revocations that selected them, if any.
 ///
 /// An engine without external credentials revokes in the same log entry. If that fails, and for all
 /// other engines, the lease moves to the outbox (the queue of pending revocations).
 pub(super) async fn end_all(
     kernel: &Kernel,
     ids: &[LeaseId],
-    bulk: Option<&str>,
+    bulk: &[&str],
     forced: bool,
     is_due: impl Fn(&LeaseRecord, u64) -> bool,
 ) -> Result<(), Error> {
-    let mut rest = ids;
+    let (mut rest, mut count_max) = (ids, BATCH_LEASES);
     while !rest.is_empty() {
         let mut bytes = 0;
-        let fits = rest.iter().take_while(|id| {
+        let fits = rest.iter().take(count_max).take_while(|id| {
             bytes += id.as_str().len();
             bytes <= BATCH_ID_BYTES
         });
         let (batch, later) = rest.split_at(fits.count().max(1));
-        end_batch(kernel, batch, bulk, forced, &is_due).await?;
-        rest = later;
+        match end_batch(kernel, batch, bulk, forced, &is_due).await {
+            Ok(()) => rest = later,
+            // Each namespace adds conditions, and each engine its own data.
+            Err(error) if error.code == ErrorCode::TooLarge && batch.len() > 1 => {
+                count_max = batch.len() / 2;
+            }
+            Err(error) => return Err(error),
+        }
     }
     Ok(())
 }
@@ -252,7 +307,7 @@ pub(super) async fn end_all(
 async fn end_batch(
     kernel: &Kernel,
     ids: &[LeaseId],
-    bulk: Option<&str>,
+    bulk: &[&str],
     forced: bool,
     is_due: &impl Fn(&LeaseRecord, u64) -> bool,
 ) -> Result<(), Error> {
@@ -261,10 +316,10 @@ async fn end_batch(
     loop {
         let known = failed.len();
         let outcome = update(&kernel.barrier, |tx, now_ms| {
-            if let Some(name) = bulk
-                && !is_queued(tx, name)?
-            {
-                return Ok(());
+            for name in bulk {
+                if !is_queued(tx, name)? {
+                    return Ok(());
+                }
             }
             let mut issuers = BTreeMap::new();
             for id in ids {

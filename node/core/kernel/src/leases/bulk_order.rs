@@ -58,7 +58,7 @@ impl BulkOrder {
     }
 
     /// Drops finished revocations, and moves the next one and its namespace to the back.
-    fn rotate(&mut self, tx: &mut Transaction) -> Result<Option<String>, Error> {
+    pub(super) fn rotate(&mut self, tx: &mut Transaction) -> Result<Option<String>, Error> {
         while let Some(&namespace) = self.namespaces.front() {
             let queue = self.queues.entry(namespace).or_default();
             // Check the one that ran last too, so that finished ones do not pile up.

@@ -47,7 +47,7 @@ pub(crate) async fn release_connection(
             }
         }
         let ids: Vec<_> = active.into_iter().map(|(id, _)| id).collect();
-        bulk::end_all(kernel, &ids, None, false, |_, _| true).await?;
+        bulk::end_all(kernel, &ids, &[], false, |_, _| true).await?;
         batch_size = bulk::BATCH_LEASES;
     }
 }

@@ -54,7 +54,7 @@ async fn end_due(kernel: &Arc<Kernel>) -> Result<bool, Error> {
         })
         .await?;
     }
-    bulk::end_all(kernel, &leases, None, false, |lease, now_ms| lease.expires_ms <= now_ms).await?;
+    bulk::end_all(kernel, &leases, &[], false, |lease, now_ms| lease.expires_ms <= now_ms).await?;
     if !due_jobs.is_empty() {
         jobs::start(kernel, &due_jobs).await?;
     }

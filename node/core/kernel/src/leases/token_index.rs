@@ -130,18 +130,15 @@ pub(super) struct Held {
     pub(super) leases: Vec<LeaseId>,
     /// The hashes of the token's indexed children.
     pub(super) tokens: Vec<[u8; 32]>,
-}
-
-impl Held {
-    pub(super) fn is_empty(&self) -> bool {
-        self.leases.is_empty() && self.tokens.is_empty()
-    }
+    /// Whether the token holds nothing else.
+    pub(super) is_complete: bool,
 }
 
 pub(super) fn held(tx: &mut Transaction, token: &[u8; 32], limit: usize) -> Result<Held, Error> {
     let page = tx.scan_page(&rows::lease_holder(token), None, limit);
     let (names, _) = page.map_err(errors::from_barrier)?;
-    let mut held = Held { leases: Vec::new(), tokens: Vec::new() };
+    let mut held =
+        Held { leases: Vec::new(), tokens: Vec::new(), is_complete: names.len() < limit };
     for name in names {
         if let Some(below) = rows::decode_hash(&name) {
             held.tokens.push(below);

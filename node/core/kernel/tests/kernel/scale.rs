@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use conclave_barrier::ledger::LedgerError;
 use conclave_core::testing::{Bench, code};
 use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation, placement};
@@ -137,17 +138,26 @@ fn a_nearly_full_lease_quota_over_many_namespaces_is_exact_and_cheap() {
 }
 
 #[test]
-fn a_step_does_not_read_all_queued_revocations() {
+fn the_revocations_of_many_tokens_share_log_entries() {
     let bench = lease_bench();
     for _ in 0..400 {
         let token = bench.create_token(&json!({"policies": ["root"]}));
         bench.issue_lease_as(&token, "secret/keys/600");
         bench.write("auth/token/revoke", &json!({"token": token})).unwrap();
     }
-    let mut reads = Vec::new();
-    while finish(bench.core.tend_leases()).unwrap() {
-        reads.push(bench.ledger.take_reads());
-    }
-    assert!(reads[10..].iter().all(|reads| *reads < 200), "{reads:?}");
+    let commits = bench.commits();
+    let reads = rows_read(&bench, || bench.tend());
+    assert!(reads < 400 * 40, "{reads}");
+    assert!(bench.commits() - commits <= 16, "{}", bench.commits() - commits);
+    assert_eq!(code(bench.list("sys/leases/lookup")), ErrorCode::NotFound);
+}
+
+#[test]
+fn a_batch_of_expired_leases_that_exceeds_a_log_entry_is_split() {
+    let bench = lease_bench();
+    (0..4).for_each(|_| drop(bench.issue_lease("secret/keys/60")));
+    bench.wait_ms(61_000);
+    bench.fail_next_commit(LedgerError::TooLarge { bytes: 2, bytes_max: 1 });
+    finish(bench.core.tend_leases()).unwrap();
     assert_eq!(code(bench.list("sys/leases/lookup")), ErrorCode::NotFound);
 }

@@ -26,7 +26,8 @@ pub(super) async fn commit_if_needed(
 ) -> Result<Outcome, Interrupt> {
     let is_wrapped = result.as_ref().is_ok_and(|response| response.wrap_info.is_some());
     if !follow_up.is_read || is_wrapped || use_count::is_due(target, call.permit) {
-        return commit(run, call, result, tx, follow_up).await;
+        // Boxed, because every read would otherwise allocate, copy and wipe room for this future.
+        return Box::pin(commit(run, call, result, tx, follow_up)).await;
     }
     let response = result?;
     if !tx.is_empty() {

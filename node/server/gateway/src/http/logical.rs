@@ -89,7 +89,7 @@ impl HttpApi {
         let hangup = Hangup::of_connection(&request);
         let takes_body = takes_body(operation, path);
         let (body, permit, warning) = if takes_body {
-            let (body, permit) = self.read_fields(path, request).await?;
+            let (body, permit) = Box::pin(self.read_fields(path, request)).await?;
             (body, permit, ignored::unread_query(&query))
         } else {
             let (body, permit) = self.read_body(request).await?;

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
+
 use crate::support::{Cluster, simulate};
 
 async fn leader_and_follower(cluster: &mut Cluster) -> (u64, u64) {
@@ -23,6 +25,29 @@ fn sequential_writes_take_one_message_each() {
             cluster.write("a", &n.to_string()).await;
         }
         let notices = cluster.router.empty_requests(follower) - before;
+        assert!(notices <= 5, "{notices} commit notices were sent");
+    });
+}
+
+#[test]
+fn concurrent_writers_share_syncs_and_messages() {
+    simulate(504, async |mut cluster| {
+        let (leader, follower) = leader_and_follower(&mut cluster).await;
+        let (log, clock) = (&cluster.nodes[&leader].log, &cluster.ports.clock);
+        let (before, notices_before) = (log.metrics(), cluster.router.empty_requests(follower));
+        let until = clock.monotonic() + Duration::from_millis(150);
+        join_all((1..=16).map(async |writer| {
+            while clock.monotonic() < until {
+                cluster.sleep(Duration::from_micros(100 * writer)).await;
+                cluster.write("a", "1").await;
+            }
+        }))
+        .await;
+        let after = log.metrics();
+        let (entries, syncs) = (after.entries - before.entries, after.syncs - before.syncs);
+        // Two groups of writers that alternate would have eight entries per sync.
+        assert!(entries >= 10 * syncs, "{entries} entries took {syncs} syncs");
+        let notices = cluster.router.empty_requests(follower) - notices_before;
         assert!(notices <= 5, "{notices} commit notices were sent");
     });
 }

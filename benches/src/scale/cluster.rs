@@ -167,9 +167,9 @@ impl Cluster {
         let disk = rustix::fs::statvfs(self.nodes[0].directory())?;
         let free = (disk.f_bavail * disk.f_frsize).saturating_sub(SPARE_BYTES);
         let [state, _, log] = self.disk_bytes(0);
-        // A snapshot and an imported state lack the unused quarter of the tree's pages.
+        // A snapshot and an imported state lack the unused third of the tree's pages.
         let tree = fs::metadata(self.nodes[0].directory().join("data/state/pairs.redb"))?;
-        let copy = state.saturating_sub(tree.blocks() * 512 / 4);
+        let copy = state.saturating_sub(tree.blocks() * 512 / 3);
         let snapshots = self.members as u64 * copy;
         let joins = nodes.saturating_sub(self.members) as u64 * 2 * copy;
         Ok(free > snapshots && free + log > snapshots + joins.max(state))

@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_policy::{Acl, weight};
+use conclave_records::weighted_map::WeightedMap;
 
 use crate::identity::{self, Identity};
 use crate::policy_store::{PolicyRevision, ROOT_POLICY, load, load_parsed};
-use crate::weighted_map::WeightedMap;
 use crate::{Error, errors, rows};
 
 /// The most cache entries per namespace. Reaching the limit clears them all.
@@ -190,7 +190,7 @@ impl AclCache {
     /// Evicts before a namespace adds entries, so an oversized one stays cached until the next miss.
     fn make_room(&self, namespace: NamespaceId) {
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        let limit = WEIGHT_MAX.min(WEIGHT_BASE + newest.len() * WEIGHT_PER_NAMESPACE);
+        let limit = WEIGHT_MAX.min(WEIGHT_BASE + newest.count() * WEIGHT_PER_NAMESPACE);
         if newest.get(&namespace).is_some_and(|own| {
             own.count >= COMPILED_MAX || (newest.weight() > limit && own.weight > WEIGHT_SHARE)
         }) {
@@ -276,7 +276,7 @@ mod tests {
         (0..10_000).for_each(|number| add(number, 36 << 10));
         (0..1_000).for_each(|_| add(10_000, 1 << 20));
         let newest = cache.newest.lock().unwrap();
-        assert_eq!(newest.len(), 10_001);
+        assert_eq!(newest.count(), 10_001);
         assert!(newest.weight() < WEIGHT_MAX);
     }
 }

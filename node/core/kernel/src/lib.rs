@@ -56,7 +56,6 @@ pub mod plugins;
 // Stored records and their caches.
 mod acl_cache;
 pub mod audit_devices;
-pub mod cluster_secrets;
 pub mod mounts;
 pub mod namespaces;
 pub mod password_policy;
@@ -82,14 +81,13 @@ pub mod request;
 pub mod settings;
 pub mod system_route;
 pub mod wall_time;
-mod weighted_map;
 
 mod deprecated;
 
 pub use conclave_identity as identity;
 pub use conclave_mount::{EngineError as Error, ErrorCode, Operation};
 pub use conclave_pgp as pgp;
-pub use conclave_records::{catalog, ids, rows, transaction};
+pub use conclave_records::{catalog, cluster_secrets, ids, rows, transaction};
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
 pub use deprecated::router;

@@ -4,10 +4,12 @@
 //! The crate knows where each record is, but not what it contains. `conclave-kernel` re-exports it.
 
 pub mod catalog;
+pub mod cluster_secrets;
 pub mod rows;
 pub mod transaction;
 
 pub mod errors;
 pub mod ids;
+pub mod weighted_map;
 
 use conclave_mount::{EngineError as Error, ErrorCode};

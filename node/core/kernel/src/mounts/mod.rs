@@ -11,9 +11,9 @@ use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 
 use conclave_barrier::{Barrier, MountId, NamespaceId, Owner, Plain, Transaction};
 use conclave_mount::MountView;
+use conclave_records::weighted_map::WeightedMap;
 use prost::Message;
 
-use crate::weighted_map::WeightedMap;
 use crate::{Error, Settings, errors, rows};
 
 pub use built_in::BuiltIn;

@@ -20,10 +20,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use conclave_barrier::{Barrier, NamespaceId, NamespaceKeys, Plain, Transaction};
+use conclave_records::weighted_map::WeightedMap;
 use subtle::ConstantTimeEq;
 
 use crate::key_ceremonies::{RekeyPlan, Share};
-use crate::weighted_map::WeightedMap;
 use crate::{Error, ErrorCode, errors, rows};
 
 pub use record::{NamespaceRecord, ShareRecord};

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use conclave_barrier::{Barrier, Path, Transaction};
+use conclave_records::weighted_map::WeightedMap;
 use prost::Message;
 
 use super::authenticate::{Caller, authenticate, check_address};
 use super::record::TokenRecord;
 use super::{batch, store};
-use crate::weighted_map::WeightedMap;
 use crate::{Error, Token, errors, rows};
 
 /// The cache's memory limit in bytes, which holds about 15,000 typical tokens.

@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 /// Evicts round-robin in key order. Keys are random IDs or hashes, so that is random eviction: a hit
 /// needs no write, and the hit rate falls gradually once the working set no longer fits.
-pub(crate) struct WeightedMap<K, V> {
+pub struct WeightedMap<K, V> {
     entries: BTreeMap<K, (V, usize)>,
     weight: usize,
     last_evicted: Option<K>,
@@ -18,32 +18,36 @@ impl<K, V> Default for WeightedMap<K, V> {
 }
 
 impl<K: Ord + Copy, V> WeightedMap<K, V> {
-    pub(crate) fn get(&self, key: &K) -> Option<&V> {
+    /// The value of a key.
+    pub fn get(&self, key: &K) -> Option<&V> {
         self.entries.get(key).map(|(value, _)| value)
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// The number of entries.
+    pub fn count(&self) -> usize {
         self.entries.len()
     }
 
     /// The sum of all weights.
-    pub(crate) fn weight(&self) -> usize {
+    pub fn weight(&self) -> usize {
         self.weight
     }
 
-    pub(crate) fn insert(&mut self, key: K, value: V, weight: usize) {
+    /// Adds or replaces an entry, and evicts nothing.
+    pub fn insert(&mut self, key: K, value: V, weight: usize) {
         self.weight += weight;
         self.weight -= self.entries.insert(key, (value, weight)).map_or(0, |(_, old)| old);
     }
 
-    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
+    /// Removes an entry, and returns its value.
+    pub fn remove(&mut self, key: &K) -> Option<V> {
         let (value, weight) = self.entries.remove(key)?;
         self.weight -= weight;
         Some(value)
     }
 
     /// Evicts entries until the rest weigh at most `weight_max`.
-    pub(crate) fn shrink_to(&mut self, weight_max: usize) {
+    pub fn shrink_to(&mut self, weight_max: usize) {
         while self.weight > weight_max {
             let start = self.last_evicted.map_or(Unbounded, Excluded);
             self.last_evicted = self.entries.range((start, Unbounded)).next().map(|(key, _)| *key);
@@ -76,7 +80,7 @@ mod tests {
                 map.insert(key, (), 1);
             }
         }
-        assert_eq!(map.len(), 1_000);
+        assert_eq!(map.count(), 1_000);
         assert!(misses < 22_000 / 3, "{misses}");
     }
 }

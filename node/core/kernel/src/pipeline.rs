@@ -59,6 +59,7 @@ async fn attempt<'a>(
         Ok((location, Ok(target))) if target.is_plugin() => {
             return Box::pin(plugin::attempt(run, start, location, target, tx)).await;
         }
+        Ok((_, Ok(target))) if !start.suits(request, &target) => return Err(Interrupt::Retry),
         routed => routed.and_then(|routed| {
             authorization::decide_routed(kernel, request, routed, approved, now_ms, &mut tx)
         }),

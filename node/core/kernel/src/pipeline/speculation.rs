@@ -37,8 +37,16 @@ impl Start {
         point
     }
 
-    /// Aborts a speculative attempt unless it is authorized and safe to repeat: a write to an
-    /// engine that uses only storage. A repeated login would count its failure twice.
+    /// Whether the attempt may serve `target`. A speculative one must be safe to repeat: a write to
+    /// an engine that uses only storage.
+    pub(super) fn suits(&self, request: &Request, target: &Target) -> bool {
+        matches!(self, Self::Confirmed(_))
+            || matches!(target, Target::Mount { engine, .. } if engine.is_storage_only())
+                && target.access(request.operation) == Access::Write
+    }
+
+    /// Aborts a speculative attempt unless a token authorizes it. A repeated login would count its
+    /// failure twice.
     pub(super) fn check_decision<'a>(
         &self,
         request: &Request,
@@ -46,9 +54,7 @@ impl Start {
     ) -> Result<(Location<'a>, Target, Permit), Interrupt> {
         self.require(|| {
             decision.as_ref().is_ok_and(|(_, target, permit)| {
-                matches!(target, Target::Mount { engine, .. } if engine.is_storage_only())
-                    && target.access(request.operation) == Access::Write
-                    && permit.caller.is_some()
+                self.suits(request, target) && permit.caller.is_some()
             })
         })?;
         Ok(decision?)

@@ -119,11 +119,11 @@ fn a_distant_lease_quota_is_not_counted_for_each_lease() {
 fn a_nearly_full_lease_quota_over_many_namespaces_is_exact_and_cheap() {
     let bench = with_namespaces(lease_bench(), 260);
     for number in 0..50 {
-        bench.issue_lease(&format!("team-{number}/kv/keys/60"));
+        bench.get(&format!("team-{number}/kv/keys/60")).unwrap();
     }
     bench.write("sys/quotas/lease-count/all", &json!({"max_leases": 52})).unwrap();
     bench.ledger.take_entry_bytes();
-    bench.issue_lease("team-0/kv/keys/60");
+    bench.get("team-0/kv/keys/60").unwrap();
     let sizes = bench.ledger.take_entry_bytes();
     assert!(sizes.iter().all(|bytes| *bytes < 5_000), "{sizes:?}");
 
@@ -134,7 +134,7 @@ fn a_nearly_full_lease_quota_over_many_namespaces_is_exact_and_cheap() {
     let reads = rows_read(&bench, refuse);
     assert!(reads < 50, "{reads}");
     bench.tend_after(61);
-    bench.issue_lease("team-0/kv/keys/60");
+    bench.get("team-0/kv/keys/60").unwrap();
 }
 
 #[test]

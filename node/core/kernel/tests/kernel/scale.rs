@@ -128,7 +128,13 @@ fn a_nearly_full_lease_quota_over_many_namespaces_is_exact_and_cheap() {
     assert!(sizes.iter().all(|bytes| *bytes < 5_000), "{sizes:?}");
 
     let refuse = || assert_eq!(code(bench.get("team-0/kv/keys/60")), ErrorCode::Busy);
-    bench.race(vec![bench.request(Operation::Read, "team-259/kv/keys/60", b"")]);
+    let core = bench.core.clone();
+    let mut rival = Some(bench.request(Operation::Read, "team-259/kv/keys/60", b""));
+    bench.before_commit(move || {
+        if let Some(rival) = rival.take() {
+            finish(core.handle(&rival)).unwrap();
+        }
+    });
     refuse();
     bench.create_token(&json!({}));
     let reads = rows_read(&bench, refuse);

@@ -99,9 +99,12 @@ fn static_roles(scenario: &mut Scenario, postgres: &Arc<Postgres>) {
     let vault = &scenario.vault;
     let role = json!({"username": "delayed", "rotation_statements": format!("{GATE}{ALTER}")});
     vault.post("providers-db/static-roles/delayed", role);
-    vault.expect(500, "POST", "providers-db/rotate-role/delayed", Value::Null);
     let [periodic, delayed] = ["periodic", "delayed"]
         .map(|name| vault.get(&format!("providers-db/static-creds/{name}"))["data"].take());
+    // Vault retries after about ten seconds, and discards the pending password if that fails too.
+    scenario.before_snapshot(|scenario| {
+        scenario.vault.expect(500, "POST", "providers-db/rotate-role/delayed", Value::Null);
+    });
 
     let postgres = postgres.clone();
     scenario.check_resumed(move |conclave| {

@@ -239,5 +239,5 @@ pub(super) const NODES: usize = 3;
 const PROBE: &str = "secret/data/probe";
 const SPARE_BYTES: u64 = 2 << 30;
 const STEP_MAX: Duration = Duration::from_secs(1800);
-const SETTLE_MAX: Duration = Duration::from_secs(10);
+const SETTLE_MAX: Duration = Duration::from_secs(90);
 const SNAPSHOT_DELAY_MAX: Duration = Duration::from_secs(2);

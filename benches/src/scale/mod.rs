@@ -143,7 +143,6 @@ async fn measure(
     if let Some(time) = cluster.wait_for_snapshot().await? {
         println!("  snapshot: {:.1} s", time.as_secs_f64());
     }
-    cluster.leader()?.api.post(HISTORY_SETTINGS, json!({"enabled": true}));
     // Once all nodes have joined, the disk may have no room for a backup.
     if let Err(error) = back_up(cluster).await {
         println!("  backup: FAILED: {error:#}");
@@ -152,7 +151,11 @@ async fn measure(
         let seconds = cluster.join().await?.as_secs_f64();
         println!("  concurrent joins to first read on all nodes: {seconds:.1} s");
     }
-    requests::measure(cluster, contents, Duration::from_secs(arguments.seconds)).await?;
+    for (enabled, label) in [(false, "without"), (true, "with")] {
+        println!("  {label} the access history:");
+        cluster.leader()?.api.post(HISTORY_SETTINGS, json!({"enabled": enabled}));
+        requests::measure(cluster, contents, Duration::from_secs(arguments.seconds)).await?;
+    }
     print_resources(cluster).await?;
     println!("  clean stop: {:.1} s", cluster.stop(0)?.as_secs_f64());
     println!("  restart after it to first read: {:.1} s", cluster.start(0).await?.as_secs_f64());

@@ -32,13 +32,18 @@ pub(super) async fn measure(
                 let clients = cluster.leader()?.workers(CLIENTS, &client).await?;
                 load::run(name, clients, Mode::ClosedLoop, duration, &[]).await
             };
+            if method == "GET" {
+                // A namespace's first request compiles its policies.
+                let clients = cluster.leader()?.workers(CLIENTS, &client).await?;
+                load::run_once_each(clients, namespaces).await?;
+            }
             let warm_up = run(duration / 2).await?;
             let before = cpu_seconds(&cluster.pids())?;
             let Measurement { per_second, p50_ms, p99_ms, errors, .. } = run(duration).await?;
             let errors = errors + warm_up.errors;
             let cpu = cpu_seconds(&cluster.pids())? - before;
             println!(
-                "  {name} in {scope}: {per_second:.0}/s, p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms, \
+                "    {name} in {scope}: {per_second:.0}/s, p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms, \
                  {:.0} us of node CPU each, {errors} errors",
                 1e6 * cpu / (per_second * duration.as_secs_f64())
             );

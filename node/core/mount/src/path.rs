@@ -24,7 +24,8 @@ pub fn check(path: &str) -> Result<(), String> {
         return Err(format!("it is longer than {PATH_BYTES_MAX} bytes"));
     }
     // Every request is checked several times, and few paths have any other byte.
-    let is_simple = path.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'%' | b'\\'));
+    let is_simple =
+        path.bytes().all(|byte| byte.is_ascii_graphic() && !matches!(byte, b'%' | b'\\'));
     if !is_simple && path.chars().any(is_forbidden) {
         return Err("it has a control character or an invisible character".into());
     }

@@ -235,7 +235,7 @@ impl RedbEngine {
         self.values.update_live_bytes(added, &replaced);
         self.values.remove_dead().map_err(failure)?;
         if writer.compaction.is_none() {
-            let segments = self.values.sparsest();
+            let segments = self.values.sparsest(self.tree.pair_count()? * DEAD_BYTES_PER_PAIR);
             writer.compaction =
                 (!segments.is_empty()).then_some(Compaction { segments, next: Vec::new() });
         }
@@ -389,9 +389,12 @@ const BUFFERED_BYTES_MAX: usize = 3 << 20;
 const BUFFERED_OVERHEAD_BYTES: usize = 96;
 /// Bytes that compaction moves per byte appended. It must outrun the appends.
 const COMPACTION_FACTOR: usize = 2;
-/// The compaction budget charged for one step of the tree scan. At this rate, writers append 64
+/// The compaction budget charged for one step of the tree scan. At this rate, writers append 8
 /// bytes per stored pair during a full scan.
 const SCAN_COST_BYTES: usize = 128 << 10;
+/// Dead values that cause no compaction. It scans the whole tree, so it must free space in
+/// proportion, or a few hot records would keep a large tree under constant scans.
+const DEAD_BYTES_PER_PAIR: u64 = 56;
 /// Limit of unsynced data. The kernel would otherwise buffer 30 seconds of writes, and then stall
 /// the Raft log while it writes them back.
 const UNSYNCED_BYTES_MAX: u64 = 2 << 20;

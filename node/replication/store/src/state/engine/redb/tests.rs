@@ -137,6 +137,36 @@ fn compaction_bounds_the_value_log() {
 }
 
 #[test]
+fn a_large_tree_is_not_scanned_to_free_little_space() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(&directory).unwrap();
+    let short = (1 << 20..).take(160_000).map(|number| (key(number), Some(Vec::new())));
+    engine.write(short.collect()).unwrap();
+    // Each round fills a segment, in which only the small value stays live.
+    let compacts_after = |round| {
+        let put = |number, bytes| (key(number), Some(value(number, round, bytes)));
+        engine.write(vec![put(0, 4 << 20), put(round, 1_024)]).unwrap();
+        engine.flush().unwrap();
+        engine.writer.lock().unwrap().compaction.is_some()
+    };
+    assert_eq!([1, 2, 3, 4].map(compacts_after), [false, false, false, true]);
+}
+
+#[test]
+fn a_compaction_takes_all_nearly_dead_segments_but_few_fuller_ones() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = ValueLog::open(directory.path()).unwrap();
+    for _ in 0..9 {
+        log.append(&[&vec![0; 4 << 20]]).unwrap();
+    }
+    let selected = |live_bytes| {
+        log.set_live_bytes(std::iter::repeat(live_bytes));
+        log.sparsest(0).len()
+    };
+    assert_eq!([1_024, 1 << 20, 2 << 20].map(selected), [8, 4, 0]);
+}
+
+#[test]
 fn the_write_buffer_is_bounded() {
     let directory = tempfile::tempdir().unwrap();
     let engine = open(&directory).unwrap();

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use redb::{
     BackendError, Builder, Database, ReadOnlyTable, ReadableDatabase, ReadableTable,
-    StorageBackend, TableDefinition,
+    ReadableTableMetadata, StorageBackend, TableDefinition,
 };
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -78,6 +78,10 @@ impl Tree {
             .map_err(failure)?
             .map(|stored| StoredValue::decode(stored.value()))
             .transpose()
+    }
+
+    pub(super) fn pair_count(&self) -> Result<u64, EngineError> {
+        self.pairs().len().map_err(failure)
     }
 
     /// At most `limit` pairs with `from <= key < to`, ascending.

@@ -146,17 +146,25 @@ impl ValueLog {
     }
 
     /// Selects the segments that are cheapest to *compact* (empty by appending their live values
-    /// again), or none if at least half of the log is live.
-    pub(super) fn sparsest(&self) -> BTreeSet<u32> {
+    /// again), or none if at least half of the log beyond `tolerated_bytes` is live.
+    pub(super) fn sparsest(&self, tolerated_bytes: u64) -> BTreeSet<u32> {
         let mut closed = self.closed();
         let is_sparse = |live_bytes: u64, bytes| 2 * live_bytes < bytes;
         let live_bytes = closed.iter().map(|(_, segment)| load(&segment.live_bytes)).sum();
-        if !is_sparse(live_bytes, closed.iter().map(|(_, segment)| load(&segment.bytes)).sum()) {
+        let bytes: u64 = closed.iter().map(|(_, segment)| load(&segment.bytes)).sum();
+        if !is_sparse(live_bytes, bytes.saturating_sub(tolerated_bytes)) {
             return BTreeSet::new();
         }
         closed.retain(|(_, segment)| is_sparse(load(&segment.live_bytes), load(&segment.bytes)));
         closed.sort_by_key(|(_, segment)| 100 * load(&segment.live_bytes) / load(&segment.bytes));
-        closed.into_iter().map(|(number, _)| number).take(COMPACTED_SEGMENTS_MAX).collect()
+        let (mut selected, mut moved_bytes) = (BTreeSet::new(), 0);
+        for (number, segment) in closed {
+            moved_bytes += load(&segment.live_bytes);
+            if selected.len() < COMPACTED_SEGMENTS_MIN || moved_bytes <= bytes / MOVED_SHARE {
+                selected.insert(number);
+            }
+        }
+        selected
     }
 
     /// Syncs the most recently closed segment if it has unsynced data, and the newest segment if it
@@ -257,6 +265,7 @@ const SEGMENT_SHARE: u64 = 32;
 const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 /// Offsets have 32 bits.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
-/// Segments per compaction. Moved values exist twice until it ends, which costs at most 1/16 of a
-/// large log.
-const COMPACTED_SEGMENTS_MAX: usize = 4;
+/// Moved values exist twice until a compaction ends, so it moves at most 1/16 of a large log.
+const MOVED_SHARE: u64 = 16;
+/// This many sparse segments are within [`MOVED_SHARE`], unless the log is small.
+const COMPACTED_SEGMENTS_MIN: usize = 4;

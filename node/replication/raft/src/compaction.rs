@@ -76,11 +76,15 @@ async fn replace_if_corrupt<R: AsyncRuntime>(node: &Node<R>, index: u64) -> io::
 }
 
 async fn build_if_due<R: AsyncRuntime>(node: &Node<R>, schedule: &mut SnapshotSchedule) {
-    let snapshot = node.metrics.borrow_watched().snapshot.map(|id| id.index);
+    // Both must come from one reading. `node.applied` includes an imported snapshot before the
+    // metrics do, which would make all of its entries look new.
+    let (snapshot, applied) = {
+        let metrics = node.metrics.borrow_watched();
+        (metrics.snapshot.map(|id| id.index), metrics.last_applied.map_or(0, |id| id.index))
+    };
     if snapshot != schedule.snapshot_index {
         (schedule.snapshot_index, schedule.snapshot_bytes) = (snapshot, newest_bytes(node).await);
     }
-    let applied = node.applied.get();
     let log_bytes = node.log.bytes_of(snapshot.map_or(0, |last| last + 1)..applied + 1);
     let is_due = |urgency| schedule.is_due(applied, log_bytes, urgency);
     let is_due = is_due(urgency(node))

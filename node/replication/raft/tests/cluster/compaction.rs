@@ -6,7 +6,7 @@ use std::time::Duration;
 use conclave_proto::v1;
 use conclave_proto::v1::cluster_change::Kind;
 use conclave_raft::{AddMember, Readiness};
-use conclave_store::disk::MemoryDisk;
+use conclave_store::disk::{Disk, MemoryDisk};
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::State;
 
@@ -78,6 +78,28 @@ fn log_retention_ends_when_the_snapshot_receiver_stops() {
         cluster.stop(4).await;
         let is_purged = || log.state().purged.is_some_and(|purged| purged.index > before + 500);
         assert!(write_until(&cluster, is_purged).await, "the entries are retained forever");
+    });
+}
+
+/// On a slow disk, openraft reports the snapshot several heartbeats after it is imported.
+#[test]
+fn an_imported_snapshot_is_not_built_again() {
+    simulate(1_011, async |mut cluster| {
+        (cluster.snapshot_entries, cluster.keep_entries) = (50, 10);
+        cluster.form(3).await;
+        let lagging = 1 + cluster.leader().await % 3;
+        cluster.stop(lagging).await;
+        write_many(&cluster, 0..200).await;
+        cluster.sleep(Duration::from_secs(2)).await;
+        cluster.raft(cluster.leader().await).trigger_snapshot().await;
+        cluster.sleep(Duration::from_secs(2)).await;
+
+        cluster.slow_down(lagging, Duration::from_millis(300));
+        cluster.start(lagging).await.set_readiness(Readiness::Ready);
+        all_equal(&cluster).await;
+        cluster.sleep(Duration::from_secs(5)).await;
+        let files = cluster.disk(lagging).list("snapshots").expect("a good disk");
+        assert_eq!(files.len(), 1, "{files:?}");
     });
 }
 

@@ -21,8 +21,9 @@ const OVERHEAD_BYTES: usize = 320;
 /// With this much pending, about a hundred entries, waiting lets each count more reads.
 const BUSY_BYTES: usize = 64 << 10;
 
-/// With this much pending, the buffer is filling up and cannot wait.
-const FILLING_BYTES: usize = 8 << 20;
+/// A batch writes to each of its namespaces, which costs as much as several reads. Waiting this
+/// long for each bounds that work, however widely the requests are spread.
+const NAMESPACE_INTERVAL: Duration = Duration::from_millis(3);
 
 /// The most keys that are recognized as repeats. Reaching the limit clears them.
 const RECENT_MAX: usize = 4096;
@@ -45,6 +46,8 @@ pub(crate) struct Buffer(Arc<Mutex<Pending>>);
 struct Pending {
     namespaces: BTreeMap<NamespaceId, Records>,
     bytes: usize,
+    /// Whether some namespace is halfway to dropping records.
+    is_filling: bool,
     /// Whether a record does more than repeat a recent read or use.
     has_news: bool,
     /// The hashes of recent keys, which outlast their batch.
@@ -105,10 +108,11 @@ impl Buffer {
     /// every second.
     pub(crate) fn interval(&self) -> Duration {
         let pending = self.lock();
+        let namespaces = u32::try_from(pending.namespaces.len()).unwrap_or(u32::MAX);
         match pending.bytes {
-            FILLING_BYTES.. => Duration::ZERO,
+            _ if pending.is_filling => Duration::ZERO,
             ..BUSY_BYTES if pending.has_news || pending.bytes == 0 => Duration::from_secs(1),
-            _ => Duration::from_secs(10),
+            _ => Duration::from_secs(10).max(NAMESPACE_INTERVAL * namespaces),
         }
     }
 
@@ -144,7 +148,7 @@ impl Buffer {
 
 impl Pending {
     fn take(&mut self) -> BTreeMap<NamespaceId, Records> {
-        (self.bytes, self.has_news) = (0, false);
+        (self.bytes, self.is_filling, self.has_news) = (0, false, false);
         std::mem::take(&mut self.namespaces)
     }
 
@@ -162,7 +166,9 @@ impl Pending {
     /// Makes room for a record, or counts it as dropped.
     fn reserve(&mut self, id: NamespaceId, bytes: usize, now_ms: u64) -> Option<&mut Records> {
         let (records, bytes) = (self.namespaces.entry(id).or_default(), bytes + OVERHEAD_BYTES);
-        if self.bytes + records.bytes + bytes > BYTES_MAX {
+        let needed = self.bytes + records.bytes + bytes;
+        self.is_filling |= needed > BYTES_MAX / 2;
+        if needed > BYTES_MAX {
             records.dropped.merge(Span::at(now_ms));
             metrics::counter!("conclave_access_history_dropped_total").increment(1);
             return None;
@@ -170,5 +176,39 @@ impl Pending {
         self.bytes += bytes;
         records.bytes += bytes;
         Some(records)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The pending MiB at which a batch cannot wait.
+    fn mib_until_due(namespaces: u128) -> usize {
+        let buffer = Buffer::default();
+        for number in (0..namespaces).cycle().take_while(|_| !buffer.interval().is_zero()) {
+            buffer.add(NamespaceId(number.to_be_bytes()), Credential::default());
+        }
+        let mib = (buffer.bytes() + (1 << 19)) >> 20;
+        assert!(buffer.take().iter().all(|part| !part.segment.is_empty()), "nothing is dropped");
+        assert!(!buffer.interval().is_zero());
+        mib
+    }
+
+    #[test]
+    fn a_batch_waits_longer_for_thousands_of_namespaces() {
+        let seconds = |namespaces: u128| {
+            let buffer = Buffer::default();
+            for number in 0..namespaces {
+                buffer.add(NamespaceId(number.to_be_bytes()), Credential::default());
+            }
+            buffer.interval().as_secs()
+        };
+        assert_eq!([1, 3_000, 10_000].map(seconds), [1, 10, 30]);
+    }
+
+    #[test]
+    fn a_batch_is_due_at_half_of_the_memory_that_its_namespaces_may_use() {
+        assert_eq!([1, 10_000].map(mib_until_due), [8, 16]);
     }
 }

@@ -115,6 +115,12 @@ impl Compaction<'_> {
     async fn sweep(&self) -> Result<(), Error> {
         let mut tx = self.begin()?;
         let head = Head::load(&mut tx)?;
+        // Counting takes constant time, whereas a scan decrypts the name of every row.
+        let mut count =
+            |directory| tx.count(&journal::path(&[directory]), false).map_err(errors::from_barrier);
+        if count(BASE)? + count(JOURNAL)? == head.row_count() {
+            return Ok(());
+        }
         let current = BTreeSet::from_iter(head.rows());
         let mut rows = journal::scan(&tx, BASE, usize::MAX)?;
         rows.extend(journal::scan(&tx, JOURNAL, usize::MAX)?);
@@ -149,7 +155,7 @@ impl Compaction<'_> {
 }
 
 /// The journal may grow in proportion to the base, which bounds how often a record is rewritten.
-fn is_due(head: &Head, config: &Config, now_ms: u64) -> bool {
+pub(crate) fn is_due(head: &Head, config: &Config, now_ms: u64) -> bool {
     let is_old = now_ms.saturating_sub(head.compacted_ms) >= DAY_MS;
     head.journal_bytes >= (head.base_bytes / 2).max(JOURNAL_BYTES_MIN.min(config.bytes_max))
         || head.base_bytes > 2 * config.bytes_max

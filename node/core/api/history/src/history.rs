@@ -16,11 +16,11 @@ use futures::lock::Mutex;
 use prost::Message;
 
 use crate::buffer::Buffer;
-use crate::compaction::Compaction;
+use crate::compaction::{self, Compaction};
 use crate::config::{Config, FEATURE, FEATURE_LEVEL};
 use crate::coverage::{Gap, Reason, Runs};
 use crate::journal::{Head, add_to_inbox, yield_now};
-use crate::record::{Actor, Batch, Credential, Part, SEGMENT_BYTES};
+use crate::record::{Actor, Batch, Credential, Part, SEGMENT_BYTES, Span};
 use crate::recorder::Recorder;
 
 /// When [`History::flush`] sends.
@@ -64,7 +64,7 @@ struct Outbox {
 
 #[derive(Default)]
 struct Schedule {
-    /// The namespaces that have new rows.
+    /// The namespaces that have new inbox rows, or a journal that is due for compaction.
     grown: BTreeSet<NamespaceId>,
     /// When all namespaces were last visited, on the monotonic clock.
     visited: Option<Duration>,
@@ -139,25 +139,26 @@ impl History {
         let kernel = self.kernel()?;
         let batch = Batch::decode(batch).map_err(|_| malformed())?;
         let _guard = self.commits.lock().await;
-        update(&kernel.barrier, |tx, now_ms| {
+        let due = update(&kernel.barrier, |tx, now_ms| {
             let runs = Runs::load(tx)?;
             // Only before the first batch: a node that is sealing no longer knows the level.
             if runs.since_ms == 0 {
                 kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
             }
             if !runs.accept(tx, node, &batch, now_ms)? {
-                return Ok(());
+                return Ok(Vec::new());
             }
+            let (config, mut due) = (Config::load(tx)?, Vec::new());
             for part in &batch.parts {
-                if let Some(reason) = append_part(&kernel, tx, part)? {
-                    let gap = Gap::new(reason, node, part.span.first_ms, part.span.last_ms);
-                    gap.only_in(&part.namespace).store(tx)?;
+                let head = append_part(&kernel, tx, &config, node, part)?;
+                if head.is_some_and(|head| compaction::is_due(&head, &config, now_ms)) {
+                    due.push(tx.namespace());
                 }
             }
-            Ok(())
+            Ok(due)
         })
         .await?;
-        self.schedule().grown.extend(batch.parts.iter().flat_map(namespace_of));
+        self.schedule().grown.extend(due);
         Ok(())
     }
 
@@ -293,7 +294,7 @@ impl Outbox {
 }
 
 impl Schedule {
-    /// The namespaces with new rows, and whether a visit to all namespaces is due.
+    /// The namespaces that need a visit, and whether a visit to all namespaces is due.
     fn take(&mut self, now: Duration) -> (BTreeSet<NamespaceId>, bool) {
         let is_due = now >= *self.visited.get_or_insert(now) + VISIT_INTERVAL;
         if is_due {
@@ -303,33 +304,38 @@ impl Schedule {
     }
 }
 
-/// Appends a part to its namespace's journal, or returns why it is lost.
+/// Appends a part to its namespace's journal, or stores a gap. Returns the journal's head, unless
+/// the namespace is sealed or deleted.
 fn append_part(
     kernel: &Kernel,
     tx: &mut Transaction,
+    config: &Config,
+    node: &str,
     part: &Part,
-) -> Result<Option<Reason>, Error> {
-    let namespace = namespace_of(part)?;
+) -> Result<Option<Head>, Error> {
+    let namespace = NamespaceId(part.namespace.as_slice().try_into().map_err(|_| malformed())?);
+    let Span { first_ms, last_ms, .. } = part.span;
+    let gap = |reason| Gap::new(reason, node, first_ms, last_ms).only_in(&part.namespace);
     match kernel.enter(tx, namespace) {
         Err(Error { code: ErrorCode::NotFound, .. }) => return Ok(None),
-        Err(Error { code: ErrorCode::Sealed, .. }) => return Ok(Some(Reason::Sealed)),
+        Err(Error { code: ErrorCode::Sealed, .. }) => {
+            return gap(Reason::Sealed).store(tx).map(|()| None);
+        }
         entered => entered?,
     }
     // A deleted namespace's rows are being erased, so it must get no new ones.
     let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
     table.require_unchanged(tx, namespace)?;
     if namespace != NamespaceId::ROOT && table.path_of(namespace).is_none() {
-        return Ok(Some(Reason::Sealed));
+        return gap(Reason::Sealed).store(tx).map(|()| None);
     }
-    let (head, bytes_max) = (Head::load(tx)?, Config::load(tx)?.bytes_max);
-    if part.segment.is_empty() || head.journal_bytes > bytes_max.max(BACKLOG_BYTES) {
-        return Ok(Some(Reason::Overflow));
+    let mut head = Head::load(tx)?;
+    if part.segment.is_empty() || head.journal_bytes > config.bytes_max.max(BACKLOG_BYTES) {
+        gap(Reason::Overflow).store(tx)?;
+    } else {
+        head.append(tx, part.segment.clone())?;
     }
-    head.append(tx, part.segment.clone()).map(|()| None)
-}
-
-fn namespace_of(part: &Part) -> Result<NamespaceId, Error> {
-    part.namespace.as_slice().try_into().map(NamespaceId).map_err(|_| malformed())
+    Ok(Some(head))
 }
 
 fn malformed() -> Error {

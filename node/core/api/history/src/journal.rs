@@ -81,7 +81,7 @@ impl Head {
         rows::write(tx, &path(&["head"]), self)
     }
 
-    pub(crate) fn append(mut self, tx: &mut Transaction, segment: Bytes) -> Result<(), Error> {
+    pub(crate) fn append(&mut self, tx: &mut Transaction, segment: Bytes) -> Result<(), Error> {
         if self.journal_end == 0 {
             self.compacted_ms = tx.view().stamped_ms();
         }
@@ -105,6 +105,10 @@ impl Head {
     pub(crate) fn rows(&self) -> Vec<Path> {
         let journal = (self.journal_start..self.journal_end).map(journal_row);
         self.base().into_iter().chain(journal).collect()
+    }
+
+    pub(crate) fn row_count(&self) -> u64 {
+        self.base_rows + self.journal_end - self.journal_start
     }
 }
 

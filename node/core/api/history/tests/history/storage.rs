@@ -136,6 +136,23 @@ fn compaction_changes_no_response_wherever_it_is_interrupted() {
 }
 
 #[test]
+fn a_full_journal_is_compacted_in_the_next_round() {
+    let bench = bench();
+    bench.write(CONFIG, &json!({"max_bytes": 65_536})).unwrap();
+    let compacts_after = |batches| {
+        for _ in 0..batches {
+            bench.get("secret/data/a").unwrap();
+            flush(&bench, &bench.core, "local", Flush::Now).unwrap();
+        }
+        let row_count = bench.ledger.row_count();
+        maintain(&bench).unwrap();
+        bench.ledger.row_count() < row_count
+    };
+    assert_eq!([10, 60].map(compacts_after), [false, true]);
+    assert_eq!(rows(&history(&bench, "secret/a")["entries"], "count"), ["70"]);
+}
+
+#[test]
 fn entries_expire_but_last_uses_stay() {
     let bench = bench();
     bench.get("secret/data/a").unwrap();

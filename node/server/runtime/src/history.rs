@@ -1,11 +1,15 @@
 //! Commits this node's access history in the background, and compacts the history on the leader.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use conclave_core::Core;
 use conclave_core::history::Flush;
+use conclave_ports::Ports;
 use conclave_raft::Target;
+use futures::TryFutureExt;
 use futures::future::join_all;
 
 use crate::base::Base;
@@ -43,10 +47,10 @@ impl HistoryWriter {
         join_all(flushes).await.into_iter().flatten().collect()
     }
 
-    /// Commits the last batch before a shutdown.
+    /// Commits the last batches before a shutdown.
     pub(crate) async fn close(&self) {
         if let Phase::Unsealed(running, core) = self.base.phase() {
-            self.flush_last(&core, self.link(&running, &core)).await;
+            self.flush_last(&core, self.link(&running, &core), CLOSE_WAITS_MAX).await;
         }
     }
 
@@ -62,9 +66,9 @@ impl HistoryWriter {
         match self.base.phase() {
             // A sealed leader accepts no commands, so trying would only keep its keys in memory.
             Phase::Sealed(running) if running.raft.leads() => {}
-            Phase::Sealed(running) => self.flush_last(&core, self.link(&running, &core)).await,
+            Phase::Sealed(running) => self.flush_last(&core, self.link(&running, &core), 1).await,
             Phase::Unsealed(running, new) => {
-                self.flush_last(&core, self.link(&running, &new)).await
+                self.flush_last(&core, self.link(&running, &new), 1).await
             }
             _ => {}
         }
@@ -94,13 +98,16 @@ impl HistoryWriter {
 
     /// Retries, because this node may have just transferred leadership. If it fails, the history
     /// shows a gap.
-    async fn flush_last(&self, core: &Core, link: Link<'_>) {
+    async fn flush_last(&self, core: &Core, link: Link<'_>, waits: usize) {
+        let progressed = AtomicBool::new(false);
+        let deliver =
+            |batch| link.deliver(batch).inspect_ok(|()| progressed.store(true, Ordering::Relaxed));
         let flushed = async {
-            while core.history().flush(Flush::Last, |batch| link.deliver(batch)).await.is_err() {
+            while core.history().flush(Flush::Last, &deliver).await.is_err() {
                 self.base.ports.clock.sleep(POLL).await;
             }
         };
-        let _ = self.base.ports.within(LAST_WAIT_MAX, flushed).await;
+        run_while_progressing(&self.base.ports, flushed, &progressed, waits).await;
     }
 
     fn link<'a>(&'a self, running: &'a Running, core: &'a Core) -> Link<'a> {
@@ -108,7 +115,52 @@ impl HistoryWriter {
     }
 }
 
+/// Gives `work` up to `waits` periods of [`LAST_WAIT_MAX`], as long as it sets `progressed` in each.
+async fn run_while_progressing(
+    ports: &Ports,
+    work: impl Future<Output = ()>,
+    progressed: &AtomicBool,
+    waits: usize,
+) {
+    let mut work = pin!(work);
+    for _ in 0..waits {
+        let is_done = ports.within(LAST_WAIT_MAX, work.as_mut()).await.is_ok();
+        if is_done || !progressed.swap(false, Ordering::Relaxed) {
+            return;
+        }
+    }
+}
+
 const POLL: Duration = Duration::from_millis(100);
 const COMPACTION_POLL: Duration = Duration::from_secs(1);
 /// Short, because a sealed node's keys stay in memory meanwhile.
 const LAST_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Thousands of namespaces, or a distant leader, need several seconds. Docker kills after ten.
+const CLOSE_WAITS_MAX: usize = 6;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many batches with these durations are committed.
+    async fn committed(batches_ms: &[u64], waits: usize) -> usize {
+        let (ports, progressed, mut count) = (conclave_system::ports(), AtomicBool::new(false), 0);
+        let work = async {
+            for ms in batches_ms {
+                ports.clock.sleep(Duration::from_millis(*ms)).await;
+                progressed.store(true, Ordering::Relaxed);
+                count += 1;
+            }
+        };
+        run_while_progressing(&ports, work, &progressed, waits).await;
+        count
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_shutdown_waits_for_slow_batches_but_not_for_a_lost_leader() {
+        assert_eq!(committed(&[700; 5], CLOSE_WAITS_MAX).await, 5);
+        assert_eq!(committed(&[700; 50], CLOSE_WAITS_MAX).await, 8);
+        assert_eq!(committed(&[700, 3000], CLOSE_WAITS_MAX).await, 1);
+        assert_eq!(committed(&[700; 5], 1).await, 1);
+    }
+}

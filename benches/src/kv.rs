@@ -29,9 +29,10 @@ pub(crate) struct Arguments {
     tuning: Tuning,
     /// Client counts. Each client has its own connection and one request in flight.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 128])]
+    #[arg(value_parser = rounds::positive)]
     clients: Vec<usize>,
     /// Number of stored secrets.
-    #[arg(long, default_value_t = 100_000)]
+    #[arg(long, default_value_t = 100_000, value_parser = rounds::positive)]
     secrets: usize,
     /// Value size in bytes.
     #[arg(long, default_value_t = 300)]

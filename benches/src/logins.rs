@@ -21,6 +21,7 @@ pub(crate) struct Arguments {
     schedule: Schedule,
     /// Client counts. Each client has its own connection and one request in flight.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
+    #[arg(value_parser = crate::rounds::positive)]
     clients: Vec<usize>,
     /// Alternate with three nodes of this OpenBao program.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]

@@ -122,9 +122,10 @@ struct LoadArguments {
     tuning: Tuning,
     /// Client counts. Each client has one request in flight.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 128])]
+    #[arg(value_parser = rounds::positive)]
     clients: Vec<usize>,
     /// Number of stored secrets.
-    #[arg(long, default_value_t = 100_000)]
+    #[arg(long, default_value_t = 100_000, value_parser = rounds::positive)]
     secrets: usize,
     /// Value size in bytes.
     #[arg(long, default_value_t = 300)]
@@ -253,5 +254,25 @@ fn compare(
         (_, 1) => ("p50 of a get", p50, Goal::AtMost(0.7)),
         (_, ..128) => ("gets/s", rate, Goal::AtLeast(2.5)),
         _ => ("gets/s", rate, Goal::AtLeast(3.0)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_that_cannot_be_measured_are_rejected() {
+        let parses = |line| Arguments::try_parse_from(format!("benches {line}").split(' ')).is_ok();
+        assert!(parses("kv --clients 1,16 --secrets 1") && parses("scale --seconds 0.3"));
+        for line in ["kv --clients 1,0", "--secrets 0", "scale --small-percent 200"] {
+            assert!(!parses(line), "{line}");
+        }
+    }
+
+    #[test]
+    fn another_program_is_not_started_as_a_peer() {
+        let error = openbao::OpenBao::start("true".as_ref(), 1).err().expect("it is refused");
+        assert_eq!(error.to_string(), "true is not OpenBao");
     }
 }

@@ -2,6 +2,7 @@
 //! audit device.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -52,6 +53,7 @@ impl OpenBao {
         let is_vault = vault_patch.is_some();
         // Each node runs in its own directory. A bare name is looked up in `PATH`.
         let program = program.canonicalize().unwrap_or_else(|_| program.to_owned());
+        check_product(&program, if is_vault { "Vault" } else { "OpenBao" })?;
         let directory = tempfile::tempdir()?;
         let tls = TlsFiles::make(directory.path())?;
         std::fs::write(directory.path().join(SEAL_KEY_FILE), "0123456789abcdef".repeat(4))?;
@@ -154,6 +156,15 @@ fn spawn(node: &mut Node) -> anyhow::Result<()> {
     let mut command = node.command();
     command.env("AWS_EC2_METADATA_DISABLED", "true").current_dir(node.directory());
     node.spawn(&mut command).context("check the path given to --openbao or --vault")
+}
+
+/// Fails unless `program` is `product`, under whose name its results are printed.
+fn check_product(program: &Path, product: &str) -> anyhow::Result<()> {
+    let problem = format!("{} is not {product}", program.display());
+    let output = Command::new(program).arg("version").env("CHECKPOINT_DISABLE", "1").output();
+    let version = output.with_context(|| problem.clone())?.stdout;
+    anyhow::ensure!(version.starts_with(product.as_bytes()), problem);
+    Ok(())
 }
 
 /// Waits until the first node is active, the others are standbys, and all are voters.

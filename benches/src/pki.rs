@@ -22,7 +22,7 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     schedule: Schedule,
     /// Concurrent clients.
-    #[arg(long, default_value_t = 64)]
+    #[arg(long, default_value_t = 64, value_parser = crate::rounds::positive)]
     clients: usize,
     /// Alternate with three nodes of this OpenBao program.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]

@@ -24,7 +24,7 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     schedule: Schedule,
     /// Concurrent clients.
-    #[arg(long, default_value_t = 32)]
+    #[arg(long, default_value_t = 32, value_parser = crate::rounds::positive)]
     clients: usize,
     /// Alternate with three nodes of this Vault program.
     #[arg(long, value_name = "PATH")]

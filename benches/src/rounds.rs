@@ -40,6 +40,13 @@ pub(crate) fn seconds(argument: &str) -> anyhow::Result<Duration> {
     Ok(duration)
 }
 
+/// Parses a count that must not be 0.
+pub(crate) fn positive(argument: &str) -> anyhow::Result<usize> {
+    let count: usize = argument.parse()?;
+    anyhow::ensure!(count > 0, "the count must be positive");
+    Ok(count)
+}
+
 /// Runs rounds and prints a table of their medians, followed by a table of ratios.
 pub(crate) struct Rounds<'a> {
     schedule: &'a Schedule,

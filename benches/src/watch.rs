@@ -31,10 +31,10 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 1000)]
     watchers: usize,
     /// Number of secrets that are written in turn.
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long, default_value_t = 10_000, value_parser = crate::rounds::positive)]
     secrets: usize,
     /// Concurrent writers.
-    #[arg(long, default_value_t = 128)]
+    #[arg(long, default_value_t = 128, value_parser = crate::rounds::positive)]
     clients: usize,
     /// Also measure the latency of three etcd members (Debian's package `etcd-server`).
     #[arg(long)]

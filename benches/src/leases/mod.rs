@@ -26,7 +26,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 10_000)]
     together: usize,
     /// Number of clients, each with its own connection and one request in flight.
-    #[arg(long, default_value_t = 64)]
+    #[arg(long, default_value_t = 64, value_parser = crate::rounds::positive)]
     clients: usize,
     /// Seconds per measurement.
     #[arg(long, default_value_t = 5)]

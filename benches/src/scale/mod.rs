@@ -38,8 +38,8 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 32)]
     value_bytes: usize,
     /// First measure a cluster with this percentage of the namespaces. 0 skips it.
-    #[arg(long, default_value_t = 1)]
-    small_percent: usize,
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=100))]
+    small_percent: u8,
     /// Keep the large cluster in this directory, and continue with the one that is there.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
@@ -53,8 +53,8 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "keep")]
     fill_only: bool,
     /// Seconds per measurement of requests.
-    #[arg(long, default_value_t = 6)]
-    seconds: u64,
+    #[arg(long, default_value = "6", value_parser = crate::rounds::seconds)]
+    seconds: Duration,
     /// Number of leader kills.
     #[arg(long, default_value_t = 1)]
     kills: usize,
@@ -69,8 +69,8 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         value_bytes: arguments.value_bytes,
     };
     if arguments.small_percent > 0 && !arguments.fill_only {
-        let small =
-            Size { namespaces: (namespaces * arguments.small_percent).div_ceil(100), ..size };
+        let namespaces = (namespaces * usize::from(arguments.small_percent)).div_ceil(100);
+        let small = Size { namespaces, ..size };
         Box::pin(run_at(&arguments, small, tempfile::tempdir()?.path(), Duration::MAX)).await?;
     }
     let temporary = tempfile::tempdir()?;
@@ -154,7 +154,7 @@ async fn measure(
     for (enabled, label) in [(false, "without"), (true, "with")] {
         println!("  {label} the access history:");
         cluster.leader()?.api.post(HISTORY_SETTINGS, json!({"enabled": enabled}));
-        requests::measure(cluster, contents, Duration::from_secs(arguments.seconds)).await?;
+        requests::measure(cluster, contents, arguments.seconds).await?;
     }
     print_resources(cluster).await?;
     println!("  clean stop: {:.1} s", cluster.stop(0)?.as_secs_f64());

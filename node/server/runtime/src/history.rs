@@ -107,7 +107,9 @@ impl HistoryWriter {
                 self.base.ports.clock.sleep(POLL).await;
             }
         };
-        run_while_progressing(&self.base.ports, flushed, &progressed, waits).await;
+        if !run_while_progressing(&self.base.ports, flushed, &progressed, waits).await {
+            tracing::info!("the last access history was not committed in time, and may have a gap");
+        }
     }
 
     fn link<'a>(&'a self, running: &'a Running, core: &'a Core) -> Link<'a> {
@@ -116,19 +118,21 @@ impl HistoryWriter {
 }
 
 /// Gives `work` up to `waits` periods of [`LAST_WAIT_MAX`], as long as it sets `progressed` in each.
+/// Returns whether it finished.
 async fn run_while_progressing(
     ports: &Ports,
     work: impl Future<Output = ()>,
     progressed: &AtomicBool,
     waits: usize,
-) {
+) -> bool {
     let mut work = pin!(work);
     for _ in 0..waits {
         let is_done = ports.within(LAST_WAIT_MAX, work.as_mut()).await.is_ok();
         if is_done || !progressed.swap(false, Ordering::Relaxed) {
-            return;
+            return is_done;
         }
     }
+    false
 }
 
 const POLL: Duration = Duration::from_millis(100);
@@ -152,7 +156,8 @@ mod tests {
                 count += 1;
             }
         };
-        run_while_progressing(&ports, work, &progressed, waits).await;
+        let is_done = run_while_progressing(&ports, work, &progressed, waits).await;
+        assert_eq!(is_done, count == batches_ms.len());
         count
     }
 

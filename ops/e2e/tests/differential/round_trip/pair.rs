@@ -1,6 +1,8 @@
 //! Sends each request to Vault and to Conclave.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::sync::Mutex;
 
 use anyhow::{Context, ensure};
 use conclave_testkit::{Api, wait_for};
@@ -13,6 +15,9 @@ use crate::server::Server;
 /// Errors with which Vault refuses any request for a moment: while it prepares a new KV mount, and
 /// while another area's thread replaces a rate limit that covers all paths.
 const NOT_STARTED: [&str; 2] = ["from non-versioned to versioned", "store is stopped"];
+
+/// Serializes changes to mounts. Vault deadlocks if one is enabled while an auth method is tuned.
+static MOUNT_CHANGES: Mutex<()> = Mutex::new(());
 
 pub(super) struct Pair<'a> {
     pub(super) vault: Client<'a>,
@@ -41,9 +46,14 @@ impl<'a> Pair<'a> {
         path: &str,
         body: &Body,
     ) -> anyhow::Result<[Response; 2]> {
-        // Some bodies make a handler of Vault panic, which closes the connection.
-        let panicked = Response { status: 500, body: json!({"errors": ["no response"]}) };
-        let vault = self.vault.send(method, path, body).unwrap_or(panicked);
+        let is_timeout = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
+        let vault = match self.vault.send(method, path, body) {
+            // Some bodies make a handler of Vault panic, which closes the connection.
+            Err(error) if !error.downcast_ref().is_some_and(is_timeout) => {
+                Response { status: 500, body: json!({"errors": ["no response"]}) }
+            }
+            response => response.context("Vault does not respond")?,
+        };
         Ok([vault, self.conclave.send(method, path, body)?])
     }
 
@@ -79,6 +89,8 @@ impl Client<'_> {
     /// Variables are replaced with their values in the request, and the reverse in the response.
     pub(super) fn send(&self, method: &str, path: &str, body: &Body) -> anyhow::Result<Response> {
         let body = if method == "POST" { serde_json::to_string(body)? } else { String::new() };
+        let is_mount = ["sys/mounts", "sys/auth"].iter().any(|prefix| path.contains(prefix));
+        let _guard = is_mount.then(|| MOUNT_CHANGES.lock());
         let response = wait_for(path, || {
             match self.api.send_raw(method, &self.fill(path), &[], self.fill(&body).as_bytes()) {
                 Ok(reply) if NOT_STARTED.iter().any(|text| reply.text().contains(text)) => None,

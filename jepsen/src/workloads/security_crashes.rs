@@ -44,6 +44,8 @@ async fn delete_namespace_under_kill(
 ) -> anyhow::Result<String> {
     // The history would add records for each backup that counts them.
     case.set_up("sys/config/access-history", &json!({"enabled": false})).await?;
+    // A query commits the batches that are still pending.
+    case.root().get("sys/access/last-use").await?.check_ok("the history")?;
     let neighbour = Tenant::create(case, "kept").await?;
     let (before, _) = wait_for_records(cluster, 0, |_| true).await?;
     for attempt in 0..ATTEMPTS_MAX {

@@ -50,6 +50,10 @@ impl NodeHost {
         loop {
             // The next round retries a failure.
             drop(self.opened.promotion.resolve().await);
+            if let Err(fenced) = self.opened.promotion.check_not_removed().await {
+                self.machine.kill_process();
+                return self.machine.record_exclusion(&fenced);
+            }
             self.opened.parts.ports.clock.sleep(HEARTBEAT).await;
         }
     }

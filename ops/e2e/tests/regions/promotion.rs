@@ -168,6 +168,44 @@ fn a_promotion_survives_a_crash_before_and_after_its_decision() {
 }
 
 #[test]
+fn a_survivor_that_is_removed_before_it_has_the_new_entries_is_fenced() {
+    for restarts in [false, true] {
+        let mut cluster = Regions::builder().voters("east", 1).replicas("west", 3).start();
+        let west = cluster.api("west-1");
+        cluster.isolate("west-3");
+        put(&west, "before");
+        wait_until_applied(&west, &cluster.api("east"));
+        cluster.kill("east");
+        for peer in [1, 2] {
+            cluster.links.reconnect(peer, 3);
+            cluster.links.delay(peer, 3, Duration::from_millis(150));
+        }
+        assert_ne!(wait_for_plan(&west, 3)["chosen"], "west-3");
+        west.post(PROMOTE, json!({"key": cluster.shares[0]}));
+        let last = json!({"key": cluster.shares[1]});
+        thread::scope(|scope| {
+            scope.spawn(|| west.post(PROMOTE, last));
+            cluster.nodes[3].wait_for_log("the surviving members are now the cluster");
+            cluster.isolate("west-3");
+        });
+        west.retry("POST", "sys/storage/raft/remove-peer", json!({"server_id": "west-3"}));
+        if restarts {
+            cluster.kill("west-3");
+            cluster.links.heal();
+            cluster.restart("west-3");
+        } else {
+            // Its start-up check has timed out, so only the periodic one can fence it.
+            cluster.api("west-3").wait_for("sys/seal-status", |status| status["sealed"] == false);
+            cluster.links.heal();
+        }
+        cluster.nodes[3].wait_for_log("no longer a member");
+        cluster.api("west-3").wait_for("sys/seal-status", |status| status["sealed"] == true);
+        put(&west, "after");
+        assert!(!has_old_data(&cluster.nodes[3]), "a removed node does not rejoin by itself");
+    }
+}
+
+#[test]
 fn unseal_shares_promote_a_node_that_lost_power_and_readmit_the_old_voter() {
     let directory = tempfile::tempdir().unwrap();
     let new = |name| Node::new(&built("conclaved"), &directory.path().join(name), name).unwrap();

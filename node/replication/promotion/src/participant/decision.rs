@@ -115,14 +115,10 @@ impl Participant {
         let cluster = Some(v1::ClusterChange { kind: Some(Kind::Recovered(recovered)) });
         let command = v1::Command { cluster, ..v1::Command::default() }.encode_to_vec();
         let membership = record.membership.clone().unwrap_or_default();
-        let first = first_id(&record);
-        let entry = |index, payload| v1::Entry {
-            id: Some(v1::LogId { index, ..first }),
-            payload: Some(payload),
-        };
+        let entry = |id, payload| v1::Entry { id: Some(id), payload: Some(payload) };
         let mut entries = vec![
-            entry(first.index, Payload::Command(command.into())),
-            entry(first.index + 1, Payload::Membership(membership)),
+            entry(first_id(&record), Payload::Command(command.into())),
+            entry(membership_id(&record), Payload::Membership(membership)),
         ];
         entries.retain(|entry| index(entry.id) > index(self.parts.log.state().last));
         if !entries.is_empty() {
@@ -136,6 +132,12 @@ impl Participant {
 pub(super) fn first_id(record: &v1::PromotionRecord) -> v1::LogId {
     let index = index(record.fork).map_or(0, |index| index + 1);
     v1::LogId { term: record.term, leader_id: 0, index }
+}
+
+/// The entry that makes the survivors the members.
+pub(super) fn membership_id(record: &v1::PromotionRecord) -> v1::LogId {
+    let first = first_id(record);
+    v1::LogId { index: first.index + 1, ..first }
 }
 
 /// Whether a replica has both entries of a promotion.

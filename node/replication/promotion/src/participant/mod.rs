@@ -2,6 +2,7 @@
 //! that the operator contacts, and `decision.rs` those of the chosen node.
 
 mod decision;
+mod removal;
 mod survey;
 
 use std::io;
@@ -79,7 +80,7 @@ impl Participant {
             let position = self.stored_position().unwrap_or_default();
             if self.last_decided().is_some_and(|last| !decision::is_in(&last, &position)) {
                 // The disk still names the lost voters. Peers also detect a rollback while Raft runs.
-                return Ok(());
+                return self.check_not_removed().await;
             }
             // The old voters would otherwise pass the handshake among themselves.
             let v1::Membership { configs, mut members } = position.membership.unwrap_or_default();

@@ -77,9 +77,7 @@ impl Rejoiner {
             let membership = store.promotion.stored_position().ok().and_then(|it| it.membership);
             peers = membership.unwrap_or_default().members;
         }
-        if !peers.is_empty() {
-            self.replica.fence_if_replaced(store, peers).await;
-        }
+        self.replica.fence_if_excluded(store, peers).await;
     }
 
     async fn advance(&self, unsent: &mut Option<Report>) -> Result<(), Error> {

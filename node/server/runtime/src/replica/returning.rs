@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use conclave_promotion::{Lineage, Successor};
 use conclave_proto::v1;
+use futures::future::try_join;
 
 use super::Replica;
 use crate::data_dir::{MemberStore, Returning};
@@ -11,9 +12,11 @@ use crate::phase::Phase;
 use crate::recovery::read_files;
 
 impl Replica {
-    /// Quarantines this node if one of `peers` was promoted without it.
-    pub(crate) async fn fence_if_replaced(&self, store: Arc<MemberStore>, peers: Vec<v1::Member>) {
-        let (node_id, check) = (store.node_id, store.promotion.check_not_replaced(peers));
+    /// Quarantines this node if one of `peers` was promoted without it, or if its own promotion's
+    /// survivors have removed it.
+    pub(crate) async fn fence_if_excluded(&self, store: Arc<MemberStore>, peers: Vec<v1::Member>) {
+        let (node_id, promotion) = (store.node_id, &store.promotion);
+        let check = try_join(promotion.check_not_replaced(peers), promotion.check_not_removed());
         drop(store);
         let Err(fenced) = check.await else { return };
         let transition = self.base.lock_transition().await;

@@ -139,8 +139,13 @@ pub(super) async fn configure(root: &NodeClient, path: &str, body: Value) -> any
 }
 
 /// Over HTTP, only the message distinguishes a 503 that is safe to retry.
-const NOT_EXECUTED: [&str; 4] =
-    ["nothing was executed", "is sealed", "has just started", "no longer a member"];
+const NOT_EXECUTED: [&str; 5] = [
+    "nothing was executed",
+    "is sealed",
+    "has just started",
+    "waits for the outcome",
+    "no longer a member",
+];
 /// Shorter than a fault, so that a deposed leader receives requests after its successor's writes.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const BACKOFF: Duration = Duration::from_millis(100);

@@ -3,6 +3,7 @@
 use anyhow::anyhow;
 use conclave_barrier::BarrierError;
 use conclave_core::{Error, ErrorCode};
+use conclave_promotion::Participant;
 use conclave_raft::MembershipError;
 use conclave_seal::SealError;
 use conclave_store::identity::IdentityError;
@@ -23,11 +24,14 @@ pub(crate) fn sealed() -> Error {
 }
 
 /// The error of a node that is starting. It has the code `Sealed`, so clients treat it as sealed.
-pub(crate) fn starting() -> Error {
-    Error::new(
-        ErrorCode::Sealed,
-        "this node has just started and waits for a majority of its peers; check that they are running",
-    )
+pub(crate) fn starting(promotion: &Participant) -> Error {
+    let message = if promotion.is_pending() {
+        "this node waits for the outcome of a forced promotion; start the other survivors, which may \
+         have completed it"
+    } else {
+        "this node has just started and waits for a majority of its peers; check that they are running"
+    };
+    Error::new(ErrorCode::Sealed, message)
 }
 
 pub(crate) fn tiebreaker() -> Error {

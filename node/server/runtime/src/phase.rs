@@ -66,7 +66,7 @@ impl Phase {
     pub(crate) fn serving(&self) -> Result<(&Arc<Running>, &Arc<Core>), Error> {
         match self {
             Self::Uninitialized => Err(not_initialized()),
-            Self::Starting(_) => Err(starting()),
+            Self::Starting(store) => Err(starting(&store.promotion)),
             Self::Quarantined(quarantine) => Err(quarantine.error()),
             Self::Halted(_) => Err(halted()),
             Self::Sealed(_) => Err(sealed()),

@@ -64,10 +64,7 @@ impl StatusReporter {
             Phase::Uninitialized => self.describe_pending_join(&mut status),
             Phase::Starting(store) => {
                 describe_identity(store.cluster_id, store.node_id, &mut status);
-                status.reason = match store.promotion.is_pending() {
-                    true => "this node waits for the outcome of a forced promotion".to_owned(),
-                    false => errors::starting().message,
-                };
+                status.reason = errors::starting(&store.promotion).message;
                 status.applied_index = store.state.applied_id().map_or(0, |id| id.index);
             }
             Phase::Quarantined(quarantine) => {

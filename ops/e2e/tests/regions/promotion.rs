@@ -99,6 +99,42 @@ fn a_replica_with_local_reads_is_promoted() {
 }
 
 #[test]
+fn local_reads_continue_after_an_aborted_promotion() {
+    let local = json!({"local_reads": {"max_staleness": "2s", "outage_allowance": "1h"}});
+    let mut cluster =
+        Regions::builder().voters("east", 1).replicas("west", 2).configure("west", local).start();
+    let west = cluster.api("west-1");
+    cluster.isolate("west-2");
+    put(&west, "before");
+    west.retry("GET", "secret/data/before", Value::Null);
+    wait_until_applied(&west, &cluster.api("east"));
+    cluster.kill("east");
+    cluster.links.reconnect(1, 2);
+    wait_for_plan(&west, 2);
+    cluster.links.delay(2, 1, Duration::from_millis(700));
+    west.post(PROMOTE, json!({"key": cluster.shares[0]}));
+    let last = json!({"key": cluster.shares[1]});
+    thread::scope(|scope| {
+        scope.spawn(|| west.request("PUT", PROMOTE, last));
+        cluster.nodes[1].wait_for_log("Raft stops for a forced promotion");
+        cluster.isolate("west-2");
+        wait_until("a client is told why", || {
+            let (_, error) = west.request("GET", "secret/data/before", Value::Null);
+            error.to_string().contains("waits for the outcome of a forced promotion")
+        });
+    });
+    cluster.nodes[1].wait_for_log("the forced promotion was aborted");
+    west.retry("GET", "secret/data/before", Value::Null);
+    west.expect(503, "POST", "secret/data/after", json!({"data": {}}));
+
+    cluster.links.delay(2, 1, Duration::ZERO);
+    cluster.links.heal();
+    cluster.restart("east");
+    put(&west, "after");
+    cluster.api("west-2").retry("GET", "secret/data/after", Value::Null);
+}
+
+#[test]
 fn two_operators_at_once_cause_one_promotion() {
     let mut cluster =
         Regions::builder().voters("east", 2).tiebreaker("east").replicas("west", 2).start();

@@ -1,6 +1,7 @@
 //! The steps of the chosen node, and the entries that start the new cluster.
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_proto::v1;
@@ -82,6 +83,7 @@ impl Participant {
             synced(|done| self.parts.log.save_vote(vote, done)).await?;
         }
         tracing::warn!(term, epoch, chosen, "the surviving members are now the cluster");
+        self.was_running.store(false, Ordering::Release);
         self.store(|history| {
             history.pending.retain(|pending| pending.term > term);
             history.decided.push(record);

@@ -7,6 +7,7 @@ mod survey;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use conclave_proto::v1;
@@ -32,6 +33,8 @@ pub struct Participant {
     history: watch::Sender<v1::PromotionHistory>,
     /// Held while `history` changes, and for the whole of a promotion that this node decides.
     lock: Mutex<()>,
+    /// Whether a promotion stopped Raft in this process, and none has been decided since.
+    was_running: AtomicBool,
 }
 
 impl Participant {
@@ -46,7 +49,8 @@ impl Participant {
         transport: Arc<dyn Transport>,
     ) -> Result<Self, IdentityError> {
         let history = watch::Sender::new(identities.promotions()?);
-        Ok(Self { config, parts, identities, transport, history, lock: Mutex::new(()) })
+        let (lock, was_running) = (Mutex::new(()), AtomicBool::new(false));
+        Ok(Self { config, parts, identities, transport, history, lock, was_running })
     }
 
     /// Whether a promotion's outcome is unknown. **Raft must not start meanwhile.**
@@ -81,6 +85,10 @@ impl Participant {
             if self.last_decided().is_some_and(|last| !decision::is_in(&last, &position)) {
                 // The disk still names the lost voters. Peers also detect a rollback while Raft runs.
                 return self.check_not_removed().await;
+            }
+            if self.was_running.load(Ordering::Acquire) {
+                // The promotion was aborted. The disk was checked before, and the quorum is lost.
+                return Ok(());
             }
             // The old voters would otherwise pass the handshake among themselves.
             let v1::Membership { configs, mut members } = position.membership.unwrap_or_default();
@@ -217,6 +225,7 @@ impl Participant {
         }
         tracing::warn!(term = record.term, "Raft stops for a forced promotion");
         self.store(|history| history.pending.push(record))?;
+        self.was_running.fetch_or(host.raft().is_some(), Ordering::AcqRel);
         host.suspend().await;
         Ok(v1::ReplicaPosition { leader: before.leader, ..self.stored_position()? })
     }

@@ -23,6 +23,7 @@ use futures::future::select;
 use tokio::sync::{Notify, watch};
 
 use crate::base::Base;
+use crate::data_dir::MemberStore;
 use crate::peer::TonicTransport;
 use crate::running::Running;
 use freshness::{Confirmation, Demand, Freshness, Moment};
@@ -42,8 +43,10 @@ pub(crate) struct LocalReads {
 }
 
 struct Tracked {
-    /// The store that `freshness` describes. One that was reopened may have another history.
+    /// The Raft node that `freshness` describes.
     running: Weak<Running>,
+    /// Its store, and the term of its last promotion. With either, its history may change.
+    history: (Weak<MemberStore>, Option<u64>),
     freshness: Freshness,
 }
 
@@ -51,11 +54,12 @@ impl LocalReads {
     pub(crate) fn new(base: &Arc<Base>, transport: &Arc<TonicTransport>) -> Option<Arc<Self>> {
         let limits = base.extensions.local_reads?;
         let freshness = Freshness::new(limits.max_staleness, limits.outage_allowance);
+        let tracked = Tracked { running: Weak::new(), history: (Weak::new(), None), freshness };
         Some(Arc::new(Self {
             base: base.clone(),
             transport: transport.clone(),
             interval: (limits.max_staleness / 8).min(INTERVAL_MAX),
-            tracked: watch::Sender::new(Tracked { running: Weak::new(), freshness }),
+            tracked: watch::Sender::new(tracked),
             confirmation_wanted: Notify::new(),
             own_writes: Mutex::default(),
         }))
@@ -141,11 +145,7 @@ impl LocalReads {
         // The phase holds the keys, so it is not kept while waiting.
         let Some(running) = self.base.phase().running().cloned() else { return false };
         if self.freshness(&running).is_none() {
-            *self.own_writes() = OwnWrites::default();
-            self.tracked.send_modify(|tracked| {
-                tracked.running = Arc::downgrade(&running);
-                tracked.freshness.reset();
-            });
+            self.track(&running);
         }
         let (ports, sent) = (&self.base.ports, self.now());
         let timeout = self.base.config.raft.election_timeout_max.max(TIMEOUT_MIN);
@@ -169,6 +169,21 @@ impl LocalReads {
         });
         self.report(was_cut_off);
         point.is_some()
+    }
+
+    /// Follows a Raft node that has just started. The age stays known only after an aborted
+    /// promotion, which restarts Raft on the same history.
+    fn track(&self, running: &Arc<Running>) {
+        let store = Arc::downgrade(&running.store);
+        let promotion = running.store.promotion.last_decided().map(|last| last.term);
+        self.tracked.send_modify(|tracked| {
+            tracked.running = Arc::downgrade(running);
+            if !tracked.history.0.ptr_eq(&store) || tracked.history.1 != promotion {
+                tracked.history = (store, promotion);
+                tracked.freshness.reset();
+                *self.own_writes() = OwnWrites::default();
+            }
+        });
     }
 
     async fn read_index(&self, running: &Running) -> Option<v1::ReadPoint> {

@@ -59,11 +59,12 @@ impl<'k> Reader<'k> {
     /// Yields to other requests if the time slice is used up. Every unbounded loop calls it.
     pub(crate) async fn step(&mut self) -> Result<(), Error> {
         let kernel = self.kernel;
-        if kernel.ports.clock.monotonic() < self.slice_start + SLICE {
+        let worked = kernel.ports.clock.monotonic().saturating_sub(self.slice_start);
+        if worked < SLICE {
             return Ok(());
         }
         match self.is_background {
-            true => kernel.ports.clock.sleep(BACKGROUND_REST).await,
+            true => kernel.ports.clock.sleep((worked * REST_FACTOR).min(REST_MAX)).await,
             false => conclave_ports::yield_once().await,
         }
         self.slice_start = kernel.ports.clock.monotonic();
@@ -203,7 +204,9 @@ pub(crate) fn strings(value: &Value) -> Vec<String> {
 }
 
 const SLICE: Duration = Duration::from_millis(2);
-/// Limits a background report to about 5% of a core.
-const BACKGROUND_REST: Duration = Duration::from_millis(38);
+/// Limits a background report to about 5% of a core, also if one step far exceeds the slice.
+const REST_FACTOR: u32 = 19;
+/// A stopped process would otherwise rest for hours.
+const REST_MAX: Duration = Duration::from_secs(10);
 const BYTES_MAX: usize = 128 << 20;
 const PAGE_KEYS: usize = 1000;

@@ -87,7 +87,7 @@ async fn expiring(mut cx: Context<'_>, query: ExpiringQuery) -> Result<Json<Expi
             && !entry.is_revoked
             && issuers.get(entry).is_none_or(|issuer| issuer.record.revoked_ms == 0)
     };
-    let mut entries = expiry::first(&mut cx, &period, limit + 1, wanted)?;
+    let mut entries = expiry::first(&mut cx, &period, after.as_ref(), limit + 1, wanted)?;
     entries.extend(issuers.keys().filter(|entry| wanted(entry)).cloned());
 
     let mut certificates = Vec::new();

@@ -66,6 +66,28 @@ impl Bucket {
     pub(crate) fn entries(&self, cx: &mut Context<'_>) -> Result<Vec<Entry>> {
         Ok(children(cx, &self.directory)?.iter().filter_map(|name| Entry::parse(name)).collect())
     }
+
+    /// At least the first `limit` entries that are `wanted` and whose names follow `after`. It reads
+    /// pages, because one hour can hold all of a mount's certificates.
+    fn first(
+        &self,
+        cx: &mut Context<'_>,
+        mut after: String,
+        limit: usize,
+        wanted: impl Fn(&Entry) -> bool,
+    ) -> Result<Vec<Entry>> {
+        let (mut found, mut page_size) = (Vec::new(), limit);
+        loop {
+            let mut page = cx.storage().list(&self.directory, Some(&after), page_size)?;
+            found.extend(page.names.iter().filter_map(|name| Entry::parse(name)).filter(&wanted));
+            match page.names.pop() {
+                Some(last) if page.more && found.len() < limit => after = last,
+                _ => return Ok(found),
+            }
+            // A long run of revoked certificates must not take many listings.
+            page_size = page_size.saturating_mul(2);
+        }
+    }
 }
 
 /// The buckets that overlap `period`, in order, from at most `days_max` days that have any.
@@ -88,18 +110,20 @@ pub(crate) fn buckets(
     Ok(buckets)
 }
 
-/// The first `limit` entries in `period` that are `wanted`.
+/// The first `limit` entries in `period` that follow `after` and are `wanted`.
 pub(crate) fn first(
     cx: &mut Context<'_>,
     period: &RangeInclusive<u64>,
+    after: Option<&Entry>,
     limit: usize,
     wanted: impl Fn(&Entry) -> bool,
 ) -> Result<BTreeSet<Entry>> {
+    let after = after.map(Entry::name).unwrap_or_default().max(format!("{:012}", period.start()));
+    let wanted = |entry: &Entry| period.contains(&entry.not_after) && wanted(entry);
     let mut found = BTreeSet::new();
     for hour in buckets(cx, period, usize::MAX)?.chunk_by(|one, other| one.hour == other.hour) {
         for bucket in hour {
-            let entries = bucket.entries(cx)?.into_iter().filter(&wanted);
-            found.extend(entries.filter(|entry| period.contains(&entry.not_after)).take(limit));
+            found.extend(bucket.first(cx, after.clone(), limit, wanted)?);
         }
         if found.len() >= limit {
             break;

@@ -211,6 +211,25 @@ fn expiring_pages_through_valid_certificates_and_imported_issuers() {
 }
 
 #[test]
+fn expiring_skips_revoked_runs_and_resumes_at_its_cursor() {
+    let mut pki = Pki::new();
+    let mut all = Vec::from_iter((0..60).map(|_| pki.issue("2d")));
+    all.sort_by_key(|one| one.serial.clone());
+    for revoked in all.drain(..40) {
+        pki.revoke(&revoked);
+    }
+    let (mut page, mut listings) = (json!({"next": ""}), Vec::new());
+    for expected in &all {
+        let before = pki.0.mount.rows.lists;
+        page = pki.call(Read, "certs/expiring", json!({"limit": 1, "after": page["next"]}));
+        assert_eq!(page["certificates"][0]["serial_number"], expected.serial.to_string());
+        listings.push(pki.0.mount.rows.lists - before);
+    }
+    assert_eq!(page["next"], "");
+    assert!(listings[1..].iter().all(|later| *later < listings[0]), "{listings:?}");
+}
+
+#[test]
 fn a_conditional_request_never_misses_a_change() {
     let poll = |pki: &mut Pki, path: &str| {
         let response = pki.raw(Read, path, b"");

@@ -118,6 +118,10 @@ impl StartupHandshake {
             return v1::GreetReply { seen: None, epoch, removed: false };
         };
         let seen = self.shared.seen.get(own.node_id);
+        // A power cut can take the peer's state back to an earlier epoch than that of its log.
+        let order = |id: v1::LogId| (id.term, id.index);
+        let joined_later = !was_removed(applied.membership.as_ref(), own.node_id)
+            && own.durable.map(order) > applied.log_id.map(order);
         let members = applied.membership.and_then(|stored| stored.membership).unwrap_or_default();
         let is_member = members.members.iter().any(|member| member.node_id == own.node_id);
         if is_member {
@@ -126,6 +130,7 @@ impl StartupHandshake {
         }
         let applied_index = applied.log_id.map(|id| id.index);
         let removed = !is_member
+            && !joined_later
             && !members.members.is_empty()
             && is_ahead(epoch, applied_index, request.epoch, own.durable.map(|id| id.index));
         v1::GreetReply { seen, epoch, removed }

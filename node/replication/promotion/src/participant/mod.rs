@@ -73,9 +73,10 @@ impl Participant {
     }
 
     /// Waits until Raft may start: no promotion is pending, and the start-up handshake has passed.
+    /// An aborted promotion does not repeat the handshake.
     ///
     /// # Errors
-    /// As [`StartupHandshake::run`], or the cluster was promoted without this node.
+    /// As [`StartupHandshake::run`], [`Self::check_not_replaced`] or [`Self::check_not_removed`].
     pub async fn handshake(&self, handshake: &StartupHandshake) -> Result<(), Quarantined> {
         let mut changes = self.history.subscribe();
         loop {

@@ -1,0 +1,1 @@
+//! Keeps scheduled backups in object storage.

@@ -17,7 +17,8 @@ use crate::v1::{SnapshotChunk, SnapshotHeader};
 /// The file is evicted from the page cache each time this many bytes have been read.
 const EVICT_BYTES: u64 = 8 << 20;
 
-/// Reads a stored snapshot chunk by chunk.
+/// Reads a stored snapshot chunk by chunk. A clone continues from the same position.
+#[derive(Clone)]
 pub struct SnapshotReader {
     file: Arc<dyn File>,
     path: String,

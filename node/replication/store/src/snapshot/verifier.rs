@@ -7,6 +7,7 @@ use super::frame::Trailer;
 use crate::state::{CHUNK_DIGEST_FIRST, ChunkDigest, SetHash, derive_chunk_digest};
 use crate::v1::{SnapshotChunk, SnapshotHeader};
 
+#[derive(Clone)]
 pub(super) struct ChunkVerifier {
     chunks: u64,
     records: u64,

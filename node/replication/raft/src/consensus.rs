@@ -206,6 +206,20 @@ pub struct RaftStatus {
     pub fatal: Option<String>,
 }
 
+/// How much of a leader's snapshot a node has received. Displays as `receiving a snapshot, 60 %`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SnapshotProgress {
+    /// From 0 to 100. It stays at 100 while the snapshot is installed.
+    pub percent: u8,
+}
+
+impl std::fmt::Display for SnapshotProgress {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "receiving a snapshot, {} %", self.percent)
+    }
+}
+
 /// A cluster member and its role.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MemberView {
@@ -354,6 +368,19 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Handles a candidate's vote or pre-vote request.
     fn on_vote(&self, request: v1::VoteRequest) -> BoxFuture<'_, Result<v1::VoteReply, PeerError>>;
+
+    /// The progress of the snapshot that this node is receiving, even while the link is down.
+    fn snapshot_progress(&self) -> Option<SnapshotProgress> {
+        None
+    }
+
+    /// Returns the offset from which the leader should send a snapshot.
+    fn on_snapshot_offer(
+        &self,
+        _offer: v1::SnapshotOffer,
+    ) -> Result<v1::SnapshotOffset, PeerError> {
+        Ok(v1::SnapshotOffset::default())
+    }
 
     /// Receives and installs a leader's snapshot.
     fn on_snapshot(

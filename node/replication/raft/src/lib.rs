@@ -116,7 +116,7 @@ mod test_clocks;
 
 pub use consensus::{
     AddMember, Consensus, MemberView, MembershipError, Newcomer, PromotionCheck, ProposeError,
-    Proposed, Raft, RaftConfig, RaftParts, RaftStatus, ReadError, Readiness,
+    Proposed, Raft, RaftConfig, RaftParts, RaftStatus, ReadError, Readiness, SnapshotProgress,
 };
 #[cfg(feature = "fuzz")]
 pub use convert::round_trip;

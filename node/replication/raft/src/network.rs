@@ -24,7 +24,7 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderError,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory};
@@ -119,13 +119,15 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for Client<R> {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<R, BoxStream<'s, RpcResult<R, StreamAppendResult<TypeConfig<R>>>>>>
+        option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<R, BoxStream<'s, RpcResult<R, AppendResult<TypeConfig<R>>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + OptionalSend + Unpin + 'static,
     {
         // A stream of at most one request is a heartbeat, which must never be delayed.
         let heartbeat = input.size_hint().1.is_some_and(|most| most <= 1);
+        // openraft sends no other heartbeat until this one ends, so a lost one must end early.
+        let idle_timeout = if heartbeat { option.hard_ttl() } else { self.network.idle_timeout };
         let counters = StreamCounters::new(self.failures.clone());
         let encoded = self.encoded(input);
         let requests = if heartbeat {
@@ -143,12 +145,12 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for Client<R> {
                 self.wait_after_failures().await;
             }
             let opening = self.network.transport.append(&self.target, requests);
-            let opened = match self.network.ports.within(self.network.idle_timeout, opening).await {
+            let opened = match self.network.ports.within(idle_timeout, opening).await {
                 Ok(opened) => opened.map_err(|error| unreachable::<R>(&error)),
                 Err(Elapsed) => Err(timed_out::<R>(self.target.node_id)),
             };
             let replies = opened.inspect_err(|_| counters.failed())?;
-            let (ports, idle_timeout) = (self.network.ports.clone(), self.network.idle_timeout);
+            let ports = self.network.ports.clone();
             let node_id = self.target.node_id;
             let acks = Acks { replies, counters, received: 0, ports, idle_timeout, node_id };
             Ok(acks.into_results::<R>())
@@ -194,7 +196,7 @@ struct Acks {
 impl Acks {
     fn into_results<R: AsyncRuntime>(
         self,
-    ) -> BoxStream<'static, RpcResult<R, StreamAppendResult<TypeConfig<R>>>> {
+    ) -> BoxStream<'static, RpcResult<R, AppendResult<TypeConfig<R>>>> {
         futures::stream::unfold(Some(self), |acks| async move {
             let mut acks = acks?;
             let result = acks.next::<R>().await?;
@@ -205,9 +207,7 @@ impl Acks {
         .boxed()
     }
 
-    async fn next<R: AsyncRuntime>(
-        &mut self,
-    ) -> Option<RpcResult<R, StreamAppendResult<TypeConfig<R>>>> {
+    async fn next<R: AsyncRuntime>(&mut self) -> Option<RpcResult<R, AppendResult<TypeConfig<R>>>> {
         loop {
             let was_outstanding = self.has_outstanding();
             let idle = self.ports.clock.sleep(self.idle_timeout);
@@ -224,7 +224,7 @@ impl Acks {
     fn handle_reply<R: AsyncRuntime>(
         &mut self,
         reply: Option<Result<v1::AppendReply, PeerError>>,
-    ) -> Option<RpcResult<R, StreamAppendResult<TypeConfig<R>>>> {
+    ) -> Option<RpcResult<R, AppendResult<TypeConfig<R>>>> {
         match &reply {
             Some(Ok(_)) => {
                 self.received += 1;
@@ -243,7 +243,7 @@ impl Acks {
 fn decoded_reply<R: AsyncRuntime>(
     reply: Result<v1::AppendReply, PeerError>,
     node_id: u64,
-) -> RpcResult<R, StreamAppendResult<TypeConfig<R>>> {
+) -> RpcResult<R, AppendResult<TypeConfig<R>>> {
     let reply = reply.map_err(|error| unreachable::<R>(&error))?;
     decode::append_reply(&reply).map_err(|error| malformed::<R>(node_id, &error))
 }
@@ -314,7 +314,7 @@ impl<R: AsyncRuntime> Client<R> {
             vote: Some(encode::vote(&rpc.vote)),
             last_log_id: encode::log_id_option(rpc.last_log_id.as_ref()),
             pre_vote,
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
             recovery: self.network.epoch.recovery(),
         };
         if self.network.epoch.is_pending_at(request.last_log_id) {

@@ -45,9 +45,9 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
         let interval = if now.has_quorum { OBSERVE_INTERVAL } else { OBSERVE_INTERVAL_MIN };
         before = now;
         let _ = node.ports.within(interval, server.changed()).await;
-        // openraft sends the full metrics right after the server metrics, in every iteration of its
-        // loop, and once more on exit. The final values are therefore published too.
-        if metrics.changed().await.is_err() {
+        // openraft sends the full metrics right after the server metrics, and once more on exit. An
+        // idle node sends none, although its quorum can expire.
+        if let Ok(Err(_)) = node.ports.within(OBSERVE_INTERVAL, metrics.changed()).await {
             break;
         }
     }

@@ -13,6 +13,7 @@ use futures::stream::BoxStream;
 use metrics::Histogram;
 use openraft::AsyncRuntime;
 use openraft::errors::{ClientWriteError, Fatal};
+use openraft::raft::WriteOption;
 use openraft::raft::WriteResult;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -124,7 +125,7 @@ pub(crate) async fn run_proposer<R: AsyncRuntime>(
     while let Some((batch, in_flight)) = batcher.next().await {
         let (commands, waiters): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|proposal| (proposal.command, proposal.waiter)).unzip();
-        match raft.client_write_many(commands).await {
+        match raft.client_write_many(commands, WriteOption::default()).await {
             Ok(results) => {
                 drop(R::spawn(async move {
                     respond_to_all::<R>(results, waiters).await;

@@ -113,10 +113,11 @@ impl<R: AsyncRuntime> Node<R> {
     ) -> Result<VoteRequest<TypeConfig<R>>, Rejection> {
         check_not_self(self.config.node_id, wire.from)?;
         RecoveryFilter::of(self).check(wire.from, wire.recovery)?;
+        let own = self.metrics.borrow_watched().vote;
         Ok(VoteRequest {
             vote: decode::vote_of_sender(wire.from, wire.vote.as_ref())?,
             last_log_id: decode::checked_log_id(wire.last_log_id.as_ref())?,
-            leadership_transfer: wire.leadership_transfer,
+            leadership_transfer_from: decode::transferring_leader(wire, own),
         })
     }
 

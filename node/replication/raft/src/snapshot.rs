@@ -19,11 +19,11 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::blocking;
 use crate::convert::decode;
-use crate::types::{CommittedLeader, MemberInfo, TypeConfig};
+use crate::types::{CommittedLeader, Membership, TypeConfig};
 use crate::{PeerError, SnapshotParts};
 
 /// openraft's snapshot type: the metadata and a handle to the file.
-pub(crate) type Snapshot = openraft::Snapshot<CommittedLeader, u64, MemberInfo, StoredSnapshot>;
+pub(crate) type Snapshot = openraft::Snapshot<CommittedLeader, Membership, StoredSnapshot>;
 
 /// A handle to a snapshot on disk.
 pub(crate) struct StoredSnapshot(pub(crate) SnapshotReader);

@@ -25,6 +25,8 @@ impl<R: AsyncRuntime> RaftTypeConfig for TypeConfig<R> {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, MemberInfo>;
     type Payload = Payload;
     type Entry = alias::DefaultEntryOf<Self>;
     type AsyncRuntime = R;
@@ -48,11 +50,11 @@ pub(crate) type LeaderId = impls::leader_id_std::LeaderId<u64, u64>;
 pub(crate) type CommittedLeader = <LeaderId as RaftLeaderId>::Committed;
 pub(crate) type Vote = impls::Vote<LeaderId>;
 pub(crate) type LogId = openraft::LogId<CommittedLeader>;
-pub(crate) type Payload = openraft::EntryPayload<CommandBytes, u64, MemberInfo>;
+pub(crate) type Payload = openraft::EntryPayload<CommandBytes, Membership>;
 pub(crate) type Entry = openraft::Entry<CommittedLeader, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, MemberInfo>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeader, u64, MemberInfo>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, u64, MemberInfo>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeader, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, Membership>;
 
 /// An encoded `conclave.v1.Command`, which is opaque to openraft.
 #[derive(Clone, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_proto::v1;
 use conclave_proto::v1::entry::Payload as Wire;
 use openraft::RaftTypeConfig;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 
 use crate::types::{
     CommandBytes, Entry, LeaderId, LogId, MemberInfo, Membership, Payload, SnapshotMeta,
@@ -52,6 +52,16 @@ pub(crate) fn vote_of_sender(from: u64, wire: Option<&v1::Vote>) -> Result<Vote,
     Ok(vote(wire))
 }
 
+/// The vote of the leader that requested a candidate's election, if this node, whose vote is `own`,
+/// follows that leader.
+///
+/// The wire has only a flag. That suffices because a successor campaigns in the term after its
+/// leader's, and a term has one leader.
+pub(crate) fn transferring_leader(wire: &v1::VoteRequest, own: Vote) -> Option<Vote> {
+    let term = wire.vote?.term.checked_sub(1)?;
+    (wire.leadership_transfer && own.committed && own.leader_id.term == term).then_some(own)
+}
+
 pub(crate) fn member(member: &v1::Member) -> (u64, MemberInfo) {
     let info = MemberInfo {
         name: member.name.clone(),
@@ -68,7 +78,7 @@ pub(crate) fn membership(wire: &v1::Membership) -> Result<Membership, Malformed>
     if wire.configs.is_empty() && wire.members.is_empty() {
         return Ok(Membership::default());
     }
-    if wire.configs.is_empty() {
+    if wire.configs.is_empty() || wire.configs.iter().any(|voters| voters.node_ids.is_empty()) {
         return Err(Malformed("a membership without voters"));
     }
     let configs = wire.configs.iter();
@@ -124,15 +134,15 @@ where
     })
 }
 
-pub(crate) fn append_reply<C>(wire: &v1::AppendReply) -> Result<StreamAppendResult<C>, Malformed>
+pub(crate) fn append_reply<C>(wire: &v1::AppendReply) -> Result<AppendResult<C>, Malformed>
 where
     C: RaftTypeConfig<Vote = Vote, LeaderId = LeaderId>,
 {
     use v1::append_reply::Outcome;
     Ok(match wire.outcome.as_ref().ok_or(Malformed("a reply without outcome"))? {
         Outcome::Matched(matched) => Ok(log_id_option(matched.last.as_ref())),
-        Outcome::Conflict(at) => Err(StreamAppendError::Conflict(log_id(at))),
-        Outcome::HigherVote(higher) => Err(StreamAppendError::HigherVote(vote(higher))),
+        Outcome::Conflict(at) => Err(AppendError::Conflict { log_id: log_id(at), hint: None }),
+        Outcome::HigherVote(higher) => Err(AppendError::HigherVote(vote(higher))),
     })
 }
 

@@ -3,7 +3,7 @@
 use conclave_proto::v1;
 use conclave_proto::v1::entry::Payload as Wire;
 use openraft::RaftTypeConfig;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 
 use crate::types::{Entry, LogId, MemberInfo, Membership, Payload, Vote};
 
@@ -73,15 +73,15 @@ where
     }
 }
 
-pub(crate) fn append_reply<C>(result: &StreamAppendResult<C>) -> v1::AppendReply
+pub(crate) fn append_reply<C>(result: &AppendResult<C>) -> v1::AppendReply
 where
     C: RaftTypeConfig<Vote = Vote, LeaderId = crate::types::LeaderId>,
 {
     use v1::append_reply::Outcome;
     let outcome = match result {
         Ok(last) => Outcome::Matched(v1::Matched { last: log_id_option(last.as_ref()) }),
-        Err(StreamAppendError::Conflict(at)) => Outcome::Conflict(log_id(at)),
-        Err(StreamAppendError::HigherVote(higher)) => Outcome::HigherVote(vote(higher)),
+        Err(AppendError::Conflict { log_id: at, .. }) => Outcome::Conflict(log_id(at)),
+        Err(AppendError::HigherVote(higher)) => Outcome::HigherVote(vote(higher)),
     };
     v1::AppendReply { outcome: Some(outcome) }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_proto::v1;
 use openraft::impls::TokioRuntime;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use proptest::prelude::*;
 
 use super::{decode, encode};
@@ -97,10 +97,13 @@ proptest! {
 
     #[test]
     fn append_replies_round_trip(last in prop::option::of(any_log_id()), vote in any_vote()) {
-        let results: [StreamAppendResult<C>; 3] = [
+        let results: [AppendResult<C>; 3] = [
             Ok(last),
-            Err(StreamAppendError::Conflict(last.unwrap_or(LogId::new_term_index(0, 0)))),
-            Err(StreamAppendError::HigherVote(vote)),
+            Err(AppendError::Conflict {
+                log_id: last.unwrap_or(LogId::new_term_index(0, 0)),
+                hint: None,
+            }),
+            Err(AppendError::HigherVote(vote)),
         ];
         for result in results {
             prop_assert_eq!(decode::append_reply::<C>(&encode::append_reply(&result)), Ok(result));

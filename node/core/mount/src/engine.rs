@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 
 use crate::{
     BodyFields, Context, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions, Operation,
-    Renewal, Request, Response, Router, Storage, TokenFields,
+    Purpose, Renewal, Request, Response, Router, Storage, TokenFields,
 };
 
 /// Whether an operation may run on any node or only on the leader.
@@ -155,6 +155,11 @@ pub trait Engine: Send + Sync + 'static {
     /// Which nodes can serve a request. By default, an engine without a router runs on the leader.
     fn access(&self, options: &MountOptions, operation: Operation, path: &str) -> Access {
         self.router(options).map_or(Access::Write, |router| router.access(options, operation, path))
+    }
+
+    /// What a request is for, if its route overrides [`Purpose::of`].
+    fn purpose(&self, options: &MountOptions, operation: Operation, path: &str) -> Option<Purpose> {
+        self.router(options)?.purpose(options, operation, path)
     }
 
     /// Whether the target of a write exists. If so, the write requires the `update` capability, and

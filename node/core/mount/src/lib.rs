@@ -68,6 +68,7 @@
 
 // Routes and handlers.
 mod engine;
+mod purpose;
 mod router;
 
 // What a handler gets and returns.
@@ -146,6 +147,7 @@ pub use login::{IssuedLogin, LOGIN_PRIVATE_BYTES_MAX, Login, LoginDetails, Renew
 pub use network::{Network, Offline, Reservation, TlsOptions, Validation};
 pub use networks::Networks;
 pub use page::Page;
+pub use purpose::Purpose;
 pub use raw::Raw;
 pub use redact::redact;
 pub use request::{Caller, MountOptions, MountView, Operation, Request, Response, Rights};

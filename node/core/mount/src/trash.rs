@@ -29,6 +29,12 @@ pub trait Trash: Send + Sync {
         Ok(true)
     }
 
+    /// Whether an item of this kind only marks data that stays in place, so that bypassing the trash
+    /// would free nothing.
+    fn is_marker(&self, _kind: &str) -> bool {
+        false
+    }
+
     /// Restores the item under `name`.
     ///
     /// # Errors

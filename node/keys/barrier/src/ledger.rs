@@ -228,6 +228,11 @@ pub trait Ledger: Send + Sync + 'static {
         false
     }
 
+    /// Whether this node's disk is full, so that it refuses ordinary writes.
+    fn is_full(&self) -> bool {
+        false
+    }
+
     /// Completes once this node has applied `revision`. The default, for a ledger without a change
     /// history, never completes.
     fn wait_applied(&self, _revision: u64) -> BoxFuture<'_, ()> {

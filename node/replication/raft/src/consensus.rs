@@ -238,6 +238,15 @@ pub trait Consensus: Send + Sync + 'static {
     /// it. Fails with `NotLeader` while this node is [`Readiness::Sealed`].
     fn propose(&self, command: v1::Command) -> BoxFuture<'_, Result<Proposed, ProposeError>>;
 
+    /// Like [`Self::propose`], for a command that the caller has admitted to the disk's reserve. A
+    /// leader accepts it even while it is [`Readiness::Full`].
+    fn propose_from_reserve(
+        &self,
+        command: v1::Command,
+    ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
+        self.propose(command)
+    }
+
     /// Obtains a read index from the leader and waits until this node has applied it. A read of the
     /// local state is then linearizable.
     ///

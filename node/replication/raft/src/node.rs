@@ -127,7 +127,11 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    async fn propose_timed(&self, mut command: v1::Command) -> Result<Proposed, ProposeError> {
+    async fn propose_timed(
+        &self,
+        mut command: v1::Command,
+        uses_reserve: bool,
+    ) -> Result<Proposed, ProposeError> {
         if let Some(why) = self.stop_reason() {
             return Err(stopped(why));
         }
@@ -137,7 +141,7 @@ impl<R: AsyncRuntime> Node<R> {
             // commands.
             Readiness::Sealed => return Err(ProposeError::NotLeader),
             Readiness::Full if !self.is_leader() => return Err(ProposeError::NotLeader),
-            Readiness::Full if frees_space(&command) => {}
+            Readiness::Full if uses_reserve || frees_space(&command) => {}
             Readiness::Full => return Err(ProposeError::Full),
         }
         command.stamped_ms = self.stamp().await?;
@@ -208,7 +212,14 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
     }
 
     fn propose(&self, command: v1::Command) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
-        self.propose_timed(command).boxed()
+        self.propose_timed(command, false).boxed()
+    }
+
+    fn propose_from_reserve(
+        &self,
+        command: v1::Command,
+    ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
+        self.propose_timed(command, true).boxed()
     }
 
     fn wait_applied(&self, index: u64) -> BoxFuture<'_, ()> {

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::handler::{self, Argument, BoxedHandler, Handler, HandlerInput, Handling};
 use super::{Api, EngineApi, IntoResponse};
-use crate::{Access, BodyFields, EngineError, Request, Route, Storage, pattern};
+use crate::{Access, BodyFields, EngineError, Purpose, Request, Route, Storage, pattern};
 
 /// An operation on a path pattern, with its help text and handler.
 #[must_use]
@@ -14,6 +14,7 @@ pub struct Endpoint<A: Api = EngineApi> {
     handler: BoxedHandler<A>,
     // Only an engine's `Router` reads the remaining fields.
     pub(super) access: Access,
+    pub(super) purpose: Option<Purpose>,
     pub(super) lowercase: bool,
     pub(super) head: bool,
     pub(super) keeps_null: bool,
@@ -82,6 +83,7 @@ impl<A: Api> Endpoint<A> {
             route: Route { bodies: I::BODIES, ..route },
             handler: handler::boxed(handler),
             access: if reads { Access::Read } else { Access::Write },
+            purpose: None,
             lowercase: false,
             head: false,
             keeps_null: false,
@@ -134,6 +136,16 @@ impl Endpoint {
     /// Serves a GET on the leader, because it writes or issues a lease.
     pub fn writes(self) -> Self {
         Self { access: Access::Write, ..self }
+    }
+
+    /// Marks a route that deletes or revokes, so that it works on a full disk as a DELETE does.
+    pub fn removes(self) -> Self {
+        Self { purpose: Some(Purpose::Removal), ..self }
+    }
+
+    /// Marks a route as [`Purpose::Control`], so that it works on a full disk.
+    pub fn controls(self) -> Self {
+        Self { purpose: Some(Purpose::Control), ..self }
     }
 
     /// Lets a GET route serve HEAD too. See [`Context::is_head`](crate::Context::is_head).

@@ -27,8 +27,8 @@ pub use table::RouteTable;
 use crate::trash::Trash;
 use crate::{
     Access, BodyFields, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin,
-    Lease, MountOptions, Operation, Request, Response, Route, Storage, TokenFields, UndoneChanges,
-    names, pattern,
+    Lease, MountOptions, Operation, Purpose, Request, Response, Route, Storage, TokenFields,
+    UndoneChanges, names, pattern,
 };
 use empty_entries::EmptyEntries;
 use handler::{Argument, BoxedHandler, Renewing};
@@ -306,6 +306,10 @@ impl Engine for Router {
 
     fn access(&self, _: &MountOptions, operation: Operation, path: &str) -> Access {
         self.endpoints.find_route(operation, path).map_or(Access::Read, |endpoint| endpoint.access)
+    }
+
+    fn purpose(&self, _: &MountOptions, operation: Operation, path: &str) -> Option<Purpose> {
+        self.endpoints.find_route(operation, path)?.purpose
     }
 
     fn is_storage_only(&self) -> bool {

@@ -17,22 +17,18 @@ use conclave_proto::v1::restore_part::Part as RestorePart;
 use conclave_raft::{PeerError, PeerTransport, SnapshotParts, Target};
 use conclave_resolver::Resolver;
 use conclave_tls::{Expect, NodeIdentity, SpkiPin};
-use conclave_topology::{Labels, MissingPlugins};
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
+use crate::MESSAGE_BYTES_MAX;
 use crate::connect::{dial, single_channel};
 use crate::failure::{Failure, ForwardError};
 use crate::reused_stream::{ReplyStream, ReusedStream};
 use crate::route::{Origin, Route};
 use crate::sighting::with_reached;
-use crate::{MESSAGE_BYTES_MAX, labels, missing_plugins};
-
-/// A status response, the labels unless the member is too old to have any, and its missing plugins.
-type MemberStatus = (v1::StatusReply, Option<Labels>, MissingPlugins);
 
 /// Implements [`PeerTransport`] over gRPC, and sends the peer RPCs that are not part of Raft.
 pub struct TonicTransport {
@@ -117,22 +113,17 @@ impl TonicTransport {
         )
     }
 
-    /// Requests a member's status.
-    pub fn status_with_labels(
+    /// Requests a member's status, and keeps the metadata of the response.
+    pub(crate) fn call_status(
         &self,
         target: &Target,
         request: v1::StatusRequest,
-    ) -> BoxFuture<'static, Result<MemberStatus, PeerError>> {
-        self.request(
+    ) -> BoxFuture<'static, Result<Response<v1::StatusReply>, Failure>> {
+        self.call(
             target,
             CONTROL_TIMEOUT,
             |channels| &channels.control,
-            move |mut client| async move {
-                let response = client.status(request).await?;
-                let labels = labels::get(response.metadata());
-                let missing = missing_plugins::get(response.metadata());
-                Ok(response.map(|reply| (reply, labels, missing)))
-            },
+            move |mut client| async move { client.status(request).await.map(Response::new) },
         )
     }
 

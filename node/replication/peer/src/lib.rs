@@ -25,6 +25,7 @@ mod route;
 pub mod seal_challenge;
 mod service;
 mod sighting;
+mod status;
 mod token;
 mod unseal;
 
@@ -35,7 +36,7 @@ use bytes::Bytes;
 use conclave_barrier::SealRecord;
 use conclave_proto::v1;
 use conclave_raft::{Raft, SnapshotParts};
-use conclave_topology::{Labels, MissingPlugins};
+use conclave_topology::{HealthReport, Labels, MissingPlugins};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tonic::Status;
@@ -113,6 +114,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// The plugins that the node cannot run, for status responses.
     fn missing_plugins(&self) -> MissingPlugins {
         MissingPlugins::default()
+    }
+
+    /// The node's own verdict on its health, for status responses.
+    fn health_report(&self) -> Option<HealthReport> {
+        None
     }
 
     /// The node's labels, for status responses.

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::{Access, Caller, Kind};
 use crate::join::check_addresses;
+use crate::status::insert_report;
 use crate::{PeerHandler, Sighting, labels, missing_plugins};
 
 #[derive(Clone)]
@@ -175,8 +176,13 @@ impl Peer for PeerService {
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusReply>, Status> {
         self.check(&request, request.get_ref().from, Kind::Raft)?;
-        let reply = self.raft()?.on_status(request.into_inner()).await.map_err(status_of)?;
+        let reply = async { self.raft()?.on_status(request.into_inner()).await.map_err(status_of) };
+        let reply = reply.await.map_err(|mut refusal| {
+            insert_report(refusal.metadata_mut(), self.handler.health_report());
+            refusal
+        })?;
         let mut response = Response::new(v1::StatusReply { info: self.handler.info(), ..reply });
+        insert_report(response.metadata_mut(), self.handler.health_report());
         labels::insert(response.metadata_mut(), &self.handler.labels());
         missing_plugins::insert(response.metadata_mut(), &self.handler.missing_plugins());
         Ok(response)

@@ -6,11 +6,13 @@
 //!
 //! This crate only decides. It has no I/O or clock, and does not know Raft.
 
+mod health_report;
 mod labels;
 mod missing_plugins;
 mod record;
 
 mod cluster;
+mod reachability;
 mod switchover;
 mod zones;
 
@@ -21,7 +23,9 @@ mod tests;
 
 pub use cluster::{Cluster, Health, Member, Step, UnknownRegion};
 pub use commit_history::CommitHistory;
+pub use health_report::{Cause, HealthReport, Problem};
 pub use labels::Labels;
 pub use missing_plugins::MissingPlugins;
+pub use reachability::Reachability;
 pub use record::{Record, Switchover};
 pub use switchover::SwitchError;

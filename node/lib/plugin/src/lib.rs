@@ -29,14 +29,16 @@ mod grpc;
 mod handshake;
 pub mod json;
 mod output;
+mod sandbox_check;
 mod settings;
 mod tls;
 
 pub use broker::Callbacks;
-pub use conclave_supervisor::{Namespace, enable_sandboxes as enable};
+pub use conclave_supervisor::{Namespace, enable_sandboxes as enable, test_child_process};
 pub use error::{PluginError, Status, with_sandbox_hint};
 pub use host::PluginHost;
 pub use instance::Instance;
+pub use sandbox_check::check_sandbox;
 pub use settings::{Settings, validate_program};
 
 /// Locks a mutex whose data stays valid if a holder panics.

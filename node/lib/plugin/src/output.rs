@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use conclave_ports::Ports;
-use conclave_supervisor::Exit;
+use conclave_supervisor::{Exit, panic_location};
 use h2::client::ResponseFuture;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -28,6 +28,8 @@ struct State {
     is_in_stack: bool,
     /// The source locations of the goroutine that was last reported as running.
     stack: Vec<String>,
+    /// Where the sandbox's own process panicked. It shares the plugin's standard error.
+    sandbox_panic: Option<String>,
 }
 
 #[derive(Message)]
@@ -117,6 +119,9 @@ impl Output {
                 "a plugin panicked; unsafe_log_plugin_output shows why"
             );
         }
+        if let Some(location) = &state.sandbox_panic {
+            tracing::error!(plugin, namespace, "a child process panicked at {location}");
+        }
         if state.is_out_of_memory { Exit::Memory } else { exit }
     }
 
@@ -137,7 +142,9 @@ impl Output {
 impl State {
     fn examine(&mut self, line: &str) {
         self.is_out_of_memory |= line.starts_with("fatal error: ") && line.contains("memory");
-        if line.starts_with("goroutine ") && line.contains("[running") {
+        if let Some(location) = panic_location(line) {
+            self.sandbox_panic = Some(location.to_owned());
+        } else if line.starts_with("goroutine ") && line.contains("[running") {
             (self.is_in_stack, self.stack) = (true, Vec::new());
         } else if line.is_empty() || self.stack.len() >= FRAMES_MAX {
             self.is_in_stack = false;

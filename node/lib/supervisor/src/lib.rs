@@ -17,10 +17,12 @@
 mod client;
 mod placement;
 mod sandbox;
+mod self_test;
 mod supervisor;
 
 mod child;
 mod frame;
+mod panics;
 mod process;
 mod serve;
 mod watchdog;
@@ -28,8 +30,10 @@ mod watchdog;
 use std::time::Duration;
 
 pub use client::Client;
+pub use panics::panic_location;
 pub use placement::back_off;
 pub use sandbox::{Sandbox, Sandboxed, enable_sandboxes};
+pub use self_test::{sandbox_refusal, test_child_process};
 pub use serve::{Instance, Parent, serve_if_child};
 pub use supervisor::{Namespace, Supervisor};
 

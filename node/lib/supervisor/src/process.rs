@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::process::Stdio;
 
 use rustix::process::{Pid, setpriority_process};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::process::{ChildStdin, ChildStdout, Command};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::child::Child;
@@ -36,14 +36,17 @@ pub(crate) async fn run(
     let mut input = process.stdin.take().expect("standard input is piped");
     let mut output = process.stdout.take().expect("standard output is piped");
     let errors = process.stderr.take().expect("standard error is piped");
-    let verdict = tokio::select! {
-        verdict = read(child, &mut output) => verdict.err(),
-        () = write(&mut frames, &mut input) => None,
-        exit = watch => Some(exit),
+    let serving = async {
+        let verdict = tokio::select! {
+            verdict = read(child, &mut output) => verdict.err(),
+            () = write(&mut frames, &mut input) => None,
+            exit = watch => Some(exit),
+        };
+        // A process that is already exiting keeps its own status.
+        _ = process.start_kill();
+        (verdict, process.wait().await)
     };
-    // A process that is already exiting keeps its own status.
-    _ = process.start_kill();
-    let status = process.wait().await;
+    let ((verdict, status), cause) = tokio::join!(serving, read_errors(kind, errors));
     running.decrement(1);
     if let Some(exit) = verdict {
         return exit;
@@ -51,14 +54,8 @@ pub(crate) async fn run(
     if status.as_ref().is_ok_and(|status| status.code() == Some(HUNG_STATUS)) {
         return Exit::Hung;
     }
-    // Only the runtime's own messages are recognized. Any other text might quote a secret.
-    let mut text = Vec::new();
-    _ = errors.take(ERROR_BYTES_MAX).read_to_end(&mut text).await;
-    match String::from_utf8_lossy(&text) {
-        text if text.contains("memory allocation of") => Exit::Memory,
-        text if text.contains("has overflowed its stack") => Exit::Stack,
-        _ => Exit::Crashed(status.map_or_else(|error| error.to_string(), |end| end.to_string())),
-    }
+    let status = status.map_or_else(|error| error.to_string(), |end| end.to_string());
+    cause.unwrap_or(Exit::Crashed(status))
 }
 
 /// `None` once the process has been reaped.
@@ -88,6 +85,23 @@ async fn read(child: &Child, output: &mut ChildStdout) -> Result<(), Exit> {
         child.receive(frame)?;
     }
     Ok(())
+}
+
+/// Logs where the child panics, and returns the cause of its end if Rust's runtime names one. Any
+/// other text might quote a secret.
+async fn read_errors(kind: &'static str, errors: ChildStderr) -> Option<Exit> {
+    let (mut lines, mut cause) = (BufReader::new(errors.take(ERROR_BYTES_MAX)).split(b'\n'), None);
+    while let Ok(Some(line)) = lines.next_segment().await {
+        let line = String::from_utf8_lossy(&line);
+        if let Some(location) = crate::panic_location(&line) {
+            tracing::error!(kind, "a child process panicked at {location}");
+        } else if line.contains("memory allocation of") {
+            cause = Some(Exit::Memory);
+        } else if line.contains("has overflowed its stack") {
+            cause = Some(Exit::Stack);
+        }
+    }
+    cause
 }
 
 /// Frames that are waiting together are written together.

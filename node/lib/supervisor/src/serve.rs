@@ -51,6 +51,7 @@ type Waiter = (u64, oneshot::Sender<Vec<u8>>);
 /// In a child of `supervisor`, serves its calls and exits. In any other process, enables the
 /// supervisor, if `/proc` is mounted, and returns. **Call it at the start of `main`.**
 pub fn serve_if_child(supervisor: &Supervisor, open: Open) {
+    crate::self_test::run_if_child();
     if !std::env::args_os().skip(1).eq([ARGUMENT, supervisor.kind]) {
         supervisor.enabled.store(std::fs::exists(PROGRAM).unwrap_or(false), Ordering::Relaxed);
         return;
@@ -96,12 +97,11 @@ impl Parent {
 fn confine() -> io::Result<()> {
     harden()?;
     lower_limit(Resource::Data, MEMORY_BYTES_MAX)?;
-    // A panic's message may quote a secret, and nobody drains standard error.
-    std::panic::set_hook(Box::new(|_| {}));
     Ok(())
 }
 
 pub(crate) fn harden() -> io::Result<()> {
+    crate::panics::install_hook();
     conclave_memory::close_inherited_descriptors()?;
     // These files belong to root once the process is hardened. Neither is essential.
     _ = std::fs::write("/proc/self/oom_score_adj", "1000");

@@ -15,7 +15,9 @@ pub(crate) struct Processes;
 
 impl ExternalPlugins for Processes {
     fn check(&self, config: &PluginConfig) -> Result<(), String> {
-        settings(config).validate()
+        let settings = settings(config);
+        settings.validate()?;
+        conclave_plugin::check_sandbox(&settings)
     }
 
     fn host(&self, config: &PluginConfig, ports: &Ports) -> Arc<dyn Launcher> {

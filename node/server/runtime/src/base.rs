@@ -14,12 +14,14 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use crate::config::{Config, Extensions};
 use crate::errors;
 use crate::phase::Phase;
+use crate::process_check::ProcessCheck;
 
 /// The state that all services share. State that only some of them need belongs in a service.
 pub(crate) struct Base {
     pub(crate) config: Config,
     pub(crate) extensions: Extensions,
     pub(crate) ports: Ports,
+    pub(crate) process_check: ProcessCheck,
     phase: RwLock<Phase>,
     phase_changed: watch::Sender<()>,
     transition: Mutex<()>,
@@ -39,6 +41,7 @@ impl Base {
             config,
             extensions,
             ports,
+            process_check: ProcessCheck::default(),
             phase: RwLock::new(Phase::Uninitialized),
             phase_changed: watch::Sender::new(()),
             transition: Mutex::new(()),

@@ -75,6 +75,7 @@ mod host_info;
 pub mod logging;
 pub mod metrics;
 mod plugins;
+mod process_check;
 mod service_manager;
 pub mod workers;
 

@@ -1,5 +1,5 @@
-//! Checks that this node has the file of every registered plugin. [`crate::autopilot`] moves
-//! leadership away from a node that does not.
+//! Checks that this node can run every registered plugin. [`crate::autopilot`] moves
+//! leadership away from a node that cannot.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -10,6 +10,7 @@ use conclave_mount::catalog::{self, Launcher};
 use conclave_topology::MissingPlugins;
 
 use crate::base::Base;
+use crate::plugins::Disabled;
 use crate::topology::Topology;
 
 /// Runs until the node is dropped.
@@ -62,7 +63,10 @@ impl PluginCheck {
     fn catalog(base: &Base) -> (Vec<Entry>, Option<Arc<dyn Launcher>>) {
         let Ok(core) = base.core() else { return (Vec::new(), None) };
         let entries = store::all(&mut core.kernel().transaction()).unwrap_or_default();
-        (entries, core.kernel().engines.plugin_host.clone())
+        match base.process_check.failure() {
+            Some(failure) => (entries, Some(Arc::new(Disabled(failure)))),
+            None => (entries, core.kernel().engines.plugin_host.clone()),
+        }
     }
 }
 

@@ -29,6 +29,8 @@ pub struct Plugins {
     pub external: Option<&'static dyn ExternalPlugins>,
     /// The plugin names of the database engine's own drivers, which the catalog lists.
     pub database_drivers: Vec<&'static str>,
+    /// Tries to run a child process. The node calls it at start-up, and reports a failure.
+    pub process_test: Option<ProcessTest>,
 }
 
 impl Plugins {
@@ -86,6 +88,9 @@ pub trait ExternalPlugins: Sync {
 
 /// Creates engines, given the worker threads on which they hash passwords.
 pub type StorageEngineFactory = fn(Arc<dyn Workers>) -> Vec<Arc<dyn Engine>>;
+
+/// Blocks briefly, and returns the reason for a failure.
+pub(crate) type ProcessTest = fn() -> Result<(), String>;
 
 /// Serves a GET of the web console, given its path and headers. `None` passes the request to the
 /// API.

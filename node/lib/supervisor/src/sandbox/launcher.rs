@@ -13,6 +13,7 @@ use crate::process::inherited_variables;
 use crate::serve::lower_limit;
 
 pub(super) fn run(sandbox: &Sandbox) -> io::Result<Infallible> {
+    crate::panics::install_hook();
     // The kernel names a process after the path that it executes.
     let link = sandbox.directory.join(&sandbox.name);
     std::os::unix::fs::symlink("/proc/self/fd/0", &link)?;
@@ -22,6 +23,16 @@ pub(super) fn run(sandbox: &Sandbox) -> io::Result<Infallible> {
     command.env("HOME", &sandbox.directory).env("TMPDIR", &sandbox.directory);
     command.envs(sandbox.environment.iter().cloned());
 
+    confine(sandbox)?;
+    lower_limit(Resource::Nofile, OPEN_FILES_MAX)?;
+    lower_limit(Resource::Fsize, FILE_BYTES_MAX)?;
+    // The monitor limits resident memory. This also counts freed pages, so it only stops a burst.
+    lower_limit(Resource::Data, sandbox.memory_bytes_max.saturating_mul(2))?;
+    let error = command.exec();
+    Err(io::Error::other(format!("cannot execute the file or its interpreter: {error}")))
+}
+
+pub(super) fn confine(sandbox: &Sandbox) -> io::Result<()> {
     // This also keeps root from regaining its capabilities when it executes the program.
     set_no_new_privs(true)?;
     let files = files::restrict(sandbox);
@@ -34,12 +45,7 @@ pub(super) fn run(sandbox: &Sandbox) -> io::Result<Infallible> {
     {
         return Err(io::Error::other(format!("cannot set up the sandbox: {error}")));
     }
-    lower_limit(Resource::Nofile, OPEN_FILES_MAX)?;
-    lower_limit(Resource::Fsize, FILE_BYTES_MAX)?;
-    // The monitor limits resident memory. This also counts freed pages, so it only stops a burst.
-    lower_limit(Resource::Data, sandbox.memory_bytes_max.saturating_mul(2))?;
-    let error = command.exec();
-    Err(io::Error::other(format!("cannot execute the file or its interpreter: {error}")))
+    Ok(())
 }
 
 const OPEN_FILES_MAX: u64 = 8192;

@@ -57,6 +57,7 @@ pub struct Sandboxed {
 /// In a process that [`Sandbox::start`] started, does its work and exits. In any other process,
 /// enables that function and returns. **Call it at the start of `main`.**
 pub fn enable_sandboxes() {
+    crate::self_test::run_if_child();
     let is = |role| std::env::args_os().skip(1).eq([ARGUMENT, role]);
     if !is(MONITOR) && !is(LAUNCHER) {
         return ENABLED.store(true, Ordering::Relaxed);
@@ -70,6 +71,11 @@ pub fn enable_sandboxes() {
         eprintln!("{error}");
         1
     }));
+}
+
+/// Confines this process as a program without any paths of its own.
+pub(crate) fn enter_empty() -> std::io::Result<()> {
+    launcher::confine(&Sandbox::default())
 }
 
 impl Sandbox {

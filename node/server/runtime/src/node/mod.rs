@@ -187,8 +187,11 @@ impl Node {
         metrics: Metrics,
         plugins: Plugins,
     ) -> anyhow::Result<Arc<Self>> {
-        let node =
-            Self::assemble(Base::new(config, extensions, ports), boot_id, metrics, &plugins)?;
+        let base = Base::new(config, extensions, ports);
+        if let Some(test) = plugins.process_test {
+            base.process_check.start(test, &base.ports);
+        }
+        let node = Self::assemble(base, boot_id, metrics, &plugins)?;
         node.replica.open()?;
         Ok(node)
     }

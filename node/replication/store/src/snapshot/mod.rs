@@ -10,11 +10,13 @@
 
 mod frame;
 mod reader;
+mod stream;
 mod verifier;
 mod writer;
 
 pub use frame::FRAME_BYTES_MAX;
 pub use reader::SnapshotReader;
+pub use stream::SnapshotStream;
 pub use writer::SnapshotReceiver;
 
 use std::collections::BTreeSet;

@@ -122,6 +122,12 @@ impl Export {
         Ok(Some(SnapshotChunk { number, records, digest: Bytes::copy_from_slice(&self.digest) }))
     }
 
+    /// Starts again at the first chunk of the same revision.
+    pub(crate) fn rewind(&mut self) {
+        self.ready.clear();
+        (self.rest, self.number, self.digest) = (Some(key::everything()), 0, CHUNK_DIGEST_FIRST);
+    }
+
     fn next_record(&mut self) -> Result<Option<SnapshotRecord>, StateError> {
         while self.ready.is_empty()
             && let Some(range) = &self.rest

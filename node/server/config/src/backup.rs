@@ -1,5 +1,6 @@
 //! `backup "NAME"`: scheduled backups. The keys are those of Vault's automated snapshots.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use crate::{ConfigError, NodeName};
 /// One `backup` block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct BackupSchedule {
+pub struct BackupSchedule<D = BackupDestination> {
     /// The label of the block, in lower case.
     pub name: String,
     /// Time between the starts of two backups.
@@ -17,7 +18,7 @@ pub struct BackupSchedule {
     /// How many backups are kept; at least 1.
     pub retain: usize,
     /// Where the backups are stored.
-    pub destination: BackupDestination,
+    pub destination: D,
 }
 
 /// Where a schedule keeps its backups.
@@ -43,61 +44,192 @@ pub struct S3Location {
     pub endpoint: String,
     /// The KMS key for server-side encryption.
     pub kms_key: String,
+    /// Whether URLs have the bucket in their path rather than in their host name.
+    pub path_style: bool,
+}
+
+/// The destinations that [`BackupDestination`] lacks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Bucket {
+    /// A container of Azure Blob Storage.
+    Azure(AzureLocation),
+    /// A bucket of Google Cloud Storage.
+    Google(GoogleLocation),
+}
+
+/// A container and a prefix. Empty strings select defaults.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AzureLocation {
+    /// The storage account's name.
+    pub account: String,
+    /// The container's name, which needs no escaping in a URL.
+    pub container: String,
+    /// The prefix of every blob name. It is empty or ends with a slash.
+    pub prefix: String,
+    /// The name of the Azure cloud.
+    pub environment: String,
+    /// The account's URL.
+    pub endpoint: String,
+    /// How the node authenticates.
+    pub auth: AzureAuth,
+}
+
+/// The `azure_auth_mode`. Empty strings select defaults.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AzureAuth {
+    /// With the storage account's key.
+    Shared(BucketKey),
+    /// As the managed identity with this client ID.
+    Managed(String),
+    /// As the application with this client ID, with the credentials of the node's environment.
+    Environment(String),
+}
+
+/// A bucket and a prefix. Empty strings select defaults.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GoogleLocation {
+    /// The bucket's name, which needs no escaping in a URL.
+    pub bucket: String,
+    /// The prefix of every object name. It is empty or ends with a slash.
+    pub prefix: String,
+    /// The service's URL.
+    pub endpoint: String,
+    /// The contents or the path of a credentials file.
+    pub key: BucketKey,
+}
+
+/// A credential, which `Debug` omits.
+#[derive(Clone, PartialEq, Eq)]
+pub struct BucketKey(String);
+
+impl BucketKey {
+    /// The configured text.
+    #[must_use]
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for BucketKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BucketKey").finish_non_exhaustive()
+    }
 }
 
 pub(crate) fn read(
     root: &mut Section,
     warnings: &mut Vec<String>,
-) -> Result<Vec<BackupSchedule>, ConfigError> {
-    let mut schedules: Vec<BackupSchedule> = Vec::new();
+) -> Result<(Vec<BackupSchedule>, Vec<BackupSchedule<Bucket>>), ConfigError> {
+    let (mut names, mut schedules, mut buckets) = (Vec::new(), Vec::new(), Vec::new());
     for (name, mut section) in root.labelled("backup")? {
-        if NodeName::parse(&name).is_none() || schedules.iter().any(|other| other.name == name) {
+        if NodeName::parse(&name).is_none() || names.contains(&name) {
             let reason = "the label must be unique, and 1 to 63 letters, digits, `-`, `_` or `.`";
             return Err(section.unsupported("", reason));
         }
-        let interval = section.duration("interval")?;
-        schedules.push(BackupSchedule {
-            name,
-            interval: interval
-                .ok_or_else(|| section.missing("interval", "a duration like \"1h\""))?,
-            retain: section.integer("retain", 1..=RETAIN_MAX)?.unwrap_or(RETAIN_DEFAULT) as usize,
-            destination: read_destination(&mut section)?,
-        });
+        names.push(name.clone());
+        match section.keyword("storage_type")?.as_deref() {
+            Some("local") => schedules.push(read_schedule(name, &mut section, read_directory)?),
+            Some("aws-s3") => schedules.push(read_schedule(name, &mut section, read_s3)?),
+            Some("azure-blob") => buckets.push(read_schedule(name, &mut section, read_azure)?),
+            Some("google-gcs") => buckets.push(read_schedule(name, &mut section, read_google)?),
+            Some(_) => return Err(section.invalid("storage_type", STORAGE_TYPES)),
+            None => return Err(section.missing("storage_type", STORAGE_TYPES)),
+        }
         section.finish(warnings)?;
     }
-    Ok(schedules)
+    Ok((schedules, buckets))
 }
 
-fn read_destination(section: &mut Section) -> Result<BackupDestination, ConfigError> {
-    match section.keyword("storage_type")?.as_deref() {
-        Some("local") => {
-            let directory = section.path("path_prefix")?.map(BackupDestination::Directory);
-            directory.ok_or_else(|| section.missing("path_prefix", "the path of a directory"))
-        }
-        Some("aws-s3") => read_s3(section).map(BackupDestination::S3),
-        Some(_) => Err(section.invalid("storage_type", STORAGE_TYPES)),
-        None => Err(section.missing("storage_type", STORAGE_TYPES)),
-    }
-}
-
-fn read_s3(section: &mut Section) -> Result<S3Location, ConfigError> {
-    let bucket = section.string("aws_s3_bucket")?;
-    let bucket = bucket.ok_or_else(|| section.missing("aws_s3_bucket", "a bucket name"))?;
-    if !bucket.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
-        return Err(section.invalid("aws_s3_bucket", "a bucket name, without a scheme or path"));
-    }
-    let mut text = |key| section.string(key).map(Option::unwrap_or_default);
-    let prefix = text("path_prefix")?;
-    let segments = prefix.split('/').filter(|segment| !["", "."].contains(segment));
-    Ok(S3Location {
-        bucket,
-        prefix: segments.flat_map(|segment| [segment, "/"]).collect(),
-        region: text("aws_s3_region")?,
-        endpoint: text("aws_s3_endpoint")?,
-        kms_key: text("aws_s3_kms_key")?,
+fn read_schedule<D>(
+    name: String,
+    section: &mut Section,
+    read_destination: fn(&mut Section) -> Result<D, ConfigError>,
+) -> Result<BackupSchedule<D>, ConfigError> {
+    let interval = section.duration("interval")?;
+    Ok(BackupSchedule {
+        name,
+        interval: interval.ok_or_else(|| section.missing("interval", "a duration like \"1h\""))?,
+        retain: section.integer("retain", 1..=RETAIN_MAX)?.unwrap_or(RETAIN_DEFAULT) as usize,
+        destination: read_destination(section)?,
     })
 }
 
-const STORAGE_TYPES: &str = "\"local\" or \"aws-s3\"";
+fn read_directory(section: &mut Section) -> Result<BackupDestination, ConfigError> {
+    let directory = section.path("path_prefix")?.map(BackupDestination::Directory);
+    directory.ok_or_else(|| section.missing("path_prefix", "the path of a directory"))
+}
+
+fn read_s3(section: &mut Section) -> Result<BackupDestination, ConfigError> {
+    Ok(BackupDestination::S3(S3Location {
+        bucket: read_name(section, "aws_s3_bucket")?,
+        prefix: read_prefix(section)?,
+        region: read_text(section, "aws_s3_region")?,
+        endpoint: read_text(section, "aws_s3_endpoint")?,
+        kms_key: read_text(section, "aws_s3_kms_key")?,
+        path_style: section.boolean("aws_s3_force_path_style")?.unwrap_or(true),
+    }))
+}
+
+fn read_azure(section: &mut Section) -> Result<Bucket, ConfigError> {
+    Ok(Bucket::Azure(AzureLocation {
+        account: read_name(section, "azure_account_name")?,
+        container: read_name(section, "azure_container_name")?,
+        prefix: read_prefix(section)?,
+        environment: read_text(section, "azure_blob_environment")?,
+        endpoint: read_text(section, "azure_endpoint")?,
+        auth: read_azure_auth(section)?,
+    }))
+}
+
+fn read_azure_auth(section: &mut Section) -> Result<AzureAuth, ConfigError> {
+    let key = read_text(section, "azure_account_key")?;
+    let client_id = read_text(section, "azure_client_id")?;
+    let default = if key.is_empty() { "environment" } else { "shared" };
+    match section.keyword("azure_auth_mode")?.as_deref().unwrap_or(default) {
+        "shared" if !client_id.is_empty() => {
+            Err(section.unsupported("azure_client_id", "it has no effect with an account key"))
+        }
+        "managed" | "environment" if !key.is_empty() => {
+            Err(section.unsupported("azure_account_key", "it needs the auth mode \"shared\""))
+        }
+        "shared" => Ok(AzureAuth::Shared(BucketKey(key))),
+        "managed" => Ok(AzureAuth::Managed(client_id)),
+        "environment" => Ok(AzureAuth::Environment(client_id)),
+        _ => Err(section.invalid("azure_auth_mode", r#""shared", "managed" or "environment""#)),
+    }
+}
+
+fn read_google(section: &mut Section) -> Result<Bucket, ConfigError> {
+    Ok(Bucket::Google(GoogleLocation {
+        bucket: read_name(section, "google_gcs_bucket")?,
+        prefix: read_prefix(section)?,
+        endpoint: read_text(section, "google_endpoint")?,
+        key: BucketKey(read_text(section, "google_service_account_key")?),
+    }))
+}
+
+fn read_name(section: &mut Section, key: &str) -> Result<String, ConfigError> {
+    let name = section.string(key)?.ok_or_else(|| section.missing(key, "a name"))?;
+    if !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+        return Err(section.invalid(key, "a name, without a scheme or path"));
+    }
+    Ok(name)
+}
+
+fn read_prefix(section: &mut Section) -> Result<String, ConfigError> {
+    let prefix = read_text(section, "path_prefix")?;
+    let segments = prefix.split('/').filter(|segment| !["", "."].contains(segment));
+    Ok(segments.flat_map(|segment| [segment, "/"]).collect())
+}
+
+fn read_text(section: &mut Section, key: &str) -> Result<String, ConfigError> {
+    section.string(key).map(Option::unwrap_or_default)
+}
+
+const STORAGE_TYPES: &str = r#""local", "aws-s3", "azure-blob" or "google-gcs""#;
 const RETAIN_DEFAULT: u64 = 7;
 const RETAIN_MAX: u64 = 100_000;

@@ -43,7 +43,10 @@ use conclave_network::{AddressRule, ValidationRule};
 use conclave_system::text::parse_boolean;
 use conclave_topology::Labels;
 
-pub use backup::{BackupDestination, BackupSchedule, S3Location};
+pub use backup::{
+    AzureAuth, AzureLocation, BackupDestination, BackupSchedule, Bucket, BucketKey, GoogleLocation,
+    S3Location,
+};
 pub use conclave_audit::sinks::AuditConfig;
 pub use conclave_system::{Address, ApiAddr, NodeName};
 pub use conclave_tls::{TlsFiles, TlsPolicy, TlsVersion};
@@ -127,6 +130,8 @@ pub struct Extensions {
     pub local_reads: Option<LocalReads>,
     /// Set if this node has a plugin directory.
     pub plugins: Option<PluginConfig>,
+    /// Scheduled backups to Azure and Google Cloud, in addition to [`Config::backups`].
+    pub bucket_backups: Vec<BackupSchedule<Bucket>>,
 }
 
 /// The members to which an unsealed leader sends the root key.
@@ -196,12 +201,13 @@ impl Config {
         let api_addr = advertised::read_api_addr(&mut root, &listeners, &mut warnings)?;
         let cluster =
             advertised::read_cluster(&mut root, storage.kind, &listeners, cluster, &api_addr)?;
+        let (backups, bucket_backups) = backup::read(&mut root, &mut warnings)?;
         let config = Self {
             seal,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
             vault_compat: read_vault_compat(&mut root)?,
             audit: audit::read(&mut root, &mut warnings)?,
-            backups: backup::read(&mut root, &mut warnings)?,
+            backups,
             initialize,
             raft: timing::read(&mut root, multiplier, &mut warnings)?,
             join_secret_file: root.path("join_secret_file")?,
@@ -224,11 +230,11 @@ impl Config {
             warnings: Vec::new(),
         };
         if labels.tiebreaker {
-            labels::check_tiebreaker(&root, &config)?;
+            labels::check_tiebreaker(&root, &config, &bucket_backups)?;
         }
         let local_reads = local_reads::read(&mut root, &mut warnings)?;
         let plugins = plugins::read(&mut root, &config)?;
-        let extensions = Extensions { labels, local_reads, plugins };
+        let extensions = Extensions { labels, local_reads, plugins, bucket_backups };
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;

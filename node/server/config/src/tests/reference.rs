@@ -23,6 +23,10 @@ audit "file" { options { file_path = "log" } }
 audit "syslog" { options {} }
 audit "socket" { options { address = "a:1" } }
 backup "a" { interval = "1h" storage_type = "aws-s3" aws_s3_bucket = "b" }
+backup "b" { interval = "1h" storage_type = "google-gcs" google_gcs_bucket = "b" }
+backup "c" {
+  interval = "1h" storage_type = "azure-blob" azure_account_name = "a" azure_container_name = "c"
+}
 initialize "a" { request "b" { operation = "read" path = "sys/mounts" } }
 acme {}
 local_reads { max_staleness = "2s" }

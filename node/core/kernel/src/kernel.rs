@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use conclave_barrier::ledger::LedgerError;
 use conclave_barrier::{Barrier, NamespaceId, Transaction};
+use conclave_budget::ReportSlots;
 use conclave_mount::{MountKey, RowCache, Services, Workers};
 use conclave_ports::Ports;
 use futures::future::BoxFuture;
@@ -15,7 +16,7 @@ use zeroize::Zeroizing;
 use crate::acl_cache::AclCache;
 use crate::audit_devices::{AuditDevices, AuditSinks};
 use crate::ceremony_state::{CeremonyLimiter, Recipients};
-use crate::locks::{JobLocks, MountHolds, PathLocks, ReportSlots};
+use crate::locks::{JobLocks, MountHolds, PathLocks};
 use crate::mounts::{EngineRegistry, MountCache, MountRecord};
 use crate::namespaces::Namespaces;
 use crate::observer::Observer;
@@ -79,7 +80,7 @@ pub struct Kernel {
     pub audit_devices: AuditDevices,
     /// Serializes writes to one path.
     pub path_locks: PathLocks,
-    /// Bounds the concurrent access reports.
+    /// The queue of access reviews, history queries and leak reports.
     pub report_slots: ReportSlots,
     pub(crate) mount_holds: MountHolds,
     pub(crate) jobs: JobLocks,

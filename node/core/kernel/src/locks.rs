@@ -24,23 +24,6 @@ const REVOCATIONS_MAX: usize = 256;
 /// Limited because a request that holds the mount table may be waiting for a job that wants it too.
 const MOUNT_HOLD_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Bounds the reports that read a whole namespace at the same time, and thereby their memory.
-#[derive(Default)]
-pub struct ReportSlots {
-    root: tokio::sync::Mutex<()>,
-    tenants: [tokio::sync::Mutex<()>; 3],
-}
-
-impl ReportSlots {
-    /// Waits for the slot of the namespace with this path. A top-level namespace and its
-    /// descendants share one, so that a tenant cannot occupy them all.
-    pub async fn acquire(&self, namespace: &str) -> tokio::sync::MutexGuard<'_, ()> {
-        let Some((tenant, _)) = namespace.split_once('/') else { return self.root.lock().await };
-        let sum: usize = tenant.bytes().map(usize::from).sum();
-        self.tenants[sum % self.tenants.len()].lock().await
-    }
-}
-
 /// The locks that are held or awaited, by path.
 #[derive(Default)]
 pub struct PathLocks {

@@ -70,7 +70,8 @@ fn of_string(text: &str) -> usize {
     ENTRY_BYTES + text.len()
 }
 
-fn of_metadata(metadata: &BTreeMap<String, String>) -> usize {
+/// The approximate size of a map of strings, in bytes.
+pub fn of_metadata(metadata: &BTreeMap<String, String>) -> usize {
     of_map(metadata.iter().map(|(key, value)| of_strings(&[key, value])))
 }
 
@@ -78,7 +79,8 @@ fn of_map(entries: impl Iterator<Item = usize>) -> usize {
     entries.reduce(|sum, entry| sum + entry).map_or(0, |sum| MAP_BYTES + sum)
 }
 
-fn of_values(values: &[Value]) -> usize {
+/// The approximate size of JSON values, in bytes.
+pub fn of_values(values: &[Value]) -> usize {
     values.iter().map(of_value).sum()
 }
 

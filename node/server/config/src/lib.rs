@@ -130,6 +130,8 @@ pub struct Extensions {
     pub local_reads: Option<LocalReads>,
     /// Set if this node has a plugin directory.
     pub plugins: Option<PluginConfig>,
+    /// The bytes that child processes and reports may use together, if the operator has set them.
+    pub memory_budget: Option<u64>,
     /// Scheduled backups to Azure and Google Cloud, in addition to [`Config::backups`].
     pub bucket_backups: Vec<BackupSchedule<Bucket>>,
 }
@@ -234,7 +236,8 @@ impl Config {
         }
         let local_reads = local_reads::read(&mut root, &mut warnings)?;
         let plugins = plugins::read(&mut root, &config)?;
-        let extensions = Extensions { labels, local_reads, plugins, bucket_backups };
+        let memory_budget = root.integer("memory_budget", MEMORY_BUDGET_BYTES)?;
+        let extensions = Extensions { memory_budget, labels, local_reads, plugins, bucket_backups };
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;
@@ -363,4 +366,5 @@ fn read_log_format(root: &mut Section) -> Result<LogFormat, ConfigError> {
     }
 }
 
+const MEMORY_BUDGET_BYTES: std::ops::RangeInclusive<u64> = 16 << 20..=1 << 44;
 const PEER_RECORDING: &str = "danger_record_peer_frames";

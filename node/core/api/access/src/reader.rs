@@ -32,14 +32,11 @@ impl<'k> Reader<'k> {
     /// Waits for the namespace's report slot, and moves the request to a worker thread.
     pub(crate) async fn for_request(cx: &mut Context<'k>) -> Self {
         let (kernel, call) = (cx.kernel, cx.call);
-        let slot = kernel.report_slots.acquire(&call.location.namespace.path).await;
+        let slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
         if kernel.workers.offload() {
             conclave_ports::yield_once().await;
         }
-        Self {
-            _slot: Box::new(slot),
-            ..Self::new(kernel, aside(&kernel.barrier, cx.tx), call.now_ms)
-        }
+        Self { _slot: slot, ..Self::new(kernel, aside(&kernel.barrier, cx.tx), call.now_ms) }
     }
 
     pub(crate) fn new(kernel: &'k Kernel, tx: Transaction, now_ms: u64) -> Self {

@@ -39,6 +39,8 @@ struct Network {
 #[derive(Default)]
 struct Faults {
     cuts: BTreeSet<Link>,
+    /// The nodes whose inbound connections carry no data.
+    blocked: BTreeSet<usize>,
     delays: BTreeMap<Link, Duration>,
     is_closed: bool,
 }
@@ -102,15 +104,21 @@ impl Links {
         self.network.lock().cuts.extend(pairs.flat_map(|(one, two)| [(one, two), (two, one)]));
     }
 
+    /// Holds back the connections that others open to this node, but not those that it opens.
+    pub fn block(&self, node: usize) {
+        self.network.lock().blocked.insert(node);
+    }
+
     /// Heals the cuts between two nodes.
     pub fn reconnect(&self, one: usize, two: usize) {
         self.network.lock().cuts.retain(|link| ![(one, two), (two, one)].contains(link));
         self.network.healed.notify_all();
     }
 
-    /// Heals every cut. Delays stay.
+    /// Heals every cut and block. Delays stay.
     pub fn heal(&self) {
         self.network.lock().cuts.clear();
+        self.network.lock().blocked.clear();
         self.network.healed.notify_all();
     }
 
@@ -143,26 +151,26 @@ impl Drop for Links {
 impl Network {
     fn relay(&self, peer: &TcpStream, upstream: SocketAddr, link: Link) -> io::Result<()> {
         let back = (link.1, link.0);
-        self.wait_until_healed(link);
+        self.wait_until_healed(link, link.1);
         // The TCP handshake takes a round trip.
         thread::sleep(self.delay(link) + self.delay(back));
         let node = TcpStream::connect(upstream)?;
         peer.set_nodelay(true)?;
         node.set_nodelay(true)?;
         thread::scope(|scope| {
-            scope.spawn(|| self.copy(&node, peer, back));
-            self.copy(peer, &node, link);
+            scope.spawn(|| self.copy(&node, peer, back, link.1));
+            self.copy(peer, &node, link, link.1);
         });
         Ok(())
     }
 
     /// Reads on one thread and writes on another, so that a delay does not limit the throughput.
     #[expect(clippy::disallowed_methods, reason = "tests with real processes run in real time")]
-    fn copy(&self, mut from: &TcpStream, to: &TcpStream, link: Link) {
+    fn copy(&self, mut from: &TcpStream, to: &TcpStream, link: Link, server: usize) {
         let (in_flight, arriving) = sync_channel(CHUNKS_IN_FLIGHT_MAX);
         thread::scope(|scope| {
             scope.spawn(move || {
-                self.deliver(arriving, to, link);
+                self.deliver(arriving, to, link, server);
                 let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
             });
             let mut buffer = vec![0; CHUNK_BYTES];
@@ -178,10 +186,16 @@ impl Network {
 
     /// Writes each chunk when it is due. An empty chunk is the end of the stream.
     #[expect(clippy::disallowed_methods, reason = "tests with real processes run in real time")]
-    fn deliver(&self, chunks: Receiver<(Instant, Vec<u8>)>, mut to: &TcpStream, link: Link) {
+    fn deliver(
+        &self,
+        chunks: Receiver<(Instant, Vec<u8>)>,
+        mut to: &TcpStream,
+        link: Link,
+        server: usize,
+    ) {
         for (due, chunk) in chunks {
             thread::sleep(due.saturating_duration_since(Instant::now()));
-            self.wait_until_healed(link);
+            self.wait_until_healed(link, server);
             if chunk.is_empty() || to.write_all(&chunk).is_err() {
                 return;
             }
@@ -192,8 +206,11 @@ impl Network {
         self.lock().delays.get(&link).copied().unwrap_or_default()
     }
 
-    fn wait_until_healed(&self, link: Link) {
-        drop(self.healed.wait_while(self.lock(), |faults| faults.cuts.contains(&link)));
+    /// `server` is the node that accepted the connection.
+    fn wait_until_healed(&self, link: Link, server: usize) {
+        drop(self.healed.wait_while(self.lock(), |faults| {
+            faults.cuts.contains(&link) || faults.blocked.contains(&server)
+        }));
     }
 
     fn lock(&self) -> MutexGuard<'_, Faults> {

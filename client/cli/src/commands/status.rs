@@ -1,9 +1,13 @@
 //! `conclave status`.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use clap::Args;
 use conclave_sdk::{Error, NodeStatus, Paused};
 use serde_json::{Value, json};
 
+use super::monitor::sleep;
 use super::operator::last_view::warn_without_quorum;
 use crate::{Context, Failure, Format, Output, exit, output, response};
 
@@ -32,9 +36,9 @@ impl Status {
             other => Failure::local(Failure::from(other).to_string()),
         })?;
         status.version = context.style.version_of_node(status.version);
-        let paused = paused.as_ref();
+        let (paused, health) = (paused.as_ref(), read_health(context).await.unwrap_or_default());
         let Some(field) = &self.field else {
-            let shown = render_with(&status, paused, format);
+            let shown = render_with(&status, paused, &health, format);
             let shows_leader = format.is_table() && status.leader_id != 0;
             return Ok(if shows_leader {
                 warn_without_quorum(context, shown).await
@@ -42,23 +46,41 @@ impl Status {
                 shown
             });
         };
-        let mut document = document(&status, paused);
+        let mut document = document(&status, paused, &health);
         document["paused"] = paused.is_some().into();
         let shown = response::one_field(format, document.get(field).cloned(), field)?;
         Ok(shown.with_code(exit_code(&status)))
     }
 }
 
-/// Renders a node's status. The exit code shows whether it is sealed.
-pub(crate) fn render(status: &NodeStatus, format: Format) -> Output {
-    render_with(status, None, format)
+/// The body of `sys/health`. The status is shown without it if a proxy does not pass it on.
+async fn read_health(context: &Context) -> Option<Value> {
+    let read = async {
+        let api = context.plain_api().await.ok()?.with_client(context.http_client().await.ok()?);
+        let query = BTreeMap::from([("tiebreakercode".to_owned(), "200".to_owned())]);
+        Some(api.read("sys/health", &query).await.ok()??.data)
+    };
+    tokio::select! {
+        health = read => health,
+        () = sleep(HEALTH_WAIT_MAX) => None,
+    }
 }
 
-fn render_with(status: &NodeStatus, paused: Option<&Paused>, format: Format) -> Output {
+/// Renders a node's status. The exit code shows whether it is sealed.
+pub(crate) fn render(status: &NodeStatus, format: Format) -> Output {
+    render_with(status, None, &Value::Null, format)
+}
+
+fn render_with(
+    status: &NodeStatus,
+    paused: Option<&Paused>,
+    health: &Value,
+    format: Format,
+) -> Output {
     let shown = if format.is_table() {
-        Output::new(output::table(&["Key", "Value"], &rows(status, paused)))
+        Output::new(output::table(&["Key", "Value"], &rows(status, paused, health)))
     } else {
-        Output::document(format, &document(status, paused))
+        Output::document(format, &document(status, paused, health))
     };
     shown.with_code(exit_code(status))
 }
@@ -67,7 +89,7 @@ fn exit_code(status: &NodeStatus) -> u8 {
     if status.sealed { EXIT_SEALED } else { exit::SUCCESS }
 }
 
-fn rows(status: &NodeStatus, paused: Option<&Paused>) -> Vec<Vec<String>> {
+fn rows(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Vec<Vec<String>> {
     let or_na = |text: &str| if text.is_empty() { "n/a".to_owned() } else { text.to_owned() };
     let mut rows = vec![
         ("Seal Type", or_na(&status.seal_type)),
@@ -100,6 +122,10 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>) -> Vec<Vec<String>> {
         ("Raft Committed Index", status.committed_index.to_string()),
         ("Raft Applied Index", status.applied_index.to_string()),
     ]);
+    rows.extend(health["ready"].as_bool().map(|ready| ("Ready", ready.to_string())));
+    if health["writes_refused"] == true {
+        rows.push(("Writes Refused", "true".to_owned()));
+    }
     if !status.reason.is_empty() {
         rows.push((
             if status.sealed { "Inactive Reason" } else { "Warning" },
@@ -121,7 +147,7 @@ fn is_leader(status: &NodeStatus) -> bool {
     status.leader_id != 0 && status.leader_id == status.node_id
 }
 
-fn document(status: &NodeStatus, paused: Option<&Paused>) -> Value {
+fn document(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Value {
     let mut document = json!({
         "type": status.seal_type,
         "initialized": status.initialized,
@@ -149,6 +175,11 @@ fn document(status: &NodeStatus, paused: Option<&Paused>) -> Value {
         "raft_applied_index": status.applied_index,
         "member_addresses": status.member_api_addrs,
     });
+    for field in ["ready", "writes_refused", "causes"] {
+        if let Some(value) = health.get(field) {
+            document[field] = value.clone();
+        }
+    }
     if !status.reason.is_empty() {
         document["reason"] = status.reason.as_str().into();
     }
@@ -161,6 +192,7 @@ fn document(status: &NodeStatus, paused: Option<&Paused>) -> Value {
 }
 
 const EXIT_SEALED: u8 = 2;
+const HEALTH_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

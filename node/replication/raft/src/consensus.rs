@@ -276,6 +276,11 @@ pub trait Consensus: Send + Sync + 'static {
         self.status().is_leader
     }
 
+    /// Whether the log's syncs are too slow for a leader.
+    fn has_slow_disk(&self) -> bool {
+        false
+    }
+
     /// The monotonic time at which a leader last sent this node entries or a heartbeat. `None` if
     /// none has since Raft started, although `status` may name the leader from a stored vote.
     fn last_append(&self) -> Option<Duration> {

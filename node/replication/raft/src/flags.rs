@@ -82,6 +82,10 @@ impl Flags {
         self.readiness() == Readiness::Ready && !self.slow_disk.load(Ordering::Acquire)
     }
 
+    pub(crate) fn slow_disk(&self) -> bool {
+        self.slow_disk.load(Ordering::Acquire)
+    }
+
     /// Sets the slow-disk flag, and returns whether it changed.
     pub(crate) fn set_slow_disk(&self, slow: bool) -> bool {
         self.slow_disk.swap(slow, Ordering::AcqRel) != slow

@@ -270,6 +270,10 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
         self.is_leader() && !self.flags.died() && !self.flags.stopping()
     }
 
+    fn has_slow_disk(&self) -> bool {
+        self.flags.slow_disk()
+    }
+
     fn last_append(&self) -> Option<Duration> {
         self.flags.last_append()
     }

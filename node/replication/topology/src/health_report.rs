@@ -164,7 +164,8 @@ causes! {
     LEARNER, "learner", UNREADY, "this node has not been promoted to voter yet";
     CONNECTING, "connecting", UNREADY,
         "this node and another voter have not connected yet; see their logs for the cause";
-    AUDIT_FAILING, "audit_failing", UNREADY | UNHEALTHY,
+    READS_REFUSED, "reads_refused", UNREADY | UNHEALTHY, "reads are refused: they cannot be audited";
+    AUDIT_FAILING, "audit_failing", UNHEALTHY,
         "this node's audit devices accept no records; see its log";
     WRITES_REFUSED, "writes_refused", NO_WRITES, "writes are refused";
     DISK_FULL, "disk_full", UNHEALTHY,

@@ -17,7 +17,7 @@ use crate::config::{JsonLimits, Limits, TIME_LIMIT_GRACE};
 use crate::error::ApiError;
 use crate::{
     Consistency, GatewayConfig, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus,
-    Restrictions, Service, SnapshotBytes,
+    Readiness, Restrictions, Service, SnapshotBytes,
 };
 
 /// Dispatches the requests of both protocols.
@@ -63,17 +63,10 @@ impl Dispatcher {
         self.restrictions.redact(self.service.status())
     }
 
-    /// The status for a health check, and whether the node is ready. If an unsealed member is not,
-    /// the status has the reason.
-    pub(crate) fn health(&self) -> (NodeStatus, bool) {
-        let mut status = self.service.status();
-        let is_open =
-            status.initialized && !(status.sealed || status.quarantined || status.removed);
-        let unready = if is_open { self.service.unready_reason(&status) } else { None };
-        if let Some(reason) = unready {
-            reason.clone_into(&mut status.reason);
-        }
-        (self.restrictions.redact(status), is_open && unready.is_none())
+    /// The result of a health check, as this listener shows it.
+    pub(crate) fn health(&self) -> (NodeStatus, Readiness) {
+        let (status, readiness) = self.service.readiness();
+        (self.restrictions.redact(status), readiness)
     }
 
     /// Serves a request. A read is cancelled with its caller. A request that may write, including a

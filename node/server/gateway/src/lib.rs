@@ -58,4 +58,6 @@ pub use hangup::Hangup;
 pub use proxies::Proxies;
 pub use response_headers::ResponseHeaders;
 pub use restrictions::Restrictions;
-pub use service::{InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes};
+pub use service::{
+    InitRequest, InitResponse, JoinRequest, NodeStatus, Readiness, Service, SnapshotBytes,
+};

@@ -59,8 +59,7 @@ pub struct NodeStatus {
     pub quarantined: bool,
     /// Whether the node has learned that it was removed from the cluster.
     pub removed: bool,
-    /// Why the node does not participate in its cluster, or why its auto-unseal fails, and the
-    /// remedy.
+    /// What keeps the node from serving some or all requests, and the remedy.
     pub reason: String,
     /// Whether the node has recently heard from a quorum (as leader) or from a leader (as
     /// follower).
@@ -83,6 +82,25 @@ impl NodeStatus {
     /// The version of Conclave, unless it is hidden.
     pub(crate) fn own_version(&self) -> &'static str {
         if self.hides_version { "" } else { env!("CARGO_PKG_VERSION") }
+    }
+}
+
+/// Which requests a node serves, as `sys/health` reports it.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct Readiness {
+    /// Whether clients should use the node.
+    pub ready: bool,
+    /// Whether writes are refused. A ready node still serves reads.
+    pub writes_refused: bool,
+    /// The names of the node's problems.
+    pub causes: Vec<String>,
+}
+
+impl Readiness {
+    /// Describes a node.
+    pub fn new(ready: bool, writes_refused: bool, causes: Vec<String>) -> Self {
+        Self { ready, writes_refused, causes }
     }
 }
 
@@ -175,6 +193,19 @@ pub trait Service: Send + Sync + 'static {
     /// Why an unsealed node with this status must fail its health checks; `None` if it is ready.
     fn unready_reason(&self, status: &NodeStatus) -> Option<&'static str> {
         (status.leader_id == 0 || !status.has_quorum).then_some("no leader has a quorum")
+    }
+
+    /// The result of a health check, with the status that gives its reason.
+    fn readiness(&self) -> (NodeStatus, Readiness) {
+        let mut status = self.status();
+        let is_open =
+            status.initialized && !(status.sealed || status.quarantined || status.removed);
+        let unready = if is_open { self.unready_reason(&status) } else { None };
+        if let Some(reason) = unready {
+            reason.clone_into(&mut status.reason);
+        }
+        let ready = is_open && unready.is_none();
+        (status, Readiness::new(ready, !ready, Vec::new()))
     }
 
     /// Whether this node is a tiebreaker, which is healthy although it is sealed.

@@ -5,24 +5,30 @@ use bytes::Bytes;
 use conclave_core::{Pause, format_time};
 use serde::Serialize;
 
-use crate::NodeStatus;
 use crate::dispatcher::Dispatcher;
 use crate::error::ApiError;
+use crate::{NodeStatus, Readiness};
 
 /// The body of a GET of a status endpoint, for gRPC. `None` if the core serves the path.
 pub(crate) fn document(path: &str, dispatcher: &Dispatcher) -> Option<Result<Bytes, ApiError>> {
-    let status = &dispatcher.status();
     match path {
-        "sys/health" => Some(health_json(status, dispatcher)),
-        "sys/seal-status" => Some(seal_status_json(status, dispatcher)),
-        "sys/leader" => Some(leader_json(status, dispatcher)),
-        "sys/init" => Some(initialized_json(status)),
+        "sys/health" => {
+            let (status, readiness) = dispatcher.health();
+            Some(health_json(&status, &readiness, dispatcher))
+        }
+        "sys/seal-status" => Some(seal_status_json(&dispatcher.status(), dispatcher)),
+        "sys/leader" => Some(leader_json(&dispatcher.status(), dispatcher)),
+        "sys/init" => Some(initialized_json(&dispatcher.status())),
         _ => None,
     }
 }
 
 /// The body of `sys/health`.
-pub(crate) fn health_json(status: &NodeStatus, dispatcher: &Dispatcher) -> Result<Bytes, ApiError> {
+pub(crate) fn health_json(
+    status: &NodeStatus,
+    readiness: &Readiness,
+    dispatcher: &Dispatcher,
+) -> Result<Bytes, ApiError> {
     to_json(&Health {
         initialized: status.initialized,
         sealed: status.sealed,
@@ -37,6 +43,7 @@ pub(crate) fn health_json(status: &NodeStatus, dispatcher: &Dispatcher) -> Resul
         cluster_id: &status.cluster_id,
         removed_from_cluster: status.removed,
         tiebreaker: dispatcher.service.is_tiebreaker(),
+        readiness,
         reason: &status.reason,
         paused: Paused::of(dispatcher.service.pause()),
     })
@@ -150,6 +157,8 @@ struct Health<'a> {
     removed_from_cluster: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     tiebreaker: bool,
+    #[serde(flatten)]
+    readiness: &'a Readiness,
     #[serde(skip_serializing_if = "str::is_empty")]
     reason: &'a str,
     #[serde(flatten)]

@@ -44,12 +44,14 @@ impl ReadinessReporter {
 
     /// Whether another node should lead: the disk is full, or auditing has been blocked too long.
     fn is_full(&self) -> bool {
-        let audit_blocks = |core: &Core| {
-            core.audit_blocked_for().is_some_and(|blocked| blocked >= AUDIT_BLOCKED_MAX)
-        };
         self.space.is_full()
-            || matches!(self.base.phase(), Phase::Unsealed(_, core) if audit_blocks(&core))
+            || matches!(self.base.phase(), Phase::Unsealed(_, core) if is_audit_failing(&core))
     }
+}
+
+/// Whether the audit devices have rejected records for longer than a slow write takes.
+pub(crate) fn is_audit_failing(core: &Core) -> bool {
+    core.audit_blocked_for().is_some_and(|blocked| blocked >= AUDIT_BLOCKED_MAX)
 }
 
 const AUDIT_BLOCKED_MAX: Duration = Duration::from_secs(2);

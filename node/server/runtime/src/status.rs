@@ -3,14 +3,15 @@
 use std::sync::{Arc, Mutex};
 
 use conclave_barrier::SealRecord;
-use conclave_gateway::NodeStatus;
+use conclave_gateway::{NodeStatus, Readiness};
 use conclave_mount::format_time;
 use conclave_raft::{RaftStatus, was_removed};
 use conclave_seal::share_recipient;
 use conclave_store::identity::QuarantineReason;
+use conclave_topology::{Cause, HealthReport};
 
 use crate::base::Base;
-use crate::errors;
+use crate::health::HealthCheck;
 use crate::join::Joiner;
 use crate::phase::Phase;
 use crate::running::Running;
@@ -22,6 +23,7 @@ use crate::unseal::Unsealer;
 pub(crate) struct StatusReporter {
     base: Arc<Base>,
     topology: Arc<Topology>,
+    health: Arc<HealthCheck>,
     unsealer: Arc<Unsealer>,
     joiner: Arc<Joiner>,
     migrator: Arc<SealMigrator>,
@@ -34,6 +36,7 @@ impl StatusReporter {
     pub(crate) fn new(
         base: &Arc<Base>,
         topology: &Arc<Topology>,
+        health: &Arc<HealthCheck>,
         unsealer: &Arc<Unsealer>,
         joiner: &Arc<Joiner>,
         migrator: &Arc<SealMigrator>,
@@ -41,6 +44,7 @@ impl StatusReporter {
         Arc::new(Self {
             base: base.clone(),
             topology: topology.clone(),
+            health: health.clone(),
             unsealer: unsealer.clone(),
             joiner: joiner.clone(),
             migrator: migrator.clone(),
@@ -49,6 +53,29 @@ impl StatusReporter {
     }
 
     pub(crate) fn report(&self) -> NodeStatus {
+        self.report_readiness().0
+    }
+
+    pub(crate) fn report_readiness(&self) -> (NodeStatus, Readiness) {
+        let (status, health) = (self.describe(), self.health.report());
+        let readiness = Readiness::new(health.is_ready(), health.refuses_writes(), health.causes());
+        (NodeStatus { reason: self.reason(&health), ..status }, readiness)
+    }
+
+    /// Other fields show that the node is sealed or uninitialized, so only a failing seal is named.
+    fn reason(&self, health: &HealthReport) -> String {
+        let messages = health.problems.iter().map(|problem| {
+            if problem.is(Cause::SEALED) || problem.is(Cause::UNINITIALIZED) {
+                let refusal = self.base.check_may_hold_keys().err();
+                refusal.map_or_else(|| self.unsealer.auto_unseal_failure(), |error| error.message)
+            } else {
+                problem.message.clone()
+            }
+        });
+        Vec::from_iter(messages.filter(|message| !message.is_empty())).join("; ")
+    }
+
+    fn describe(&self) -> NodeStatus {
         let mut status = NodeStatus {
             sealed: true,
             seal_type: self.base.config.seal.name().to_owned(),
@@ -57,42 +84,28 @@ impl StatusReporter {
             ..NodeStatus::default()
         };
         let phase = self.base.phase();
-        if let Err(error) = self.base.check_not_initializing() {
-            return NodeStatus { reason: error.message, ..status };
+        if self.base.check_not_initializing().is_err() {
+            return status;
         }
         match &phase {
             Phase::Uninitialized => self.describe_pending_join(&mut status),
             Phase::Starting(store) => {
                 describe_identity(store.cluster_id, store.node_id, &mut status);
-                status.reason = errors::starting(&store.promotion).message;
                 status.applied_index = store.state.applied_id().map_or(0, |id| id.index);
             }
             Phase::Quarantined(quarantine) => {
                 describe_identity(quarantine.cluster_id, quarantine.node_id, &mut status);
                 status.quarantined = true;
                 status.removed = quarantine.reason == QuarantineReason::Fenced;
-                status.reason.clone_from(&quarantine.message);
             }
             Phase::Halted(halted) => {
                 describe_identity(halted.cluster_id, halted.node_id, &mut status);
-                status.reason = errors::halted().message;
             }
             Phase::Sealed(running) | Phase::Unsealed(running, _) => {
                 self.describe_running(running, &mut status);
             }
         }
         status.sealed = !phase.is_unsealed();
-        if status.sealed && status.reason.is_empty() {
-            status.reason = match self.base.check_may_hold_keys() {
-                Ok(()) => self.unsealer.auto_unseal_failure(),
-                Err(error) => error.message,
-            };
-        }
-        let missing = self.topology.missing_plugins(status.node_id).count();
-        if !status.sealed && missing > 0 {
-            status.reason =
-                format!("this node cannot run {missing} of the registered plugins; see its log");
-        }
         status
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use conclave_core::Error;
 use conclave_raft::RaftStatus;
-use conclave_topology::{Labels, MissingPlugins, Record};
+use conclave_topology::{HealthReport, Labels, MissingPlugins, Record};
 use prost::Message;
 
 use crate::base::Base;
@@ -22,6 +22,8 @@ struct Known {
     reported: BTreeMap<u64, Labels>,
     /// The plugins that each member, including this node, last reported as missing.
     missing_plugins: BTreeMap<u64, MissingPlugins>,
+    /// The health reports of the other members that responded to their latest status request.
+    health: BTreeMap<u64, HealthReport>,
     /// The record as it was last read.
     record: Option<Record>,
 }
@@ -59,8 +61,20 @@ impl Topology {
         self.known().missing_plugins.insert(node_id, missing);
     }
 
+    pub(crate) fn health(&self, node_id: u64) -> Option<HealthReport> {
+        self.known().health.get(&node_id).cloned()
+    }
+
+    pub(crate) fn set_health(&self, node_id: u64, report: Option<HealthReport>) {
+        match report {
+            Some(report) => self.known().health.insert(node_id, report),
+            None => self.known().health.remove(&node_id),
+        };
+    }
+
     pub(crate) fn forget_former_members(&self, status: &RaftStatus) {
         let is_member = |id: u64| status.members.iter().any(|view| view.member.node_id == id);
+        self.known().health.retain(|id, _| is_member(*id));
         self.known().reported.retain(|id, _| is_member(*id));
         self.known().missing_plugins.retain(|id, _| is_member(*id));
     }

@@ -54,7 +54,9 @@ impl Autopilot {
         let response = context.api().await?.read(path, &BTreeMap::new()).await?;
         let data = response.ok_or_else(|| Failure::no_value(path))?.data;
         Ok(match (self, format.is_table()) {
-            (Self::State, true) if own_style => Output::new(state_table(&data)),
+            (Self::State, true) if own_style => {
+                Output::new(state_table(&data)).with_notes(&reasons(&data))
+            }
             (Self::State, true) => Output::new(state_outline(&data)),
             (Self::State, false) if !own_style => Output::document(format, &with_go_names(&data)),
             (_, true) => Output::new(output::table(&["Key", "Value"], &rows(&data, SETTINGS))),
@@ -106,6 +108,20 @@ pub(super) fn label(name: &Value) -> String {
 /// A list of members, separated by commas.
 pub(super) fn names(list: &Value) -> String {
     Vec::from_iter(list.as_array().into_iter().flatten().map(output::plain)).join(", ")
+}
+
+/// One line for each member that reports a problem.
+pub(super) fn reasons(state: &Value) -> String {
+    let line = |server: &Value| {
+        format!("{}: {}\n", output::plain(&server["name"]), output::plain(&server["reason"]))
+    };
+    servers(state).filter(|server| !causes(server).is_empty()).map(line).collect()
+}
+
+/// The causes of a member's problems, without those that only restate its role.
+pub(super) fn causes(server: &Value) -> Vec<&str> {
+    let names = server["causes"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    names.filter(|name| server["role"] != *name).collect()
 }
 
 fn state_table(state: &Value) -> String {

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use conclave_sdk::{ErrorCode, MemberStatus, Membership};
 use serde_json::{Value, json};
 
-use super::autopilot::{label, lag};
+use super::autopilot::{causes, label, lag, reasons};
 use super::{autopilot, join_token, last_view, member};
 use crate::{Context, Failure, Format, Output, output};
 
@@ -67,10 +67,10 @@ impl List {
     }
 }
 
-/// `state` is autopilot's, which has the members' labels, lag and exact roles.
+/// `state` is autopilot's, which has the members' labels, lag, exact roles and health reports.
 fn render(membership: &Membership, state: &Value, format: Format) -> Output {
     match format {
-        Format::Table => Output::new(table(membership, state)),
+        Format::Table => Output::new(table(membership, state)).with_notes(&reasons(state)),
         format => {
             let members = membership.members.iter().map(|member| document(member, state));
             let document = json!({
@@ -106,7 +106,7 @@ fn row(member: &MemberStatus, state: &Value) -> Vec<String> {
         member.node_id.to_string(),
         member.name.clone(),
         role(member, state).to_owned(),
-        health(member, state).to_owned(),
+        health(member, state),
         if_reachable(member.applied_index.to_string()),
         if_reachable(short_hash(member)),
         member.api_addr.clone(),
@@ -126,7 +126,17 @@ fn role(member: &MemberStatus, state: &Value) -> &'static str {
     }
 }
 
-fn health(member: &MemberStatus, state: &Value) -> &'static str {
+fn health(member: &MemberStatus, state: &Value) -> String {
+    let server = &state["servers"][&member.name];
+    match (causes(server).join(", "), raft_health(member, state)) {
+        (causes, _) if !causes.is_empty() => causes.replace('_', " "),
+        (_, "good") if server["healthy"] == false => "unhealthy".to_owned(),
+        (_, health) => health.to_owned(),
+    }
+}
+
+/// What is known without a report: of an older member, or to a token that cannot read `state`.
+fn raft_health(member: &MemberStatus, state: &Value) -> &'static str {
     let sealed = member.sealed && role(member, state) != "tiebreaker";
     match (member.reachable, sealed, member.unfit) {
         (false, _, _) => "no answer",
@@ -161,6 +171,10 @@ fn document(member: &MemberStatus, state: &Value) -> Value {
         "region": server["region"],
         "zone": server["zone"],
         "lag_ms": server["lag_ms"],
+        "ready": server["ready"],
+        "writes_refused": server["writes_refused"],
+        "causes": server["causes"],
+        "reason": server["reason"],
     })
 }
 
@@ -189,7 +203,10 @@ mod tests {
         let sealed = MemberStatus { sealed: true, unfit: true, ..member(4, false, true) };
         let mut members = vec![member(1, true, true), member(2, false, true), unreachable, sealed];
         members.extend([5, 6].map(|node_id| member(node_id, false, false)));
-        let state = json!({"servers": {"n3": {"role": "learner"}, "n5": {"role": "replica"}}});
+        let state = json!({"servers": {
+            "n3": {"role": "learner"},
+            "n5": {"role": "replica", "ready": false, "causes": ["receiving_snapshot", "sealed"]},
+        }});
         let backup_key = "cd".repeat(32);
         let membership = Membership { members, index: 7, epoch: 2, backup_key };
         golden("output/members.txt", &render(&membership, &state, Format::Table).text);

@@ -83,8 +83,8 @@ impl Operator for Handlers {
         // Clients choose the nearest node among those that serve reads.
         let reads = match self.dispatcher.health() {
             (status, _) if self.dispatcher.service.reads_locally() && !status.sealed => "local",
-            (_, true) => "linearizable",
-            (_, false) => "none",
+            (_, readiness) if readiness.ready => "linearizable",
+            _ => "none",
         };
         let reads = tonic::metadata::MetadataValue::from_static(reads);
         response.metadata_mut().insert("x-conclave-reads", reads);

@@ -77,7 +77,7 @@ impl Services {
         if !service.is_empty() && !super::CALLS.iter().any(|(_, known)| name == Some(known)) {
             return ServingStatus::ServiceUnknown;
         }
-        let (_, is_ready) = self.dispatcher.health();
+        let is_ready = self.dispatcher.health().1.ready;
         // The operator service is the one that initializes and unseals a node.
         if name == Some("Operator") || is_ready {
             ServingStatus::Serving

@@ -15,11 +15,12 @@ impl HttpApi {
     /// `sys/health`. The status code reports the node's state, and load balancers can override it.
     pub(super) fn health(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET, Method::HEAD])?;
-        let (status, is_ready) = self.dispatcher.health();
+        let (status, readiness) = self.dispatcher.health();
         let service = &self.dispatcher.service;
         let breaks_ties = service.is_tiebreaker() && service.unready_reason(&status).is_none();
-        let code = health_code(&status, is_ready, breaks_ties, &head::query(request.uri())?)?;
-        let body = health_json(&status, &self.dispatcher)?;
+        let code =
+            health_code(&status, readiness.ready, breaks_ties, &head::query(request.uri())?)?;
+        let body = health_json(&status, &readiness, &self.dispatcher)?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
         Ok(json_response(code, if bodiless { Bytes::new() } else { body }))
     }

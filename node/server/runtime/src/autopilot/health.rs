@@ -6,7 +6,10 @@ use std::time::Duration;
 use conclave_core::AutopilotConfig;
 use conclave_proto::v1;
 use conclave_raft::{MemberView, RaftStatus};
-use conclave_topology::{Cluster, CommitHistory, Health, Labels, Member, MissingPlugins};
+use conclave_topology::{
+    Cause, Cluster, CommitHistory, Health, HealthReport, Labels, Member, MissingPlugins,
+    Reachability,
+};
 
 /// The members as of the latest check.
 #[derive(Default)]
@@ -30,6 +33,8 @@ pub(super) struct ClusterHealth {
 #[derive(Default)]
 pub(super) struct Check {
     pub(super) reply: Option<v1::StatusReply>,
+    /// A member without Raft sends only this. One before version 0.3.0 sends only `reply`.
+    pub(super) verdict: Option<HealthReport>,
     pub(super) labels: Labels,
     pub(super) missing_plugins: MissingPlugins,
     pub(super) sent_at: Duration,
@@ -44,10 +49,14 @@ pub(super) struct Server {
     pub(super) missing_plugins: MissingPlugins,
     /// The member's latest status response.
     pub(super) report: Option<v1::StatusReply>,
+    /// The member's own health report, from its latest response.
+    pub(super) verdict: Option<HealthReport>,
     /// When the member last responded, or else when it was first checked.
     pub(super) contact_at: Duration,
-    /// When the member's current run of failed checks began.
-    pub(super) failing_since: Option<Duration>,
+    /// When the member's current run of checks without any response began.
+    pub(super) silent_since: Option<Duration>,
+    /// Whether the latest check returned the status of a running Raft node.
+    is_running: bool,
     /// The number of committed entries that the member has not applied.
     pub(super) lag: Option<u64>,
     /// For how long the oldest of them has been committed.
@@ -84,7 +93,7 @@ impl ClusterHealth {
         self.is_changing = !is_settled;
         let mut known = std::mem::take(&mut self.servers);
         for (MemberView { member, voter }, check) in status.members.iter().cloned().zip(checks) {
-            let Check { reply, labels, missing_plugins, sent_at, round_trip } = check;
+            let Check { reply, verdict, labels, missing_plugins, sent_at, round_trip } = check;
             let round_trip = reply.is_some().then_some(round_trip);
             let new = || Server { contact_at: now, stable_since: now, ..Server::default() };
             let before = known.remove(&member.node_id).unwrap_or_else(new);
@@ -93,7 +102,8 @@ impl ClusterHealth {
             }
             let mut server =
                 Server { member, voter, labels, missing_plugins, round_trip, ..before };
-            server.record(reply, status.committed_index, self.feature_level, config, now);
+            server.record_response(reply, verdict, now);
+            server.assess(status.committed_index, self.feature_level, config, now);
             server.lag_time = server.applied_index().map(|index| self.commits.lag(index, sent_at));
             self.servers.insert(server.member.node_id, server);
         }
@@ -123,9 +133,11 @@ impl ClusterHealth {
             .max(self.plugins_changed_at);
         if !server.healthy {
             Health::Unhealthy
-        } else if server.failing_since.is_some() || !self.is_stable(server.member.node_id, config) {
+        } else if !server.is_running || !self.is_stable(server.member.node_id, config) {
             Health::Healthy
-        } else if self.has_elapsed(quiet_since, STEADY_MS) {
+        } else if self.has_elapsed(quiet_since, STEADY_MS)
+            && self.reachability().is_callable(server.member.node_id)
+        {
             Health::Steady
         } else {
             Health::Stable
@@ -133,7 +145,7 @@ impl ClusterHealth {
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        !self.is_changing && self.servers.values().all(|server| server.healthy)
+        !self.is_changing && self.servers.values().all(Server::is_dependable)
     }
 
     /// How many healthy voters can fail before the quorum is lost.
@@ -142,7 +154,7 @@ impl ClusterHealth {
             return 0;
         }
         let quorum = self.voters().count() / 2 + 1;
-        self.voters().filter(|server| server.healthy).count().saturating_sub(quorum)
+        self.voters().filter(|server| server.is_dependable()).count().saturating_sub(quorum)
     }
 
     /// Whether a learner has been healthy for long enough to vote.
@@ -159,18 +171,30 @@ impl ClusterHealth {
         let (_, leading_since) = self.leading.filter(|_| config.cleanup_dead_servers)?;
         let has_spare_voter = self.voters().count() as u64 > config.min_quorum;
         let is_dead = |server: &&Server| {
-            let since = server.failing_since.map(|since| since.max(leading_since));
+            let since = server.silent_since.map(|since| since.max(leading_since));
             since.is_some_and(|since| self.has_elapsed(since, config.dead_server_threshold_ms))
         };
         let mut dead = self.servers.values().filter(is_dead);
         dead.find(|server| has_spare_voter || !server.voter).map(|server| &server.member)
     }
 
+    /// The voter to replace a leader that its followers cannot call, and whether it is fit to lead.
+    pub(super) fn successor(&self, leader: u64) -> Option<(u64, bool)> {
+        self.leading.filter(|(_, since)| self.has_elapsed(*since, STEADY_MS))?;
+        let rank = |id| {
+            let server = self.servers.get(&id)?;
+            let report = server.report.as_ref().filter(|report| !report.sealed)?;
+            Some((report.unfit, server.missing_plugins.count(), server.lag, id))
+        };
+        let best = self.reachability().successors(leader).into_iter().filter_map(rank).min();
+        best.map(|(unfit, .., id)| (id, !unfit))
+    }
+
     /// The highest feature level that all members support. An unresponsive member counts as level
     /// 0, because it may return with an older version.
     pub(super) fn lowest_feature_level(&self) -> u32 {
         let level = |server: &Server| {
-            let info = server.info().filter(|_| server.failing_since.is_none());
+            let info = server.info().filter(|_| server.is_running);
             info.map_or(0, |info| info.feature_level)
         };
         self.servers.values().map(level).min().unwrap_or(0)
@@ -178,8 +202,14 @@ impl ClusterHealth {
 
     /// A running member whose version is too old for the cluster's data.
     pub(super) fn downgraded(&self) -> Option<&v1::Member> {
-        let mut running = self.servers.values().filter(|server| server.failing_since.is_none());
+        let mut running = self.servers.values().filter(|server| server.is_running);
         running.find(|server| server.is_below(self.feature_level)).map(|server| &server.member)
+    }
+
+    fn reachability(&self) -> Reachability<'_> {
+        let running = self.voters().filter(|server| server.is_running);
+        let reports = running.map(|server| (server.member.node_id, server.verdict.as_ref()));
+        Reachability::new(reports.collect(), self.voters().count())
     }
 
     fn voters(&self) -> impl Iterator<Item = &Server> {
@@ -205,25 +235,43 @@ impl Server {
         self.report.is_some() && self.info().map_or(0, |info| info.feature_level) < feature_level
     }
 
-    fn record(
+    /// Whether it is healthy and, as a voter, could take part in replacing the leader.
+    fn is_dependable(&self) -> bool {
+        let is_joining = |own: &HealthReport| own.has(Cause::LEARNER) || own.has(Cause::CONNECTING);
+        self.healthy && !(self.voter && self.verdict.as_ref().is_some_and(is_joining))
+    }
+
+    fn record_response(
         &mut self,
         reply: Option<v1::StatusReply>,
+        verdict: Option<HealthReport>,
+        now: Duration,
+    ) {
+        self.is_running = reply.is_some();
+        if reply.is_some() || verdict.is_some() {
+            (self.verdict, self.contact_at, self.silent_since) = (verdict, now, None);
+        } else {
+            self.silent_since.get_or_insert(now);
+        }
+        match reply {
+            Some(_) => self.report = reply,
+            None => self.failed_at = now,
+        }
+    }
+
+    fn assess(
+        &mut self,
         committed_index: u64,
         feature_level: u32,
         config: &AutopilotConfig,
         now: Duration,
     ) {
-        if reply.is_some() {
-            (self.report, self.contact_at, self.failing_since) = (reply, now, None);
-        } else {
-            self.failing_since.get_or_insert(now);
-            self.failed_at = now;
-        }
         let report = self.report.as_ref();
         self.lag = report.map(|report| committed_index.saturating_sub(report.applied_index));
         let silence = now.saturating_sub(self.contact_at);
         let healthy = report
             .is_some_and(|report| (!report.sealed || self.labels.tiebreaker) && !report.unfit)
+            && self.verdict.as_ref().is_none_or(HealthReport::is_healthy)
             && !self.is_below(feature_level)
             && self.lag.is_some_and(|lag| lag <= config.max_trailing_logs)
             && silence <= Duration::from_millis(config.last_contact_threshold_ms);
@@ -248,14 +296,15 @@ mod tests {
         config
     }
 
-    /// One letter per member, a capital for a voter: up, down, sealed, lagging, old or joining.
+    /// One letter per member, a capital for a voter: up, down, sealed, lagging, old, joining,
+    /// halted, firewalled from the leader, or waiting for its promotion.
     fn check(health: &mut ClusterHealth, second: u64, term: u64, members: &str) {
         let view = |(node_id, letter): (u64, char)| MemberView {
             member: v1::Member { node_id, ..Default::default() },
             voter: letter.is_uppercase(),
         };
         let reply = |letter| {
-            (letter != 'd').then(|| v1::StatusReply {
+            (!matches!(letter, 'd' | 'h')).then(|| v1::StatusReply {
                 sealed: letter == 's',
                 applied_index: if letter == 'l' { 1 } else { 5000 },
                 info: (letter != 'o')
@@ -271,7 +320,17 @@ mod tests {
             members: (1..).zip(members.chars()).map(view).collect(),
             ..RaftStatus::default()
         };
-        let check = |letter| Check { reply: reply(letter), ..Check::default() };
+        let verdict = |letter| {
+            let cause = match letter {
+                'h' => Cause::HALTED,
+                'f' => Cause::LEADER_UNREACHABLE,
+                'w' => Cause::LEARNER,
+                _ => return None,
+            };
+            Some(HealthReport::new(vec![cause.into()], Vec::new()))
+        };
+        let check =
+            |letter| Check { reply: reply(letter), verdict: verdict(letter), ..Check::default() };
         let checks = members.to_lowercase().chars().map(check).collect();
         let is_settled = !members.contains('J');
         health.record(&status, is_settled, checks, &config(), Duration::from_secs(second));
@@ -291,9 +350,14 @@ mod tests {
 
     #[test]
     fn dead_voters_are_removed_only_above_min_quorum() {
-        for (members, removed) in
-            [("UUUD", Some(4)), ("UUD", None), ("UUDu", None), ("UUDud", Some(5)), ("UUSL", None)]
-        {
+        for (members, removed) in [
+            ("UUUD", Some(4)),
+            ("UUD", None),
+            ("UUDu", None),
+            ("UUDud", Some(5)),
+            ("UUSL", None),
+            ("UUUHFh", None),
+        ] {
             assert_eq!(removal(&[(0, 1, members), (59, 1, members)]), None);
             assert_eq!(removal(&[(0, 1, members), (60, 1, members)]), removed, "{members}");
         }
@@ -309,7 +373,9 @@ mod tests {
 
     #[test]
     fn stabilization_needs_uninterrupted_health() {
-        for (members, stable) in [("Uu", true), ("Us", false), ("Ul", false)] {
+        for (members, stable) in
+            [("Uu", true), ("Us", false), ("Ul", false), ("Uw", true), ("Uf", false), ("Uh", false)]
+        {
             let health = after(&[(0, 1, "Uu"), (5, 1, members), (6, 1, "Uu"), (10, 1, "Uu")]);
             assert_eq!(health.is_stable(2, &config()), stable, "{members}");
         }
@@ -346,6 +412,10 @@ mod tests {
             ("UUUd", (false, 1, 0)),
             ("UUSu", (false, 0, 1)),
             ("UUJ", (false, 0, 1)),
+            ("UFF", (false, 0, 1)),
+            ("UUW", (false, 0, 1)),
+            ("UUH", (false, 0, 0)),
+            ("UUUw", (true, 1, 1)),
         ] {
             let health = after(&[(0, 1, members)]);
             let level = health.lowest_feature_level();

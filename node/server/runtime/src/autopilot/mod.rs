@@ -21,6 +21,7 @@ use crate::base::Base;
 use crate::data_dir::Space;
 use crate::errors::from_membership;
 use crate::failure_streak::FailureStreak;
+use crate::health::HealthCheck;
 use crate::membership::Membership;
 use crate::phase::Phase;
 use crate::running::Running;
@@ -34,6 +35,7 @@ pub(crate) struct Autopilot {
     topology: Arc<Topology>,
     space: Arc<Space>,
     membership: Arc<Membership>,
+    own_health: Arc<HealthCheck>,
     health: Mutex<ClusterHealth>,
     gauges: RegionGauges,
 }
@@ -52,12 +54,14 @@ impl Autopilot {
         topology: &Arc<Topology>,
         space: &Arc<Space>,
         membership: &Arc<Membership>,
+        own_health: &Arc<HealthCheck>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
             topology: topology.clone(),
             space: space.clone(),
             membership: membership.clone(),
+            own_health: own_health.clone(),
             health: Mutex::default(),
             gauges: RegionGauges::default(),
         })
@@ -157,6 +161,9 @@ impl Autopilot {
         if !status.is_leader || !is_settled_at(&running, status.membership_index) {
             return Ok(());
         }
+        if self.hand_over_if_unreachable(&running, &status).await? {
+            return Ok(());
+        }
         let dead = self.health().next_removal(&config).cloned();
         if let Some(member) = dead {
             running.raft.remove_member(member.node_id).await.map_err(from_membership)?;
@@ -174,6 +181,23 @@ impl Autopilot {
         let level = self.health().lowest_feature_level();
         self.membership.raise_feature_level(level).await?;
         self.place_members(&running, &status, &config).await
+    }
+
+    /// Returns whether this leader handed over, because its followers cannot call it.
+    async fn hand_over_if_unreachable(
+        &self,
+        running: &Running,
+        status: &RaftStatus,
+    ) -> Result<bool, Error> {
+        let successor = self.health().successor(running.node_id);
+        let transfer = match successor {
+            Some((to, true)) => running.raft.transfer_leadership_to(to),
+            // An unfit successor would hand leadership back to a fit node.
+            Some(_) if status.unfit => running.raft.transfer_leadership(),
+            _ => return Ok(false),
+        };
+        tracing::warn!("the followers cannot connect to this node's cluster port; it hands over");
+        transfer.await.map(|()| true).map_err(from_membership)
     }
 
     fn sample_commit(&self) {
@@ -204,8 +228,10 @@ impl Autopilot {
         let sent_at = self.base.ports.clock.monotonic();
         let reply = self.status_of(running, member).await;
         let round_trip = self.base.ports.clock.monotonic().saturating_sub(sent_at);
+        let own = (member.node_id == running.node_id).then(|| self.own_health.report());
         Check {
             reply,
+            verdict: own.or_else(|| self.topology.health(member.node_id)),
             labels: self.topology.labels(member.node_id),
             missing_plugins: self.topology.missing_plugins(member.node_id),
             sent_at,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conclave_mount::{format_duration, format_time};
+use conclave_topology::HealthReport;
 use serde_json::{Map, Value, json};
 
 use super::health::{ClusterHealth, Server};
@@ -35,6 +36,7 @@ pub(super) fn render(
 
 fn render_server(server: &Server, leads: bool, now: Duration, wall_ms: u64) -> Value {
     let (member, report, info) = (&server.member, server.report.as_ref(), server.info());
+    let verdict = server.verdict.as_ref().filter(|_| server.silent_since.is_none());
     let ms_since = |time| now.saturating_sub(time).as_millis() as u64;
     let (role, status, node_type) = match (leads, server.voter, member.voter_wanted) {
         (true, ..) => ("leader", "leader", "voter"),
@@ -47,7 +49,7 @@ fn render_server(server: &Server, leads: bool, now: Duration, wall_ms: u64) -> V
         "id": member.name,
         "name": member.name,
         "address": member.cluster_addr,
-        "node_status": if server.failing_since.is_none() { "alive" } else { "failed" },
+        "node_status": if server.silent_since.is_none() { "alive" } else { "failed" },
         "node_type": node_type,
         "status": status,
         "healthy": server.healthy,
@@ -57,6 +59,10 @@ fn render_server(server: &Server, leads: bool, now: Duration, wall_ms: u64) -> V
         "last_index": report.map(|report| report.applied_index),
         "version": info.map_or("", |info| &info.version),
         "role": role,
+        "ready": verdict.map(HealthReport::is_ready),
+        "writes_refused": verdict.map(HealthReport::refuses_writes),
+        "causes": verdict.map(HealthReport::causes),
+        "reason": verdict.map(HealthReport::reason),
         "api_address": member.api_addr,
         "lag": server.lag,
         "lag_ms": server.lag_time.map(|lag| lag.as_millis() as u64),

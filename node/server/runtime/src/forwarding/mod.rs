@@ -21,6 +21,7 @@ use tonic::Status;
 
 use crate::base::Base;
 use crate::errors::{no_leader, outcome_unknown, sealed};
+use crate::health::HealthCheck;
 use crate::local_reads::LocalReads;
 use crate::peer::{ForwardError, TonicTransport};
 use crate::phase::Phase;
@@ -36,6 +37,7 @@ pub(crate) struct Forwarder {
     base: Arc<Base>,
     scheduler: Scheduler,
     transport: Arc<TonicTransport>,
+    health: Arc<HealthCheck>,
     local_reads: Option<Arc<LocalReads>>,
 }
 
@@ -44,9 +46,16 @@ impl Forwarder {
         base: &Arc<Base>,
         scheduler: Scheduler,
         transport: &Arc<TonicTransport>,
+        health: &Arc<HealthCheck>,
         local_reads: Option<Arc<LocalReads>>,
     ) -> Arc<Self> {
-        Arc::new(Self { base: base.clone(), scheduler, transport: transport.clone(), local_reads })
+        Arc::new(Self {
+            base: base.clone(),
+            scheduler,
+            transport: transport.clone(),
+            health: health.clone(),
+            local_reads,
+        })
     }
 
     pub(crate) fn dispatch(
@@ -124,13 +133,15 @@ impl Forwarder {
             Err(error) if may_succeed_on_leader(core, &request, &error) => {
                 let spent = self.base.ports.clock.monotonic().saturating_sub(began);
                 let forwarded = self.forward_read(running, core, request, spent);
-                Box::pin(forwarded).await.unwrap_or(Err(error))
+                Box::pin(forwarded)
+                    .await
+                    .unwrap_or_else(|| Err(self.health.explain(running, error)))
             }
             Err(error) if needs_to_write(core, &request, &error) => {
                 drop(phase);
                 Box::pin(self.dispatch_write(request, hangup)).await
             }
-            result => result,
+            result => result.map_err(|error| self.health.explain(running, error)),
         }
     }
 
@@ -184,7 +195,11 @@ impl Forwarder {
             let deadline = attempt.as_ref().err().and_then(retry_deadline);
             let now = ports.clock.monotonic();
             if deadline.is_none_or(|deadline| now >= deadline) {
-                return attempt.map_err(|error| warn_of_lost_shares(&request.path, error));
+                return attempt.map_err(|error| match error.code {
+                    // This code is a leader's response, so the link is not the cause.
+                    ErrorCode::Unavailable => error,
+                    _ => warn_of_lost_shares(&request.path, self.health.explain(running, error)),
+                });
             }
             // The finished attempt has dropped its clone of the `Arc`, so `get_mut` succeeds.
             let Some(unshared) = Arc::get_mut(&mut request) else { return attempt };

@@ -62,7 +62,10 @@ impl Node {
         let replica = Replica::new(&base, &directory, &transport);
         let readiness = ReadinessReporter::new(&base, space);
         let local_reads = LocalReads::new(&base, &transport);
-        let forwarder = Forwarder::new(&base, scheduler, &transport, local_reads.clone());
+        let contacts = Contacts::new(&config.storage.path, &transport);
+        let reads = local_reads.clone();
+        let health = HealthCheck::new(&base, &topology, space, &transport, &contacts, reads);
+        let forwarder = Forwarder::new(&base, scheduler, &transport, &health, local_reads.clone());
         let auditor = Auditor::new(&base, &transport);
         let peers = PeerUnsealer::new(&base, &topology, &transport, &auditor);
         let membership =
@@ -70,10 +73,8 @@ impl Node {
         let ceremonies = Ceremonies::new(&base, &seals, &migrator);
         let backups = Backups::new(&base, disk, &transport, &seals, &migrator, spool);
         let schedules = BackupScheduler::new(&base, &backups, network, plugins.s3_store);
-        let autopilot = Autopilot::new(&base, &topology, space, &membership);
-        let contacts = Contacts::new(&config.storage.path, &transport);
+        let autopilot = Autopilot::new(&base, &topology, space, &membership, &health);
         let announcer = Announcer::new(&base, &topology, &transport, &contacts, &migrator);
-        let health = HealthCheck::new(&base, &transport, &contacts);
         let sets = StatefulSets::from_environment(ports)?;
         let scaler = sets.map(|sets| Scaler::new(&base, &membership, &health, sets));
 
@@ -86,7 +87,8 @@ impl Node {
             let joiner = Joiner::new(&base, &replica, &unsealer, &auditor, secret);
             let initializer =
                 Initializer::new(&base, &seals, &replica, &unsealer, &joiner, &auditor, &forwarder);
-            let status = StatusReporter::new(&base, &topology, &unsealer, &joiner, &migrator);
+            let status =
+                StatusReporter::new(&base, &topology, &health, &unsealer, &joiner, &migrator);
             let housekeeper =
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             Self {

@@ -7,8 +7,10 @@ use conclave_core::{
     Access, Error, ErrorCode, Pause, RateLimitStatus, Request, Response, Token, WatchStream,
 };
 use conclave_gateway::{
-    Consistency, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
+    Consistency, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Readiness, Service,
+    SnapshotBytes,
 };
+use conclave_topology::Cause;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use serde_json::json;
@@ -86,11 +88,14 @@ impl Service for Node {
     }
 
     fn unready_reason(&self, _: &NodeStatus) -> Option<&'static str> {
-        match self.base.phase().running() {
-            Some(running) if self.local_reads.iter().any(|it| it.bridges_outage(running)) => None,
-            Some(running) => self.health.unready_reason(running),
-            None => Some("Raft is not running on this node"),
-        }
+        // The status itself shows that the node is sealed.
+        let mut problems = self.health.report().problems.into_iter().filter(|it| it.unready);
+        let problem = problems.find(|it| !it.is(Cause::SEALED) && !it.is(Cause::TIEBREAKER))?;
+        Cause::ALL.iter().find(|cause| problem.is(**cause)).map(|cause| cause.message)
+    }
+
+    fn readiness(&self) -> (NodeStatus, Readiness) {
+        self.status.report_readiness()
     }
 
     fn is_tiebreaker(&self) -> bool {
@@ -98,7 +103,7 @@ impl Service for Node {
     }
 
     fn last_view(&self) -> Option<serde_json::Value> {
-        self.health.last_view(&self.topology)
+        self.health.replication.last_view(&self.topology)
     }
 
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {

@@ -43,7 +43,6 @@
 //! | `announce` | Exchanges addresses; checks that members can use new seals | |
 //! | `autopilot` | Removes dead members, places voters and the leader | The members' health |
 //! | `backups` | Saves, restores and schedules | Temporary files; concurrency limits |
-//! | `health` | Decides whether the node is ready | When it last led or caught up |
 //! | `history` | Sends the access history to the leader, and compacts it there | |
 //! | `key_ceremonies` | Rekeys; generates root tokens | The attempts in progress |
 //! | `membership` | Admits and removes members | The names being admitted |
@@ -52,6 +51,7 @@
 //! | `auditor` | Audits init, unseal and join; commits log hashes | The audit devices |
 //! | `contacts` | Tracks which members are reachable, and where | The saved addresses |
 //! | `forwarding` | Runs requests here or on the leader | The request scheduler |
+//! | `health` | Decides whether the node serves, and why not | When it last led, caught up or called the leader |
 //! | `local_reads` | Decides whether a read may use stale state | The state's age; unapplied writes |
 //! | `readiness` | Gives up leadership when out of space | The last report to Raft |
 //! | `replica` | Opens the store; starts and stops Raft | The data directory |

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use conclave_barrier::SealRecord;
 use conclave_proto::v1;
 use conclave_raft::{Raft, SnapshotParts};
-use conclave_topology::{Labels, MissingPlugins};
+use conclave_topology::{HealthReport, Labels, MissingPlugins};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tonic::Status;
@@ -68,6 +68,10 @@ impl PeerHandler for Node {
 
     fn info(&self) -> Option<v1::NodeInfo> {
         Some(self.autopilot.node_info())
+    }
+
+    fn health_report(&self) -> Option<HealthReport> {
+        Some(self.health.report())
     }
 
     fn labels(&self) -> Labels {

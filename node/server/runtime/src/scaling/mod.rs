@@ -151,7 +151,7 @@ impl Scaler {
         let is_stopped =
             |sizes: &Sizes| sizes.position(&own.name).is_none_or(|(_, size)| size == 0);
         if sizes.as_ref().is_some_and(is_stopped)
-            || self.health.replication_problem(&running, &status).is_some()
+            || self.health.replication.problem(&running, &status).is_some()
         {
             return None;
         }

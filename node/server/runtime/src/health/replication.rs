@@ -1,4 +1,4 @@
-//! Decides whether an unsealed node is *ready*, as `sys/health` and gRPC health checks report.
+//! Checks that this node shares the state of a quorum, and can call its leader.
 //!
 //! Load balancers send requests to a ready node, and a rolling restart proceeds to the next one.
 //! **A node is ready only if the quorum can rely on it.** A leader needs a quorum. A follower needs
@@ -17,7 +17,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use conclave_proto::v1;
-use conclave_raft::{PeerTransport, RaftStatus};
+use conclave_proto::v1::read_index_reply::Outcome;
+use conclave_raft::{PeerError, PeerTransport, RaftStatus, Target};
+use conclave_topology::Cause;
 use serde_json::{Value, json};
 
 use crate::base::Base;
@@ -27,7 +29,7 @@ use crate::running::Running;
 use crate::topology::Topology;
 
 /// Follows this node's replication, also while it is sealed.
-pub(crate) struct HealthCheck {
+pub(crate) struct ReplicationCheck {
     base: Arc<Base>,
     transport: Arc<TonicTransport>,
     contacts: Arc<Contacts>,
@@ -42,9 +44,20 @@ struct History {
     /// When this node last applied a confirmed read index.
     caught_up_at: Option<Duration>,
     has_connected: bool,
+    outage: Option<Outage>,
+    /// Since when this node has had a leader, but no cluster time.
+    timeless_since: Option<Duration>,
 }
 
-impl HealthCheck {
+/// A run of failed calls to the leader of one term.
+#[derive(Clone, Copy)]
+struct Outage {
+    term: u64,
+    first_at: Duration,
+    last_at: Duration,
+}
+
+impl ReplicationCheck {
     pub(crate) fn new(
         base: &Arc<Base>,
         transport: &Arc<TonicTransport>,
@@ -59,15 +72,16 @@ impl HealthCheck {
     }
 
     pub(crate) fn spawn(self: &Arc<Self>) {
-        self.base
-            .spawn_periodic("health", self, INTERVAL, (), |this, ()| Box::pin(this.run_round()));
+        self.base.spawn_periodic("replication check", self, INTERVAL, (), |this, ()| {
+            Box::pin(this.run_round())
+        });
     }
 
-    /// Why this node is not ready, if it is not.
-    pub(crate) fn unready_reason(&self, running: &Running) -> Option<&'static str> {
+    /// Why the quorum cannot rely on this node, if it cannot.
+    pub(crate) fn unready_cause(&self, running: &Running) -> Option<Cause> {
         let status = running.raft.status();
-        if let Some(reason) = self.replication_problem(running, &status) {
-            return Some(reason);
+        if let Some(cause) = self.problem(running, &status) {
+            return Some(cause);
         }
         if status.is_leader {
             self.history().has_connected = true;
@@ -75,12 +89,12 @@ impl HealthCheck {
         }
         let (own, membership) = (running.node_id, running.applied_membership());
         match membership.members.iter().find(|member| member.node_id == own) {
-            None => return Some(BEHIND),
+            None => return Some(Cause::CATCHING_UP),
             Some(member) if !member.voter_wanted => return None,
             Some(_) => {}
         }
         if !membership.configs.iter().all(|config| config.node_ids.contains(&own)) {
-            return Some(LEARNER);
+            return Some(Cause::LEARNER);
         }
         let voters = status.members.iter().filter(|view| view.voter);
         let voters: Vec<_> = voters.map(|view| view.member.node_id).collect();
@@ -88,17 +102,26 @@ impl HealthCheck {
         let is_connected = status.leader_id.is_some_and(is_connected);
         let mut history = self.history();
         history.has_connected |= is_connected;
-        (!history.has_connected).then_some(UNCONNECTED)
+        (!history.has_connected).then_some(Cause::CONNECTING)
     }
 
     /// Why this node does not share the state of a quorum, if it does not.
-    pub(crate) fn replication_problem(
-        &self,
-        running: &Running,
-        status: &RaftStatus,
-    ) -> Option<&'static str> {
+    pub(crate) fn problem(&self, running: &Running, status: &RaftStatus) -> Option<Cause> {
         let (last_append, now) = (running.raft.last_append(), self.now());
         self.history().check(status, last_append, now, self.election())
+    }
+
+    /// Why requests fail although a majority of the voters is running, if this node can tell.
+    pub(super) fn cause_of_failure(&self, running: &Running) -> Option<Cause> {
+        let (status, reached) = (running.raft.status(), self.contacts.reached());
+        if self.history().one_way_outage(status.term, running.raft.last_append()).is_some() {
+            return Some(Cause::LEADER_UNREACHABLE);
+        }
+        let voters = status.members.iter().filter(|view| view.voter).map(|it| it.member.node_id);
+        let live = voters.clone().filter(|id| *id == running.node_id || reached.contains(id));
+        let has_majority = live.count() * 2 > voters.count();
+        let cause = self.problem(running, &status).filter(|_| has_majority)?;
+        [Cause::NO_LEADER, Cause::NO_CLUSTER_TIME].contains(&cause).then_some(cause)
     }
 
     /// The members in this node's applied state, and which of them it reaches. `None` while it
@@ -106,7 +129,7 @@ impl HealthCheck {
     pub(crate) fn last_view(&self, topology: &Topology) -> Option<Value> {
         let phase = self.base.phase();
         if let Some(running) = phase.running() {
-            self.replication_problem(running, &running.raft.status())?;
+            self.problem(running, &running.raft.status())?;
         }
         let (store, reached) = (phase.store()?, self.contacts.reached());
         let membership = store.state.applied().membership?.membership?;
@@ -127,7 +150,7 @@ impl HealthCheck {
     async fn run_round(&self) {
         // The phase holds the keys, so it is not kept while waiting.
         let Some(running) = self.base.phase().running().cloned() else { return };
-        self.unready_reason(&running);
+        self.check_cluster_time(&running).await;
         let caught_up_at = self.history().caught_up_at;
         if caught_up_at.is_some_and(|at| self.now() < at + CATCH_UP_INTERVAL) {
             return;
@@ -135,18 +158,31 @@ impl HealthCheck {
         let (Some(leader), raft) = (running.remote_leader(), running.raft.clone()) else { return };
         let request = v1::ReadIndexRequest { from: running.node_id, term: raft.status().term };
         drop(running);
-        let catching_up = async {
-            // Not Raft's read barrier, which gives up on a follower that lags under load.
-            let reply = self.transport.read_index(&leader, request);
-            let reply = self.base.ports.within(self.election(), reply).await.ok()?.ok()?;
-            let v1::read_index_reply::Outcome::Point(point) = reply.outcome? else { return None };
-            raft.wait_applied(point.index).await;
-            Some(())
-        };
+        // Not Raft's read barrier, which gives up on a follower that lags under load.
+        let reply = self.transport.read_index(&leader, request);
+        let reply = self.base.ports.within(self.election(), reply).await.ok().and_then(Result::ok);
+        let responds = reply.is_some() || self.responds(&leader, request.from).await;
+        self.history().record_call(request.term, responds, self.now());
+        let Some(Outcome::Point(point)) = reply.and_then(|reply| reply.outcome) else { return };
         let limit = self.election() * LAG_ELECTIONS;
-        if self.base.ports.within(limit, catching_up).await == Ok(Some(())) {
+        if self.base.ports.within(limit, raft.wait_applied(point.index)).await.is_ok() {
             self.history().caught_up_at = Some(self.now());
         }
+    }
+
+    /// Makes a call that needs no quorum, so its failure is the fault of the link.
+    async fn responds(&self, leader: &Target, from: u64) -> bool {
+        let reply = self.transport.status(leader, v1::StatusRequest { from, ..Default::default() });
+        let reply = self.base.ports.within(self.election(), reply).await;
+        matches!(reply, Ok(Ok(_) | Err(PeerError::Refused { .. })))
+    }
+
+    async fn check_cluster_time(&self, running: &Running) {
+        let request = v1::StatusRequest { from: running.node_id, ..Default::default() };
+        let is_unknown = running.raft.on_status(request).await.is_ok_and(|own| own.cluster_ms == 0);
+        let is_due = is_unknown && running.raft.status().has_quorum;
+        let mut history = self.history();
+        history.timeless_since = is_due.then(|| history.timeless_since.unwrap_or(self.now()));
     }
 
     /// The unit of the time limits. Short Raft timeouts do not shorten them.
@@ -170,32 +206,46 @@ impl History {
         last_append: Option<Duration>,
         now: Duration,
         election: Duration,
-    ) -> Option<&'static str> {
+    ) -> Option<Cause> {
+        let is_overdue = |since| now.saturating_sub(since) > election * CLUSTER_TIME_ELECTIONS;
+        let timeless =
+            self.timeless_since.is_some_and(is_overdue).then_some(Cause::NO_CLUSTER_TIME);
         if status.is_leader && status.has_quorum {
             self.led = Some((status.term, now));
-            return None;
+            return timeless;
         }
         // A leader that was just elected has not heard from a quorum yet, and counts as a follower.
         if status.is_leader && self.led.is_some_and(|(term, _)| term == status.term) {
-            return Some(NO_QUORUM);
+            return Some(Cause::NO_QUORUM);
         }
         let led_at = self.led.map(|(_, at)| at);
         let is_recent = |at: Option<Duration>, elections| {
             at.max(led_at).is_some_and(|at| now.saturating_sub(at) <= election * elections)
         };
         if !is_recent(last_append, SILENCE_ELECTIONS) {
-            return Some(NO_LEADER);
+            return Some(Cause::NO_LEADER);
         }
-        (!is_recent(self.caught_up_at, 2 * LAG_ELECTIONS)).then_some(BEHIND)
+        let is_behind = !is_recent(self.caught_up_at, 2 * LAG_ELECTIONS);
+        match self.one_way_outage(status.term, last_append) {
+            Some(lasted) if is_behind || lasted >= election * SILENCE_ELECTIONS => {
+                Some(Cause::LEADER_UNREACHABLE)
+            }
+            _ => timeless.or(is_behind.then_some(Cause::CATCHING_UP)),
+        }
+    }
+
+    fn record_call(&mut self, term: u64, responds: bool, now: Duration) {
+        let first_at = self.outage.filter(|it| it.term == term).map_or(now, |it| it.first_at);
+        self.outage = (!responds).then_some(Outage { term, first_at, last_at: now });
+    }
+
+    /// For how long calls have failed to a leader that still sends, unlike one that has died.
+    fn one_way_outage(&self, term: u64, last_append: Option<Duration>) -> Option<Duration> {
+        let Outage { first_at, last_at, .. } = self.outage.filter(|outage| outage.term == term)?;
+        let sends = last_append? > first_at.max(last_at.saturating_sub(ELECTION_MIN));
+        sends.then(|| last_at - first_at)
     }
 }
-
-const NO_QUORUM: &str = "this node is the leader, but no quorum responds to it";
-const NO_LEADER: &str = "no leader replicates to this node; see the leader's log for the cause";
-const BEHIND: &str = "this node has not caught up with a leader that has a quorum";
-const LEARNER: &str = "this node has not been promoted to voter yet";
-const UNCONNECTED: &str =
-    "this node and another voter have not connected yet; see their logs for the cause";
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
@@ -206,6 +256,8 @@ const SILENCE_ELECTIONS: u32 = 5;
 /// Election timeouts that applying a read index may take. The lag is measured in time, because a
 /// busy follower is always some entries behind.
 const LAG_ELECTIONS: u32 = 5;
+/// Election timeouts that a new leader may take to establish the cluster time.
+const CLUSTER_TIME_ELECTIONS: u32 = 2;
 
 #[cfg(test)]
 mod tests {
@@ -217,7 +269,7 @@ mod tests {
         status: &RaftStatus,
         last_append: Option<u64>,
         now: u64,
-    ) -> Option<&'static str> {
+    ) -> Option<Cause> {
         let seconds = Duration::from_secs;
         history.check(status, last_append.map(seconds), seconds(now), seconds(1))
     }
@@ -229,23 +281,47 @@ mod tests {
     #[test]
     fn a_follower_must_be_replicated_to_and_caught_up_but_outlasts_an_election() {
         let (follower, mut history) = (status(1, false, true), History::default());
-        assert_eq!(check(&mut history, &follower, Some(100), 100), Some(BEHIND));
+        assert_eq!(check(&mut history, &follower, Some(100), 100), Some(Cause::CATCHING_UP));
         history.caught_up_at = Some(Duration::from_secs(100));
-        assert_eq!(check(&mut history, &follower, None, 100), Some(NO_LEADER));
+        assert_eq!(check(&mut history, &follower, None, 100), Some(Cause::NO_LEADER));
         for electing in [follower.clone(), status(2, false, false), status(2, true, false)] {
             assert_eq!(check(&mut history, &electing, Some(100), 105), None);
-            assert_eq!(check(&mut history, &electing, Some(100), 106), Some(NO_LEADER));
+            assert_eq!(check(&mut history, &electing, Some(100), 106), Some(Cause::NO_LEADER));
         }
         assert_eq!(check(&mut history, &follower, Some(110), 110), None);
-        assert_eq!(check(&mut history, &follower, Some(111), 111), Some(BEHIND));
+        assert_eq!(check(&mut history, &follower, Some(111), 111), Some(Cause::CATCHING_UP));
+    }
+
+    #[test]
+    fn only_a_leader_that_still_sends_is_unreachable() {
+        let (follower, seconds) = (status(1, false, true), Duration::from_secs);
+        let mut history = History { caught_up_at: Some(seconds(100)), ..History::default() };
+        history.record_call(1, false, seconds(101));
+        assert_eq!(check(&mut history, &follower, Some(106), 106), None, "one failure");
+        history.record_call(1, false, seconds(106));
+        assert_eq!(check(&mut history, &follower, Some(106), 106), Some(Cause::LEADER_UNREACHABLE));
+        assert_eq!(check(&mut history, &follower, Some(100), 106), Some(Cause::NO_LEADER));
+        assert_eq!(check(&mut history, &status(2, false, true), Some(106), 106), None);
+    }
+
+    #[test]
+    fn no_role_is_ready_without_the_cluster_time() {
+        for status in [status(1, true, true), status(1, false, true)] {
+            let mut history =
+                History { timeless_since: Some(Duration::ZERO), ..History::default() };
+            assert_eq!(check(&mut history, &status, Some(3), 3), Some(Cause::NO_CLUSTER_TIME));
+        }
     }
 
     #[test]
     fn a_leader_outlasts_a_transfer_but_not_its_quorum() {
         let mut history = History::default();
         assert_eq!(check(&mut history, &status(1, true, true), None, 100), None);
-        assert_eq!(check(&mut history, &status(1, true, false), None, 101), Some(NO_QUORUM));
+        assert_eq!(check(&mut history, &status(1, true, false), None, 101), Some(Cause::NO_QUORUM));
         assert_eq!(check(&mut history, &status(2, false, false), None, 101), None);
-        assert_eq!(check(&mut history, &status(2, false, false), None, 106), Some(NO_LEADER));
+        assert_eq!(
+            check(&mut history, &status(2, false, false), None, 106),
+            Some(Cause::NO_LEADER)
+        );
     }
 }

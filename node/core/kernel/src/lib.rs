@@ -59,7 +59,6 @@ pub mod audit_devices;
 pub mod mounts;
 pub mod namespaces;
 pub mod password_policy;
-pub mod pause;
 pub mod policy_store;
 pub mod tokens;
 pub mod trash;
@@ -87,7 +86,7 @@ mod deprecated;
 pub use conclave_identity as identity;
 pub use conclave_mount::{EngineError as Error, ErrorCode, Operation};
 pub use conclave_pgp as pgp;
-pub use conclave_records::{catalog, cluster_secrets, ids, rows, transaction};
+pub use conclave_records::{catalog, cluster_secrets, ids, pause, rows, transaction};
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
 pub use deprecated::router;

@@ -1,10 +1,11 @@
 //! How the core stores its records: the row layout, transactions, identifiers, and the errors that
 //! clients see when storage fails.
 //!
-//! The crate knows where each record is, but not what it contains. `conclave-kernel` re-exports it.
+//! The crate knows where each record is, but not what most contain. `conclave-kernel` re-exports it.
 
 pub mod catalog;
 pub mod cluster_secrets;
+pub mod pause;
 pub mod rows;
 pub mod transaction;
 

@@ -68,6 +68,11 @@ pub trait Disk: Send + Sync + 'static {
     /// Any I/O error.
     fn free_bytes(&self) -> io::Result<u64>;
 
+    /// The part of the free space that is kept for deletions, votes and membership changes.
+    fn reserve_bytes(&self) -> u64 {
+        0
+    }
+
     /// Makes the entries of a directory durable.
     ///
     /// # Errors

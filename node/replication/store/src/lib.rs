@@ -10,7 +10,7 @@
 //!
 //! Start with [`log`], which explains what makes a write durable. [`disk`] is the file system
 //! interface, with an in-memory implementation that simulates power cuts. [`directory`] locks the
-//! data directory against a second process.
+//! data directory against a second process, and [`space`] budgets its disk.
 //!
 //! Invariant: after any crash or power cut, data that was acknowledged as durable either reads back
 //! unchanged or is reported as corrupt. The one exception is a rollback to a valid earlier state,
@@ -27,6 +27,7 @@ pub mod high_water;
 pub mod identity;
 pub mod log;
 pub mod snapshot;
+pub mod space;
 pub mod state;
 
 pub use conclave_proto::v1;

@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::fs::{
     Advice, AtFlags, Dir, FallocateFlags, Mode, OFlags, fadvise, fallocate, fchmod, fdatasync,
@@ -30,6 +31,7 @@ const ZEROS_BYTES: usize = 256 << 10;
 pub struct RealDisk {
     root: fs::File,
     usage: Arc<Usage>,
+    reserve_bytes: AtomicU64,
     display_path: PathBuf,
     _lock: DirectoryLock,
 }
@@ -51,13 +53,24 @@ impl RealDisk {
             if error.kind() == io::ErrorKind::ResourceBusy { error } else { explain(error) }
         })?;
         let usage = Arc::new(Usage::new(directory.try_clone().map_err(explain)?));
-        Ok(Self { root: directory, usage, display_path: root.to_owned(), _lock: lock })
+        Ok(Self {
+            root: directory,
+            usage,
+            reserve_bytes: AtomicU64::new(0),
+            display_path: root.to_owned(),
+            _lock: lock,
+        })
     }
 
     /// Limits the total size of the data directory, including files not written through this type.
     /// `None` removes the limit. It applies from the next write.
     pub fn set_bytes_max(&self, bytes: Option<u64>) {
         self.usage.set_bytes_max(bytes);
+    }
+
+    /// Sets [`Disk::reserve_bytes`].
+    pub fn set_reserve_bytes(&self, bytes: u64) {
+        self.reserve_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// The current size limit.
@@ -119,6 +132,10 @@ impl Disk for RealDisk {
         }
     }
 
+    fn reserve_bytes(&self) -> u64 {
+        self.reserve_bytes.load(Ordering::Relaxed)
+    }
+
     fn list(&self, directory: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in Dir::new(self.open_directory(directory)?)? {
@@ -163,7 +180,9 @@ impl Disk for RealDisk {
 
     fn remove(&self, path: &str) -> io::Result<()> {
         path::check_file(path)?;
-        Ok(unlinkat(&self.root, path, AtFlags::empty())?)
+        unlinkat(&self.root, path, AtFlags::empty())?;
+        self.usage.invalidate();
+        Ok(())
     }
 
     fn sync_dir(&self, directory: &str) -> io::Result<()> {

@@ -1,8 +1,8 @@
 //! Measures and limits the disk usage of a data directory.
 //!
 //! The state machine's database bypasses [`Disk`](super::Disk), so usage is measured by walking the
-//! directory, at most once per [`WALK_MS_MIN`]. Between walks, growth through `Disk` is added but
-//! deletions are not subtracted, so the estimate errs on the high side.
+//! directory, at most once per [`WALK_MS_MIN`]. Between walks, growth through `Disk` is added, and a
+//! deletion through it causes a new walk.
 
 use std::fs;
 use std::io;
@@ -51,7 +51,12 @@ impl Usage {
 
     pub(super) fn set_bytes_max(&self, bytes: Option<u64>) {
         self.bytes_max.store(bytes.unwrap_or(UNLIMITED), Ordering::Relaxed);
-        // Force a new walk, because growth is not counted while there is no limit.
+        // Growth is not counted while there is no limit.
+        self.invalidate();
+    }
+
+    /// Makes the next measurement walk the directory.
+    pub(super) fn invalidate(&self) {
         *self.walk.lock().expect("the lock is not poisoned") = None;
     }
 

@@ -109,6 +109,22 @@ impl Log {
         self.shared().bytes_of(&range)
     }
 
+    /// The index to purge through, so that the segments that end at or before `last` take at most
+    /// `bytes_max`. `None` if they already do.
+    #[must_use]
+    pub fn purge_index_for(&self, last: u64, bytes_max: u64) -> Option<u64> {
+        let mut kept_bytes = 0;
+        self.segments_through(last).rev().find_map(|(index, bytes)| {
+            kept_bytes += bytes;
+            (kept_bytes > bytes_max).then_some(index)
+        })
+    }
+
+    /// The size of the segments that a purge through `last` would delete.
+    pub(crate) fn bytes_freed_by_purge(&self, last: u64) -> u64 {
+        self.segments_through(last).map(|(_, bytes)| bytes).sum()
+    }
+
     /// The newest durable entry that no queued truncation will drop. It lags [`LogState::last`]
     /// while appends wait for the disk.
     #[must_use]
@@ -131,6 +147,10 @@ impl Log {
     /// Stops the writer once all queued operations are durable. Later operations fail.
     pub fn close(&self) {
         self.shared().close();
+    }
+
+    fn segments_through(&self, last: u64) -> impl DoubleEndedIterator<Item = (u64, u64)> {
+        self.shared().closed_segments().into_iter().filter(move |(index, _)| *index <= last)
     }
 
     fn shared(&self) -> &Shared {

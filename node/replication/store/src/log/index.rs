@@ -86,6 +86,12 @@ impl Index {
         self.runs.iter().map(|run| run.bytes_of(range)).sum()
     }
 
+    /// The last index and the used bytes of each segment but the newest, oldest first.
+    pub(super) fn closed_segments(&self) -> Vec<(u64, u64)> {
+        let closed = self.runs.iter().take(self.runs.len().saturating_sub(1));
+        closed.map(|run| (run.next() - 1, run.end.into())).collect()
+    }
+
     /// Plans the reads for `range`, up to `bytes_max` but for at least one entry. Also returns
     /// their total size.
     pub(super) fn plan(&self, range: Range<u64>, bytes_max: usize) -> (Vec<Span>, usize) {

@@ -172,6 +172,10 @@ impl Shared {
         self.state().index.bytes_of(range)
     }
 
+    pub(super) fn closed_segments(&self) -> Vec<(u64, u64)> {
+        self.state().index.closed_segments()
+    }
+
     pub(super) fn set_waker(&self, waker: Waker) {
         self.state().waker = Some(waker);
     }

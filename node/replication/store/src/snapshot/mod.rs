@@ -11,12 +11,14 @@
 mod frame;
 mod reader;
 mod stream;
+mod usage;
 mod verifier;
 mod writer;
 
 pub use frame::FRAME_BYTES_MAX;
 pub use reader::SnapshotReader;
 pub use stream::SnapshotStream;
+pub(crate) use usage::SnapshotBytes;
 pub use writer::SnapshotReceiver;
 
 use std::collections::BTreeSet;

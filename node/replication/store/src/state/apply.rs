@@ -192,7 +192,7 @@ impl Shared {
         replacement: Replacement,
         effect: &Effect,
     ) {
-        let Replacement { generation, hash, count, epochs } = replacement;
+        let Replacement { generation, hash, count, live_bytes, epochs } = replacement;
         let _flusher = self.flush_lock();
         let mut memory = self.write();
         let position = Position {
@@ -201,6 +201,7 @@ impl Shared {
             stamped_ms,
             hash,
             record_count: count,
+            live_bytes,
             epoch: effect.epoch.unwrap_or_default(),
             restore: None,
         };

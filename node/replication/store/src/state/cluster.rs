@@ -43,6 +43,8 @@ pub(crate) struct Replacement {
     pub(crate) generation: Generation,
     pub(crate) hash: SetHash,
     pub(crate) count: u64,
+    /// The size of the staged records.
+    pub(crate) live_bytes: u64,
     pub(crate) epochs: Record,
 }
 
@@ -117,7 +119,7 @@ impl ClusterStep<'_, '_> {
 
     fn commit(self, commit: &RestoreCommit) -> Result<Effect, StateError> {
         let Some(restore) = self.matching(&commit.restore_id) else { return Ok(self.failed()) };
-        let generation = restore.generation();
+        let (generation, live_bytes) = (restore.generation(), restore.staged_bytes);
         let Some((count, mut hash)) = restore.verified_totals() else {
             return Ok(Effect::only(Outcome::RestoreFailed, None));
         };
@@ -132,7 +134,7 @@ impl ClusterStep<'_, '_> {
         };
         let epochs = Record { revision: self.id.index, value: epoch::append(record, change) };
         hash.add(&key::epoch(), epochs.revision, &epochs.value);
-        let replacement = Replacement { generation, hash, count: count + 1, epochs };
+        let replacement = Replacement { generation, hash, count: count + 1, live_bytes, epochs };
         let effect = Effect::applied(self.id.index, None);
         Ok(Effect { epoch: Some(raised), replacement: Some(replacement), ..effect })
     }

@@ -94,6 +94,26 @@ pub trait StateEngine: Send + Sync + 'static {
     /// If the engine cannot write.
     fn flush(&self) -> Result<(), EngineError>;
 
+    /// Runs one step of returning unused space to the file system, and returns false if there was
+    /// nothing to do. The stored data is about `live_bytes`, and copies may take `room_bytes`.
+    ///
+    /// # Errors
+    /// If the engine cannot read or write.
+    fn reclaim(&self, live_bytes: u64, room_bytes: u64) -> Result<bool, EngineError> {
+        let _ = (live_bytes, room_bytes);
+        Ok(false)
+    }
+
+    /// While set, a power cut loses no earlier write and tears no later one, which makes writes
+    /// slow. Returns false if the engine cannot guarantee that.
+    ///
+    /// # Errors
+    /// If the engine cannot write.
+    fn set_durable(&self, is_durable: bool) -> Result<bool, EngineError> {
+        let _ = is_durable;
+        Ok(false)
+    }
+
     /// Records the files' checksums for the next start. A later write only outdates that record.
     ///
     /// # Errors

@@ -104,7 +104,8 @@ impl Shared {
         self.engine.flush()?;
         let mut meta = {
             let memory = self.read();
-            memory.position.meta(memory.generation)
+            let live_bytes = Some(memory.position.live_bytes);
+            Meta { live_bytes, ..memory.position.meta(memory.generation) }
         };
         meta.closed_in_boot = Some(bytes::Bytes::copy_from_slice(&self.boot_id));
         self.write_meta(&meta)?;
@@ -112,6 +113,20 @@ impl Shared {
             tracing::warn!(%error, "the next start must check the whole state");
         }
         Ok(())
+    }
+
+    /// Runs a step of returning the engine's unused space. It waits while the engine holds more
+    /// than the live state, because the engine could not tell how much of its space is in use.
+    pub(crate) fn reclaim(&self, room_bytes: u64) -> Result<bool, StateError> {
+        let _flusher = self.flush_lock();
+        let live_bytes = {
+            let memory = self.read();
+            if memory.garbage || !memory.staging.is_empty() {
+                return Ok(false);
+            }
+            memory.position.live_bytes
+        };
+        Ok(self.engine.reclaim(live_bytes, room_bytes)?)
     }
 
     /// Writes and syncs only the metadata.

@@ -28,6 +28,7 @@ pub struct Import {
     generation: Generation,
     hash: SetHash,
     count: u64,
+    live_bytes: u64,
     next_number: u64,
     digest: ChunkDigest,
     last_key: Bytes,
@@ -52,6 +53,7 @@ impl Import {
             generation,
             hash: SetHash::default(),
             count: 0,
+            live_bytes: 0,
             next_number: 0,
             digest: CHUNK_DIGEST_FIRST,
             last_key: Bytes::new(),
@@ -117,6 +119,7 @@ impl Import {
         self.count += 1;
         let SnapshotRecord { key, revision, value } = record;
         let record = Record { revision, value };
+        self.live_bytes += record.snapshot_bytes(&key);
         if key == key::epoch() {
             self.epoch = epoch::newest(&epoch::decode(Some(&record))?);
         }
@@ -136,6 +139,7 @@ impl Import {
             stamped_ms: self.header.stamped_ms,
             hash: self.hash,
             record_count: self.count,
+            live_bytes: self.live_bytes,
             epoch: self.epoch,
             restore: None,
         };

@@ -50,7 +50,7 @@ mod undo;
 mod view;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::Arc;
 
@@ -262,6 +262,30 @@ impl State {
     #[must_use]
     pub fn record_count(&self) -> u64 {
         self.shared.read().position.record_count
+    }
+
+    /// An upper estimate of the size that a snapshot would have now.
+    #[must_use]
+    pub fn live_bytes(&self) -> u64 {
+        self.shared.read().position.live_bytes
+    }
+
+    /// Runs one step of returning the engine's unused space, and takes at most about `room_bytes`
+    /// to do so. Returns true if it should be called again soon.
+    ///
+    /// # Errors
+    /// An engine error.
+    pub fn reclaim(&self, room_bytes: u64) -> Result<bool, StateError> {
+        self.shared.reclaim(room_bytes)
+    }
+
+    /// Flushes the overlay, and calls [`StateEngine::set_durable`].
+    ///
+    /// # Errors
+    /// An engine write error.
+    pub fn set_durable(&self, is_durable: bool) -> Result<bool, StateError> {
+        self.shared.flush_locked(&mut self.shared.flush_lock())?;
+        Ok(self.shared.engine.set_durable(is_durable)?)
     }
 
     /// The engine's size on disk.

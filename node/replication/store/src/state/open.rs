@@ -37,10 +37,11 @@ pub(crate) fn open(
     };
     let (generation, mut position) = parse(&meta)?;
     let is_complete = |boot: &[u8]| boot == boot_id || engine.was_closed();
-    if !meta.closed_in_boot.as_deref().is_some_and(is_complete) {
-        scan(&*engine, generation, key::everything(), position.record_count, &position.hash)?;
-        if let Some(restore) = &position.restore {
-            recover_staged(&*engine, restore)?;
+    if meta.live_bytes.is_none() || !meta.closed_in_boot.as_deref().is_some_and(is_complete) {
+        position.live_bytes =
+            scan(&*engine, generation, key::everything(), position.record_count, &position.hash)?;
+        if let Some(restore) = &mut position.restore {
+            Arc::make_mut(restore).staged_bytes = recover_staged(&*engine, restore)?;
         }
     }
     position.epoch = epoch::load(&*engine, generation)?;
@@ -49,7 +50,7 @@ pub(crate) fn open(
     let shared = Shared::new(engine, config, boot_id, generation, position, garbage);
     if closed {
         // Clear the clean-shutdown flag, so that a later crash is detected.
-        shared.write_meta(&Meta { closed_in_boot: None, ..meta })?;
+        shared.write_meta(&Meta { closed_in_boot: None, live_bytes: None, ..meta })?;
     }
     Ok(shared)
 }
@@ -71,6 +72,7 @@ fn parse(meta: &Meta) -> Result<(Generation, Position), StateError> {
         stamped_ms: meta.stamped_ms,
         hash: SetHash::from_value(&StateHash(hash)),
         record_count: meta.record_count,
+        live_bytes: meta.live_bytes.unwrap_or(0),
         epoch: 0,
         restore: restore.map(Arc::new),
     };
@@ -79,31 +81,33 @@ fn parse(meta: &Meta) -> Result<(Generation, Position), StateError> {
 
 /// Verifies an unfinished restore's staged records, and deletes those beyond its last key.
 /// Replaying the log stages later chunks again. Without the deletion, stray records that later
-/// entries left in a partly written flush would become part of the restored state.
-fn recover_staged(engine: &dyn StateEngine, restore: &Restore) -> Result<(), StateError> {
+/// entries left in a partly written flush would become part of the restored state. Returns the
+/// size of the records that remain.
+fn recover_staged(engine: &dyn StateEngine, restore: &Restore) -> Result<u64, StateError> {
     let damaged = || StateError::Damaged("the metadata has invalid restore progress".into());
     let (count, hash, last_key) = restore.staged().ok_or_else(damaged)?;
     let end = Bytes::from([last_key, &[0][..]].concat());
     let (generation, all) = (restore.generation(), key::everything());
     let (from, to) = (generation.head(&end), generation.head(&all.end));
-    scan(engine, generation, all.start..end, count, &hash)?;
+    let bytes = scan(engine, generation, all.start..end, count, &hash)?;
     loop {
         let beyond = engine.range(&from, &to, SCAN_PAGE)?;
         if beyond.is_empty() {
-            return Ok(());
+            return Ok(bytes);
         }
         engine.write_in_parts(beyond.into_iter().map(|(key, _)| (key, None)).collect())?;
     }
 }
 
 /// Verifies every record in `range`, and compares their count and hash with the expected ones.
+/// Returns their size.
 fn scan(
     engine: &dyn StateEngine,
     generation: Generation,
     range: Range<Bytes>,
     expected_count: u64,
     expected_hash: &SetHash,
-) -> Result<(), StateError> {
+) -> Result<u64, StateError> {
     let sum = |range| sum_records(engine, generation, range);
     let parts = if expected_count < PARALLEL_RECORDS_MIN {
         vec![sum(range)]
@@ -116,9 +120,10 @@ fn scan(
             ended.map(|part| part.unwrap_or_else(|panic| resume_unwind(panic))).collect()
         })
     };
-    let (mut count, mut hash) = (0, SetHash::default());
+    let (mut count, mut bytes, mut hash) = (0, 0, SetHash::default());
     for part in parts {
-        let (part_count, part_hash) = part?;
+        let (part_count, part_bytes, part_hash) = part?;
+        bytes += part_bytes;
         count += part_count;
         hash.plus(&part_hash);
     }
@@ -127,19 +132,19 @@ fn scan(
             format!("found {count} of {expected_count} records, or one belongs to another entry");
         return Err(StateError::Damaged(what));
     }
-    Ok(())
+    Ok(bytes)
 }
 
-/// Verifies every record in `range`, and returns their count and hash.
+/// Verifies every record in `range`, and returns their count, size and hash.
 fn sum_records(
     engine: &dyn StateEngine,
     generation: Generation,
     range: Range<Bytes>,
-) -> Result<(u64, SetHash), StateError> {
+) -> Result<(u64, u64, SetHash), StateError> {
     let Range { start, end } = range;
     let (mut from, to) = (generation.head(&start), generation.head(&end));
     let mut hash = SetHash::default();
-    let mut count = 0;
+    let (mut count, mut bytes) = (0, 0);
     loop {
         let pairs = engine.range(&from, &to, SCAN_PAGE)?;
         let Some((last, _)) = pairs.last() else { break };
@@ -151,9 +156,10 @@ fn sum_records(
             let record = generation.complete(engine, &key, head)?;
             hash.add(&key, record.revision, &record.value);
             count += 1;
+            bytes += record.snapshot_bytes(&key);
         }
     }
-    Ok((count, hash))
+    Ok((count, bytes, hash))
 }
 
 /// Whether an unfinished import or a replaced state left records in another generation.

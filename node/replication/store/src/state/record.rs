@@ -44,6 +44,11 @@ impl Record {
         Stored { revision: self.revision, bytes: self.value.len() }
     }
 
+    /// An upper estimate of the record's size in a snapshot.
+    pub(crate) fn snapshot_bytes(&self, key: &[u8]) -> u64 {
+        (key.len() + self.value.len() + SNAPSHOT_OVERHEAD_BYTES) as u64
+    }
+
     /// The record's hash. The state hash is the sum of these over all records.
     pub(crate) fn hash_term(&self, key: &[u8]) -> SetHash {
         SetHash::of(key, self.revision, &self.value)
@@ -231,6 +236,9 @@ pub(crate) struct Meta {
     /// The restore in progress, if any.
     #[prost(message, optional, tag = "9")]
     pub(crate) restore: Option<Restore>,
+    /// The size of the records at a clean shutdown. If it is absent, opening the state counts them.
+    #[prost(uint64, optional, tag = "10")]
+    pub(crate) live_bytes: Option<u64>,
 }
 
 impl Meta {
@@ -274,6 +282,8 @@ const META_KEY: &[u8] = b"\0meta";
 const AREA_HEAD: u8 = 0x01;
 const AREA_PART: u8 = 0x02;
 const HEAD_BYTES: usize = 16;
+/// The tags, lengths and revision of a record in a snapshot.
+const SNAPSHOT_OVERHEAD_BYTES: usize = 16;
 /// Maximum size of a part. With a typical key and the engine's overhead, it fits a 4 KiB page.
 pub(crate) const PART_BYTES: usize = 4_000;
 const HEAD_PART_BYTES: usize = PART_BYTES - HEAD_BYTES;

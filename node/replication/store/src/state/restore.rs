@@ -63,6 +63,9 @@ pub(crate) struct Restore {
     /// The totals of the records staged so far.
     #[prost(message, required, tag = "11")]
     staged: Totals,
+    /// Their size in a snapshot.
+    #[prost(uint64, tag = "12")]
+    pub(crate) staged_bytes: u64,
 }
 
 /// The count and hash of a set of records.
@@ -105,6 +108,7 @@ impl Restore {
             newest: header.last_log_id.map_or(0, |id| id.index),
             received: Totals::of(0, &SetHash::default()),
             staged: Totals::of(0, &SetHash::default()),
+            staged_bytes: 0,
         }
     }
 
@@ -143,6 +147,7 @@ impl Restore {
         }
         let (mut received, mut staged) = (self.received.set_hash()?, self.staged.set_hash()?);
         let (mut staged_count, mut last_key) = (self.staged.records, self.last_key.clone());
+        let mut staged_bytes = self.staged_bytes;
         let mut writes = Writes::with_capacity(chunk.records.len());
         for record in &chunk.records {
             check_record(&last_key, self.newest, record).ok()?;
@@ -151,6 +156,7 @@ impl Restore {
                 let rewritten = Record { revision: self.begin_index, value: record.value.clone() };
                 staged.add(&record.key, rewritten.revision, &rewritten.value);
                 staged_count += 1;
+                staged_bytes += rewritten.snapshot_bytes(&record.key);
                 self.generation().write(&mut writes, &record.key, None, Some(&rewritten));
             }
             last_key.clone_from(&record.key);
@@ -164,6 +170,7 @@ impl Restore {
             last_key: Bytes::copy_from_slice(&last_key),
             received,
             staged: Totals::of(staged_count, &staged),
+            staged_bytes,
             ..self.clone()
         };
         Some((next, writes))

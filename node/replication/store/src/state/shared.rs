@@ -94,6 +94,8 @@ pub(crate) struct Position {
     pub(crate) stamped_ms: u64,
     pub(crate) hash: SetHash,
     pub(crate) record_count: u64,
+    /// The sum of [`Record::snapshot_bytes`].
+    pub(crate) live_bytes: u64,
     /// The cluster's epoch, which rises with each restore and quorum recovery. 0 means the first
     /// epoch.
     pub(crate) epoch: u64,
@@ -119,6 +121,7 @@ impl Position {
             state_hash: Bytes::copy_from_slice(&self.hash.value().0),
             record_count: self.record_count,
             closed_in_boot: None,
+            live_bytes: None,
             restore: self.restore.as_deref().cloned(),
         }
     }
@@ -480,6 +483,9 @@ impl Memory {
         if before.is_none() {
             self.filter.iter().chain(&self.next_filter).for_each(|filter| filter.add(&key));
         }
+        let bytes = |record: Option<&Record>| record.map_or(0, |it| it.snapshot_bytes(&key));
+        self.position.live_bytes += bytes(after.as_ref());
+        self.position.live_bytes = self.position.live_bytes.saturating_sub(bytes(before));
         self.overlay.put(key, before, after);
     }
 

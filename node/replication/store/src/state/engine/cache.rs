@@ -106,6 +106,14 @@ impl StateEngine for CachedEngine {
         self.engine.flush()
     }
 
+    fn reclaim(&self, live_bytes: u64, room_bytes: u64) -> Result<bool, EngineError> {
+        self.engine.reclaim(live_bytes, room_bytes)
+    }
+
+    fn set_durable(&self, is_durable: bool) -> Result<bool, EngineError> {
+        self.engine.set_durable(is_durable)
+    }
+
     fn close(&self) -> Result<(), EngineError> {
         self.engine.close()
     }

@@ -61,6 +61,11 @@ impl PageFile {
         Ok(self.file.metadata()?.blocks() * 512)
     }
 
+    /// Releases the file's advisory lock.
+    pub(super) fn unlock(&self) -> io::Result<()> {
+        self.file.unlock()
+    }
+
     pub(super) fn set_len(&self, len: u64) -> io::Result<()> {
         let _guard = self.write_lock();
         self.file.set_len(len)?;
@@ -98,6 +103,11 @@ impl PageFile {
         if self.unsynced.load(Ordering::Relaxed) <= bytes_max {
             return Ok(());
         }
+        self.sync()
+    }
+
+    /// Syncs the file, including what an earlier process wrote.
+    pub(super) fn sync(&self) -> io::Result<()> {
         self.unsynced.store(0, Ordering::Relaxed);
         self.file.sync_data()
     }

@@ -13,6 +13,7 @@
 //! After a clean shutdown, it only compares the files with the [`close_record`].
 
 mod close_record;
+mod reclaim;
 mod stored_value;
 mod tree;
 mod value_log;
@@ -21,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 
@@ -41,7 +42,9 @@ pub(crate) struct RedbEngine {
     directory: PathBuf,
     /// Whether the files matched the close record when they were opened.
     was_closed: bool,
-    tree: Tree,
+    cache_bytes: u64,
+    /// Replaced when it is [repacked](reclaim).
+    tree: RwLock<Arc<Tree>>,
     values: ValueLog,
     buffered: RwLock<Pairs>,
     writer: Mutex<Writer>,
@@ -57,7 +60,12 @@ type Pairs = BTreeMap<Vec<u8>, Option<StoredValue>>;
 struct Writer {
     /// An upper bound for the memory used by buffered pairs.
     buffered_bytes: usize,
+    /// The bytes appended for buffered pairs. The values that they replace cannot be deleted yet.
+    appended_bytes: u64,
     compaction: Option<Compaction>,
+    repack: Option<reclaim::Repack>,
+    /// By how much the last repacked tree exceeded its estimated size, as long keys make it do.
+    estimate_factor: u64,
     /// The first write error. Later writes fail too, because each retry would append its values
     /// again.
     failure: Option<String>,
@@ -79,14 +87,16 @@ impl RedbEngine {
     /// If the files are corrupt. Corrupt files can also make redb panic, so the caller must detect
     /// a crash during this call at the next start.
     pub(crate) fn open(directory: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
-        let file = Tree::open_file(directory)?;
+        let file = Tree::open_file(&directory.join(FILE))?;
+        reclaim::remove_copy(directory)?;
         let values = ValueLog::open(directory).map_err(failure)?;
         // Even without a close record, this sequential read speeds up the random ones that follow.
         let live_bytes = close_record::read(directory, &digests(&file, &values)?);
         let engine = Self {
             directory: directory.to_owned(),
             was_closed: live_bytes.is_some(),
-            tree: Tree::open(file, cache_bytes, live_bytes.is_some())?,
+            cache_bytes,
+            tree: RwLock::new(Arc::new(Tree::open(file, cache_bytes, live_bytes.is_some())?)),
             values,
             buffered: RwLock::default(),
             writer: Mutex::default(),
@@ -104,7 +114,7 @@ impl RedbEngine {
     fn check_values(&self) -> Result<(), EngineError> {
         let mut next = Some(Vec::new());
         while let Some(from) = next {
-            let scan = self.tree.scan(&from)?;
+            let scan = self.tree().scan(&from)?;
             for (_, pointer) in &scan.pointers {
                 self.live_value(*pointer)?;
             }
@@ -117,7 +127,7 @@ impl RedbEngine {
 
     fn lookup(&self, key: &[u8]) -> Result<Option<StoredValue>, EngineError> {
         let buffered = self.buffered().get(key).cloned();
-        buffered.map_or_else(|| self.tree.get(key), Ok)
+        buffered.map_or_else(|| self.tree().get(key), Ok)
     }
 
     /// Resolves `stored`, the result of a recent lookup of `key`, to the value.
@@ -162,9 +172,7 @@ impl RedbEngine {
         let copy = |(key, stored): (&Vec<u8>, &Option<StoredValue>)| (key.clone(), stored.clone());
         let mut buffered: Pairs =
             self.buffered().range::<[u8], _>(bounds(from, to)).take(limit).map(copy).collect();
-        let committed = self.tree.range(from, to, limit)?;
-        let mut pairs: Pairs =
-            committed.into_iter().map(|(key, stored)| (key, Some(stored))).collect();
+        let mut pairs = self.tree().range(from, Some(to), limit)?;
         pairs.append(&mut buffered);
         // The first `limit` keys of the union are among the first `limit` keys of each source.
         let next = pairs.keys().nth(limit - 1).map(|last| Vec::from(successor(last)));
@@ -193,7 +201,14 @@ impl RedbEngine {
             });
             self.buffered_mut().insert(key, stored);
         }
-        Ok((self.values.bytes() - bytes_before) as usize)
+        let appended_bytes = self.values.bytes() - bytes_before;
+        writer.appended_bytes += appended_bytes;
+        Ok(appended_bytes as usize)
+    }
+
+    fn is_buffer_full(&self, writer: &Writer) -> bool {
+        let appended_bytes_max = APPENDED_BYTES_MIN.max(self.values.bytes() / APPENDED_SHARE);
+        writer.buffered_bytes >= BUFFERED_BYTES_MAX || writer.appended_bytes >= appended_bytes_max
     }
 
     /// Advances the running compaction by about `bytes_max`. Returns true if that completed it.
@@ -203,7 +218,7 @@ impl RedbEngine {
         };
         let (mut next, mut moved, mut spent_bytes) = (Some(next), Writes::new(), 0);
         while let Some(from) = next.take_if(|_| spent_bytes < bytes_max) {
-            let scan = self.tree.scan(&from)?;
+            let scan = self.tree().scan(&from)?;
             next = scan.next;
             for (key, pointer) in scan.pointers {
                 if spent_bytes >= bytes_max {
@@ -228,14 +243,18 @@ impl RedbEngine {
         if self.buffered().is_empty() {
             return Ok(());
         }
-        let replaced = self.tree.write(&self.buffered())?;
+        if self.is_durable() {
+            self.values.sync().map_err(failure)?;
+        }
+        let replaced = self.tree().write(&self.buffered())?;
+        writer.repack.iter().try_for_each(|repack| repack.write(&self.buffered()))?;
         let committed = std::mem::take(&mut *self.buffered_mut());
-        writer.buffered_bytes = 0;
+        (writer.buffered_bytes, writer.appended_bytes) = (0, 0);
         let added = committed.values().flatten().filter_map(StoredValue::pointer);
         self.values.update_live_bytes(added, &replaced);
         self.values.remove_dead().map_err(failure)?;
         if writer.compaction.is_none() {
-            let segments = self.values.sparsest(self.tree.pair_count()? * DEAD_BYTES_PER_PAIR);
+            let segments = self.values.sparsest(self.tolerated_bytes()?);
             writer.compaction =
                 (!segments.is_empty()).then_some(Compaction { segments, next: Vec::new() });
         }
@@ -244,15 +263,28 @@ impl RedbEngine {
 
     /// Runs `write` under the write lock. After an error, all writes fail until the engine is
     /// reopened.
-    fn with_writer(
+    fn with_writer<T>(
         &self,
-        write: impl FnOnce(&mut Writer) -> Result<(), EngineError>,
-    ) -> Result<(), EngineError> {
+        write: impl FnOnce(&mut Writer) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
         let mut writer = self.writer.lock().expect("the lock is not poisoned");
         if let Some(earlier) = &writer.failure {
             return Err(failure(earlier));
         }
         write(&mut writer).inspect_err(|EngineError(what)| writer.failure = Some(what.clone()))
+    }
+
+    /// The size of dead values that is not worth a compaction.
+    fn tolerated_bytes(&self) -> Result<u64, EngineError> {
+        Ok(self.tree().pair_count()? * DEAD_BYTES_PER_PAIR)
+    }
+
+    fn is_durable(&self) -> bool {
+        self.tree().is_durable.load(Ordering::Acquire)
+    }
+
+    fn tree(&self) -> Arc<Tree> {
+        Arc::clone(&self.tree.read().expect("the lock is not poisoned"))
     }
 
     fn buffered(&self) -> RwLockReadGuard<'_, Pairs> {
@@ -290,7 +322,7 @@ impl StateEngine for RedbEngine {
         self.with_writer(|writer| {
             let appended_bytes = self.buffer(writer, writes)?;
             let is_compacted = self.compact(writer, COMPACTION_FACTOR * appended_bytes)?;
-            let is_full = writer.buffered_bytes >= BUFFERED_BYTES_MAX;
+            let is_full = self.is_buffer_full(writer);
             if appended_bytes < BUFFERING_BYTES_MIN || is_compacted || is_full {
                 self.commit(writer)?;
             }
@@ -304,7 +336,7 @@ impl StateEngine for RedbEngine {
 
     fn pace(&self) -> Result<(), EngineError> {
         self.values.sync_above(UNSYNCED_BYTES_MAX).map_err(failure)?;
-        self.tree.file.sync_above(UNSYNCED_BYTES_MAX).map_err(failure)
+        self.tree().file.sync_above(UNSYNCED_BYTES_MAX).map_err(failure)
     }
 
     fn batch_bytes(&self) -> usize {
@@ -315,11 +347,38 @@ impl StateEngine for RedbEngine {
         self.with_writer(|writer| self.commit(writer))
     }
 
+    fn reclaim(&self, live_bytes: u64, room_bytes: u64) -> Result<bool, EngineError> {
+        let is_short = room_bytes / 2 < live_bytes;
+        let has_worked = self.with_writer(|writer| {
+            if self.is_durable() {
+                return Ok(false);
+            }
+            let compacted = self.reclaim_values(writer, room_bytes, is_short)?;
+            Ok(self.reclaim_tree(writer, live_bytes, room_bytes)? || compacted)
+        })?;
+        if has_worked && self.size_bytes() > SMALL_FILES_BYTES {
+            self.pace()?;
+        }
+        Ok(has_worked)
+    }
+
+    fn set_durable(&self, is_durable: bool) -> Result<bool, EngineError> {
+        self.with_writer(|writer| {
+            self.commit(writer)?;
+            self.values.sync().map_err(failure)?;
+            self.tree().file.sync().map_err(failure)?;
+            self.tree().is_durable.store(is_durable, Ordering::Release);
+            Ok(true)
+        })
+    }
+
     fn close(&self) -> Result<(), EngineError> {
         self.with_writer(|writer| {
             self.commit(writer)?;
-            self.tree.save_allocator()?;
-            let digests = digests(&self.tree.file, &self.values)?;
+            self.tree().save_allocator()?;
+            let digests = digests(&self.tree().file, &self.values)?;
+            // A slow request may keep this engine alive while the node reopens the files.
+            self.tree().file.unlock().map_err(failure)?;
             close_record::write(&self.directory, &digests, &self.values.live_bytes())
                 .map_err(failure)
         })
@@ -331,7 +390,7 @@ impl StateEngine for RedbEngine {
 
     fn verify(&self, bytes_max: usize) -> Result<Verified, EngineError> {
         if !self.tree_verified.load(Ordering::Relaxed) {
-            match self.tree.file.verify(bytes_max).map_err(failure)? {
+            match self.tree().file.verify(bytes_max).map_err(failure)? {
                 Verified::Whole => self.tree_verified.store(true, Ordering::Relaxed),
                 other => return Ok(other),
             }
@@ -342,21 +401,22 @@ impl StateEngine for RedbEngine {
     }
 
     fn is_corrupted(&self) -> bool {
-        self.tree.file.is_damaged() || self.values.is_damaged()
+        self.tree().file.is_damaged() || self.values.is_damaged()
     }
 
     fn clear(&self) -> Result<(), EngineError> {
         self.with_writer(|writer| {
-            self.tree.clear()?;
+            self.tree().clear()?;
             self.buffered_mut().clear();
             *writer = Writer::default();
+            reclaim::remove_copy(&self.directory)?;
             self.values.set_live_bytes(std::iter::repeat(0));
             self.values.remove_dead().map_err(failure)
         })
     }
 
     fn size_bytes(&self) -> u64 {
-        self.tree.file.allocated_bytes().unwrap_or(0) + self.values.bytes()
+        self.tree().file.allocated_bytes().unwrap_or(0) + self.values.bytes()
     }
 }
 
@@ -385,6 +445,9 @@ const BATCH_BYTES: usize = 1 << 20;
 const BUFFERING_BYTES_MIN: usize = 256 << 10;
 /// Room for about 20,000 value pointers.
 const BUFFERED_BYTES_MAX: usize = 3 << 20;
+/// Buffered pairs are committed once their values take an eighth of the value log, or this much.
+const APPENDED_BYTES_MIN: u64 = 8 << 20;
+const APPENDED_SHARE: u64 = 8;
 /// Memory overhead of a buffered pair.
 const BUFFERED_OVERHEAD_BYTES: usize = 96;
 /// Bytes that compaction moves per byte appended. It must outrun the appends.

@@ -124,11 +124,18 @@ fn children(view: &View, directory: &str) -> Vec<String> {
     children.iter().map(name).collect()
 }
 
+/// Exports the state. Every test that does so also checks the size that the state has counted.
 fn chunks(state: &State) -> (SnapshotHeader, Vec<SnapshotChunk>) {
     let mut export = state.export().unwrap();
     let mut chunks = Vec::new();
     while let Some(chunk) = export.next_chunk().unwrap() {
         chunks.push(chunk);
+    }
+    let records = chunks.iter().flat_map(|chunk| &chunk.records);
+    let bytes: usize = records.map(|record| record.key.len() + record.value.len() + 16).sum();
+    let live_bytes = state.live_bytes();
+    if state.applied_id() == export.header().last_log_id {
+        assert_eq!(live_bytes, bytes as u64);
     }
     (export.header().clone(), chunks)
 }
@@ -140,7 +147,7 @@ fn restore(state: &State, header: SnapshotHeader, chunks: Vec<SnapshotChunk>) {
 }
 
 /// A deterministic random number generator (xorshift64*).
-pub(super) fn numbers(seed: u64) -> impl FnMut() -> u64 {
+pub(crate) fn numbers(seed: u64) -> impl FnMut() -> u64 {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     move || {
         state ^= state >> 12;

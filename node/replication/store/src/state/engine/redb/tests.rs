@@ -355,3 +355,41 @@ fn closing_does_not_hide_earlier_corruption() {
     drop(engine);
     assert!(open(&directory).is_err());
 }
+
+/// Writes and crashes interrupt the steps. Most of what is deleted is spread over all files.
+#[test]
+fn deleted_values_of_any_size_return_their_space() {
+    for (bytes, keys) in [(INLINE_BYTES_MAX, 60_000), (4_000, 10_000), (1 << 20, 60)] {
+        let (directory, mut rng) = (tempfile::tempdir().unwrap(), numbers(keys));
+        let (mut engine, mut model) = (open(&directory).unwrap(), Model::new());
+        for part in Vec::from_iter(0..keys).chunks((1 << 20) / bytes) {
+            let puts = part.iter().map(|number| (key(*number), Some(value(*number, 0, bytes))));
+            write(&engine, &mut model, puts.collect());
+        }
+        let deleted = (0..keys).filter(|number| number % 7 > 0).map(|number| (key(number), None));
+        write(&engine, &mut model, deleted.collect());
+        let live_bytes = (model.len() * bytes) as u64;
+        let before = engine.size_bytes();
+        while engine.reclaim(live_bytes, 0).unwrap() {}
+        assert!(engine.size_bytes() <= before, "without room, nothing is copied");
+
+        let mut steps = 0;
+        while engine.reclaim(live_bytes, u64::MAX).unwrap() {
+            let (put, deleted) = (rng() % keys, rng() % keys / 7 * 7);
+            let writes = vec![(key(put), Some(value(put, rng(), 16))), (key(deleted), None)];
+            write(&engine, &mut model, writes);
+            steps += 1;
+            if steps == 2 {
+                drop(engine);
+                engine = open(&directory).unwrap();
+            }
+            assert!(steps < 100 && everything(&engine) == model, "{bytes} bytes, step {steps}");
+        }
+        let after = engine.size_bytes();
+        assert!(after < 2 * live_bytes + (8 << 20) && 2 * after < before, "{before}, then {after}");
+        engine.close().unwrap();
+        drop(engine);
+        let engine = open(&directory).unwrap();
+        assert!(engine.was_closed() && everything(&engine) == model);
+    }
+}

@@ -30,6 +30,8 @@ pub(super) struct Tree {
     pairs: RwLock<Arc<Table>>,
     pub(super) file: Arc<PageFile>,
     is_dropped: Arc<AtomicBool>,
+    /// Whether commits are synced.
+    pub(super) is_durable: Arc<AtomicBool>,
 }
 
 type Table = ReadOnlyTable<&'static [u8], &'static [u8]>;
@@ -42,9 +44,9 @@ pub(super) struct PointerScan {
 }
 
 impl Tree {
-    /// Opens or creates the tree's file in the existing `directory`, and locks it.
-    pub(super) fn open_file(directory: &Path) -> Result<PageFile, EngineError> {
-        let file = open_or_create(&directory.join(FILE)).map_err(failure)?;
+    /// Opens or creates a tree's file, and locks it.
+    pub(super) fn open_file(path: &Path) -> Result<PageFile, EngineError> {
+        let file = open_or_create(path).map_err(failure)?;
         lock(&file)?;
         PageFile::new(file).map_err(failure)
     }
@@ -60,7 +62,12 @@ impl Tree {
         let mut builder = Builder::new();
         builder.set_cache_size(usize::try_from(cache_bytes).unwrap_or(usize::MAX));
         builder.set_check_integrity_on_open(!is_verified);
-        let backend = Unsynced { file: Arc::clone(&file), is_dropped: Arc::clone(&is_dropped) };
+        let is_durable = Arc::<AtomicBool>::default();
+        let backend = Unsynced {
+            file: Arc::clone(&file),
+            is_dropped: Arc::clone(&is_dropped),
+            is_durable: Arc::clone(&is_durable),
+        };
         let db = builder.create_with_backend(backend).map_err(failure)?;
         let transaction = db.begin_write().map_err(failure)?;
         transaction.open_table(PAIRS).map_err(failure)?;
@@ -69,7 +76,7 @@ impl Tree {
         }
         transaction.commit().map_err(failure)?;
         let pairs = RwLock::new(Arc::new(newest(&db)?));
-        Ok(Self { db, pairs, file, is_dropped })
+        Ok(Self { db, pairs, file, is_dropped, is_durable })
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<StoredValue>, EngineError> {
@@ -84,19 +91,20 @@ impl Tree {
         self.pairs().len().map_err(failure)
     }
 
-    /// At most `limit` pairs with `from <= key < to`, ascending.
+    /// The first `limit` pairs with `from <= key`, and `key < to` if that is given.
     pub(super) fn range(
         &self,
         from: &[u8],
-        to: &[u8],
+        to: Option<&[u8]>,
         limit: usize,
-    ) -> Result<Vec<(Vec<u8>, StoredValue)>, EngineError> {
+    ) -> Result<Pairs, EngineError> {
         let (pairs, mut found) = (self.pairs(), Vec::new());
-        for pair in pairs.range(from..to).map_err(failure)?.take(limit) {
+        let range = to.map_or_else(|| pairs.range(from..), |to| pairs.range(from..to));
+        for pair in range.map_err(failure)?.take(limit) {
             let (key, stored) = pair.map_err(failure)?;
-            found.push((key.value().to_vec(), StoredValue::decode(stored.value())?));
+            found.push((key.value().to_vec(), Some(StoredValue::decode(stored.value())?)));
         }
-        Ok(found)
+        Ok(Pairs::from_iter(found))
     }
 
     /// Collects the value pointers among the next [`SCAN_PAIRS`] pairs, starting at `from`.
@@ -217,11 +225,12 @@ fn newest(db: &Database) -> Result<Table, EngineError> {
     db.begin_read().map_err(failure)?.open_table(PAIRS).map_err(failure)
 }
 
-/// A redb backend that ignores syncs and leaves writeback to the kernel.
+/// A redb backend that normally ignores syncs and leaves writeback to the kernel.
 #[derive(Debug)]
 struct Unsynced {
     file: Arc<PageFile>,
     is_dropped: Arc<AtomicBool>,
+    is_durable: Arc<AtomicBool>,
 }
 
 impl Unsynced {
@@ -247,6 +256,9 @@ impl StorageBackend for Unsynced {
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
+        if self.is_durable.load(Ordering::Acquire) {
+            self.file.sync()?;
+        }
         Ok(())
     }
 
@@ -271,7 +283,9 @@ mod tests {
     #[test]
     fn ascending_batches_fill_their_pages_even_before_other_keys() {
         let directory = tempfile::tempdir().unwrap();
-        let tree = Tree::open(Tree::open_file(directory.path()).unwrap(), 1 << 20, false).unwrap();
+        let tree =
+            Tree::open(Tree::open_file(&directory.path().join(FILE)).unwrap(), 1 << 20, false)
+                .unwrap();
         let stored = StoredValue::Inline(vec![0; 200].into());
         let pair = |number: u32| (number.to_be_bytes().to_vec(), Some(stored.clone()));
         for first in (0..5_000).step_by(500) {
@@ -285,7 +299,9 @@ mod tests {
     #[test]
     fn pages_merge_when_pointers_replace_inline_values() {
         let directory = tempfile::tempdir().unwrap();
-        let tree = Tree::open(Tree::open_file(directory.path()).unwrap(), 1 << 20, false).unwrap();
+        let tree =
+            Tree::open(Tree::open_file(&directory.path().join(FILE)).unwrap(), 1 << 20, false)
+                .unwrap();
         let pages_with = |stored: StoredValue| {
             let pair = |number: u32| (number.to_be_bytes().to_vec(), Some(stored.clone()));
             assert_eq!(tree.write(&(0..2_000).map(pair).collect()).unwrap(), []);

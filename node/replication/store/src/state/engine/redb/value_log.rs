@@ -148,8 +148,18 @@ impl ValueLog {
     /// Selects the segments that are cheapest to *compact* (empty by appending their live values
     /// again), or none if at least half of the log beyond `tolerated_bytes` is live.
     pub(super) fn sparsest(&self, tolerated_bytes: u64) -> BTreeSet<u32> {
+        self.select(tolerated_bytes, LIVE_PERCENT, u64::MAX)
+    }
+
+    /// Like [`Self::sparsest`], with another threshold and a limit on the live bytes to move.
+    pub(super) fn select(
+        &self,
+        tolerated_bytes: u64,
+        live_percent: u64,
+        moved_bytes_max: u64,
+    ) -> BTreeSet<u32> {
         let mut closed = self.closed();
-        let is_sparse = |live_bytes: u64, bytes| 2 * live_bytes < bytes;
+        let is_sparse = |live_bytes: u64, bytes: u64| 100 * live_bytes < live_percent * bytes;
         let live_bytes = closed.iter().map(|(_, segment)| load(&segment.live_bytes)).sum();
         let bytes: u64 = closed.iter().map(|(_, segment)| load(&segment.bytes)).sum();
         if !is_sparse(live_bytes, bytes.saturating_sub(tolerated_bytes)) {
@@ -160,11 +170,30 @@ impl ValueLog {
         let (mut selected, mut moved_bytes) = (BTreeSet::new(), 0);
         for (number, segment) in closed {
             moved_bytes += load(&segment.live_bytes);
-            if selected.len() < COMPACTED_SEGMENTS_MIN || moved_bytes <= bytes / MOVED_SHARE {
+            let is_cheap =
+                selected.len() < COMPACTED_SEGMENTS_MIN || moved_bytes <= bytes / MOVED_SHARE;
+            if is_cheap && moved_bytes <= moved_bytes_max {
                 selected.insert(number);
             }
         }
         selected
+    }
+
+    /// The live size of these segments.
+    pub(super) fn live_in(&self, numbers: &BTreeSet<u32>) -> u64 {
+        let segments = self.segments();
+        numbers.iter().filter_map(|number| Some(load(&segments.get(number)?.live_bytes))).sum()
+    }
+
+    /// Closes the newest segment if the next append would, so that it can be compacted.
+    pub(super) fn close_if_large(&self) -> io::Result<()> {
+        self.newest().map_or(Ok(()), |_| self.segment_with_room().map(drop))
+    }
+
+    /// Syncs every segment and the directory.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.segments().values().try_for_each(|segment| segment.file.sync())?;
+        fs::File::open(&self.directory)?.sync_all()
     }
 
     /// Syncs the most recently closed segment if it has unsynced data, and the newest segment if it
@@ -259,6 +288,8 @@ fn load(count: &AtomicU64) -> u64 {
     count.load(Ordering::Relaxed)
 }
 
+/// The log is normally compacted once less than this much of it is live.
+pub(super) const LIVE_PERCENT: u64 = 50;
 const SUFFIX: &str = ".values";
 /// A segment is closed at 1/32 of the log's size, so that a large log has few files.
 const SEGMENT_SHARE: u64 = 32;

@@ -1,0 +1,58 @@
+//! Measures the space that snapshots take, and frees it.
+
+use std::io;
+
+use super::{DIRECTORY, Name, SnapshotStore, writer};
+use crate::disk::Open;
+
+/// The sizes of the snapshot files.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct SnapshotBytes {
+    /// The last log index in the newest snapshot.
+    pub(crate) newest_index: u64,
+    pub(crate) newest: u64,
+    pub(crate) older: u64,
+    /// The largest file that is still being written.
+    pub(crate) unfinished: u64,
+}
+
+impl SnapshotStore {
+    /// Deletes the snapshots before the newest verified one.
+    pub fn remove_older(&self) {
+        let verified = self.catalogue().verified.last().copied();
+        self.remove_if(|name| Some(name) < verified);
+    }
+
+    /// Deletes every snapshot. **The state must be durable until another one is stored.**
+    pub fn danger_remove_all(&self) {
+        self.remove_if(|_| true);
+    }
+
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.disk.reserve_bytes()
+    }
+
+    pub(crate) fn bytes(&self) -> io::Result<SnapshotBytes> {
+        let mut sizes = SnapshotBytes::default();
+        for file in self.disk.list(DIRECTORY)? {
+            let opened = self.disk.open(&format!("{DIRECTORY}/{file}"), Open::Existing);
+            // The file was renamed or deleted meanwhile, or its next reader reports the fault.
+            let Ok(bytes) = opened.and_then(|file| file.len()) else { continue };
+            if let Some(name) = Name::parse(&file) {
+                sizes.older += std::mem::replace(&mut sizes.newest, bytes);
+                sizes.newest_index = name.index;
+            } else if file.ends_with(writer::SUFFIX) {
+                sizes.unfinished = sizes.unfinished.max(bytes);
+            }
+        }
+        Ok(sizes)
+    }
+
+    fn remove_if(&self, is_obsolete: impl Fn(Name) -> bool) {
+        let mut catalogue = self.catalogue();
+        catalogue.verified.retain(|name| !is_obsolete(*name));
+        for name in catalogue.names.extract_if(.., |name| is_obsolete(*name)) {
+            self.remove(&name.path());
+        }
+    }
+}

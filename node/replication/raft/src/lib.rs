@@ -58,6 +58,7 @@ mod transport;
 
 // Start-up.
 mod handshake;
+mod make_room;
 mod reconcile;
 mod snapshot_fetch;
 mod start;
@@ -80,6 +81,7 @@ mod membership;
 mod voters;
 
 // Snapshots and log compaction.
+mod backpressure;
 mod compaction;
 mod log_retention;
 mod snapshot;

@@ -19,6 +19,7 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::Semaphore;
 
+use crate::backpressure::Backpressure;
 use crate::cluster_time::ClusterTime;
 use crate::epoch::Epoch;
 use crate::flags::Flags;
@@ -75,6 +76,7 @@ pub(crate) struct Node<R: AsyncRuntime> {
     pub(crate) snapshot_slot: SnapshotSlot,
     /// Protects the log entries that snapshot receivers still need from being purged.
     pub(crate) retention: Arc<LogRetention>,
+    pub(crate) backpressure: Arc<Backpressure>,
 }
 
 impl<R: AsyncRuntime> Node<R> {
@@ -132,6 +134,7 @@ impl<R: AsyncRuntime> Node<R> {
         mut command: v1::Command,
         uses_reserve: bool,
     ) -> Result<Proposed, ProposeError> {
+        self.backpressure.wait().await;
         if let Some(why) = self.stop_reason() {
             return Err(stopped(why));
         }

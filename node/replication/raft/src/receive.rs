@@ -37,7 +37,7 @@ impl<R: AsyncRuntime> Node<R> {
         requests: BoxStream<'static, v1::AppendRequest>,
     ) -> BoxStream<'static, RpcResult<v1::AppendReply>> {
         let rejection = Arc::new(OnceLock::new());
-        let decoded = self.decoded_appends(requests, rejection.clone());
+        let decoded = self.decoded_appends(self.backpressure.delay(requests), rejection.clone());
         let node_id = self.config.node_id;
         let replies = self.raft.stream_append(decoded).map(move |result| {
             result

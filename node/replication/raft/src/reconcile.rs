@@ -18,7 +18,7 @@ use openraft::storage::RaftLogStorage;
 use crate::convert::decode;
 use crate::log_storage::LogStorage;
 use crate::types::Vote;
-use crate::{RaftConfig, RaftParts, blocking, snapshot, snapshot_fetch};
+use crate::{RaftConfig, RaftParts, blocking, make_room, snapshot, snapshot_fetch};
 
 /// Makes a node's state, snapshots, log and vote consistent with each other.
 pub(crate) async fn run<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> io::Result<()> {
@@ -35,6 +35,7 @@ pub(crate) async fn run<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts)
     reconcile_log::<R>(config, parts).await?;
     let Some(applied) = applied(parts) else { return Ok(()) };
     reconcile_vote::<R>(config, parts, &applied).await?;
+    make_room::run::<R>(config, parts).await?;
     ensure_snapshot::<R>(config, parts).await
 }
 
@@ -187,7 +188,11 @@ async fn save_at_least<R: AsyncRuntime>(
     }
 }
 
-async fn save<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> io::Result<()> {
+/// Stores a snapshot of the state.
+pub(crate) async fn save<R: AsyncRuntime>(
+    config: &RaftConfig,
+    parts: &RaftParts,
+) -> io::Result<()> {
     let export = parts.state.export().map_err(io::Error::other)?;
     let (snapshots, cluster_id) = (parts.snapshots.clone(), config.cluster_id.clone());
     blocking::run::<R, _>(move || snapshot::save(&snapshots, export, &cluster_id)).await??;

@@ -12,6 +12,7 @@ use openraft::impls::TokioRuntime;
 use openraft::{AsyncRuntime, Config, SnapshotPolicy};
 use tokio::sync::Semaphore;
 
+use crate::backpressure::Backpressure;
 use crate::cluster_time::ClusterTime;
 use crate::commit_notices::CommitNotices;
 use crate::epoch::Epoch;
@@ -146,6 +147,7 @@ pub async fn start_on<R: AsyncRuntime>(
         promotion_check: std::sync::OnceLock::new(),
         snapshot_slot: SnapshotSlot::new(),
         retention,
+        backpressure: Backpressure::new(clock, config.election_timeout_min),
         config,
     });
     let proposer = run_proposer::<R>(node.raft.clone(), proposed, node.ports.clone());

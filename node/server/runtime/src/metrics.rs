@@ -103,6 +103,7 @@ const GAUGES: &[Description] = &[
     ("conclave_seal_healthy", Unit::Count, "1 if every seal passed its last check"),
     ("conclave_seal_key_shares", Unit::Count, "Unseal or recovery shares of the cluster"),
     ("conclave_state_overlay_bytes", Unit::Bytes, "Applied state not yet written to disk"),
+    ("conclave_state_live_bytes", Unit::Bytes, "Size of the live data"),
     ("conclave_state_engine_bytes", Unit::Bytes, "Size of the state on disk"),
     ("conclave_snapshot_last_index", Unit::Count, "Last log index in the latest local snapshot"),
 ];

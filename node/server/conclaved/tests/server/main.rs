@@ -34,6 +34,7 @@ mod restarts;
 mod restores;
 mod sdk;
 mod seal_keys;
+mod space_budget;
 mod static_seal;
 mod stops;
 mod transit;

@@ -44,7 +44,7 @@ pub(crate) struct MemberStore {
     pub(crate) handshake: StartupHandshake,
     /// Takes part in forced promotions, also without Raft running.
     pub(crate) promotion: Participant,
-    parts: RaftParts,
+    parts: Arc<RaftParts>,
     threads: Threads,
     on_damage: OnDamage,
 }
@@ -89,14 +89,23 @@ impl MemberStore {
         let config = raft_config(&identity, timing, storage);
         let (node_id, joined) = (identity.node_id, identity.joined.unwrap_or_default());
         let peers = transport.clone();
-        let parts =
-            RaftParts { log, state, snapshots, seen, boot_counter, joined, transport, ports };
+        let parts = Arc::new(RaftParts {
+            log,
+            state,
+            snapshots,
+            seen,
+            boot_counter,
+            joined,
+            transport,
+            ports,
+        });
+        space.watch(&parts);
         Ok(Arc::new(Self {
             cluster_id,
             node_id,
             state: parts.state.clone(),
             handshake: StartupHandshake::new(&config, &parts),
-            promotion: Participant::open(config, parts.clone(), identities.clone(), peers)?,
+            promotion: Participant::open(config, (*parts).clone(), identities.clone(), peers)?,
             parts,
             threads,
             on_damage,
@@ -105,7 +114,7 @@ impl MemberStore {
 
     /// The arguments of [`conclave_raft::start`].
     pub(crate) fn raft_arguments(&self) -> (RaftConfig, RaftParts) {
-        (self.promotion.raft_config(), self.parts.clone())
+        (self.promotion.raft_config(), (*self.parts).clone())
     }
 
     /// Refuses a certificate that was issued to another node, or not by the cluster's CA.

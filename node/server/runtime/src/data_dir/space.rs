@@ -1,33 +1,43 @@
 //! Monitors the free space of the data directory.
 //!
-//! The disk counts as full once its free space falls below a *reserve*, before any write fails. The
-//! reserve is kept for deletes, membership changes and votes.
+//! The disk counts as full before any write fails: once it lacks space for a *reserve* and the next
+//! snapshot, and compaction cannot free it (see [`SpaceBudget`]). The reserve is kept for deletions,
+//! membership changes and votes.
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use conclave_raft::RaftParts;
 use conclave_store::disk::{Disk as _, RealDisk};
+use conclave_store::space::SpaceBudget;
 
 use crate::config::SpaceLimits;
 
 /// The latest measurement of the free space.
 pub(crate) struct Space {
     disk: Arc<RealDisk>,
-    reserve_bytes: AtomicU64,
+    /// The member's files, while they are open.
+    files: Mutex<Weak<RaftParts>>,
     free_bytes: AtomicU64,
     full: AtomicBool,
+    /// For how many more measurements a recent compaction may still be deleting files.
+    reclaiming_for: AtomicU32,
+    /// Consecutive measurements in which the budget was deadlocked.
+    deadlocked_for: AtomicU32,
 }
 
 impl Space {
     pub(super) fn new(disk: Arc<RealDisk>, limits: SpaceLimits) -> Arc<Self> {
         let space = Self {
             disk,
-            reserve_bytes: AtomicU64::new(0),
+            files: Mutex::default(),
             free_bytes: AtomicU64::new(0),
             full: AtomicBool::new(false),
+            reclaiming_for: AtomicU32::new(0),
+            deadlocked_for: AtomicU32::new(0),
         };
         space.set_limits(limits);
         space.measure();
@@ -39,8 +49,12 @@ impl Space {
         self.disk.set_bytes_max(limits.data_bytes_max);
         let size_bytes = size_bytes(self.disk.path()).unwrap_or(u64::MAX);
         let size_bytes = size_bytes.min(limits.data_bytes_max.unwrap_or(u64::MAX));
-        let reserve_bytes = derive_reserve(limits.reserve_bytes, size_bytes);
-        self.reserve_bytes.store(reserve_bytes, Ordering::Release);
+        self.disk.set_reserve_bytes(derive_reserve(limits.reserve_bytes, size_bytes));
+    }
+
+    /// Includes a member's files in the measurements, until they are dropped.
+    pub(super) fn watch(&self, files: &Arc<RaftParts>) {
+        *self.files() = Arc::downgrade(files);
     }
 
     /// The available space, as last measured.
@@ -48,17 +62,45 @@ impl Space {
         self.free_bytes.load(Ordering::Acquire)
     }
 
-    /// Whether the free space was below the reserve at the last measurement.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.disk.reserve_bytes()
+    }
+
+    /// Whether writes that add data must be refused, as last measured.
     pub(crate) fn is_full(&self) -> bool {
         self.full.load(Ordering::Acquire)
+    }
+
+    /// Whether half of the reserve and the space for the next snapshot are free now.
+    pub(crate) fn has_half_reserve(&self) -> bool {
+        self.budget().is_some_and(|budget| budget.spare_bytes() >= self.reserve_bytes() / 2)
+    }
+
+    /// Whether only reopening the files can free space. See [`SpaceBudget::is_deadlocked`].
+    pub(crate) fn is_deadlocked(&self) -> bool {
+        self.deadlocked_for.load(Ordering::Relaxed) > SETTLING_MEASUREMENTS
     }
 
     /// Whether there is enough space to flush the state machine. The storage engine must never hit
     /// a full disk, because it keeps failing after space is freed.
     pub(super) fn has_room_for_state(&self) -> bool {
-        let reserve_bytes = self.reserve_bytes.load(Ordering::Acquire);
+        let needed_bytes = self.reserve_bytes() / FLUSH_RESERVE_DIVISOR;
         // If the free space cannot be read, flush anyway: the write reports a more useful error.
-        self.disk.free_bytes().map_or(true, |free| free >= reserve_bytes / FLUSH_RESERVE_DIVISOR)
+        self.disk.free_bytes().map_or(true, |free| free >= needed_bytes)
+    }
+
+    /// The space that the storage engine may take for copies while it compacts its files.
+    pub(super) fn room_for_copies(&self) -> u64 {
+        self.disk.free_bytes().unwrap_or(0).saturating_sub(self.reserve_bytes() / 2)
+    }
+
+    fn budget(&self) -> Option<SpaceBudget> {
+        let files = self.files().upgrade()?;
+        SpaceBudget::measure(&files.log, &files.state, &files.snapshots).ok()
+    }
+
+    fn files(&self) -> MutexGuard<'_, Weak<RaftParts>> {
+        self.files.lock().expect("no code panics while it holds this")
     }
 
     fn measure(&self) {
@@ -71,20 +113,37 @@ impl Space {
         };
         self.free_bytes.store(free_bytes, Ordering::Release);
         metrics::gauge!("conclave_disk_free_bytes").set(free_bytes as f64);
-        let reserve_bytes = self.reserve_bytes.load(Ordering::Acquire);
-        let was_full = self.is_full();
-        let full = derive_full(was_full, free_bytes, reserve_bytes);
+        let (budget, reserve_bytes, was_full) =
+            (self.budget(), self.reserve_bytes(), self.is_full());
+        let spare_bytes = budget.map_or(free_bytes, |budget| budget.spare_bytes());
+        let is_reclaiming = self.observe(budget) && !was_full && free_bytes >= reserve_bytes / 2;
+        let full = derive_full(was_full, spare_bytes, reserve_bytes) && !is_reclaiming;
         metrics::gauge!("conclave_disk_full").set(f64::from(u8::from(full)));
         self.full.store(full, Ordering::Release);
         match (was_full, full) {
             (false, true) => tracing::error!(
                 free_bytes,
                 reserve_bytes,
-                "the disk is full: this node rejects writes and avoids leadership; free space or raise storage.raft.data_bytes_max"
+                "the disk is full: it must have space for the reserve and the next snapshot, so this node rejects writes and avoids leadership; delete data, free space or raise storage.raft.data_bytes_max"
             ),
             (true, false) => tracing::info!(free_bytes, "the disk has space again"),
             _ => {}
         }
+    }
+
+    /// Counts a measurement, and returns whether compaction is freeing space.
+    fn observe(&self, budget: Option<SpaceBudget>) -> bool {
+        let deadlocked_for = match budget {
+            Some(it) if it.is_deadlocked() => self.deadlocked_for.load(Ordering::Relaxed) + 1,
+            _ => 0,
+        };
+        self.deadlocked_for.store(deadlocked_for, Ordering::Relaxed);
+        let reclaiming_for = match budget {
+            Some(it) if it.can_reclaim() => SETTLING_MEASUREMENTS,
+            _ => self.reclaiming_for.load(Ordering::Relaxed).saturating_sub(1),
+        };
+        self.reclaiming_for.store(reclaiming_for, Ordering::Relaxed);
+        reclaiming_for > 0 && budget.is_some_and(|it| it.can_reclaim() || it.snapshot_fits())
     }
 
     /// Measures periodically until `self` is dropped. It uses its own thread, so that a hung disk
@@ -123,6 +182,8 @@ fn derive_full(was_full: bool, free_bytes: u64, reserve_bytes: u64) -> bool {
 }
 
 const MEASURE_INTERVAL: Duration = Duration::from_millis(250);
+/// Files are deleted in the background, so freed space can take this long to show.
+const SETTLING_MEASUREMENTS: u32 = 6;
 /// Flushing of the state machine stops when the free space is below the reserve divided by this.
 const FLUSH_RESERVE_DIVISOR: u64 = 4;
 

@@ -98,15 +98,21 @@ fn observe_log(clock: Arc<dyn Clock>) -> Box<dyn Fn(LogEvent) + Send> {
 
 /// Flushes the overlay to the storage engine. While disk space is short, changes stay in memory. A
 /// partial batch waits up to [`FLUSH_POLLS_MAX`] polls for more. An error loses no data, because
-/// the next start can rebuild the state from a snapshot and the log.
+/// the next start can rebuild the state from a snapshot and the log. Between flushes, the engine
+/// returns unused space, at one step per poll.
 fn flush_until_stopped(state: &State, space: &Space, stopping: &AtomicBool, fails: &AtomicBool) {
-    let mut polls = 0;
+    let (mut polls, mut is_reclaiming) = (0, false);
     while !stopping.load(Ordering::Acquire) {
         std::thread::sleep(FLUSH_POLL_INTERVAL);
         metrics::gauge!("conclave_state_overlay_bytes").set(state.overlay_bytes() as f64);
         polls += 1;
         let all = polls >= FLUSH_POLLS_MAX;
-        if !all && !state.has_batch() {
+        let is_due = all || state.has_batch();
+        if (is_due || is_reclaiming) && space.has_room_for_state() {
+            // The engine's next write fails with the same error, and reports it.
+            is_reclaiming = state.reclaim(space.room_for_copies()).unwrap_or(false);
+        }
+        if !is_due {
             continue;
         }
         polls = 0;

@@ -3,9 +3,13 @@
 //! A storage engine that has hit a full disk keeps failing after space is freed, and an entry that
 //! cannot be applied must not be skipped. So the node stops Raft, closes its store and waits for
 //! space. It then starts as after a restart, except that it unseals itself if it was unsealed.
+//!
+//! A node also reopens its store if no snapshot fits, because only a start can then purge the log.
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
+
+use conclave_store::state::EngineKind;
 
 use super::Housekeeper;
 use crate::phase::{Halted, Phase};
@@ -22,6 +26,29 @@ impl Housekeeper {
         if failed_again || !may_lack_space {
             return self.base.fail(reason);
         }
+        self.halt(running, &reason).await;
+    }
+
+    /// Closes and reopens the store, if that is the only way to compact it. sled cannot make its
+    /// state durable, which that needs.
+    pub(super) async fn reopen_if_deadlocked(self: &Arc<Self>) {
+        let (space, now) = (self.replica.space(), self.base.ports.clock.monotonic());
+        let would_help = space.is_deadlocked()
+            && space.free_bytes() >= REOPEN_BYTES_MIN
+            && self.base.config.storage.state_engine == EngineKind::Redb
+            && self.reopened_at().is_none_or(|at| now.saturating_sub(at) >= REOPEN_INTERVAL_MIN);
+        if !would_help {
+            return;
+        }
+        let Some(running) = self.base.phase().running().cloned() else { return };
+        self.halt(&running, "no snapshot fits beside the log").await;
+        drop(running);
+        if let Phase::Halted(halted) = self.base.phase() {
+            self.resume(halted).await;
+        }
+    }
+
+    async fn halt(&self, running: &Arc<Running>, reason: &str) {
         let _transition = self.base.lock_transition().await;
         match self.base.phase() {
             Phase::Unsealed(now, core) if Arc::ptr_eq(&now, running) => {
@@ -37,9 +64,13 @@ impl Housekeeper {
     }
 
     pub(super) async fn resume_if_space_is_free(self: &Arc<Self>, halted: Halted) {
-        if self.replica.space().is_full() {
-            return;
+        if !self.replica.space().is_full() {
+            tracing::info!("disk space is available again; resuming");
+            self.resume(halted).await;
         }
+    }
+
+    async fn resume(self: &Arc<Self>, halted: Halted) {
         {
             let _transition = self.base.lock_transition().await;
             if !matches!(self.base.phase(), Phase::Halted(now) if now.node_id == halted.node_id) {
@@ -56,7 +87,6 @@ impl Housekeeper {
                 }
             }
         }
-        tracing::info!("disk space is available again; resuming");
         self.spawn_handshake();
     }
 
@@ -65,5 +95,7 @@ impl Housekeeper {
     }
 }
 
+/// Closing and opening the store write a little. Without space for that, the node would exit.
+const REOPEN_BYTES_MIN: u64 = 4 << 20;
 /// A second failure within this time shows that reopening does not help.
 const REOPEN_INTERVAL_MIN: Duration = Duration::from_secs(30);

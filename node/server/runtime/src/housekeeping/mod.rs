@@ -87,6 +87,7 @@ impl Housekeeper {
     }
 
     async fn run_round(self: &Arc<Self>, maintenance: &mut FailureStreak) {
+        self.reopen_if_deadlocked().await;
         match self.base.phase() {
             Phase::Uninitialized | Phase::Starting(_) | Phase::Quarantined(_) => {
                 self.metrics.upkeep();
@@ -120,6 +121,7 @@ impl Housekeeper {
         self.metrics.upkeep();
         metrics::gauge!("conclave_core_sealed").set(f64::from(u8::from(sealed)));
         metrics::gauge!("conclave_state_engine_bytes").set(running.state.engine_bytes() as f64);
+        metrics::gauge!("conclave_state_live_bytes").set(running.state.live_bytes() as f64);
         if let Ok(record) = running.seal_record() {
             let shares = share_recipient(&record).map_or(0, |recipient| recipient.shares);
             metrics::gauge!("conclave_seal_key_shares").set(f64::from(shares));

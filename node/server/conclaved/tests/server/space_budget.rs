@@ -1,0 +1,88 @@
+//! A node on a small volume: only live data fills it, and it frees space by itself.
+
+use std::path::Path;
+
+use conclave_testkit::{Node, Signal, wait_until};
+use serde_json::{Value, json};
+
+use crate::nodes;
+
+#[test]
+fn rewrites_never_fill_the_disk_and_deletions_free_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(directory.path(), 128 * MIB);
+    for version in 0..400 {
+        assert_eq!(write(&node, version % 8, version), 204, "rewrite {version}");
+    }
+
+    let stored = (0..256).find(|secret| write(&node, *secret, 0) == 507).expect("it fills");
+    assert!(stored * VALUE_BYTES >= 16 * MIB, "full after {stored} secrets");
+    for secret in 1..stored {
+        node.api.ok("DELETE", &format!("secret/{secret}"), Value::Null);
+    }
+    wait_until("the space to return", || free_bytes(&node) > 64 * MIB);
+    wait_until("a write", || write(&node, 1, 1) == 204);
+    assert_stored(&node, 0, 0);
+}
+
+/// Version 0.2.0 leaves its disk in this state, and so does another program that fills it.
+#[test]
+fn a_log_that_leaves_no_room_for_a_snapshot_is_compacted() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = start(directory.path(), 1024 * MIB);
+    for version in 0..120 {
+        assert_eq!(write(&node, version % 40, version), 204);
+    }
+    let mut used_bytes = 0;
+    wait_until("the files to settle", || {
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        let before = std::mem::replace(&mut used_bytes, 1024 * MIB - free_bytes(&node));
+        before.abs_diff(used_bytes) < MIB
+    });
+    node.configure(&limit(used_bytes + 12 * MIB)).unwrap();
+    node.signal(Signal::HUP).unwrap();
+    node.wait_for_log("no snapshot fits on the disk");
+    wait_until("a write", || write(&node, 40, 0) == 204);
+
+    // The new snapshot must be enough to rebuild the state.
+    node.kill().unwrap();
+    std::fs::remove_dir_all(node.directory().join("data/state")).unwrap();
+    node.start().unwrap();
+    node.wait_until_active();
+    (80..120).for_each(|version| assert_stored(&node, version % 40, version));
+}
+
+/// A node with KV version 1 at `secret/`, and without a trash.
+fn start(base: &Path, bytes_max: u64) -> Node {
+    let mut node = nodes::prepare(base, "node", &nodes::static_seal("01"));
+    node.configure(&limit(bytes_max)).and_then(|()| node.start()).unwrap();
+    nodes::init(&mut node);
+    node.api.post("sys/mounts/secret", json!({"type": "kv"}));
+    node.api.post("sys/trash/config", json!({"retention": 0}));
+    node
+}
+
+fn limit(bytes_max: u64) -> Value {
+    json!({"storage": {"raft": {"data_bytes_max": bytes_max}}})
+}
+
+fn free_bytes(node: &Node) -> u64 {
+    let metrics = node.api.metrics();
+    let value = metrics.lines().find_map(|line| line.strip_prefix("conclave_disk_free_bytes "));
+    value.unwrap().parse().unwrap()
+}
+
+fn write(node: &Node, secret: u64, version: u64) -> u16 {
+    node.api.request("PUT", &format!("secret/{secret}"), value(version)).0
+}
+
+fn assert_stored(node: &Node, secret: u64, version: u64) {
+    assert!(node.api.get(&format!("secret/{secret}"))["data"] == value(version), "{secret}");
+}
+
+fn value(version: u64) -> Value {
+    json!({"version": version, "value": "x".repeat(VALUE_BYTES as usize)})
+}
+
+const MIB: u64 = 1 << 20;
+const VALUE_BYTES: u64 = MIB / 2;

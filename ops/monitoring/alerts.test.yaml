@@ -41,6 +41,27 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclaveNoFailureTolerance"}', value: 1 }
           - { labels: '{alertname="ConclaveSealed"}', value: 1 }
+  # One node cannot call the leader, whose disk fills after 10 minutes. A tiebreaker is never ready.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_node_writes_refused{job="conclave", instance="a"}', values: 0x10 1x10 }
+      - { series: 'conclave_node_writes_refused{job="conclave", instance="b"}', values: 1x20 }
+      - { series: 'conclave_node_ready{job="conclave", instance="b"}', values: 0x20 }
+      - { series: 'conclave_node_problem{job="conclave", instance="b", cause="leader_unreachable"}', values: 1x20 }
+      - { series: 'conclave_node_ready{job="conclave", instance="t"}', values: 0x20 }
+      - { series: 'conclave_node_problem{job="conclave", instance="t", cause="tiebreaker"}', values: 1x20 }
+      - { series: 'conclave_core_sealed{job="conclave", instance="t"}', values: 1x20 }
+      - { series: 'conclave_core_tiebreaker{job="conclave", instance="t"}', values: 1x20 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ConclaveNotReady"}', value: 1 }
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="ConclaveNotReady"}', value: 1 }
+          - { labels: '{alertname="ConclaveWritesRefused"}', value: 1 }
   # A tiebreaker is always sealed. After 10 minutes, the west is cut off.
   - interval: 1m
     input_series:

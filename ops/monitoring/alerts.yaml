@@ -14,6 +14,24 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is sealed."
+      - alert: ConclaveNotReady
+        expr: conclave_node_problem == 1 and on (job, instance) (conclave_node_ready == 0 unless conclave_core_sealed == 1)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is not ready ({{ $labels.cause }}); run `conclave status` on it."
+      - alert: ConclaveWritesRefused
+        expr: min by (job) (conclave_node_writes_refused) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No node of {{ $labels.job }} accepts writes; run `conclave status`."
+      - alert: ConclaveNoChildProcesses
+        expr: conclave_node_problem{cause="no_child_processes"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot run database drivers or plugins."
       - alert: ConclaveSealFailing
         expr: conclave_seal_healthy == 0
         for: 15m

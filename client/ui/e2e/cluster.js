@@ -38,6 +38,7 @@ flow("watch the cluster, download a backup, and save through a leader kill", asy
   await tab.submit({ Token: servers.token }, "Sign in");
   await tab.see("All nodes healthy");
   assert.equal(await tab.page.locator(".node").count(), 3);
+  assert.equal(await tab.page.locator(".node", { hasText: "Reads and writes" }).count(), 3);
   const [download] = await Promise.all([tab.page.waitForEvent("download"), tab.press("Download backup")]);
   execFileSync("conclaved", ["snapshot", "inspect", await download.path()]);
   await tab.see(/\d per second/);

@@ -55,6 +55,16 @@ async function backup() {
 /** @type {(node: Json) => boolean} */
 export const isUnreachable = (node) => node.node_status !== "alive";
 
+/** A cause that only restates the role is no problem. @type {(node: Json) => boolean} */
+const hasProblem = (node) => (node.causes ?? []).some((/** @type {string} */ cause) => cause !== node.role);
+
+/** A member before version 0.3.0 does not report it. @type {(node: Json) => string} */
+function serves({ ready, writes_refused }) {
+  if (typeof ready !== "boolean") return "Unknown";
+  if (!ready) return "No clients";
+  return writes_refused ? "Reads; writes are refused" : "Reads and writes";
+}
+
 /** @type {(state: Json) => Content} */
 function members(state) {
   const { healthy, failure_tolerance, servers, voters } = state;
@@ -79,6 +89,7 @@ function members(state) {
         ? notice("bad", `Unreachable since ${time(Date.now() - toSeconds(node.last_contact) * 1000)}`)
         : properties([
             ["Health", node.healthy ? badge("healthy", "good") : badge("unhealthy", "bad")],
+            ["Serves", serves(node)],
             [
               "Seal",
               node.role === "tiebreaker"
@@ -96,6 +107,7 @@ function members(state) {
             ],
             ["Version", node.version || "Unknown"],
           ]),
+      hasProblem(node) && notice(node.healthy ? "warning" : "bad", node.reason),
     ),
   );
   return [

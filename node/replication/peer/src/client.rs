@@ -5,27 +5,28 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_ports::{Clock, Ports};
+use conclave_ports::Ports;
 use conclave_proto::v1;
 use conclave_proto::v1::peer_client::PeerClient;
 use conclave_proto::v1::restore_part::Part as RestorePart;
 use conclave_raft::{PeerError, PeerTransport, SnapshotParts, Target};
 use conclave_resolver::Resolver;
 use conclave_tls::{Expect, NodeIdentity, SpkiPin};
-use futures::future::{BoxFuture, Either, select};
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{Code, Response, Status};
 
 use crate::MESSAGE_BYTES_MAX;
+use crate::append_stream::{REPLY_TIMEOUT, open_append};
 use crate::connect::{dial, single_channel};
 use crate::failure::{Failure, ForwardError};
+use crate::liveness::Receipts;
 use crate::reused_stream::{ReplyStream, ReusedStream};
 use crate::route::{Origin, Route};
 use crate::sighting::with_reached;
@@ -45,6 +46,8 @@ struct Channels {
     control: Channel,
     snapshot: Channel,
     forward: Channel,
+    /// The receipts on the replication and snapshot connections.
+    receipts: Receipts,
     /// The heartbeat stream, on the control connection.
     heartbeats: ReusedStream<v1::AppendRequest, v1::AppendReply>,
     /// The ReadIndex stream, on the control connection.
@@ -209,6 +212,19 @@ impl TonicTransport {
         Some((self.channels(target)?.forward.clone(), self.origin.ports.clone()))
     }
 
+    /// Calls a service other than `Peer` on the snapshot connection.
+    fn request_on_snapshot_channel<Reply: Send + 'static>(
+        &self,
+        target: &Target,
+        call: impl FnOnce(Channel) -> BoxFuture<'static, Result<Response<Reply>, Status>>,
+    ) -> BoxFuture<'static, Result<Reply, PeerError>> {
+        let Some(channels) = self.channels(target) else {
+            return std::future::ready(Err(Failure::NoPin.into_peer_error(target.node_id))).boxed();
+        };
+        let response = call(channels.snapshot.clone());
+        self.request(target, REPLY_TIMEOUT, |channels| &channels.snapshot, |_| response)
+    }
+
     /// Makes a unary call, and converts its failure to a [`PeerError`].
     fn request<Reply, Call, Outcome>(
         &self,
@@ -275,12 +291,14 @@ impl TonicTransport {
 
 impl Channels {
     fn open(route: Arc<Route>) -> Self {
+        let receipts = Receipts::default();
         Self {
-            replication: route.channel(),
-            control: route.channel(),
-            snapshot: route.channel(),
-            forward: route.channel(),
+            replication: route.channel(receipts.clone()),
+            control: route.channel(Receipts::default()),
+            snapshot: route.channel(receipts.clone()),
+            forward: route.channel(Receipts::default()),
             route,
+            receipts,
             heartbeats: ReusedStream::default(),
             read_points: ReusedStream::default(),
         }
@@ -331,13 +349,18 @@ impl PeerTransport for TonicTransport {
         target: &Target,
         request: v1::FetchSnapshotRequest,
     ) -> BoxFuture<'static, Result<SnapshotParts, PeerError>> {
+        let request = v1::ResumeFetchRequest { request: Some(request), header: None, chunks: 0 };
+        self.resume_fetch(target, request)
+    }
+
+    fn resume_fetch(
+        &self,
+        target: &Target,
+        request: v1::ResumeFetchRequest,
+    ) -> BoxFuture<'static, Result<SnapshotParts, PeerError>> {
         let node_id = target.node_id;
-        let opened = self.request(
-            target,
-            REPLY_TIMEOUT,
-            |channels| &channels.snapshot,
-            move |mut client| async move { client.fetch_snapshot(request).await },
-        );
+        let fetch = |channel| resumption::fetch(channel, request).boxed();
+        let opened = self.request_on_snapshot_channel(target, fetch);
         async move {
             let lost = move |status| Failure::Status(status).into_peer_error(node_id);
             Ok(opened.await?.map(move |part| part.map_err(lost)).boxed())
@@ -358,11 +381,13 @@ impl PeerTransport for TonicTransport {
         };
         let (node_id, ports) = (target.node_id, self.origin.ports.clone());
         if requests.size_hint().1.is_none_or(|most| most > 1) {
-            return open_append(node_id, channels.replication.clone(), requests, ports).boxed();
+            let (channel, receipts) = (channels.replication.clone(), channels.receipts.clone());
+            return open_append(node_id, channel, receipts, requests, ports).boxed();
         }
         async move {
             let open = |sent| {
-                open_append(node_id, channels.control.clone(), Box::pin(sent), ports).boxed()
+                let channel = channels.control.clone();
+                open_append(node_id, channel, Receipts::default(), Box::pin(sent), ports).boxed()
             };
             let reply = match requests.next().await {
                 Some(request) => channels.heartbeats.request(request, open).await?,
@@ -384,6 +409,21 @@ impl PeerTransport for TonicTransport {
             |channels| &channels.control,
             move |mut client| async move { client.vote(request).await },
         )
+    }
+
+    fn delivery_count(&self, node_id: u64) -> u64 {
+        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.get(&node_id).map_or(0, |channels| channels.receipts.count())
+    }
+
+    fn offer_snapshot(
+        &self,
+        target: &Target,
+        offer: v1::SnapshotOffer,
+    ) -> BoxFuture<'static, Result<v1::SnapshotOffset, PeerError>> {
+        self.request_on_snapshot_channel(target, |channel| {
+            resumption::offer(channel, offer).boxed()
+        })
     }
 
     fn snapshot(
@@ -439,45 +479,10 @@ impl PeerTransport for TonicTransport {
     }
 }
 
-fn client(channel: Channel) -> PeerClient<Channel> {
+pub(crate) fn client(channel: Channel) -> PeerClient<Channel> {
     PeerClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
-}
-
-async fn open_append(
-    node_id: u64,
-    channel: Channel,
-    requests: BoxStream<'static, v1::AppendRequest>,
-    ports: Ports,
-) -> Result<ReplyStream<v1::AppendReply>, PeerError> {
-    let sent = Arc::new(AtomicU64::new(0));
-    let counter = Arc::clone(&sent);
-    let counted = requests
-        .inspect(move |_| {
-            counter.fetch_add(1, Ordering::Relaxed);
-        })
-        .boxed();
-    let opened = send_append(client(channel), counted);
-    let replies = match ports.within(REPLY_TIMEOUT, opened).await {
-        Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) => return Err(Failure::Status(status).into_peer_error(node_id)),
-        Err(_) => return Err(Failure::TimedOut.into_peer_error(node_id)),
-    };
-    let replies = Replies { node_id, replies, sent, received: 0, watch: None, clock: ports.clock };
-    Ok(futures::stream::unfold(Some(replies), next_reply).boxed())
-}
-
-/// Opens an append stream. The function is generic and boxes its future, because rustc cannot prove
-/// `Send` for a future that holds a `dyn Stream` across tonic's call.
-fn send_append<S>(
-    mut client: PeerClient<Channel>,
-    requests: S,
-) -> BoxFuture<'static, Result<Response<Streaming<v1::AppendReply>>, Status>>
-where
-    S: Stream<Item = v1::AppendRequest> + Send + 'static,
-{
-    async move { client.append(requests).await }.boxed()
 }
 
 /// Streams a snapshot. Generic and boxed so that rustc can prove the future `Send`.
@@ -502,77 +507,8 @@ where
     async move { client.restore(parts).await }.boxed()
 }
 
-/// The replies of an append stream. An idle stream never times out, but while requests are
-/// outstanding, a reply must arrive within [`REPLY_TIMEOUT`].
-struct Replies {
-    node_id: u64,
-    replies: Streaming<v1::AppendReply>,
-    sent: Arc<AtomicU64>,
-    received: u64,
-    watch: Option<Watch>,
-    clock: Arc<dyn Clock>,
-}
-
-/// A `REPLY_TIMEOUT` timer, with the stream's progress when it was started.
-struct Watch {
-    timer: BoxFuture<'static, ()>,
-    received: u64,
-    due: bool,
-}
-
-impl Replies {
-    async fn next(&mut self) -> Option<Result<v1::AppendReply, PeerError>> {
-        loop {
-            let mut watch = self.watch.take().unwrap_or_else(|| self.set_watch());
-            let message = std::pin::pin!(self.replies.message());
-            let received = match select(message, &mut watch.timer).await {
-                Either::Left((received, _)) => Some(received),
-                Either::Right(_) => None,
-            };
-            match received {
-                Some(received) => {
-                    self.watch = Some(watch);
-                    self.received += 1;
-                    let node_id = self.node_id;
-                    return received
-                        .map_err(|status| Failure::Status(status).into_peer_error(node_id))
-                        .transpose();
-                }
-                None if watch.due && watch.received == self.received => {
-                    return Some(Err(PeerError::Unreachable {
-                        node_id: self.node_id,
-                        reason: "timed out waiting for its acknowledgements".to_owned(),
-                    }));
-                }
-                None => {}
-            }
-        }
-    }
-
-    fn set_watch(&self) -> Watch {
-        Watch {
-            timer: self.clock.sleep(REPLY_TIMEOUT),
-            received: self.received,
-            due: self.sent.load(Ordering::Relaxed) > self.received,
-        }
-    }
-}
-
-/// Yields the next reply, and ends the stream after the first error.
-async fn next_reply(
-    replies: Option<Replies>,
-) -> Option<(Result<v1::AppendReply, PeerError>, Option<Replies>)> {
-    let mut replies = replies?;
-    match replies.next().await? {
-        Ok(reply) => Some((Ok(reply), Some(replies))),
-        Err(error) => Some((Err(error), None)),
-    }
-}
-
 /// The timeout of control RPCs. Raft times out earlier, so this only frees abandoned calls.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout of a stream's next reply, longer than any stall of a healthy follower's disk.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Allows a large backup over a slow link. Keep-alive detects a dead peer much sooner.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const UNSEAL_TIMEOUT: Duration = Duration::from_secs(10);

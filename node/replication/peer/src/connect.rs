@@ -69,7 +69,9 @@ pub(crate) async fn step<T>(
 
 /// A channel over an established connection, which never reconnects.
 pub(crate) fn single_channel(connection: TlsStream<TcpStream>) -> Channel {
-    endpoint().connect_with_connector_lazy(Once(Some(connection)))
+    endpoint()
+        .keep_alive_timeout(SMALL_MESSAGES_PING_TIMEOUT)
+        .connect_with_connector_lazy(Once(Some(connection)))
 }
 
 pub(crate) fn endpoint() -> Endpoint {
@@ -112,7 +114,10 @@ const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of the first request on a new connection.
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
-pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A ping can queue behind megabytes of data. [`crate::liveness`] detects a dead peer instead.
+pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3600);
+/// For a connection that carries only small messages, which do not delay a ping.
+const SMALL_MESSAGES_PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// The bandwidth-delay product of 1 Gbit/s at 30 ms.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;

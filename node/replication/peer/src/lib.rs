@@ -7,6 +7,7 @@
 //! or Raft if the cluster CA signed its key, because the local membership may lag.
 
 mod access;
+mod append_stream;
 mod client;
 mod connect;
 mod deprecated;
@@ -15,11 +16,13 @@ mod handshakes;
 mod join;
 mod labels;
 mod listener;
+mod liveness;
 mod missing_plugins;
 mod probe;
 mod promotion;
 mod proof;
 mod recorder;
+mod resumption;
 mod reused_stream;
 mod route;
 pub mod seal_challenge;

@@ -11,6 +11,7 @@ use conclave_ports::{Ports, yield_once};
 use conclave_proto::v1::join_server::JoinServer;
 use conclave_proto::v1::peer_server::PeerServer as PeerGrpc;
 use conclave_proto::v1::promotion_server::PromotionServer;
+use conclave_proto::v1::snapshot_resumption_server::SnapshotResumptionServer;
 use conclave_tls::{NodeIdentity, TlsError, peer_server_config};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, select};
@@ -30,6 +31,7 @@ use crate::connect::{
 };
 use crate::handshakes::{Handshake, Handshakes};
 use crate::join::JoinService;
+use crate::liveness::Monitored;
 use crate::recorder::FrameRecorder;
 use crate::service::PeerService;
 use crate::{MESSAGE_BYTES_MAX, PeerDirectory, PeerHandler};
@@ -125,6 +127,7 @@ impl PeerServer {
             .http2_max_header_list_size(HEADER_BYTES_MAX)
             .max_frame_size(FRAME_BYTES_MAX)
             .add_service(PromotionServer::new(peer.clone()))
+            .add_service(SnapshotResumptionServer::new(peer.clone()))
             .add_service(
                 PeerGrpc::new(peer)
                     .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -143,7 +146,7 @@ struct Acceptor {
     non_members: Arc<Semaphore>,
     ports: Ports,
     recorder: Option<Arc<FrameRecorder>>,
-    connections: mpsc::Sender<Connection>,
+    connections: mpsc::Sender<Monitored<Connection>>,
 }
 
 impl Acceptor {
@@ -190,6 +193,7 @@ impl Acceptor {
         drop(handshake);
         let outcome = match result {
             Ok(Ok(connection)) => {
+                let connection = Monitored::server(connection, Arc::clone(&self.ports.clock));
                 // Sending fails only during shutdown, and then drops the connection.
                 let _ended = self.connections.send(connection).await;
                 "ok"

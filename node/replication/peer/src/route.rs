@@ -27,6 +27,7 @@ use tonic::transport::Channel;
 use tower_service::Service;
 
 use crate::connect::{endpoint, handshake, look_up, step};
+use crate::liveness::{Monitored, Receipts};
 
 /// What all routes of a node share.
 #[derive(Clone)]
@@ -82,8 +83,8 @@ impl Route {
     }
 
     /// A channel that connects on first use and reconnects after failures.
-    pub(crate) fn channel(self: &Arc<Self>) -> Channel {
-        endpoint().connect_with_connector_lazy(Dialer(Arc::clone(self)))
+    pub(crate) fn channel(self: &Arc<Self>, receipts: Receipts) -> Channel {
+        endpoint().connect_with_connector_lazy(Dialer { route: Arc::clone(self), receipts })
     }
 
     pub(crate) fn address(&self) -> Option<SocketAddr> {
@@ -251,10 +252,13 @@ impl State {
 }
 
 /// The connector of a route's channels.
-struct Dialer(Arc<Route>);
+struct Dialer {
+    route: Arc<Route>,
+    receipts: Receipts,
+}
 
 impl Service<Uri> for Dialer {
-    type Response = TokioIo<TlsStream<TcpStream>>;
+    type Response = TokioIo<Monitored<TlsStream<TcpStream>>>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;
 
@@ -265,10 +269,12 @@ impl Service<Uri> for Dialer {
     /// Connects in a task, because tonic polls the future only while a request is waiting, and a
     /// heartbeat gives up sooner than a long link completes a handshake.
     fn call(&mut self, _uri: Uri) -> Self::Future {
-        let (route, (sender, connected)) = (Arc::clone(&self.0), oneshot::channel());
+        let (route, (sender, connected)) = (Arc::clone(&self.route), oneshot::channel());
         let connecting = async move { drop(sender.send(route.connect().await)) };
-        self.0.origin.ports.spawn.spawn_contained("peer connection", connecting.boxed());
-        async move { connected.await.map_err(io::Error::other)?.map(TokioIo::new) }.boxed()
+        self.route.origin.ports.spawn.spawn_contained("peer connection", connecting.boxed());
+        let (clock, receipts) = (Arc::clone(&self.route.origin.ports.clock), self.receipts.clone());
+        let monitored = move |stream| TokioIo::new(Monitored::client(stream, clock, receipts));
+        async move { connected.await.map_err(io::Error::other)?.map(monitored) }.boxed()
     }
 }
 

@@ -27,13 +27,18 @@ pub(crate) struct PeerService {
 type Refusal = Arc<OnceLock<Status>>;
 
 impl PeerService {
-    fn raft(&self) -> Result<Raft, Status> {
+    pub(crate) fn raft(&self) -> Result<Raft, Status> {
         self.handler.consensus().ok_or_else(|| {
             Status::unavailable("Raft is not running on this node; try again once it has started")
         })
     }
 
-    fn check<T>(&self, request: &Request<T>, from: u64, kind: Kind) -> Result<(), Status> {
+    pub(crate) fn check<T>(
+        &self,
+        request: &Request<T>,
+        from: u64,
+        kind: Kind,
+    ) -> Result<(), Status> {
         self.access.check(&caller_of(request)?, from, kind)
     }
 

@@ -3,6 +3,7 @@
 mod calls;
 mod joins;
 mod routes;
+mod slow_links;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -190,9 +191,8 @@ impl PeerHandler for Host {
         Ok(v1::GreetReply { seen: request.own, epoch: 7, removed: false })
     }
     fn fetch_snapshot(&self, request: &v1::FetchSnapshotRequest) -> Result<SnapshotParts, Status> {
-        let part = v1::SnapshotPart::default();
-        let parts = vec![Ok(part); usize::try_from(request.reach_index).expect("small")];
-        Ok(futures::stream::iter(parts).boxed())
+        let parts = calls::snapshot_parts(SERVER_ID, request.reach_index.saturating_sub(1));
+        Ok(stream::iter(parts).map(Ok).boxed())
     }
     fn forward(
         &self,

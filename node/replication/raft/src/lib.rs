@@ -85,6 +85,8 @@ mod backpressure;
 mod compaction;
 mod log_retention;
 mod snapshot;
+mod snapshot_partial;
+mod snapshot_send;
 mod snapshot_slot;
 
 // Cluster time.

@@ -34,15 +34,10 @@ use crate::commit_notices::{CommitNotices, delay_commit_notices};
 use crate::convert::{decode, encode};
 use crate::epoch::Epoch;
 use crate::log_retention::{LogRetention, SnapshotTransfer};
-use crate::snapshot::{Snapshot, StoredSnapshot, read_chunk};
+use crate::snapshot::{Snapshot, StoredSnapshot};
+use crate::snapshot_send::SnapshotSender;
 use crate::types::{MemberInfo, TypeConfig, Vote};
 use crate::{PeerError, PeerTransport, Target};
-
-/// A snapshot transfer fails if the peer takes no chunk for this long.
-const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Extends that limit for each chunk sent, because the peer imports all of them before it responds.
-/// This allows an import at 5 MiB/s.
-const IMPORT_TIME_PER_CHUNK: Duration = Duration::from_millis(50);
 
 /// Creates openraft's clients, and holds what they share.
 #[derive(Clone)]
@@ -70,7 +65,7 @@ pub(crate) struct Retry {
 }
 
 impl Retry {
-    fn delays(self) -> impl Iterator<Item = Duration> {
+    pub(crate) fn delays(self) -> impl Iterator<Item = Duration> {
         std::iter::successors(Some(self.first), move |delay| Some((*delay * 2).min(self.max)))
     }
 
@@ -152,7 +147,9 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for Client<R> {
             let replies = opened.inspect_err(|_| counters.failed())?;
             let ports = self.network.ports.clone();
             let node_id = self.target.node_id;
-            let acks = Acks { replies, counters, received: 0, ports, idle_timeout, node_id };
+            let transport = (!heartbeat).then(|| self.network.transport.clone());
+            let acks =
+                Acks { replies, transport, counters, received: 0, ports, idle_timeout, node_id };
             Ok(acks.into_results::<R>())
         }
         .boxed()
@@ -186,6 +183,8 @@ impl StreamCounters {
 /// The responses of one replication stream. Adds a timeout, because openraft has none.
 struct Acks {
     replies: BoxStream<'static, Result<v1::AppendReply, PeerError>>,
+    /// Reports the progress of large requests. `None` for a heartbeat.
+    transport: Option<Arc<dyn PeerTransport>>,
     counters: StreamCounters,
     received: u64,
     ports: Ports,
@@ -209,14 +208,14 @@ impl Acks {
 
     async fn next<R: AsyncRuntime>(&mut self) -> Option<RpcResult<R, AppendResult<TypeConfig<R>>>> {
         loop {
-            let was_outstanding = self.has_outstanding();
-            let idle = self.ports.clock.sleep(self.idle_timeout);
-            match futures::future::select(self.replies.next(), idle).await {
-                Either::Left((reply, _)) => return self.handle_reply::<R>(reply),
-                Either::Right(_) if was_outstanding => {
+            let (was_outstanding, delivered) = (self.has_outstanding(), self.delivery_count());
+            let reply = self.ports.within(self.idle_timeout, self.replies.next()).await;
+            match reply {
+                Ok(reply) => return self.handle_reply::<R>(reply),
+                Err(Elapsed) if was_outstanding && delivered == self.delivery_count() => {
                     return Some(Err(timed_out::<R>(self.node_id)));
                 }
-                Either::Right(_) => {}
+                Err(Elapsed) => {}
             }
         }
     }
@@ -233,6 +232,10 @@ impl Acks {
             Some(Err(_)) | None => self.counters.failed(),
         }
         Some(decoded_reply::<R>(reply?, self.node_id))
+    }
+
+    fn delivery_count(&self) -> Option<u64> {
+        self.transport.as_ref().map(|transport| transport.delivery_count(self.node_id))
     }
 
     fn has_outstanding(&self) -> bool {
@@ -342,24 +345,6 @@ impl<R: AsyncRuntime> Client<R> {
             Err(Elapsed) => Err(timed_out::<R>(self.target.node_id)),
         }
     }
-
-    /// Waits for the response to a snapshot transfer, for as long as the transfer makes progress.
-    async fn while_progressing(
-        &self,
-        mut sending: BoxFuture<'static, Result<v1::SnapshotReply, PeerError>>,
-        pulled: Arc<AtomicU64>,
-    ) -> RpcResult<R, v1::SnapshotReply> {
-        loop {
-            let before = pulled.load(Ordering::Acquire);
-            let import_time = IMPORT_TIME_PER_CHUNK * u32::try_from(before).unwrap_or(u32::MAX);
-            match self.network.ports.within(SNAPSHOT_IDLE_TIMEOUT + import_time, &mut sending).await
-            {
-                Ok(reply) => return reply.map_err(|error| unreachable::<R>(&error)),
-                Err(Elapsed) if pulled.load(Ordering::Acquire) > before => {}
-                Err(Elapsed) => return Err(timed_out::<R>(self.target.node_id)),
-            }
-        }
-    }
 }
 
 impl<R: AsyncRuntime> NetTransferLeader<TypeConfig<R>> for Client<R> {
@@ -405,57 +390,17 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for Client<R> {
                 log_bytes_written: self.network.log.metrics().bytes,
             },
         );
-        let start = v1::SnapshotStart {
-            from: self.network.from,
-            vote: Some(encode::vote(&vote)),
-            header: Some(snapshot.snapshot.0.header().clone()),
-            recovery: self.network.epoch.recovery(),
-        };
-        let pulled = Arc::new(AtomicU64::new(0));
-        let store = self.network.snapshots.clone();
-        let parts = snapshot_parts::<R>(start, snapshot.snapshot, store, pulled.clone());
-        let sending = self.network.transport.snapshot(&self.target, parts);
-        let sending = std::pin::pin!(self.while_progressing(sending, pulled));
+        let (vote, reader) = (encode::vote(&vote), snapshot.snapshot.0);
+        let sender = SnapshotSender::new(&self.network, &self.target, vote, reader);
+        let sending = Box::pin(sender.run::<R>());
         let reply = match futures::future::select(std::pin::pin!(cancel), sending).await {
             Either::Left((closed, _)) => return Err(closed.into()),
-            Either::Right((reply, _)) => reply?,
+            Either::Right((reply, _)) => reply.map_err(|error| unreachable::<R>(&error))?,
         };
         let vote = reply.vote.as_ref().ok_or(decode::Malformed("no vote"));
         let vote = vote.map_err(|error| malformed::<R>(self.target.node_id, &error))?;
         Ok(SnapshotResponse::new(decode::vote(vote)))
     }
-}
-
-/// Streams a snapshot, reading chunks on demand. A read error ends the stream early. The receiver
-/// then rejects the incomplete snapshot, and the next attempt sends another one.
-fn snapshot_parts<R: AsyncRuntime>(
-    start: v1::SnapshotStart,
-    snapshot: StoredSnapshot,
-    store: SnapshotStore,
-    pulled: Arc<AtomicU64>,
-) -> BoxStream<'static, v1::SnapshotPart> {
-    use v1::snapshot_part::Part;
-    let chunks = futures::stream::unfold((snapshot.0, store), |(reader, store)| async move {
-        match read_chunk::<R>(reader).await {
-            Ok(read) => {
-                let (chunk, reader) = read?;
-                let part = v1::SnapshotPart { part: Some(Part::Chunk(chunk)) };
-                Some((part, (reader, store)))
-            }
-            Err(error) => {
-                tracing::error!(%error, "cannot read a stored snapshot; another one will be sent to the peer");
-                store.distrust();
-                None
-            }
-        }
-    });
-    let start = v1::SnapshotPart { part: Some(Part::Start(Box::new(start))) };
-    let parts = futures::stream::iter([start]).chain(chunks);
-    let counted = parts.map(move |part| {
-        pulled.fetch_add(1, Ordering::AcqRel);
-        part
-    });
-    counted.boxed()
 }
 
 fn unreachable<R: AsyncRuntime>(error: &PeerError) -> RPCError<TypeConfig<R>> {

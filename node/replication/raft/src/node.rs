@@ -30,11 +30,12 @@ use crate::propose::{ProposalQueue, encode_checked, frees_space, stopped};
 use crate::raft_metrics::{self, MetricsReceiver};
 use crate::read_barrier::{RoundQueue, confirmed};
 use crate::rollback::OnDisk;
+use crate::snapshot_partial::IncomingSnapshot;
 use crate::snapshot_slot::SnapshotSlot;
 use crate::types::RaftOf;
 use crate::{
     AddMember, Consensus, MembershipError, Newcomer, PeerError, PeerTransport, PromotionCheck,
-    ProposeError, Proposed, RaftConfig, RaftStatus, ReadError, Readiness,
+    ProposeError, Proposed, RaftConfig, RaftStatus, ReadError, Readiness, SnapshotProgress,
 };
 
 /// The longest time that [`Consensus::changed`] waits.
@@ -74,6 +75,7 @@ pub(crate) struct Node<R: AsyncRuntime> {
     pub(crate) promotion_check: OnceLock<PromotionCheck>,
     /// Allows one incoming snapshot transfer at a time.
     pub(crate) snapshot_slot: SnapshotSlot,
+    pub(crate) incoming: IncomingSnapshot,
     /// Protects the log entries that snapshot receivers still need from being purged.
     pub(crate) retention: Arc<LogRetention>,
     pub(crate) backpressure: Arc<Backpressure>,
@@ -380,6 +382,14 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
 
     fn on_vote(&self, request: v1::VoteRequest) -> BoxFuture<'_, Result<v1::VoteReply, PeerError>> {
         self.receive_vote(request).boxed()
+    }
+
+    fn snapshot_progress(&self) -> Option<SnapshotProgress> {
+        self.incoming.progress(self.applied.get())
+    }
+
+    fn on_snapshot_offer(&self, offer: v1::SnapshotOffer) -> Result<v1::SnapshotOffset, PeerError> {
+        self.receive_snapshot_offer(offer)
     }
 
     fn on_snapshot(

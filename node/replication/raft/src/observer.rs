@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use openraft::{AsyncRuntime, ServerState};
 
 use crate::Consensus;
 use crate::node::Node;
 use crate::raft_metrics::{self, MetricsOf};
-use crate::types::LogId;
+use crate::types::{LogId, TypeConfig};
 
 /// The sampling interval, since a busy node's metrics change with every entry. Leader and
 /// membership changes are noticed immediately.
@@ -44,13 +45,19 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
         }
         let interval = if now.has_quorum { OBSERVE_INTERVAL } else { OBSERVE_INTERVAL_MIN };
         before = now;
-        let _ = node.ports.within(interval, server.changed()).await;
+        node.incoming.expire(node.applied.get());
+        // The server metrics also change with every message from the leader.
+        let server_changed = async {
+            while server.changed().await.is_ok() && before.matches::<R>(&server.borrow_watched()) {}
+        };
+        let _ = node.ports.within(interval, server_changed).await;
         // openraft sends the full metrics right after the server metrics, and once more on exit. An
         // idle node sends none, although its quorum can expire.
         if let Ok(Err(_)) = node.ports.within(OBSERVE_INTERVAL, metrics.changed()).await {
             break;
         }
     }
+    node.incoming.discard();
     // After a panic in the core, the last metrics still look healthy, so record the exit.
     if !node.flags.stopping() {
         node.flags.die();
@@ -62,6 +69,13 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
 }
 
 impl Watched {
+    fn matches<R: AsyncRuntime>(&self, server: &RaftServerMetrics<TypeConfig<R>>) -> bool {
+        self.term == server.vote.leader_id.term
+            && self.leader_id == server.current_leader
+            && self.is_leader == (server.state == ServerState::Leader)
+            && self.members == *server.membership_config.log_id()
+    }
+
     fn of<R: AsyncRuntime>(metrics: &MetricsOf<R>, quorum_age_max: Duration) -> Self {
         Self {
             term: metrics.current_term,

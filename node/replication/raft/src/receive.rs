@@ -1,12 +1,11 @@
 //! Handlers for RPCs from peers. An invalid message causes [`PeerError::Refused`], never a panic.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use conclave_ports::Elapsed;
 use conclave_proto::v1;
 use conclave_proto::v1::snapshot_part::Part;
-use conclave_store::snapshot::{SnapshotError, SnapshotReader, SnapshotReceiver};
+use conclave_store::snapshot::SnapshotReader;
 use futures::future::{Either, select};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
@@ -14,6 +13,7 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 
+use crate::PeerError;
 use crate::convert::decode::Malformed;
 use crate::convert::{decode, encode};
 use crate::epoch::{RecoveryFilter, Rejection};
@@ -22,11 +22,8 @@ use crate::node::Node;
 use crate::read_barrier::RoundError;
 use crate::rollback::rollback_message;
 use crate::snapshot::StoredSnapshot;
+use crate::snapshot_partial::{CHUNK_TIMEOUT, PartialSnapshot};
 use crate::types::{TypeConfig, Vote};
-use crate::{PeerError, blocking};
-
-/// How long to wait for the next part of an incoming snapshot.
-const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 type RpcResult<T> = Result<T, PeerError>;
 type Parts = BoxStream<'static, v1::SnapshotPart>;
@@ -221,9 +218,35 @@ impl<R: AsyncRuntime> Node<R> {
         Err(self.refused(&why))
     }
 
-    /// Stores the complete snapshot, then lets openraft decide whether to install it.
-    pub(crate) async fn receive_snapshot(&self, mut parts: Parts) -> RpcResult<v1::SnapshotReply> {
-        let (vote, header) = self.snapshot_start(&mut parts).await?;
+    pub(crate) fn receive_snapshot_offer(
+        &self,
+        offer: v1::SnapshotOffer,
+    ) -> RpcResult<v1::SnapshotOffset> {
+        let (_, header) = self.decoded_start(&offer.start.unwrap_or_default())?;
+        Ok(v1::SnapshotOffset { chunks: self.incoming.offer(header, offer.file_bytes) })
+    }
+
+    pub(crate) async fn receive_snapshot(&self, parts: Parts) -> RpcResult<v1::SnapshotReply> {
+        self.store_and_install(parts).await.inspect_err(|error| {
+            let (PeerError::Refused { reason, .. } | PeerError::Unreachable { reason, .. }) = error;
+            tracing::warn!(
+                reason,
+                percent = self.percent_received(),
+                "receiving a snapshot failed"
+            );
+        })
+    }
+
+    fn percent_received(&self) -> u8 {
+        self.incoming.progress(self.applied.get()).map_or(0, |progress| progress.percent)
+    }
+
+    /// Stores the rest of a snapshot, then lets openraft decide whether to install it.
+    async fn store_and_install(&self, mut parts: Parts) -> RpcResult<v1::SnapshotReply> {
+        let Some(Part::Start(start)) = self.next_part(&mut parts).await? else {
+            return Err(self.refused(&"a snapshot must begin with its header"));
+        };
+        let (vote, header) = self.decoded_start(&start)?;
         let own = self.metrics.borrow_watched().vote;
         if own > vote {
             // The sender was deposed. Return the higher vote before it transfers gigabytes.
@@ -232,13 +255,17 @@ impl<R: AsyncRuntime> Node<R> {
         let Some(slot) = self.snapshot_slot.acquire(vote).await else {
             return Err(self.refused(&"another snapshot transfer is in progress"));
         };
-        let receiver = self.snapshots.receive(header).map_err(|error| self.refused(&error))?;
-        let storing = std::pin::pin!(self.store_parts(receiver, parts));
+        let index = header.last_log_id.map_or(0, |id| id.index);
+        let partial = self.incoming.open(header).map_err(|error| self.refused(&error))?;
+        let percent = self.percent_received();
+        tracing::info!(from = start.from, index, percent, "receiving a snapshot");
+        let storing = std::pin::pin!(self.store_parts(&partial, parts));
         let reader = match select(std::pin::pin!(slot.preempted()), storing).await {
-            Either::Left(((), _)) => return Err(self.refused(&"a newer leader sends a snapshot")),
+            Either::Left(((), _)) => {
+                return Err(self.refused(&"a newer transfer replaced this one"));
+            }
             Either::Right((reader, _)) => reader?,
         };
-        let index = reader.header().last_log_id.map_or(0, |id| id.index);
         tracing::info!(index, "snapshot received");
         let snapshot =
             StoredSnapshot::into_snapshot(reader).map_err(|error| self.refused(&error))?;
@@ -247,10 +274,7 @@ impl<R: AsyncRuntime> Node<R> {
         Ok(v1::SnapshotReply { vote: Some(encode::vote(&reply.vote)) })
     }
 
-    async fn snapshot_start(&self, parts: &mut Parts) -> RpcResult<(Vote, v1::SnapshotHeader)> {
-        let Some(Part::Start(start)) = self.next_part(parts).await? else {
-            return Err(self.refused(&"a snapshot must begin with its header"));
-        };
+    fn decoded_start(&self, start: &v1::SnapshotStart) -> RpcResult<(Vote, v1::SnapshotHeader)> {
         let decoded = || {
             check_not_self(self.config.node_id, start.from)?;
             RecoveryFilter::of(self).check(start.from, start.recovery)?;
@@ -269,7 +293,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     async fn store_parts(
         &self,
-        mut receiver: SnapshotReceiver,
+        partial: &Arc<PartialSnapshot>,
         mut parts: Parts,
     ) -> RpcResult<SnapshotReader> {
         while let Some(part) = self.next_part(&mut parts).await? {
@@ -277,20 +301,13 @@ impl<R: AsyncRuntime> Node<R> {
             let Part::Chunk(chunk) = part else {
                 return Err(self.refused(&"duplicate snapshot header"));
             };
-            let pushed = blocking::run::<R, _>(move || {
-                receiver.push(chunk)?;
-                Ok::<_, SnapshotError>(receiver)
-            });
-            let pushed = pushed.await.map_err(|error| self.refused(&error))?;
-            receiver = pushed.map_err(|error| self.refused(&error))?;
+            self.incoming.push::<R>(partial, chunk).await.map_err(|error| self.refused(&error))?;
         }
-        let finished = blocking::run::<R, _>(move || receiver.finish()).await;
-        let finished = finished.map_err(|error| self.refused(&error))?;
-        finished.map_err(|error| self.refused(&error))
+        self.incoming.finish::<R>(partial).await.map_err(|error| self.refused(&error))
     }
 
     async fn next_part(&self, parts: &mut Parts) -> RpcResult<Option<Part>> {
-        match self.ports.within(SNAPSHOT_IDLE_TIMEOUT, parts.next()).await {
+        match self.ports.within(CHUNK_TIMEOUT, parts.next()).await {
             Ok(None) => Ok(None),
             Ok(Some(v1::SnapshotPart { part: Some(part) })) => Ok(Some(part)),
             Ok(Some(v1::SnapshotPart { part: None })) => Err(self.refused(&"an empty part")),

@@ -16,17 +16,20 @@ use std::time::Duration;
 
 use conclave_proto::v1;
 use conclave_proto::v1::snapshot_part::Part;
-use conclave_store::snapshot::{SnapshotError, SnapshotReader};
+use conclave_store::snapshot::SnapshotReader;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use openraft::AsyncRuntime;
 
 use crate::convert::decode;
 use crate::convert::decode::Malformed;
-use crate::{PeerError, RaftConfig, RaftParts, StartupHandshake, Target, blocking};
+use crate::snapshot_partial::{CHUNK_TIMEOUT, IncomingSnapshot};
+use crate::{PeerError, RaftConfig, RaftParts, StartupHandshake, Target};
 
-/// How long to wait for the peer's response or next chunk.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait for the peer's response.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long an interrupted transfer waits for its peer. Another peer would start from the beginning.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum backoff between passes over the peers.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
@@ -49,10 +52,11 @@ pub(crate) async fn snapshot<R: AsyncRuntime>(
              join again",
         ));
     }
+    let incoming = IncomingSnapshot::new(parts.snapshots.clone(), parts.ports.clock.clone());
     let mut backoff = config.election_timeout_max;
     loop {
         for target in &peers {
-            match fetch_from::<R>(config, parts, target, min_index).await {
+            match fetch_resuming::<R>(config, parts, &incoming, target, min_index).await {
                 Ok(reader) => {
                     tracing::info!(node_id = target.node_id, "fetched a snapshot from a peer");
                     return Ok(reader);
@@ -70,36 +74,62 @@ pub(crate) async fn snapshot<R: AsyncRuntime>(
     }
 }
 
+/// Fetches from one peer, and resumes for as long as the attempts store more chunks.
+async fn fetch_resuming<R: AsyncRuntime>(
+    config: &RaftConfig,
+    parts: &RaftParts,
+    incoming: &IncomingSnapshot,
+    target: &Target,
+    min_index: u64,
+) -> Result<SnapshotReader, String> {
+    let (clock, mut deadline) = (&parts.ports.clock, Duration::ZERO);
+    loop {
+        let before = incoming.position();
+        let why = match fetch_from::<R>(config, parts, incoming, target, min_index).await {
+            Ok(reader) => return Ok(reader),
+            Err(why) => why,
+        };
+        let Some(progress) = incoming.progress(0) else { return Err(why) };
+        if incoming.position() != before {
+            deadline = clock.monotonic() + RECONNECT_TIMEOUT;
+        } else if clock.monotonic() >= deadline {
+            return Err(why);
+        }
+        let (node_id, percent) = (target.node_id, progress.percent);
+        tracing::warn!(node_id, percent, why, "fetching a snapshot failed; resuming");
+        clock.sleep(config.election_timeout_max).await;
+    }
+}
+
 async fn fetch_from<R: AsyncRuntime>(
     config: &RaftConfig,
     parts: &RaftParts,
+    incoming: &IncomingSnapshot,
     target: &Target,
     min_index: u64,
 ) -> Result<SnapshotReader, String> {
     let request = v1::FetchSnapshotRequest { from: config.node_id, reach_index: min_index };
-    let opening = parts.transport.fetch_snapshot(target, request);
+    let (header, chunks) = incoming.position().unzip();
+    let request =
+        v1::ResumeFetchRequest { request: Some(request), header, chunks: chunks.unwrap_or(0) };
+    let opening = parts.transport.resume_fetch(target, request);
     let timed_out = |_| "the peer stopped responding".to_owned();
     let mut stream: Parts =
-        parts.ports.within(IDLE_TIMEOUT, opening).await.map_err(timed_out)?.map_err(message)?;
+        parts.ports.within(OPEN_TIMEOUT, opening).await.map_err(timed_out)?.map_err(message)?;
     let Some(Part::Start(start)) = next_part(parts, &mut stream).await? else {
         return Err("a snapshot must begin with its header".to_owned());
     };
     let header = checked_header(config, *start, min_index).map_err(message)?;
-    let mut receiver = parts.snapshots.receive(header).map_err(message)?;
+    let partial = incoming.open(header).map_err(message)?;
     while let Some(part) = next_part(parts, &mut stream).await? {
         let Part::Chunk(chunk) = part else { return Err("duplicate snapshot header".to_owned()) };
-        let pushed = blocking::run::<R, _>(move || {
-            receiver.push(chunk)?;
-            Ok::<_, SnapshotError>(receiver)
-        });
-        receiver = pushed.await.map_err(message)?.map_err(message)?;
+        incoming.push::<R>(&partial, chunk).await.map_err(message)?;
     }
-    let finished = blocking::run::<R, _>(move || receiver.finish()).await;
-    finished.map_err(message)?.map_err(message)
+    incoming.finish::<R>(&partial).await.map_err(message)
 }
 
 async fn next_part(parts: &RaftParts, stream: &mut Parts) -> Result<Option<Part>, String> {
-    let part = parts.ports.within(IDLE_TIMEOUT, stream.next()).await;
+    let part = parts.ports.within(CHUNK_TIMEOUT, stream.next()).await;
     match part.map_err(|_| "the peer stopped responding".to_owned())? {
         None => Ok(None),
         Some(part) => {

@@ -27,6 +27,7 @@ use crate::progress::Progress;
 use crate::propose::{ProposalQueue, run_proposer};
 use crate::raft_metrics::MetricsReceiver;
 use crate::read_barrier::{QueuedReads, Reader, RoundQueue, leader_round, run_rounds};
+use crate::snapshot_partial::IncomingSnapshot;
 use crate::snapshot_slot::SnapshotSlot;
 use crate::state_machine::StateMachine;
 use crate::types::RaftOf;
@@ -127,6 +128,7 @@ pub async fn start_on<R: AsyncRuntime>(
         raft,
         log: parts.log,
         state: parts.state,
+        incoming: IncomingSnapshot::new(parts.snapshots.clone(), clock.clone()),
         snapshots: parts.snapshots,
         seen: parts.seen,
         boot_counter: parts.boot_counter,
@@ -280,7 +282,7 @@ fn openraft_config(config: &RaftConfig) -> Result<Arc<Config>, MembershipError> 
         // `election_priority` task starts its elections.
         enable_elect: false,
         enable_pre_vote: Some(true),
-        // A restarted leader is sealed, so it must not resume leadership without an election.
+        // A restarted leader is sealed, so it should not campaign at once.
         enable_leader_restore: Some(false),
         // The start-up handshake stops nodes with rolled-back disks. A learner can still lose
         // entries that only the leader recorded, so let the leader resend them.

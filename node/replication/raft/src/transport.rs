@@ -57,7 +57,22 @@ pub trait PeerTransport: Send + Sync + 'static {
         request: v1::VoteRequest,
     ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>>;
 
-    /// Sends a complete snapshot for the peer to install.
+    /// A counter that rises while the peer receives entries or a snapshot from this node, even in
+    /// the middle of a message. A response is not overdue while it rises.
+    fn delivery_count(&self, _node_id: u64) -> u64 {
+        0
+    }
+
+    /// Requests how much of a snapshot the peer has kept from an interrupted transfer.
+    fn offer_snapshot(
+        &self,
+        _target: &Target,
+        _offer: v1::SnapshotOffer,
+    ) -> BoxFuture<'static, Result<v1::SnapshotOffset, PeerError>> {
+        std::future::ready(Ok(v1::SnapshotOffset::default())).boxed()
+    }
+
+    /// Sends a snapshot for the peer to install: its header, then the chunks that the peer lacks.
     fn snapshot(
         &self,
         target: &Target,
@@ -95,6 +110,15 @@ pub trait PeerTransport: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<SnapshotParts, PeerError>> {
         let (node_id, reason) = (target.node_id, "this transport fetches no snapshots".to_owned());
         std::future::ready(Err(PeerError::Refused { node_id, reason })).boxed()
+    }
+
+    /// Like [`Self::fetch_snapshot`], but may omit the chunks that this node has.
+    fn resume_fetch(
+        &self,
+        target: &Target,
+        request: v1::ResumeFetchRequest,
+    ) -> BoxFuture<'static, Result<SnapshotParts, PeerError>> {
+        self.fetch_snapshot(target, request.request.unwrap_or_default())
     }
 
     /// Requests the peer's log progress, its clocks, and the hash of its state machine, which

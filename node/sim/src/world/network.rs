@@ -456,6 +456,16 @@ impl PeerTransport for Transport {
         self.network.clone().call(self.route(target), (MessageKind::Raft, true), handle).boxed()
     }
 
+    fn offer_snapshot(
+        &self,
+        target: &Target,
+        offer: v1::SnapshotOffer,
+    ) -> BoxFuture<'static, Result<v1::SnapshotOffset, PeerError>> {
+        let handle =
+            move |raft: Raft| std::future::ready(raft.on_snapshot_offer(offer.clone())).boxed();
+        self.network.clone().call(self.route(target), (MessageKind::Raft, false), handle).boxed()
+    }
+
     fn snapshot(
         &self,
         target: &Target,

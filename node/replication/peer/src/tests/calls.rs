@@ -123,7 +123,7 @@ async fn only_a_member_can_forward_a_restore() {
 }
 
 /// A snapshot header and `count` chunks of 256 KiB.
-fn snapshot_parts(from: u64, count: u64) -> Vec<v1::SnapshotPart> {
+pub(super) fn snapshot_parts(from: u64, count: u64) -> Vec<v1::SnapshotPart> {
     let start = v1::SnapshotStart { from, ..v1::SnapshotStart::default() };
     let chunk = |number| {
         let record = v1::SnapshotRecord {

@@ -12,10 +12,12 @@ mod members;
 mod message_counts;
 mod real_runtime;
 mod recoveries;
+mod resumption;
 mod retries;
 mod snapshots;
 mod support;
 mod time;
+mod transfer_votes;
 mod unknown_entries;
 
 use std::io;

@@ -23,7 +23,7 @@ fn start_of(from: u64, term: u64) -> v1::SnapshotPart {
     v1::SnapshotPart { part: Some(Part::Start(Box::new(start))) }
 }
 
-fn drafts(disk: &MemoryDisk) -> usize {
+pub(crate) fn drafts(disk: &MemoryDisk) -> usize {
     let names = disk.list("snapshots").expect("the directory");
     names.iter().filter(|name| name.ends_with(".tmp")).count()
 }
@@ -49,7 +49,10 @@ fn a_newer_leaders_snapshot_preempts_the_transfer_in_progress() {
         assert!(matches!(given_up, Err(PeerError::Refused { .. })), "{given_up:?}");
         assert!(futures::poll!(&mut second).is_pending());
         assert_eq!(drafts(&disk), 1, "the first left nothing behind");
-        drop(second);
+        let mut reconnected = node.on_snapshot(sends(other, 60));
+        assert!(futures::poll!(&mut reconnected).is_pending());
+        assert!(second.now_or_never().expect("its own sender preempts it").is_err());
+        drop(reconnected);
         assert_eq!(drafts(&disk), 0);
 
         // A sender that stalls, a chunk out of order and a truncated snapshot are all rejected.

@@ -39,6 +39,7 @@ struct Inner {
     empty_requests: BTreeMap<u64, u64>,
     read_index_calls: u64,
     snapshot_calls: u64,
+    last_vote: Option<v1::VoteRequest>,
     /// The extra latency of each snapshot part.
     snapshot_delay: Duration,
 }
@@ -134,6 +135,10 @@ impl Router {
 
     pub(crate) fn snapshot_calls(&self) -> u64 {
         self.lock().snapshot_calls
+    }
+
+    pub(crate) fn last_vote(&self) -> Option<v1::VoteRequest> {
+        self.lock().last_vote
     }
 
     pub(crate) fn transport(&self, from: u64) -> Arc<dyn PeerTransport> {
@@ -242,9 +247,18 @@ impl PeerTransport for Transport {
         target: &Target,
         request: v1::VoteRequest,
     ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>> {
+        self.router.lock().last_vote = Some(request);
         self.call(target.node_id, move |raft: Raft| {
             async move { raft.on_vote(request).await }.boxed()
         })
+    }
+
+    fn offer_snapshot(
+        &self,
+        target: &Target,
+        offer: v1::SnapshotOffer,
+    ) -> BoxFuture<'static, Result<v1::SnapshotOffset, PeerError>> {
+        self.call(target.node_id, |raft: Raft| async move { raft.on_snapshot_offer(offer) }.boxed())
     }
 
     fn snapshot(

@@ -22,6 +22,7 @@ mod plugin;
 mod provider_login;
 mod regions;
 mod replica;
+mod rewrites;
 mod scale;
 mod sdk;
 mod watch;
@@ -106,6 +107,8 @@ enum Command {
     Regions(regions::Arguments),
     /// Time from the start of a new read replica until it serves every secret.
     Replica(replica::Arguments),
+    /// Disk use while 50 MiB of secrets are rewritten on small volumes.
+    Rewrites(rewrites::Arguments),
     /// Requests, memory, disk, backup, join, restart and failover with millions of secrets.
     Scale(scale::Arguments),
     /// Watch latency beside etcd, the time to the agent's rendered file, and the cost of many watchers.
@@ -167,6 +170,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Plugin(arguments)) => plugin::run(arguments).await,
         Some(Command::Regions(arguments)) => regions::run(&arguments),
         Some(Command::Replica(arguments)) => replica::run(arguments).await,
+        Some(Command::Rewrites(arguments)) => rewrites::run(arguments).await,
         Some(Command::Scale(arguments)) => scale::run(arguments).await,
         Some(Command::Watch(arguments)) => Box::pin(watch::run(arguments)).await,
         Some(Command::WhoCan(arguments)) => who_can::run(arguments).await,

@@ -192,11 +192,18 @@ impl Run<'_> {
         Ok(std::array::from_fn(|node| median(self.sampler.resident(node, since))))
     }
 
-    /// Waits for the leader's snapshot.
+    /// Makes the leader build a snapshot after the baseline period. Its old ones are deleted,
+    /// because it would replace a large one only after much more log.
     async fn build(&self, cluster: &mut Cluster, growths: &mut Growths) -> anyhow::Result<Period> {
         let data = cluster.data_dir(LEADER);
         let before = Snapshots::of(&data).newest;
         let steady_since = self.sampler.elapsed();
+        runtime::sleep(Duration::from_secs(self.arguments.baseline_seconds)).await;
+        if !Snapshots::of(&data).in_progress {
+            for file in std::fs::read_dir(data.join("snapshots"))? {
+                std::fs::remove_file(file?.path())?;
+            }
+        }
         runtime::wait_until(STEP_MAX, "a snapshot to start", async || {
             cluster.check_running()?;
             Ok(Snapshots::of(&data).in_progress)

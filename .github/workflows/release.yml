@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 pushes the image and drafts a release with the packages, an SBOM and checksums.
+# A tag such as v0.3.0 pushes the image and drafts a release with the packages, an SBOM and checksums.
 name: Release
 
 on:

@@ -46,7 +46,7 @@ enum Task {
     Sim(sim::Arguments),
     /// Run the long fault tests, searches for injected bugs and timed tests.
     Soak(soak::Arguments),
-    /// Compile the previous release's crates against today's public APIs.
+    /// Compile earlier releases' crates against today's public APIs.
     CheckApi,
     /// Fuzz the parsers.
     Fuzz(fuzz::Arguments),

@@ -7,11 +7,11 @@ use anyhow::Context;
 
 use crate::{step, tidy};
 
-/// The commit of the first release, which has storage format 1.
-pub(crate) const FIRST: &str = "f2cf096";
+/// The commits of all releases, oldest first. They have the storage formats 1, 2 and 5.
+pub(crate) const ALL: [&str; 3] = ["f2cf096", "7722b3db", PREVIOUS];
 
-/// The commit of the previous release, which has storage format 2.
-pub(crate) const PREVIOUS: &str = "7722b3db";
+/// The commit of the previous release, version 0.2.0.
+pub(crate) const PREVIOUS: &str = "8f75266e";
 
 /// Builds a release's `conclaved` and `conclave` once, and returns their directory.
 ///
@@ -34,17 +34,33 @@ pub(crate) fn programs(commit: &str) -> anyhow::Result<PathBuf> {
     Ok(programs)
 }
 
-/// Compiles every crate of the previous release against today's versions of the crates that it
-/// uses. That fails if a public item that they use was removed or changed.
+/// Compiles every crate of each release but the first against today's versions of the crates that
+/// it uses. That fails if a public item that they use was removed or changed.
 ///
 /// # Errors
 /// The Git history lacks the release, or a crate does not compile.
 pub(crate) fn check_api() -> anyhow::Result<()> {
+    for commit in &ALL[1..] {
+        check_crates(commit, Crates::Raft)?;
+        check_crates(commit, Crates::Others)?;
+    }
+    Ok(())
+}
+
+/// A release's Raft crate needs its own version of openraft, and the crates above it need today's.
+/// One workspace cannot hold both versions.
+#[derive(Clone, Copy)]
+enum Crates {
+    Raft,
+    Others,
+}
+
+fn check_crates(commit: &str, crates: Crates) -> anyhow::Result<()> {
     let source = step::root().join("target/released/api");
     if source.exists() {
         std::fs::remove_dir_all(&source)?;
     }
-    export(PREVIOUS, &source)?;
+    export(commit, &source)?;
     let metadata = tidy::metadata()?;
     let directory_of = |name: &str| {
         let package = tidy::own_packages(&metadata).find(|package| package["name"] == name)?;
@@ -52,12 +68,29 @@ pub(crate) fn check_api() -> anyhow::Result<()> {
     };
     let manifest = source.join("Cargo.toml");
     let redirected = redirect(&std::fs::read_to_string(&manifest)?, directory_of)?;
-    std::fs::write(manifest, redirected)?;
-    std::fs::copy(step::root().join("Cargo.lock"), source.join("Cargo.lock"))?;
     let mut check = step::cargo(&["check", "--workspace", "--lib", "--bins", "--examples"]);
+    let (old, new) = match crates {
+        Crates::Raft => {
+            let members = between(&redirected, "\nmembers = [", "]")?;
+            (members, r#""node/replication/raft""#.to_owned())
+        }
+        Crates::Others => {
+            std::fs::copy(step::root().join("Cargo.lock"), source.join("Cargo.lock"))?;
+            check.args(["--exclude", "conclave-raft"]);
+            let current = std::fs::read_to_string(step::root().join("Cargo.toml"))?;
+            let requirement = |manifest| between(manifest, "\nopenraft = ", "\n");
+            (requirement(&redirected)?, requirement(&current)?)
+        }
+    };
+    std::fs::write(manifest, redirected.replacen(&old, &new, 1))?;
     check.args(["--keep-going", "--message-format", "short", "--target-dir"]);
     check.arg(step::root().join("target")).current_dir(source);
-    step::run(&format!("crates of release {PREVIOUS}"), check)
+    step::run(&format!("crates of release {commit}"), check)
+}
+
+fn between(manifest: &str, start: &str, end: &str) -> anyhow::Result<String> {
+    let found = manifest.split_once(start).and_then(|(_, rest)| rest.split_once(end));
+    Ok(found.with_context(|| format!("the manifest lacks `{}`", start.trim()))?.0.to_owned())
 }
 
 /// Points a workspace manifest's dependencies on our packages at other directories, and silences

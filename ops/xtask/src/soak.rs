@@ -59,7 +59,7 @@ const BIG_STATE: &str = "big-state --mib 96 --small-percent 1 --rate 100 --basel
                          --pause-ms 250 --growth-mib 128 --check";
 
 /// Tests that `ci` leaves out, as arguments of `cargo test`.
-const TESTS: [(&str, &str); 5] = [
+const TESTS: [(&str, &str); 6] = [
     ("timed store tests", "-p conclave-store --features timed-tests --lib timed"),
     ("timed policy tests", "-p conclave-policy --features timing-tests --lib tests::speed"),
     (
@@ -67,6 +67,7 @@ const TESTS: [(&str, &str); 5] = [
         "-p conclave-policy --features timing-tests --lib tests::comparison",
     ),
     ("MongoDB and Valkey", "--workspace --test soak"),
+    ("a replica on a slow link", "--workspace --test regions slow_links -- --ignored --nocapture"),
     ("published plugins", "--workspace --test plugins -- --ignored"),
 ];
 
@@ -83,7 +84,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     step::build_programs()?;
     let mut servers = arguments.released.clone();
     if servers.is_empty() {
-        for commit in [released::FIRST, released::PREVIOUS] {
+        for commit in released::ALL {
             servers.push(released::programs(commit)?.join("conclaved"));
         }
     }

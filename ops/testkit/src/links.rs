@@ -1,4 +1,4 @@
-//! A network between nodes, whose directed links can be delayed and cut individually.
+//! A network between nodes, whose directed links can be delayed, throttled and cut individually.
 //!
 //! Each node's peer port is behind a proxy, which listens on the advertised address. Each node
 //! connects from its own loopback address, so the proxy knows the sender. A cut link holds data
@@ -42,7 +42,13 @@ struct Faults {
     /// The nodes whose inbound connections carry no data.
     blocked: BTreeSet<usize>,
     delays: BTreeMap<Link, Duration>,
+    throttles: BTreeMap<Link, Throttle>,
     is_closed: bool,
+}
+
+struct Throttle {
+    bits_per_second: u32,
+    busy_until: Option<Instant>,
 }
 
 impl Links {
@@ -90,6 +96,12 @@ impl Links {
     /// Delays everything that one node sends to another, responses included.
     pub fn delay(&self, from: usize, to: usize, delay: Duration) {
         self.network.lock().delays.insert((from, to), delay);
+    }
+
+    /// Limits the bandwidth from one node to another. All their connections share it.
+    pub fn throttle(&self, from: usize, to: usize, bits_per_second: u32) {
+        let throttle = Throttle { bits_per_second, busy_until: None };
+        self.network.lock().throttles.insert((from, to), throttle);
     }
 
     /// Holds back everything that one node sends to another, responses included.
@@ -175,6 +187,9 @@ impl Network {
             });
             let mut buffer = vec![0; CHUNK_BYTES];
             loop {
+                if self.lock().throttles.contains_key(&link) {
+                    buffer.truncate(THROTTLED_CHUNK_BYTES);
+                }
                 let length = from.read(&mut buffer).unwrap_or(0);
                 let chunk = (Instant::now() + self.delay(link), buffer[..length].to_vec());
                 if in_flight.send(chunk).is_err() || length == 0 {
@@ -195,11 +210,22 @@ impl Network {
     ) {
         for (due, chunk) in chunks {
             thread::sleep(due.saturating_duration_since(Instant::now()));
+            thread::sleep(self.occupy(link, chunk.len(), Instant::now()));
             self.wait_until_healed(link, server);
             if chunk.is_empty() || to.write_all(&chunk).is_err() {
                 return;
             }
         }
+    }
+
+    /// Queues bytes on a throttled link, and returns the time until they are transmitted.
+    fn occupy(&self, link: Link, bytes: usize, now: Instant) -> Duration {
+        let mut faults = self.lock();
+        let Some(throttle) = faults.throttles.get_mut(&link) else { return Duration::ZERO };
+        let start = throttle.busy_until.map_or(now, |busy_until| busy_until.max(now));
+        let end = start + Duration::from_secs(8 * bytes as u64) / throttle.bits_per_second;
+        throttle.busy_until = Some(end);
+        end - now
     }
 
     fn delay(&self, link: Link) -> Duration {
@@ -229,4 +255,6 @@ fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
 
 const NODES_MAX: usize = 64;
 const CHUNK_BYTES: usize = 64 << 10;
+/// Connections take turns on a throttled link in pieces of this size.
+const THROTTLED_CHUNK_BYTES: usize = 8 << 10;
 const CHUNKS_IN_FLIGHT_MAX: usize = 1024;

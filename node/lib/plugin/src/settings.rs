@@ -2,6 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use conclave_budget::Budget;
 use conclave_mount::catalog::Program;
 use conclave_supervisor::Sandbox;
 
@@ -82,7 +83,8 @@ impl Settings {
         sandbox.name = program.command.rsplit('/').next().unwrap_or_default().to_owned();
         sandbox.arguments.clone_from(&program.args);
         // Go then collects garbage harder before it reaches the limit.
-        let soft_limit = (self.memory_bytes_max / 4 * 3).to_string();
+        let soft_limit =
+            (self.memory_bytes_max.min(Budget::global().bytes_max()) / 4 * 3).to_string();
         let own = program.env.iter().filter_map(|variable| variable.split_once('='));
         let variables = [("GOMEMLIMIT", soft_limit.as_str())].into_iter().chain(own);
         sandbox.environment = variables.map(|(name, value)| (name.into(), value.into())).collect();

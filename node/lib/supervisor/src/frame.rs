@@ -35,6 +35,8 @@ pub(crate) enum Kind {
     Callback,
     /// A heartbeat, which the child returns.
     Ping,
+    /// From the child: it now uses `id` bytes of memory.
+    Memory,
 }
 
 impl Frame {
@@ -53,13 +55,14 @@ impl Frame {
         stream: &mut (impl AsyncRead + Unpin),
         body_bytes_max: usize,
     ) -> Result<Option<Self>, Exit> {
-        use Kind::{Call, Callback, Cancel, Close, Done, Failed, Open, Ping};
+        use Kind::{Call, Callback, Cancel, Close, Done, Failed, Memory, Open, Ping};
         let header = async {
             let (kind, id) = (stream.read_u8().await?, stream.read_u64().await?);
             std::io::Result::Ok((kind, id, stream.read_u64().await?, stream.read_u32().await?))
         };
         let Ok((kind, id, target, length)) = header.await else { return Ok(None) };
-        let mut kinds = [Open, Close, Call, Cancel, Done, Failed, Callback, Ping].into_iter();
+        let mut kinds =
+            [Open, Close, Call, Cancel, Done, Failed, Callback, Ping, Memory].into_iter();
         let kind = kinds.find(|known| *known as u8 == kind).ok_or(Exit::Protocol)?;
         let length = usize::try_from(length).ok().filter(|length| *length <= body_bytes_max);
         let mut body = vec![0; length.ok_or(Exit::Protocol)?];

@@ -8,6 +8,7 @@
 //!
 //! - A child serves one namespace, and knows only the messages of its own clients.
 //! - Nothing that a child sends or fails to send can stop the node or grow its memory.
+//! - Every child's memory counts against the node's budget, which may evict it.
 //! - A child ends with its last client, after five idle minutes, and with the node.
 //!
 //! A [`Sandbox`] runs another program instead, without access to the node's files or memory.
@@ -24,6 +25,7 @@ mod child;
 mod frame;
 mod panics;
 mod process;
+mod resident;
 mod serve;
 mod watchdog;
 
@@ -85,6 +87,9 @@ pub enum Exit {
     /// The supervisor stopped it, because it was idle or another namespace needed its slot.
     #[error("was stopped to make room for another namespace")]
     Stopped,
+    /// It was the largest consumer when the node's memory budget, of this many bytes, was exceeded.
+    #[error("was killed because the node's memory_budget of {} MiB is used up", .0 >> 20)]
+    Evicted(u64),
 }
 
 impl Exit {
@@ -99,6 +104,7 @@ impl Exit {
     fn label(&self) -> &'static str {
         match self {
             Self::Memory => "memory",
+            Self::Evicted(_) => "memory_budget",
             Self::Stack => "stack",
             Self::Hung => "hung",
             Self::Protocol => "protocol",

@@ -3,13 +3,14 @@
 use std::ffi::OsString;
 use std::process::Stdio;
 
-use rustix::process::{Pid, setpriority_process};
+use conclave_budget::{Account, Budget};
+use rustix::process::{Pid, Signal, kill_process, setpriority_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::child::Child;
-use crate::frame::{Frame, RESPONSE_BYTES_MAX};
+use crate::frame::{Frame, Kind, RESPONSE_BYTES_MAX};
 use crate::watchdog::HUNG_STATUS;
 use crate::{ARGUMENT, Exit};
 
@@ -37,11 +38,14 @@ pub(crate) async fn run(
     let mut output = process.stdout.take().expect("standard output is piped");
     let errors = process.stderr.take().expect("standard error is piped");
     let serving = async {
+        let account = open_account(kind, &process, Signal::KILL);
         let verdict = tokio::select! {
-            verdict = read(child, &mut output) => verdict.err(),
+            verdict = read(child, &account, &mut output) => verdict.err(),
             () = write(&mut frames, &mut input) => None,
             exit = watch => Some(exit),
         };
+        let verdict = account.eviction().map(Exit::Evicted).or(verdict);
+        drop(account);
         // A process that is already exiting keeps its own status.
         _ = process.start_kill();
         (verdict, process.wait().await)
@@ -63,6 +67,16 @@ pub(crate) fn pid(process: &tokio::process::Child) -> Option<Pid> {
     Pid::from_raw(process.id()?.try_into().ok()?)
 }
 
+/// An account whose eviction sends `signal`. Drop it when the process is reaped, which frees its ID.
+pub(crate) fn open_account(
+    kind: &'static str,
+    process: &tokio::process::Child,
+    signal: Signal,
+) -> Account {
+    let pid = pid(process);
+    Budget::global().open(kind, move || _ = pid.map(|pid| kill_process(pid, signal)))
+}
+
 pub(crate) fn running(kind: &'static str) -> metrics::Gauge {
     metrics::gauge!("conclave_child_processes", "kind" => kind)
 }
@@ -79,10 +93,13 @@ pub(crate) fn command(kind: &str) -> Command {
     command
 }
 
-async fn read(child: &Child, output: &mut ChildStdout) -> Result<(), Exit> {
+async fn read(child: &Child, account: &Account, output: &mut ChildStdout) -> Result<(), Exit> {
     let mut output = BufReader::new(output);
     while let Some(frame) = Frame::read(&mut output, RESPONSE_BYTES_MAX).await? {
-        child.receive(frame)?;
+        match frame.kind {
+            Kind::Memory => account.set(frame.id),
+            _ => child.receive(frame)?,
+        }
     }
     Ok(())
 }

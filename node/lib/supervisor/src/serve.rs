@@ -7,6 +7,7 @@ use std::os::fd::AsFd as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use conclave_ports::Ports;
 use futures::FutureExt;
@@ -20,7 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::frame::{CALLBACK_BYTES_MAX, CALLBACKS_MAX, Frame, Kind};
 use crate::process::PROGRAM;
 use crate::watchdog::{CHECK_INTERVAL, HUNG_STATUS, Pulse, Watchdog};
-use crate::{ARGUMENT, Supervisor, lock};
+use crate::{ARGUMENT, Supervisor, lock, resident};
 
 /// The counterpart of a [`Client`](crate::Client) in the child.
 pub trait Instance: Send + Sync {
@@ -62,12 +63,16 @@ pub fn serve_if_child(supervisor: &Supervisor, open: Open) {
     let (pulse, mut watchdog) = (Arc::new(Pulse::default()), Watchdog::default());
     let shared = pulse.clone();
     let serving = confine().and_then(|()| thread.spawn(move || serve(open, shared)));
+    let mut reported = 0;
     // A serving thread that is stuck would not notice that the node has died.
     while serving.as_ref().is_ok_and(|thread| !thread.is_finished()) && getppid() == node {
         if watchdog.is_hung(&pulse) {
             std::process::exit(HUNG_STATUS);
         }
-        std::thread::sleep(CHECK_INTERVAL);
+        for _ in 0..CHECK_INTERVAL.as_millis() / MEMORY_INTERVAL.as_millis() {
+            report_memory(&mut reported);
+            std::thread::sleep(MEMORY_INTERVAL);
+        }
     }
     std::process::exit(1);
 }
@@ -91,6 +96,17 @@ impl Parent {
         };
         self.link.send(&Frame { kind: Kind::Callback, id, target: self.call, body });
         response.await.ok()
+    }
+}
+
+/// A child measures itself: it is not dumpable, so `hidepid` hides it from the node.
+fn report_memory(reported: &mut u64) {
+    let bytes = resident::bytes("self", 0);
+    if std::mem::replace(reported, bytes) != bytes {
+        let mut output = io::stdout().lock();
+        _ = output
+            .write_all(&Frame::new(Kind::Memory, bytes).encode())
+            .and_then(|()| output.flush());
     }
 }
 
@@ -160,7 +176,9 @@ async fn receive(open: Open, pulse: Arc<Pulse>) -> io::Result<()> {
                 }
             }
             Kind::Ping => link.send(&frame),
-            Kind::Done | Kind::Failed => return Err(io::ErrorKind::InvalidData.into()),
+            Kind::Done | Kind::Failed | Kind::Memory => {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
         }
     }
     Ok(())
@@ -186,10 +204,13 @@ impl Link {
 
     /// Blocks, which is brief: the node always reads. If it has gone, the main thread exits.
     fn send(&self, frame: &Frame) {
+        // The main thread's reports must not split a frame.
+        let _exclusive = io::stdout().lock();
         _ = (&self.output).write_all(&frame.encode());
     }
 }
 
 /// Counts the heap and the stacks of threads, but not the program's code.
 const MEMORY_BYTES_MAX: u64 = 256 << 20;
+const MEMORY_INTERVAL: Duration = Duration::from_millis(50);
 const STACK_BYTES: usize = 4 << 20;

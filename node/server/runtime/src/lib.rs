@@ -73,6 +73,7 @@ pub mod audit;
 mod engines;
 mod host_info;
 pub mod logging;
+mod memory_budget;
 pub mod metrics;
 mod plugins;
 mod process_check;

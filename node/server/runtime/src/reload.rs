@@ -85,6 +85,7 @@ impl Reloader<'_> {
             if !changed.is_empty() {
                 outcome.warnings.push(format!("restart the node to apply changes to `{changed}`"));
             }
+            crate::memory_budget::apply(extensions.memory_budget);
             self.apply(&fresh)
         });
         if let Err(error) = applied.map_err(explain_read_only) {

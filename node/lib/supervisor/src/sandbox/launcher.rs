@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::os::unix::process::CommandExt as _;
+use std::os::unix::process::{CommandExt as _, parent_id};
 use std::process::Command;
 
 use rustix::process::{Resource, Signal, set_parent_process_death_signal};
@@ -35,12 +35,15 @@ pub(super) fn run(sandbox: &Sandbox) -> io::Result<Infallible> {
 pub(super) fn confine(sandbox: &Sandbox) -> io::Result<()> {
     // This also keeps root from regaining its capabilities when it executes the program.
     set_no_new_privs(true)?;
+    // If `hidepid` hides the monitor, it would also hide a program's memory from the budget.
+    let can_hide = std::fs::read(format!("/proc/{}/status", parent_id())).is_err();
+    let visible = if can_hide { system_calls::keep_dumpable() } else { Ok(()) };
     let files = files::restrict(sandbox);
     let none = CapabilitySet::empty();
     set_capabilities(None, CapabilitySets { effective: none, permitted: none, inheritable: none })?;
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let system_calls = system_calls::restrict(files::restricts_signals());
-    if let Err(error) = files.and(system_calls)
+    if let Err(error) = files.and(system_calls).and(visible)
         && !sandbox.is_optional
     {
         return Err(io::Error::other(format!("cannot set up the sandbox: {error}")));

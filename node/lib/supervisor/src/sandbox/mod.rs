@@ -10,6 +10,7 @@
 
 mod files;
 mod launcher;
+mod meter;
 mod monitor;
 mod system_calls;
 
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::process::{Child, ChildStderr, ChildStdout};
 
 use crate::{ARGUMENT, Exit, process};
+use meter::Meter;
 
 /// How a program runs, and what it can reach besides the network and the system's shared files.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -52,6 +54,8 @@ pub struct Sandbox {
 pub struct Sandboxed {
     kind: &'static str,
     monitor: Child,
+    /// `None` once the monitor has been reaped.
+    meter: Option<Meter>,
 }
 
 /// In a process that [`Sandbox::start`] started, does its work and exits. In any other process,
@@ -97,18 +101,28 @@ impl Sandbox {
             command.env(VARIABLE, serde_json::to_string(&(std::process::id(), self))?);
             command.stdin(Stdio::from(executable.try_clone()?)).kill_on_drop(false).spawn()
         };
-        let mut monitor = spawn().map_err(|error| Exit::NotStarted(error.to_string()))?;
+        let not_started = |error: std::io::Error| Exit::NotStarted(error.to_string());
+        let program_bytes = executable.metadata().map_err(not_started)?.len();
+        let mut monitor = spawn().map_err(not_started)?;
         let output = monitor.stdout.take().expect("standard output is piped");
         let errors = monitor.stderr.take().expect("standard error is piped");
         process::running(kind).increment(1);
-        Ok((Sandboxed { kind, monitor }, output, errors))
+        let session = monitor.id().expect("the monitor has not been awaited");
+        let account = process::open_account(kind, &monitor, Signal::TERM);
+        let mut sandboxed = Sandboxed { kind, monitor, meter: None };
+        sandboxed.meter = Some(Meter::start(session, account, program_bytes).map_err(not_started)?);
+        Ok((sandboxed, output, errors))
     }
 }
 
 impl Sandboxed {
     /// Waits until the program has ended.
     pub async fn wait(&mut self) -> Exit {
-        match self.monitor.wait().await {
+        let status = self.monitor.wait().await;
+        if let Some(budget) = self.meter.take().and_then(|meter| meter.eviction()) {
+            return Exit::Evicted(budget);
+        }
+        match status {
             Ok(status) => monitor::exit(status),
             Err(error) => Exit::Crashed(error.to_string()),
         }

@@ -34,6 +34,12 @@ pub(super) fn restrict(are_signals_restricted: bool) -> Result<(), Box<dyn Error
     intercept(IGNORED.iter().map(|call| (*call, Vec::new())).collect(), 0)
 }
 
+/// Makes `PR_SET_DUMPABLE` succeed without effect. The limit on core files still prevents dumps.
+pub(super) fn keep_dumpable() -> Result<(), Box<dyn Error>> {
+    let option = libc::PR_SET_DUMPABLE.unsigned_abs().into();
+    intercept(BTreeMap::from([(libc::SYS_prctl, vec![rule(&[(0, Eq, option)])?])]), 0)
+}
+
 /// Makes the matching calls return `error` without running.
 fn intercept(calls: BTreeMap<i64, Vec<SeccompRule>>, error: i32) -> Result<(), Box<dyn Error>> {
     let action = SeccompAction::Errno(error.unsigned_abs());

@@ -22,7 +22,7 @@ use crate::node::Node;
 use crate::peer::{FrameRecorder, PeerServer};
 use crate::reload::Reloader;
 use crate::tls::PublicTls;
-use crate::{Plugins, panics, service_manager, system};
+use crate::{Plugins, memory_budget, panics, service_manager, system};
 
 /// `conclaved server`
 #[derive(clap::Args)]
@@ -147,6 +147,7 @@ async fn serve(
     }
     allow_open_files();
     let metrics = Metrics::install()?;
+    memory_budget::apply(extensions.memory_budget);
     panics::install_hook();
     let mut public = Vec::new();
     for listener in &config.listeners {

@@ -67,12 +67,13 @@ fn check_crates(commit: &str, crates: Crates) -> anyhow::Result<()> {
         Some(Path::new(package["manifest_path"].as_str()?).parent()?.to_owned())
     };
     let manifest = source.join("Cargo.toml");
-    let redirected = redirect(&std::fs::read_to_string(&manifest)?, directory_of)?;
+    let original = std::fs::read_to_string(&manifest)?;
+    let redirected = redirect(&original, directory_of)?;
     let mut check = step::cargo(&["check", "--workspace", "--lib", "--bins", "--examples"]);
     let (old, new) = match crates {
         Crates::Raft => {
             let members = between(&redirected, "\nmembers = [", "]")?;
-            (members, r#""node/replication/raft""#.to_owned())
+            (members, between(&original, "\nconclave-raft = { path = ", " }")?)
         }
         Crates::Others => {
             std::fs::copy(step::root().join("Cargo.lock"), source.join("Cargo.lock"))?;

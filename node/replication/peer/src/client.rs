@@ -22,7 +22,6 @@ use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use crate::MESSAGE_BYTES_MAX;
 use crate::append_stream::{REPLY_TIMEOUT, open_append};
 use crate::connect::{dial, single_channel};
 use crate::failure::{Failure, ForwardError};
@@ -30,6 +29,7 @@ use crate::liveness::Receipts;
 use crate::reused_stream::{ReplyStream, ReusedStream};
 use crate::route::{Origin, Route};
 use crate::sighting::with_reached;
+use crate::{MESSAGE_BYTES_MAX, resumption};
 
 /// Implements [`PeerTransport`] over gRPC, and sends the peer RPCs that are not part of Raft.
 pub struct TonicTransport {

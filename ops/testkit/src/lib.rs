@@ -21,6 +21,7 @@ mod http;
 mod tls;
 
 mod ports;
+mod privileges;
 mod process;
 mod wait;
 
@@ -46,6 +47,7 @@ pub use node::Node;
 pub use npm::{has_node_modules, install_node_modules};
 pub use ports::{free_port, free_ports, is_free};
 pub use postgres::Postgres;
+pub use privileges::drop_privileges;
 pub use process::{built, parent_of, run, signal};
 pub use programs::{
     Package, find, install, install_all, missing_packages, package_of, program, tools_directory,

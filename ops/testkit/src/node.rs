@@ -169,7 +169,8 @@ impl Node {
     }
 
     /// Starts `command` as this node's process, and appends its output to the log. A process from
-    /// an earlier call is killed first.
+    /// an earlier call is killed first. It has [no privileges](crate::drop_privileges), nor has a
+    /// wrapper.
     ///
     /// # Errors
     /// The command cannot be started.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::poll;
+use crate::{drop_privileges, poll};
 
 /// The path of a program of this workspace, such as `conclaved`, from the same build as the caller.
 ///
@@ -59,7 +59,7 @@ pub(crate) fn parse_pid(pid: u32) -> io::Result<Pid> {
     parsed.ok_or_else(|| io::Error::other(format!("{pid} is not a process ID")))
 }
 
-/// Starts a server that appends its output to `log`.
+/// Starts an unprivileged server that appends its output to `log`.
 ///
 /// Its input is a pipe that closes when this process exits, which `--exit-with-parent` relies on.
 /// It does not contact cloud metadata services unless `command` sets `CONCLAVE_CLOUD_METADATA`.
@@ -67,6 +67,7 @@ pub(crate) fn spawn(command: &mut Command, log: &Path) -> io::Result<Child> {
     if command.get_envs().all(|(name, _)| name != CLOUD_METADATA) {
         command.env(CLOUD_METADATA, "off");
     }
+    drop_privileges(command);
     let log = File::options().create(true).append(true).mode(0o600).open(log)?;
     let child = command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log).spawn();
     child.map_err(|error| io::Error::other(format!("cannot start {command:?}: {error}")))

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use conclave_e2e::{Api, built};
-use conclave_testkit::Service;
+use conclave_testkit::{Service, drop_privileges};
 use serde_json::json;
 
 use crate::{items, reserved_port, source, text, wait_for_members, yaml};
@@ -48,7 +48,7 @@ fn three_nodes_form_a_cluster_without_a_manual_step() {
         node.envs(variables.map(|(name, value)| (name, on_loopback(text(value)))));
         node.env("SEAL_KEY", "5e".repeat(32)).env("ADMIN_PASSWORD", "correct horse");
         let api = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
-        (api, Service::start(&mut node, port, &file.with_extension("log")))
+        (api, Service::start(drop_privileges(&mut node), port, &file.with_extension("log")))
     };
     let (nodes, _running): (Vec<_>, Vec<_>) = ports.iter().map(start).unzip();
     for node in &nodes {

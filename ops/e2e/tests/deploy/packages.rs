@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use conclave_e2e::{built, run};
-use conclave_testkit::{Service, program};
+use conclave_testkit::{Service, drop_privileges, program};
 
 use crate::{manual, reserved_port, source};
 
@@ -37,7 +37,7 @@ fn the_packages_run_outside_the_checkout() {
     fs::write(root.join("deb/etc/conclave/pid.hcl"), "pid_file = \"../../../pid\"").unwrap();
     let mut server = Command::new(root.join("deb/usr/bin/conclaved"));
     server.args(["server", "--config", "deb/etc/conclave"]).current_dir(root).env_clear();
-    let _server = Service::start(&mut server, port, &root.join("log"));
+    let _server = Service::start(drop_privileges(&mut server), port, &root.join("log"));
     let flags = format!("-address=https://127.0.0.1:{port} -tls-skip-verify");
     shell(&format!(
         "export HOME=$PWD; tar/bin/conclave operator init {flags}; tar/bin/conclave status {flags}"

@@ -15,8 +15,7 @@ use crate::nodes::{self, CONCLAVED, static_seal};
 
 const NOBODY: u32 = 65_534;
 
-/// Only root can give a directory to another user. Root runs the node without capabilities, so that
-/// it is as unprivileged as any user. Other users test only the unreadable directory.
+/// Only root can give a directory to another user. Other users test only the unreadable directory.
 #[test]
 fn a_node_runs_on_a_volume_that_it_does_not_own() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
@@ -34,8 +33,7 @@ fn a_node_runs_on_a_volume_that_it_does_not_own() -> anyhow::Result<()> {
         let mut config = static_seal("01");
         config["storage"] = json!({"raft": {"data_bytes_max": 8_u64 << 30}});
         let mut node = nodes::prepare(directory.path(), name, &config);
-        let unprivileged = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"];
-        node.spawn(&mut node.command_under(if is_root { &unprivileged[..] } else { &[] }))?;
+        node.start()?;
         nodes::init(&mut node);
         node.api.retry("PUT", "cubbyhole/a", json!({"n": 1}));
         if is_root {

@@ -58,7 +58,7 @@ fn start(base: &Path, bytes_max: u64) -> Node {
     node.configure(&limit(bytes_max)).and_then(|()| node.start()).unwrap();
     nodes::init(&mut node);
     node.api.post("sys/mounts/secret", json!({"type": "kv"}));
-    node.api.post("sys/trash/config", json!({"retention": 0}));
+    node.api.post("sys/config/trash", json!({"retention": 0}));
     node
 }
 

@@ -110,7 +110,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no disk space for writes."
       - alert: ConclaveDiskFilling
-        expr: predict_linear(conclave_disk_free_bytes[6h], 24 * 3600) < 0
+        expr: >-
+          predict_linear(conclave_disk_free_bytes[6h], 24 * 3600)
+          < (predict_linear(conclave_state_live_bytes[6h], 24 * 3600) or conclave_disk_free_bytes * 0)
         for: 1h
         labels: { severity: warning }
         annotations:

@@ -81,6 +81,11 @@ impl Charge {
         Err(EngineError::new(ErrorCode::TooLarge, message))
     }
 
+    /// Ends this part and returns its size, for the charge that takes over its data.
+    pub fn into_bytes(self) -> usize {
+        self.bytes
+    }
+
     /// The size of this part.
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -6,14 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, policy_store};
 use conclave_mount::fields::Integer;
-use conclave_policy::{Acl, Capability, Policy, Position, RuleView, Source};
+use conclave_policy::{Acl, Capability, Policy, Position, RuleView, Source, weight};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::cache::Cache;
 use crate::directory::{Directory, Holders};
 use crate::evaluator::{Evaluator, layers, withheld};
 use crate::groups::Groups;
@@ -38,22 +40,24 @@ pub(crate) struct Body {
 pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let mut page = Page::new(&KINDS, body.after, body.limit)?;
     let (name, home) = (body.name.to_lowercase(), cx.call.location.namespace.clone());
-    let reader = &mut Reader::for_request(cx).await;
+    let reader = &mut Reader::for_request(cx, page.memory()).await?;
     let (text, new) = conclave_sys_api::parse_policy(&name, &body.policy)?;
     page.warnings.extend(caveats(reader, &name)?);
 
     let old = policy_store::load_parsed(&mut reader.tx, &name)?;
     let (removed, added) =
         (rules_not_in(old.as_ref(), Some(&new)), rules_not_in(Some(&new), old.as_ref()));
+    reader.charge(old.iter().flat_map(Policy::rules).map(|rule| rule.weight()).sum())?;
     let area = Area::new(removed.values().chain(added.values()).cloned());
-    let names = policy_store::names(&mut reader.tx)?;
+    let names = reader.policy_names()?;
     let before = Evaluator::load(reader, home.clone(), names, &area).await?;
     let after = before.with_draft(reader, &name, text, new, &area)?;
     let directory = Directory::load(reader, &(&before.relevant() | &after.relevant())).await?;
     let roles = roles::load(reader, Some(&name)).await?;
 
     let mut holders = Holders::new(&directory, BTreeSet::from([name.clone()]), roles);
-    let mut comparison = Comparison { name, before, after, removed, added, known: BTreeMap::new() };
+    let mut comparison =
+        Comparison { name, before, after, removed, added, known: Cache::new(reader)? };
     while let Some(mut subject) = holders.next(reader).await? {
         let changes = comparison.of(reader, &directory.groups, &mut subject).await?;
         if changes.is_empty() {
@@ -123,7 +127,7 @@ struct Comparison {
     removed: BTreeMap<Position, String>,
     added: BTreeMap<Position, String>,
     /// Recent results, by the IDs of both ACLs.
-    known: BTreeMap<(u64, u64), Arc<[Change]>>,
+    known: Cache<(u64, u64), Arc<[Change]>>,
 }
 
 impl Comparison {
@@ -134,20 +138,22 @@ impl Comparison {
         subject: &mut Subject,
     ) -> Result<BTreeSet<Change>, Error> {
         let (home, mut changes) = (self.before.home.clone(), BTreeSet::new());
-        for caller in [self.before.callers(subject, &[]), self.after.callers(subject, &[])].concat()
-        {
+        let memory = &mut reader.memory.part(0)?;
+        let mut callers = self.before.callers(subject, &[], memory)?;
+        callers.extend(self.after.callers(subject, &[], memory)?);
+        for caller in callers {
             reader.step().await?;
             let before = self.before.acl(reader, groups, subject, &caller, &home)?;
             let after = self.after.acl(reader, groups, subject, &caller, &home)?;
-            let found = match self.known.get(&(before.id, after.id)) {
-                Some(known) => known.clone(),
-                None => self.compare(reader, &before.acl, &after.acl).await?.into(),
+            let found = match self.known.get(&(before.id, after.id))? {
+                Some(known) => known,
+                None => {
+                    let found = self.compare(reader, &before.acl, &after.acl).await?;
+                    let bytes = found.iter().map(|change| CHANGE_BYTES + change.path.len()).sum();
+                    self.known.insert((before.id, after.id), found.into(), bytes)?
+                }
             };
             changes.extend(found.iter().cloned());
-            if self.known.len() >= KNOWN_MAX {
-                self.known.clear();
-            }
-            self.known.insert((before.id, after.id), found);
             if changes.len() > CHANGES_MAX {
                 break;
             }
@@ -165,8 +171,11 @@ impl Comparison {
         // With inherited restrictions, a rule of each layer takes part in a decision.
         let rounds = layers(before).count() + layers(after).count() - 1;
         let mut found = Differences::default();
+        let pattern_bytes = all.iter().chain(&changed).map(|it| weight::of_strings(&[it])).sum();
+        let mut kept = reader.memory.part(pattern_bytes)?;
         for own in changed {
-            let parts = subdivide(reader, own, &all, rounds).await?;
+            let memory = &mut reader.memory.part(0)?;
+            let parts = subdivide(reader, own, &all, rounds, memory).await?;
             // Only a rule with `+` tells the depths of a path apart.
             let has_segments =
                 parts.iter().any(|part| part.contains('+') || part.contains(pattern::OTHER_NAME));
@@ -178,6 +187,7 @@ impl Comparison {
                         found.check([before, after], &part, &path, capability)
                     });
                 }
+                kept.set(pattern_bytes + found.bytes)?;
                 if found.changes.len() > CHANGES_MAX {
                     return Ok(found.changes.into_values().collect());
                 }
@@ -209,6 +219,7 @@ async fn subdivide(
     own: String,
     others: &BTreeSet<String>,
     rounds: usize,
+    memory: &mut Charge,
 ) -> Result<Vec<String>, Error> {
     let (mut seen, mut parts, mut start) = (BTreeSet::from([own.clone()]), vec![own], 0);
     for _ in 0..rounds {
@@ -218,6 +229,7 @@ async fn subdivide(
             let mut new: Vec<_> =
                 others.iter().flat_map(|other| pattern::overlaps(&parts[index], other)).collect();
             new.retain(|part| seen.insert(part.clone()));
+            memory.add(2 * weight::of_strings(&new))?;
             parts.extend(new);
             if parts.len() > PARTS_MAX {
                 return Err(Error::invalid(format!(
@@ -236,6 +248,7 @@ struct Differences {
     changes: BTreeMap<String, Change>,
     /// The reported patterns, by capability and deciding rules.
     reported: BTreeMap<(Capability, Vec<Option<String>>), Vec<String>>,
+    bytes: usize,
 }
 
 impl Differences {
@@ -254,10 +267,13 @@ impl Differences {
             .iter()
             .flatten()
             .fold(part.to_owned(), |part, rule| pattern::intersect(&part, rule).unwrap_or(part));
+        let bytes =
+            CHANGE_BYTES + 3 * part.len() + rules.iter().flatten().map(String::len).sum::<usize>();
         let reported = self.reported.entry((capability, rules)).or_default();
         if reported.iter().any(|wider| pattern::overlaps(wider, &part).contains(&part)) {
             return;
         }
+        self.bytes += bytes;
         reported.push(part.clone());
         let change =
             self.changes.entry(part.clone()).or_insert(Change { path: part, ..Change::default() });
@@ -275,4 +291,5 @@ impl Differences {
 const PARTS_MAX: usize = 50_000;
 /// The most changes that are listed for one subject.
 const CHANGES_MAX: usize = 500;
-const KNOWN_MAX: usize = 32;
+/// The size of a change without its path.
+const CHANGE_BYTES: usize = 512;

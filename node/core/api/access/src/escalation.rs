@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use conclave_budget::Charge;
 use conclave_kernel::Error;
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_mount::Operation;
-use conclave_policy::{Acl, Capability};
+use conclave_policy::{Acl, Capability, weight};
 use serde_json::Value;
 
 use crate::evaluator::Caller;
@@ -52,7 +53,21 @@ impl Method {
 }
 
 /// One example of each method that is open to a subject.
-pub(crate) type Escalations = BTreeMap<Method, Grant>;
+pub(crate) struct Escalations {
+    pub(crate) grants: BTreeMap<Method, Grant>,
+    pub(crate) memory: Charge,
+}
+
+impl Escalations {
+    pub(crate) fn new(reader: &Reader<'_>) -> Result<Self, Error> {
+        Ok(Self { grants: BTreeMap::new(), memory: reader.memory.part(0)? })
+    }
+
+    pub(crate) fn insert(&mut self, method: Method, grant: Grant) -> Result<(), Error> {
+        self.grants.insert(method, grant);
+        self.memory.set(self.grants.values().map(Grant::weight).sum())
+    }
+}
 
 /// Which of a pattern's paths lead to access.
 #[derive(Clone, Copy)]
@@ -103,6 +118,7 @@ impl AdminPaths {
                 }
             }
         }
+        reader.charge(patterns.iter().map(|(path, ..)| weight::of_strings(&[path])).sum())?;
         Ok(Self { namespace, mounts, patterns, credentials: Vec::new() })
     }
 
@@ -120,7 +136,7 @@ impl AdminPaths {
         for role in roles {
             reader.step().await?;
             let paths = self.credential_paths(reader, role);
-            reader.charge(conclave_policy::weight::of_strings(&paths))?;
+            reader.charge(2 * weight::of_strings(&paths))?;
             credentials.extend(paths.into_iter().map(|path| (path.to_lowercase(), path)));
         }
         self.credentials.push(credentials);
@@ -162,7 +178,7 @@ impl AdminPaths {
             };
             for &(ref pattern, method, names) in &self.patterns {
                 let common = intersect(&here[base.len()..], pattern);
-                let Some(common) = common.filter(|_| !found.contains_key(&method)) else {
+                let Some(common) = common.filter(|_| !found.grants.contains_key(&method)) else {
                     continue;
                 };
                 let paths: Box<dyn Iterator<Item = String> + Send + '_> = match names {
@@ -180,7 +196,7 @@ impl AdminPaths {
                     }
                     if let Some(mut grant) = self.check(reader, caller, acl, &path, method)? {
                         grant.path = [base, &path.replace(OTHER_NAME, "*")].concat();
-                        found.insert(method, grant);
+                        found.insert(method, grant)?;
                         break;
                     }
                 }

@@ -7,12 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use conclave_budget::Charge;
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::policy_store::{self, PolicyRecord, PolicyRevision, ROOT_POLICY};
 use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::{Error, authorization, rows, transaction};
 use conclave_policy::{Acl, IdentityView, Policy, Position, Source, weight};
 
+use crate::cache::Cache;
 use crate::groups::Groups;
 use crate::pattern::Area;
 use crate::reader::Reader;
@@ -20,15 +22,13 @@ use crate::subject::{Kind, Subject};
 use crate::template::{self, Assumed};
 
 /// The reduced policies of one namespace.
-#[derive(Clone)]
 pub(crate) struct Evaluator {
     pub(crate) home: Arc<NamespaceRecord>,
     policies: BTreeMap<String, Arc<Reduced>>,
     /// The name and text of a policy that is evaluated as if it were stored.
     draft: Option<(String, String)>,
     focus: Option<Focus>,
-    acls: BTreeMap<Vec<String>, Compiled>,
-    acl_bytes: usize,
+    acls: Cache<Vec<String>, Compiled>,
     compilations: u64,
 }
 
@@ -73,9 +73,9 @@ impl Evaluator {
         names: Vec<String>,
         area: &Area,
     ) -> Result<Self, Error> {
-        let (policies, acls) = (BTreeMap::new(), BTreeMap::new());
+        let (policies, acls) = (BTreeMap::new(), Cache::new(reader)?);
         let mut evaluator =
-            Self { home, policies, draft: None, focus: None, acls, acl_bytes: 0, compilations: 0 };
+            Self { home, policies, draft: None, focus: None, acls, compilations: 0 };
         for name in names {
             reader.step().await?;
             if let Some(policy) = policy_store::load_parsed(&mut reader.tx, &name)? {
@@ -94,8 +94,14 @@ impl Evaluator {
         parsed: Policy,
         area: &Area,
     ) -> Result<Self, Error> {
-        let mut after =
-            Self { draft: Some((name.into(), text)), acls: BTreeMap::new(), ..self.clone() };
+        let mut after = Self {
+            draft: Some((name.into(), text)),
+            acls: Cache::new(reader)?,
+            home: self.home.clone(),
+            policies: self.policies.clone(),
+            focus: self.focus.clone(),
+            compilations: self.compilations,
+        };
         after.policies.remove(name);
         after.insert(reader, name.into(), parsed, area)?;
         Ok(after)
@@ -186,7 +192,12 @@ impl Evaluator {
 
     /// The callers that a subject stands for, those without assumptions first. Templates are solved
     /// for `paths`. Without paths, membership is assumed in each group that a template names.
-    pub(crate) fn callers(&self, subject: &Subject, paths: &[String]) -> Vec<Caller> {
+    pub(crate) fn callers(
+        &self,
+        subject: &Subject,
+        paths: &[String],
+        memory: &mut Charge,
+    ) -> Result<Vec<Caller>, Error> {
         let names = subject.policies.iter().cloned();
         let sets: Vec<Arc<[String]>> = match subject.kind {
             Kind::TokenRole => names
@@ -198,25 +209,31 @@ impl Evaluator {
         let mut callers = Vec::new();
         for policies in sets {
             let mut all = BTreeSet::from([Assumed::new()]);
+            let mut add = |assumed: Assumed| {
+                let bytes = weight::of_metadata(&assumed);
+                if all.insert(assumed) { memory.add(bytes) } else { Ok(()) }
+            };
             for (_, reduced) in self.among(&policies).filter(|_| subject.is_collective()) {
                 for text in &reduced.templates {
                     for mut assumed in paths.iter().filter_map(|path| template::solve(text, path)) {
                         assumed.retain(|selector, _| !subject.known.contains_key(selector));
-                        all.insert(assumed);
+                        add(assumed)?;
                     }
                 }
                 let of_groups = reduced
                     .selectors
                     .iter()
                     .filter(|one| paths.is_empty() && template::group_of(one).is_some());
-                all.extend(of_groups.map(|one| Assumed::from([(one.clone(), "*".to_owned())])));
+                for one in of_groups {
+                    add(Assumed::from([(one.clone(), "*".to_owned())]))?;
+                }
             }
             callers.extend(
                 all.into_iter().map(|assumed| Caller { policies: policies.clone(), assumed }),
             );
         }
         callers.sort_by_key(|caller| caller.assumed.len());
-        callers
+        Ok(callers)
     }
 
     /// A caller's ACL in `namespace`, which is that of the policies or a descendant.
@@ -300,18 +317,14 @@ impl Evaluator {
         key: Vec<String>,
         compile: impl FnOnce(&Self) -> Result<Arc<Acl>, Error>,
     ) -> Result<Compiled, Error> {
-        if let Some(compiled) = self.acls.get(&key) {
-            return Ok(compiled.clone());
-        }
-        if self.acl_bytes > ACL_BYTES_MAX {
-            (self.acls, self.acl_bytes) = (BTreeMap::new(), 0);
+        if let Some(compiled) = self.acls.get(&key)? {
+            return Ok(compiled);
         }
         self.compilations += 1;
         let compiled = Compiled { acl: compile(self)?, id: self.compilations };
-        self.acl_bytes +=
+        let bytes =
             layers(&compiled.acl).map(Acl::weight).sum::<usize>() + weight::of_strings(&key);
-        self.acls.insert(key, compiled.clone());
-        Ok(compiled)
+        self.acls.insert(key, compiled, bytes)
     }
 
     fn among<'a>(
@@ -350,6 +363,3 @@ fn assume(
     }
     view
 }
-
-/// Reaching this size clears the compiled ACLs.
-const ACL_BYTES_MAX: usize = 8 << 20;

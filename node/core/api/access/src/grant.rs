@@ -1,7 +1,9 @@
 //! A subject's access to a path, with the reasons for it.
 
+use conclave_budget::Charge;
+use conclave_kernel::Error;
 use conclave_kernel::wall_time::WallTime;
-use conclave_policy::{Capability, MergedRule, Permission, ROOT_POLICY, Source};
+use conclave_policy::{Capability, MergedRule, Permission, ROOT_POLICY, Source, weight};
 use serde_json::{Value, json};
 
 use crate::evaluator::{Caller, Evaluator};
@@ -51,8 +53,17 @@ impl Grant {
         }
     }
 
+    /// The approximate size in bytes, including that of one [`Self::view`].
+    pub(crate) fn weight(&self) -> usize {
+        let sources = self.sources.iter().map(|source| VIEW_BYTES + source.policy.len());
+        VIEW_BYTES
+            + 4 * self.path.len()
+            + sources.sum::<usize>()
+            + weight::of_values(&self.conditions)
+    }
+
     /// Adds it to `grants`, merged with one that differs only in its capabilities.
-    pub(crate) fn add_to(self, grants: &mut Vec<Self>) {
+    pub(crate) fn add_to(self, grants: &mut Vec<Self>, memory: &mut Charge) -> Result<(), Error> {
         let is_alike = |other: &&mut Self| {
             (&other.path, &other.rule, &other.conditions)
                 == (&self.path, &self.rule, &self.conditions)
@@ -64,8 +75,12 @@ impl Grant {
         };
         match grants.iter_mut().find(is_alike) {
             Some(other) => other.capabilities.extend(self.capabilities),
-            None => grants.push(self),
+            None => {
+                memory.add(self.weight())?;
+                grants.push(self);
+            }
         }
+        Ok(())
     }
 
     pub(crate) fn view(
@@ -99,3 +114,6 @@ impl Grant {
         view
     }
 }
+
+/// The size of a small JSON object.
+const VIEW_BYTES: usize = 768;

@@ -26,6 +26,7 @@ impl Groups {
         while let Some(mut group) = scan.next::<GroupRecord>(reader).await? {
             reader
                 .charge(GROUP_BYTES + group.encoded_len() + weight::of_strings(&group.policies))?;
+            reader.charge(weight::of_metadata(&group.metadata))?;
             group.policies = assignable(group.policies);
             records.push(group);
         }

@@ -30,6 +30,7 @@ mod roles;
 mod subject;
 
 // Building blocks.
+mod cache;
 mod page;
 mod pattern;
 mod reader;

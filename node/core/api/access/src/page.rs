@@ -2,19 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use conclave_budget::Charge;
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Integer, StringList};
 use serde::Serialize;
-use serde_json::value::{RawValue, to_raw_value};
 
 /// Keeps the first rows after a cursor, and counts all rows by kind.
 pub(crate) struct Page {
-    after: String,
-    limit: usize,
-    rows: BTreeMap<String, Box<RawValue>>,
-    bytes: usize,
-    /// The smallest key that did not fit.
-    end: Option<String>,
+    rows: conclave_budget::Page,
     /// Has an entry for each requested kind.
     pub(crate) counts: BTreeMap<&'static str, u64>,
     pub(crate) warnings: Vec<String>,
@@ -33,15 +28,13 @@ impl Page {
         };
         let (after, counts) =
             (after.unwrap_or_default(), kinds.iter().map(|kind| (*kind, 0)).collect());
-        Ok(Self {
-            after,
-            limit,
-            rows: BTreeMap::new(),
-            bytes: 0,
-            end: None,
-            counts,
-            warnings: Vec::new(),
-        })
+        let rows = conclave_budget::Page::new(after, limit, Charge::for_report());
+        Ok(Self { rows, counts, warnings: Vec::new() })
+    }
+
+    /// The memory of the report that fills this page.
+    pub(crate) fn memory(&self) -> &Charge {
+        self.rows.memory()
     }
 
     pub(crate) fn wants(&self, kind: &str) -> bool {
@@ -67,21 +60,7 @@ impl Page {
     ) -> Result<(), Error> {
         let Some(count) = self.counts.get_mut(kind) else { return Ok(()) };
         *count += 1;
-        let key = [kind, &key.join("\t")].join("\t");
-        if key <= self.after || self.end.as_ref().is_some_and(|end| key >= *end) {
-            return Ok(());
-        }
-        let row = to_raw_value(&row()?)
-            .map_err(|_| Error::internal("a row cannot be written as JSON"))?;
-        self.bytes += row.get().len();
-        self.rows.insert(key, row);
-        while (self.rows.len() > self.limit || (self.bytes > BYTES_MAX && self.rows.len() > 1))
-            && let Some((key, row)) = self.rows.pop_last()
-        {
-            self.bytes -= row.get().len();
-            self.end = Some(key);
-        }
-        Ok(())
+        self.rows.add([kind, &key.join("\t")].join("\t"), row)
     }
 
     /// The response with the rows in `field`, beside the fields of `summary`.
@@ -96,11 +75,11 @@ impl Page {
             summary: T,
             counts: &'a BTreeMap<&'static str, u64>,
             #[serde(flatten)]
-            rows: BTreeMap<&'a str, Vec<&'a RawValue>>,
+            rows: BTreeMap<&'a str, &'a conclave_budget::Page>,
             next: &'a str,
         }
-        let next = self.end.as_ref().and(self.rows.keys().next_back()).map_or("", String::as_str);
-        let rows = BTreeMap::from([(field, self.rows.values().map(Box::as_ref).collect())]);
+        let next = self.rows.next().unwrap_or_default();
+        let rows = BTreeMap::from([(field, &self.rows)]);
         let response = Response::json(&View { summary, counts: &self.counts, rows, next })?;
         Ok(Response { warnings: self.warnings, ..response })
     }
@@ -125,4 +104,3 @@ pub(crate) fn select(
 
 const ROWS_DEFAULT: usize = 1000;
 const ROWS_MAX: u64 = 10_000;
-const BYTES_MAX: usize = 3 << 20;

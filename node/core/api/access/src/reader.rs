@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Path, ScanCursor, Transaction};
+use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::transaction::{READ_BATCH, aside};
-use conclave_kernel::{Error, ErrorCode, Kernel, Operation, errors};
+use conclave_kernel::{Error, ErrorCode, Kernel, Operation, errors, policy_store};
 use conclave_mount::{Page, Request};
+use conclave_policy::weight;
 use prost::Message;
 use serde_json::Value;
 
@@ -24,22 +26,24 @@ pub(crate) struct Reader<'k> {
     /// Whether no client waits for the report, so that it can rest between time slices.
     pub(crate) is_background: bool,
     slice_start: Duration,
-    bytes: usize,
+    /// What the report keeps until it ends. Data with a shorter life has its own part.
+    pub(crate) memory: Charge,
     _slot: Box<dyn Send + Sync + 'k>,
 }
 
 impl<'k> Reader<'k> {
     /// Waits for the namespace's report slot, and moves the request to a worker thread.
-    pub(crate) async fn for_request(cx: &mut Context<'k>) -> Self {
+    pub(crate) async fn for_request(cx: &mut Context<'k>, memory: &Charge) -> Result<Self, Error> {
         let (kernel, call) = (cx.kernel, cx.call);
         let slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
         if kernel.workers.offload() {
             conclave_ports::yield_once().await;
         }
-        Self { _slot: slot, ..Self::new(kernel, aside(&kernel.barrier, cx.tx), call.now_ms) }
+        let tx = aside(&kernel.barrier, cx.tx);
+        Ok(Self { _slot: slot, ..Self::new(kernel, tx, call.now_ms, memory.part(0)?) })
     }
 
-    pub(crate) fn new(kernel: &'k Kernel, tx: Transaction, now_ms: u64) -> Self {
+    pub(crate) fn new(kernel: &'k Kernel, tx: Transaction, now_ms: u64, memory: Charge) -> Self {
         let slice_start = kernel.ports.clock.monotonic();
         Self {
             kernel,
@@ -48,7 +52,7 @@ impl<'k> Reader<'k> {
             follows_writes: false,
             is_background: false,
             slice_start,
-            bytes: 0,
+            memory,
             _slot: Box::new(()),
         }
     }
@@ -65,6 +69,8 @@ impl<'k> Reader<'k> {
             false => conclave_ports::yield_once().await,
         }
         self.slice_start = kernel.ports.clock.monotonic();
+        // Notices an eviction.
+        self.charge(0)?;
         if self.follows_writes {
             let namespace = std::mem::replace(&mut self.tx, kernel.transaction()).namespace();
             return kernel.enter(&mut self.tx, namespace);
@@ -75,22 +81,20 @@ impl<'k> Reader<'k> {
 
     /// Continues in another namespace, on the newest state and with a new memory budget.
     pub(crate) async fn move_to(&mut self, namespace: NamespaceId) -> Result<(), Error> {
-        (self.tx, self.bytes) = (self.kernel.transaction(), 0);
+        (self.tx, self.memory) = (self.kernel.transaction(), Charge::for_report());
         self.step().await?;
         self.kernel.enter(&mut self.tx, namespace)
     }
 
     /// Accounts for memory that the report keeps.
     pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), Error> {
-        self.bytes += bytes;
-        if self.bytes <= BYTES_MAX {
-            return Ok(());
-        }
-        let message = format!(
-            "the report needs more than {} MiB for rules, groups and roles; split the namespace",
-            BYTES_MAX >> 20
-        );
-        Err(Error::new(ErrorCode::TooLarge, message))
+        self.memory.add(bytes)
+    }
+
+    /// The names of the namespace's policies.
+    pub(crate) fn policy_names(&mut self) -> Result<Vec<String>, Error> {
+        let names = policy_store::names(&mut self.tx)?;
+        self.charge(weight::of_strings(&names)).map(|()| names)
     }
 
     /// The data of a GET to a mount; `null` if there is none.
@@ -139,11 +143,12 @@ pub(crate) struct Records {
     cursor: Option<ScanCursor>,
     has_more: bool,
     page: Vec<Bytes>,
+    _memory: Option<Charge>,
 }
 
 impl Records {
     pub(crate) fn of(directory: Path) -> Self {
-        Self { directory, cursor: None, has_more: true, page: Vec::new() }
+        Self { directory, cursor: None, has_more: true, page: Vec::new(), _memory: None }
     }
 
     pub(crate) async fn next<T: Message + Default>(
@@ -155,6 +160,7 @@ impl Records {
             let page = reader.tx.scan_values(&self.directory, self.cursor.as_ref(), READ_BATCH);
             (self.page, self.cursor) = page.map_err(errors::from_barrier)?;
             self.has_more = self.cursor.is_some();
+            self._memory = Some(reader.memory.part(self.page.iter().map(Bytes::len).sum())?);
         }
         let record = self.page.pop().map(T::decode).transpose();
         record.map_err(|error| Error::internal(format!("cannot decode a record: {error}")))
@@ -167,6 +173,7 @@ pub(crate) struct Keys<'m> {
     request: Request,
     has_more: bool,
     page: Vec<String>,
+    _memory: Option<Charge>,
 }
 
 impl<'m> Keys<'m> {
@@ -178,7 +185,7 @@ impl<'m> Keys<'m> {
     ) -> Self {
         let page = Page::default().at_most(PAGE_KEYS);
         let request = Request { page, ..reader.request(mount, operation, path) };
-        Self { mount, request, has_more: true, page: Vec::new() }
+        Self { mount, request, has_more: true, page: Vec::new(), _memory: None }
     }
 
     pub(crate) async fn next(&mut self, reader: &mut Reader<'_>) -> Result<Option<String>, Error> {
@@ -186,6 +193,7 @@ impl<'m> Keys<'m> {
             let (data, has_more) = reader.send(self.mount, &self.request).await?;
             (self.page, self.has_more) = (strings(&data["keys"]), has_more);
             self.request.page.after = self.page.last().cloned();
+            self._memory = Some(reader.memory.part(weight::of_strings(&self.page))?);
         }
         Ok(self.page.pop())
     }
@@ -205,5 +213,4 @@ const SLICE: Duration = Duration::from_millis(2);
 const REST_FACTOR: u32 = 19;
 /// A stopped process would otherwise rest for hours.
 const REST_MAX: Duration = Duration::from_secs(10);
-const BYTES_MAX: usize = 128 << 20;
 const PAGE_KEYS: usize = 1000;

@@ -2,7 +2,7 @@
 //! token roles.
 
 use conclave_kernel::mounts::MountRecord;
-use conclave_kernel::policy_store::{self, DEFAULT_POLICY};
+use conclave_kernel::policy_store::DEFAULT_POLICY;
 use conclave_kernel::{Error, Operation, errors, rows, tokens};
 use conclave_mount::RouteTable;
 use conclave_policy::weight;
@@ -51,7 +51,8 @@ async fn of_mount(reader: &mut Reader<'_>, mount: &MountRecord) -> Result<Vec<Su
         config = reader.get(mount, "config", &[]).await?;
     }
     if !config.is_null() {
-        roles.push(login_role([mount.path.as_str(), "config"].concat(), &config, Vec::new()));
+        let role = login_role([mount.path.as_str(), "config"].concat(), &config, Vec::new());
+        roles.push(charged(reader, role)?);
     }
     for directory in DIRECTORIES {
         if !serves(reader, mount, Operation::List, directory) {
@@ -82,10 +83,13 @@ async fn mapped_policies(
     mapping: &Value,
 ) -> Result<Vec<String>, Error> {
     let mut policies = [strings(&mapping["policies"]), strings(&mapping["value"])].concat();
+    let mut memory = reader.memory.part(0)?;
     for group in strings(&mapping["groups"]) {
         let path = format!("groups/{group}");
         if conclave_mount::path::check(&path).is_ok() {
-            policies.extend(strings(&reader.get(mount, &path, &[]).await?["policies"]));
+            let more = strings(&reader.get(mount, &path, &[]).await?["policies"]);
+            memory.add(weight::of_strings(&more))?;
+            policies.extend(more);
         }
     }
     Ok(policies)
@@ -104,7 +108,8 @@ fn login_role(path: String, settings: &Value, mut policies: Vec<String>) -> Subj
 async fn token_roles(reader: &mut Reader<'_>, draft: Option<&str>) -> Result<Vec<Subject>, Error> {
     let names =
         reader.tx.list(&rows::token_roles(), None, usize::MAX).map_err(errors::from_barrier)?.names;
-    let mut all = policy_store::names(&mut reader.tx)?;
+    reader.charge(weight::of_strings(&names))?;
+    let mut all = reader.policy_names()?;
     all.extend(draft.map(String::from));
     let mut roles = Vec::new();
     for name in names {
@@ -127,6 +132,12 @@ async fn token_roles(reader: &mut Reader<'_>, draft: Option<&str>) -> Result<Vec
 }
 
 fn charged(reader: &mut Reader<'_>, role: Subject) -> Result<Subject, Error> {
+    reader.charge(weight_of(&role)).map(|()| role)
+}
+
+/// A role's approximate size in bytes. It has its path and the names of its policies twice.
+pub(crate) fn weight_of(role: &Subject) -> usize {
     let lists = weight::of_strings(&role.direct_policies) + weight::of_strings(&role.bound_cidrs);
-    reader.charge(size_of::<Subject>() + 2 * role.id.len() + lists).map(|()| role)
+    let names: usize = role.policies.iter().chain(role.known.values()).map(String::len).sum();
+    size_of::<Subject>() + 2 * role.id.len() + lists + names
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, ENTITIES, name_key};
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Integer;
-use conclave_policy::{Acl, Capability, MergedRule};
+use conclave_policy::{Acl, Capability, MergedRule, weight};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -39,7 +40,7 @@ pub(crate) struct Body {
 
 pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let mut page = Page::new(&[GRANT], body.after.clone(), body.limit)?;
-    let reader = &mut Reader::for_request(cx).await;
+    let reader = &mut Reader::for_request(cx, page.memory()).await?;
     let home = cx.call.location.namespace.clone();
     let mut directory = Directory::load(reader, &BTreeSet::new()).await?;
     let mut roles = roles::load(reader, None).await?;
@@ -57,8 +58,8 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     let names = subject.policies.iter().cloned().collect();
     let mut evaluator = Evaluator::load(reader, home.clone(), names, &Area::everything()).await?;
     let (groups, wall) = (&directory.groups, cx.kernel.wall_time(reader.now_ms));
-    let (mut escalations, mut seen) = (Escalations::new(), BTreeSet::new());
-    for caller in evaluator.callers(&subject, &[]) {
+    let (mut escalations, mut seen) = (Escalations::new(reader)?, BTreeSet::new());
+    for caller in evaluator.callers(&subject, &[], &mut reader.memory)? {
         let acl = evaluator.acl(reader, groups, &mut subject, &caller, &home)?.acl;
         // Each policy of a token role is listed by itself.
         let policy = caller.policies.first().cloned().unwrap_or_default();
@@ -67,7 +68,9 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
             if !seen.insert((pattern.clone(), policy.clone())) {
                 continue;
             }
-            for grant in grants(&acl, &pattern, &caller) {
+            reader.charge(weight::of_strings(&[&pattern, &policy]))?;
+            let memory = &mut reader.memory.part(0)?;
+            for grant in grants(&acl, &pattern, &caller, memory)? {
                 let key = [pattern.as_str(), &policy, grant.capabilities[0].name()];
                 page.add(GRANT, &key, || grant.view(&subject, &evaluator, groups, wall))?;
             }
@@ -75,6 +78,7 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
         admin.find(reader, &mut subject, &caller, &acl, "", &mut escalations).await?;
     }
     let escalations: Value = escalations
+        .grants
         .iter()
         .map(|(method, grant)| method.view(grant.view(&subject, &evaluator, groups, wall)))
         .collect();
@@ -136,7 +140,7 @@ async fn patterns(reader: &mut Reader<'_>, acl: &Acl) -> Result<BTreeSet<String>
         let own = rule.pattern.text();
         let parts: Vec<_> =
             restrictions.iter().filter_map(|other| pattern::intersect(&own, other)).collect();
-        reader.charge(conclave_policy::weight::of_strings(&parts))?;
+        reader.charge(weight::of_strings(&parts))?;
         patterns.extend(parts);
         patterns.insert(own);
     }
@@ -144,7 +148,12 @@ async fn patterns(reader: &mut Reader<'_>, acl: &Acl) -> Result<BTreeSet<String>
 }
 
 /// What the ACL allows on a pattern's paths, where no other pattern takes precedence.
-fn grants(acl: &Acl, pattern: &str, caller: &Caller) -> Vec<Grant> {
+fn grants(
+    acl: &Acl,
+    pattern: &str,
+    caller: &Caller,
+    memory: &mut Charge,
+) -> Result<Vec<Grant>, Error> {
     let examples = pattern::examples(pattern, pattern::DEPTH_MAX);
     let is_own = |rule: &MergedRule| rule.pattern.text() == pattern;
     let own =
@@ -153,13 +162,14 @@ fn grants(acl: &Acl, pattern: &str, caller: &Caller) -> Vec<Grant> {
     let mut grants = Vec::new();
     for capability in probe::grantable() {
         if let Some(permission) = probe::on_example(acl, path, capability) {
-            Grant::new(pattern.into(), capability, permission, caller).add_to(&mut grants);
+            Grant::new(pattern.into(), capability, permission, caller)
+                .add_to(&mut grants, memory)?;
         }
     }
     if grants.is_empty() {
         grants.push(Grant::denial(pattern.into(), acl.deciding_rule(path, Capability::Read)));
     }
-    grants
+    Ok(grants)
 }
 
 const GRANT: &str = "grant";

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::namespaces::{NamespaceRecord, NamespaceTable};
 use conclave_kernel::{Error, Response, authorization, errors, policy_store, routing};
@@ -12,6 +13,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use crate::cache::Cache;
 use crate::directory::{Directory, Holders};
 use crate::escalation::{AdminPaths, Escalations, Method};
 use crate::evaluator::{Caller, Evaluator};
@@ -25,7 +27,6 @@ use crate::roles;
 use crate::subject::{KINDS, Subject};
 
 pub(crate) const ROUTE: &str = "sys/access/who-can";
-const KNOWN_MAX: usize = 32;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
@@ -61,7 +62,7 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     }
     page.warnings.extend(caveat(path, &probes).map(String::from));
 
-    let mut reader = Reader::for_request(cx).await;
+    let mut reader = Reader::for_request(cx, page.memory()).await?;
     let mut query = Query { namespace, probes, admin_paths: Vec::new() };
     for home in homes {
         Box::pin(query.search(&mut reader, home, &mut page)).await?;
@@ -155,24 +156,27 @@ impl Query {
     ) -> Result<(), Error> {
         reader.kernel.enter(&mut reader.tx, home.id()?)?;
         self.admin_paths.insert(0, AdminPaths::load(reader, home.clone())?);
-        let names = policy_store::names(&mut reader.tx)?;
+        let names = reader.policy_names()?;
         let (paths, admin_patterns) = (self.paths(&home), self.admin_patterns(&home));
         let area = Area::new([&paths[..], &admin_patterns[..]].concat());
         let mut evaluator = Evaluator::load(reader, home.clone(), names, &area).await?;
         evaluator.focus(reader, &paths, &Area::new(admin_patterns)).await?;
         let directory = Directory::load(reader, &evaluator.relevant()).await?;
         let (granting, groups) = (evaluator.granting(), &directory.groups);
-        let mut search = Search { paths, query: self, evaluator, groups, known: BTreeMap::new() };
+        let mut search =
+            Search { paths, query: self, evaluator, groups, known: Cache::new(reader)? };
 
         let mut roles = roles::load(reader, None).await?;
         roles.retain(|role| role.assigns_entities || !role.policies.is_disjoint(&granting));
+        reader.charge(roles.iter().map(roles::weight_of).sum())?;
         search.mark_roles(reader, roles.clone()).await?;
 
         let wall = reader.kernel.wall_time(reader.now_ms);
         let mut holders = Holders::new(&directory, granting, roles);
         while let Some(mut subject) = holders.next(reader).await? {
+            let memory = &mut reader.memory.part(0)?;
             if page.wants(subject.kind.name())
-                && let Some(access) = search.assess(reader, &mut subject).await?
+                && let Some(access) = search.assess(reader, &mut subject, memory).await?
             {
                 let Access { grants, escalations } = &*access;
                 page.try_add(
@@ -203,12 +207,12 @@ struct Search<'a> {
     evaluator: Evaluator,
     groups: &'a Groups,
     /// Recent results that depend only on the ACL, by its ID.
-    known: BTreeMap<u64, Option<Arc<Access>>>,
+    known: Cache<u64, Option<Arc<Access>>>,
 }
 
 struct Access {
     grants: Vec<Grant>,
-    escalations: Escalations,
+    escalations: BTreeMap<Method, Grant>,
 }
 
 impl Search<'_> {
@@ -221,7 +225,10 @@ impl Search<'_> {
         loop {
             let mut reached = Vec::new();
             for mut role in std::mem::take(&mut roles) {
-                match role.assigns_entities || self.assess(reader, &mut role).await?.is_some() {
+                let memory = &mut reader.memory.part(0)?;
+                match role.assigns_entities
+                    || self.assess(reader, &mut role, memory).await?.is_some()
+                {
                     true => reached.push(role),
                     false => roles.push(role),
                 }
@@ -234,29 +241,28 @@ impl Search<'_> {
     }
 
     /// A subject's access and, if that is not all, its ways to get more. `None` if it has neither.
+    /// A result that is not cached is charged to `memory`.
     async fn assess(
         &mut self,
         reader: &mut Reader<'_>,
         subject: &mut Subject,
+        memory: &mut Charge,
     ) -> Result<Option<Arc<Access>>, Error> {
         reader.step().await?;
-        let callers = self.evaluator.callers(subject, &self.paths);
+        let callers = self.evaluator.callers(subject, &self.paths, memory)?;
         if callers.len() != 1 || !self.evaluator.is_focused(&callers[0]) {
-            return self.evaluate(reader, subject, callers).await;
+            return self.evaluate(reader, subject, callers, memory).await;
         }
         let id = self
             .evaluator
             .acl(reader, self.groups, subject, &callers[0], &self.query.namespace)?
             .id;
-        if let Some(known) = self.known.get(&id) {
-            return Ok(known.clone());
+        if let Some(known) = self.known.get(&id)? {
+            return Ok(known);
         }
-        let access = self.evaluate(reader, subject, callers).await?;
-        if self.known.len() >= KNOWN_MAX {
-            self.known.clear();
-        }
-        self.known.insert(id, access.clone());
-        Ok(access)
+        let mut memory = memory.part(0)?;
+        let access = self.evaluate(reader, subject, callers, &mut memory).await?;
+        self.known.insert(id, access, memory.into_bytes())
     }
 
     async fn evaluate(
@@ -264,10 +270,11 @@ impl Search<'_> {
         reader: &mut Reader<'_>,
         subject: &mut Subject,
         callers: Vec<Caller>,
+        memory: &mut Charge,
     ) -> Result<Option<Arc<Access>>, Error> {
         let (query, groups) = (&*self.query, self.groups);
         let (base, namespace) = (self.evaluator.base(&query.namespace), query.namespace.id()?);
-        let (mut grants, mut escalations) = (Vec::new(), Escalations::new());
+        let (mut grants, mut escalations) = (Vec::new(), Escalations::new(reader)?);
         let mut denied: Vec<&Probe> = query.probes.iter().collect();
         for caller in callers {
             reader.step().await?;
@@ -280,7 +287,7 @@ impl Search<'_> {
                         permission,
                         &caller,
                     )
-                    .add_to(&mut grants),
+                    .add_to(&mut grants, memory)?,
                     None => denied.push(probe),
                 }
             }
@@ -299,9 +306,13 @@ impl Search<'_> {
                 reader.step().await?;
                 let deletion = Deletion { query, groups, policy: &policy, denied: &denied };
                 let grant = deletion.check(reader, &mut self.evaluator, subject, &caller)?;
-                escalations.extend(grant.map(|grant| (Method::DeletePolicy, grant)));
+                if let Some(grant) = grant {
+                    escalations.insert(Method::DeletePolicy, grant)?;
+                }
             }
         }
+        memory.add(escalations.memory.into_bytes())?;
+        let escalations = escalations.grants;
         Ok((!grants.is_empty() || !escalations.is_empty())
             .then(|| Arc::new(Access { grants, escalations })))
     }

@@ -52,7 +52,7 @@ impl Compaction<'_> {
             self.sweep().await?;
         }
         if is_due {
-            let segments = Segments::load(self.kernel, &mut tx, &head.rows()).await?;
+            let segments = Segments::load(self.kernel, &mut tx, &head.rows(), |_| Ok(())).await?;
             drop(tx);
             self.compact(head, segments, config, now_ms).await?;
             self.sweep().await?;
@@ -68,7 +68,11 @@ impl Compaction<'_> {
         now_ms: u64,
     ) -> Result<(), Error> {
         let mut table = Table { kv_mounts: self.kv_mounts()?, ..Table::default() };
-        segments.visit(|segment| table.add(segment)).await?;
+        let visit = segments.visit(|segment| {
+            table.add(segment);
+            Ok(())
+        });
+        visit.await?;
         drop(segments);
         let mut new = Head {
             generation: u64::from_le_bytes(self.kernel.ports.random()),

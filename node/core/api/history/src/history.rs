@@ -46,8 +46,6 @@ pub struct History {
     schedule: std::sync::Mutex<Schedule>,
     /// Serializes the leader's commits, which all read the same rows.
     commits: Mutex<()>,
-    /// Held while a query has a namespace's history in memory.
-    pub(crate) queries: Arc<Mutex<()>>,
 }
 
 /// The batches that the leader has not acknowledged. They are sent again unchanged.
@@ -80,7 +78,6 @@ impl History {
             outbox: Mutex::default(),
             schedule: std::sync::Mutex::default(),
             commits: Mutex::default(),
-            queries: Arc::default(),
         })
     }
 

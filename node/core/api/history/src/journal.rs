@@ -14,11 +14,12 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use conclave_barrier::{Owner, Path, Transaction};
+use conclave_budget::Charge;
 use conclave_kernel::transaction::read_each;
 use conclave_kernel::{Error, Kernel, errors, mounts, rows};
 use prost::Message;
 
-use crate::record::{Credential, SEGMENT_BYTES, Segment};
+use crate::record::{Credential, ENTRY_BYTES, SEGMENT_BYTES, Segment};
 
 pub(crate) const BASE: &str = "base";
 pub(crate) const JOURNAL: &str = "journal";
@@ -29,6 +30,9 @@ const ROW_OVERHEAD_BYTES: u64 = 1024;
 
 /// The most inbox rows that a query reads. The leader keeps far fewer.
 const INBOX_ROWS_MAX: usize = 100_000;
+
+/// A query may keep this multiple of the stored history, so that any `max_bytes` stays readable.
+const DECODED_FACTOR: usize = 10;
 
 /// Tags are never reused.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -142,24 +146,35 @@ pub(crate) struct Segments(Vec<Bytes>);
 
 impl Segments {
     /// The whole history of the transaction's namespace.
-    pub(crate) async fn all(kernel: &Kernel, tx: &mut Transaction) -> Result<Self, Error> {
+    pub(crate) async fn all(
+        kernel: &Kernel,
+        tx: &mut Transaction,
+        memory: &mut Charge,
+    ) -> Result<Self, Error> {
         let inbox = scan(tx, INBOX, INBOX_ROWS_MAX)?;
         if inbox.len() == INBOX_ROWS_MAX {
             let message = "the access history is being compacted; try again";
             return Err(Error::new(conclave_kernel::ErrorCode::Busy, message));
         }
         let rows = [Head::load(tx)?.rows(), inbox].concat();
-        Self::load(kernel, tx, &rows).await
+        Self::load(kernel, tx, &rows, |bytes| {
+            memory.allow(DECODED_FACTOR * (memory.bytes() + bytes));
+            memory.add(bytes + ENTRY_BYTES)
+        })
+        .await
     }
 
     pub(crate) async fn load(
         kernel: &Kernel,
         tx: &mut Transaction,
         rows: &[Path],
+        mut charge: impl FnMut(usize) -> Result<(), Error>,
     ) -> Result<Self, Error> {
         let mut segments = Vec::new();
         read_each(&kernel.barrier, tx, rows, |tx, row| {
-            segments.push(value(tx, row)?);
+            let segment = value(tx, row)?;
+            charge(segment.len())?;
+            segments.push(segment);
             Ok(())
         })
         .await?;
@@ -167,11 +182,14 @@ impl Segments {
     }
 
     /// Decodes one segment at a time, and lets other tasks run in between.
-    pub(crate) async fn visit(&self, mut visit: impl FnMut(Segment)) -> Result<(), Error> {
+    pub(crate) async fn visit(
+        &self,
+        mut visit: impl FnMut(Segment) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let mut bytes = 0;
         for segment in &self.0 {
             let corrupt = |_| Error::internal("cannot decode a segment of the access history");
-            visit(Segment::decode(&segment[..]).map_err(corrupt)?);
+            visit(Segment::decode(&segment[..]).map_err(corrupt)?)?;
             bytes += segment.len();
             if bytes >= SEGMENT_BYTES {
                 bytes = 0;

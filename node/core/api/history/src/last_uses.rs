@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::NamespaceId;
+use conclave_budget::{Charge, Page};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::transaction::READ_BATCH;
 use conclave_kernel::{Error, Kernel, Response};
 use conclave_mount::fields::Integer;
 use schemars::JsonSchema;
@@ -12,10 +14,11 @@ use serde_json::json;
 
 use crate::config::{FEATURE, FEATURE_LEVEL};
 use crate::coverage::Window;
+use crate::journal::yield_now;
 use crate::meaning;
-use crate::query::{self, Page, Selection};
+use crate::query::{self, Selection, cursor};
 use crate::record::{Action, Object, Span};
-use crate::snapshot::{Mounts, Reader};
+use crate::snapshot::{Mounts, Reader, charged_entry};
 
 /// The last uses in one namespace.
 pub struct LastUses {
@@ -27,6 +30,7 @@ pub struct LastUses {
     since_ms: Option<u64>,
     window: Window,
     mounts: Mounts,
+    _memory: Charge,
 }
 
 impl LastUses {
@@ -35,7 +39,7 @@ impl LastUses {
     /// # Errors
     /// As a read.
     pub async fn load(kernel: &Kernel, namespace: NamespaceId) -> Result<Self, Error> {
-        Self::read(Reader::open(kernel).await?, namespace).await
+        Self::load_within(kernel, namespace, true, &Charge::for_report()).await
     }
 
     /// Like [`Self::load`], without the last seconds of history that members have pending. It costs
@@ -44,11 +48,30 @@ impl LastUses {
     /// # Errors
     /// As a read.
     pub async fn load_committed(kernel: &Kernel, namespace: NamespaceId) -> Result<Self, Error> {
-        Self::read(Reader::committed(kernel).await, namespace).await
+        Self::load_within(kernel, namespace, false, &Charge::for_report()).await
     }
 
-    async fn read(reader: Reader<'_>, namespace: NamespaceId) -> Result<Self, Error> {
-        let mut snapshot = reader.load(namespace).await?;
+    /// [`Self::load`] if `collects`, or else [`Self::load_committed`], as a part of a report's memory.
+    ///
+    /// # Errors
+    /// As a read, or as [`Charge::add`].
+    pub async fn load_within(
+        kernel: &Kernel,
+        namespace: NamespaceId,
+        collects: bool,
+        report: &Charge,
+    ) -> Result<Self, Error> {
+        let reader = if collects { Reader::open(kernel).await? } else { Reader::committed(kernel) };
+        Self::read(reader, namespace, report).await
+    }
+
+    async fn read(
+        reader: Reader<'_>,
+        namespace: NamespaceId,
+        report: &Charge,
+    ) -> Result<Self, Error> {
+        let mut snapshot = reader.load(namespace, report).await?;
+        let mut memory = report.part(0)?;
         let mut times = BTreeMap::<Object, u64>::new();
         let mut writes = BTreeMap::<Object, Span>::new();
         let mut unversioned_writes = writes.clone();
@@ -62,19 +85,20 @@ impl LastUses {
             for (object, span, is_unversioned) in recent.chain(older) {
                 let (mount, key) = (snapshot.mounts.of(object), key(&object.mount, &object.path));
                 if is_unversioned || mount.is_some_and(|mount| meaning::is_unversioned(mount)) {
-                    unversioned_writes.entry(key.clone()).or_default().merge(span);
+                    charged_entry(&mut unversioned_writes, key.clone(), &mut memory)?.merge(span);
                 }
-                writes.entry(key).or_default().merge(span);
+                charged_entry(&mut writes, key, &mut memory)?.merge(span);
             }
             let entries = segment.activities.into_iter().flat_map(|activity| activity.entries);
             let uses = entries.filter(|entry| !entry.access.action().is_change());
             let recent = uses.map(|entry| (entry.access.object, entry.span.last_ms));
             let older = segment.last_uses.into_iter().map(|it| (it.object, it.last_ms));
             for (object, ms) in recent.chain(older) {
-                let last_ms =
-                    times.entry(Object { mount_path: String::new(), ..object }).or_default();
+                let key = Object { mount_path: String::new(), ..object };
+                let last_ms = charged_entry(&mut times, key, &mut memory)?;
                 *last_ms = ms.max(*last_ms);
             }
+            Ok(())
         });
         visit.await?;
         snapshot.expired_ms = 0;
@@ -87,6 +111,7 @@ impl LastUses {
             since_ms: snapshot.started_ms.map(|ms| ms.max(evicted_ms)),
             window: snapshot.window(0, evicted_ms),
             mounts: snapshot.mounts,
+            _memory: memory,
         })
     }
 
@@ -134,23 +159,36 @@ pub(crate) struct LastUseQuery {
     path: Option<String>,
     /// The most entries to return, least recently used first. Defaults to 1000.
     limit: Option<Integer>,
+    /// The `next` value of the previous page.
+    after: Option<String>,
 }
 
 pub(crate) async fn list(cx: &mut Context<'_>, query: LastUseQuery) -> Result<Response, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
     let path = query.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
     let (path, limit) = (query::check_path(cx, path)?, query::limit(query.limit)?);
-    let LastUses { times, window, mounts, .. } =
-        LastUses::load(cx.kernel, cx.tx.namespace()).await?;
-    let selection = Selection::new(&mounts, path);
-    let mounted = times.iter().filter(|(object, _)| mounts.of(object).is_some());
-    let mut found = Vec::from_iter(mounted.map(|(object, &ms)| (ms, mounts.path(object))));
-    found.retain(|(_, path)| selection.contains(path));
-    found.sort();
-    let warnings = Vec::from_iter(found.is_empty().then(|| query::hint(&mounts, path)).flatten());
-    let (truncated, wall) =
-        (query::truncate(&mut found, limit), cx.kernel.wall_time(cx.call.now_ms));
-    let view = |(ms, path)| json!({"path": path, "last_time": wall.format(ms)});
-    let page = Page { window, truncated, entries: found.into_iter().map(view).collect() };
-    Ok(Response { warnings, ..Response::json(&page)? })
+    let after: Option<String> = cursor::decode(query.after.as_deref())?;
+    let (kernel, call, namespace) = (cx.kernel, cx.call, cx.tx.namespace());
+    let reader = Reader::open(kernel).await?;
+    let _slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
+    let mut page: Page = Page::new(after.unwrap_or_default(), limit, Charge::for_report());
+    let uses = LastUses::read(reader, namespace, page.memory()).await?;
+    let (selection, wall) = (Selection::new(&uses.mounts, path), kernel.wall_time(call.now_ms));
+    let mut hint = query::hint(&uses.mounts, path);
+    for (index, (object, &ms)) in uses.times.iter().enumerate() {
+        let path = uses.mounts.path(object);
+        if uses.mounts.of(object).is_some() && selection.contains(&path) {
+            // A new use moves an entry to a later page, so paging misses none.
+            let row = || Ok(json!({"path": path, "last_time": wall.format(ms)}));
+            page.add(format!("{ms:016x}{path}"), row)?;
+            hint = None;
+        }
+        if (index + 1).is_multiple_of(8 * READ_BATCH) {
+            yield_now().await;
+        }
+    }
+    Ok(Response {
+        warnings: Vec::from_iter(hint),
+        ..query::respond(uses.window, &page, page.next())?
+    })
 }

@@ -1,26 +1,36 @@
 //! `sys/access/history`, and the parameters that all queries share.
 
-use std::cmp::Reverse;
+pub(crate) mod cursor;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use conclave_barrier::{HashPurpose, Transaction};
+use conclave_budget::{Charge, Page};
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::transaction::read_each;
+use conclave_kernel::transaction::{READ_BATCH, read_each};
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Response, identity, namespaces};
 use conclave_mount::fields::Integer;
 use conclave_mount::{parse_duration, path};
+use prost::Message as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{FEATURE, FEATURE_LEVEL};
 use crate::coverage::Window;
+use crate::journal::yield_now;
 use crate::meaning;
-use crate::record::{Action, Actor, Entry, Span};
-use crate::snapshot::{Mounts, Reader};
+use crate::record::{Action, Actor, ENTRY_BYTES, Entry, Span, weight};
+use crate::snapshot::{Mounts, Reader, Snapshot};
 
 const LIMIT_DEFAULT: u64 = 1000;
 const LIMIT_MAX: u64 = 100_000;
+
+/// The size of an entry's JSON without its path and display name.
+const ROW_BYTES: usize = 340;
+/// How long before a query an access may have begun and still be missing from it.
+const IN_FLIGHT_MS: u64 = 1000;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct HistoryQuery {
@@ -30,60 +40,109 @@ pub(crate) struct HistoryQuery {
     since: Option<String>,
     /// The most entries to return, newest first. Defaults to 1000.
     limit: Option<Integer>,
+    /// The `next` value of the previous page.
+    after: Option<String>,
+}
+
+/// The path, action, version and actor of an entry.
+type Key = (String, Action, u64, Arc<Actor>);
+
+#[derive(Serialize, Deserialize)]
+struct Cursor {
+    /// A duration would mean another time on each page.
+    since_ms: u64,
+    /// An access after this time may have moved its entry to a page that was already returned.
+    settled_ms: u64,
+    after: String,
 }
 
 pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result<Response, Error> {
-    let (kernel, namespace) = (cx.kernel, cx.tx.namespace());
+    let (kernel, call, namespace) = (cx.kernel, cx.call, cx.tx.namespace());
     kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
     let (since_ms, limit) = (since_ms(cx, query.since.as_deref())?, limit(query.limit)?);
+    let settled_ms = call.now_ms.saturating_sub(IN_FLIGHT_MS);
+    let first = Cursor { since_ms, settled_ms, after: String::new() };
+    let cursor = cursor::decode(query.after.as_deref())?.unwrap_or(first);
     let path = check_path(cx, &query.path)?;
-    let ancestors = cx.allowed_ancestors()?;
+    let (home, ancestors) = (namespaces::stored_id(namespace), cx.allowed_ancestors()?);
     let reader = Reader::open(kernel).await?;
-    let snapshot = reader.load(namespace).await?;
-    let (selection, home) =
-        (Selection::new(&snapshot.mounts, path), namespaces::stored_id(namespace));
-    let mut found = BTreeMap::<_, Span>::new();
-    let visit = snapshot.segments.visit(|segment| {
-        for activity in segment.activities {
-            let actor = Arc::new(visible(activity.actor, &home, &ancestors));
-            for Entry { access, span } in activity.entries {
-                let path = snapshot.mounts.path(&access.object);
-                if selection.contains(&path) {
-                    let key = (path, access.action(), access.version, actor.clone());
-                    found.entry(key).or_default().merge(span);
-                }
-            }
-        }
-    });
-    visit.await?;
+    let _slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
+    let mut page = Page::new(cursor.after.clone(), limit, Charge::for_report());
+    let mut snapshot = reader.load(namespace, page.memory()).await?;
+    let found = find(&mut snapshot, path, |actor| visible(actor, &home, &ancestors)).await?;
     let warnings = Vec::from_iter(found.is_empty().then(|| hint(&snapshot.mounts, path)).flatten());
-    let mut found = Vec::from_iter(found);
-    found.retain(|(_, span)| span.last_ms >= since_ms.max(snapshot.expired_ms));
-    found.sort_by_key(|(_, span)| Reverse(span.last_ms));
-    let truncated = truncate(&mut found, limit);
-    let (mut tx, mut entries) = (kernel.transaction(), Vec::new());
+    for (index, (key, span)) in found.into_iter().enumerate() {
+        if span.last_ms >= cursor.since_ms.max(snapshot.expired_ms) {
+            let bytes = ROW_BYTES + key.0.len() + key.3.display_name.len();
+            page.insert(cursor.position(&key, span), (key, span), bytes)?;
+        }
+        if (index + 1).is_multiple_of(8 * READ_BATCH) {
+            yield_now().await;
+        }
+    }
+    let is_paged = page.next().is_some() || !cursor.after.is_empty();
+    let (mut tx, mut entries, rows) =
+        (kernel.transaction(), Vec::new(), Vec::from_iter(page.rows()));
     kernel.enter(&mut tx, namespace)?;
-    read_each(&kernel.barrier, &mut tx, &found, |tx, ((path, action, version, actor), span)| {
-        let entity = match actor.entity_id.as_str() {
-            "" => None,
-            id => identity::entity(tx, id)?,
-        };
-        entries.push(EntryView {
-            path: path.clone(),
-            action: *action,
-            version: *version,
-            display_name: actor.display_name.clone(),
-            entity_id: actor.entity_id.clone(),
-            entity_name: entity.map(|entity| entity.name).unwrap_or_default(),
-            accessor: actor.accessor.clone(),
-            span: SpanView::new(reader.wall, *span),
-        });
+    read_each(&kernel.barrier, &mut tx, &rows, |tx, (key, span)| {
+        let hash = || kernel.barrier.keyed_hash(HashPurpose::Fingerprint, name(key).as_bytes());
+        let id = is_paged.then(|| hex::encode(&hash()[..12]));
+        let entry = EntryView::new(tx, id, key, SpanView::new(reader.wall, *span))?;
+        snapshot.memory.add(2 * entry.entity_name.len())?;
+        entries.push(entry);
         Ok(())
     })
     .await?;
     let evicted = snapshot.head.evicted;
-    let window = snapshot.window(since_ms, evicted.uses_ms.max(evicted.changes_ms));
-    Ok(Response { warnings, ..Response::json(&Page { window, truncated, entries })? })
+    let window = snapshot.window(cursor.since_ms, evicted.uses_ms.max(evicted.changes_ms));
+    let next = page.next().map(|after| Cursor { after: after.to_owned(), ..cursor });
+    Ok(Response { warnings, ..respond(window, entries, next)? })
+}
+
+/// The entries that `path` selects.
+async fn find(
+    snapshot: &mut Snapshot,
+    path: &str,
+    visible: impl Fn(Actor) -> Actor,
+) -> Result<BTreeMap<Key, Span>, Error> {
+    let Snapshot { segments, mounts, memory, .. } = snapshot;
+    let (selection, mut found) = (Selection::new(mounts, path), BTreeMap::<Key, Span>::new());
+    let visit = segments.visit(|segment| {
+        for activity in segment.activities {
+            let actor = Arc::new(visible(activity.actor));
+            for Entry { access, span } in activity.entries {
+                let path = mounts.path(&access.object);
+                if selection.contains(&path) {
+                    memory.add(2 * ENTRY_BYTES + path.len())?;
+                    let key = (path, access.action(), access.version, actor.clone());
+                    found.entry(key).or_default().merge(span);
+                }
+            }
+            if Arc::strong_count(&actor) > 1 {
+                memory.add(weight(&*actor))?;
+            }
+        }
+        Ok(())
+    });
+    visit.await?;
+    Ok(found)
+}
+
+impl Cursor {
+    /// Sorts the newest entries first. Those that have moved since the first page follow all others,
+    /// in an order that further accesses do not change.
+    fn position(&self, key: &Key, span: Span) -> String {
+        let has_moved = !self.after.is_empty() && span.last_ms > self.settled_ms;
+        let age = if has_moved { u64::MAX } else { u64::MAX - span.last_ms };
+        format!("{age:016x}{}", name(key))
+    }
+}
+
+/// A key as text. Of a token's digest, it has only the part that a batch token's ID shows too.
+fn name((path, action, version, actor): &Key) -> String {
+    let token = u64::from_be_bytes(actor.digest.first_chunk().copied().unwrap_or_default());
+    let details = crc32fast::hash(&actor.encode_to_vec());
+    format!("{path}\t{}{version:016x}{token:016x}{details:08x}", *action as i32)
 }
 
 /// Why a path may have selected nothing, so that a mistake does not pass for an unread secret.
@@ -111,15 +170,27 @@ fn visible(actor: Actor, home: &[u8], ancestors: &[Vec<u8>]) -> Actor {
     Actor { display_name: name.to_owned(), ..Actor::default() }
 }
 
-#[derive(Serialize)]
-pub(crate) struct Page<T> {
-    pub(crate) window: Window,
-    pub(crate) truncated: bool,
-    pub(crate) entries: Vec<T>,
+/// The response with one page of entries.
+pub(crate) fn respond(
+    window: Window,
+    entries: impl Serialize,
+    next: Option<impl Serialize>,
+) -> Result<Response, Error> {
+    #[derive(Serialize)]
+    struct View<T> {
+        window: Window,
+        truncated: bool,
+        next: String,
+        entries: T,
+    }
+    Response::json(&View { window, truncated: next.is_some(), next: cursor::encode(next), entries })
 }
 
 #[derive(Serialize)]
 struct EntryView {
+    /// Identifies the entry across pages, if there are several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
     path: String,
     action: Action,
     version: u64,
@@ -129,6 +200,31 @@ struct EntryView {
     accessor: String,
     #[serde(flatten)]
     span: SpanView,
+}
+
+impl EntryView {
+    fn new(
+        tx: &mut Transaction,
+        id: Option<String>,
+        (path, action, version, actor): &Key,
+        span: SpanView,
+    ) -> Result<Self, Error> {
+        let entity = match actor.entity_id.as_str() {
+            "" => None,
+            id => identity::entity(tx, id)?,
+        };
+        Ok(Self {
+            id,
+            path: path.clone(),
+            action: *action,
+            version: *version,
+            display_name: actor.display_name.clone(),
+            entity_id: actor.entity_id.clone(),
+            entity_name: entity.map(|entity| entity.name).unwrap_or_default(),
+            accessor: actor.accessor.clone(),
+            span,
+        })
+    }
 }
 
 #[derive(Serialize)]
@@ -212,11 +308,4 @@ pub(crate) fn limit(limit: Option<Integer>) -> Result<usize, Error> {
         limit @ 1..=LIMIT_MAX => Ok(limit as usize),
         _ => Err(Error::invalid(format!("'limit' must be between 1 and {LIMIT_MAX}"))),
     }
-}
-
-/// Shortens a list, and returns whether it was longer.
-pub(crate) fn truncate<T>(list: &mut Vec<T>, limit: usize) -> bool {
-    let was_longer = list.len() > limit;
-    list.truncate(limit);
-    was_longer
 }

@@ -8,6 +8,9 @@ use serde::Serialize;
 /// A segment is closed at this size, well below that of a log entry.
 pub(crate) const SEGMENT_BYTES: usize = 128 << 10;
 
+/// The memory of a small entry in a map, without the text of its key.
+pub(crate) const ENTRY_BYTES: usize = 96;
+
 const DISPLAY_NAME_CHARACTERS_MAX: usize = 256;
 
 /// The value of one row. A namespace's history is the sum of its segments, in any order.
@@ -60,6 +63,11 @@ impl Actor {
             namespace: token.namespace.clone(),
         }
     }
+}
+
+/// The approximate memory of a decoded record in a map or list, which may be half empty.
+pub(crate) fn weight<T: Message>(record: &T) -> usize {
+    2 * size_of::<T>() + record.encoded_len() + ENTRY_BYTES
 }
 
 /// Shortens the keyed hash of a token or secret ID.

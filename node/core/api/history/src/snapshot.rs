@@ -1,28 +1,26 @@
 //! Loads a namespace's history for a query.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use conclave_barrier::NamespaceId;
+use conclave_budget::Charge;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Kernel, transaction};
-use futures::lock::OwnedMutexGuard;
 
 use crate::config::{Config, FEATURE_LEVEL};
 use crate::coverage::{Gap, Reason, Runs, Window};
 use crate::history::History;
 use crate::journal::{Head, Segments};
-use crate::record::Object;
+use crate::record::{Object, weight};
 
-/// The history, with every request that a reachable node has served before it was opened. A node
-/// has one reader at a time, which bounds the memory of queries.
+/// The history, with every request that a reachable node has served before it was opened.
 pub(crate) struct Reader<'a> {
     kernel: &'a Kernel,
     flushed: Vec<String>,
     pub(crate) wall: WallTime,
-    /// `None` if this node cannot record.
-    guard: Option<OwnedMutexGuard<()>>,
 }
 
 impl<'a> Reader<'a> {
@@ -31,39 +29,56 @@ impl<'a> Reader<'a> {
             Some(history) => history.flush_members(kernel).await?,
             None => Vec::new(),
         };
-        let committed = Self::committed(kernel).await;
         let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
-        Ok(Self { flushed, wall: kernel.wall_time(now_ms), ..committed })
+        Ok(Self { kernel, flushed, wall: kernel.wall_time(now_ms) })
     }
 
     /// Reads only what this node has applied, and contacts no other node.
-    pub(crate) async fn committed(kernel: &'a Kernel) -> Self {
-        let guard = match history_of(kernel) {
-            Some(history) => Some(history.queries.clone().lock_owned().await),
-            None => None,
-        };
+    pub(crate) fn committed(kernel: &'a Kernel) -> Self {
         let now_ms = kernel.barrier.ledger().view().stamped_ms();
-        Self { kernel, flushed: Vec::new(), wall: kernel.wall_time(now_ms), guard }
+        Self { kernel, flushed: Vec::new(), wall: kernel.wall_time(now_ms) }
     }
 
-    pub(crate) async fn load(&self, namespace: NamespaceId) -> Result<Snapshot, Error> {
+    pub(crate) async fn load(
+        &self,
+        namespace: NamespaceId,
+        report: &Charge,
+    ) -> Result<Snapshot, Error> {
         let (kernel, wall) = (self.kernel, self.wall);
         let tx = &mut kernel.transaction();
         kernel.enter(tx, namespace)?;
         let (config, runs, head) = (Config::load(tx)?, Runs::load(tx)?, Head::load(tx)?);
-        let is_recording = config.enabled && self.guard.is_some() && runs.since_ms > 0;
+        let is_recording = config.enabled && history_of(kernel).is_some() && runs.since_ms > 0;
         let table = kernel.mounts.at(tx)?;
         let mounts = table.listed().map(|it| (it.accessor.clone(), Arc::new(it.clone()))).collect();
+        let mut memory = report.part(0)?;
         Ok(Snapshot {
             gaps: runs.gaps(tx, &self.flushed, wall.cluster_ms)?,
-            segments: Segments::all(kernel, tx).await?,
-            mounts: Mounts(mounts),
+            segments: Segments::all(kernel, tx, &mut memory).await?,
+            memory,
+            mounts: Mounts {
+                records: mounts,
+                _memory: Arc::new(report.part(table.listed().map(weight).sum())?),
+            },
             started_ms: is_recording.then(|| runs.since_ms.max(config.resumed_ms)),
             expired_ms: head.expired_ms.max(wall.cluster_ms.saturating_sub(config.retention_ms)),
             head,
             wall,
         })
     }
+}
+
+/// The value of `key`. A new one is charged to `memory`.
+pub(crate) fn charged_entry<'m, K: Ord + prost::Message, V: Default>(
+    map: &'m mut BTreeMap<K, V>,
+    key: K,
+    memory: &mut Charge,
+) -> Result<&'m mut V, Error> {
+    let entry = map.entry(key);
+    if let Entry::Vacant(vacant) = &entry {
+        memory.add(weight(vacant.key()))?;
+    }
+    Ok(entry.or_default())
 }
 
 fn history_of(kernel: &Kernel) -> Option<&History> {
@@ -73,6 +88,8 @@ fn history_of(kernel: &Kernel) -> Option<&History> {
 /// A namespace's history at one revision.
 pub(crate) struct Snapshot {
     pub(crate) segments: Segments,
+    /// Counts the segments, and what is derived from them and ends with them.
+    pub(crate) memory: Charge,
     pub(crate) mounts: Mounts,
     pub(crate) head: Head,
     /// Since when the cluster has been recording; `None` if it is not.
@@ -95,16 +112,19 @@ impl Snapshot {
 
 /// A namespace's mounts by accessor.
 #[derive(Clone)]
-pub(crate) struct Mounts(BTreeMap<String, Arc<MountRecord>>);
+pub(crate) struct Mounts {
+    records: BTreeMap<String, Arc<MountRecord>>,
+    _memory: Arc<Charge>,
+}
 
 impl Mounts {
     pub(crate) fn of(&self, object: &Object) -> Option<&Arc<MountRecord>> {
-        self.0.get(&object.mount)
+        self.records.get(&object.mount)
     }
 
     /// The mount that contains `path`, and the path within it.
     pub(crate) fn split<'p>(&self, path: &'p str) -> Option<(&Arc<MountRecord>, &'p str)> {
-        self.0.values().find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)))
+        self.records.values().find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)))
     }
 
     /// An object's current path in the namespace.

@@ -1,6 +1,7 @@
 //! The hygiene report as metrics. They have no names or paths, only totals of the cluster.
 
 use conclave_barrier::NamespaceId;
+use conclave_budget::Charge;
 use conclave_kernel::{Error, Kernel, transaction};
 use conclave_mount::fields::Integer;
 use metrics::{Gauge, describe_gauge, gauge};
@@ -29,9 +30,10 @@ impl HygieneGauges {
         drop(tx);
         let body = Body { limit: Some(Integer(1)), ..Body::default() };
         let mut report = Report::new(body, kernel.wall_time(now_ms))?;
-        let reader = &mut Reader::new(kernel, kernel.transaction(), now_ms);
+        let reader = &mut Reader::new(kernel, kernel.transaction(), now_ms, Charge::for_report());
         (reader.follows_writes, reader.is_background) = (true, true);
         let mut held = report.check_tokens(reader, None).await?;
+        let _held_memory = std::mem::replace(&mut reader.memory, Charge::for_report());
         let mut skipped = 0_u32;
         for namespace in namespaces {
             let held = held.remove(&namespace).unwrap_or_default();

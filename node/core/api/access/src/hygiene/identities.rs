@@ -68,7 +68,7 @@ impl Report {
         reader: &mut Reader<'_>,
         held: BTreeSet<String>,
     ) -> Result<(), Error> {
-        let mut unused = &BTreeSet::from_iter(policy_store::names(&mut reader.tx)?) - &held;
+        let mut unused = &BTreeSet::from_iter(reader.policy_names()?) - &held;
         let mut mark = |names: Vec<String>| names.iter().for_each(|name| _ = unused.remove(name));
         mark(vec![ROOT_POLICY.into(), DEFAULT_POLICY.into()]);
         for role in roles::load(reader, None).await? {

@@ -36,7 +36,7 @@ pub(crate) struct Body {
 
 pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let mut report = Report::new(body, cx.kernel.wall_time(cx.call.now_ms))?;
-    let reader = &mut Reader::for_request(cx).await;
+    let reader = &mut Reader::for_request(cx, report.page.memory()).await?;
     reader.follows_writes = true;
     let namespace = reader.tx.namespace();
     let held = report.check_tokens(reader, Some(namespace)).await?.remove(&namespace);
@@ -82,10 +82,9 @@ impl Report {
             needs_writes || self.page.wants(UNREAD_SECRET) || self.page.wants(UNUSED_ROLE);
         if needs_history || self.page.wants(OLD_SECRET) {
             let (kernel, namespace) = (reader.kernel, reader.tx.namespace());
-            let uses = match reader.is_background {
-                true => LastUses::load_committed(kernel, namespace).await?,
-                false => LastUses::load(kernel, namespace).await?,
-            };
+            self.uses = None;
+            let collects = !reader.is_background;
+            let uses = LastUses::load_within(kernel, namespace, collects, &reader.memory).await?;
             if needs_history {
                 self.warn_of_gaps(&uses);
             }

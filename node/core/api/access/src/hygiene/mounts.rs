@@ -4,6 +4,7 @@ use conclave_history::LastUses;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::{Error, Operation, errors, rows};
 use conclave_mount::parse_duration;
+use conclave_policy::weight;
 use serde_json::Value;
 
 use super::{EXPIRING_CERTIFICATE, OLD_SECRET, Report, UNREAD_SECRET, UNUSED_ROLE};
@@ -147,7 +148,10 @@ impl Report {
             while let Some(name) = names.next(reader).await? {
                 let path = format!("{directory}{name}");
                 match path.ends_with('/') {
-                    true => open.push(path),
+                    true => {
+                        reader.charge(weight::of_strings(&[&path]))?;
+                        open.push(path);
+                    }
                     false => self.check_use(UNUSED_ROLE, mount, &path, None)?,
                 }
             }

@@ -241,3 +241,29 @@ fn an_entity_with_a_generated_name_is_shown_with_its_login_names() {
     let found = subject(&readers(&bench, "secret/app"), id.as_str().unwrap());
     assert_eq!(found["aliases"], json!(["ada"]));
 }
+
+#[test]
+fn compiled_rules_and_results_count_towards_the_memory_limit() {
+    let bench = bench();
+    let names = Vec::from_iter((0..54).map(|index| format!("p{index}")));
+    let values = Vec::from_iter(0..9000);
+    for name in &names {
+        let rule = json!({"capabilities": ["update"], "allowed_parameters": {name: values}});
+        bench.write_policy(name, &json!({"path": {"secret/data/x": rule}}).to_string());
+    }
+    // The rules take a third of the limit. Results that follow each other do not add up.
+    for index in 0..5 {
+        role(&bench, &names[index], &names[index..index + 14].join(","));
+    }
+    let path = json!({"path": "secret/data/x", "capabilities": "update", "limit": 1});
+    assert_eq!(review(&bench, "who-can", &path)["counts"]["role"], 5);
+    role(&bench, "all", &names.join(","));
+    for (name, body) in [("who-can", path), ("what-can", json!({"role": "auth/approle/role/all"}))]
+    {
+        let error = bench.write(&format!("sys/access/{name}"), &body).unwrap_err();
+        assert!(
+            error.code == ErrorCode::TooLarge && error.message.contains("128 MiB"),
+            "{error:?}"
+        );
+    }
+}

@@ -11,11 +11,14 @@ mod trace;
 
 use std::collections::BTreeMap;
 
+use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, ErrorCode, Response, errors, tokens};
 
-use crate::record::digest;
+use crate::record::{ENTRY_BYTES, digest, weight};
+use crate::snapshot::Reader;
 use credentials::{Found, Status};
+use report::Outcome;
 use scope::Scope;
 use subject::{LeakBody, Subject};
 use trace::Trace;
@@ -26,44 +29,83 @@ const PASSES_MAX: usize = 3;
 /// The most credentials that one log entry revokes.
 const BATCH_CREDENTIALS: usize = 32;
 
+/// A pass stops searching further namespaces once it has this much to revoke.
+const PASS_BYTES_MAX: usize = 16 << 20;
+
 pub(crate) async fn report(cx: &mut Context<'_>, body: LeakBody) -> Result<Response, Error> {
-    let mut subject = Subject::new(cx, body).await?;
-    let trace = Trace::new(cx.kernel, cx.call, &mut subject).await?;
-    report::respond(&subject, trace, 0).await
+    let (kernel, call, mut memory) = (cx.kernel, cx.call, Charge::for_report());
+    let _slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
+    let mut subject = Subject::new(cx, body, &mut memory).await?;
+    let reader = Reader::open(kernel).await?;
+    let trace = Trace::new(kernel, call, &reader, &mut subject, &memory)?;
+    report::respond(trace, Outcome::default()).await
 }
 
 pub(crate) async fn revoke(cx: &mut Context<'_>, body: LeakBody) -> Result<Response, Error> {
-    let (kernel, call) = (cx.kernel, cx.call);
+    let (kernel, call, mut memory) = (cx.kernel, cx.call, Charge::for_report());
     // The rest of the time is for the final report.
     let deadline = kernel.ports.clock.monotonic() + call.request.time_limit / 4;
-    let mut subject = Subject::new(cx, body).await?;
-    let mut trace = Trace::new(kernel, call, &mut subject).await?;
-    check_caller(cx, &trace)?;
-    cx.progress.begin();
-    let (mut revoked, mut failures) = (0, BTreeMap::<String, String>::new());
-    for _ in 0..PASSES_MAX {
-        let before = revoked;
-        for part in &trace.parts {
-            let mut active = Vec::from_iter(&part.credentials);
-            active
-                .retain(|it| it.status == Status::Active && !failures.contains_key(&it.record.id));
-            for batch in active.chunks(BATCH_CREDENTIALS) {
-                if revoked > 0 && kernel.ports.clock.monotonic() > deadline {
+    let is_late = |revoked: usize| revoked > 0 && kernel.ports.clock.monotonic() > deadline;
+    // The intruder decides how much there is to revoke, so only the node's budget applies.
+    memory.allow(usize::MAX);
+    let _slot = kernel.report_slots.for_revocation(&call.location.namespace.path).await;
+    let mut subject = Subject::new(cx, body, &mut memory).await?;
+    let (mut reader, mut outcome) = (Reader::open(kernel).await?, Outcome::default());
+    for pass in 0..PASSES_MAX {
+        let (before, mut kept) = (outcome.revoked, memory.part(0)?);
+        let trace = Trace::new(kernel, call, &reader, &mut subject, &memory)?;
+        let parts = find_active(trace, &outcome, &mut kept).await;
+        let parts = parts.map_err(|it| if pass == 0 { it } else { errors::after_commit(it) })?;
+        if pass == 0 {
+            parts.iter().try_for_each(|(_, active)| check_caller(cx, active))?;
+            cx.progress.begin();
+        }
+        for (scope, active) in &parts {
+            for batch in Vec::from_iter(active).chunks(BATCH_CREDENTIALS) {
+                if is_late(outcome.revoked) {
                     break;
                 }
-                revoked += revoke_batch(&part.scope, batch, &mut failures).await?;
+                outcome.revoked += revoke_batch(scope, batch, &mut outcome.failures).await?;
             }
         }
-        if revoked == before {
+        memory
+            .add(outcome.failures.iter().map(|it| ENTRY_BYTES + it.0.len() + it.1.len()).sum())?;
+        if outcome.revoked == before && kept.bytes() < PASS_BYTES_MAX {
             break;
         }
-        drop(trace);
-        trace = Trace::new(kernel, call, &mut subject).await.map_err(errors::after_commit)?;
+        reader = Reader::open(kernel).await.map_err(errors::after_commit)?;
+        if is_late(outcome.revoked) {
+            break;
+        }
     }
-    for found in trace.parts.iter_mut().flat_map(|part| &mut part.credentials) {
-        found.error = failures.remove(&found.record.id).unwrap_or_default();
+    let trace = Trace::new(kernel, call, &reader, &mut subject, &memory);
+    report::respond(trace.map_err(errors::after_commit)?, outcome)
+        .await
+        .map_err(errors::after_commit)
+}
+
+/// The credentials for one pass, by namespace. The final report counts any that it leaves out.
+async fn find_active<'a>(
+    mut trace: Trace<'a, '_>,
+    outcome: &Outcome,
+    memory: &mut Charge,
+) -> Result<Vec<(Scope<'a>, Vec<Found>)>, Error> {
+    let mut parts = Vec::new();
+    while memory.bytes() < PASS_BYTES_MAX
+        && let Some(part) = trace.next().await?
+    {
+        let mut active = part.credentials;
+        active.retain(|it| {
+            it.status == Status::Active && !outcome.failures.contains_key(&it.record.id)
+        });
+        active.shrink_to_fit();
+        drop((part.history, part.memory));
+        if !active.is_empty() {
+            memory.add(active.iter().map(|found| weight(&found.record)).sum())?;
+            parts.push((part.scope, active));
+        }
     }
-    report::respond(&subject, trace, revoked).await
+    Ok(parts)
 }
 
 /// Returns how many credentials were revoked. One that fails does not protect the others.
@@ -89,7 +131,7 @@ async fn revoke_batch(
 }
 
 /// A caller that revoked its own token could not resume.
-fn check_caller(cx: &Context<'_>, trace: &Trace<'_>) -> Result<(), Error> {
+fn check_caller(cx: &Context<'_>, active: &[Found]) -> Result<(), Error> {
     let (caller, tx) = (cx.caller()?, &mut cx.kernel.transaction());
     let (mut own, mut parent) = (vec![digest(&caller.hash)], caller.record.parent.clone());
     while let Ok(hash) = <[u8; 32]>::try_from(parent)
@@ -98,9 +140,7 @@ fn check_caller(cx: &Context<'_>, trace: &Trace<'_>) -> Result<(), Error> {
         own.push(digest(&hash));
         parent = tokens::load(tx, &hash)?.map(|token| token.parent).unwrap_or_default();
     }
-    let all = trace.parts.iter().flat_map(|part| &part.credentials);
-    let mut active = all.filter(|it| it.status == Status::Active);
-    if active.any(|found| own.contains(&found.record.digest)) {
+    if active.iter().any(|found| own.contains(&found.record.digest)) {
         return Err(Error::invalid(
             "this would revoke the request's own token; log in as someone else, or generate a new \
              root token",

@@ -1,83 +1,153 @@
 //! The response: compares the secrets that were read with their current values, and lists what an
 //! operator must do by hand.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use conclave_budget::{Charge, Page};
 use conclave_kernel::{Error, Response};
 use serde::Serialize;
 
 use super::credentials::{Found, Status};
 use super::scope::Scope;
-use super::subject::Subject;
+use super::subject::{Cursor, Subject};
 use super::trace::{Part, Trace};
 use crate::coverage::Window;
 use crate::fingerprint::{self, FIELDS_MAX};
 use crate::journal::yield_now;
 use crate::meaning;
-use crate::query::{SpanView, truncate};
-use crate::record::{Action, Kind, Object, Span};
+use crate::query::{SpanView, cursor};
+use crate::record::{Action, ENTRY_BYTES, Kind, Object, Span};
 
-pub(super) async fn respond(
-    subject: &Subject,
-    trace: Trace<'_>,
-    revoked: usize,
-) -> Result<Response, Error> {
-    let since = trace.parts[0].scope.wall.format(subject.since_ms);
-    let mut report = Report { since, window: Some(trace.window), revoked, ..Report::default() };
-    if let Some(name) = &subject.enabled_entity {
-        let action = "Change the entity's passwords and keys, or disable it: it can log in again.";
-        report.by_hand(&format!("identity/entity/name/{name}"), action);
-    }
-    for part in trace.parts {
-        report.add(part).await;
-    }
-    if report.credentials.len() > subject.limit {
-        report.credentials.sort_by_key(|credential| credential.status == Status::Ended);
-    }
-    report.truncated = truncate(&mut report.secrets, subject.limit)
-        | truncate(&mut report.credentials, subject.limit)
-        | truncate(&mut report.activity, subject.limit)
-        | truncate(&mut report.manual, subject.limit);
-    let skipped = "child namespaces that are sealed, locked or closed to you were not searched";
-    let warnings = Vec::from_iter(trace.has_skipped.then(|| skipped.to_owned()));
-    Ok(Response { warnings, ..Response::json(&report)? })
+/// What a revocation has done.
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) revoked: usize,
+    /// The errors, by the credential's ID.
+    pub(super) failures: BTreeMap<String, String>,
 }
 
-#[derive(Default, Serialize)]
-struct Report {
+/// One page of each list. The counts and the window always cover the whole leak.
+pub(super) async fn respond(
+    mut trace: Trace<'_, '_>,
+    mut outcome: Outcome,
+) -> Result<Response, Error> {
+    let (since_ms, mut report) =
+        (trace.subject.since_ms, Report::new(trace.subject, &trace.memory)?);
+    if let Some(name) = &trace.subject.enabled_entity {
+        let path = format!("identity/entity/name/{name}");
+        let action = "Change the entity's passwords and keys, or disable it: it can log in again.";
+        report.by_hand(Section::Entity.key("", &[]), &path, action)?;
+    }
+    while let Some(mut part) = trace.next().await? {
+        for mut found in std::mem::take(&mut part.credentials) {
+            found.error = outcome.failures.remove(&found.record.id).unwrap_or_default();
+            report.add_credential(&part.scope, found)?;
+            yield_now().await;
+        }
+        report.add_accesses(&trace, part).await?;
+    }
+    let lists = [&report.secrets, &report.credentials, &report.activity, &report.manual];
+    let after = lists.map(|list| list.next().map(String::from));
+    let truncated = after.iter().any(Option::is_some);
+    let next = Cursor { since_ms, secrets_changed: report.secrets_changed, after };
+    let view = View {
+        since: trace.reader.wall.format(since_ms),
+        window: trace.window,
+        truncated,
+        next: cursor::encode(truncated.then_some(next)),
+        revoked: outcome.revoked,
+        report,
+    };
+    let skipped = "child namespaces that are sealed, locked or closed to you were not searched";
+    let warnings = Vec::from_iter(trace.has_skipped.then(|| skipped.to_owned()));
+    Ok(Response { warnings, ..Response::json(&view)? })
+}
+
+#[derive(Serialize)]
+struct View {
     since: String,
     window: Option<Window>,
     truncated: bool,
+    next: String,
     revoked: usize,
+    #[serde(flatten)]
+    report: Report,
+}
+
+#[derive(Serialize)]
+struct Report {
+    #[serde(skip)]
+    is_first_page: bool,
     remaining: usize,
     secrets_changed: usize,
-    secrets: Vec<SecretView>,
-    credentials: Vec<CredentialView>,
-    activity: Vec<ActivityView>,
-    manual: Vec<Task>,
+    secrets: Page,
+    credentials: Page,
+    activity: Page,
+    manual: Page,
 }
+
+/// The causes of rows, in the order of a namespace's tasks.
+#[derive(Clone, Copy)]
+enum Section {
+    Entity,
+    Login,
+    Secret,
+    Credential,
+    Activity,
+}
+
+impl Section {
+    /// The key of a row in the namespace `prefix`.
+    fn key(self, prefix: &str, fields: &[&str]) -> String {
+        format!("/{prefix}\t{}\t{}", self as u8, fields.join("\t"))
+    }
+}
+
+/// Sorts after every key, because keys begin with a slash or a digit.
+const END: &str = "~";
 
 /// All reads of one secret.
 #[derive(Default)]
 struct Reads {
     object: Object,
     version: u64,
-    fingerprints: BTreeSet<u32>,
+    fingerprints: Vec<u32>,
     /// Whether some fields have no fingerprint.
     is_partial: bool,
     span: Span,
 }
 
 impl Report {
-    async fn add(&mut self, Part { scope, credentials, accesses, logins }: Part<'_>) {
-        for (role, entity) in logins {
+    fn new(subject: &Subject, memory: &Charge) -> Result<Self, Error> {
+        let cursor = subject.cursor.as_ref();
+        let page = |list: usize| {
+            let after = cursor.map_or("", |it| it.after[list].as_deref().unwrap_or(END));
+            memory.part(0).map(|memory| Page::new(after.to_owned(), subject.limit, memory))
+        };
+        Ok(Self {
+            is_first_page: cursor.is_none(),
+            remaining: 0,
+            secrets_changed: cursor.map_or(0, |it| it.secrets_changed),
+            secrets: page(0)?,
+            credentials: page(1)?,
+            activity: page(2)?,
+            manual: page(3)?,
+        })
+    }
+
+    async fn add_accesses(&mut self, trace: &Trace<'_, '_>, part: Part<'_>) -> Result<(), Error> {
+        let Part { scope, history, mut memory, .. } = part;
+        let accesses = trace.accesses(&history, &mut memory).await?;
+        for (role, entity) in trace.logins(&history, &accesses, &mut memory).await? {
+            let path = scope.path(&role);
             let action =
                 format!("Run a report for entity {entity}: it logged in after the change.");
-            self.by_hand(&scope.path(&role), &action);
+            self.by_hand(Section::Login.key(&scope.prefix, &[&path, &entity]), &path, &action)?;
         }
         let (mut secrets, mut others) = (BTreeMap::<_, Reads>::new(), BTreeMap::<_, Span>::new());
         for (access, span) in accesses {
             let path = scope.path(&access.object);
+            memory.add(ENTRY_BYTES + path.len())?;
             if access.action() != Action::Read {
                 others.entry((path, access.action())).or_default().merge(span);
                 continue;
@@ -90,46 +160,66 @@ impl Report {
             reads.span.merge(span);
         }
         for ((path, _), reads) in secrets {
-            self.add_secret(&scope, path, reads).await;
+            self.add_secret(&scope, path, reads).await?;
             yield_now().await;
         }
-        for found in credentials {
-            self.add_credential(&scope, found);
-        }
         for ((path, action), span) in others {
-            match action {
-                Action::Export if path == meaning::SNAPSHOT => self.by_hand(
-                    &path,
-                    "A backup was downloaded: rotate every secret if its unseal keys leaked too.",
-                ),
-                Action::Export => self.by_hand(&path, "Rotate the key: it was exported."),
-                Action::Write if meaning::RESTORES.contains(&path.as_str()) => self.by_hand(
-                    &path,
-                    "A backup was restored: search the audit log for what that has undone.",
-                ),
-                Action::Write => self.by_hand(&path, "Review the change."),
-                Action::Delete => self.by_hand(&path, "Review the deletion."),
-                Action::Read | Action::Use => {}
-            }
-            self.activity.push(ActivityView {
-                path,
-                action,
-                span: SpanView::new(scope.wall, span),
-            });
+            self.add_activity(&scope, path, action, span)?;
+            yield_now().await;
         }
+        Ok(())
     }
 
-    async fn add_secret(&mut self, scope: &Scope<'_>, path: String, reads: Reads) {
+    fn add_activity(
+        &mut self,
+        scope: &Scope<'_>,
+        path: String,
+        action: Action,
+        span: Span,
+    ) -> Result<(), Error> {
+        let task = match action {
+            Action::Export if path == meaning::SNAPSHOT => {
+                Some("A backup was downloaded: rotate every secret if its unseal keys leaked too.")
+            }
+            Action::Export => Some("Rotate the key: it was exported."),
+            Action::Write if meaning::RESTORES.contains(&path.as_str()) => {
+                Some("A backup was restored: search the audit log for what that has undone.")
+            }
+            Action::Write => Some("Review the change."),
+            Action::Delete => Some("Review the deletion."),
+            Action::Read | Action::Use => None,
+        };
+        let key = Section::Activity.key(&scope.prefix, &[&path, &(action as i32).to_string()]);
+        if let Some(task) = task {
+            self.by_hand(key.clone(), &path, task)?;
+        }
+        self.activity
+            .add(key, || Ok(ActivityView { path, action, span: SpanView::new(scope.wall, span) }))
+    }
+
+    async fn add_secret(
+        &mut self,
+        scope: &Scope<'_>,
+        path: String,
+        mut reads: Reads,
+    ) -> Result<(), Error> {
+        let key = Section::Secret.key(&scope.prefix, &[&path, &reads.object.mount]);
+        if !(self.is_first_page || self.secrets.wants(&key) || self.manual.wants(&key)) {
+            return Ok(());
+        }
+        reads.fingerprints.sort_unstable();
         let (status, keys) = match current_fields(scope, &reads.object).await {
             Ok(Some(mut fields)) => {
                 let all = fields.len();
-                fields.retain(|(_, fingerprint)| reads.fingerprints.contains(fingerprint));
+                fields.retain(|(_, fingerprint)| {
+                    reads.fingerprints.binary_search(fingerprint).is_ok()
+                });
                 let status = match fields.len() {
                     same if same == all => "unchanged",
                     _ if reads.is_partial => "unknown",
                     0 => {
-                        self.secrets_changed += 1;
-                        return;
+                        self.secrets_changed += usize::from(self.is_first_page);
+                        return Ok(());
                     }
                     _ => "partly_changed",
                 };
@@ -138,7 +228,7 @@ impl Report {
             Ok(None) => {
                 let action =
                     "Rotate the value if it is still in use: the secret was deleted or moved.";
-                return self.by_hand(&path, action);
+                return self.by_hand(key, &path, action);
             }
             Err(_) => ("unknown", Vec::new()),
         };
@@ -146,12 +236,13 @@ impl Report {
             "partly_changed" => "Rotate the unchanged keys if they are secret.",
             _ => "Rotate the secret.",
         };
-        self.by_hand(&path, action);
+        self.by_hand(key.clone(), &path, action)?;
         let span = SpanView::new(scope.wall, reads.span);
-        self.secrets.push(SecretView { path, version: reads.version, status, keys, span });
+        self.secrets
+            .add(key, || Ok(SecretView { path, version: reads.version, status, keys, span }))
     }
 
-    fn add_credential(&mut self, scope: &Scope<'_>, found: Found) {
+    fn add_credential(&mut self, scope: &Scope<'_>, found: Found) -> Result<(), Error> {
         let Found { record, is_leaked, status, error } = found;
         let (path, id) = (scope.path(&record.origin), &record.id);
         let action = match (status, record.kind()) {
@@ -168,24 +259,29 @@ impl Report {
             }
             _ => (!error.is_empty()).then(|| format!("Revoke {id}: {error}")),
         };
+        let rank = format!("{}{}{:016x}", u8::from(!is_leaked), record.kind, record.created_ms);
+        let key = Section::Credential.key(&scope.prefix, &[&rank, id]);
         if let Some(action) = action {
-            self.by_hand(&path, &action);
+            self.by_hand(key.clone(), &path, &action)?;
         }
         self.remaining += usize::from(status == Status::Active);
-        self.credentials.push(CredentialView {
-            kind: record.kind(),
-            id: record.id,
-            path,
-            leaked: is_leaked,
-            orphan: record.is_orphan,
-            created_time: scope.wall.format(record.created_ms),
-            status,
-            error,
-        });
+        // A credential that ends moves to a later page, so paging misses none.
+        self.credentials.add(format!("{}{key}", u8::from(status == Status::Ended)), || {
+            Ok(CredentialView {
+                kind: record.kind(),
+                id: record.id,
+                path,
+                leaked: is_leaked,
+                orphan: record.is_orphan,
+                created_time: scope.wall.format(record.created_ms),
+                status,
+                error,
+            })
+        })
     }
 
-    fn by_hand(&mut self, path: &str, action: &str) {
-        self.manual.push(Task { path: path.to_owned(), action: action.to_owned() });
+    fn by_hand(&mut self, key: String, path: &str, action: &str) -> Result<(), Error> {
+        self.manual.add(key, || Ok(Task { path: path.to_owned(), action: action.to_owned() }))
     }
 }
 

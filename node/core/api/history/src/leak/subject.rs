@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 
 use conclave_barrier::HashPurpose;
+use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, ENTITIES};
 use conclave_kernel::{Error, ids, namespaces, tokens};
 use conclave_mount::fields::Integer;
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::scope::{Scope, field};
 use crate::config::{FEATURE, FEATURE_LEVEL};
 use crate::journal::Segments;
-use crate::query;
-use crate::record::{Actor, Credential, Kind, Object, digest};
+use crate::query::{self, cursor};
+use crate::record::{Actor, Credential, Kind, Object, digest, weight};
 use crate::recorder::{object, secret_id_digest};
 
 #[derive(Deserialize, JsonSchema)]
@@ -37,10 +38,24 @@ pub(crate) struct LeakBody {
     since: Option<String>,
     /// The most entries of each list in the response. It does not limit the revocation.
     limit: Option<Integer>,
+    /// The `next` value of the previous page.
+    after: Option<String>,
+}
+
+/// Where a report continues.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Cursor {
+    /// A duration would mean another time on each page.
+    pub(super) since_ms: u64,
+    /// The first page's count, so that later pages compare only their own secrets.
+    pub(super) secrets_changed: usize,
+    /// The last key of each list; `None` if the list has ended.
+    pub(super) after: [Option<String>; 4],
 }
 
 #[derive(Default)]
 pub(super) struct Subject {
+    pub(super) cursor: Option<Cursor>,
     pub(super) since_ms: u64,
     pub(super) limit: usize,
     /// The leaked credentials themselves. The first record of each is the most complete.
@@ -62,7 +77,11 @@ pub(super) struct Subject {
 
 impl Subject {
     /// Validates the request, and finds the subject in the current state.
-    pub(super) async fn new(cx: &mut Context<'_>, body: LeakBody) -> Result<Self, Error> {
+    pub(super) async fn new(
+        cx: &mut Context<'_>,
+        body: LeakBody,
+        memory: &mut Charge,
+    ) -> Result<Self, Error> {
         let (kernel, namespace) = (cx.kernel, cx.tx.namespace());
         kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
         let (field, text) = body.selector()?;
@@ -70,8 +89,11 @@ impl Subject {
         if role.is_some() && !field.starts_with("secret_id") {
             return Err(Error::invalid("'role' applies only to a secret ID"));
         }
+        let since_ms = query::since_ms(cx, body.since.as_deref())?;
+        let cursor: Option<Cursor> = cursor::decode(body.after.as_deref())?;
         let mut subject = Self {
-            since_ms: query::since_ms(cx, body.since.as_deref())?,
+            since_ms: cursor.as_ref().map_or(since_ms, |cursor| cursor.since_ms),
+            cursor,
             limit: query::limit(body.limit)?,
             home: namespaces::stored_id(namespace),
             field,
@@ -82,34 +104,45 @@ impl Subject {
         // The revocation changes these rows, so they must not be conditions of the request.
         let (barrier, tx) = (&kernel.barrier, &mut kernel.transaction());
         kernel.enter(tx, namespace)?;
-        let mut live = Vec::new();
+        let mut live = None;
         match field {
             "token" => {
                 subject.digest =
                     Some(digest(&barrier.keyed_hash(HashPurpose::Token, text.as_bytes())));
-                live.extend(tokens::find(barrier, tx, text)?);
+                live = tokens::find(barrier, tx, text)?;
             }
-            "accessor" => live.extend(tokens::find_by_accessor(barrier, tx, text)?),
+            "accessor" => live = tokens::find_by_accessor(barrier, tx, text)?,
             "secret_id" => subject.digest = Some(secret_id_digest(barrier, text)),
             "entity" => {
                 subject.find_entity(tx, text).map_err(|error| Error {
                     message: format!("'entity': {}", error.message),
                     ..error
                 })?;
-                tokens::visit_all(barrier, tx, cx.call.now_ms, |_, hash, token| {
-                    live.extend(
-                        subject.entity_ids.contains(&token.entity_id).then_some((*hash, token)),
-                    );
+                let mut charged = Ok(());
+                tokens::visit_all(barrier, tx, cx.call.now_ms, |tx, hash, token| {
+                    if charged.is_ok() && subject.entity_ids.contains(&token.entity_id) {
+                        if token.is_of(tx) {
+                            let credential = Credential::of_token(hash, &token);
+                            charged = memory.add(weight(&credential));
+                            subject.credentials.push(credential);
+                        } else {
+                            live = Some((*hash, token));
+                        }
+                    }
                 })
                 .await?;
+                charged?;
+                // Another namespace's token only explains why the entity is unknown here.
+                live = live.filter(|_| !subject.is_known && subject.credentials.is_empty());
             }
             _ => {}
         }
-        if let [(_, token)] = &live[..] {
-            refuse_descendant(cx, token)?;
+        if let Some((hash, token)) = live {
+            refuse_descendant(cx, &token)?;
+            subject
+                .credentials
+                .extend(token.is_of(tx).then(|| Credential::of_token(&hash, &token)));
         }
-        live.retain(|(_, token)| token.is_of(tx));
-        subject.credentials.extend(live.iter().map(|(hash, it)| Credential::of_token(hash, it)));
         Ok(subject)
     }
 
@@ -153,6 +186,7 @@ impl Subject {
                 mentioned.extend(token_of(actor).filter(|token| self.is(token)));
             }
             mentioned.dedup();
+            Ok(())
         });
         visit.await?;
         self.credentials.extend(created.into_iter().chain(mentioned));

@@ -1,8 +1,13 @@
 //! Follows a leak through the history: from a credential to those that it created, and so on.
+//!
+//! One namespace is in memory at a time. Only the digests of the compromised tokens carry over.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use conclave_budget::Charge;
 use conclave_kernel::call::Call;
+use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::{Error, Kernel};
 
 use super::credentials::{self, Found, Status};
@@ -10,16 +15,25 @@ use super::scope::Scope;
 use super::subject::Subject;
 use crate::coverage::Window;
 use crate::journal::{Segments, yield_now};
-use crate::record::{Access, Action, Activity, Actor, Credential, Entry, Kind, Object, Span};
-use crate::snapshot::Reader;
+use crate::record::{
+    Access, Action, Activity, Actor, Credential, ENTRY_BYTES, Entry, Kind, Object, Span, weight,
+};
+use crate::snapshot::{Reader, charged_entry};
 
-pub(super) struct Trace<'a> {
-    pub(super) window: Window,
-    /// The request's namespace, and then the descendants that the leak has reached.
-    pub(super) parts: Vec<Part<'a>>,
+/// A search of the request's namespace and its descendants.
+pub(super) struct Trace<'a, 'b> {
+    /// Of the namespaces that were searched so far.
+    pub(super) window: Option<Window>,
     /// Whether a descendant is sealed, locked or closed to the caller.
     pub(super) has_skipped: bool,
-    _reader: Reader<'a>,
+    pub(super) subject: &'b mut Subject,
+    pub(super) reader: &'b Reader<'a>,
+    pub(super) memory: Charge,
+    kernel: &'a Kernel,
+    call: &'a Call<'a>,
+    namespaces: std::vec::IntoIter<Arc<NamespaceRecord>>,
+    /// The digests of the compromised tokens so far.
+    tokens: BTreeSet<Vec<u8>>,
 }
 
 /// The effects of a leak in one namespace.
@@ -27,78 +41,81 @@ pub(super) struct Part<'a> {
     pub(super) scope: Scope<'a>,
     /// In the order of their revocation.
     pub(super) credentials: Vec<Found>,
-    pub(super) accesses: BTreeMap<Access, Span>,
-    /// The roles and users that the leak changed, with each entity that has logged in since.
-    pub(super) logins: BTreeSet<(Object, String)>,
+    pub(super) history: Segments,
+    pub(super) memory: Charge,
 }
 
-impl<'a> Trace<'a> {
+impl<'a, 'b> Trace<'a, 'b> {
     /// A token acts only in its namespace and below, so parents are searched before their children.
-    pub(super) async fn new(
+    pub(super) fn new(
         kernel: &'a Kernel,
-        call: &Call<'_>,
-        subject: &mut Subject,
+        call: &'a Call<'a>,
+        reader: &'b Reader<'a>,
+        subject: &'b mut Subject,
+        report: &Charge,
     ) -> Result<Self, Error> {
-        let (reader, home) = (Reader::open(kernel).await?, &call.location.namespace);
-        let table = kernel.namespaces.at(&mut kernel.transaction())?;
-        let mut tracer = Tracer { kernel, reader: &reader, subject, tokens: BTreeSet::new() };
-        let (part, mut window) = tracer.search(home.id()?, "").await?;
-        let (mut parts, mut has_skipped) = (vec![part], false);
-        let descendants = Vec::from_iter(table.below(&home.path).cloned());
-        for namespace in descendants {
+        let (home, table) =
+            (&call.location.namespace, kernel.namespaces.at(&mut kernel.transaction())?);
+        let mut namespaces = vec![home.clone()];
+        namespaces.extend(table.below(&home.path).cloned());
+        Ok(Self {
+            window: None,
+            has_skipped: false,
+            subject,
+            reader,
+            memory: report.part(0)?,
+            kernel,
+            call,
+            namespaces: namespaces.into_iter(),
+            tokens: BTreeSet::new(),
+        })
+    }
+
+    /// Searches the next namespace that is open to the caller.
+    pub(super) async fn next(&mut self) -> Result<Option<Part<'a>>, Error> {
+        while let Some(namespace) = self.namespaces.next() {
             yield_now().await;
-            if !call.is_allowed_in(kernel, &namespace.path) {
-                (has_skipped, window.complete) = (true, false);
-                continue;
-            }
-            let prefix = namespace.below(&home.path).unwrap_or_default();
-            let (part, below) = tracer.search(namespace.id()?, prefix).await?;
-            window.include(below);
-            if !(part.credentials.is_empty() && part.accesses.is_empty()) {
-                parts.push(part);
+            match &mut self.window {
+                Some(window) if !self.call.is_allowed_in(self.kernel, &namespace.path) => {
+                    (self.has_skipped, window.complete) = (true, false);
+                }
+                _ => return self.search(&namespace).await.map(Some),
             }
         }
-        Ok(Self { window, parts, has_skipped, _reader: reader })
+        Ok(None)
     }
-}
 
-struct Tracer<'a, 'b> {
-    kernel: &'a Kernel,
-    reader: &'b Reader<'a>,
-    subject: &'b mut Subject,
-    /// The digests of the compromised tokens so far.
-    tokens: BTreeSet<Vec<u8>>,
-}
-
-impl<'a> Tracer<'a, '_> {
-    async fn search(
-        &mut self,
-        namespace: conclave_barrier::NamespaceId,
-        prefix: &str,
-    ) -> Result<(Part<'a>, Window), Error> {
+    async fn search(&mut self, namespace: &NamespaceRecord) -> Result<Part<'a>, Error> {
+        let prefix = namespace.below(&self.call.location.namespace.path).unwrap_or_default();
         let (kernel, wall, is_home) = (self.kernel, self.reader.wall, prefix.is_empty());
-        let snapshot = self.reader.load(namespace).await?;
+        let namespace = namespace.id()?;
+        let mut snapshot = self.reader.load(namespace, &self.memory).await?;
         let (history, mounts) = (&snapshot.segments, snapshot.mounts.clone());
         let scope = Scope { kernel, namespace, prefix: prefix.to_owned(), mounts, wall };
         if is_home {
             self.subject.find_in(&scope, history).await?;
         }
-        let mut credentials = self.credentials(history, is_home).await?;
+        let mut credentials = self.credentials(history, is_home, &mut snapshot.memory).await?;
+        self.memory.set(self.tokens.len() * ENTRY_BYTES)?;
         for found in &mut credentials {
             found.status = credentials::status(&scope, &found.record, &self.tokens).await?;
             yield_now().await;
         }
-        let (accesses, evicted) = (self.accesses(history).await?, snapshot.head.evicted);
+        let evicted = snapshot.head.evicted;
         let evicted_ms = evicted.uses_ms.max(evicted.changes_ms).max(evicted.credentials_ms);
         let window = snapshot.window(self.subject.needed_ms(), evicted_ms);
-        let logins = self.logins(history, &accesses).await?;
-        Ok((Part { scope, credentials, accesses, logins }, window))
+        match &mut self.window {
+            Some(earlier) => earlier.include(window),
+            None => self.window = Some(window),
+        }
+        Ok(Part { scope, credentials, history: snapshot.segments, memory: snapshot.memory })
     }
 
     async fn credentials(
         &mut self,
         history: &Segments,
         is_home: bool,
+        memory: &mut Charge,
     ) -> Result<Vec<Found>, Error> {
         let Subject { since_ms, entity_ids, credentials: own, .. } = &*self.subject;
         let now_ms = self.reader.wall.cluster_ms;
@@ -120,14 +137,19 @@ impl<'a> Tracer<'a, '_> {
                     (Some(creator), _) => Some(creator.digest.clone()),
                     (None, None) => continue,
                 };
+                memory.add(weight(&record) + 2 * ENTRY_BYTES)?;
                 match source {
-                    Some(source) => children.entry(source).or_default().push(record),
+                    Some(source) => {
+                        children.entry(source).or_insert_with(|| Vec::with_capacity(1)).push(record)
+                    }
                     None => rest.push(record),
                 }
             }
+            Ok(())
         });
         visit.await?;
         let own = if is_home { own.as_slice() } else { &[] };
+        memory.add(own.iter().map(weight).sum())?;
         let leaked = BTreeSet::from_iter(own.iter().map(|record| &record.id));
         rest.extend(own.iter().rev().cloned());
         let mut all = BTreeMap::new();
@@ -149,24 +171,31 @@ impl<'a> Tracer<'a, '_> {
         Ok(all)
     }
 
-    async fn accesses(&self, history: &Segments) -> Result<BTreeMap<Access, Span>, Error> {
+    pub(super) async fn accesses(
+        &self,
+        history: &Segments,
+        memory: &mut Charge,
+    ) -> Result<BTreeMap<Access, Span>, Error> {
         let mut accesses = BTreeMap::<Access, Span>::new();
         let visit = history.visit(|segment| {
             let own = segment.activities.into_iter().filter(|it| self.is_compromised(&it.actor));
             for Entry { access, span } in own.flat_map(|activity| activity.entries) {
-                accesses.entry(access).or_default().merge(span);
+                charged_entry(&mut accesses, access, memory)?.merge(span);
             }
+            Ok(())
         });
         visit.await?;
         accesses.retain(|_, span| span.last_ms >= self.subject.since_ms);
         Ok(accesses)
     }
 
+    /// The roles and users that the leak changed, with each entity that has logged in since.
     /// These logins may be the intruder's or the owner's, so they are reported and not followed.
-    async fn logins(
+    pub(super) async fn logins(
         &self,
         history: &Segments,
         accesses: &BTreeMap<Access, Span>,
+        memory: &mut Charge,
     ) -> Result<BTreeSet<(Object, String)>, Error> {
         // A setting such as `users/ada/password` belongs to its user.
         let role = |object: &Object| {
@@ -177,6 +206,7 @@ impl<'a> Tracer<'a, '_> {
         let (mut changed, mut logins) = (BTreeMap::new(), BTreeSet::new());
         for (access, span) in accesses {
             if access.action() == Action::Write && access.object.mount_path.starts_with("auth/") {
+                memory.add(ENTRY_BYTES + access.object.path.len())?;
                 let first_ms = changed.entry(role(&access.object)).or_insert(span.first_ms);
                 *first_ms = span.first_ms.min(*first_ms);
             }
@@ -198,6 +228,7 @@ impl<'a> Tracer<'a, '_> {
                     if access.action() == Action::Use
                         && changed.get(&key).is_some_and(|ms| span.last_ms >= *ms)
                     {
+                        memory.add(weight(&access.object))?;
                         logins.insert((
                             Object { path: key.1, ..access.object },
                             actor.entity_id.clone(),
@@ -205,6 +236,7 @@ impl<'a> Tracer<'a, '_> {
                     }
                 }
             }
+            Ok(())
         });
         visit.await?;
         Ok(logins)

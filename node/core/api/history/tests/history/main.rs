@@ -4,6 +4,7 @@
 
 mod leaks;
 mod namespaces;
+mod paging;
 mod recording;
 mod storage;
 

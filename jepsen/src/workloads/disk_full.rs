@@ -106,7 +106,9 @@ async fn full_leader(cluster: &Cluster, client: &Client) -> anyhow::Result<Durat
 }
 
 async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
-    client.kv("secret").put("to-delete", json!({"i": 1}), None).await?;
+    for i in 0..3 {
+        client.kv("secret").put("to-delete", json!({"i": i}), None).await?;
+    }
     // Until the last node notices that it is full, it may lead and accept writes.
     Box::pin(fill_all(cluster, client)).await?;
     time::wait_until(FULL_MAX, "the refusal of writes", async || {
@@ -124,6 +126,17 @@ async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     }
     let root = cluster.http(1)?;
     root.post(NAMESPACE, &json!({})).await?.check(&[507], "a namespace without space")?;
+    for node in 0..3 {
+        let (through, versions) = (cluster.http(node)?, json!({"versions": [node + 1]}));
+        through
+            .post("secret/destroy/to-delete", &versions)
+            .await?
+            .check(&[204], "a destroy without space")?;
+        through
+            .post("auth/token/create", &json!({}))
+            .await?
+            .check(&[200], "a token without space")?;
+    }
     root.delete("secret/metadata/to-delete").await?.check(&[200], "a delete without space")?;
     for node in 0..3 {
         set_full(cluster, node, false)?;

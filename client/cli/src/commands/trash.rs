@@ -1,5 +1,6 @@
 //! `conclave trash`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
@@ -20,6 +21,8 @@ pub(crate) enum Trash {
     Restore(Restore),
     /// Permanently erase everything that was deleted at a path
     Purge(Purge),
+    /// Show how much each namespace has in the trash, largest first
+    Usage,
     /// Show or set how long the cluster keeps deleted data
     #[command(after_help = "Example:\n  conclave trash config -retention=30d")]
     Config(Config),
@@ -31,6 +34,7 @@ impl Trash {
             Self::List(list) => list.run(context).await,
             Self::Restore(restore) => restore.run(context).await,
             Self::Purge(purge) => purge.run(context).await,
+            Self::Usage => usage(context).await,
             Self::Config(config) => config.run(context).await,
         }
     }
@@ -157,6 +161,30 @@ impl Purge {
             false => Output::document(format, &json!({"purged": purged})),
         })
     }
+}
+
+async fn usage(context: &Context) -> Result<Output, Failure> {
+    let (format, api) = (context.format()?, context.api().await?);
+    let (mut query, mut namespaces) = (BTreeMap::<String, String>::new(), Vec::new());
+    loop {
+        let page = api.read("sys/trash/usage", &query).await?.ok_or_else(unsupported)?.data;
+        namespaces.extend(page["namespaces"].as_array().cloned().unwrap_or_default());
+        let Some(next) = page["next"].as_str().filter(|next| !next.is_empty()) else { break };
+        query.insert("after".into(), next.into());
+    }
+    namespaces.sort_by_key(|one| Reverse((one["table_bytes"].as_u64(), one["entries"].as_u64())));
+    let row = |one: &Value| {
+        let path = one["path"].as_str().filter(|path| !path.is_empty()).unwrap_or("root");
+        let number = |field: &str| one[field].as_u64().map_or("sealed".into(), |n| n.to_string());
+        vec![path.into(), number("entries"), number("deleted_namespaces"), number("table_bytes")]
+    };
+    let rows: Vec<Vec<String>> = namespaces.iter().map(row).collect();
+    let header = ["Namespace", "Entries", "Deleted namespaces", "Table bytes"];
+    Ok(match rows.is_empty() {
+        _ if !format.is_table() => Output::document(format, &json!(namespaces)),
+        true => Output::message(format, "The trash is empty."),
+        false => Output::new(output::table(&header, &rows)),
+    })
 }
 
 #[derive(Debug, Args)]

@@ -33,6 +33,7 @@ impl Txn {
         };
         let rows: Vec<_> = results.iter().enumerate().map(row).collect();
         let table = Output::new(output::table(&["Operation", "Path", "Version", "Data"], &rows));
+        let table = table.with_notes(&response.warning_text());
         let is_dry_run = response.data["dry_run"] == true;
         Ok(if is_dry_run { table.with_notes("Dry run: nothing was committed.\n") } else { table })
     }

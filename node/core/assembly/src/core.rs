@@ -27,7 +27,7 @@ use conclave_ports::Ports;
 use conclave_sys_api::{AutopilotConfig, CorsCache, CorsRules};
 use zeroize::Zeroizing;
 
-use crate::maintenance::Maintenance;
+use crate::maintenance::{Maintenance, from_reserve};
 
 /// Serves requests. It exists only while its node is unsealed; sealing drops it.
 pub struct Core {
@@ -225,7 +225,7 @@ impl Core {
 
     /// Runs one round of the leader's lease expiry and revocation. Returns whether more work is due.
     pub async fn tend_leases(self: &Arc<Self>) -> Result<bool, Error> {
-        errors::contain_panic(leases::expire(self.kernel(), &self.revocations)).await
+        errors::contain_panic(from_reserve(leases::expire(self.kernel(), &self.revocations))).await
     }
 
     /// Counts the hygiene findings of all namespaces, and publishes them as metrics.

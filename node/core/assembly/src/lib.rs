@@ -38,7 +38,7 @@ pub use conclave_kernel::routing::check_name as check_namespace;
 pub use conclave_kernel::settings::UserLockout;
 pub use conclave_kernel::trash::default_retention as default_trash_retention;
 pub use conclave_kernel::watch::{WatchBatch, WatchStream};
-pub use conclave_kernel::{Request, Response, Settings, Token};
+pub use conclave_kernel::{Request, Response, Settings, Token, reserve};
 pub use conclave_mount::{
     Access, Client, EngineError as Error, ErrorCode, Networks, Operation, Raw, format_time,
 };

@@ -2,6 +2,7 @@
 
 use conclave_barrier::NamespaceId;
 use conclave_kernel::cleanup::{self, Round, TokenSweep};
+use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::spent_codes::{self, SpentCodeSweep};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors};
 use conclave_oidc::RotationSchedule;
@@ -18,14 +19,14 @@ pub(crate) struct Maintenance {
 
 impl Maintenance {
     pub(crate) async fn run(&self, kernel: &Kernel) -> Result<(), Error> {
-        kernel.barrier.maintain().await.map_err(errors::from_barrier)?;
+        from_reserve(kernel.barrier.maintain()).await.map_err(errors::from_barrier)?;
         let mut round = Round::default();
         round.after(conclave_sys_api::rotate_if_due(kernel).await)?;
         round.after(conclave_sys_api::record_version(kernel).await)?;
-        round.after(cleanup::sweep_tokens(kernel, &self.tokens).await)?;
-        round.after(spent_codes::sweep(kernel, &self.spent_codes).await)?;
+        round.after(from_reserve(cleanup::sweep_tokens(kernel, &self.tokens)).await)?;
+        round.after(from_reserve(spent_codes::sweep(kernel, &self.spent_codes)).await)?;
         round.after(name_rotation::advance(kernel, &self.names).await)?;
-        round.after(cleanup::sweep_namespaces(kernel).await)?;
+        round.after(from_reserve(cleanup::sweep_namespaces(kernel)).await)?;
         self.run_in(kernel, NamespaceId::ROOT, &mut round).await?;
         for namespace in kernel.namespaces.next_round(&kernel.barrier)? {
             match self.run_in(kernel, namespace, &mut round).await {
@@ -43,10 +44,15 @@ impl Maintenance {
         id: NamespaceId,
         round: &mut Round,
     ) -> Result<(), Error> {
-        round.after(conclave_sys_api::sweep_trash(kernel, id).await)?;
-        round.after(cleanup::sweep_disabled_mounts(kernel, id).await)?;
-        round.after(conclave_identity_api::sweep(kernel, id).await)?;
-        round.after(cleanup::sweep_engines(kernel, id).await)?;
+        round.after(from_reserve(conclave_sys_api::sweep_trash(kernel, id)).await)?;
+        round.after(from_reserve(cleanup::sweep_disabled_mounts(kernel, id)).await)?;
+        round.after(from_reserve(conclave_identity_api::sweep(kernel, id)).await)?;
+        round.after(from_reserve(cleanup::sweep_engines(kernel, id)).await)?;
         round.after(conclave_oidc::rotate_due_key(kernel, &self.oidc_keys, id).await)
     }
+}
+
+/// Lets work that removes data, or that all writes depend on, continue on a full disk.
+pub(crate) fn from_reserve<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    reserve::scope(Claim::Unlimited, Box::pin(work))
 }

@@ -168,8 +168,6 @@ impl Call<'_> {
 #[derive(Default)]
 pub struct Progress {
     under_way: AtomicBool,
-    /// Set once a full disk has refused to move data to the trash. It accepts only plain deletions.
-    pub(crate) skips_trash: AtomicBool,
     /// The headers that a plugin has set on its response.
     pub(crate) http_head: OnceLock<Box<HttpHead>>,
 }

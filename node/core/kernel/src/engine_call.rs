@@ -38,7 +38,6 @@ pub(crate) async fn serve(
     let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
     host.is_read = follow_up.is_read;
     host.deleter = call.permit.caller.as_ref().map(|caller| &*caller.record);
-    host.skips_trash = follow_up.skips_trash;
     if call.request.operation == Operation::Delete
         && engine.trash().is_none()
         && !mount.is_built_in()
@@ -52,13 +51,11 @@ pub(crate) async fn serve(
     let mut response = engine.serve(cx).await;
     if let Ok(response) = &mut response {
         host.keep_removed(path)?;
-        let warning = |cause| format!("{cause}, so this deletion is permanent");
-        response.warnings.extend(host.trash_failure.map(warning));
+        response.warnings.extend(host.trash_warning.map(str::to_owned));
     }
     let (details, issue) = (host.login, host.issue);
     follow_up.login_private = details.private.clone();
     follow_up.effect = host.effect.filter(|_| response.is_ok());
-    follow_up.has_trashed = host.has_trashed;
     follow_up.commits_error = host.commits_on_error && response.is_err();
     let keeps_writes = response.is_ok() || follow_up.commits_error;
     follow_up.has_written =
@@ -95,10 +92,6 @@ pub(crate) struct FollowUp {
     pub(crate) is_read: bool,
     /// What an auth method keeps with the token of its login.
     pub(crate) login_private: bytes::Bytes,
-    /// Whether the engine has put something into the trash.
-    pub(crate) has_trashed: bool,
-    /// Whether this attempt deletes permanently.
-    pub(crate) skips_trash: bool,
 }
 
 impl FollowUp {

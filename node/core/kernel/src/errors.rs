@@ -13,8 +13,8 @@ pub(crate) use conclave_records::errors::{
 
 /// Whether other background work can still succeed, unlike after a loss of leadership or quorum.
 pub(crate) fn affects_one_step(error: &Error) -> bool {
-    use ErrorCode::{Busy, Internal, InvalidRequest, TooLarge};
-    matches!(error.code, Busy | Internal | InvalidRequest | TooLarge)
+    use ErrorCode::{Busy, DiskFull, Internal, InvalidRequest, TooLarge};
+    matches!(error.code, Busy | DiskFull | Internal | InvalidRequest | TooLarge)
 }
 
 /// For a missing token, or one whose policies do not allow the request: clients compare the text.

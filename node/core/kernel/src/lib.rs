@@ -42,6 +42,7 @@ pub mod restore_effects;
 pub mod authorization;
 pub mod call;
 pub mod request_audit;
+pub mod reserve;
 pub mod routing;
 
 // Single-use credentials.
@@ -79,14 +80,13 @@ pub mod errors;
 pub mod request;
 pub mod settings;
 pub mod system_route;
-pub mod wall_time;
 
 mod deprecated;
 
 pub use conclave_identity as identity;
 pub use conclave_mount::{EngineError as Error, ErrorCode, Operation};
 pub use conclave_pgp as pgp;
-pub use conclave_records::{catalog, cluster_secrets, ids, pause, rows, transaction};
+pub use conclave_records::{catalog, cluster_secrets, ids, pause, rows, transaction, wall_time};
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
 pub use deprecated::router;

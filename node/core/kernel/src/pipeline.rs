@@ -34,6 +34,7 @@ use crate::observer::Deferred;
 use crate::quotas::Quotas;
 use crate::request::LocalRead;
 use crate::request_audit::AuditContext;
+use crate::reserve::{self, Claim};
 use crate::{
     Error, Kernel, Request, Response, Settings, authorization, errors, help, idempotency,
     transaction, wrapping,
@@ -65,6 +66,7 @@ async fn attempt<'a>(
         }),
     };
     let (location, target, permit) = start.check_decision(request, decision)?;
+    reserve::claim_request(kernel, request, &target, &permit, &tx);
 
     // 2. Queue behind other writes to the path.
     lock.acquire_for(run, &location, &target).await?;
@@ -174,7 +176,7 @@ impl Pipeline {
         let (progress, audit) =
             (Progress::default(), AuditContext::new(kernel, request).with_local(local));
         let serve = Box::pin(self.serve(request, approved, &progress, &audit));
-        let serve = errors::contain_panic(serve);
+        let serve = errors::contain_panic(reserve::scope(Claim::Ordinary, serve));
         let result = kernel.ports.within(idempotency::time_limit(request), serve).await;
         let result = result.unwrap_or_else(|Elapsed| Err(progress.out_of_time()));
         let result = result.map_err(|error| wrapping::map_unwrap_error(request, error));

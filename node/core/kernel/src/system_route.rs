@@ -4,7 +4,7 @@
 use std::ops::Deref;
 
 use conclave_barrier::Transaction;
-use conclave_mount::{Access, Route, RouteTable, pattern};
+use conclave_mount::{Access, Purpose, Route, RouteTable, pattern};
 
 use crate::{Error, Operation};
 
@@ -16,6 +16,8 @@ pub struct SystemRoute {
     pub route: Route,
     /// What the route does, which decides the node that serves it.
     pub effect: Effect,
+    /// Decides whether a node with a full disk serves the route.
+    pub purpose: Purpose,
     pub(crate) token: TokenRule,
     /// Whether a request leaves its token's use count unchanged.
     pub is_uncounted: bool,
@@ -87,7 +89,7 @@ impl SystemRoute {
     /// Whether it is served only in the root namespace.
     pub fn is_root_only(&self) -> bool {
         ROOT_ONLY_PREFIXES.iter().any(|prefix| self.pattern.starts_with(prefix))
-            || matches!(self.pattern, "sys/pause" | "sys/resume")
+            || matches!(self.pattern, "sys/pause" | "sys/resume" | "sys/trash/usage")
     }
 }
 

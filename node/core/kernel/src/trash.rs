@@ -21,6 +21,9 @@ use crate::{Error, cluster_secrets, errors, rows};
 /// The feature level that introduced the trash and policy versions.
 pub const LEVEL: u32 = 4;
 
+/// The warning of a deletion that bypasses the trash in order to free space.
+pub const DISK_FULL_WARNING: &str = "the disk is full, so this deletion is permanent";
+
 /// The cluster secret with the retention. Without it, as after an upgrade, the trash is off.
 const RETENTION_RECORD: &str = "trash-retention";
 

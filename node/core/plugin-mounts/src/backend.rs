@@ -127,6 +127,7 @@ impl Running {
     }
 
     async fn send(&self, request: wire::Request) -> Result<wire::Reply, Error> {
+        let _reserve = self.scope.share_reserve();
         let reply = self.instance.call("/pb.Backend/HandleRequest", &self.address(request)).await;
         // The handler may have run, so the error must not invite a retry.
         reply.map_err(|error| Error { code: ErrorCode::Internal, ..error.into() })

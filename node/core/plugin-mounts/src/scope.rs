@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use conclave_barrier::{CommitOutcome, NamespaceId, Transaction};
 use conclave_kernel::mounts::{MountRecord, MountStorage, disabled};
+use conclave_kernel::reserve::{self, Claim, Pool};
 use conclave_kernel::transaction::{ATTEMPTS_MAX, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors};
 use conclave_mount::{Storage, StorageError};
@@ -23,6 +24,8 @@ pub(crate) struct Scope {
     epoch: u64,
     /// Set when a write's outcome is unknown, so that the plugin's caches may be wrong.
     is_in_doubt: AtomicBool,
+    /// Has another reference for each call in progress that may use the reserve of a full disk.
+    reserve_calls: Arc<()>,
 }
 
 impl Scope {
@@ -39,6 +42,7 @@ impl Scope {
             id: kernel.ports.random(),
             epoch: kernel.transaction().view().epoch(),
             is_in_doubt: AtomicBool::new(false),
+            reserve_calls: Arc::default(),
         }
     }
 
@@ -58,12 +62,19 @@ impl Scope {
     /// Becomes the mount's only writer.
     pub(crate) async fn claim(&self) -> Result<(), Error> {
         let kernel = self.kernel()?;
-        update(&kernel.barrier, |tx, _| {
+        let write = update(&kernel.barrier, |tx, _| {
             kernel.enter(tx, self.namespace)?;
             find_mount(&kernel, tx, &self.mount.id)?;
             Ok(self.rows(tx).put(OWNER_ROW, Bytes::copy_from_slice(&self.id))?)
-        })
-        .await
+        });
+        // A new leader needs the backend for logins and revocations, also on a full disk.
+        reserve::scope(Claim::Unlimited, Box::pin(write)).await
+    }
+
+    /// If the caller may use the reserve of a full disk, so may the plugin until the result is dropped.
+    /// A plugin's writes do not name the call that caused them, so they get only a share.
+    pub(crate) fn share_reserve(&self) -> Option<Arc<()>> {
+        (reserve::current() != Claim::Ordinary).then(|| self.reserve_calls.clone())
     }
 
     /// Checks that this is still the mount's only writer, and makes that a condition of `tx`.
@@ -95,7 +106,16 @@ impl Scope {
 
     /// Commits `tx`, and returns `false` if it has a conflict.
     pub(crate) async fn commit(&self, tx: Transaction) -> Result<bool, Error> {
-        let outcome = tx.commit(None).await.map_err(errors::from_barrier);
+        let claim = match (Arc::strong_count(&self.reserve_calls), self.namespace) {
+            (1, _) => Claim::Ordinary,
+            (_, NamespaceId::ROOT) if self.mount.is_auth() => {
+                Claim::share(Pool::LoginSteps, &self.mount.id)
+            }
+            (_, NamespaceId::ROOT) => Claim::share(Pool::Removals, &self.mount.id),
+            (_, namespace) => reserve::background_claim(&*self.kernel()?, namespace),
+        };
+        let outcome = reserve::scope(claim, Box::pin(tx.commit(None))).await;
+        let outcome = outcome.map_err(errors::from_barrier);
         if outcome.as_ref().is_err_and(|error| error.code == ErrorCode::OutcomeUnknown) {
             self.is_in_doubt.store(true, Ordering::Relaxed);
         }

@@ -33,8 +33,9 @@ pub fn from_ledger(error: LedgerError) -> Error {
         LedgerError::Busy => (ErrorCode::Busy, "too many requests are waiting; try again later"),
         LedgerError::DiskFull => (
             ErrorCode::DiskFull,
-            "writes are refused: every node that could lead has a full disk or failing audit \
-             devices",
+            "writes are refused: the disk is full on every node that could lead, or their audit \
+             devices fail. An operator can add disk space, or log in and free some with `kv \
+             metadata delete`, `kv destroy`, `secrets disable` or `trash purge`",
         ),
         LedgerError::Unavailable => (
             ErrorCode::Unavailable,

@@ -6,11 +6,13 @@
 pub mod catalog;
 pub mod cluster_secrets;
 pub mod pause;
+pub mod reserve;
 pub mod rows;
 pub mod transaction;
 
 pub mod errors;
 pub mod ids;
+pub mod wall_time;
 pub mod weighted_map;
 
 use conclave_mount::{EngineError as Error, ErrorCode};

@@ -59,12 +59,14 @@ pub fn engine() -> Router {
             post("config/:name/ping", "Test a stored connection.", connections::ping),
             post("reset/:name", "Close and reopen a connection's sessions.", connections::reset),
             post("reload/:plugin_name", "Reset every connection of a plugin.", connections::reload),
-            post("rotate-root/:name", "Rotate a connection's own password.", root_rotation::rotate),
+            post("rotate-root/:name", "Rotate a connection's own password.", root_rotation::rotate)
+                .controls(),
         ])
         .serving([
             list("roles/", "List dynamic roles.", roles::list),
             get("roles/:name", "Read a dynamic role.", roles::read),
             post("roles/:name", "Create or update a dynamic role.", roles::write)
+                .controls()
                 .creates("roles/:name"),
             delete("roles/:name", "Delete a dynamic role.", roles::delete),
             get("creds/:name", "Create a database user with a lease.", credentials::issue)
@@ -78,7 +80,8 @@ pub fn engine() -> Router {
                 .creates("static-roles/:name"),
             delete("static-roles/:name", "Delete a static role.", static_roles::delete),
             get("static-creds/:name", "Read a static role's password.", static_roles::credentials),
-            post("rotate-role/:name", "Rotate a static role's password.", static_roles::rotate),
+            post("rotate-role/:name", "Rotate a static role's password.", static_roles::rotate)
+                .controls(),
         ])
         .job("rotate-root/:name", root_rotation::run)
         .job("rotate-role/:name", static_roles::run)

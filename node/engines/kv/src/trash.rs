@@ -40,6 +40,10 @@ impl Trash for Kv {
         Ok(item.kind != VERSION || deleted::is_still_deleted(storage, item)?)
     }
 
+    fn is_marker(&self, kind: &str) -> bool {
+        kind == VERSION
+    }
+
     fn restore(
         &self,
         cx: &mut Context<'_>,

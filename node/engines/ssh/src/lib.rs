@@ -30,7 +30,7 @@ pub fn engine() -> Router {
             get("public_key", "Read the CA's public key as text.", ca::public_key).public(),
             list("roles/", "List the roles.", roles::list),
             get("roles/:role", "Read a role.", roles::read),
-            post("roles/:role", "Create or replace a role.", roles::write),
+            post("roles/:role", "Create or replace a role.", roles::write).controls(),
             delete("roles/:role", "Delete a role.", roles::delete),
             post("sign/:role", "Sign a public key.", sign::sign).read_only(),
             post("issue/:role", "Generate a key pair and sign it.", sign::issue).read_only(),

@@ -18,7 +18,9 @@ pub fn engine() -> Router {
             post("config", "Configure the endpoint.", endpoint::configure).creates("config"),
             list("roles/", "List the roles.", list_rows),
             get("roles/:name", "Read a role.", read_row::<dynamic::Role>),
-            post("roles/:name", "Create or update a role.", dynamic::write).creates("roles/:name"),
+            post("roles/:name", "Create or update a role.", dynamic::write)
+                .controls()
+                .creates("roles/:name"),
             delete("roles/:name", "Delete a role. Its leases stay.", delete_row),
             get("creds/:name", "Create a leased credential.", dynamic::issue).writes().concurrent(),
             list("static-roles/", "List the static roles.", list_rows),
@@ -27,7 +29,8 @@ pub fn engine() -> Router {
                 .creates("static-roles/:name"),
             delete("static-roles/:name", "Stop managing an account.", static_roles::delete),
             get("static-creds/:name", "Read an account's credential.", static_roles::credential),
-            post("rotate-role/:name", "Rotate an account's credential.", static_roles::rotate),
+            post("rotate-role/:name", "Rotate an account's credential.", static_roles::rotate)
+                .controls(),
         ])
         .job("accounts/:name", static_roles::run)
         .with_undone_changes(static_roles::undone)

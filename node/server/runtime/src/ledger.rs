@@ -1,5 +1,6 @@
 //! Implements [`Ledger`], the barrier's storage interface, on Raft and the store. It is the only
-//! link between the plaintext and ciphertext halves of a node, and it only converts types.
+//! link between the plaintext and ciphertext halves of a node, and it only converts types and
+//! guards the reserve of a full disk.
 //!
 //! A panic in Raft or the store must stop the node, not just the calling request. So each call that
 //! does more than read a field runs under `panics::critical`.
@@ -11,22 +12,47 @@ use conclave_barrier::ledger::{
     Batch, BoxFuture, Child, Committed, Condition, EventPage, Key, Ledger, LedgerError, LedgerView,
     ReadPoint, RequestId, Row, SessionChange,
 };
+use conclave_core::reserve::{self, Claim, Level, Reserve};
 use conclave_proto::v1;
 use conclave_raft::{ProposeError, Raft, ReadError};
 use conclave_store::state::{self, Outcome, State, StateError, View};
 
+use crate::data_dir::Space;
 use crate::panics::{critical, critical_future};
 
 /// A node's replicated key-value state.
 pub struct RaftLedger {
     raft: Raft,
     state: State,
+    space: Option<Arc<Space>>,
+    reserve: Reserve,
 }
 
 impl RaftLedger {
     /// `state` must be the state machine that `raft` applies to.
     pub fn new(raft: Raft, state: State) -> Self {
-        Self { raft, state }
+        Self { raft, state, space: None, reserve: Reserve::default() }
+    }
+
+    /// Lets writes with a claim use the reserve of this disk.
+    pub(crate) fn with_space(self, space: Arc<Space>) -> Self {
+        Self { space: Some(space), ..self }
+    }
+
+    /// Checks that the disk has room for `batch`. Returns whether it may use the reserve.
+    fn admit(&self, batch: &Batch) -> Result<bool, LedgerError> {
+        let Some(space) = &self.space else { return Ok(false) };
+        let level = match space.is_full() {
+            false => Level::Free,
+            true if self.follows() => return Err(LedgerError::NotLeader),
+            true if space.has_half_reserve() => Level::FirstHalf,
+            true => Level::SecondHalf { reserve_bytes: space.reserve_bytes() },
+        };
+        let claim = reserve::current();
+        match self.reserve.admits(level, claim, batch, self) {
+            true => Ok(claim != Claim::Ordinary),
+            false => Err(LedgerError::DiskFull),
+        }
     }
 }
 
@@ -54,6 +80,10 @@ impl Ledger for RaftLedger {
         !self.raft.leads()
     }
 
+    fn is_full(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| space.is_full())
+    }
+
     fn write_point(&self) -> Option<ReadPoint> {
         let point = self.raft.write_point()?;
         Some(ReadPoint { revision: point.index, leader_ms: point.leader_ms })
@@ -61,8 +91,11 @@ impl Ledger for RaftLedger {
 
     fn commit(&self, batch: Batch) -> BoxFuture<'_, Result<Committed, LedgerError>> {
         critical_future(async move {
-            let proposed =
-                self.raft.propose(into_command(batch)).await.map_err(from_propose_error)?;
+            let proposal = match self.admit(&batch)? {
+                true => self.raft.propose_from_reserve(into_command(batch)),
+                false => self.raft.propose(into_command(batch)),
+            };
+            let proposed = proposal.await.map_err(from_propose_error)?;
             Ok(from_outcome(proposed.revision, proposed.outcome))
         })
     }

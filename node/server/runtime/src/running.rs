@@ -30,7 +30,8 @@ impl Running {
         let (config, parts) = store.raft_arguments();
         let raft = conclave_raft::start(config, parts).await.context("cannot start Raft")?;
         let state = store.state.clone();
-        let ledger = Arc::new(RaftLedger::new(raft.clone(), state.clone()));
+        let ledger =
+            Arc::new(RaftLedger::new(raft.clone(), state.clone()).with_space(store.space.clone()));
         let (cluster_id, node_id) = (store.cluster_id, store.node_id);
         Ok(Arc::new(Self { cluster_id, node_id, raft, state, ledger, store }))
     }

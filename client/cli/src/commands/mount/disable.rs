@@ -23,11 +23,12 @@ impl Disable {
         let path = format!("{}/{mount}", kind.table());
         let question = format!("Disable {} at {mount}/ and revoke all that it issued", kind.noun());
         self.confirmation.ask(context, &question)?;
-        context.api().await?.delete(&action, &path).await?;
+        let response = context.api().await?.delete(&action, &path).await?;
         let noun = kind.noun();
         Ok(Output::message(
             format,
             &format!("Success! Disabled {noun} (if it existed) at: {mount}/"),
-        ))
+        )
+        .with_notes(&response.warning_text()))
     }
 }

@@ -96,7 +96,8 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
                 look_up::<SecretIdBody>,
             )
             .read_only(),
-            post("role/:role/secret-id/destroy", "Destroy a secret ID.", destroy::<SecretIdBody>),
+            post("role/:role/secret-id/destroy", "Destroy a secret ID.", destroy::<SecretIdBody>)
+                .removes(),
             delete("role/:role/secret-id/destroy", "Destroy a secret ID.", destroy::<SecretIdBody>),
             post(
                 "role/:role/secret-id-accessor/lookup",
@@ -104,13 +105,15 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
                 look_up::<AccessorBody>,
             )
             .read_only(),
-            post("role/:role/secret-id-accessor/destroy", by_accessor, destroy::<AccessorBody>),
+            post("role/:role/secret-id-accessor/destroy", by_accessor, destroy::<AccessorBody>)
+                .removes(),
             delete("role/:role/secret-id-accessor/destroy", by_accessor, destroy::<AccessorBody>),
         ])
         .serving(single::routes())
         .serving([
             get("role/:role/local-secret-ids", local, single::read_local),
-            post("tidy/secret-id", "Remove expired secret IDs from storage.", sweep::tidy),
+            post("tidy/secret-id", "Remove expired secret IDs from storage.", sweep::tidy)
+                .removes(),
         ])
         .with_name_rule(conclave_mount::names::is_generic)
         .with_complete_fields()

@@ -51,6 +51,7 @@ pub fn routes() -> Vec<Endpoint> {
             .read_only()
             .sudo(),
         post("sys/access/leak/revoke", "Revoke a credential and what it created.", leak::revoke)
+            .removes()
             .concurrent()
             .sudo(),
         get(CONFIG, "Read the access history's settings.", config::read).sudo(),

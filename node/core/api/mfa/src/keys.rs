@@ -3,6 +3,7 @@
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
+use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, Response, errors, rows};
 use conclave_mount::Hint;
@@ -163,7 +164,7 @@ pub(crate) async fn count_failure(
     tried: &[&MethodRecord],
     entity_id: &str,
 ) -> Result<(), Error> {
-    update(&kernel.barrier, |tx, now_ms| {
+    let count = update(&kernel.barrier, |tx, now_ms| {
         kernel.enter(tx, namespace)?;
         let (mut keys, mut counted) = (load(tx, entity_id)?, false);
         for method in tried {
@@ -174,8 +175,9 @@ pub(crate) async fn count_failure(
             }
         }
         if counted { store(tx, entity_id, &keys) } else { Ok(()) }
-    })
-    .await
+    });
+    // A full disk must not allow more guesses. The lockout bounds these entries.
+    reserve::scope(Claim::Unlimited, Box::pin(count)).await
 }
 
 impl KeysRecord {

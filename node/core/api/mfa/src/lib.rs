@@ -40,6 +40,7 @@ pub use validate::login_private;
 pub fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/mfa/validate", "Complete a login that requires MFA.", validate::validate)
+            .logs_in()
             .concurrent()
             .public(),
         list("identity/mfa/method", "List MFA methods.", methods::list),
@@ -56,12 +57,14 @@ pub fn routes() -> Vec<Endpoint> {
             "identity/mfa/method/totp/admin-generate",
             "Generate a TOTP secret for an entity.",
             keys::admin_generate,
-        ),
+        )
+        .controls(),
         post(
             "identity/mfa/method/totp/admin-destroy",
             "Destroy an entity's TOTP secret.",
             keys::destroy,
-        ),
+        )
+        .removes(),
         get("identity/mfa/method/totp/:id", "Read a TOTP MFA method.", methods::read),
         post("identity/mfa/method/totp/:id", "Update a TOTP MFA method.", methods::change)
             .stores_settings(),
@@ -77,6 +80,7 @@ pub fn routes() -> Vec<Endpoint> {
             "Create or update a login enforcement, which selects the logins that require MFA.",
             enforcements::write,
         )
+        .controls()
         .stores_settings(),
         delete(
             "identity/mfa/login-enforcement/:name",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::request::{PassCodes, without_body};
-use conclave_kernel::{Error, Kernel, Request, Response, errors, identity, login, tokens};
+use conclave_kernel::{Error, Kernel, Request, Response, errors, identity, login, reserve, tokens};
 use conclave_mount::fields::StringList;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -36,6 +36,7 @@ pub(crate) async fn validate(cx: &mut Context<'_>, body: Body) -> Result<Respons
         requirement.satisfy(kernel, tx, &codes, call.now_ms).await?;
     }
     let new = pending.redeem(kernel, tx, identity.as_ref())?;
+    reserve::claim_login(kernel, &new, identity.as_ref(), call.now_ms, tx)?;
     let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
     login::token_response(
         &created.text,

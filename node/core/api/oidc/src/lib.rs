@@ -44,11 +44,12 @@ pub fn routes() -> Vec<Endpoint> {
         list("identity/oidc/key", "List signing keys.", keys::list),
         get("identity/oidc/key/:name", "Read a key's settings.", keys::read),
         post("identity/oidc/key/:name", "Create or update a key.", keys::write)
+            .controls()
             .stores_settings()
             .creates(store::exists::<signing_key::KeyRecord>)
             .body::<keys::Body>(),
         delete("identity/oidc/key/:name", "Delete a key.", keys::delete),
-        post("identity/oidc/key/:name/rotate", "Rotate a signing key.", keys::rotate),
+        post("identity/oidc/key/:name/rotate", "Rotate a signing key.", keys::rotate).controls(),
         list("identity/oidc/role", "List roles.", roles::list),
         get("identity/oidc/role/:name", "Read a role.", roles::read),
         post("identity/oidc/role/:name", "Create or update a role.", roles::write)

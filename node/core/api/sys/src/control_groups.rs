@@ -17,7 +17,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         ),
         post("sys/control-group/request", "Read a held request and its approvals.", request)
             .read_only(),
-        post("sys/control-group/authorize", "Approve a held request.", authorize),
+        post("sys/control-group/authorize", "Approve a held request.", authorize).controls(),
     ]
 }
 

@@ -9,6 +9,7 @@ use conclave_kernel::ceremony_state::Encryption;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::key_ceremonies::{RootProgress, RootStep};
 use conclave_kernel::pgp::PgpKey;
+use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Response, ids, tokens};
 use conclave_ports::Ports;
@@ -40,6 +41,7 @@ pub(crate) fn start(cx: &mut Context<'_>, body: StartBody) -> Result<Response, E
     }
     let now_ms = cx.kernel.ports.clock.wall_ms();
     let key = pgp_key.map(|key| PgpKey::parse("pgp_key", &key, now_ms)).transpose()?;
+    reserve::set(Claim::Unlimited);
     let generated = given.is_none() && key.is_none();
     let otp = given.unwrap_or_else(|| generate_otp(&cx.kernel.ports));
     if otp.len() != TOKEN_BYTES {

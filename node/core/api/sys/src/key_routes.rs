@@ -56,7 +56,9 @@ fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
     let steps = [
         get(attempt, "Read the progress of root token generation.", generate_root::read_progress)
             .token_optional(),
-        post(attempt, "Start root token generation.", generate_root::start).public_if_configured(),
+        post(attempt, "Start root token generation.", generate_root::start)
+            .logs_in()
+            .public_if_configured(),
         delete(attempt, "Cancel root token generation.", generate_root::cancel)
             .public_if_configured()
             .body::<key_shares::CancelBody>(),

@@ -101,8 +101,9 @@ pub fn routes() -> Vec<Endpoint> {
 
 fn cluster_routes() -> Vec<Endpoint> {
     vec![
-        post("sys/seal", "Seal this node.", node::seal).node_action().sudo(),
+        post("sys/seal", "Seal this node.", node::seal).removes().node_action().sudo(),
         post("sys/step-down", "Transfer leadership to another voter.", node::step_down)
+            .removes()
             .cluster_action()
             .sudo(),
         get(
@@ -111,10 +112,13 @@ fn cluster_routes() -> Vec<Endpoint> {
             raft_configuration::read,
         ),
         post("sys/storage/raft/remove-peer", "Remove a member permanently.", members::remove)
+            .removes()
             .cluster_action(),
         post("sys/storage/raft/promote", "Promote a non-voter to voter.", members::promote)
+            .controls()
             .cluster_action(),
         post("sys/storage/raft/demote", "Demote a voter to non-voter.", members::demote)
+            .removes()
             .cluster_action(),
         get("sys/storage/raft/snapshot", "Download a signed backup.", not_a_stream).streams(),
         post("sys/storage/raft/snapshot", "Restore a backup of this cluster.", not_a_stream)
@@ -132,7 +136,8 @@ fn cluster_routes() -> Vec<Endpoint> {
         )
         .streams()
         .sudo(),
-        post("sys/storage/raft/join-token", "Create a single-use join token.", join_token::create),
+        post("sys/storage/raft/join-token", "Create a single-use join token.", join_token::create)
+            .controls(),
         get("sys/metrics", "Read this node's metrics.", node::metrics).node_read(),
     ]
 }
@@ -212,9 +217,11 @@ fn policy_routes() -> Vec<Endpoint> {
         list("sys/policies/acl", "List policies.", policies::list),
         get("sys/policies/acl/*name", "Read a policy.", policies::read),
         post("sys/policies/acl/*name", "Create or update a policy.", policies::write)
+            .controls()
             .body::<policies::Body>(),
         delete("sys/policies/acl/*name", "Delete a policy.", policies::delete),
         patch("sys/policies/acl/*name", "Update a policy.", policies::patch)
+            .controls()
             .body::<policies::Body>(),
         list(
             "sys/policies/detailed/acl",
@@ -225,6 +232,7 @@ fn policy_routes() -> Vec<Endpoint> {
         list("sys/policy", "List policies.", policies::list_legacy),
         get("sys/policy/*name", "Read a policy.", policies::read_legacy),
         post("sys/policy/*name", "Create or update a policy.", policies::write)
+            .controls()
             .body::<policies::Body>(),
         delete("sys/policy/*name", "Delete a policy.", policies::delete),
     ]

@@ -16,13 +16,15 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "sys/locked-users/:accessor/unlock/:alias",
             "Unlock a locked-out user.",
             locked_users::unlock,
-        ),
+        )
+        .controls(),
         get("sys/quotas/config", "Read the rate limit configuration.", quotas::read_config),
         post("sys/quotas/config", "Update the rate limit configuration.", quotas::write_config)
             .stores_settings(),
         list("sys/quotas/rate-limit", "List rate limit quotas.", quotas::list),
         get("sys/quotas/rate-limit/:name", "Read a rate limit quota.", quotas::read),
-        post("sys/quotas/rate-limit/:name", "Create or update a rate limit quota.", quotas::write),
+        post("sys/quotas/rate-limit/:name", "Create or update a rate limit quota.", quotas::write)
+            .controls(),
         delete("sys/quotas/rate-limit/:name", "Delete a rate quota.", quotas::delete),
         list("sys/quotas/lease-count", "List lease count quotas.", lease_quotas::list),
         get(
@@ -34,7 +36,8 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "sys/quotas/lease-count/:name",
             "Create or update a lease count quota.",
             lease_quotas::write,
-        ),
+        )
+        .controls(),
         delete("sys/quotas/lease-count/:name", "Delete a lease-count quota.", lease_quotas::delete),
         list("sys/policies/password", "List password policies.", password_policies::list),
         get(

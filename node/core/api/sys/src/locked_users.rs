@@ -71,6 +71,7 @@ pub(crate) fn unlock(cx: &mut Context<'_>) -> Result<Response, Error> {
         Error::invalid("no auth mount in this namespace has this accessor; see 'sys/auth'")
     })?;
     if let Some(login_name) = LoginName::new(cx.kernel, mount, cx.name()) {
+        login_name.forget_locally(cx.kernel, cx.call.now_ms);
         login_name.forget(cx.tx, cx.call.now_ms)?;
     }
     Ok(Response::empty())

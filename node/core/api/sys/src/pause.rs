@@ -7,9 +7,11 @@ use conclave_kernel::{Error, Response};
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/pause", "Stop revocations, rotations and scheduled backups.", pause)
+            .removes()
             .cluster_action()
             .sudo(),
         post("sys/resume", "Resume revocations, rotations and scheduled backups.", resume)
+            .controls()
             .cluster_action()
             .sudo(),
     ]

@@ -2,6 +2,7 @@
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::idempotency::{session_owner, stored_session};
+use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Integer, present};
 use schemars::JsonSchema;
@@ -29,6 +30,8 @@ pub(crate) fn open(cx: &mut Context<'_>, OpenBody { ttl_ms }: OpenBody) -> Resul
     let session: [u8; SESSION_BYTES] = kernel.ports.random();
     let stored = stored_session(&kernel.barrier, &session, cx.token()?);
     let owner = session_owner(&kernel.barrier, &stored, cx.token()?);
+    // Clients open a session before any write, and can do without one.
+    reserve::set(Claim::FirstHalf);
     cx.tx.open_session(stored, owner, ttl_ms);
     Response::json(&OpenView { session: hex::encode(session), ttl_ms })
 }

@@ -21,7 +21,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         post("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup)
             .read_only()
             .public(),
-        post("sys/wrapping/unwrap", "Unwrap a wrapped response.", unwrap),
+        post("sys/wrapping/unwrap", "Unwrap a wrapped response.", unwrap).removes(),
         post("sys/wrapping/rewrap", "Move a wrapped response to a new wrapping token.", rewrap),
     ]
 }

@@ -17,12 +17,15 @@ pub use lookup::{find, find_accessor};
 pub fn routes() -> Vec<Endpoint> {
     vec![
         post("auth/token/create", "Create a child of the caller's token.", create::child)
+            .logs_in()
             .concurrent()
             .body::<create::Body>(),
         post("auth/token/create-orphan", "Create an orphan token.", create::orphan)
+            .logs_in()
             .concurrent()
             .body::<create::Body>(),
         post("auth/token/create/:role", "Create a token from a role.", create::by_role)
+            .logs_in()
             .concurrent()
             .body::<create::Body>(),
         post("auth/token/lookup", "Read a token.", lookup::any)
@@ -44,23 +47,30 @@ pub fn routes() -> Vec<Endpoint> {
         )
         .read_only(),
         post("auth/token/renew", "Renew a token.", renew::any)
+            .logs_in()
             .bodies::<lookup::TokenBody, renew::Body>(),
         post("auth/token/renew-self", "Renew the caller's token.", renew::own)
+            .logs_in()
             .body::<renew::Body>(),
         post("auth/token/renew-accessor", "Renew a token by accessor.", renew::by_accessor)
+            .logs_in()
             .bodies::<lookup::AccessorBody, renew::Body>(),
-        post("auth/token/revoke", "Revoke a token and its children.", revoke::any),
-        post("auth/token/revoke-self", "Revoke the caller's token and its children.", revoke::own),
+        post("auth/token/revoke", "Revoke a token and its children.", revoke::any).removes(),
+        post("auth/token/revoke-self", "Revoke the caller's token and its children.", revoke::own)
+            .removes(),
         post(
             "auth/token/revoke-accessor",
             "Revoke a token and its children by accessor.",
             revoke::by_accessor,
-        ),
+        )
+        .removes(),
         post("auth/token/revoke-orphan", "Revoke a token and orphan its children.", revoke::orphan)
+            .removes()
             .sudo(),
         list("auth/token/roles", "List token roles.", roles::list),
         get("auth/token/roles/:name", "Read a token role.", roles::read),
         post("auth/token/roles/:name", "Create or update a token role.", roles::write)
+            .controls()
             .creates(roles::exists)
             .stores_settings(),
         delete("auth/token/roles/:name", "Delete a token role.", roles::delete),
@@ -69,6 +79,7 @@ pub fn routes() -> Vec<Endpoint> {
             "auth/token/tidy",
             "Start removing expired and revoked tokens from storage.",
             tidy::tidy,
-        ),
+        )
+        .removes(),
     ]
 }

@@ -6,6 +6,7 @@ use conclave_mount::SWEEP_ROWS_MAX;
 use super::Round;
 use crate::mounts::disabled::ids;
 use crate::mounts::{MountRecord, MountStorage};
+use crate::reserve::{self, Claim};
 use crate::transaction::{ROWS_MAX, collect_rows, update};
 use crate::{Error, ErrorCode, Kernel, errors, leases, rows};
 
@@ -31,7 +32,8 @@ async fn sweep_engine(
     mount: &MountRecord,
 ) -> Result<(), Error> {
     if mount.upgrading {
-        return continue_upgrade(kernel, namespace, &mount.id).await;
+        let upgrade = Box::pin(continue_upgrade(kernel, namespace, &mount.id));
+        return reserve::scope(Claim::Ordinary, upgrade).await;
     }
     let Ok(engine) = kernel.engines.of(mount) else { return Ok(()) };
     let sweep = |tx: &mut Transaction, now_ms| {

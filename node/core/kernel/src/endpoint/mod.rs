@@ -6,7 +6,7 @@
 
 mod context;
 
-use conclave_mount::{Api, IntoResponse, Route};
+use conclave_mount::{Api, Class, IntoResponse, Purpose, Route};
 use schemars::JsonSchema;
 
 use crate::system_route::{Effect, Exists, SystemRoute, TokenRule};
@@ -19,6 +19,7 @@ pub use context::Context;
 pub struct Endpoint {
     pub(crate) base: conclave_mount::Endpoint<SystemApi>,
     effect: Effect,
+    purpose: Purpose,
     token: TokenRule,
     is_uncounted: bool,
     exists: Option<Exists>,
@@ -56,6 +57,21 @@ impl Endpoint {
     /// Marks the route as a stream, which the node serves after the pipeline has authorized it.
     pub fn streams(self) -> Self {
         Self { effect: Effect::Stream, ..self }
+    }
+
+    /// Marks the route as [`Purpose::Removal`], so that it works on a full disk.
+    pub fn removes(self) -> Self {
+        Self { purpose: Purpose::Removal, ..self }
+    }
+
+    /// Marks the route as [`Purpose::Control`], so that it works on a full disk.
+    pub fn controls(self) -> Self {
+        Self { purpose: Purpose::Control, ..self }
+    }
+
+    /// Marks the route as [`Purpose::Login`], so that it works on a full disk.
+    pub fn logs_in(self) -> Self {
+        Self { purpose: Purpose::Login, ..self }
     }
 
     /// Makes the token optional. A token that is sent is still authorized.
@@ -110,18 +126,27 @@ impl Endpoint {
     }
 
     pub(crate) fn route(&self) -> SystemRoute {
-        let Self { effect, token, is_uncounted, exists, .. } = *self;
+        let Self { effect, purpose, token, is_uncounted, exists, .. } = *self;
         let route = *self.as_ref();
         let route = if effect == Effect::Stream { route } else { route.with_complete_fields() };
-        SystemRoute { route, effect, token, is_uncounted, exists }
+        SystemRoute { route, effect, purpose, token, is_uncounted, exists }
     }
 }
 
 impl From<conclave_mount::Endpoint<SystemApi>> for Endpoint {
     fn from(base: conclave_mount::Endpoint<SystemApi>) -> Self {
         let effect = if base.as_ref().operations[0].reads() { Effect::Read } else { Effect::Write };
+        let purpose = Purpose::of(Class::Secret, base.as_ref().operations[0], false);
         let token = TokenRule::Required;
-        Self { base, effect, token, is_uncounted: false, exists: None, stores_settings: false }
+        Self {
+            base,
+            effect,
+            purpose,
+            token,
+            is_uncounted: false,
+            exists: None,
+            stores_settings: false,
+        }
     }
 }
 

@@ -4,7 +4,8 @@
 //!   deletes or reschedules it.
 //! - A job is claimed before it runs: its due time is postponed, so it runs again after a crash.
 //!   Each claim without a result doubles that delay, so a job cannot crash successive leaders.
-//! - While the cluster is paused, due jobs are parked in an index slot that is never due.
+//! - While the cluster is paused, due jobs are parked in an index slot that is never due. On a
+//!   full disk, so are those that would begin a change to an external system.
 //! - On one node, a job never runs twice at once.
 
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::locks::shared;
 use crate::mounts::MountRecord;
 use crate::pause::{Pause, Trigger};
 use crate::transaction::{self, ATTEMPTS_MAX, ROWS_MAX, update};
-use crate::{Error, ErrorCode, Kernel, errors, trash};
+use crate::{Error, ErrorCode, Kernel, errors, reserve, trash};
 
 /// The retry delay of a started job. It exceeds [`JOB_TIME_MAX`], so an old leader's run has ended.
 const CLAIM_MS: u64 = 20_000;
@@ -106,16 +107,18 @@ pub(crate) async fn start(kernel: &Arc<Kernel>, due: &[JobId]) -> Result<(), Err
             drop(run_chain(&task_kernel, id, Trigger::Background).await);
             drop(slots);
         };
+        let task =
+            reserve::scope(reserve::background_claim(kernel, job.namespace()?), Box::pin(task));
         kernel.ports.spawn.spawn_contained("engine-job", Box::pin(task));
     }
     Ok(())
 }
 
-/// Makes a batch of parked jobs due, unless the cluster is paused. Returns whether there were any.
+/// Makes a batch of parked jobs due, unless they must still wait. Returns whether there were any.
 pub(crate) async fn release_parked(kernel: &Kernel) -> Result<bool, Error> {
     let mut tx = kernel.transaction();
     let parked = index::at(&mut tx, PARKED_SECOND, ROWS_MAX)?;
-    if parked.is_empty() || Pause::at(&tx)?.is_paused() {
+    if parked.is_empty() || kernel.is_disk_full() || Pause::at(&tx)?.is_paused() {
         return Ok(false);
     }
     drop(tx);
@@ -167,7 +170,7 @@ fn take_slots(kernel: &Kernel, job: &JobRecord) -> Option<[Arc<()>; 2]> {
     (mount <= MOUNT_RUNNING_MAX && namespace <= NAMESPACE_RUNNING_MAX).then_some(slots)
 }
 
-/// Whether the job must not run because the cluster is paused.
+/// Whether the job must not run because the cluster is paused or the disk is full.
 fn is_held(
     kernel: &Kernel,
     tx: &Transaction,
@@ -175,12 +178,16 @@ fn is_held(
     trigger: Trigger,
 ) -> Result<bool, Error> {
     let pause = Pause::at(tx)?;
-    if !pause.is_paused() {
+    let lacks_space = !job.started && kernel.is_disk_full();
+    if !pause.is_paused() && !lacks_space {
         return Ok(false);
     }
     let mount = mount_of(kernel, &mut kernel.barrier.transaction(tx.view().clone()), job);
     let engine = mount.ok().flatten().and_then(|mount| kernel.engines.of(&mount).ok().cloned());
-    Ok(engine.is_some_and(|engine| pause.holds_job(&*engine, &job.name, trigger)))
+    Ok(engine.is_some_and(|engine| {
+        pause.holds_job(&*engine, &job.name, trigger)
+            || lacks_space && !engine.is_local_job(&job.name)
+    }))
 }
 
 /// Runs a job for a waiting request, then any immediate follow-up jobs that it schedules. Returns

@@ -63,12 +63,8 @@ pub(crate) struct MountHost<'a> {
     /// What a DELETE has removed so far. Writing a row or planning a job discards it, because putting
     /// the rows back would not undo that. Deletions at an external service are such jobs.
     pub(crate) removed: Option<trash::Removed>,
-    /// Whether the engine has put something into the trash.
-    pub(crate) has_trashed: bool,
-    /// Whether a full disk has refused an earlier attempt's trash entry.
-    pub(crate) skips_trash: bool,
-    /// Why a deletion could not go to the trash.
-    pub(crate) trash_failure: Option<&'static str>,
+    /// The warning if a deletion bypassed the trash, or frees no space on a full disk.
+    pub(crate) trash_warning: Option<&'static str>,
     /// A job's name for logs and metrics, if the engine has set one.
     job_label: Option<String>,
     /// Set for requests only. It is a callback because `leases` depends on this module.
@@ -97,9 +93,7 @@ impl<'a> MountHost<'a> {
             wants_write: false,
             deleter: None,
             removed: None,
-            has_trashed: false,
-            skips_trash: false,
-            trash_failure: None,
+            trash_warning: None,
             job_label: None,
             release_connection: None,
         }
@@ -200,9 +194,13 @@ impl Storage for MountHost<'_> {
         if trash::retention_ms(self.tx)? == 0 {
             return Ok(false);
         }
-        if self.skips_trash {
-            self.trash_failure = Some("the disk is full");
-            return Ok(false);
+        if self.kernel.is_disk_full() {
+            if !self.kernel.engines.of(self.mount)?.trash().is_some_and(|it| it.is_marker(kind)) {
+                self.trash_warning = Some(trash::DISK_FULL_WARNING);
+                return Ok(false);
+            }
+            self.trash_warning =
+                Some("the disk is full, and this frees no space until you purge it");
         }
         let mut entry =
             trash::Entry::make(&self.kernel.ports, self.tx, Actor::of(token), self.now_ms);
@@ -210,12 +208,12 @@ impl Storage for MountHost<'_> {
         match self.put(&Item::new(kind, name, &entry.id).row(), record) {
             // What exceeds one row must still be deletable.
             Err(StorageError::TooLarge { .. }) => {
-                self.trash_failure = Some("the object is too large for the trash");
+                self.trash_warning =
+                    Some("the object is too large for the trash, so this deletion is permanent");
                 return Ok(false);
             }
             stored => stored?,
         }
-        self.has_trashed = true;
         entry.store(self.tx).map(|()| true)
     }
 

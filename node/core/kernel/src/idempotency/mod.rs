@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_barrier::{Barrier, CommitOutcome, HashPurpose, RequestTag};
+use conclave_barrier::{Barrier, BarrierError, CommitOutcome, HashPurpose, RequestTag};
 
 use crate::authorization::Permit;
 use crate::call::Call;
@@ -191,6 +191,15 @@ pub(crate) fn conclude(
         )),
         CommitOutcome::SessionLimit => Err(session_limit(keyed)),
     }
+}
+
+/// Translates a failed commit. If a full disk refuses a session, the SDK continues without one.
+pub(crate) fn commit_error(call: &Call<'_>, error: BarrierError) -> Error {
+    let mut error = errors::from_barrier(error);
+    if error.code == ErrorCode::DiskFull && call.location.path.as_str() == "sys/sessions/open" {
+        error.data = Some(Bytes::from_static(SESSION_LIMIT));
+    }
+    error
 }
 
 fn session_limit(keyed: bool) -> Error {

@@ -20,7 +20,7 @@ use super::origin::Origin;
 use super::outbox;
 use super::revoke::{self, Attempts, RETRY_MS_MAX, retry_ms};
 use crate::pause::{Pause, Trigger};
-use crate::{Error, Kernel, errors, rows};
+use crate::{Error, Kernel, errors, reserve, rows};
 
 /// The backoff after a commit failed for lack of a leader, quorum or disk space.
 const COMMIT_BACKOFF: Duration = Duration::from_secs(5);
@@ -229,7 +229,9 @@ impl Scan {
         for (connection, queue) in started {
             let (kernel, retries) = (self.kernel.clone(), self.retries.clone());
             let task = Task { kernel, retries, origin: origin.clone(), connection, attempts: None };
-            self.kernel.ports.spawn.spawn_contained("lease-revocation", Box::pin(task.run(queue)));
+            let claim = reserve::background_claim(&self.kernel, origin.namespace);
+            let task = reserve::scope(claim, Box::pin(task.run(queue)));
+            self.kernel.ports.spawn.spawn_contained("lease-revocation", Box::pin(task));
         }
     }
 

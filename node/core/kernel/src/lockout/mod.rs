@@ -8,7 +8,7 @@
 //!
 //! Lengths are 64-bit big-endian. The table has a fixed size, so failures cannot grow it. Unknown
 //! names are counted too, so a count does not reveal whether a user exists. Counts are replicated
-//! and survive a leader change. A node that serves logins while it is cut off counts in its memory.
+//! and survive a leader change. A node that is cut off, or whose disk is full, counts in its memory.
 //!
 //! **Folding.** Names are trimmed and case-folded. Two users of a case-sensitive method may share a
 //! count, but no user has two counts, which would double an attacker's guesses.
@@ -141,6 +141,15 @@ impl LoginName {
             *encoded = bucket.encode_to_vec();
         }
         false
+    }
+
+    /// Resets the failure count in this node's memory.
+    pub fn forget_locally(&self, kernel: &Kernel, now_ms: u64) {
+        let mut buckets = kernel.local_lockouts.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(encoded) = buckets.get_mut(&self.bucket) else { return };
+        let mut bucket = BucketRecord::decode(encoded.as_slice()).unwrap_or_default();
+        bucket.forget(self, now_ms);
+        *encoded = bucket.encode_to_vec();
     }
 
     /// Locks the name out as if its last failed login was at `failed_ms`. It is for imports.

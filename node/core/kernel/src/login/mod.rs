@@ -15,7 +15,7 @@ use crate::identity::Identity;
 use crate::lockout::LoginName;
 use crate::mounts::MountRecord;
 use crate::tokens::{self, Kind, NewToken};
-use crate::{Error, ErrorCode, Kernel, Response, errors, policy_store};
+use crate::{Error, ErrorCode, Kernel, Response, errors, policy_store, reserve};
 
 pub use entity::{refresh_groups, resolve_entity};
 pub use renewal::refresh_token;
@@ -65,8 +65,9 @@ pub(crate) async fn conclude(
         Some(login_name) => is_locked_out(kernel, login_name, call.now_ms, tx)?,
         None => false,
     };
-    // Without a leader, the failure count changes only in this node's memory.
-    if let Some(login_name) = login_name.take_if(|_| call.audit.local().is_some())
+    // Without a leader or disk space, the failure count changes only in this node's memory.
+    if let Some(login_name) =
+        login_name.take_if(|_| call.audit.local().is_some() || kernel.is_disk_full())
         && !locked_out
     {
         let verdict = engine_response.as_ref().map(drop).map_err(|error| error.code);
@@ -158,6 +159,7 @@ pub(crate) async fn grant(
     if new.policies.iter().any(|policy| policy.trim().to_lowercase() == policy_store::ROOT_POLICY) {
         return Err(Error::invalid("auth methods cannot create root tokens"));
     }
+    reserve::claim_login(kernel, &new, identity.as_ref(), call.now_ms, tx)?;
     let new = match second_factor(attempt, identity.as_ref(), new, tx).await? {
         ControlFlow::Continue(new) => new,
         ControlFlow::Break(challenge) => return Ok(challenge),

@@ -90,6 +90,11 @@ impl NamespaceTable {
         self.removed.values()
     }
 
+    /// How much of the table a namespace takes, in bytes.
+    pub fn bytes_of(namespace: &NamespaceRecord) -> usize {
+        weight(namespace)
+    }
+
     /// A deleted namespace that has no children left.
     pub fn first_removed(&self) -> Option<&Arc<NamespaceRecord>> {
         self.removed().max_by_key(|namespace| namespace.path.len())
@@ -339,7 +344,8 @@ fn weight(namespace: &NamespaceRecord) -> usize {
 
 fn full() -> Error {
     Error::invalid(
-        "the namespace table is full; delete and purge namespaces, or shorten their custom_metadata",
+        "the namespace table is full; delete and purge namespaces (see 'sys/trash/usage'), or \
+         shorten their custom_metadata",
     )
 }
 

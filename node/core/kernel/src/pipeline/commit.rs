@@ -1,7 +1,5 @@
 //! Commits a request's writes, token use and idempotency record in one log entry.
 
-use std::sync::atomic::Ordering;
-
 use conclave_barrier::{CommitOutcome, Transaction};
 
 use super::retry::Interrupt;
@@ -51,7 +49,7 @@ pub(super) async fn commit(
     let &Execution { kernel, progress, .. } = run;
     let is_incomplete =
         follow_up.effect.is_some() || follow_up.released.is_some() || follow_up.awaits_data();
-    let FollowUp { pending_lease, effect, released, commits_error, has_trashed, .. } = follow_up;
+    let FollowUp { pending_lease, effect, released, commits_error, .. } = follow_up;
     let tag = match is_incomplete && response.is_ok() {
         true => idempotency::tag(&kernel.barrier, call, &Err(effect_not_recorded())),
         false => idempotency::tag(&kernel.barrier, call, &response),
@@ -69,14 +67,7 @@ pub(super) async fn commit(
     progress.begin();
     let outcome = tx.commit(tag).await;
     progress.end();
-    let outcome = match outcome.map_err(errors::from_barrier) {
-        Err(error) if error.code == ErrorCode::DiskFull && has_trashed => {
-            tracing::warn!(request = %call.request.id, "the disk is full; a deletion skips the trash");
-            progress.skips_trash.store(true, Ordering::Relaxed);
-            return Err(Interrupt::Retry);
-        }
-        outcome => outcome?,
-    };
+    let outcome = outcome.map_err(|error| idempotency::commit_error(call, error))?;
     let is_replay = matches!(outcome, CommitOutcome::Replayed { .. });
     let denial = is_replay.then(|| call.permit.replay_denial(&response)).flatten();
     let response = idempotency::conclude(outcome, call.request, response);

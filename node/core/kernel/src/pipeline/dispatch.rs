@@ -1,7 +1,5 @@
 //! Selects and runs the handler of an authorized call.
 
-use std::sync::atomic::Ordering;
-
 use conclave_barrier::Transaction;
 use conclave_mount::RouteTable;
 
@@ -22,7 +20,6 @@ pub(super) async fn dispatch(
 ) -> Result<(Result<Response, Error>, FollowUp), Interrupt> {
     let writes = target.writes_rows(call.request.operation) || run.audit.is_write();
     let mut follow_up = FollowUp { is_read: !writes, ..FollowUp::default() };
-    follow_up.skips_trash = run.progress.skips_trash.load(Ordering::Relaxed);
     let mut restarts = false;
     let result = run_handler(run, call, target, tx, &mut follow_up, &mut restarts).await;
     if restarts {

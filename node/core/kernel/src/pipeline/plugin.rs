@@ -22,7 +22,8 @@ use crate::plugins::{self, Backend, PluginRequest, PluginResponse};
 use crate::routing::{Location, Target};
 use crate::transaction::{self, ATTEMPTS_MAX};
 use crate::{
-    Error, ErrorCode, Operation, Response, authorization, errors, idempotency, leases, wrapping,
+    Error, ErrorCode, Operation, Response, authorization, errors, idempotency, leases, reserve,
+    wrapping,
 };
 
 /// Serves a request that was routed to a plugin's mount.
@@ -50,6 +51,7 @@ pub(super) async fn attempt(
     let routed = (location, Ok(target));
     let (location, target, permit) =
         authorization::decide_routed(kernel, request, routed, approved, now_ms, &mut tx)?;
+    reserve::claim_request(kernel, request, &target, &permit, &tx);
     audit.request(&location, &target, &permit, &mut tx).await?;
     idempotency::check_target(request, &target, &permit)?;
     let (location, permit, deferred) = (&location, &permit, &Deferred::default());

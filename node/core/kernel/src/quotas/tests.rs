@@ -159,6 +159,7 @@ fn routes() -> [SystemRoute; 2] {
     ["sys/generate-root/attempt", "sys/generate-root/update"].map(|pattern| SystemRoute {
         route: Route::new(pattern, &[Operation::Write], ""),
         effect: Effect::ClusterAction,
+        purpose: conclave_mount::Purpose::Login,
         token: TokenRule::Required,
         is_uncounted: false,
         exists: None,

@@ -13,6 +13,7 @@ use conclave_barrier::ledger::{
 use futures::future::{BoxFuture, pending, ready};
 
 use super::START_MS;
+use crate::reserve::{self, Level, Reserve};
 
 #[derive(Clone, Default)]
 struct State {
@@ -65,6 +66,9 @@ pub struct MemoryLedger {
     pub leads: AtomicBool,
     /// Whether this node reports that it is a follower.
     pub follows: AtomicBool,
+    /// How full the disk is.
+    pub level: Mutex<Level>,
+    reserve: Reserve,
     /// The stale state that this node sees until its next read barrier.
     behind: Mutex<Option<Arc<State>>>,
     entry_bytes: Mutex<Vec<usize>>,
@@ -102,6 +106,8 @@ impl MemoryLedger {
             commits: AtomicU64::new(0),
             leads: AtomicBool::new(false),
             follows: AtomicBool::new(false),
+            level: Mutex::default(),
+            reserve: Reserve::default(),
             behind: Mutex::default(),
             entry_bytes: Mutex::default(),
         }
@@ -319,6 +325,10 @@ impl Ledger for MemoryLedger {
         self.follows.load(Ordering::Relaxed)
     }
 
+    fn is_full(&self) -> bool {
+        *self.level.lock().unwrap() != Level::Free
+    }
+
     fn write_point(&self) -> Option<ReadPoint> {
         let leader_ms = self.now_ms.load(Ordering::Relaxed);
         let leads = self.leads.load(Ordering::Relaxed);
@@ -350,6 +360,10 @@ impl Ledger for MemoryLedger {
         }
         if let Some(error) = error {
             return Box::pin(ready(Err(error)));
+        }
+        let level = *self.level.lock().unwrap();
+        if !self.reserve.admits(level, reserve::current(), &batch, self) {
+            return Box::pin(ready(Err(LedgerError::DiskFull)));
         }
         let committed = self.apply(batch);
         let reply = if lose_reply { Err(LedgerError::OutcomeUnknown) } else { committed };

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::Transaction;
-use conclave_mount::Transactional;
+use conclave_mount::{Purpose, Transactional};
 
 use crate::authorization::Permit;
 use crate::call::Call;
@@ -23,7 +23,7 @@ use crate::mounts::{MountRecord, MountStorage};
 use crate::quotas::Quotas;
 use crate::request::PassCodes;
 use crate::routing::Target;
-use crate::{Error, ErrorCode, Kernel, Request, Response, Token, authorization, errors};
+use crate::{Error, ErrorCode, Kernel, Request, Response, Token, authorization, errors, reserve};
 use body::{Results, Step, StepResult};
 
 /// The route of `sys/txn`.
@@ -38,14 +38,18 @@ pub fn routes() -> Vec<Endpoint> {
 async fn commit(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (kernel, call) = (cx.kernel, cx.call);
     let (steps, dry_run) = body::parse(cx.request)?;
+    if steps.iter().any(|step| step.op == "delete") && steps.iter().all(|step| step.data.is_none())
+    {
+        reserve::claim_for(kernel, Purpose::Removal, call.permit, cx.tx);
+    }
     let mut scratch = kernel.barrier.transaction(cx.tx.view().clone());
     let tx = if dry_run { &mut scratch } else { &mut *cx.tx };
     kernel.enter(tx, call.location.namespace.id()?)?;
     let (quotas, second_factor) = (cx.quotas, cx.second_factor);
     let mut runner = Runner { quotas, second_factor, kernel, call, tx, dry_run, read_bytes: 0 };
-    let mut results = Vec::new();
+    let (mut results, mut warnings) = (Vec::new(), Vec::new());
     for (index, step) in steps.iter().enumerate() {
-        let result = runner.run(index, step).await;
+        let result = runner.run(index, step, &mut warnings).await;
         if result.is_err() && call.request.idempotency.is_some() {
             // A retry's stored response has the results of all operations, so authorize the rest.
             let mut rest = steps.iter().enumerate().skip(index);
@@ -55,7 +59,7 @@ async fn commit(cx: &mut Context<'_>) -> Result<Response, Error> {
         }
         results.push(result.map_err(|error| step.annotate(index, error))?);
     }
-    Response::json(&Results { dry_run, results })
+    Ok(Response { warnings, ..Response::json(&Results { dry_run, results })? })
 }
 
 /// One attempt at a transaction.
@@ -77,7 +81,12 @@ struct Secret<'a> {
 }
 
 impl Runner<'_> {
-    async fn run(&mut self, index: usize, step: &Step) -> Result<StepResult, Error> {
+    async fn run(
+        &mut self,
+        index: usize,
+        step: &Step,
+        warnings: &mut Vec<String>,
+    ) -> Result<StepResult, Error> {
         let (kernel, outer) = (self.kernel, self.call);
         let secret = self.locate(&step.path)?;
         let request = Arc::new(self.request(index, step, &secret)?);
@@ -107,6 +116,8 @@ impl Runner<'_> {
         };
         outer.audit.defer(index, request.clone(), audit.leave_open(), audited);
         let response = response?;
+        warnings
+            .extend(response.warnings.iter().map(|text| format!("operations[{index}]: {text}")));
         if data.is_some() || !(self.dry_run || request.operation.reads()) {
             call.observe(kernel, &target, &response, &[], self.tx)?;
         }

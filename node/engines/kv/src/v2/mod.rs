@@ -61,9 +61,10 @@ pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
         delete("data/*path", data, versions::delete_latest),
         get("subkeys/*path", "Read a version's keys without their values.", subkeys::read)
             .bodies::<query::Version, query::Depth>(),
-        post("delete/*path", "Delete versions. They can be undeleted.", versions::delete),
+        post("delete/*path", "Delete versions. They can be undeleted.", versions::delete).removes(),
         post("undelete/*path", "Restore deleted versions.", versions::undelete),
-        post("destroy/*path", "Permanently destroy the data of versions.", versions::destroy),
+        post("destroy/*path", "Permanently destroy the data of versions.", versions::destroy)
+            .removes(),
         get("metadata/*path", metadata, metadata::read),
         post("metadata/*path", metadata, metadata::write).creates_unless(exists),
         patch("metadata/*path", metadata, metadata::patch),

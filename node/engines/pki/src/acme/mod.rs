@@ -40,7 +40,6 @@ macro_rules! directory {
             "order/:order_id/cert", "Download an ACME order's certificate.", certificate::download;
             "authorization/:auth_id", "Read or deactivate an authorization.", authorization::update;
             "challenge/:auth_id/:challenge_type", "Start a challenge.", authorization::challenge;
-            "revoke-cert", "Revoke a certificate through ACME.", certificate::revoke;
         )
     };
     ($prefix:literal, $($path:literal, $help:literal, $handler:path;)*) => {[
@@ -52,6 +51,14 @@ macro_rules! directory {
             .public(),
         post(concat!($prefix, "new-eab"), "Create an account binding key.", binding::create),
         $(post(concat!($prefix, $path), $help, signed($handler)).public().concurrent(),)*
+        post(
+            concat!($prefix, "revoke-cert"),
+            "Revoke a certificate through ACME.",
+            signed(certificate::revoke),
+        )
+        .removes()
+        .public()
+        .concurrent(),
     ]};
 }
 
@@ -69,6 +76,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
         delete("eab/:key_id", "Delete an unused account binding key.", binding::delete),
         list("acme/mgmt/account/keyid/", "List ACME accounts.", admin::list),
         get("acme/mgmt/account/keyid/:keyid", "Read an ACME account and its orders.", admin::read),
-        post("acme/mgmt/account/keyid/:keyid", "Revoke or restore an ACME account.", admin::write),
+        post("acme/mgmt/account/keyid/:keyid", "Revoke or restore an ACME account.", admin::write)
+            .controls(),
     ])
 }

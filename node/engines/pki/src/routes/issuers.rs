@@ -21,7 +21,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
         post("issuer/:issuer_ref", "Replace an issuer's settings.", write),
         patch("issuer/:issuer_ref", "Change some of an issuer's settings.", write),
         delete("issuer/:issuer_ref", "Delete an issuer, but not its key.", remove),
-        post("issuer/:issuer_ref/revoke", "Revoke an issuer.", revoke),
+        post("issuer/:issuer_ref/revoke", "Revoke an issuer.", revoke).removes(),
         delete("root", "Delete all issuers and keys.", remove_all).sudo(),
     ]
 }

@@ -17,10 +17,11 @@ use crate::store::{Stored, revocations};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        post("revoke", "Revoke a certificate.", revoke).concurrent(),
+        post("revoke", "Revoke a certificate.", revoke).removes().concurrent(),
         post("revoke-with-key", "Revoke a certificate with its private key.", with_key)
+            .removes()
             .concurrent(),
-        get("crl/rotate", "Reissue all CRLs.", rotate).writes(),
+        get("crl/rotate", "Reissue all CRLs.", rotate).removes().writes(),
         get("crl/rotate-delta", "Do nothing: delta CRLs are always current.", rotated),
     ]
 }

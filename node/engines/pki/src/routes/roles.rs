@@ -14,8 +14,8 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
         list("roles/", "List roles.", names),
         get("roles/:name", "Read a role.", read),
-        post("roles/:name", "Create or replace a role.", write),
-        patch("roles/:name", "Change some fields of a role.", write),
+        post("roles/:name", "Create or replace a role.", write).controls(),
+        patch("roles/:name", "Change some fields of a role.", write).controls(),
         delete("roles/:name", "Delete a role.", remove),
     ]
 }

@@ -12,11 +12,11 @@ use crate::tidy::{AutoTidy, Options, OptionsUpdate, Phase, Run, ScheduleUpdate};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        post("tidy", "Start deleting expired certificates and other records.", start),
-        post("tidy-cancel", "Stop the running tidy operation.", cancel),
+        post("tidy", "Start deleting expired certificates and other records.", start).removes(),
+        post("tidy-cancel", "Stop the running tidy operation.", cancel).removes(),
         get("tidy-status", "Read the progress of the last tidy operation.", status),
         get("config/auto-tidy", "Read the tidy schedule.", read_schedule),
-        post("config/auto-tidy", "Change the tidy schedule.", write_schedule),
+        post("config/auto-tidy", "Change the tidy schedule.", write_schedule).controls(),
     ]
 }
 

@@ -32,7 +32,7 @@ macro_rules! list_routes {
             list(concat!($name, "/"), "List the entries.", access_list::list),
             get(concat!($name, "/*entry"), "Read an entry.", access_list::read),
             delete(concat!($name, "/*entry"), "Delete an entry.", access_list::delete),
-            post(concat!("tidy/", $name), "Delete expired entries.", tidy::start),
+            post(concat!("tidy/", $name), "Delete expired entries.", tidy::start).removes(),
             get(concat!("config/tidy/", $name), "Read the tidy settings.", tidy::read),
             post(concat!("config/tidy/", $name), "Configure periodic tidying.", tidy::write),
             delete(concat!("config/tidy/", $name), "Reset the tidy settings.", tidy::delete),

@@ -27,12 +27,13 @@ pub fn engine() -> Router {
         .serving([
             get("config/root", "Read the configuration.", read_row::<Config>),
             post("config/root", "Configure access to AWS.", config::write).creates("config/root"),
-            post("config/rotate-root", "Rotate the mount's access key.", start::<RootKey<Config>>),
+            post("config/rotate-root", "Rotate the mount's access key.", start::<RootKey<Config>>)
+                .controls(),
             get("config/lease", "Read the TTLs of IAM users.", config::read_lease),
             post("config/lease", "Set the TTLs of IAM users.", config::write_lease),
             list("roles/", "List the roles.", list_rows),
             get("roles/:name", "Read a role.", roles::read),
-            post("roles/:name", "Create or update a role.", roles::write),
+            post("roles/:name", "Create or update a role.", roles::write).controls(),
             delete("roles/:name", "Delete a role.", delete_row),
             list("static-roles/", "List the static roles.", list_rows),
             get("static-roles/:name", "Read a static role.", static_roles::read),

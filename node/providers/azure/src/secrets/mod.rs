@@ -26,10 +26,13 @@ pub fn engine() -> Router {
             get("config", "Read the configuration.", read_config),
             post("config", "Configure access to Azure.", write_config).creates("config"),
             delete("config", "Delete the configuration.", delete_config),
-            post("rotate-root", "Rotate the client secret.", start::<RootSecret<EngineConfig>>),
+            post("rotate-root", "Rotate the client secret.", start::<RootSecret<EngineConfig>>)
+                .controls(),
             list("roles/", "List the roles.", list_rows),
             get("roles/:name", "Read a role.", roles::read).lowercase(),
-            post("roles/:name", "Create or update a role.", roles::write).creates("roles/:name"),
+            post("roles/:name", "Create or update a role.", roles::write)
+                .controls()
+                .creates("roles/:name"),
             delete("roles/:name", "Delete a role and its persistent application.", roles::delete),
         ])
         .job(ROOT, run::<RootSecret<EngineConfig>>)

@@ -33,7 +33,8 @@ macro_rules! account_routes {
                 concat!($kind, "/:name/rotate-key"),
                 "Rotate the token key.",
                 accounts::rotate_key,
-            ),
+            )
+            .controls(),
         ]
     };
 }
@@ -53,8 +54,10 @@ pub fn engine() -> Router {
         .serving([
             get("config", "Read the configuration.", read_config),
             post("config", "Configure access to Google Cloud.", write_config),
-            post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<EngineConfig>>),
-            post("roleset/:name/rotate", "Replace the service account.", accounts::rotate),
+            post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<EngineConfig>>)
+                .controls(),
+            post("roleset/:name/rotate", "Replace the service account.", accounts::rotate)
+                .controls(),
             list("impersonated-account/", "List the accounts.", list_rows),
             list("impersonated-accounts/", "List the accounts.", list_plural),
             get("impersonated-account/:name", "Read an account.", read_row::<Impersonated>),

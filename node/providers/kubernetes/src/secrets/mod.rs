@@ -20,7 +20,9 @@ pub fn engine() -> Router {
             delete("config", "Delete the configuration.", config::delete),
             list("roles/", "List the roles.", role::list),
             get("roles/:name", "Read a role.", role::read).lowercase(),
-            post("roles/:name", "Create or update a role.", role::write).creates("roles/:name"),
+            post("roles/:name", "Create or update a role.", role::write)
+                .controls()
+                .creates("roles/:name"),
             delete("roles/:name", "Delete a role.", role::delete),
             post("creds/:name", "Issue a service account token.", credentials::issue)
                 .lowercase()

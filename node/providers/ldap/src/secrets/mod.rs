@@ -37,15 +37,19 @@ fn router(kind: &'static str) -> Router {
             .creates("static-role/*name"),
         delete("static-role/*name", "Delete a static role.", static_roles::delete),
         get("static-cred/*name", "Read a static role's password.", static_roles::credentials),
-        post("rotate-role/*name", "Rotate a static role's password.", static_roles::rotate),
+        post("rotate-role/*name", "Rotate a static role's password.", static_roles::rotate)
+            .controls(),
         list("role/*name", "List the dynamic roles below a path.", list_rows),
         get("role/*name", "Read a dynamic role.", read_row::<dynamic::Role>),
         post("role/*name", "Create or update a dynamic role.", dynamic::write)
+            .controls()
             .creates("role/*name"),
         delete("role/*name", "Delete a dynamic role.", delete_row),
         get("creds/*name", "Create a leased account.", dynamic::issue).writes().concurrent(),
-        post("library/manage/*name/check-in", "Check in anyone's accounts.", check_out::force),
-        post("library/*name/check-in", "Check in the caller's accounts.", check_out::check_in),
+        post("library/manage/*name/check-in", "Check in anyone's accounts.", check_out::force)
+            .removes(),
+        post("library/*name/check-in", "Check in the caller's accounts.", check_out::check_in)
+            .removes(),
         post("library/*name/check-out", "Check out an account.", check_out::check_out),
         get("library/*name/status", "Show which accounts are available.", check_out::status),
         list("library/*name", "List the sets below a path.", list_rows),
@@ -58,7 +62,7 @@ fn router(kind: &'static str) -> Router {
             get("config", "Read the configuration.", config::read),
             post("config", "Configure the directory.", config::write).creates("config"),
             delete("config", "Delete the configuration.", config::delete),
-            post("rotate-root", "Rotate the bind account's password.", rotate_root),
+            post("rotate-root", "Rotate the bind account's password.", rotate_root).controls(),
             list("static-role/", "List the static roles.", list_rows),
             list("role/", "List the dynamic roles.", list_rows),
             list("library/", "List the sets of accounts.", list_rows),

@@ -30,6 +30,7 @@ mod oidc;
 mod plain_http;
 mod recoveries;
 mod reloads;
+mod reserve;
 mod restarts;
 mod restores;
 mod sdk;

@@ -16,9 +16,9 @@ use conclave_store::log::{Log, LogConfig, LogWriter};
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::{self, State, StateConfig, StateError};
 
-use super::DataDir;
 use super::layout::REJOIN_ADVICE;
 use super::threads::{OnDamage, ThreadParts, Threads};
+use super::{DataDir, Space};
 use crate::config::{RaftTiming, Storage};
 use crate::peer::TonicTransport;
 use crate::tls::NodeIdentity;
@@ -39,6 +39,7 @@ pub(crate) struct MemberStore {
     pub(crate) cluster_id: [u8; 16],
     pub(crate) node_id: u64,
     pub(crate) state: State,
+    pub(crate) space: Arc<Space>,
     /// Checks with the peers at start-up that this node has lost no data, and serves their checks.
     /// It works without Raft running.
     pub(crate) handshake: StartupHandshake,
@@ -104,6 +105,7 @@ impl MemberStore {
             cluster_id,
             node_id,
             state: parts.state.clone(),
+            space: space.clone(),
             handshake: StartupHandshake::new(&config, &parts),
             promotion: Participant::open(config, (*parts).clone(), identities.clone(), peers)?,
             parts,

@@ -14,6 +14,7 @@ use conclave_core::testing::{
     Bench, LoginBench, assert_invalid, client_token, code, entity_id, parsed, parsed_or_null,
 };
 use conclave_kernel::request::PassCodes;
+use conclave_kernel::reserve::Level;
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, rows};
 use conclave_otp::{Algorithm, Totp, decode_key};
@@ -537,4 +538,20 @@ fn code_at(url: &str, now_ms: u64) -> String {
         skew: 0,
     };
     totp.code(&decode_key(field["secret"]).unwrap(), now_ms / 1000 / totp.period_s).to_string()
+}
+
+#[test]
+fn a_full_disk_accepts_codes_and_counts_wrong_ones() {
+    let mfa = Mfa::at_gate();
+    *mfa.bench.ledger.level.lock().unwrap() = Level::SecondHalf { reserve_bytes: 0 };
+    let id = mfa.begin("auth/gate/login/anna").unwrap();
+    mfa.validate(&mfa.bench.core, &id, &mfa.code(0)).unwrap();
+    mfa.log_in_with_code(&mfa.code(1)).unwrap();
+    mfa.bench.wait_ms(2 * MINUTE_MS);
+    // This uses up the share that anna's logins have.
+    assert!((0..500).any(|_| mfa.bench.log_in_at("side", "anna", &json!({})).is_err()));
+    for _ in 0..10 {
+        denied(mfa.log_in_with_code("000000"));
+    }
+    denied(mfa.log_in_with_code(&mfa.code(0)));
 }

@@ -40,12 +40,14 @@ fn configuration_routes() -> Vec<Endpoint> {
             .body::<providers::ListQuery>(),
         get(at!("provider/:name"), "Read a provider.", providers::read),
         post(at!("provider/:name"), "Create or update a provider.", providers::write)
+            .controls()
             .stores_settings()
             .creates(exists::<providers::ProviderRecord>),
         delete(at!("provider/:name"), "Delete a provider.", providers::delete),
         list(at!("client"), "List clients, without their secrets.", clients::list),
         get(at!("client/:name"), "Read a client, including its secret.", clients::read),
         post(at!("client/:name"), "Create or update a client.", clients::write)
+            .controls()
             .stores_settings()
             .creates(exists::<clients::ClientRecord>)
             .body::<clients::Body>(),
@@ -60,6 +62,7 @@ fn configuration_routes() -> Vec<Endpoint> {
         list(at!("assignment"), "List assignments.", assignments::list),
         get(at!("assignment/:name"), "Read an assignment.", assignments::read),
         post(at!("assignment/:name"), "Create or update an assignment.", assignments::write)
+            .controls()
             .stores_settings()
             .creates(exists::<assignments::AssignmentRecord>)
             .body::<assignments::Body>(),

@@ -36,7 +36,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         revocation_below("sys/revoke-prefix/*prefix"),
         revocation_by_force("sys/leases/revoke-force/*prefix"),
         revocation_by_force("sys/revoke-force/*prefix"),
-        post("sys/leases/tidy", "Retry all failed revocations now.", irrevocable::tidy),
+        post("sys/leases/tidy", "Retry all failed revocations now.", irrevocable::tidy).removes(),
         get(
             "sys/leases/count",
             "Count leases; with `type=irrevocable`, those that cannot be revoked.",
@@ -54,16 +54,19 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             .bodies::<query::Selection, query::Paging>()
             .sudo(),
         post("sys/leases/retry/:accessor", "Retry a mount's revocations now.", resolve::retry)
+            .removes()
             .cluster_action(),
         post(
             "sys/leases/force/:accessor",
             "Discard a mount's pending revocations.",
             resolve::force,
         )
+        .removes()
         .cluster_action()
         .sudo(),
         get(REPAIR, "Read a removed mount's settings for revocation.", resolve::repair).sudo(),
         post(REPAIR, "Correct a removed mount's settings for revocation.", resolve::repair)
+            .controls()
             .body::<Map<String, Value>>()
             .sudo(),
     ]
@@ -73,24 +76,26 @@ const REPAIR: &str = "sys/leases/repair/:accessor/*path";
 
 fn renewal(pattern: &'static str) -> Endpoint {
     post(pattern, "Renew a lease.", renew::renew)
+        .logs_in()
         .bodies::<LeaseBody, renew::Increment>()
         .concurrent()
 }
 
 fn revocation(pattern: &'static str) -> Endpoint {
     post(pattern, "Revoke a lease.", revoke::revoke)
+        .removes()
         .bodies::<LeaseBody, revoke::SyncBody>()
         .concurrent()
 }
 
 fn revocation_below(pattern: &'static str) -> Endpoint {
     let help = "Revoke all leases below a prefix.";
-    post(pattern, help, prefix::revoke).cluster_action().sudo()
+    post(pattern, help, prefix::revoke).removes().cluster_action().sudo()
 }
 
 fn revocation_by_force(pattern: &'static str) -> Endpoint {
     let help = "Revoke all leases below a prefix, and discard those whose revocation fails.";
-    post(pattern, help, prefix::force).cluster_action().sudo()
+    post(pattern, help, prefix::force).removes().cluster_action().sudo()
 }
 
 #[derive(Deserialize, JsonSchema)]

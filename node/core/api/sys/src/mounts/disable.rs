@@ -13,9 +13,10 @@ use crate::trash;
 pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = path_to_change(cx)?;
     let table = cx.kernel.mounts.at(cx.tx)?;
+    let mut warnings = Vec::new();
     // Disabling is idempotent.
     if let Some(mount) = table.get(&path) {
-        let is_kept = trash::mount::keep(cx, mount)?;
+        let is_kept = trash::mount::keep(cx, mount, &mut warnings)?;
         leases::revoke_mount(cx.tx, mount, &cx.call.unique, cx.call.now_ms)?;
         disabled::add(cx.tx, mount)?;
         Extras::default().store(cx.tx, &mount.accessor)?;
@@ -30,5 +31,5 @@ pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
             }
         }
     }
-    Ok(Response::empty())
+    Ok(Response { warnings, ..Response::empty() })
 }

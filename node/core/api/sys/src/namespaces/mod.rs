@@ -30,17 +30,22 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         endpoint::list("sys/namespaces", "List child namespaces.", list),
         endpoint::scan("sys/namespaces", "List all descendant namespaces.", scan),
-        post("sys/namespaces/api-lock/lock", "Lock this namespace and its descendants.", lock),
-        post("sys/namespaces/api-lock/lock/*path", "Lock a namespace and its descendants.", lock),
-        post(UNLOCK_PATH, "Unlock this namespace.", unlock),
-        post("sys/namespaces/api-lock/unlock/*path", "Unlock a namespace.", unlock),
+        post("sys/namespaces/api-lock/lock", "Lock this namespace and its descendants.", lock)
+            .removes(),
+        post("sys/namespaces/api-lock/lock/*path", "Lock a namespace and its descendants.", lock)
+            .removes(),
+        post(UNLOCK_PATH, "Unlock this namespace.", unlock).controls(),
+        post("sys/namespaces/api-lock/unlock/*path", "Unlock a namespace.", unlock).controls(),
         get("sys/namespaces/*path/seal-status", "Read a namespace's seal status.", seal::status),
-        post("sys/namespaces/*path/seal", "Seal a namespace on every node.", seal::seal).sudo(),
+        post("sys/namespaces/*path/seal", "Seal a namespace on every node.", seal::seal)
+            .removes()
+            .sudo(),
         post(
             "sys/namespaces/*path/unseal",
             "Submit an unseal key share of a namespace.",
             seal::unseal,
-        ),
+        )
+        .controls(),
         get(
             "sys/namespaces/*path/rotate/root/init",
             "Read the progress of a namespace's rekey.",
@@ -157,6 +162,7 @@ fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
         table.change(cx.tx, &known.id, |one| one.clone_from(&known))?;
         return Response::json(&View::new(&known));
     }
+    trash::usage::check_room(&table, &path)?;
     let ports = &cx.kernel.ports;
     let (id, secret) = (NamespaceId(ports.random()), Zeroizing::new(ports.random()));
     let split = plan.map(|plan| shares::split(cx.kernel, plan, id, &secret));

@@ -28,6 +28,7 @@ pub(crate) mod policy;
 mod index;
 mod quotas;
 mod scope;
+pub(crate) mod usage;
 
 use conclave_kernel::endpoint::{Endpoint, get, post};
 
@@ -36,13 +37,18 @@ pub use purge::sweep;
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         get("sys/trash", "List what was deleted and can be restored.", list::list),
+        get("sys/trash/usage", "Read how much each namespace has in the trash.", usage::read)
+            .sudo(),
         post("sys/trash/restore/*path", "Restore what was deleted at a path.", restore::restore),
         post(
             "sys/trash/purge/*path",
             "Permanently erase what was deleted at a path.",
             purge::purge,
-        ),
+        )
+        .removes(),
         get("sys/config/trash", "Read how long deleted data is kept.", config::read).sudo(),
-        post("sys/config/trash", "Set how long deleted data is kept.", config::write).sudo(),
+        post("sys/config/trash", "Set how long deleted data is kept.", config::write)
+            .removes()
+            .sudo(),
     ]
 }

@@ -4,7 +4,7 @@ use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, disabled};
 use conclave_kernel::tokens::auth_mount;
-use conclave_kernel::trash::Entry;
+use conclave_kernel::trash::{self, Entry};
 use conclave_kernel::{Error, ErrorCode, errors, events, rows};
 use conclave_mount::Event;
 use conclave_policy::Capability;
@@ -27,8 +27,16 @@ struct DeletedMount {
     quotas: SavedQuotas,
 }
 
-/// Keeps a mount that is being disabled. Returns `false` if the trash is off.
-pub(crate) fn keep(cx: &mut Context<'_>, mount: &MountRecord) -> Result<bool, Error> {
+/// Keeps a mount that is being disabled. Returns `false` if the trash is off or the disk is full.
+pub(crate) fn keep(
+    cx: &mut Context<'_>,
+    mount: &MountRecord,
+    warnings: &mut Vec<String>,
+) -> Result<bool, Error> {
+    if cx.kernel.is_disk_full() && trash::retention_ms(cx.tx)? > 0 {
+        warnings.push(trash::DISK_FULL_WARNING.into());
+        return Ok(false);
+    }
     let deleted = DeletedMount {
         id: mount.id.clone(),
         extras: ExtrasTable::load(cx.tx)?.of(&mount.accessor),

@@ -8,9 +8,9 @@ use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
 use conclave_policy::Capability;
 use prost::Message;
 
-use super::index;
 use super::quotas::SavedQuotas;
 use super::scope::Scope;
+use super::{index, usage};
 use crate::mounts::check_free_in;
 
 pub(super) const KIND: &str = "namespace";
@@ -32,6 +32,12 @@ pub(crate) fn keep(
     let (here, mut warnings) = (cx.tx.namespace(), Vec::new());
     if trash::retention_ms(cx.tx)? == 0 {
         return Ok(warnings);
+    }
+    if cx.kernel.is_disk_full() {
+        return Ok(vec![trash::DISK_FULL_WARNING.into()]);
+    }
+    if !usage::can_keep(cx.kernel, cx.tx, namespace)? {
+        return Ok(vec!["the trash has too many namespaces, so this deletion is permanent".into()]);
     }
     match cx.kernel.enter(cx.tx, namespace.parent()?) {
         // A namespace whose shares are lost can be deleted only after its children.

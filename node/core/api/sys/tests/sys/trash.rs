@@ -2,11 +2,12 @@
 
 mod containers;
 mod engines;
+mod full_disk;
 mod items;
+mod usage;
 
 use std::sync::Arc;
 
-use conclave_barrier::ledger::LedgerError;
 use conclave_core::testing::{Bench, assert_invalid, code, parsed};
 use conclave_kernel::{Error, ErrorCode, Operation};
 use conclave_mount::testing::LeasingEngine;
@@ -232,17 +233,6 @@ fn pages_cover_all_entries_in_order() {
     assert_eq!(after, "");
     assert_eq!(paths(&list(&[("prefix", "old/3/"), ("kind", "kv-v1")])), ["old/3"]);
     assert!(paths(&list(&[("kind", "mount")])).is_empty());
-}
-
-#[test]
-fn a_full_disk_still_deletes_but_permanently() {
-    let bench = bench();
-    post(&bench, "old/a", json!({"a": 1}));
-    bench.fail_next_commit(LedgerError::DiskFull);
-    let response = bench.send(&bench.request(Operation::Delete, "old/a", b"")).unwrap();
-    assert_eq!(response.warnings, ["the disk is full, so this deletion is permanent"]);
-    assert_eq!(code(bench.read("old/a")), ErrorCode::NotFound);
-    assert_eq!(code(restore(&bench, "old/a")), ErrorCode::NotFound);
 }
 
 #[test]

@@ -16,7 +16,8 @@ pub struct WallTime {
 }
 
 impl WallTime {
-    pub(crate) fn new(cluster_ms: u64, wall_ms: u64) -> Self {
+    /// The conversion at a moment when the two clocks have these readings.
+    pub fn new(cluster_ms: u64, wall_ms: u64) -> Self {
         let skew_ms = wall_ms.wrapping_sub(cluster_ms).cast_signed();
         let skew_ms = if skew_ms.unsigned_abs() < SKEW_MS_MIN { 0 } else { skew_ms };
         Self { cluster_ms, skew_ms }

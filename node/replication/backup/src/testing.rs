@@ -51,7 +51,7 @@ pub fn state(rows: u64) -> State {
     state
 }
 
-fn apply(state: &State, index: u64, payload: v1::entry::Payload) {
+pub(crate) fn apply(state: &State, index: u64, payload: v1::entry::Payload) {
     let id = v1::LogId { term: 3, leader_id: 1, index };
     state.apply(&v1::Entry { id: Some(id), payload: Some(payload) }).unwrap();
 }

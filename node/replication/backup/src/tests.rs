@@ -290,3 +290,33 @@ fn opening_the_spool_removes_leftovers() {
     Spool::open(directory.path()).unwrap();
     assert!(!directory.path().join("backup").exists());
 }
+
+#[test]
+fn a_streamed_backup_equals_a_copied_one_despite_later_writes() {
+    use conclave_proto::v1;
+    use prost::Message as _;
+
+    for rows in [0, 1, 130, 700] {
+        let state = state(rows);
+        let copied = save(&state, SEED);
+        let cluster_name = "test".into();
+        let info =
+            BackupInfo { cluster_id: CLUSTER, cluster_name, keyring_term: 4, now_ms: NOW_MS };
+        let mut writer = BackupWriter::begin_streaming(&state, info, key(SEED)).unwrap();
+        let mut streamed = Vec::new();
+        for (piece, number) in std::iter::from_fn(|| writer.next_piece().unwrap()).zip(0..) {
+            streamed.extend(piece);
+            let key = v1::Key { segments: vec![format!("row 9{number}").into()], flat: false };
+            let write =
+                v1::Write { key: Some(key), value: (number % 2 == 0).then(|| "new".into()) };
+            let command = v1::Command { writes: vec![write], ..v1::Command::default() };
+            apply(
+                &state,
+                rows + 2 + number,
+                v1::entry::Payload::Command(command.encode_to_vec().into()),
+            );
+        }
+        assert!(streamed == copied, "{rows} rows");
+        assert_eq!(check(&streamed).unwrap().manifest.index, rows + 1);
+    }
+}

@@ -2,12 +2,14 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use conclave_proto::v1::SnapshotHeader;
 use conclave_store::disk::RealDisk;
-use conclave_store::snapshot::SnapshotStore;
-use conclave_store::state::{State, StateError};
+use conclave_store::snapshot::{SnapshotError, SnapshotStore, SnapshotStream};
+use conclave_store::state::{Export, State, StateError};
 use ring::digest::{Context, SHA256, digest};
 
 use crate::archive::{BLOCK_BYTES, END_BYTES, META, SIGNATURE, STATE, SUMS, header, padding};
@@ -15,17 +17,17 @@ use crate::gzip::Gzip;
 use crate::manifest::ManifestInfo;
 use crate::{BackupError, BackupKey, Manifest, SpoolDir, verify};
 
-/// Produces a backup on demand, so a slow reader holds only a file on disk.
+/// Produces a backup on demand, one chunk at a time.
 pub struct BackupWriter {
     gzip: Option<Gzip>,
     manifest: Manifest,
     mtime_seconds: u64,
     key: BackupKey,
-    state: File,
+    state: AssertUnwindSafe<Box<dyn Read + Send + Sync>>,
     left: u64,
     digest: Context,
     stage: Stage,
-    _dir: SpoolDir,
+    _dir: Option<SpoolDir>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +38,7 @@ enum Stage {
 }
 
 /// The metadata that a node adds to a backup.
+#[derive(Clone)]
 pub struct BackupInfo {
     /// The cluster ID.
     pub cluster_id: [u8; 16],
@@ -60,9 +63,35 @@ impl BackupWriter {
     ) -> Result<Self, BackupError> {
         let disk = Arc::new(RealDisk::open(dir.path())?);
         let store = SnapshotStore::open(disk)?;
-        let snapshot = export(state, &store, &info.cluster_id)?;
+        let snapshot = export(state, |export| store.save(export, &info.cluster_id))?;
         let file = File::open(verify::find_state(dir.path())?)?;
         let state_bytes = file.metadata()?.len();
+        let writer = Self::new(snapshot.header(), info, key, Box::new(file), state_bytes);
+        Ok(Self { _dir: Some(dir), ..writer })
+    }
+
+    /// Like [`Self::begin`], but needs no disk space for a copy. It reads the state twice, and the
+    /// state keeps the old versions of changed records until the writer is dropped.
+    ///
+    /// # Errors
+    /// A state error.
+    pub fn begin_streaming(
+        state: &State,
+        info: BackupInfo,
+        key: BackupKey,
+    ) -> Result<Self, BackupError> {
+        let stream = export(state, |export| SnapshotStream::new(export, &info.cluster_id))?;
+        let (header, state_bytes) = (stream.header().clone(), stream.file_bytes());
+        Ok(Self::new(&header, info, key, Box::new(stream), state_bytes))
+    }
+
+    fn new(
+        header: &SnapshotHeader,
+        info: BackupInfo,
+        key: BackupKey,
+        state: Box<dyn Read + Send + Sync>,
+        state_bytes: u64,
+    ) -> Self {
         let fields = ManifestInfo {
             created: conclave_duration::checked_rfc3339(info.now_ms).unwrap_or_default(),
             cluster_name: info.cluster_name,
@@ -70,27 +99,16 @@ impl BackupWriter {
             state_bytes,
             backup_key: key.public(),
         };
-        let manifest = Manifest::new(snapshot.header(), fields);
-        Ok(Self::new(manifest, info.now_ms / 1000, key, file, dir))
-    }
-
-    pub(crate) fn new(
-        manifest: Manifest,
-        mtime_seconds: u64,
-        key: BackupKey,
-        state: File,
-        dir: SpoolDir,
-    ) -> Self {
         Self {
             gzip: Some(Gzip::new()),
-            left: manifest.state_bytes,
-            manifest,
-            mtime_seconds,
+            left: state_bytes,
+            manifest: Manifest::new(header, fields),
+            mtime_seconds: info.now_ms / 1000,
             key,
-            state,
+            state: AssertUnwindSafe(state),
             digest: Context::new(&SHA256),
             stage: Stage::Meta,
-            _dir: dir,
+            _dir: None,
         }
     }
 
@@ -145,17 +163,15 @@ impl BackupWriter {
 }
 
 /// Exports the state, restarting if concurrent writes expire the view.
-fn export(
+fn export<T>(
     state: &State,
-    store: &SnapshotStore,
-    cluster_id: &[u8],
-) -> Result<conclave_store::snapshot::SnapshotReader, BackupError> {
-    use conclave_store::snapshot::SnapshotError;
+    save: impl Fn(Export) -> Result<T, SnapshotError>,
+) -> Result<T, BackupError> {
     let mut attempt = 0;
     loop {
         attempt += 1;
         let export = state.export().map_err(SnapshotError::from)?;
-        match store.save(export, cluster_id) {
+        match save(export) {
             Err(SnapshotError::State(StateError::ViewExpired)) if attempt < ATTEMPTS_MAX => {}
             saved => return Ok(saved?),
         }

@@ -354,5 +354,6 @@ fn connection_builder(ports: &Ports, limits: &Limits) -> Builder<PortsExecutor> 
 /// How often an idle HTTP/2 connection is pinged.
 const KEEP_ALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(20);
 
-/// How long to wait for the ping's acknowledgement.
-const KEEP_ALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
+/// How long to wait for the ping's acknowledgement. On a slow link, the ping queues behind
+/// megabytes of a backup.
+const KEEP_ALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);

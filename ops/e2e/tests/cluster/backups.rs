@@ -57,19 +57,28 @@ fn a_directory_keeps_the_latest_backups_and_a_failure_removes_none() {
     // The node may have died between storing a backup and deleting the oldest.
     assert!((3..=4).contains(&good.len()) && good.contains(&foreign), "{good:?}");
 
-    // The data directory now has room for writes, but not for a backup.
+    // The data directory now has room for writes, but not for a scheduled backup.
     nodes.storage = "data_bytes_max = 67108864";
     nodes.start(1);
     nodes.wait(1, STATUS, |status| status["consecutive_errors"].as_u64() >= Some(3));
     nodes.wait_for_metric(1, r#"conclave_backup_age_seconds{name="test"}"#, |age| age > 2.0);
     assert_eq!(files(&directory), good);
+    let status = nodes.wait(1, STATUS, |_| true);
+    let words = status["last_snapshot_error"].as_str().unwrap().split(' ');
+    let figures: Vec<u64> = words.filter_map(|word| word.parse().ok()).collect();
+    assert!(matches!(figures[..], [needed, free] if needed > free), "{status}");
+    // A download needs no room.
+    let saved = nodes.path("saved.snap");
+    run(nodes.command(built("conclave"), 1).args(["operator", "snapshot", "save"]).arg(&saved));
 
     nodes.kill(1);
     (nodes.storage, nodes.config) = ("", String::new());
     nodes.start(1);
-    nodes.write(1, "kv/value", &json!({"is": "new"}));
-    restore(&nodes, &good[1]);
-    nodes.wait(1, "kv/value", |value| value["is"] == "old");
+    for backup in [&good[1], &saved] {
+        nodes.write(1, "kv/value", &json!({"is": "new"}));
+        restore(&nodes, backup);
+        nodes.wait(1, "kv/value", |value| value["is"] == "old");
+    }
 }
 
 #[test]

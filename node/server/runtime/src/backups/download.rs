@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_ports::{Elapsed, Ports};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::backup::{BackupWriter, GZIP_EMPTY_BLOCK, GZIP_HEADER};
@@ -38,16 +39,22 @@ impl Download {
         ports: Ports,
     ) -> Self {
         let (sender, pieces) = mpsc::channel(1);
+        let timers = ports.clone();
+        let send = move |piece| {
+            let sent = Handle::current().block_on(timers.within(STALL_MAX, sender.send(piece)));
+            let sent = sent.map_err(|Elapsed| io::ErrorKind::TimedOut)?;
+            sent.map_err(|_| io::ErrorKind::BrokenPipe)
+        };
         tokio::task::spawn_blocking(move || {
             let written = export().and_then(|mut writer| {
                 while let Some(piece) = writer.next_piece()? {
-                    sender.blocking_send(Ok(Some(piece))).map_err(|_| io::ErrorKind::BrokenPipe)?;
+                    send(Ok(Some(piece)))?;
                 }
                 Ok(None)
             });
             drop(permit);
-            // This fails only if the client has disconnected.
-            drop(sender.blocking_send(written));
+            // This fails only if the client has disconnected or stalled.
+            let _ = send(written);
         });
         Self { pieces, ports, sent: Sent::Nothing }
     }
@@ -64,7 +71,7 @@ impl Download {
                 let skipped = if has_header { GZIP_HEADER.len() } else { 0 };
                 Ok(piece?.map(|piece| piece.slice(skipped..)))
             }
-            Ok(None) => Err(io::Error::other("the task that writes the backup panicked")),
+            Ok(None) => Err(io::Error::other("the task that writes the backup has stopped")),
             Err(Elapsed) => {
                 self.sent = Sent::Header;
                 Ok(Some(if has_header { GZIP_EMPTY_BLOCK } else { GZIP_HEADER }.into()))
@@ -76,6 +83,8 @@ impl Download {
 /// An export that fails within this time gets an error status, and a later failure aborts the
 /// response.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// A client that reads nothing for this long loses its export and its permit.
+const STALL_MAX: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {

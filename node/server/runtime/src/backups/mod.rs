@@ -15,11 +15,12 @@ use conclave_core::{Core, Error, ErrorCode, Request, Response};
 use conclave_gateway::SnapshotBytes;
 use conclave_seal::Seals;
 use conclave_store::disk::Disk;
+use conclave_store::snapshot::SnapshotError;
 use futures::StreamExt as _;
 use futures::stream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-use crate::backup::{BackupInfo, BackupKey, BackupWriter, Spool};
+use crate::backup::{BackupError, BackupInfo, BackupKey, BackupWriter, Spool};
 use crate::base::Base;
 use crate::errors::{internal, no_space_for_backup};
 use crate::forwarding::wait_for_leader;
@@ -118,6 +119,9 @@ impl Backups {
     }
 
     /// Returns a blocking function that exports the applied state, which has reached `revision`.
+    ///
+    /// It prefers a copy on disk, because a slow client then keeps no old record versions alive.
+    /// Without room for one, it streams the state.
     fn prepare_export(
         &self,
         running: &Running,
@@ -125,10 +129,12 @@ impl Backups {
         revision: u64,
     ) -> Result<impl FnOnce() -> io::Result<BackupWriter> + Send + use<>, Error> {
         let seed = core.cluster_secret(BACKUP_SEED)?;
-        let key = seed.as_deref().and_then(|seed| BackupKey::from_seed(seed));
-        let key = key.ok_or_else(|| Error::internal("the cluster has no backup signing key"))?;
+        let key = || {
+            let key = seed.as_deref().and_then(|seed| BackupKey::from_seed(seed));
+            key.ok_or_else(|| Error::internal("the cluster has no backup signing key"))
+        };
+        let (copy_key, stream_key) = (key()?, key()?);
         let state = running.state.clone();
-        self.require_free_bytes(state.engine_bytes())?;
         debug_assert!(state.applied_id().is_some_and(|id| id.index >= revision));
         let info = BackupInfo {
             cluster_id: running.cluster_id,
@@ -136,19 +142,28 @@ impl Backups {
             keyring_term: core.barrier().term(),
             now_ms: self.base.ports.clock.wall_ms(),
         };
-        let dir = self.spool.make_dir().map_err(from_io)?;
+        let room = self.require_free_bytes(state.engine_bytes()).ok();
+        let dir = room.and_then(|()| self.spool.make_dir().ok());
         Ok(move || {
-            BackupWriter::begin(&state, info, key, dir)
-                .map_err(|error| io::Error::other(error.to_string()))
+            let writer = match dir
+                .map(|dir| BackupWriter::begin(&state, info.clone(), copy_key, dir))
+            {
+                None | Some(Err(BackupError::Io(_) | BackupError::State(SnapshotError::Io(_)))) => {
+                    BackupWriter::begin_streaming(&state, info, stream_key)
+                }
+                Some(copied) => copied,
+            };
+            writer.map_err(|error| io::Error::other(error.to_string()))
         })
     }
 
     fn require_free_bytes(&self, bytes: u64) -> Result<(), Error> {
         let free = self.disk.free_bytes().map_err(from_io)?;
-        if free > bytes.saturating_add(SPARE_BYTES) {
+        let needed = bytes.saturating_add(SPARE_BYTES);
+        if free >= needed {
             return Ok(());
         }
-        Err(no_space_for_backup(format!("{bytes} bytes are needed, {free} are free")))
+        Err(no_space_for_backup(format!("at least {needed} bytes are needed, {free} are free")))
     }
 }
 

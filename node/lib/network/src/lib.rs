@@ -11,12 +11,14 @@ mod outbound;
 mod rule;
 mod shares;
 mod tls;
+mod transfer;
 mod transport;
 mod validation;
 
 pub use outbound::Outbound;
 pub use rule::AddressRule;
 pub use tls::{tls_config, tls_config_with_versions};
+pub use transfer::Transfer;
 pub use validation::ValidationRule;
 
 #[cfg(test)]

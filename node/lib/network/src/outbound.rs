@@ -19,12 +19,13 @@ use url::{Position, Url};
 
 use crate::rule::{AddressRule, unbracketed};
 use crate::shares::{Held, Resource, Share, Shares};
+use crate::transfer::Transfer;
 use crate::transport::{self, Failure, Stream};
 
 /// Resolves names and makes HTTP requests under an [`AddressRule`].
 ///
 /// A request may take 10 seconds and return 4 MiB. `GET` and `HEAD` follow five redirects, but none
-/// from HTTPS to HTTP; other methods return the redirect.
+/// from HTTPS to HTTP; other methods return the redirect. A [`Transfer`] has its own time limits.
 ///
 /// [`Network::for_namespace`] returns a copy for one request or job. Its responses count against
 /// the namespace's memory until it is dropped, because the handler may keep what it has parsed.
@@ -67,11 +68,20 @@ impl Outbound {
         host: String,
         work: impl Future<Output = Result<T, EngineError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, EngineError>> {
+        self.limited_to(REQUEST_TIME_MAX, host, work)
+    }
+
+    fn limited_to<'a, T>(
+        &'a self,
+        limit: Duration,
+        host: String,
+        work: impl Future<Output = Result<T, EngineError>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<T, EngineError>> {
         let work = Box::pin(work);
         async move {
             let _connection = self.share.connection(&self.ports).await?;
-            self.ports.within(REQUEST_TIME_MAX, work).await.unwrap_or_else(|_| {
-                Err(failed(&host, &format!("timed out after {} s", REQUEST_TIME_MAX.as_secs())))
+            self.ports.within(limit, work).await.unwrap_or_else(|_| {
+                Err(failed(&host, &format!("timed out after {} s", limit.as_secs())))
             })
         }
         .boxed()
@@ -125,16 +135,20 @@ impl Outbound {
         let host = host_of(url);
         let proxy = self.proxies.select(url.scheme() == "https", host, port_of(url));
         let proxy = proxy.map_err(|error| failed(host, &error.to_string()))?;
-        let stream = match proxy {
-            Some(proxy) => {
-                self.check_proxied(host, port_of(url)).await?;
-                self.dial_proxy(proxy, url).await.map_err(|error| format!("proxy: {error}").into())
-            }
-            None => self.dial(&self.resolve(host, port_of(url)).await?).await,
+        let connect = async {
+            let Some(proxy) = proxy else {
+                let addresses = self.resolve(host, port_of(url)).await?;
+                return self.dial(&addresses).await.map_err(|error| explain(host, error));
+            };
+            self.check_proxied(host, port_of(url)).await?;
+            self.dial_proxy(proxy, url)
+                .await
+                .map_err(|error| failed(host, &format!("proxy: {error}")))
         };
+        let stream = self.ports.within(CONNECT_TIME_MAX, connect).await;
+        let stream = stream.map_err(|_| failed(host, "timed out while connecting"))??;
         let http_proxy = proxy.filter(|proxy| !proxy.is_socks());
-        let response = async { self.send(stream?, url, http_proxy, request, tls).await };
-        response.await.map_err(|error| explain(host, error))
+        self.send(stream, url, http_proxy, request, tls).await.map_err(|error| explain(host, error))
     }
 
     /// The proxy chooses the address, so every address that this node can see must be permitted.
@@ -204,6 +218,9 @@ impl Outbound {
         mut request: Request<Bytes>,
         tls: &TlsOptions,
     ) -> Result<Response<Bytes>, Failure> {
+        if let Some(transfer) = request.extensions().get::<Transfer>() {
+            stream = transfer.watch(stream, self.ports.clock.clone());
+        }
         let authority = &url[Position::BeforeHost..Position::AfterPort];
         let mut target = url[Position::BeforePath..Position::AfterQuery].to_owned();
         if url.scheme() == "https" {
@@ -256,7 +273,8 @@ impl Network for Outbound {
         tls: &'a TlsOptions,
     ) -> BoxFuture<'a, Result<Response<Bytes>, EngineError>> {
         let host = request.uri().host().unwrap_or_default().to_owned();
-        self.limited(host, self.follow(request, tls))
+        let limit = request.extensions().get::<Transfer>().map(|transfer| transfer.time_max);
+        self.limited_to(limit.unwrap_or(REQUEST_TIME_MAX), host, self.follow(request, tls))
     }
 
     fn metadata(
@@ -359,12 +377,19 @@ pub(crate) fn failed(host: &str, cause: &str) -> EngineError {
 pub(crate) fn explain(host: &str, error: Failure) -> EngineError {
     match error.downcast_ref::<EngineError>() {
         Some(busy) if busy.code == ErrorCode::Busy => busy.clone(),
-        _ => failed(host, &error.to_string()),
+        _ => {
+            // hyper's own message does not mention a timeout.
+            let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+            let timeout = cause.filter(|cause| cause.kind() == io::ErrorKind::TimedOut);
+            failed(host, &timeout.map_or_else(|| error.to_string(), ToString::to_string))
+        }
     }
 }
 
 /// For a whole request: lookups, redirects and the response body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
+/// Only a [`Transfer`] can reach this limit.
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);
 pub(crate) const LOOKUP_TIME_MAX: Duration = Duration::from_secs(6);
 /// Behind a proxy, external names often do not resolve at all.
 const PROXIED_LOOKUP_TIME_MAX: Duration = Duration::from_secs(2);

@@ -3,7 +3,6 @@
 mod engines;
 mod external_plugins;
 pub mod import_vault;
-mod s3;
 
 pub use conclave_database::enable_driver_processes;
 pub use conclave_runtime::*;
@@ -13,7 +12,8 @@ pub use engines::engines;
 pub fn plugins() -> Plugins {
     let mut plugins = Plugins::default();
     plugins.console = Some(conclave_ui::page);
-    plugins.s3_store = Some(s3::open);
+    plugins.s3_store = Some(conclave_buckets::open_s3);
+    plugins.bucket_store = Some(conclave_buckets::open);
     plugins.storage_engines = Some(engines::storage_engines);
     plugins.engines = engines();
     plugins.external = Some(&external_plugins::Processes);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_backup::BackupStore;
-use conclave_config::{KeyServiceFactory, PluginConfig, S3Location};
+use conclave_config::{Bucket, KeyServiceFactory, PluginConfig, S3Location};
 use conclave_core::{Core, Error};
 use conclave_mount::catalog::{Launcher, PluginType, Program};
 use conclave_mount::{Engine, Network, Workers};
@@ -23,8 +23,10 @@ pub struct Plugins {
     pub console: Option<Console>,
     /// Creates the KMS clients for auto-unseal. Without it, only the Shamir and static seals work.
     pub key_services: Option<KeyServiceFactory>,
-    /// Creates the S3 client. Without it, scheduled backups can go only to a directory.
+    /// Creates the S3 client. Without it, scheduled backups cannot go to S3.
     pub s3_store: Option<S3StoreFactory>,
+    /// Creates the clients for scheduled backups to Azure and Google Cloud.
+    pub bucket_store: Option<BucketStoreFactory>,
     /// Runs plugin programs. Without it, `plugin_directory` has no effect.
     pub external: Option<&'static dyn ExternalPlugins>,
     /// The plugin names of the database engine's own drivers, which the catalog lists.
@@ -98,3 +100,6 @@ pub(crate) type Console = fn(&str, &http::HeaderMap) -> Option<http::Response<&'
 
 /// Creates the backup store for an S3 bucket. The runtime has no S3 client of its own.
 pub type S3StoreFactory = fn(&S3Location, Arc<dyn Network>, Ports) -> Box<dyn BackupStore>;
+
+/// Creates the backup store for a bucket of another service.
+pub(crate) type BucketStoreFactory = fn(&Bucket, Arc<dyn Network>, Ports) -> Box<dyn BackupStore>;

@@ -75,6 +75,11 @@ impl Reloader<'_> {
             if extensions.labels != self.node.extensions().labels && !changed.contains(&"storage") {
                 changed.push("storage");
             }
+            if extensions.bucket_backups != self.node.extensions().bucket_backups
+                && !changed.contains(&"backup")
+            {
+                changed.push("backup");
+            }
             if extensions.local_reads != self.node.extensions().local_reads {
                 changed.push("local_reads");
             }

@@ -14,13 +14,13 @@ use serde_json::{Map, Value};
 
 use super::Backups;
 use super::plan::check_own;
-use crate::S3StoreFactory;
 use crate::backup::{BackupStore, DirectoryStore, ScheduleStatus, Series, verify};
 use crate::base::Base;
-use crate::config::{BackupDestination, BackupSchedule};
+use crate::config::{BackupDestination, BackupSchedule, Bucket};
 use crate::errors::with_detail;
 use crate::failure_streak::FailureStreak;
 use crate::phase::Phase;
+use crate::plugins::{BucketStoreFactory, Plugins, S3StoreFactory};
 use crate::running::Running;
 
 /// Runs the configured schedules. Their status is stored in the cluster, for the next leader.
@@ -29,6 +29,8 @@ pub(crate) struct BackupScheduler {
     backups: Arc<Backups>,
     network: Arc<Outbound>,
     s3_store: Option<S3StoreFactory>,
+    bucket_store: Option<BucketStoreFactory>,
+    schedules: Vec<Schedule>,
     /// Serializes the writing of archives, so that two cannot count on the same free space.
     writing: tokio::sync::Mutex<()>,
 }
@@ -38,13 +40,17 @@ impl BackupScheduler {
         base: &Arc<Base>,
         backups: &Arc<Backups>,
         network: Arc<Outbound>,
-        s3_store: Option<S3StoreFactory>,
+        plugins: &Plugins,
     ) -> Arc<Self> {
+        let basic = Schedule::all(&base.config.backups, Destination::Basic);
+        let buckets = Schedule::all(&base.extensions.bucket_backups, Destination::Bucket);
         Arc::new(Self {
             base: base.clone(),
             backups: backups.clone(),
             network,
-            s3_store,
+            s3_store: plugins.s3_store,
+            bucket_store: plugins.bucket_store,
+            schedules: basic.chain(buckets).collect(),
             writing: tokio::sync::Mutex::default(),
         })
     }
@@ -53,7 +59,7 @@ impl BackupScheduler {
     /// metric keeps rising while a backup hangs.
     pub(crate) fn spawn(self: &Arc<Self>) {
         let base = &self.base;
-        for schedule in &base.config.backups {
+        for schedule in &self.schedules {
             let state = (schedule.clone(), FailureStreak::default());
             base.spawn_periodic("scheduled backup", self, POLL_INTERVAL, state, |this, state| {
                 let (schedule, failures) = state;
@@ -72,13 +78,13 @@ impl BackupScheduler {
 
     /// The status of every schedule by name, as the API returns it.
     pub(crate) fn statuses(&self) -> Result<Map<String, Value>, Error> {
-        let render = |schedule: &BackupSchedule| {
+        let render = |schedule: &Schedule| {
             Ok((schedule.name.clone(), self.load_status(schedule)?.render(schedule.interval)))
         };
-        self.base.config.backups.iter().map(render).collect()
+        self.schedules.iter().map(render).collect()
     }
 
-    async fn back_up_if_due(&self, schedule: &BackupSchedule) -> Result<(), Error> {
+    async fn back_up_if_due(&self, schedule: &Schedule) -> Result<(), Error> {
         let Phase::Unsealed(running, _) = self.base.phase() else { return Ok(()) };
         if !running.raft.leads()
             || self.base.check_not_initializing().is_err()
@@ -107,7 +113,7 @@ impl BackupScheduler {
     async fn back_up(
         &self,
         running: Arc<Running>,
-        schedule: &BackupSchedule,
+        schedule: &Schedule,
         status: &mut ScheduleStatus,
     ) -> anyhow::Result<()> {
         let store = self.open_store(&schedule.destination)?;
@@ -160,10 +166,16 @@ impl BackupScheduler {
         })
     }
 
-    fn open_store(&self, destination: &BackupDestination) -> anyhow::Result<Box<dyn BackupStore>> {
+    fn open_store(&self, destination: &Destination) -> anyhow::Result<Box<dyn BackupStore>> {
         match destination {
-            BackupDestination::Directory(path) => Ok(Box::new(DirectoryStore(path.clone()))),
-            BackupDestination::S3(location) => {
+            Destination::Basic(BackupDestination::Directory(path)) => {
+                Ok(Box::new(DirectoryStore(path.clone())))
+            }
+            Destination::Bucket(bucket) => {
+                let open = self.bucket_store.context("this program lacks the storage type")?;
+                Ok(open(bucket, self.network.clone(), self.base.ports.clone()))
+            }
+            Destination::Basic(BackupDestination::S3(location)) => {
                 let open = self.s3_store.context("this program was built without an S3 client")?;
                 Ok(open(location, self.network.clone(), self.base.ports.clone()))
             }
@@ -172,7 +184,7 @@ impl BackupScheduler {
 
     /// Updates the schedule's metrics. A sealed node cannot read the status, so it computes the age
     /// from the last known `since_ms`.
-    fn report_metrics(&self, schedule: &BackupSchedule, since_ms: &mut u64) {
+    fn report_metrics(&self, schedule: &Schedule, since_ms: &mut u64) {
         let gauge = |metric: &'static str| metrics::gauge!(metric, "name" => schedule.name.clone());
         if let Ok(status) = self.load_status(schedule) {
             *since_ms = status.aging_since_ms().unwrap_or(*since_ms);
@@ -184,7 +196,7 @@ impl BackupScheduler {
         metrics::counter!(FAILURES, "name" => schedule.name.clone()).increment(0);
     }
 
-    fn load_status(&self, schedule: &BackupSchedule) -> Result<ScheduleStatus, Error> {
+    fn load_status(&self, schedule: &Schedule) -> Result<ScheduleStatus, Error> {
         let stored = self.base.core()?.cluster_secret(&record_name(schedule))?;
         ScheduleStatus::decode(stored.unwrap_or_default().as_slice())
             .map_err(|error| Error::internal(format!("corrupt backup status: {error}")))
@@ -192,7 +204,7 @@ impl BackupScheduler {
 
     async fn store_status(
         &self,
-        schedule: &BackupSchedule,
+        schedule: &Schedule,
         status: &ScheduleStatus,
     ) -> Result<(), Error> {
         let value = status.encode_to_vec().into();
@@ -200,7 +212,38 @@ impl BackupScheduler {
     }
 }
 
-fn record_name(schedule: &BackupSchedule) -> String {
+/// A `backup` block of any storage type.
+#[derive(Clone)]
+struct Schedule {
+    name: String,
+    interval: Duration,
+    retain: usize,
+    destination: Destination,
+}
+
+#[derive(Clone)]
+enum Destination {
+    Basic(BackupDestination),
+    Bucket(Bucket),
+}
+
+impl Schedule {
+    fn all<D: Clone>(
+        blocks: &[BackupSchedule<D>],
+        kind: fn(D) -> Destination,
+    ) -> impl Iterator<Item = Self> {
+        blocks.iter().cloned().map(
+            move |BackupSchedule { name, interval, retain, destination, .. }| Self {
+                name,
+                interval,
+                retain,
+                destination: kind(destination),
+            },
+        )
+    }
+}
+
+fn record_name(schedule: &Schedule) -> String {
     format!("backup-status-{}", schedule.name)
 }
 

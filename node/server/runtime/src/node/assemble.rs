@@ -72,7 +72,7 @@ impl Node {
             Membership::new(&base, &topology, identities, &transport, &auditor, secret.clone());
         let ceremonies = Ceremonies::new(&base, &seals, &migrator);
         let backups = Backups::new(&base, disk, &transport, &seals, &migrator, spool);
-        let schedules = BackupScheduler::new(&base, &backups, network, plugins.s3_store);
+        let schedules = BackupScheduler::new(&base, &backups, network, plugins);
         let autopilot = Autopilot::new(&base, &topology, space, &membership, &health);
         let announcer = Announcer::new(&base, &topology, &transport, &contacts, &migrator);
         let sets = StatefulSets::from_environment(ports)?;

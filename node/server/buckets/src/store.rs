@@ -1,0 +1,197 @@
+//! Uploads, lists and deletes backups. An upload holds one part in memory at a time.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read as _;
+use std::panic::AssertUnwindSafe;
+use std::path::Path;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use bytes::Bytes;
+use conclave_backup::BackupStore;
+use conclave_cloud::{Error, escape};
+use futures::future::{BoxFuture, FutureExt};
+use http::Request;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::multipart::MultipartStore;
+use object_store::path::Path as Key;
+use object_store::{MultipartId, ObjectStore, PutOptions, PutPayload};
+
+use crate::connection::{Connection, REQUEST_TIME_MAX};
+
+/// The library's client of one service. Each method that we use sends at most one request.
+pub(crate) trait Api: ObjectStore + MultipartStore + PaginatedListStore {}
+
+impl<T: ObjectStore + MultipartStore + PaginatedListStore> Api for T {}
+
+/// The objects below a prefix.
+pub(crate) struct Store {
+    api: Box<dyn Api>,
+    pub(crate) connection: Connection,
+    /// The bucket's URL in the form that the provider's tools accept.
+    display_url: String,
+    prefix: String,
+    pub(crate) part_bytes_min: u64,
+}
+
+impl Store {
+    pub(crate) fn new(
+        api: impl Api,
+        connection: Connection,
+        display_url: String,
+        prefix: &str,
+    ) -> Self {
+        let (api, prefix) = (Box::new(api), prefix.to_owned());
+        Self { api, connection, display_url, prefix, part_bytes_min: PART_BYTES_MIN }
+    }
+
+    async fn put(&self, name: &str, path: &Path) -> anyhow::Result<String> {
+        let key = Key::parse(format!("{}{name}", self.prefix)).context("invalid path_prefix")?;
+        let file = File::open(path)?;
+        let size = file.metadata()?.len();
+        if let Err(error) = self.upload(&key, &file, size).await {
+            // If the last response was lost, the retry finds the upload finished or the object locked.
+            let status = error.downcast_ref::<Error>().map(|error| error.status);
+            let is_stored = matches!(status, Some(403 | 404 | 409))
+                && self.list(name).await.is_ok_and(|sizes| sizes.get(name) == Some(&size));
+            if !is_stored {
+                return Err(error);
+            }
+        }
+        Ok(format!("{}/{key}", self.display_url))
+    }
+
+    async fn upload(&self, key: &Key, file: &File, size: u64) -> anyhow::Result<()> {
+        let Self { api, connection, .. } = self;
+        if size <= self.part_bytes_min {
+            let data = read(file, size)?;
+            connection.retry(|| api.put_opts(key, data.clone(), PutOptions::default())).await?;
+            return Ok(());
+        }
+        let id = connection.retry(|| api.create_multipart(key)).await?;
+        let outcome = self.upload_parts(key, &id, file, size).await;
+        if outcome.is_err() {
+            // Frees the parts if the service is reachable. The first error is the one to report.
+            let _ = api.abort_multipart(key, &id).await;
+        }
+        outcome
+    }
+
+    async fn upload_parts(
+        &self,
+        key: &Key,
+        id: &MultipartId,
+        file: &File,
+        size: u64,
+    ) -> anyhow::Result<()> {
+        let Self { api, connection, .. } = self;
+        let part_bytes = size.div_ceil(PARTS_MAX).max(self.part_bytes_min);
+        let mut parts = Vec::new();
+        for _ in 0..size.div_ceil(part_bytes) {
+            let data = read(file, part_bytes)?;
+            let part =
+                connection.retry(|| api.put_part(key, id, parts.len(), data.clone())).await?;
+            ensure!(part.content_id.len() <= ETAG_BYTES_MAX, "a part's ETag is too long");
+            parts.push(part);
+        }
+        connection.retry(|| api.complete_multipart(key, id, parts.clone())).await?;
+        Ok(())
+    }
+
+    async fn list(&self, prefix: &str) -> anyhow::Result<BTreeMap<String, u64>> {
+        let listing = self.connection.ports.within(REQUEST_TIME_MAX, self.list_pages(prefix));
+        listing.await.map_err(|_| anyhow!("the listing timed out"))?
+    }
+
+    async fn list_pages(&self, prefix: &str) -> anyhow::Result<BTreeMap<String, u64>> {
+        let prefix = format!("{}{prefix}", self.prefix);
+        let (mut sizes, mut bytes) = (BTreeMap::new(), 0);
+        let mut options = PaginatedListOptions::default();
+        for _ in 0..PAGES_MAX {
+            let request = || self.api.list_paginated(Some(&prefix), options.clone());
+            let page = self.connection.retry(request).await?;
+            for object in page.result.objects {
+                if let Some(name) = object.location.as_ref().strip_prefix(&self.prefix) {
+                    bytes += name.len() + ENTRY_BYTES;
+                    sizes.insert(name.to_owned(), object.size);
+                }
+            }
+            ensure!(
+                bytes <= LISTING_BYTES_MAX,
+                "the listing exceeds {} MiB",
+                LISTING_BYTES_MAX >> 20
+            );
+            options.page_token = page.page_token.filter(|token| !token.is_empty());
+            if options.page_token.is_none() {
+                return Ok(sizes);
+            }
+        }
+        bail!("the listing has more than {PAGES_MAX} pages")
+    }
+
+    /// Every service accepts a plain `DELETE`. The library would use Azure's batch API, which not
+    /// every kind of account has.
+    async fn delete(&self, name: &str) -> anyhow::Result<()> {
+        let Self { connection, prefix, .. } = self;
+        let segments: Vec<_> = format!("{prefix}{name}").split('/').map(escape).collect();
+        let url = format!("{}/{}", connection.url, segments.join("/"));
+        let request = Request::delete(url).body(Bytes::new())?;
+        let deleted = connection.retry(|| connection.send(request.clone())).await;
+        Ok(deleted.map(drop).or_else(Error::ignore_not_found)?)
+    }
+}
+
+/// Reads up to `bytes_max` bytes from the file's current position.
+fn read(file: &File, bytes_max: u64) -> std::io::Result<PutPayload> {
+    let mut bytes = Vec::new();
+    tokio::task::block_in_place(|| file.take(bytes_max).read_to_end(&mut bytes))?;
+    Ok(bytes.into())
+}
+
+/// Turns invalid settings and the library's panics into errors of an operation. A panic in the
+/// scheduler's task would stop the node.
+pub(crate) fn guarded(store: anyhow::Result<Store>) -> Box<dyn BackupStore> {
+    Box::new(Guarded(store))
+}
+
+struct Guarded(anyhow::Result<Store>);
+
+impl Guarded {
+    fn run<'a, T, F>(
+        &'a self,
+        operation: impl FnOnce(&'a Store) -> F,
+    ) -> BoxFuture<'a, anyhow::Result<T>>
+    where
+        F: Future<Output = anyhow::Result<T>> + Send + 'a,
+    {
+        let work = self.0.as_ref().map(operation).map_err(|error| anyhow!("{error:#}"));
+        Box::pin(async move {
+            let ended = AssertUnwindSafe(work?).catch_unwind().await;
+            ended.unwrap_or_else(|_| Err(anyhow!("the storage client panicked")))
+        })
+    }
+}
+
+impl BackupStore for Guarded {
+    fn put<'a>(&'a self, name: &'a str, file: &'a Path) -> BoxFuture<'a, anyhow::Result<String>> {
+        self.run(|store| store.put(name, file))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, anyhow::Result<BTreeMap<String, u64>>> {
+        self.run(|store| store.list(prefix))
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, anyhow::Result<()>> {
+        self.run(|store| store.delete(name))
+    }
+}
+
+/// The limits of S3 and Google Cloud for multipart uploads. Azure's are wider.
+const PART_BYTES_MIN: u64 = 5 << 20;
+const PARTS_MAX: u64 = 10_000;
+const ETAG_BYTES_MAX: usize = 1024;
+const PAGES_MAX: usize = 1000;
+/// Room for the largest `retain`.
+const LISTING_BYTES_MAX: usize = 32 << 20;
+/// The memory for one listed object, besides its name.
+const ENTRY_BYTES: usize = 64;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_ports::Clock;
+use conclave_sim_runtime::SimRuntime;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::InjectedBug;
 use crate::cluster::Cluster;

@@ -77,7 +77,8 @@ fn check_crates(commit: &str, crates: Crates) -> anyhow::Result<()> {
         }
         Crates::Others => {
             std::fs::copy(step::root().join("Cargo.lock"), source.join("Cargo.lock"))?;
-            check.args(["--exclude", "conclave-raft"]);
+            // The simulator's `openraft-rt-sim` does not compile with today's openraft.
+            check.args(["--exclude", "conclave-raft", "--exclude", "conclave-sim"]);
             let current = std::fs::read_to_string(step::root().join("Cargo.toml"))?;
             let requirement = |manifest| between(manifest, "\nopenraft = ", "\n");
             (requirement(&redirected)?, requirement(&current)?)

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use conclave_ports::Clock;
+use conclave_sim_runtime::{SimInstant, SimRuntime};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::{AsyncRuntime, Instant};
-use openraft_rt_sim::{SimInstant, SimRuntime};
 
 /// The wall time at which every run starts.
 const EPOCH_MS: i64 = 1_700_000_000_000;

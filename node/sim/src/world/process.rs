@@ -9,9 +9,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conclave_ports::Spawn;
+use conclave_sim_runtime::SimRuntime;
 use futures::future::{BoxFuture, Either};
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use tokio::sync::{Notify, oneshot};
 
 use crate::invariants::Violation;

@@ -1,10 +1,10 @@
-//! openraft's simulated runtime, extended so that tasks die with the process that spawned them.
+//! The simulated runtime, extended so that tasks die with the process that spawned them.
 
 use std::io;
 use std::time::Duration;
 
+use conclave_sim_runtime::SimRuntime;
 use openraft::{AsyncRuntime, OptionalSend};
-use openraft_rt_sim::SimRuntime;
 
 use crate::world::process::Process;
 

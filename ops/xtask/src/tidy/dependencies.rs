@@ -43,7 +43,7 @@ const FLOORS: &[(&str, (u64, u64, u64))] = &[
     ("h2", (0, 4, 16)),
     ("tonic", (0, 12, 3)),
     ("ring", (0, 17, 12)),
-    ("openraft", (0, 10, 0)),
+    ("openraft", (0, 10, 2)),
 ];
 
 /// Crates that must have one version, so that a program has one runtime, codec and TLS stack.

@@ -8,6 +8,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use conclave_proto::v1;
+use conclave_sim_runtime::SimRuntime;
 use conclave_store::disk::MemoryDisk;
 use conclave_store::log::{LogConfig, LogWriter};
 use conclave_store::snapshot::SnapshotStore;
@@ -17,7 +18,6 @@ use openraft::StorageError;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
-use openraft_rt_sim::SimRuntime;
 use tokio::sync::Notify;
 
 use super::*;

@@ -1,5 +1,5 @@
 //! The test cluster: real nodes in one thread, with in-memory disks, a simulated network and
-//! openraft's seeded runtime.
+//! a seeded runtime.
 
 mod router;
 mod scripted;
@@ -17,6 +17,7 @@ use conclave_raft::{
     AddMember, MembershipError, ProposeError, Proposed, Quarantined, Raft, RaftConfig, RaftParts,
     Readiness, StartupHandshake, start_on,
 };
+use conclave_sim_runtime::SimRuntime;
 use conclave_store::disk::{Disk, MemoryDisk, Open};
 use conclave_store::high_water::HighWaterStore;
 use conclave_store::log::{Log, LogConfig};
@@ -24,7 +25,6 @@ use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::{MemoryEngine, State, StateConfig};
 use futures::FutureExt;
 use futures::future::join_all;
-use openraft_rt_sim::SimRuntime;
 pub(crate) use router::{Router, Tamper};
 pub(crate) use scripted::{Script, ScriptedTransport};
 pub(crate) use sim_ports::{ports, skewed};
@@ -41,13 +41,12 @@ pub(crate) fn simulate<T>(seed: u64, test: impl AsyncFnOnce(Cluster) -> T) -> T 
     runtime.block_on(async move { test(Cluster::new(seed)).await })
 }
 
-/// Runs a test like [`simulate`], and returns the executor's trace.
-pub(crate) fn traced(seed: u64, test: impl AsyncFnOnce(Cluster)) -> Vec<String> {
+/// Runs a test like [`simulate`], and returns the hash of its schedule.
+pub(crate) fn traced(seed: u64, test: impl AsyncFnOnce(Cluster)) -> u64 {
     use openraft::AsyncRuntime;
     let mut runtime = SimRuntime::with_seed(seed);
-    runtime.record_trace(true);
     runtime.block_on(async move { test(Cluster::new(seed)).await });
-    runtime.take_trace()
+    runtime.schedule_hash()
 }
 
 pub(crate) struct Cluster {

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use conclave_ports::{Clock, Ports, Rng, Spawn};
+use conclave_sim_runtime::{SimInstant, SimRuntime};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::{AsyncRuntime, Instant};
-use openraft_rt_sim::{SimInstant, SimRuntime};
 
 const EPOCH_MS: u64 = 1_700_000_000_000;
 

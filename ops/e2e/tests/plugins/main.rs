@@ -7,6 +7,7 @@ mod catalog;
 mod database;
 mod fixture;
 mod import;
+mod kernels;
 mod missing;
 mod mounts;
 mod processes;

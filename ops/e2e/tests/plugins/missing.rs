@@ -42,7 +42,7 @@ fn leadership_moves_to_the_node_that_has_the_file() {
     assert_eq!(fixture.api.retry("GET", "test/items/a", Value::Null)["data"]["value"], "b");
 }
 
-fn wait_for_missing(node: &Node, count: usize) {
+pub(crate) fn wait_for_missing(node: &Node, count: usize) {
     let gauge = format!("conclave_plugins_missing {count}");
     wait_until(&gauge, || node.api.metrics().contains(&gauge));
 }

@@ -51,6 +51,7 @@ fn responses_that_crash_a_driver_fail_only_their_connection() -> anyhow::Result<
     }
     let after = postgres.query(sessions).unwrap();
     ensure!(!before.is_empty() && after == before, "the other namespace lost its session");
+    ensure!(node.log().contains("a child process panicked at mysql_"));
     ensure!(!node.log().contains(PASSWORD));
     let metrics = api.metrics();
     ensure!(metrics.contains(r#"failures_total{kind="database",reason="memory"}"#), "{metrics}");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use openraft::async_runtime::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
+use openraft::async_runtime::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
 use openraft::{OptionalSend, OptionalSync};
 use tokio::sync::{Notify, watch};
 

@@ -79,9 +79,8 @@ impl Replies {
     async fn next(&mut self) -> Option<Result<v1::AppendReply, PeerError>> {
         loop {
             let mut watch = self.watch.take().unwrap_or_else(|| self.set_watch());
-            let message = std::pin::pin!(self.replies.message());
-            let received = match select(message, &mut watch.timer).await {
-                Either::Left((received, _)) => Some(received),
+            let received = match select(self.replies.next(), &mut watch.timer).await {
+                Either::Left((received, _)) => Some(received.transpose()),
                 Either::Right(_) => None,
             };
             match received {

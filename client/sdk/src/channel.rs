@@ -1,8 +1,8 @@
 //! The connection to one node: gRPC where it gets through, otherwise the HTTP API.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -15,24 +15,26 @@ use tonic::transport::Endpoint;
 use tower_service::Service;
 
 use crate::address::Address;
-use crate::config::Config;
+use crate::config::{Config, Timeouts};
 use crate::connect::{Budget, Connector, Kind, NotSent};
 use crate::consistency::observe_age;
 use crate::error::{ERROR_DATA_BYTES_MAX, Error};
+use crate::liveness::{Liveness, PING_INTERVAL};
 use crate::options::ConnectOptions;
 use crate::rest::Rest;
+use crate::runtime;
 use crate::tls::Tls;
 
 /// Creates channels.
 pub(crate) struct Dialer {
     tls: Tls,
     options: ConnectOptions,
-    connect_timeout: Duration,
+    timeouts: Timeouts,
 }
 
 impl Dialer {
     pub(crate) fn new(config: &Config, options: ConnectOptions) -> Result<Self, Error> {
-        Ok(Self { tls: Tls::new(config)?, options, connect_timeout: config.timeouts.connect })
+        Ok(Self { tls: Tls::new(config)?, options, timeouts: config.timeouts })
     }
 
     /// Returns a channel that connects on its first request and reconnects after a loss.
@@ -46,15 +48,15 @@ impl Dialer {
         let endpoint = Endpoint::from(uri(format!("http://{}", address.authority()))?)
             .origin(uri(address.origin())?)
             .http2_max_header_list_size(HEAD_BYTES_MAX)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
-        let budget = Budget::new(self.connect_timeout);
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(self.timeouts.stall());
+        let budget = Budget::new(self.timeouts.connect);
         let http1 = self.connector_with(address, false, &budget)?;
         let uses_http = self.options.http1_only || !address.prefix().is_empty();
         Ok(Channel {
             uses_http: Arc::new(AtomicBool::new(uses_http || http1.is_forwarded())),
-            grpc: endpoint
-                .connect_with_connector_lazy(self.connector_with(address, true, &budget)?),
+            grpc: Arc::new(Grpc::new(endpoint, self.connector_with(address, true, &budget)?)),
+            timeout: None,
             rest: Rest::new(http1, self.options.closes_connections),
             budget,
         })
@@ -81,6 +83,7 @@ impl Dialer {
             http2,
             resolver: resolver.clone(),
             budget: budget.clone(),
+            liveness: Liveness::default(),
         };
         let mut connector = direct(address, self.tls.for_node(address, http2)?, http2);
         if let Some(proxy) = self.options.proxy_for(address)? {
@@ -98,7 +101,9 @@ impl Dialer {
 /// executed, and the caller repeats it. From then on calls are translated to the HTTP API.
 #[derive(Clone)]
 pub(crate) struct Channel {
-    grpc: tonic::transport::Channel,
+    grpc: Arc<Grpc>,
+    /// Replaces the timeout of the requests.
+    pub(crate) timeout: Option<Duration>,
     pub(crate) rest: Rest,
     pub(crate) budget: Budget,
     uses_http: Arc<AtomicBool>,
@@ -109,9 +114,23 @@ impl Channel {
         self.uses_http.load(Ordering::Relaxed)
     }
 
-    async fn call_grpc(mut self, request: Request<Body>) -> Result<Response<Body>, Status> {
-        let sent = match std::future::poll_fn(|context| self.grpc.poll_ready(context)).await {
-            Ok(()) => self.grpc.call(request).await,
+    /// Completes if the current connection stalls. HTTP/1.1 has no pings to detect that.
+    pub(crate) async fn stalled(&self) {
+        let liveness = self.grpc.connection().1;
+        while self.uses_http() || !liveness.check_stalled() {
+            runtime::sleep(STALL_CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn call_grpc(self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
+        if let Some(timeout) = self.timeout {
+            let mut header = tonic::Request::new(());
+            header.set_timeout(timeout);
+            request.headers_mut().extend(header.into_parts().0.into_headers());
+        }
+        let mut grpc = self.grpc.connection().0;
+        let sent = match std::future::poll_fn(|context| grpc.poll_ready(context)).await {
+            Ok(()) => grpc.call(request).await,
             Err(error) => Err(error),
         };
         let failure = match sent {
@@ -152,6 +171,36 @@ impl Service<Request<Body>> for Channel {
     }
 }
 
+/// The HTTP/2 connection for new requests.
+struct Grpc {
+    endpoint: Endpoint,
+    connector: Connector,
+    current: Mutex<Connection>,
+}
+
+type Connection = (tonic::transport::Channel, Liveness);
+
+impl Grpc {
+    fn new(endpoint: Endpoint, connector: Connector) -> Self {
+        Self { current: Mutex::new(connect_lazily(&endpoint, &connector)), endpoint, connector }
+    }
+
+    /// Replaces a stalled connection, which stays open for the requests that still wait on it.
+    fn connection(&self) -> Connection {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.1.check_stalled() {
+            *current = connect_lazily(&self.endpoint, &self.connector);
+        }
+        current.clone()
+    }
+}
+
+fn connect_lazily(endpoint: &Endpoint, connector: &Connector) -> Connection {
+    let liveness = Liveness::default();
+    let connector = Connector { liveness: liveness.clone(), ..connector.clone() };
+    (endpoint.connect_with_connector_lazy(connector), liveness)
+}
+
 fn is_grpc(response: &Response<Body>) -> bool {
     let content_type = response.headers().get(CONTENT_TYPE);
     content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
@@ -161,6 +210,4 @@ fn is_grpc(response: &Response<Body>) -> bool {
 /// Room for an error's data in base64, and for all other response headers.
 const HEAD_BYTES_MAX: u32 = ERROR_DATA_BYTES_MAX / 3 * 4 + (16 << 10);
 
-/// While requests are pending, a dead peer is detected after the sum of these two.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(3);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,5 +1,6 @@
-//! The client, and the retry loop that every call goes through.
+//! The client, its sessions, and the ways to send a request.
 
+mod attempts;
 mod read_level;
 
 use std::fmt;
@@ -18,7 +19,6 @@ use crate::address::Address;
 use crate::channel::Channel;
 use crate::cluster::{Cluster, Route};
 use crate::config::{Config, ReadLevel, ReadPreference, RetryLimits, Timeouts, Token};
-use crate::connect::{Kind, NotSent};
 use crate::consistency::LastWrite;
 use crate::error::Error;
 use crate::header::Header;
@@ -26,7 +26,7 @@ use crate::kv::Kv;
 use crate::logical::Logical;
 use crate::operator::Operator;
 use crate::options::ConnectOptions;
-use crate::retry::{CUT_OFF, Failure, Progress, Replay, SESSION_LIMIT, Verdict, xorshift};
+use crate::retry::{CUT_OFF, Progress, Replay, SESSION_LIMIT, xorshift};
 use crate::runtime;
 use crate::session::{Next, Sessions, Ticket};
 
@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     /// The settings that the connections were opened with.
     settings: Arc<(Config, ConnectOptions)>,
     identity: Identity,
-    timeouts: Timeouts,
+    pub(crate) timeouts: Timeouts,
     retry: RetryLimits,
     read_preference: ReadPreference,
     read_level: ReadLevel,
@@ -256,12 +256,12 @@ impl Client {
         self.call(self.read_route(), Replay::Free, attempt).await
     }
 
-    /// A read that may issue a credential. If its outcome is unknown, it is repeated only if
-    /// `is_repeatable`, which is not called otherwise.
+    /// A read that may issue a credential. If it stalls or its outcome is unknown, it is repeated
+    /// only if `is_repeatable`, which is not called otherwise.
     pub(crate) async fn send_read_once<T, F, A, R>(
         &self,
         attempt: F,
-        is_repeatable: impl FnOnce() -> R,
+        is_repeatable: impl Fn() -> R,
     ) -> Result<T, Error>
     where
         F: Fn(Channel) -> A,
@@ -271,7 +271,7 @@ impl Client {
         let route = self.read_route();
         let mut first = self.progress(&route, Replay::Once);
         let result = self
-            .run_attempts(&route, &mut first, &attempt)
+            .run_attempts_with(&route, &mut first, &attempt, &is_repeatable)
             .await
             .map_err(CallError::without_session);
         let code = result.as_ref().err().and_then(Error::code);
@@ -350,77 +350,6 @@ impl Client {
     {
         let mut progress = self.progress(&route, replay);
         self.run_attempts(&route, &mut progress, attempt).await.map_err(CallError::without_session)
-    }
-
-    /// Retries a request until it succeeds, fails permanently, runs out of time or cannot be
-    /// retried safely.
-    async fn run_attempts<T, F, A>(
-        &self,
-        route: &Route,
-        progress: &mut Progress,
-        attempt: F,
-    ) -> Result<T, CallError>
-    where
-        F: Fn(Channel) -> A,
-        A: Future<Output = Result<Response<T>, Status>>,
-    {
-        let cluster = &self.shared.cluster;
-        let (mut connect_timeouts, mut tried) = (0, Vec::new());
-        loop {
-            let now = runtime::now();
-            let choice = cluster.choose(route, &tried, now).map_err(CallError::Failed)?;
-            let limit = self.shared.timeouts.attempt.min(progress.time_left(now));
-            // A connection must time out before its attempt, to prove that nothing was sent.
-            let budget_max = limit - limit / 10;
-            let budget = self.connect_budget(route, connect_timeouts).min(budget_max);
-            choice.channel.budget.set(budget);
-            let (channel, used_grpc) = (choice.channel.clone(), !choice.channel.uses_http());
-            let failure = match runtime::within(limit, attempt(choice.channel)).await {
-                Some(Ok(response)) => {
-                    cluster.succeeded(&choice.address);
-                    return Ok(response.into_inner());
-                }
-                // The channel has switched to HTTP/1.1, so this happens once and is not counted.
-                Some(Err(status))
-                    if used_grpc
-                        && NotSent::kind_of(&status) == Some(Kind::NoGrpc)
-                        && channel.uses_http() =>
-                {
-                    continue;
-                }
-                Some(Err(status)) => Failure::from(status),
-                None => Failure::timed_out(limit),
-            };
-            let (began, mut now) = (now, runtime::now());
-            cluster.failed(&choice.address, &failure, now);
-            if !tried.contains(&choice.address) {
-                tried.push(choice.address);
-            }
-            if matches!(failure, Failure::NotSent { .. }) && now - began >= budget {
-                connect_timeouts += 1;
-                if budget == budget_max {
-                    // The rest of the attempt's time is too short for another connection.
-                    now = now.max(began + limit);
-                }
-            }
-            match progress.after(&failure, cluster.node_count(), now) {
-                Verdict::Again(pause) => runtime::sleep(pause).await,
-                Verdict::NewSession => return Err(CallError::SessionUnknown),
-                Verdict::Stop(error) => return Err(CallError::Failed(error)),
-            }
-        }
-    }
-
-    /// The time for a connection. It is short at first, to fail over quickly, and grows each time
-    /// that all nodes have exceeded it, for slow name servers, machines and links.
-    fn connect_budget(&self, route: &Route, timeouts: usize) -> Duration {
-        let rounds = match route {
-            _ if timeouts == 0 => 0,
-            Route::Node(_) => timeouts,
-            Route::Leader | Route::Any => timeouts / self.shared.cluster.node_count().max(1),
-        };
-        let factor = CONNECT_GROWTH.saturating_pow(rounds.try_into().unwrap_or(u32::MAX));
-        self.shared.timeouts.connect.saturating_mul(factor)
     }
 
     fn progress(&self, route: &Route, replay: Replay) -> Progress {
@@ -569,6 +498,5 @@ const SESSION_TTL_MAX: Duration = Duration::from_secs(3600);
 const WINDOW_PAUSE: Duration = Duration::from_millis(5);
 const LONG_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const NODE_ATTEMPTS_MAX: u32 = 3;
-const CONNECT_GROWTH: u32 = 4;
 /// An odd constant (2⁶⁴ divided by the golden ratio) that spreads consecutive seeds.
 const SEED_STEP: u64 = 0x9e37_79b9_7f4a_7c15;

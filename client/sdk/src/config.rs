@@ -156,10 +156,18 @@ pub struct Timeouts {
     /// all nodes exceed it, a call allows four times as long, up to `attempt`. A look-up continues
     /// from one attempt to the next. Default: 2 s.
     pub connect: Duration,
-    /// For one attempt at one node. Default: 10 s.
+    /// For one attempt at one node. An attempt that cannot be retried waits for the rest of
+    /// `request` instead. Default: 10 s.
     pub attempt: Duration,
     /// For a whole call, including retries and backoff. Default: 30 s.
     pub request: Duration,
+}
+
+impl Timeouts {
+    /// How long a snapshot or a log stream may make no progress.
+    pub(crate) fn stall(&self) -> Duration {
+        self.request.max(Duration::from_secs(120))
+    }
 }
 
 impl Default for Timeouts {

@@ -22,6 +22,7 @@ use tonic::metadata::MetadataValue;
 use tower_service::Service;
 
 use crate::address::Address;
+use crate::liveness::Liveness;
 use crate::runtime;
 use crate::stream::Stream;
 
@@ -37,6 +38,7 @@ pub(crate) struct Connector {
     pub(crate) resolver: Resolver,
     /// tonic's own timeout does not report that nothing was sent.
     pub(crate) budget: Budget,
+    pub(crate) liveness: Liveness,
 }
 
 /// The time that the next connection to a node may take. Clones share it, so that a call can adjust
@@ -129,11 +131,14 @@ impl Connector {
     }
 
     async fn connect(&self) -> io::Result<Stream> {
+        self.liveness.set_connected(false);
         let timer = self.budget.start();
         let mut stream = self.open(&timer).await?;
         if self.http2 && !stream.speaks_http2(timer.limit.min(HTTP2_WAIT_MAX)).await? {
             return Err(io::Error::other(NotSent::no_grpc()));
         }
+        self.liveness.set_connected(true);
+        stream.liveness = self.liveness.clone();
         Ok(stream)
     }
 

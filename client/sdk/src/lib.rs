@@ -26,6 +26,7 @@ mod header;
 mod keeper;
 mod kv;
 mod lease;
+mod liveness;
 mod logical;
 mod login;
 mod monitor;

@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::logical::Operation;
 use crate::operator::{Operator, route};
 use crate::retry::Replay;
-use crate::snapshot::{parts, reopen_failed, unreadable};
+use crate::snapshot::{Upload, reopen_failed, unreadable};
 
 /// The options of [`Operator::restore`].
 #[derive(Debug, Clone, Copy, Default)]
@@ -102,10 +102,13 @@ impl Operator {
         let response = client
             .call(Route::Leader, Replay::Once, |channel| {
                 let start = part(Part::Start(v1::RestoreOptions { force, resume, dry_run }));
-                let messages = |file| parts(start, move |data| part(Part::Data(data)), file);
-                let request = open().map(|file| client.request(messages(file)));
+                let upload = open()
+                    .map(|file| Upload::start(start, move |data| part(Part::Data(data)), file));
+                let client = &client;
                 async move {
-                    RecoveryClient::new(channel).restore(request.map_err(reopen_failed)?).await
+                    let (upload, parts) = upload.map_err(reopen_failed)?;
+                    let mut service = RecoveryClient::new(channel);
+                    upload.watch(self, service.restore(client.request(parts))).await
                 }
             })
             .await?;

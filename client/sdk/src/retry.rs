@@ -190,6 +190,16 @@ impl Progress {
         self.new_sessions > 0
     }
 
+    /// Whether the limit allows an attempt after the current one.
+    pub(crate) fn has_attempts_left(&self) -> bool {
+        self.attempts + 1 < self.limits.attempts_max
+    }
+
+    /// Whether the current attempt can be retried if its response is lost.
+    pub(crate) fn can_retry(&self) -> bool {
+        self.replay != Replay::Once && self.has_attempts_left()
+    }
+
     /// Whether any attempt may have been executed.
     pub(crate) fn may_have_run(&self) -> bool {
         self.may_have_run

@@ -1,6 +1,7 @@
 //! Downloads and restores snapshots as streams.
 
 use std::io::{self, Read};
+use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_proto::v1::operator_client::OperatorClient;
@@ -8,9 +9,9 @@ use conclave_proto::v1::restore_snapshot_part::Part;
 use conclave_proto::v1::{
     RestoreSnapshotPart, RestoreSnapshotStart, SaveSnapshotRequest, SnapshotBytes,
 };
-use tokio::sync::mpsc;
-use tonic::Streaming;
+use tokio::sync::{mpsc, watch};
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
+use tonic::{Status, Streaming};
 
 use crate::cluster::Route;
 use crate::error::Error;
@@ -22,6 +23,7 @@ use crate::runtime;
 /// `None`.**
 pub struct SnapshotDownload {
     chunks: Streaming<SnapshotBytes>,
+    stall_max: Duration,
 }
 
 /// The result of a restore.
@@ -39,7 +41,8 @@ impl SnapshotDownload {
     /// # Errors
     /// The download was interrupted; discard what was received.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        match self.chunks.message().await {
+        let message = runtime::within(self.stall_max, self.chunks.message()).await;
+        match message.unwrap_or_else(|| Err(Status::unavailable(no_progress(self.stall_max)))) {
             Ok(chunk) => Ok(chunk.map(|chunk| chunk.data)),
             Err(status) => Err(match Failure::from(status) {
                 Failure::Refused { code, message, data } => Error::Refused { code, message, data },
@@ -55,13 +58,15 @@ impl Operator {
     /// Downloads a signed snapshot that contains every write acknowledged before the call.
     pub async fn save_snapshot(&self) -> Result<SnapshotDownload, Error> {
         let client = self.client.long_running();
-        let chunks = client
-            .send_read(|channel| {
-                let request = client.request(SaveSnapshotRequest {});
-                async move { OperatorClient::new(channel).save_snapshot(request).await }
-            })
-            .await?;
-        Ok(SnapshotDownload { chunks })
+        let stall_max = self.client.shared.timeouts.stall();
+        let chunks = client.send_read(|channel| {
+            let request = client.request(SaveSnapshotRequest {});
+            async move { OperatorClient::new(channel).save_snapshot(request).await }
+        });
+        let chunks = runtime::within(stall_max, chunks)
+            .await
+            .ok_or_else(|| Error::Unreachable { attempts: 1, message: no_progress(stall_max) })??;
+        Ok(SnapshotDownload { chunks, stall_max })
     }
 
     /// Replaces the cluster's data with a snapshot, which is fully verified first. `open` must
@@ -83,11 +88,13 @@ impl Operator {
             .call(Route::Leader, Replay::Once, |channel| {
                 let part = |part| RestoreSnapshotPart { part: Some(part) };
                 let start = part(Part::Start(RestoreSnapshotStart { force }));
-                let messages = |file| parts(start, move |data| part(Part::Data(data)), file);
-                let request = open().map(|file| client.request(messages(file)));
+                let upload = open()
+                    .map(|file| Upload::start(start, move |data| part(Part::Data(data)), file));
+                let client = &client;
                 async move {
-                    let request = request.map_err(reopen_failed)?;
-                    OperatorClient::new(channel).restore_snapshot(request).await
+                    let (upload, parts) = upload.map_err(reopen_failed)?;
+                    let mut service = OperatorClient::new(channel);
+                    upload.watch(self, service.restore_snapshot(client.request(parts))).await
                 }
             })
             .await?;
@@ -95,35 +102,65 @@ impl Operator {
     }
 }
 
-/// Streams the messages of a restore. A read error ends the stream early, and the cluster then
-/// rejects the incomplete snapshot.
-pub(crate) fn parts<T: Send + 'static>(
-    start: T,
-    data: impl Fn(Bytes) -> T + Send + 'static,
-    mut file: impl Read + Send + 'static,
-) -> ReceiverStream<T> {
-    let (sender, receiver) = mpsc::channel(PARTS_WAITING_MAX);
-    runtime::spawn_blocking(move || {
-        let mut next = Some(start);
-        while let Some(message) = next {
-            if sender.blocking_send(message).is_err() {
-                return;
-            }
-            let mut chunk = vec![0; PART_BYTES];
-            next = match file.read(&mut chunk) {
-                Ok(0) | Err(_) => None,
-                Ok(read) => {
-                    chunk.truncate(read);
-                    Some(data(chunk.into()))
+/// The progress of a restore's upload. The channel closes after the last part.
+pub(crate) struct Upload(watch::Receiver<()>);
+
+impl Upload {
+    /// Streams the messages of a restore. A read error ends the stream early, and the cluster then
+    /// rejects the incomplete snapshot.
+    pub(crate) fn start<T: Send + 'static>(
+        start: T,
+        data: impl Fn(Bytes) -> T + Send + 'static,
+        mut file: impl Read + Send + 'static,
+    ) -> (Self, ReceiverStream<T>) {
+        let (progress, watched) = watch::channel(());
+        let (sender, receiver) = mpsc::channel(PARTS_WAITING_MAX);
+        runtime::spawn_blocking(move || {
+            let mut next = Some(start);
+            while let Some(message) = next {
+                if sender.blocking_send(message).is_err() {
+                    return;
                 }
-            };
+                progress.send_replace(());
+                let mut chunk = vec![0; PART_BYTES];
+                next = match file.read(&mut chunk) {
+                    Ok(0) | Err(_) => None,
+                    Ok(read) => {
+                        chunk.truncate(read);
+                        Some(data(chunk.into()))
+                    }
+                };
+            }
+        });
+        (Self(watched), ReceiverStream::new(receiver))
+    }
+
+    /// Waits for the response, unless the upload stalls.
+    pub(crate) async fn watch<T>(
+        mut self,
+        operator: &Operator,
+        response: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let stall_max = operator.client.shared.timeouts.stall();
+        let stalled = async {
+            while let Some(progress) = runtime::within(stall_max, self.0.changed()).await {
+                progress.ok()?;
+            }
+            Some(Status::unavailable(no_progress(stall_max)))
+        };
+        tokio::select! {
+            response = response => response,
+            Some(error) = stalled => Err(error),
         }
-    });
-    ReceiverStream::new(receiver)
+    }
 }
 
-pub(crate) fn reopen_failed(error: io::Error) -> tonic::Status {
-    tonic::Status::invalid_argument(format!("cannot reopen the snapshot: {error}"))
+fn no_progress(limit: Duration) -> String {
+    format!("the snapshot transfer made no progress for {} s", limit.as_secs())
+}
+
+pub(crate) fn reopen_failed(error: io::Error) -> Status {
+    Status::invalid_argument(format!("cannot reopen the snapshot: {error}"))
 }
 
 pub(crate) fn unreadable(error: io::Error) -> Error {

@@ -13,6 +13,7 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::connect::NotSent;
+use crate::liveness::Liveness;
 use crate::runtime;
 
 /// An open connection.
@@ -26,6 +27,7 @@ pub(crate) struct Stream {
     /// What [`Self::speaks_http2`] read ahead, and how many bytes it wrote ahead.
     peeked: Option<u8>,
     written_ahead: usize,
+    pub(crate) liveness: Liveness,
 }
 
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Send {}
@@ -41,6 +43,7 @@ impl Stream {
             is_forwarded: false,
             peeked: None,
             written_ahead: 0,
+            liveness: Liveness::default(),
         }
     }
 
@@ -91,6 +94,7 @@ impl AsyncRead for Stream {
         }
         let before = buffer.filled().len();
         ready!(self.socket.as_mut().poll_read(context, buffer))?;
+        self.liveness.record_read();
         if std::mem::take(&mut self.expects_plain)
             && buffer.filled().get(before) == Some(&TLS_ALERT)
         {

@@ -11,6 +11,7 @@ mod login;
 #[path = "../../examples/settings.rs"]
 #[expect(dead_code, reason = "its main function reads the environment")]
 mod settings_example;
+mod stalls;
 
 use std::time::Duration;
 

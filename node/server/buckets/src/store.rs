@@ -49,16 +49,21 @@ impl Store {
         let key = Key::parse(format!("{}{name}", self.prefix)).context("invalid path_prefix")?;
         let file = File::open(path)?;
         let size = file.metadata()?.len();
-        if let Err(error) = self.upload(&key, &file, size).await {
-            // If the last response was lost, the retry finds the upload finished or the object locked.
-            let status = error.downcast_ref::<Error>().map(|error| error.status);
-            let is_stored = matches!(status, Some(403 | 404 | 409))
-                && self.list(name).await.is_ok_and(|sizes| sizes.get(name) == Some(&size));
-            if !is_stored {
-                return Err(error);
-            }
+        match self.upload(&key, &file, size).await {
+            Err(error) if !self.is_stored_despite(&error, name, size).await => Err(error),
+            _ => Ok(format!("{}/{key}", self.display_url)),
         }
-        Ok(format!("{}/{key}", self.display_url))
+    }
+
+    /// If the last response was lost, the retry finds the upload finished or the object locked.
+    async fn is_stored_despite(&self, error: &anyhow::Error, name: &str, size: u64) -> bool {
+        let is_conflict = |error: &Error| {
+            matches!(error.status, 403 | 404 | 409) || error.code == "InvalidBlockList"
+        };
+        // The library omits an Azure blob whose name equals the prefix.
+        let prefix = name.strip_suffix(|_: char| true).unwrap_or_default();
+        error.downcast_ref().is_some_and(is_conflict)
+            && self.list(prefix).await.is_ok_and(|sizes| sizes.get(name) == Some(&size))
     }
 
     async fn upload(&self, key: &Key, file: &File, size: u64) -> anyhow::Result<()> {

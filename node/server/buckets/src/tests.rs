@@ -34,7 +34,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let tokens = Fake::start((), |(), request| {
-            let token = format!("token-from{}", request.path.split('?').next().unwrap());
+            let token = format!("token-from/{}", request.path.split('?').next().unwrap());
             (200, json!({"access_token": token, "expires_in": 3600}))
         });
         Self { server: Server::start(), tokens, directory: tempfile::tempdir().unwrap() }

@@ -90,8 +90,10 @@ impl Server {
 
     /// Advances the clock until the client disconnects.
     fn stall(&self, mut tcp: &TcpStream, step: Duration, filler: &[u8]) -> io::Result<()> {
-        tcp.set_read_timeout(Some(Duration::from_secs(1)))?;
+        let mut wait = Duration::from_millis(5);
         loop {
+            wait *= 4;
+            tcp.set_read_timeout(Some(wait))?;
             tcp.write_all(filler)?;
             self.now.send_modify(|now| *now += step);
             if !tcp.read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
@@ -135,6 +137,9 @@ impl State {
                 return error(404, "NoSuchKey", "");
             }
             ("PUT", Some(part)) => drop(self.parts.insert(part.clone(), body.clone())),
+            ("PUT", _) if joins && self.parts.is_empty() => {
+                return error(400, "InvalidBlockList", "");
+            }
             _ if joins && self.parts.is_empty() => return error(404, "NoSuchUpload", ""),
             _ if joins => {
                 let (parts, list) =

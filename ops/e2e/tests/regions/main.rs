@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod health;
 mod history;
 mod local_reads;
 mod promotion;

@@ -141,10 +141,12 @@ impl HealthCheck {
             return (cause.is_some() || local.is_cut_off(running)).then(|| Cause::CUT_OFF.into());
         }
         // A transfer that is left over does not count once the node has caught up.
-        cause.map(|cause| match running.raft.snapshot_progress() {
+        let mut problem: Problem = cause.map(|cause| match running.raft.snapshot_progress() {
             Some(progress) => Cause::RECEIVING_SNAPSHOT.with_message(progress.to_string()),
             None => cause.into(),
-        })
+        })?;
+        problem.refuses_writes &= !self.replication.can_forward(running);
+        Some(problem)
     }
 
     /// The requests that fail because of this node's `faults` and the leader's. A follower forwards

@@ -44,6 +44,8 @@ struct History {
     /// When this node last applied a confirmed read index.
     caught_up_at: Option<Duration>,
     has_connected: bool,
+    /// Whether the latest call to a leader returned a read index.
+    has_read_index: bool,
     outage: Option<Outage>,
     /// Since when this node has had a leader, but no cluster time.
     timeless_since: Option<Duration>,
@@ -111,6 +113,11 @@ impl ReplicationCheck {
         self.history().check(status, last_append, now, self.election())
     }
 
+    /// Whether a leader with a quorum responds to this node, even if it cannot call back.
+    pub(super) fn can_forward(&self, running: &Running) -> bool {
+        running.remote_leader().is_some() && self.history().has_read_index
+    }
+
     /// Why requests fail although a majority of the voters is running, if this node can tell.
     pub(super) fn cause_of_failure(&self, running: &Running) -> Option<Cause> {
         let (status, reached) = (running.raft.status(), self.contacts.reached());
@@ -163,7 +170,9 @@ impl ReplicationCheck {
         let reply = self.base.ports.within(self.election(), reply).await.ok().and_then(Result::ok);
         let responds = reply.is_some() || self.responds(&leader, request.from).await;
         self.history().record_call(request.term, responds, self.now());
-        let Some(Outcome::Point(point)) = reply.and_then(|reply| reply.outcome) else { return };
+        let outcome = reply.and_then(|reply| reply.outcome);
+        self.history().has_read_index = matches!(outcome, Some(Outcome::Point(_)));
+        let Some(Outcome::Point(point)) = outcome else { return };
         let limit = self.election() * LAG_ELECTIONS;
         if self.base.ports.within(limit, raft.wait_applied(point.index)).await.is_ok() {
             self.history().caught_up_at = Some(self.now());

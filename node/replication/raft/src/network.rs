@@ -33,7 +33,7 @@ use crate::cluster_time::ClusterTime;
 use crate::commit_notices::{CommitNotices, delay_commit_notices};
 use crate::convert::{decode, encode};
 use crate::epoch::Epoch;
-use crate::log_retention::{LogRetention, SnapshotTransfer};
+use crate::log_retention::LogRetention;
 use crate::snapshot::{Snapshot, StoredSnapshot};
 use crate::snapshot_send::SnapshotSender;
 use crate::types::{MemberInfo, TypeConfig, Vote};
@@ -381,15 +381,6 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for Client<R> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
-        // Retain the entries after the snapshot during the transfer, and until the peer catches up.
-        let _retained = self.network.retention.begin(
-            self.target.node_id,
-            SnapshotTransfer {
-                last_index: snapshot.meta.last_log_id.map_or(0, |id| id.index),
-                snapshot_bytes: snapshot.snapshot.0.file_bytes().unwrap_or(0),
-                log_bytes_written: self.network.log.metrics().bytes,
-            },
-        );
         let (vote, reader) = (encode::vote(&vote), snapshot.snapshot.0);
         let sender = SnapshotSender::new(&self.network, &self.target, vote, reader);
         let sending = Box::pin(sender.run::<R>());

@@ -15,6 +15,7 @@ use conclave_store::snapshot::{SnapshotReader, SnapshotStore};
 use futures::{StreamExt, stream};
 use openraft::AsyncRuntime;
 
+use crate::log_retention::SnapshotTransfer;
 use crate::network::Network;
 use crate::snapshot::read_chunk;
 use crate::snapshot_partial::RESUME_TIMEOUT;
@@ -31,8 +32,7 @@ pub(crate) struct SnapshotSender<'a> {
     network: &'a Network,
     target: &'a Target,
     start: v1::SnapshotStart,
-    last_index: u64,
-    file_bytes: u64,
+    transfer: SnapshotTransfer,
     /// The number of chunks that the peer has confirmed. `reader` is positioned after them.
     offset: u64,
     reader: SnapshotReader,
@@ -67,8 +67,11 @@ impl<'a> SnapshotSender<'a> {
             network,
             target,
             start,
-            last_index: reader.header().last_log_id.map_or(0, |id| id.index),
-            file_bytes: reader.file_bytes().unwrap_or(0),
+            transfer: SnapshotTransfer {
+                last_index: reader.header().last_log_id.map_or(0, |id| id.index),
+                snapshot_bytes: reader.file_bytes().unwrap_or(0),
+                log_bytes_written: network.log.metrics().bytes,
+            },
             offset: 0,
             reader,
             source: Arc::new(Source { store, position: 0.into(), is_damaged: false.into() }),
@@ -78,7 +81,10 @@ impl<'a> SnapshotSender<'a> {
 
     /// Returns the peer's response, or an error if the transfer must start again.
     pub(crate) async fn run<R: AsyncRuntime>(mut self) -> Result<v1::SnapshotReply, PeerError> {
-        let (node_id, index, bytes) = (self.target.node_id, self.last_index, self.file_bytes);
+        let SnapshotTransfer { last_index: index, snapshot_bytes: bytes, .. } = self.transfer;
+        let node_id = self.target.node_id;
+        // The reservation outlasts an attempt by a minute, so a dead peer does not hold the log.
+        let mut attempt = self.network.retention.begin(node_id, self.transfer);
         let mut offset = self.offer().await?;
         let mut has_progressed = true;
         loop {
@@ -91,10 +97,12 @@ impl<'a> SnapshotSender<'a> {
                 Err(error) => error,
             };
             tracing::warn!(node_id, index, %error, "sending a snapshot failed");
+            drop(attempt);
             if has_progressed {
                 self.deadline = self.network.ports.clock.monotonic() + RESUME_TIMEOUT;
             }
             offset = self.reconnect().await.ok_or(error)?;
+            attempt = self.network.retention.begin(node_id, self.transfer);
             has_progressed = offset > self.offset;
         }
     }
@@ -103,7 +111,7 @@ impl<'a> SnapshotSender<'a> {
     async fn offer(&self) -> Result<u64, PeerError> {
         let Network { transport, ports, idle_timeout, .. } = self.network;
         let start = Some(self.start.clone());
-        let offer = v1::SnapshotOffer { start, file_bytes: self.file_bytes };
+        let offer = v1::SnapshotOffer { start, file_bytes: self.transfer.snapshot_bytes };
         let reply = ports.within(*idle_timeout, transport.offer_snapshot(self.target, offer)).await;
         let reply = reply.unwrap_or_else(|Elapsed| Err(self.failure("the offer timed out")));
         if let Err(PeerError::Refused { node_id, reason }) = &reply {
@@ -117,7 +125,8 @@ impl<'a> SnapshotSender<'a> {
         let Network { ports, log, retry, .. } = self.network;
         for delay in retry.delays() {
             ports.clock.sleep(delay).await;
-            let is_outdated = log.state().purged.is_some_and(|id| id.index > self.last_index);
+            let is_outdated =
+                log.state().purged.is_some_and(|id| id.index > self.transfer.last_index);
             if is_outdated || self.source.is_damaged.load(Ordering::Acquire) {
                 break;
             }

@@ -37,7 +37,7 @@ async fn an_entry_that_takes_longer_than_every_timeout_is_acknowledged() {
     let payload = Some(v1::entry::Payload::Command(vec![7; 930_000].into()));
     let request =
         v1::AppendRequest { entries: vec![v1::Entry { id: None, payload }], ..append(2, 1) };
-    let requests = stream::iter([request]).chain(stream::pending()).boxed();
+    let requests = stream::iter([request, append(2, 2)]).boxed();
     let mut replies = transport.append(&target, requests).await.expect("it opens");
     let reply = replies.next().await.expect("a reply").expect("no timeout");
     assert_eq!(reply, matched(append(2, 1).prev));

@@ -13,6 +13,8 @@ import { badge, empty, entry, filtered, muted, queryForm } from "../lib/views.js
 /** @import {Page} from "../lib/route.js" */
 /** @import {Json} from "../lib/text.js" */
 
+const ENTRIES_MAX = 1000;
+const ROWS_MAX = 50_000;
 const PERIODS = {
   "": "All that is recorded",
   "1h": "The last hour",
@@ -37,9 +39,33 @@ export function coverage({ window: { recording, from, to, gaps }, truncated }) {
   );
 }
 
+/**
+ * Adds further pages to `data`, until they end or a list has `limit` rows.
+ * @type {(data: Json, fetch: (after: string) => Promise<Json>, limit?: number) => Promise<Json>}
+ */
+export async function allPages(data, fetch, limit = ROWS_MAX) {
+  const lists = Object.keys(data).filter((name) => Array.isArray(data[name]));
+  while (data.next && lists.every((list) => data[list].length < limit)) {
+    const page = await fetch(data.next);
+    // A node of version 0.2.0 ignores the cursor.
+    if (page.next === undefined) break;
+    for (const list of lists) {
+      // A row that changed between pages is returned again.
+      const rows = [...data[list], ...page[list]];
+      page[list] = [...new Map(rows.map((row) => [row.id ? row.id + row.path : row, row])).values()];
+    }
+    data = { ...page, window: data.window.complete ? page.window : data.window };
+  }
+  return data;
+}
+
+/** @type {(route: string, query: Record<string, string>) => Promise<Json>} */
+const entriesOf = async (route, query) =>
+  allPages(await read(route, { query }), (after) => read(route, { query: { ...query, after } }), ENTRIES_MAX);
+
 /** A path without history may be a folder that lacks its slash. @type {(path: string, since: string) => Promise<Json>} */
 async function historyOf(path, since) {
-  const data = await read("sys/access/history", { query: { path, ...(since && { since }) } });
+  const data = await entriesOf("sys/access/history", { path, ...(since && { since }) });
   if (data.entries.length || path.endsWith("/")) return data;
   return (await historyOf(`${path}/`, since).catch(ignore(400, 403))) ?? data;
 }
@@ -98,7 +124,7 @@ export async function lastUse() {
   );
   return queryForm("Show", path.element, async () => {
     /** @type {{entries: Json[]}} */
-    const data = await read("sys/access/last-use", { query: { path: path.value() } });
+    const data = await entriesOf("sys/access/last-use", { path: path.value() });
     return [
       coverage(data),
       data.entries.length

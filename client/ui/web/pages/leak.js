@@ -9,13 +9,14 @@ import { href, namespace } from "../lib/route.js";
 import { moreOptions } from "../lib/schema-form.js";
 import { count, time, title } from "../lib/text.js";
 import { badge, entry, muted, queryForm, table } from "../lib/views.js";
-import { coverage } from "./history.js";
+import { allPages, coverage } from "./history.js";
 import { subjectInput } from "./who-can.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Page} from "../lib/route.js" */
 /** @import {Json} from "../lib/text.js" */
 
+const REPORT = "sys/access/leak/report";
 const REVOKE = "sys/access/leak/revoke";
 const KINDS = {
   token: "Token",
@@ -44,24 +45,28 @@ export async function leak({ query }) {
         ...subject.value(),
         since: since.value() ? new Date(since.value()).toISOString() : undefined,
         role: role.value() || undefined,
+        limit: 10_000,
       };
-      const [view, options] = [div("stack"), { body, namespace: namespace() }];
+      const [view, home] = [div("stack"), namespace()];
+      /** @type {(route: string, after?: string) => Promise<Json>} */
+      const send = async (route, after) =>
+        (await request("POST", route, { body: { ...body, after }, namespace: home })).data;
       const revoke = destructive(
         "Revoke all",
         "Every active credential in the report is revoked. Whatever uses them stops working.",
         async () => {
           // One request revokes one batch.
           for (let more = true; more;) {
-            const response = await request("POST", REVOKE, options);
-            fill(view, report(response, revoke));
-            more = response.data.remaining > 0 && response.data.revoked > 0;
+            const data = await send(REVOKE);
+            fill(view, report(data, revoke));
+            more = data.remaining > 0 && data.revoked > 0;
+            if (!more && data.next)
+              fill(view, report(await allPages(data, (after) => send(REVOKE, after)), revoke));
           }
         },
       );
-      fill(
-        view,
-        report(await request("POST", "sys/access/leak/report", options), requires("sudo", REVOKE, revoke)),
-      );
+      const data = await allPages(await send(REPORT), (after) => send(REPORT, after));
+      fill(view, report(data, requires("sudo", REVOKE, revoke)));
       return view;
     },
     query.id,
@@ -75,8 +80,8 @@ const statusBadge = (status) => badge(status.replace("_", " "), TONES[status] ??
 const section = (heading, items, columns, row) =>
   items.length > 0 && div("stack tight", h("h2", {}, heading), table(columns, items.map(row)));
 
-/** @type {(response: Json, revoke: HTMLElement) => Content} */
-function report({ data }, revoke) {
+/** @type {(data: Json, revoke: HTMLElement) => Content} */
+function report(data, revoke) {
   const { remaining, credentials, secrets, secrets_changed, manual, activity } = data;
   return [
     coverage(data),

@@ -6,6 +6,7 @@ use clap::Args;
 use conclave_sdk::Operation;
 use serde_json::Value;
 
+use super::pages::{self, PAGE_ROWS_MAX};
 use crate::commands::review::{items, joined, table_or};
 use crate::output::{Format, plain};
 use crate::{Context, Failure, Output, Response};
@@ -70,10 +71,16 @@ async fn read(
     limit: u64,
 ) -> Result<Response, Failure> {
     let mut query = BTreeMap::from([("path".to_owned(), path.to_owned())]);
-    query.insert("limit".to_owned(), limit.to_string());
+    query.insert("limit".to_owned(), limit.min(PAGE_ROWS_MAX).to_string());
     query.extend(since.map(|since| ("since".to_owned(), since.to_owned())));
     let (api, route) = (context.api().await?, format!("sys/access/{name}"));
-    api.call("reading the access history", Operation::Read, &route, &query, None).await
+    let (api, route) = (&api, &route);
+    let fetch = |after: Option<String>| {
+        let mut query = query.clone();
+        query.extend(after.map(|after| ("after".to_owned(), after)));
+        async move { api.call("reading the access history", Operation::Read, route, &query, None).await }
+    };
+    pages::follow(fetch(None).await?, limit, |after| fetch(Some(after))).await
 }
 
 /// A table of `list`. Each column has a title and a field.

@@ -8,10 +8,11 @@ use conclave_sdk::{ErrorCode, parse_duration};
 use serde_json::{Value, json};
 
 use super::history::{show, table};
+use super::pages::{self, PAGE_ROWS_MAX};
 use crate::commands::confirmation::Confirmation;
 use crate::commands::monitor::sleep;
 use crate::output::Format;
-use crate::{Context, Failure, Output, exit, terminal};
+use crate::{Context, Failure, Output, Response, exit, terminal};
 
 const REPORT: &str = "sys/access/leak/report";
 const REVOKE: &str = "sys/access/leak/revoke";
@@ -82,7 +83,7 @@ impl Leak {
             Self::Revoke(revoke) => return revoke.run(context).await,
         };
         let (format, body) = (context.format()?, query.body()?);
-        let response = context.api().await?.write("tracing the leak", REPORT, &body).await?;
+        let response = query.report(context, &body).await?;
         Ok(show(format, &response, sections(&response.data)))
     }
 }
@@ -96,7 +97,7 @@ impl Revoke {
         }
         let (format, mut body, api) = (context.format()?, self.query.body()?, context.api().await?);
         if !self.yes {
-            let report = api.write("tracing the leak", REPORT, &body).await?;
+            let report = self.query.report(context, &body).await?;
             let shown = show(Format::Table, &report, sections(&report.data));
             let _ = writeln!(stderr(), "{}{}", shown.text, shown.notes);
             let action = format!("Revoke the active credentials ({})", report.data["remaining"]);
@@ -108,11 +109,13 @@ impl Revoke {
         loop {
             let action = "revoking (repeat the command to resume)";
             let send = async |body: Value| api.write(action, REVOKE, &body).await;
-            let mut response = resume(body.clone(), send).await?;
-            let [revoked, remaining] =
-                ["revoked", "remaining"].map(|name| response.data[name].as_u64().unwrap_or(0));
-            total += revoked;
+            let response = resume(body.clone(), send).await?;
+            let [revoked, remaining] = counts(&response);
             if revoked == 0 || remaining == 0 {
+                let fetch = |after| resume(with_cursor(&body, after), send);
+                let mut response = pages::follow(response, self.query.limit, fetch).await?;
+                let [revoked, remaining] = counts(&response);
+                total += revoked;
                 response.data["revoked"] = total.into();
                 let summary = format!("\nRevoked: {total}. Still active: {remaining}.");
                 let code = if remaining == 0 { exit::SUCCESS } else { exit::SERVER_ERROR };
@@ -120,9 +123,20 @@ impl Revoke {
                     show(format, &response, sections(&response.data) + &summary).with_code(code)
                 );
             }
+            total += revoked;
             body["since"] = response.data["since"].clone();
         }
     }
+}
+
+fn counts(response: &Response) -> [u64; 2] {
+    ["revoked", "remaining"].map(|name| response.data[name].as_u64().unwrap_or(0))
+}
+
+fn with_cursor(body: &Value, after: String) -> Value {
+    let mut body = body.clone();
+    body["after"] = after.into();
+    body
 }
 
 /// Repeats a revocation whose outcome is unknown, which is safe. A relative start time is extended
@@ -150,6 +164,13 @@ async fn resume<T>(
 }
 
 impl Query {
+    async fn report(&self, context: &Context, body: &Value) -> Result<Response, Failure> {
+        let api = &context.api().await?;
+        let send = |body: Value| async move { api.write("tracing the leak", REPORT, &body).await };
+        pages::follow(send(body.clone()).await?, self.limit, |after| send(with_cursor(body, after)))
+            .await
+    }
+
     fn body(&self) -> Result<Value, Failure> {
         let secret = |text: &Option<String>, prompt: &str| match text.as_deref() {
             Some("-") => terminal::read_secret(prompt).map(Some),
@@ -165,7 +186,7 @@ impl Query {
             ("since", self.since.clone()),
         ];
         let given = fields.into_iter().filter_map(|(name, value)| Some((name, json!(value?))));
-        Ok(given.chain([("limit", json!(self.limit))]).collect())
+        Ok(given.chain([("limit", json!(self.limit.min(PAGE_ROWS_MAX)))]).collect())
     }
 }
 

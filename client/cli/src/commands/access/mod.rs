@@ -4,6 +4,7 @@ mod grant;
 mod history;
 mod hygiene;
 mod leak;
+mod pages;
 mod what_can;
 mod who_can;
 

@@ -167,7 +167,13 @@ impl ReplicationCheck {
         drop(running);
         // Not Raft's read barrier, which gives up on a follower that lags under load.
         let reply = self.transport.read_index(&leader, request);
-        let reply = self.base.ports.within(self.election(), reply).await.ok().and_then(Result::ok);
+        let reply = self
+            .base
+            .ports
+            .within(self.election() * CALL_ELECTIONS, reply)
+            .await
+            .ok()
+            .and_then(Result::ok);
         let responds = reply.is_some() || self.responds(&leader, request.from).await;
         self.history().record_call(request.term, responds, self.now());
         let outcome = reply.and_then(|reply| reply.outcome);
@@ -182,7 +188,7 @@ impl ReplicationCheck {
     /// Makes a call that needs no quorum, so its failure is the fault of the link.
     async fn responds(&self, leader: &Target, from: u64) -> bool {
         let reply = self.transport.status(leader, v1::StatusRequest { from, ..Default::default() });
-        let reply = self.base.ports.within(self.election(), reply).await;
+        let reply = self.base.ports.within(self.election() * CALL_ELECTIONS, reply).await;
         matches!(reply, Ok(Ok(_) | Err(PeerError::Refused { .. })))
     }
 
@@ -265,6 +271,8 @@ const SILENCE_ELECTIONS: u32 = 5;
 /// Election timeouts that applying a read index may take. The lag is measured in time, because a
 /// busy follower is always some entries behind.
 const LAG_ELECTIONS: u32 = 5;
+/// Election timeouts that a call to the leader may take. A read waits as long for its read index.
+const CALL_ELECTIONS: u32 = 2;
 /// Election timeouts that a new leader may take to establish the cluster time.
 const CLUSTER_TIME_ELECTIONS: u32 = 2;
 

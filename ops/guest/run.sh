@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs one stage in a new guest, and removes everything but the logs afterwards.
-# `cargo xtask deploy-test` sets DISK, PROGRAMS, RELEASED and XTASK. See README.md.
+# `cargo xtask deploy-test` sets DISK, PLUGIN, PROGRAMS, RELEASED and XTASK. See README.md.
 cd "$(dirname "$0")/../.." || exit
 source ops/guest/common.sh
 export STAGE=${1:?usage: run.sh STAGE LOG_DIRECTORY} LOGS=${2:?usage: run.sh STAGE LOG_DIRECTORY}
@@ -24,5 +24,5 @@ fi
 
 # No proxy, token or kubeconfig is inherited. When the stage ends, so do all of its processes.
 env -i PATH="$PATH" HOME="$WORK" TMPDIR="$WORK" WORK="$WORK" PAYLOAD="$PAYLOAD" STAGE="$STAGE" \
-  LOGS="$LOGS" DISK="$DISK" RELEASED="${RELEASED:-}" XTASK="$XTASK" HOLD="${HOLD:-}" \
+  LOGS="$LOGS" DISK="$DISK" PLUGIN="${PLUGIN:-}" RELEASED="${RELEASED:-}" XTASK="$XTASK" HOLD="${HOLD:-}" \
   unshare --net --pid --mount-proc --kill-child ops/guest/isolated.sh

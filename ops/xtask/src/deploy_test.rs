@@ -34,6 +34,8 @@ enum Stage {
     Package,
     /// A node from the tarball under systemd
     Tarball,
+    /// The README's example and a plugin, from the Debian package on Debian 12 with Linux 6.1
+    OldestKernel,
     /// The image, a development server and the Compose file
     Compose,
     /// A Swarm service with a secret from the agent
@@ -66,13 +68,17 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         variables
             .push(("RELEASED", arguments.released.as_deref().map_or_else(build, given_programs)?));
     }
-    variables.push(("DISK", disk(&path)?));
+    if stages.contains(&Stage::OldestKernel) {
+        needs::programs(&["go"])?;
+        variables.push(("PLUGIN", conclave_testkit::plugins::test_plugin()));
+    }
 
     let report = Report::new();
     for stage in stages {
         let name = stage.to_possible_value().context("no stage is hidden")?.get_name().to_owned();
         let mut script = Command::new(step::root().join("ops/guest/run.sh"));
-        script.env("PATH", &path).stdin(Stdio::null());
+        let release = if *stage == Stage::OldestKernel { "bookworm" } else { "trixie" };
+        script.env("DISK", disk(release, &path)?).env("PATH", &path).stdin(Stdio::null());
         script.arg(&name).arg(directory().join("logs").join(&name)).envs(variables.clone());
         report.command(&name, script);
     }
@@ -115,20 +121,23 @@ fn build_optimized() -> anyhow::Result<PathBuf> {
     Ok(step::built_folder()?.with_file_name("release"))
 }
 
-/// The directory with the guest's disk and kernel. It is built again when its recipe changes.
-fn disk(path: &OsStr) -> anyhow::Result<PathBuf> {
+/// The directory with a Debian release's disk and kernel. It is rebuilt when its recipe changes.
+fn disk(release: &str, path: &OsStr) -> anyhow::Result<PathBuf> {
     let mut hasher = DefaultHasher::new();
     for recipe in ["ops/guest/disk.sh", "ops/guest/disk"] {
         hash_files(&step::root().join(recipe), &mut hasher)?;
     }
-    let (disk, digest) = (directory().join("disk"), hasher.finish().to_string());
+    let (disk, digest) = (directory().join(release), hasher.finish().to_string());
     let stamp = disk.join("recipe");
     if !fs::read_to_string(&stamp).is_ok_and(|built| built == digest) {
         let log = directory().join("logs/disk.log");
         fs::create_dir_all(log.with_file_name(""))?;
         // Its mounts and processes end with it.
         let mut build = Command::new("unshare");
-        build.args(["--pid", "--mount-proc", "--kill-child", "ops/guest/disk.sh"]).arg(&disk);
+        build
+            .args(["--pid", "--mount-proc", "--kill-child", "ops/guest/disk.sh"])
+            .arg(&disk)
+            .arg(release);
         build.env("PATH", path).current_dir(step::root()).stdout(fs::File::create(&log)?);
         println!("Building the guest takes about five minutes. See {}.", log.display());
         step::run("the guest's disk", build)?;
@@ -172,7 +181,7 @@ mod tests {
             let mut check = Command::new("bash");
             check.current_dir(step::root()).arg("-c").arg(
                 r#"source ops/guest/common.sh
-                   calls=$(grep -oP "\b(example|follow) \K[a-z/-]+ '[^']+'" "$0")
+                   calls=$(grep -oP "\b(example|follow) \K[\w./-]+ '[^']+'" "$0")
                    while read -r call; do eval "example $call"; done <<<"$calls""#,
             );
             let output = check.arg(&script).output().expect("Bash runs");

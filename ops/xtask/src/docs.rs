@@ -16,16 +16,7 @@ use crate::{needs, step};
 /// Its example also needs a database and a CI system's JWT.
 const README: &str = "README.md";
 
-/// Plays the CI system: writes its public key and an artifact, and issues `CI_JWT`.
-const CI_SYSTEM: &str = r#"
-openssl genrsa -out ci-key.pem 2048 2>/dev/null
-openssl rsa -in ci-key.pem -pubout -out ci-public-key.pem 2>/dev/null
-echo artifact > shop.tar.gz
-encode() { base64 -w0 | tr '+/' '-_' | tr -d =; }
-claims='{"sub":"repo:acme/shop","aud":"conclave","iat":%d,"exp":%d}'
-CI_JWT=$(printf '{"alg":"RS256"}' | encode).$(printf "$claims" $EPOCHSECONDS $((EPOCHSECONDS + 600)) | encode)
-CI_JWT+=.$(printf %s "$CI_JWT" | openssl dgst -sha256 -sign ci-key.pem | encode)
-"#;
+const CI_SYSTEM: &str = include_str!("ci-system.sh");
 
 /// The pages whose examples are run.
 pub(crate) const PAGES: &[&str] = &[
@@ -127,7 +118,7 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
         let psql = conclave_testkit::program("psql");
         let (psql, password) = (psql.display(), Postgres::PASSWORD);
         script += &format!("export PGHOST=127.0.0.1 PGPORT={port} ADMIN_PASSWORD={password}\n");
-        script += &format!("hash -p '{psql}' psql{CI_SYSTEM}");
+        script += &format!("hash -p '{psql}' psql\n{CI_SYSTEM}");
     }
     // The CLI prints a single field without a newline when its output is not a terminal.
     script.push_str("conclave() { command conclave \"$@\" && echo; }\n");

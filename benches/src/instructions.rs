@@ -190,8 +190,8 @@ impl Callgrind {
 }
 
 /// Makes `prctl(PR_GET_AUXV)` fail in this process and its children, as it does before Linux 6.4.
-/// Valgrind unmaps the vDSO but does not emulate this call, so rustix would read unmapped memory.
-/// It now falls back to `/proc/self/auxv`, which Valgrind emulates.
+/// Valgrind unmaps the vDSO but does not emulate this call, so a server of 0.2.0 would read
+/// unmapped memory. Later ones get the vector from libc.
 fn disable_auxv_query() -> anyhow::Result<()> {
     let query = SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, PR_GET_AUXV)?;
     let rules = [(libc::SYS_prctl, vec![SeccompRule::new(vec![query])?])].into();

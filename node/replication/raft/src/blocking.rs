@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft::AsyncRuntime;
 
-/// Runs `work` on the runtime's blocking pool. The simulated runtime has no pool and returns
-/// `Unsupported`, so there `work` runs inline.
+/// Runs `work` on the runtime's blocking pool. On a runtime without one, which returns
+/// `Unsupported`, `work` runs inline.
 pub(crate) async fn run<R, T>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T>
 where
     R: AsyncRuntime,

@@ -283,8 +283,9 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Commits a change. The caller must hold `membership_lock`.
     ///
-    /// Joint consensus takes two entries. If the caller is cancelled or the leader fails between
-    /// them, [`Self::advance_membership`] writes the second.
+    /// openraft uses joint consensus unless all old and new quorums intersect. That takes two
+    /// entries. If the caller is cancelled or the leader fails between them,
+    /// [`Self::advance_membership`] writes the second.
     async fn commit(&self, change: Change, retain: bool) -> ChangeResult<()> {
         loop {
             let result = self.raft.change_membership(change.clone(), retain).await;

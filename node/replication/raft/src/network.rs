@@ -9,7 +9,7 @@
 
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use conclave_ports::{Elapsed, Ports};
@@ -68,22 +68,12 @@ impl Retry {
     pub(crate) fn delays(self) -> impl Iterator<Item = Duration> {
         std::iter::successors(Some(self.first), move |delay| Some((*delay * 2).min(self.max)))
     }
-
-    /// The delay before the next attempt, after this many consecutive failures.
-    fn delay_after(self, failures: u32) -> Duration {
-        match failures {
-            0 => Duration::ZERO,
-            _ => self.first.saturating_mul(1 << (failures - 1).min(16)).min(self.max),
-        }
-    }
 }
 
 /// Sends openraft's RPCs to one peer.
 pub(crate) struct Client<R> {
     network: Network,
     target: Target,
-    /// The number of consecutive streams that failed before sending a request.
-    failures: Arc<AtomicU32>,
     runtime: PhantomData<fn() -> R>,
 }
 
@@ -96,7 +86,6 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network {
         Client {
             network: self.clone(),
             target: Target { node_id: target, member: encode::member(target, node) },
-            failures: Arc::default(),
             runtime: PhantomData,
         }
     }
@@ -123,7 +112,7 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for Client<R> {
         let heartbeat = input.size_hint().1.is_some_and(|most| most <= 1);
         // openraft sends no other heartbeat until this one ends, so a lost one must end early.
         let idle_timeout = if heartbeat { option.hard_ttl() } else { self.network.idle_timeout };
-        let counters = StreamCounters::new(self.failures.clone());
+        let sent = Arc::<AtomicU64>::default();
         let encoded = self.encoded(input);
         let requests = if heartbeat {
             encoded
@@ -134,49 +123,21 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for Client<R> {
                 self.network.ports.clock.clone(),
             )
         };
-        let requests = self.stamped(requests, counters.sent.clone());
+        let requests = self.stamped(requests, sent.clone());
         async move {
-            if !heartbeat {
-                self.wait_after_failures().await;
-            }
             let opening = self.network.transport.append(&self.target, requests);
             let opened = match self.network.ports.within(idle_timeout, opening).await {
                 Ok(opened) => opened.map_err(|error| unreachable::<R>(&error)),
                 Err(Elapsed) => Err(timed_out::<R>(self.target.node_id)),
             };
-            let replies = opened.inspect_err(|_| counters.failed())?;
+            let replies = opened?;
             let ports = self.network.ports.clone();
             let node_id = self.target.node_id;
             let transport = (!heartbeat).then(|| self.network.transport.clone());
-            let acks =
-                Acks { replies, transport, counters, received: 0, ports, idle_timeout, node_id };
+            let acks = Acks { replies, transport, sent, received: 0, ports, idle_timeout, node_id };
             Ok(acks.into_results::<R>())
         }
         .boxed()
-    }
-}
-
-/// Counts a replication stream's requests, and its client's consecutive failures.
-struct StreamCounters {
-    sent: Arc<AtomicU64>,
-    failures: Arc<AtomicU32>,
-}
-
-impl StreamCounters {
-    fn new(failures: Arc<AtomicU32>) -> Self {
-        Self { sent: Arc::default(), failures }
-    }
-
-    /// Counts a failure if the stream has sent nothing. openraft backs off only before a new
-    /// stream's first request, so a refused connection would otherwise be retried in a busy loop.
-    fn failed(&self) {
-        if self.sent.load(Ordering::Acquire) == 0 {
-            self.failures.fetch_add(1, Ordering::AcqRel);
-        }
-    }
-
-    fn responded(&self) {
-        self.failures.store(0, Ordering::Release);
     }
 }
 
@@ -185,7 +146,7 @@ struct Acks {
     replies: BoxStream<'static, Result<v1::AppendReply, PeerError>>,
     /// Reports the progress of large requests. `None` for a heartbeat.
     transport: Option<Arc<dyn PeerTransport>>,
-    counters: StreamCounters,
+    sent: Arc<AtomicU64>,
     received: u64,
     ports: Ports,
     idle_timeout: Duration,
@@ -211,7 +172,10 @@ impl Acks {
             let (was_outstanding, delivered) = (self.has_outstanding(), self.delivery_count());
             let reply = self.ports.within(self.idle_timeout, self.replies.next()).await;
             match reply {
-                Ok(reply) => return self.handle_reply::<R>(reply),
+                Ok(reply) => {
+                    self.received += 1;
+                    return Some(decoded_reply::<R>(reply?, self.node_id));
+                }
                 Err(Elapsed) if was_outstanding && delivered == self.delivery_count() => {
                     return Some(Err(timed_out::<R>(self.node_id)));
                 }
@@ -220,26 +184,12 @@ impl Acks {
         }
     }
 
-    fn handle_reply<R: AsyncRuntime>(
-        &mut self,
-        reply: Option<Result<v1::AppendReply, PeerError>>,
-    ) -> Option<RpcResult<R, AppendResult<TypeConfig<R>>>> {
-        match &reply {
-            Some(Ok(_)) => {
-                self.received += 1;
-                self.counters.responded();
-            }
-            Some(Err(_)) | None => self.counters.failed(),
-        }
-        Some(decoded_reply::<R>(reply?, self.node_id))
-    }
-
     fn delivery_count(&self) -> Option<u64> {
         self.transport.as_ref().map(|transport| transport.delivery_count(self.node_id))
     }
 
     fn has_outstanding(&self) -> bool {
-        self.counters.sent.load(Ordering::Acquire) > self.received
+        self.sent.load(Ordering::Acquire) > self.received
     }
 }
 
@@ -297,13 +247,6 @@ impl<R: AsyncRuntime> Client<R> {
                 v1::AppendRequest { leader_ms, recovery: epoch.recovery(), ..request }
             })
             .boxed()
-    }
-
-    async fn wait_after_failures(&self) {
-        let delay = self.network.retry.delay_after(self.failures.load(Ordering::Acquire));
-        if !delay.is_zero() {
-            self.network.ports.clock.sleep(delay).await;
-        }
     }
 
     async fn request_vote(

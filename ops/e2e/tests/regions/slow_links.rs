@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use conclave_testkit::{Api, Regions, run, wait_until};
+use conclave_testkit::{Api, Regions, wait_until};
 use serde_json::{Value, json};
 
 #[test]
@@ -40,7 +40,8 @@ fn a_replica_joins_at_2_mbit_per_second_over_a_link_that_drops() {
     while applied(&replica) < written {
         assert!(drops < 20, "the replica does not join:\n{shown}");
         if started.elapsed().as_secs() >= 15 + drops * 19 {
-            shown += &run(&mut cluster.cli("east", &["operator", "members"]));
+            let members = cluster.cli("east", &["operator", "members"]).output().unwrap();
+            shown += &String::from_utf8_lossy(&members.stderr);
             cluster.isolate("west");
             sleep(Duration::from_secs(4));
             cluster.links.heal();

@@ -176,14 +176,14 @@ async fn interrupt_change(mut cluster: Cluster, demote: bool) {
     let leader = cluster.leader().await;
     let (gone, other) = (1 + leader % 3, 1 + (leader + 1) % 3);
     let raft = cluster.raft(leader);
-    let joint = async {
+    let replicated = async {
         loop {
             let log = &cluster.nodes[&other].log;
             let last = log.state().last.expect("entries").index;
             let entry = log.read(last..last + 1, 1).expect("the log reads").pop();
             let payload = entry.and_then(|entry| entry.payload);
             if let Some(Payload::Membership(members)) = payload
-                && members.configs.len() == 2
+                && members.configs.iter().any(|voters| !voters.node_ids.contains(&gone))
             {
                 return;
             }
@@ -193,7 +193,7 @@ async fn interrupt_change(mut cluster: Cluster, demote: bool) {
     let changing = async {
         if demote { raft.demote_member(gone).await } else { raft.remove_member(gone).await }
     };
-    let first = futures::future::select(joint.boxed_local(), changing.boxed_local()).await;
+    let first = futures::future::select(replicated.boxed_local(), changing.boxed_local()).await;
     assert!(matches!(first, futures::future::Either::Left(_)), "the change was too quick");
     drop(first);
     cluster.router.isolate(leader, [gone, other]);
@@ -219,6 +219,22 @@ fn an_interrupted_demotion_leaves_a_learner() {
     for seed in 830..836 {
         simulate(seed, async |cluster| interrupt_change(cluster, true).await);
     }
+}
+
+#[test]
+fn an_interrupted_joint_consensus_completes_automatically() {
+    simulate(837, async |mut cluster| {
+        cluster.form(5).await;
+        cluster.sleep(Duration::from_secs(1)).await;
+        let raft = cluster.raft(1);
+        let before = raft.status().membership_index;
+        let mut changing = raft.set_voters([1, 2].into(), before);
+        assert!(futures::poll!(&mut changing).is_pending());
+        drop(changing);
+        cluster.sleep(Duration::from_secs(1)).await;
+        until_settled(&cluster, &[1, 2], &[3, 4, 5]).await;
+        assert_eq!(raft.status().membership_index, before + 2);
+    });
 }
 
 #[test]

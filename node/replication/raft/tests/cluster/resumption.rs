@@ -43,9 +43,12 @@ fn a_transfer_resumes_while_the_leader_builds_newer_snapshots() {
         simulate(seed, async |mut cluster| {
             let replica = join(&mut cluster).await;
             let (mut shown, mut drops) = (Vec::new(), 0);
-            while replica.status().applied_index == 0 {
+            loop {
                 let [jitter] = cluster.ports.random();
                 cluster.sleep(SECOND * 4 + SECOND * u32::from(jitter) / 128).await;
+                if replica.status().applied_index > 0 {
+                    break;
+                }
                 cluster.router.isolate(REPLICA, 1..=3);
                 write_and_snapshot(&cluster).await;
                 shown.extend(replica.snapshot_progress().map(|progress| progress.percent));

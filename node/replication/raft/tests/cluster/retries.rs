@@ -75,9 +75,9 @@ async fn restarted_after(mut cluster: Cluster, unseal_after: Duration) -> Durati
 }
 
 /// Nodes with a static seal unseal at once, so they must not wait out a sealed node's election
-/// delay.
+/// delay. A restarted follower honours its former leader's lease, which lasts one timeout.
 #[test]
-fn auto_unsealed_nodes_elect_a_leader_within_one_timeout() {
+fn auto_unsealed_nodes_elect_a_leader_within_two_timeouts() {
     let mut took = Vec::new();
     for unseal_after in [0, 50, 300, 900] {
         for seed in 410..430 {
@@ -90,5 +90,5 @@ fn auto_unsealed_nodes_elect_a_leader_within_one_timeout() {
     took.sort();
     let (median, last) = (took[took.len() / 2], took[took.len() - 1]);
     println!("from unsealing to the first write: median {median:?}, longest {last:?}");
-    assert!(last <= ELECTION_MAX + HEARTBEAT, "longest {last:?}");
+    assert!(last <= ELECTION_MAX * 2 + HEARTBEAT, "longest {last:?}");
 }

@@ -274,10 +274,9 @@ fn a_leader_rebuilds_a_snapshot_that_turns_out_corrupt() {
     }
 }
 
-/// openraft acknowledges a snapshot at once if its entries are known to be committed, even while
-/// they wait for the disk. The stored snapshot must then be what survives a power failure.
+/// The snapshot's entries are known to be committed, but still wait for the disk.
 #[test]
-fn an_acknowledged_snapshot_is_durable_while_the_log_is_not_flushed() {
+fn a_snapshot_is_durable_but_not_acknowledged_while_the_log_is_not_flushed() {
     simulate(960, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -298,7 +297,9 @@ fn an_acknowledged_snapshot_is_durable_while_the_log_is_not_flushed() {
             }
             part
         });
-        cluster.raft(id).on_snapshot(parts.boxed()).await.expect("it is acknowledged");
+        let node = cluster.raft(id);
+        let reply = cluster.ports.within(HEARTBEAT, node.on_snapshot(parts.boxed())).await;
+        assert!(reply.is_err(), "the response waits for the log");
         assert!(cluster.nodes[&id].log.synced().is_some_and(|last| last.index < revision));
 
         cluster.router.isolate(id, [leader, other]);

@@ -5,6 +5,7 @@ package main
 import (
 	"flag"
 	"log"
+	"time"
 
 	dbplugin "github.com/hashicorp/vault/sdk/database/dbplugin/v5"
 )
@@ -23,6 +24,11 @@ func main() {
 		serveBackend(newSecretsEngine, single)
 	case "auth":
 		serveBackend(newAuthMethod, single)
+	case "helper":
+		if err := keep(flag.Arg(1)); err != nil {
+			log.Fatal(err)
+		}
+		time.Sleep(time.Hour)
 	default:
 		log.Fatalf("unknown mode %q", flag.Arg(0))
 	}

@@ -36,6 +36,10 @@ func runStatement(statement, secret string) (err error) {
 		block := bytes.Repeat([]byte{1}, 272<<20)
 		time.Sleep(time.Hour)
 		runtime.KeepAlive(block)
+	case "keep":
+		err = keep(argument)
+	case "helper":
+		err = exec.Command("/proc/self/exe", "helper", argument).Run()
 	case "print":
 		text := strings.Repeat(secret+"\n", 100_000)
 		log.Print(text)
@@ -64,4 +68,19 @@ func runStatement(statement, secret string) (err error) {
 		err = fmt.Errorf("cannot %s with %s", verb, secret)
 	}
 	return err
+}
+
+var kept [][]byte
+
+// keep fills memory for the life of the process, which it makes non-dumpable first.
+func keep(mebibytes string) error {
+	size, err := strconv.Atoi(mebibytes)
+	if err != nil {
+		return err
+	}
+	if _, _, errno := syscall.RawSyscall(syscall.SYS_PRCTL, syscall.PR_SET_DUMPABLE, 0, 0); errno != 0 {
+		return errno
+	}
+	kept = append(kept, bytes.Repeat([]byte{1}, size<<20))
+	return nil
 }

@@ -114,6 +114,28 @@ fn a_failing_plugin_restarts_and_its_output_is_not_logged() {
 }
 
 #[test]
+fn the_largest_plugin_with_its_helpers_gives_way_to_the_memory_budget() {
+    let mut fixture = start(1, "memory_budget = 209715200");
+    let (root, tenant) = (fixture.api.clone(), fixture.api.with_namespace("team"));
+    root.post("sys/namespaces/team", json!({}));
+    fixture.mount_database(&tenant);
+    let [larger, smaller] = [&root, &tenant].map(|api| fixture.process_of(api, "main"));
+    execute(&fixture, "keep 130").unwrap();
+    fixture.api = tenant;
+    execute(&fixture, "keep 70").unwrap();
+    wait_for_exit(larger);
+
+    fixture.api = root.clone();
+    root.retry("GET", "db/creds/main", Value::Null);
+    assert_fails(&fixture, "helper 130", "memory_budget of 200 MiB is used up");
+    assert_eq!(fixture.process_of(&root.with_namespace("team"), "main"), smaller);
+    let metrics = root.metrics();
+    for line in ["budget_bytes 209715200", r#"budget_evictions_total{kind="plugin"} 2"#] {
+        assert!(metrics.contains(line), "{metrics}");
+    }
+}
+
+#[test]
 fn a_plugin_and_its_children_and_files_end_when_the_node_seals_or_dies() {
     for seals in [true, false] {
         let mut fixture = start(1, "");

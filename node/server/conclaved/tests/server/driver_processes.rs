@@ -1,6 +1,6 @@
 //! Database drivers run in child processes, so no database can crash a node.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
@@ -91,6 +91,27 @@ fn a_driver_process_is_confined_and_exits_with_its_node() -> anyhow::Result<()> 
     let orphan = start_child(&node)?;
     node.kill()?;
     wait_until("the child of a dead node to exit", || parent_of(orphan).is_none());
+    Ok(())
+}
+
+#[test]
+fn a_driver_within_its_own_limit_gives_way_to_a_reloaded_budget() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let (node, _) = start(Path::new(CONCLAVED), directory.path());
+    add_namespace(&node.api, "tenant");
+    node.configure(&json!({"memory_budget": 32 << 20}))?;
+    node.signal(Signal::HUP)?;
+    wait_until("the reload", || node.api.metrics().contains("memory_budget_bytes 33554432"));
+    // A notice of 48 MiB that never ends.
+    let address = broken_databases::listen("127.0.0.1", |mut stream| {
+        stream.write_all(b"N\x03\0\0\0")?;
+        stream.write_all(&vec![b'x'; 40 << 20])?;
+        std::io::copy(&mut stream, &mut std::io::sink()).map(drop)
+    })?;
+    let url = format!("postgres://admin@{address}/app?sslmode=disable");
+    let connection = broken_databases::connection("postgresql", url);
+    fails(&node.api, "tenant/database/config/large", &connection, "memory_budget of 32 MiB")?;
+    ensure!(node.api.metrics().contains("budget_used_bytes{kind=\"database\"} 0\n"));
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ impl Dialer {
         Ok(Channel {
             uses_http: Arc::new(AtomicBool::new(uses_http || http1.is_forwarded())),
             grpc: Arc::new(Grpc::new(endpoint, self.connector_with(address, true, &budget)?)),
-            timeout: None,
+            attempt: None,
             rest: Rest::new(http1, self.options.closes_connections),
             budget,
         })
@@ -102,11 +102,18 @@ impl Dialer {
 #[derive(Clone)]
 pub(crate) struct Channel {
     grpc: Arc<Grpc>,
-    /// Replaces the timeout of the requests.
-    pub(crate) timeout: Option<Duration>,
+    attempt: Option<Arc<Attempt>>,
     pub(crate) rest: Rest,
     pub(crate) budget: Budget,
     uses_http: Arc<AtomicBool>,
+}
+
+/// One attempt of a call.
+struct Attempt {
+    /// Replaces the request's own timeout.
+    timeout: Option<Duration>,
+    /// Set if the request is sent over gRPC.
+    liveness: OnceLock<Liveness>,
 }
 
 impl Channel {
@@ -114,21 +121,29 @@ impl Channel {
         self.uses_http.load(Ordering::Relaxed)
     }
 
-    /// Completes if the current connection stalls. HTTP/1.1 has no pings to detect that.
+    /// Dedicates this handle and its later clones to one attempt.
+    pub(crate) fn begin_attempt(&mut self, timeout: Option<Duration>) {
+        self.attempt = Some(Arc::new(Attempt { timeout, liveness: OnceLock::new() }));
+    }
+
+    /// Completes if the attempt's gRPC connection stalls. HTTP/1.1 has no pings to detect that.
     pub(crate) async fn stalled(&self) {
-        let liveness = self.grpc.connection().1;
-        while self.uses_http() || !liveness.check_stalled() {
+        let liveness = || self.attempt.as_ref()?.liveness.get();
+        while !liveness().is_some_and(Liveness::check_stalled) {
             runtime::sleep(STALL_CHECK_INTERVAL).await;
         }
     }
 
     async fn call_grpc(self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
-        if let Some(timeout) = self.timeout {
+        if let Some(timeout) = self.attempt.as_ref().and_then(|attempt| attempt.timeout) {
             let mut header = tonic::Request::new(());
             header.set_timeout(timeout);
             request.headers_mut().extend(header.into_parts().0.into_headers());
         }
-        let mut grpc = self.grpc.connection().0;
+        let (mut grpc, liveness) = self.grpc.connection();
+        if let Some(attempt) = &self.attempt {
+            attempt.liveness.get_or_init(|| liveness);
+        }
         let sent = match std::future::poll_fn(|context| grpc.poll_ready(context)).await {
             Ok(()) => grpc.call(request).await,
             Err(error) => Err(error),

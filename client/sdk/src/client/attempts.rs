@@ -45,18 +45,18 @@ impl Client {
         let (mut connect_timeouts, mut tried) = (0, Vec::new());
         loop {
             let now = runtime::now();
-            let choice = cluster.choose(route, &tried, now).map_err(CallError::Failed)?;
+            let mut choice = cluster.choose(route, &tried, now).map_err(CallError::Failed)?;
             let limit = self.shared.timeouts.attempt.min(progress.time_left(now));
             // A connection must time out before its attempt, to prove that nothing was sent.
             let budget_max = limit - limit / 10;
             let budget = self.connect_budget(route, connect_timeouts).min(budget_max);
             choice.channel.budget.set(budget);
-            let (mut channel, used_grpc) = (choice.channel.clone(), !choice.channel.uses_http());
-            channel.timeout =
-                (!progress.can_retry()).then(|| progress.time_left(now) + TIMEOUT_MARGIN);
+            let used_grpc = !choice.channel.uses_http();
+            let timeout = (!progress.can_retry()).then(|| progress.time_left(now) + TIMEOUT_MARGIN);
+            choice.channel.begin_attempt(timeout);
             let outcome = tokio::select! {
                 biased;
-                result = attempt(channel) => Ok(result),
+                result = attempt(choice.channel.clone()) => Ok(result),
                 failure = self.give_up(&choice, limit, progress, &caller_retries) => Err(failure),
             };
             let failure = match outcome {

@@ -169,8 +169,8 @@ fn one_change_at_a_time(cluster: &Cluster, id: u64) {
     }
 }
 
-/// Stops the leader after the joint membership reaches a follower, but before the final one is
-/// written. Checks that the change completes without another request.
+/// Stops the leader after the new membership reaches a follower, but before it is
+/// committed. Checks that the change completes without another request.
 async fn interrupt_change(mut cluster: Cluster, demote: bool) {
     cluster.form(3).await;
     let leader = cluster.leader().await;

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use conclave_core::testing::Bench;
-use conclave_mount::{Access, MountOptions, Purpose, Route};
+use conclave_mount::{Access, Class, MountOptions, Purpose, Route};
 use conclave_testkit::Api;
 use serde_json::{Value, json};
 
 use crate::{grpc, nodes};
 
-/// A new route that writes must have a purpose, or be added to `reserve_refused.txt`.
+/// A new route that writes must have a purpose, or be added to `reserve_refused.txt`. That file also
+/// has sessions, transactions and root token generation, whose handlers claim the reserve themselves.
 #[test]
 fn every_route_that_a_full_disk_refuses_is_listed_and_removes_nothing() {
     let mut refused = BTreeSet::new();
@@ -25,10 +26,12 @@ fn every_route_that_a_full_disk_refuses_is_listed_and_removes_nothing() {
             refused.insert(format!("{owner} {pattern}\n"));
         }
     };
-    for route in &Bench::new().kernel().routes {
+    let bench = Bench::new();
+    for route in &bench.kernel().routes {
         check("system", route, route.access(), route.purpose);
     }
-    for engine in conclave_server::engines() {
+    let kv = bench.kernel().engines.get(Class::Secret, "kv").unwrap();
+    for engine in conclave_server::engines().iter().chain([kv]) {
         for version in ["1", "2"] {
             let options = MountOptions::from([("version".into(), version.into())]);
             for route in engine.routes(&options) {

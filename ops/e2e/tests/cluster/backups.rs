@@ -57,8 +57,8 @@ fn a_directory_keeps_the_latest_backups_and_a_failure_removes_none() {
     // The node may have died between storing a backup and deleting the oldest.
     assert!((3..=4).contains(&good.len()) && good.contains(&foreign), "{good:?}");
 
-    // The data directory now has room for writes, but not for a scheduled backup.
-    nodes.storage = "data_bytes_max = 67108864";
+    // The data directory is now full.
+    nodes.storage = "data_bytes_max = 36700160";
     nodes.start(1);
     nodes.wait(1, STATUS, |status| status["consecutive_errors"].as_u64() >= Some(3));
     nodes.wait_for_metric(1, r#"conclave_backup_age_seconds{name="test"}"#, |age| age > 2.0);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use conclave_core::Error;
+use conclave_core::reserve::{self, Claim};
 use conclave_network::Outbound;
 use prost::Message as _;
 use serde_json::{Map, Value};
@@ -149,8 +150,8 @@ impl BackupScheduler {
     /// Writes a backup to `path`, verifies it as a restore would, and returns its size.
     async fn write_verified(&self, running: Arc<Running>, path: &Path) -> anyhow::Result<u64> {
         let _writing = self.writing.lock().await;
-        // Require room for the archive and for one unpacked copy, each about the size of the state.
-        self.backups.require_free_bytes(running.state.engine_bytes().saturating_mul(2))?;
+        // Require room for the archive, for one unpacked copy and for the next Raft snapshot.
+        self.backups.require_free_bytes(running.state.live_bytes().saturating_mul(3))?;
         let export = self.backups.prepare_export(&running, self.base.core()?.as_ref(), 0);
         let mut writer = super::blocking(export.map_err(with_detail)?).await?;
         tokio::task::block_in_place(|| {
@@ -207,8 +208,10 @@ impl BackupScheduler {
         schedule: &Schedule,
         status: &ScheduleStatus,
     ) -> Result<(), Error> {
+        let (core, name) = (self.base.core()?, record_name(schedule));
         let value = status.encode_to_vec().into();
-        self.base.core()?.put_cluster_secret(&record_name(schedule), &value).await
+        // On a full disk, the status must still report that backups fail.
+        reserve::scope(Claim::Unlimited, Box::pin(core.put_cluster_secret(&name, &value))).await
     }
 }
 

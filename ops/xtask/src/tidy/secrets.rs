@@ -35,6 +35,7 @@ const SECRET_TYPES: &[&str] = &["Zeroizing", "Share", "Password"];
 
 /// The file, the finding, and why it leaks nothing.
 const HARMLESS: &[(&str, &str, &str)] = &[
+    ("node/core/records/src/reserve.rs", "PartialEq for Claim", "its share is of disk space"),
     ("node/engines/database/src/records.rs", "PartialEq for CredentialType", "it holds no value"),
     ("node/keys/seal/src/attempts.rs", "attempt.nonce == nonce", "it has passed `check_nonce`"),
     ("node/keys/seal/src/attempts.rs", "attempt.nonce() == nonce", "both are the node's own"),

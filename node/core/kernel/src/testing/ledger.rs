@@ -10,10 +10,10 @@ use conclave_barrier::ledger::{
     Batch, Child, Committed, Condition, Key, Ledger, LedgerError, LedgerView, ReadPoint, Row,
     SessionChange,
 };
+use conclave_records::reserve::{self, Level, Reserve};
 use futures::future::{BoxFuture, pending, ready};
 
 use super::START_MS;
-use crate::reserve::{self, Level, Reserve};
 
 #[derive(Clone, Default)]
 struct State {

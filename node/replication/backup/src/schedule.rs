@@ -70,6 +70,7 @@ impl ScheduleStatus {
             "consecutive_errors": self.consecutive_errors,
             "last_snapshot_start": format_time(self.start_ms),
             "last_snapshot_end": format_time(self.end_ms),
+            "in_progress": self.start_ms > 0 && self.end_ms == 0,
             "last_snapshot_error": self.error,
             "last_snapshot_url": self.url,
             "last_success": format_time(self.success_ms),

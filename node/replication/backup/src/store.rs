@@ -12,6 +12,14 @@ use ring::digest;
 
 /// A flat collection of backup files.
 pub trait BackupStore: Send + Sync {
+    /// Checks the settings without sending a request.
+    ///
+    /// # Errors
+    /// No backup could be stored with them.
+    fn check(&self) -> anyhow::Result<()> {
+        Ok(())
+    }
+
     /// Stores a durable copy of `file`, and returns its URL. The copy appears under `name` only
     /// once it is complete and its checksum matches.
     fn put<'a>(&'a self, name: &'a str, file: &'a Path) -> BoxFuture<'a, anyhow::Result<String>>;

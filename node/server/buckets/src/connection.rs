@@ -56,7 +56,7 @@ impl Connection {
             let again =
                 is_transient(error) && clock.monotonic() < deadline && retries.next().is_some();
             if again {
-                tracing::warn!(%error, "retrying a request to the backup storage");
+                tracing::warn!(url = self.url, %error, "retrying a request to the backup storage");
             }
             again
         };

@@ -35,6 +35,8 @@ impl Services {
         let endpoint = checked_url(&service.endpoint, "aws_s3_endpoint")?;
         let url = if *path_style {
             format!("{endpoint}/{bucket}")
+        } else if endpoint.parse::<Uri>()?.host().is_some_and(is_ip_address) {
+            bail!("aws_s3_force_path_style must be true if aws_s3_endpoint is an IP address");
         } else {
             endpoint.replacen("://", &format!("://{bucket}."), 1)
         };
@@ -206,6 +208,10 @@ fn checked_url(endpoint: &str, key: &str) -> anyhow::Result<String> {
         }
         _ => bail!("{key} must be an http or https URL without a user or a query"),
     }
+}
+
+fn is_ip_address(host: &str) -> bool {
+    host.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok()
 }
 
 /// [`Connection::retry`] covers more failures than the library does, such as S3's `RequestTimeout`.

@@ -178,6 +178,11 @@ impl Guarded {
 }
 
 impl BackupStore for Guarded {
+    fn check(&self) -> anyhow::Result<()> {
+        let store = self.0.as_ref().map_err(|error| anyhow!("{error:#}"))?;
+        Key::parse(&store.prefix).map(drop).context("invalid path_prefix")
+    }
+
     fn put<'a>(&'a self, name: &'a str, file: &'a Path) -> BoxFuture<'a, anyhow::Result<String>> {
         self.run(|store| store.put(name, file))
     }

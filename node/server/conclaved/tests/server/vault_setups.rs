@@ -327,6 +327,25 @@ fn idle_connections_do_not_keep_clients_out() {
 }
 
 #[test]
+fn verification_names_a_backup_setting_that_cannot_work() {
+    let directory = tempfile::tempdir().unwrap();
+    for (key, value, is_valid) in [
+        ("path_prefix", "a/b", true),
+        ("path_prefix", "a/../b", false),
+        ("aws_s3_endpoint", "ftp://127.0.0.1:1", false),
+        ("aws_s3_force_path_style", "false", false),
+    ] {
+        let mut block = json!({"interval": "1h", "storage_type": "aws-s3", "aws_s3_bucket": "b"});
+        block["aws_s3_endpoint"] = "http://127.0.0.1:1".into();
+        block[key] = value.into();
+        let node = crate::nodes::prepare(directory.path(), key, &json!({"backup": {"a": block}}));
+        let output = node.command().arg("--verify-only").output().unwrap();
+        assert_eq!(output.status.success(), is_valid, "{output:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains(key), !is_valid, "{output:?}");
+    }
+}
+
+#[test]
 fn a_directory_of_vault_data_is_refused_by_name() {
     let mut server = Server::new();
     server.configure("tls_disable = true", "");

@@ -10,6 +10,7 @@ use anyhow::{Context, ensure};
 use conclave_core::Error;
 use conclave_core::reserve::{self, Claim};
 use conclave_network::Outbound;
+use conclave_ports::Ports;
 use prost::Message as _;
 use serde_json::{Map, Value};
 
@@ -17,7 +18,7 @@ use super::Backups;
 use super::plan::check_own;
 use crate::backup::{BackupStore, DirectoryStore, ScheduleStatus, Series, verify};
 use crate::base::Base;
-use crate::config::{BackupDestination, BackupSchedule, Bucket};
+use crate::config::{BackupDestination, BackupSchedule, Bucket, Config, Extensions};
 use crate::errors::with_detail;
 use crate::failure_streak::FailureStreak;
 use crate::phase::Phase;
@@ -28,9 +29,7 @@ use crate::running::Running;
 pub(crate) struct BackupScheduler {
     base: Arc<Base>,
     backups: Arc<Backups>,
-    network: Arc<Outbound>,
-    s3_store: Option<S3StoreFactory>,
-    bucket_store: Option<BucketStoreFactory>,
+    stores: Stores,
     schedules: Vec<Schedule>,
     /// Serializes the writing of archives, so that two cannot count on the same free space.
     writing: tokio::sync::Mutex<()>,
@@ -43,16 +42,27 @@ impl BackupScheduler {
         network: Arc<Outbound>,
         plugins: &Plugins,
     ) -> Arc<Self> {
-        let basic = Schedule::all(&base.config.backups, Destination::Basic);
-        let buckets = Schedule::all(&base.extensions.bucket_backups, Destination::Bucket);
         Arc::new(Self {
             base: base.clone(),
             backups: backups.clone(),
-            network,
-            s3_store: plugins.s3_store,
-            bucket_store: plugins.bucket_store,
-            schedules: basic.chain(buckets).collect(),
+            stores: Stores::new(plugins, network, base.ports.clone()),
+            schedules: Schedule::configured(&base.config, &base.extensions),
             writing: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Checks the destination of every schedule, without sending a request.
+    pub(crate) fn check(
+        config: &Config,
+        extensions: &Extensions,
+        plugins: &Plugins,
+        ports: Ports,
+    ) -> anyhow::Result<()> {
+        let network = Outbound::new(ports.clone(), config.outbound_allow.clone());
+        let stores = Stores::new(plugins, Arc::new(network), ports);
+        Schedule::configured(config, extensions).iter().try_for_each(|schedule| {
+            let checked = stores.open(&schedule.destination).and_then(|store| store.check());
+            checked.with_context(|| format!("backup {:?}", schedule.name))
         })
     }
 
@@ -117,7 +127,7 @@ impl BackupScheduler {
         schedule: &Schedule,
         status: &mut ScheduleStatus,
     ) -> anyhow::Result<()> {
-        let store = self.open_store(&schedule.destination)?;
+        let store = self.stores.open(&schedule.destination)?;
         let series = Series::new(&schedule.name, &running.cluster_id);
         let name = series.name(self.base.ports.clock.wall_ms());
         // An empty replacement cluster must not store a backup that is newer than the lost
@@ -167,22 +177,6 @@ impl BackupScheduler {
         })
     }
 
-    fn open_store(&self, destination: &Destination) -> anyhow::Result<Box<dyn BackupStore>> {
-        match destination {
-            Destination::Basic(BackupDestination::Directory(path)) => {
-                Ok(Box::new(DirectoryStore(path.clone())))
-            }
-            Destination::Bucket(bucket) => {
-                let open = self.bucket_store.context("this program lacks the storage type")?;
-                Ok(open(bucket, self.network.clone(), self.base.ports.clone()))
-            }
-            Destination::Basic(BackupDestination::S3(location)) => {
-                let open = self.s3_store.context("this program was built without an S3 client")?;
-                Ok(open(location, self.network.clone(), self.base.ports.clone()))
-            }
-        }
-    }
-
     /// Updates the schedule's metrics. A sealed node cannot read the status, so it computes the age
     /// from the last known `since_ms`.
     fn report_metrics(&self, schedule: &Schedule, since_ms: &mut u64) {
@@ -215,6 +209,36 @@ impl BackupScheduler {
     }
 }
 
+/// Opens destinations with the clients that this program has.
+struct Stores {
+    s3: Option<S3StoreFactory>,
+    bucket: Option<BucketStoreFactory>,
+    network: Arc<Outbound>,
+    ports: Ports,
+}
+
+impl Stores {
+    fn new(plugins: &Plugins, network: Arc<Outbound>, ports: Ports) -> Self {
+        Self { s3: plugins.s3_store, bucket: plugins.bucket_store, network, ports }
+    }
+
+    fn open(&self, destination: &Destination) -> anyhow::Result<Box<dyn BackupStore>> {
+        match destination {
+            Destination::Basic(BackupDestination::Directory(path)) => {
+                Ok(Box::new(DirectoryStore(path.clone())))
+            }
+            Destination::Bucket(bucket) => {
+                let open = self.bucket.context("this program lacks the storage type")?;
+                Ok(open(bucket, self.network.clone(), self.ports.clone()))
+            }
+            Destination::Basic(BackupDestination::S3(location)) => {
+                let open = self.s3.context("this program was built without an S3 client")?;
+                Ok(open(location, self.network.clone(), self.ports.clone()))
+            }
+        }
+    }
+}
+
 /// A `backup` block of any storage type.
 #[derive(Clone)]
 struct Schedule {
@@ -231,6 +255,11 @@ enum Destination {
 }
 
 impl Schedule {
+    fn configured(config: &Config, extensions: &Extensions) -> Vec<Self> {
+        let buckets = Self::all(&extensions.bucket_backups, Destination::Bucket);
+        Self::all(&config.backups, Destination::Basic).chain(buckets).collect()
+    }
+
     fn all<D: Clone>(
         blocks: &[BackupSchedule<D>],
         kind: fn(D) -> Destination,

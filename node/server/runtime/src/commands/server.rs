@@ -13,6 +13,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 use super::check_owner;
+use crate::backups::BackupScheduler;
 use crate::config::{Config, ConfigError, Extensions, Listener, Overrides, Storage, StorageKind};
 use crate::files::{explain_read_only, write_private};
 use crate::listener::{Bound, PublicListener, bind};
@@ -118,6 +119,7 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
             load_public_tls(listener, &config)?;
         }
         config.seal.open(plugins.key_services, &system::ports())?;
+        BackupScheduler::check(&config, &extensions, &plugins, system::ports())?;
         match extensions.plugins.as_ref().map(|config| plugins.external_for(config)) {
             Some(Err(disabled)) => println!("The configuration is valid, but {}", disabled.0),
             _ => println!("The configuration is valid."),

@@ -198,8 +198,10 @@ impl Config {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, api) = (context.format()?, context.api().await?);
         if let Some(retention) = &self.retention {
-            api.write("setting the retention", CONFIG, &json!({"retention": retention})).await?;
-            return Ok(Output::success(format, &format!("Set the retention to {retention}")));
+            let body = json!({"retention": retention});
+            let response = api.write("setting the retention", CONFIG, &body).await?;
+            let output = Output::success(format, &format!("Set the retention to {retention}"));
+            return Ok(output.with_notes(&response.warning_text()));
         }
         let data = api.read(CONFIG, &BTreeMap::new()).await?.ok_or_else(unsupported)?.data;
         let seconds = data["retention"].as_u64().unwrap_or_default();

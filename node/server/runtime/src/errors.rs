@@ -29,7 +29,8 @@ pub(crate) fn starting(promotion: &Participant) -> Error {
         "this node waits for the outcome of a forced promotion; start the other survivors, which may \
          have completed it"
     } else {
-        "this node has just started and waits for a majority of its peers; check that they are running"
+        "this node has just started, and prepares its data or waits for a majority of its peers; \
+         check that they are running"
     };
     Error::new(ErrorCode::Sealed, message)
 }

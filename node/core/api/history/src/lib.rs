@@ -55,6 +55,6 @@ pub fn routes() -> Vec<Endpoint> {
             .concurrent()
             .sudo(),
         get(CONFIG, "Read the access history's settings.", config::read).sudo(),
-        post(CONFIG, "Change the access history's settings.", config::write).sudo(),
+        post(CONFIG, "Change the access history's settings.", config::write).controls().sudo(),
     ]
 }

@@ -14,7 +14,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         get("sys/storage/raft/autopilot/state", "Read member health and failure tolerance.", state),
         get(CONFIGURATION, "Read the autopilot configuration.", read),
-        post(CONFIGURATION, "Configure autopilot.", write),
+        post(CONFIGURATION, "Configure autopilot.", write).controls(),
         list("sys/storage/raft/snapshot-auto/config", "List the backup schedules.", list_backups),
         get(
             "sys/storage/raft/snapshot-auto/status/:name",

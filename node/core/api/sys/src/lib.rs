@@ -169,7 +169,9 @@ fn mount_routes() -> Vec<Endpoint> {
             .public(),
         get("sys/mounts", "List enabled secrets engines.", mounts::all),
         get("sys/mounts/*path/tune", "Read a mount's settings.", mounts::read_tuning),
-        post("sys/mounts/*path/tune", "Tune a mount's settings.", mounts::tune).stores_settings(),
+        post("sys/mounts/*path/tune", "Tune a mount's settings.", mounts::tune)
+            .stores_settings()
+            .controls(),
         get("sys/mounts/*path", "Read a secrets engine mount.", mounts::one),
         post("sys/mounts/*path", "Enable a secrets engine.", mounts::enable)
             .body::<mounts::EnableBody>(),
@@ -182,6 +184,7 @@ fn mount_routes() -> Vec<Endpoint> {
         get("sys/auth/*path/tune", "Read an auth mount's settings.", mounts::read_tuning).sudo(),
         post("sys/auth/*path/tune", "Tune an auth mount's settings.", mounts::tune)
             .stores_settings()
+            .controls()
             .sudo(),
         get("sys/auth/*path", "Read an auth mount.", mounts::one).sudo(),
         post("sys/auth/*path", "Enable an auth method.", mounts::enable)

@@ -89,9 +89,11 @@ async fn an_operator_logs_in_after_a_flood_removes_access_and_frees_the_disk() -
         operator.with_header("Idempotency-Key", &format!("key-{index}")).ok(method, path, body);
     }
     root.wait_for("pki/tidy-status", |status| status["data"]["state"] == "Finished");
-    for path in ["sys/pause", "sys/resume"] {
+    for (path, retention, warns) in [("sys/pause", "2d", true), ("sys/resume", "1d", false)] {
         fill();
         operator.post(path, json!({}));
+        let lowered = operator.post("sys/config/trash", json!({"retention": retention}));
+        assert_eq!(lowered.to_string().contains("keep their space"), warns, "{lowered}");
     }
     operator.ok("DELETE", "sys/mounts/bulk", Value::Null);
     root.retry("POST", "secret/data/after", json!({"data": {"a": 1}}));
@@ -136,6 +138,7 @@ fn prepare(root: &Api) -> Vec<(&'static str, &'static str, Value)> {
         ("POST", "identity/entity/name/e", json!({"disabled": true})),
         ("POST", "identity/group/name/g", json!({"member_entity_ids": []})),
         ("POST", "pki/revoke", json!({"serial_number": issued["data"]["serial_number"]})),
+        ("POST", "sys/auth/approle/tune", json!({"max_lease_ttl": "1h"})),
         ("POST", "pki/tidy", json!({"tidy_cert_store": true})),
         ("POST", "transit/keys/k/config", json!({"deletion_allowed": true})),
         ("POST", "sys/policies/acl/app", json!({"policy": "# nothing"})),

@@ -194,6 +194,6 @@ fn has_audit_filter(core: &Core) -> bool {
 const WRITE_BLOCKERS: [(Cause, &str); 3] = [
     (Cause::SEALED, "the leader is sealed"),
     (Cause::AUDIT_FAILING, "the leader cannot audit them"),
-    (Cause::DISK_FULL, "the leader is out of disk space, and accepts only reads and deletions"),
+    (Cause::DISK_FULL, "the leader is out of disk space, and refuses writes that add data"),
 ];
 const INTERVAL: Duration = Duration::from_millis(200);

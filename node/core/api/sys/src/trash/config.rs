@@ -11,6 +11,8 @@ use serde_json::json;
 use super::index;
 
 const RETENTION_DAYS_MAX: u64 = 3650;
+const PAUSED: &str = "the cluster is paused, so expired entries are hidden but keep their space \
+                      until it resumes; to purge them now, raise the retention again";
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
@@ -35,12 +37,17 @@ pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
             "'retention' must be a duration in whole seconds of up to {RETENTION_DAYS_MAX}d, or 0"
         )));
     };
+    let is_paused = Pause::at(cx.tx)?.is_paused();
     if retention_ms > 0 {
         cx.kernel.require_feature_level(trash::LEVEL, "the trash")?;
-        if !Pause::at(cx.tx)?.is_paused() {
+        if !is_paused {
             index::settle_expiry(cx.tx, cx.call.now_ms)?;
         }
     }
+    let mut response = Response::empty();
+    if is_paused && retention_ms < trash::retention_ms(cx.tx)? {
+        response.warnings.push(PAUSED.into());
+    }
     trash::set_retention_ms(cx.tx, retention_ms)?;
-    Ok(Response::empty())
+    Ok(response)
 }

@@ -107,8 +107,7 @@ pub async fn start_on<R: AsyncRuntime>(
         runtime: PhantomData,
     };
     let machine_alive = Arc::downgrade(&machine.alive);
-    let retention = Arc::<LogRetention>::default();
-    let notices = Arc::<CommitNotices>::default();
+    let (retention, notices) = (Arc::<LogRetention>::default(), Arc::<CommitNotices>::default());
     let network =
         network(&config, &parts, time.clone(), epoch.clone(), retention.clone(), notices.clone());
     let log = LogStorage::new(parts.log.clone());

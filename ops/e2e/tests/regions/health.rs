@@ -151,6 +151,7 @@ fn set_full(node: &Node, full: bool) {
 }
 
 /// Discards audit records, until the socket's file is removed.
+#[expect(clippy::disallowed_methods, reason = "a test server, outside any simulation")]
 fn receive_audit(socket: &Path) {
     let (listener, socket) = (UnixListener::bind(socket).unwrap(), socket.to_owned());
     thread::spawn(move || {

@@ -57,16 +57,14 @@ impl Node {
         let engines = Engines::start(plugins, &base.extensions, network.clone())?;
         let scheduler = Scheduler::start(&ports.clock).context("starting the worker threads")?;
 
-        let topology = Topology::new(&base);
-        let migrator = SealMigrator::new(&base, &seals);
+        let (topology, migrator) = (Topology::new(&base), SealMigrator::new(&base, &seals));
         let replica = Replica::new(&base, &directory, &transport);
         let readiness = ReadinessReporter::new(&base, space);
         let local_reads = LocalReads::new(&base, &transport);
         let contacts = Contacts::new(&config.storage.path, &transport);
-        let reads = local_reads.clone();
+        let (auditor, reads) = (Auditor::new(&base, &transport), local_reads.clone());
         let health = HealthCheck::new(&base, &topology, space, &transport, &contacts, reads);
         let forwarder = Forwarder::new(&base, scheduler, &transport, &health, local_reads.clone());
-        let auditor = Auditor::new(&base, &transport);
         let peers = PeerUnsealer::new(&base, &topology, &transport, &auditor);
         let membership =
             Membership::new(&base, &topology, identities, &transport, &auditor, secret.clone());

@@ -30,8 +30,9 @@ fn rewrites_never_fill_the_disk_and_deletions_free_it() {
 fn a_log_that_leaves_no_room_for_a_snapshot_is_compacted() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = start(directory.path(), 1024 * MIB);
+    // Only the last secret is rewritten, so compacting the state cannot make room.
     for version in 0..120 {
-        assert_eq!(write(&node, version % 40, version), 204);
+        assert_eq!(write(&node, version.min(39), version), 204);
     }
     let mut used_bytes = 0;
     wait_until("the files to settle", || {
@@ -49,7 +50,7 @@ fn a_log_that_leaves_no_room_for_a_snapshot_is_compacted() {
     std::fs::remove_dir_all(node.directory().join("data/state")).unwrap();
     node.start().unwrap();
     node.wait_until_active();
-    (80..120).for_each(|version| assert_stored(&node, version % 40, version));
+    (0..39).chain([119]).for_each(|version| assert_stored(&node, version.min(39), version));
 }
 
 /// A node with KV version 1 at `secret/`, and without a trash.

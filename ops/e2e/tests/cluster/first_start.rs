@@ -95,7 +95,7 @@ fn configuration_errors_name_the_key() {
         (r#"initialize "a" { request "b" { operation = "get" path = "c" } }"#, "b.operation"),
         (r#"initialize "a" { request "b" { operation = "read" } }"#, "b.path"),
         (r#"backup "a" { storage_type = "local" path_prefix = "b" }"#, "backup.a.interval"),
-        (r#"backup "a" { interval = "1h" retain = 0 }"#, "backup.a.retain"),
+        (r#"backup "a" { storage_type = "local" interval = "1h" retain = 0 }"#, "backup.a.retain"),
         (r#"backup "../a" { interval = "1h" }"#, "the label"),
     ] {
         let mut nodes = Deployment::new(&[], config);

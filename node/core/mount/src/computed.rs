@@ -2,11 +2,11 @@
 //! handler, which runs again if its commit conflicts.
 
 use std::any::Any;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use crate::network::NamespaceNetwork;
 use crate::workers::compute;
-use crate::{EngineError, Workers};
+use crate::{EngineError, Network, Workers};
 
 /// The results computed for one request, kept until it ends. Without them, a login that had a write
 /// conflict would hash its password again, and so be likely to have another conflict.
@@ -14,6 +14,14 @@ use crate::{EngineError, Workers};
 pub struct Computed(Arc<Mutex<Vec<Box<dyn Any + Send>>>>, pub(crate) NamespaceNetwork);
 
 struct Acted;
+
+/// A request's [`Network::for_namespace`], made when a handler first needs it.
+#[derive(Clone, Default)]
+pub(crate) struct NamespaceNetwork(pub(crate) OnceLock<Arc<dyn Network>>);
+
+// The cell is written once, so a panic cannot leave it inconsistent.
+impl UnwindSafe for NamespaceNetwork {}
+impl RefUnwindSafe for NamespaceNetwork {}
 
 impl Computed {
     /// Runs `work` on a worker thread, unless an earlier attempt did so with an equal `key`.

@@ -73,7 +73,6 @@ mod router;
 
 // What a handler gets and returns.
 mod context;
-mod error;
 mod request;
 
 // Request bodies, paths and responses.
@@ -86,7 +85,6 @@ mod http_head;
 pub mod ignored;
 pub mod names;
 mod page;
-pub mod path;
 pub mod pattern;
 mod raw;
 mod schema;
@@ -117,8 +115,6 @@ mod token_fields;
 // The node's services.
 pub mod catalog;
 mod computed;
-mod network;
-mod redact;
 mod workers;
 
 mod deprecated;
@@ -130,13 +126,15 @@ pub use body_fields::{BodyFields, Field, Kind};
 pub use cache::{MountKey, RowCache};
 pub use client::{Client, Headers};
 pub use computed::Computed;
+pub use conclave_base::{
+    EngineError, ErrorCode, Network, Offline, Reservation, TlsOptions, Validation, path, redact,
+};
 pub use context::{Context, Host, JOB_TIME_MAX, Plan, Services};
 #[doc(hidden)]
 #[expect(deprecated, reason = "released items stay reachable")]
 pub use deprecated::{Word, word};
 pub use duration::{format_duration, parse_duration};
 pub use engine::{Access, Class, Engine, Route, SWEEP_ROWS_MAX};
-pub use error::{EngineError, ErrorCode};
 pub use event::Event;
 pub use hint::Hint;
 pub use http_head::HttpHead;
@@ -144,12 +142,10 @@ pub use issue::{Issued, PendingIssue};
 pub use job_failure::JobFailure;
 pub use lease::{Credential, EFFECT_LIMIT_MAX, Effect, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease};
 pub use login::{IssuedLogin, LOGIN_PRIVATE_BYTES_MAX, Login, LoginDetails, Renewal, TokenKind};
-pub use network::{Network, Offline, Reservation, TlsOptions, Validation};
 pub use networks::Networks;
 pub use page::Page;
 pub use purpose::Purpose;
 pub use raw::Raw;
-pub use redact::redact;
 pub use request::{Caller, MountOptions, MountView, Operation, Request, Response, Rights};
 pub use router::{
     Api, Endpoint, EngineApi, Handler, HandlerInput, IntoResponse, Json, LeaseHandler,

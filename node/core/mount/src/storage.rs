@@ -5,7 +5,7 @@ use std::any::type_name;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::{EngineError, Event};
+use crate::{EngineError, ErrorCode, Event};
 
 /// One row. It has no `Debug`: its value is secret.
 #[derive(Clone)]
@@ -45,6 +45,24 @@ pub enum StorageError {
     /// A record cannot be decrypted or decoded. The message is for the log.
     #[error("{0}")]
     Damaged(String),
+}
+
+impl From<StorageError> for EngineError {
+    fn from(error: StorageError) -> Self {
+        match error {
+            StorageError::Busy => {
+                Self::new(ErrorCode::Busy, "too many reads at old revisions; try again")
+            }
+            StorageError::TooLarge { bytes, bytes_max } => Self::new(
+                ErrorCode::TooLarge,
+                format!(
+                    "the value has {bytes} bytes, the limit is {bytes_max}; store less in one secret"
+                ),
+            ),
+            StorageError::BadName(why) => Self::invalid(why),
+            StorageError::Damaged(detail) => Self::internal(detail),
+        }
+    }
 }
 
 /// One request's transaction on its mount's *rows*, each of which is one value at one path.

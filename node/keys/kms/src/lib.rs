@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use conclave_base::Network;
 use conclave_cloud::{Cloud, Error};
-use conclave_mount::Network;
 use conclave_ports::Ports;
 use conclave_seal::{Ciphertext, KeyService, KeyServiceConfig, Plaintext};
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};

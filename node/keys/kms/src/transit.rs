@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use conclave_base::{Network, TlsOptions, redact};
 use conclave_cloud::{Error, escape, text};
-use conclave_mount::{Network, TlsOptions, redact};
 use conclave_seal::{Ciphertext, KeyService};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};

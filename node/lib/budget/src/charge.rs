@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use conclave_mount::{EngineError, ErrorCode};
+use conclave_base::{EngineError, ErrorCode};
 
 use crate::{Account, Budget, lock};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::EngineError;
+use conclave_base::EngineError;
 use serde::{Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
-use conclave_mount::{EngineError, ErrorCode, Network, TlsOptions, redact};
+use conclave_base::{EngineError, ErrorCode, Network, TlsOptions, redact};
 use conclave_ports::Ports;
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use http::Request;

@@ -6,10 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_base::{EngineError, ErrorCode, Network, Reservation, TlsOptions, Validation, redact};
 use conclave_egress::{Proxy, ProxyRules};
-use conclave_mount::{
-    EngineError, ErrorCode, Network, Reservation, TlsOptions, Validation, redact,
-};
 use conclave_ports::Ports;
 use futures::future::{BoxFuture, FutureExt};
 use http::header::{ACCEPT, AUTHORIZATION, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};

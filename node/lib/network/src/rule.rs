@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use conclave_mount::EngineError;
+use conclave_base::EngineError;
 use ipnet::IpNet;
 
 use crate::ValidationRule;

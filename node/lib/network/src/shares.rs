@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use conclave_mount::{EngineError, ErrorCode, Reservation};
+use conclave_base::{EngineError, ErrorCode, Reservation};
 use conclave_ports::Ports;
 use tokio::sync::{Semaphore, SemaphorePermit};
 

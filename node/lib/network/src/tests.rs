@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_base::{EngineError, Network, TlsOptions, Validation};
 use conclave_egress::ProxyRules;
-use conclave_mount::{EngineError, Network, TlsOptions, Validation};
 use conclave_ports::{Clock, Ports, Rng, Spawn};
 use futures::future::{BoxFuture, FutureExt, pending, ready};
 use http::{Request, Response};

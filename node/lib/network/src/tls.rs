@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use conclave_base::{EngineError, TlsOptions};
 use conclave_egress::{ClientTls, Error, Identity, Trust, Verification};
-use conclave_mount::{EngineError, TlsOptions};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::pin::pin;
 
 use bytes::Bytes;
-use conclave_mount::{EngineError, TlsOptions};
+use conclave_base::{EngineError, TlsOptions};
 use futures::future::{Either, select};
 use http::header::{HOST, PROXY_AUTHORIZATION};
 use http::{HeaderValue, Request, Response};

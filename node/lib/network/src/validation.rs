@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
-use conclave_mount::{EngineError, TlsOptions, Validation};
+use conclave_base::{EngineError, TlsOptions, Validation};
 use hickory_proto::rr::{RData, RecordType};
 use http::header::LOCATION;
 use http::{Request, Response};

@@ -12,9 +12,9 @@
 //! equally likely. Placing each rule's characters first would bias them. A policy that few
 //! candidates satisfy is rejected when it is written, which bounds the generation time.
 
+use conclave_base::path::is_plain;
+use conclave_base::{EngineError as Error, ErrorCode};
 use conclave_hcl::{Body, Item, Value};
-use conclave_mount::path::is_plain;
-use conclave_mount::{EngineError as Error, ErrorCode};
 use conclave_ports::Rng;
 use zeroize::{Zeroize, Zeroizing};
 

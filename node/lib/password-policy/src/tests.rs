@@ -1,10 +1,24 @@
 use std::collections::BTreeMap;
-
-use conclave_kernel::testing::World;
+use std::hash::{DefaultHasher, Hasher};
+use std::sync::Mutex;
 
 use super::*;
 
 const LOWER: &str = "abcdefghijklmnopqrstuvwxyz";
+
+/// Returns the same bytes in every run: the hashes of a growing input.
+#[derive(Default)]
+struct FixedRng(Mutex<DefaultHasher>);
+
+impl Rng for FixedRng {
+    fn fill(&self, out: &mut [u8]) {
+        let mut hasher = self.0.lock().unwrap();
+        for chunk in out.chunks_mut(8) {
+            hasher.write_u8(0);
+            chunk.copy_from_slice(&hasher.finish().to_le_bytes()[..chunk.len()]);
+        }
+    }
+}
 
 fn policy(text: &str) -> PasswordPolicy {
     PasswordPolicy::parse(text).unwrap_or_else(|error| panic!("{error}"))
@@ -25,10 +39,10 @@ fn strict() -> PasswordPolicy {
 
 #[test]
 fn a_password_satisfies_every_rule() {
-    let (strict, world) = (strict(), World::default());
-    strict.check(&world).unwrap();
+    let (strict, rng) = (strict(), FixedRng::default());
+    strict.check(&rng).unwrap();
     for _ in 0..500 {
-        let password = strict.generate(&world).unwrap();
+        let password = strict.generate(&rng).unwrap();
         let count = |is: fn(&char) -> bool| password.chars().filter(is).count();
         assert_eq!(password.chars().count(), 20);
         assert!(count(char::is_ascii_lowercase) >= 1);
@@ -56,10 +70,10 @@ fn json_and_hcl_are_equivalent() {
 fn passwords_are_uniform() {
     let text = "length = 4\nrule \"charset\" {\n charset = \"abc\"\n}\n\
                 rule \"charset\" {\n charset = \"a\"\n min-chars = 1\n}";
-    let (policy, world) = (policy(text), World::default());
+    let (policy, rng) = (policy(text), FixedRng::default());
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     for _ in 0..65_000 {
-        *counts.entry(policy.generate(&world).unwrap().to_string()).or_default() += 1;
+        *counts.entry(policy.generate(&rng).unwrap().to_string()).or_default() += 1;
     }
     assert_eq!(counts.len(), 81 - 16);
     let mean = 65_000.0 / 65.0;
@@ -71,8 +85,8 @@ fn passwords_are_uniform() {
 /// A bound that does not divide 2^16 causes no modulo bias.
 #[test]
 fn draws_are_uniform() {
-    let world = World::default();
-    let mut draws = Draws::new(&world, 40_000);
+    let rng = FixedRng::default();
+    let mut draws = Draws::new(&rng, 40_000);
     let below = (0..100_000).filter(|_| draws.next() < 20_000).count();
     // Plain modulo would put two thirds of them here.
     assert!((49_000..51_000).contains(&below), "{below}");
@@ -80,17 +94,17 @@ fn draws_are_uniform() {
 
 #[test]
 fn a_pin_policy_is_accepted_and_an_improbable_one_refused() {
-    let world = World::default();
+    let rng = FixedRng::default();
     let digits = policy("length = 8\nrule \"charset\" {\n charset = \"0123456789\"\n}");
-    digits.check(&world).unwrap();
+    digits.check(&rng).unwrap();
     let text = format!(
         "length = 20\nrule \"charset\" {{\n charset = \"{LOWER}\"\n}}\n\
          rule \"charset\" {{\n charset = \"0\"\n min-chars = 15\n}}"
     );
     let narrow = policy(&text);
-    assert!(narrow.check(&world).unwrap_err().to_string().contains("too hard to satisfy"));
+    assert!(narrow.check(&rng).unwrap_err().to_string().contains("too hard to satisfy"));
     // Generation is bounded even for such a policy.
-    assert_eq!(narrow.generate(&world).unwrap_err().code, ErrorCode::Busy);
+    assert_eq!(narrow.generate(&rng).unwrap_err().code, ErrorCode::Busy);
 }
 
 #[test]

@@ -13,7 +13,7 @@ mod packet;
 mod select;
 mod signature;
 
-use conclave_mount::EngineError as Error;
+use conclave_base::EngineError as Error;
 use zeroize::Zeroizing;
 
 use packet::KeyPacket;

@@ -10,6 +10,7 @@ use super::{own_packages, text};
 const TABLE: &[(&str, &[&str])] = &[
     ("conclave-proto", &[]),
     ("conclave-ports", &[]),
+    ("conclave-base", &[]),
     ("conclave-duration", &[]),
     ("conclave-egress", &["x509"]),
     ("conclave-resolver", &[]),
@@ -26,7 +27,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-plugin-mounts", &["barrier", "kernel", "mount", "plugin"]),
     ("conclave-barrier", &["memory"]),
     ("conclave-seal", &["barrier", "memory"]),
-    ("conclave-mount", &["glob"]),
+    ("conclave-mount", &["base", "glob"]),
     ("conclave-engines", &["mount"]),
     ("conclave-auth", &["mount"]),
     ("conclave-audit", &["memory", "system"]),
@@ -46,10 +47,10 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
     ("conclave-backup", &["store", "system", "proto", "mount"]),
     ("conclave-buckets", &["backup", "cloud", "config", "mount", "network"]),
-    ("conclave-network", &["egress", "mount"]),
+    ("conclave-network", &["base", "egress"]),
     ("conclave-sockaddr", &[]),
     ("conclave-template", &[]),
-    ("conclave-budget", &["mount"]),
+    ("conclave-budget", &["base"]),
     ("conclave-supervisor", &["budget", "memory", "system"]),
     ("conclave-plugin", &["budget", "mount", "supervisor"]),
     (
@@ -59,14 +60,14 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-transit", &["mount", "x509"]),
     ("conclave-jwt", &["jose", "mount"]),
     ("conclave-x509", &[]),
-    ("conclave-cloud", &["jose", "mount"]),
-    ("conclave-kms", &["mount", "cloud", "seal"]),
+    ("conclave-cloud", &["base", "jose"]),
+    ("conclave-kms", &["base", "cloud", "seal"]),
     ("conclave-pki", &["jose", "mount", "x509"]),
     ("conclave-ssh", &["mount", "x509"]),
     ("conclave-totp", &["mount", "otp"]),
     ("conclave-otp", &[]),
-    ("conclave-password-policy", &["hcl", "mount"]),
-    ("conclave-pgp", &["mount"]),
+    ("conclave-password-policy", &["base", "hcl"]),
+    ("conclave-pgp", &["base"]),
     ("conclave-webhook", &["mount", "provider"]),
     ("conclave-cert", &["mount", "x509"]),
     ("conclave-github", &["mount", "provider"]),
@@ -288,9 +289,11 @@ const TABLE: &[(&str, &[&str])] = &[
     ("xtask", &["testkit"]),
 ];
 
-/// Reports edges outside the table, and packages the table does not know.
+/// Reports edges outside the table, packages the table does not know, and libraries that depend on
+/// the core.
 pub(super) fn check(metadata: &Value, breaches: &mut Vec<String>) {
     for package in own_packages(metadata) {
+        breaches.extend(imports_of_the_core(package));
         let name = text(package, "name");
         let Some((_, allowed)) = TABLE.iter().find(|(known, _)| *known == name) else {
             breaches.push(format!("{name} is not in the import table"));
@@ -307,6 +310,39 @@ pub(super) fn check(metadata: &Value, breaches: &mut Vec<String>) {
             if !is_test && !is_open && !allowed.contains(&short) {
                 breaches.push(format!("{name} may not import {target}"));
             }
+        }
+    }
+}
+
+/// Reports the dependencies on `node/core` of a package in `node/lib` or `node/keys`, including
+/// those of its tests. The table cannot allow them.
+fn imports_of_the_core(package: &Value) -> Vec<String> {
+    let (name, manifest) = (text(package, "name"), text(package, "manifest_path"));
+    let is_below = manifest.contains("/node/lib/") || manifest.contains("/node/keys/");
+    let dependencies = package["dependencies"].as_array().into_iter().flatten();
+    dependencies
+        .filter(|target| is_below && text(target, "path").contains("/node/core/"))
+        .map(|target| format!("{name} may not import {} from node/core", text(target, "name")))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn libraries_and_keys_may_not_import_the_core() {
+        for (group, breaches) in [("lib", 1), ("keys", 1), ("engines", 0)] {
+            let package = serde_json::json!({
+                "name": "a",
+                "manifest_path": format!("/src/node/{group}/a/Cargo.toml"),
+                "dependencies": [
+                    {"name": "b", "path": "/src/node/core/b", "kind": "dev"},
+                    {"name": "c", "path": "/src/node/lib/c"},
+                    {"name": "serde"},
+                ],
+            });
+            assert_eq!(imports_of_the_core(&package).len(), breaches, "{group}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc;
 
-use conclave_mount::ErrorCode;
+use conclave_base::ErrorCode;
 use futures::future::join_all;
 
 use super::*;

@@ -1,8 +1,7 @@
 //! Outbound connections.
 
 use std::net::{IpAddr, SocketAddr};
-use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, ready};
@@ -108,14 +107,6 @@ impl Reservation for Unlimited {
         Ok(())
     }
 }
-
-/// A request's [`Network::for_namespace`], made when a handler first needs it.
-#[derive(Clone, Default)]
-pub(crate) struct NamespaceNetwork(pub(crate) OnceLock<Arc<dyn Network>>);
-
-// The cell is written once, so a panic cannot leave it inconsistent.
-impl UnwindSafe for NamespaceNetwork {}
-impl RefUnwindSafe for NamespaceNetwork {}
 
 /// A mount's settings for ACME validation. They can only narrow the addresses that the node allows.
 #[derive(Debug, Clone, Default)]

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 /// Pass the text before anything else shortens it, with every credential that the service was sent.
 ///
 /// ```
-/// let text = conclave_mount::redact("unknown command AUTH 'correct-ho'", ["correct-horse"]);
+/// let text = conclave_base::redact("unknown command AUTH 'correct-ho'", ["correct-horse"]);
 /// assert_eq!(text, "unknown command AUTH [redacted]");
 /// ```
 pub fn redact(text: &str, credentials: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {

@@ -2,8 +2,6 @@
 
 use bytes::Bytes;
 
-use crate::StorageError;
-
 /// The kind of an error. The gateway maps it to an HTTP or gRPC status.
 ///
 /// The numbers are those of `conclave_proto::ErrorCode`, without 8, which only the gateway returns.
@@ -122,23 +120,5 @@ impl EngineError {
     pub fn with_data(mut self, data: Bytes) -> Self {
         self.data = Some(data);
         self
-    }
-}
-
-impl From<StorageError> for EngineError {
-    fn from(error: StorageError) -> Self {
-        match error {
-            StorageError::Busy => {
-                Self::new(ErrorCode::Busy, "too many reads at old revisions; try again")
-            }
-            StorageError::TooLarge { bytes, bytes_max } => Self::new(
-                ErrorCode::TooLarge,
-                format!(
-                    "the value has {bytes} bytes, the limit is {bytes_max}; store less in one secret"
-                ),
-            ),
-            StorageError::BadName(why) => Self::invalid(why),
-            StorageError::Damaged(detail) => Self::internal(detail),
-        }
     }
 }

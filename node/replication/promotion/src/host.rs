@@ -1,4 +1,4 @@
-//! What the protocol needs from its node, and how it fails.
+//! The interfaces that the protocol needs from its node, and its errors.
 
 use std::io;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 
 /// The node that runs Raft: the server, or a simulated process.
 pub trait Host: Send + Sync {
-    /// Raft, while it is running.
+    /// Returns the Raft handle, or `None` while Raft is stopped.
     fn raft(&self) -> Option<Raft>;
 
     /// Stops Raft if it is running, and leaves the storage open. The node then starts Raft again
@@ -31,7 +31,7 @@ pub trait Transport: Send + Sync {
     ) -> BoxFuture<'static, Result<v1::PromotionReply, PeerError>>;
 }
 
-/// Why a promotion did not happen, or may not have.
+/// The reason why a promotion failed, or why its outcome is unknown.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PromotionError {
@@ -41,10 +41,10 @@ pub enum PromotionError {
          operator region switch`"
     )]
     QuorumResponds,
-    /// The quorum may only be unreachable from this node.
+    /// A survivor still hears from a leader, so the quorum may be unreachable only from this node.
     #[error("a leader that this node cannot reach still replicates to {0}; check the network")]
     LeaderHeard(String),
-    /// A live member would be left behind.
+    /// A member responds but does not support promotions, so it would be excluded while it runs.
     #[error("{0} responds but cannot take part in a promotion; upgrade or stop it, and try again")]
     Unsupported(String),
     /// This node is not among the survivors.
@@ -53,7 +53,7 @@ pub enum PromotionError {
     /// A concurrent promotion won.
     #[error("another promotion is in progress or has just finished; check the cluster's status")]
     Overtaken,
-    /// The plan no longer holds.
+    /// A survivor's log changed after the survey, which invalidated the plan.
     #[error("the survivors' logs changed during the promotion; try again")]
     Changed,
     /// A survivor failed or refused.
@@ -70,12 +70,12 @@ pub enum PromotionError {
     Storage(#[from] io::Error),
 }
 
-/// The address of a member.
+/// Returns the transport address of a member.
 pub(crate) fn target(member: &v1::Member) -> Target {
     Target { node_id: member.node_id, member: member.clone() }
 }
 
-/// The members of a membership field.
+/// Returns the members of a membership, or none if it is absent.
 pub(crate) fn members(membership: &Option<v1::Membership>) -> &[v1::Member] {
     membership.as_ref().map_or(&[], |membership| &membership.members)
 }

@@ -38,13 +38,14 @@ pub struct Successor {
     /// The last entry that both histories can share.
     #[prost(message, optional, tag = "4")]
     fork: Option<v1::LogId>,
-    /// An index up to which they are certainly equal.
+    /// The log index up to which both histories are known to be equal.
     #[prost(uint64, tag = "5")]
     committed: u64,
 }
 
 impl Lineage {
-    /// `ids` are the node's last entry and the recovery that it knows.
+    /// Creates a node's lineage from its stored promotions. `ids` are the IDs of its last log entry
+    /// and of the last quorum recovery that it knows.
     #[must_use]
     pub fn new(node_id: u64, ids: [Option<v1::LogId>; 2], history: v1::PromotionHistory) -> Self {
         let terms = ids.into_iter().flatten().map(|id| id.term);
@@ -52,7 +53,8 @@ impl Lineage {
         Self { node_id, term, decided: history.decided }
     }
 
-    /// Polls `peers` at once, until one of them belongs to a successor.
+    /// Polls `peers` concurrently, and returns the cluster that replaced this node's, if any of
+    /// them belongs to one.
     pub async fn find_successor(
         &self,
         transport: &dyn Transport,
@@ -97,7 +99,8 @@ impl Lineage {
 }
 
 impl Successor {
-    /// The index up to which the successor has the entries of an old `log` that ends at `last`.
+    /// Returns the last index that the successor shares with the replaced node's `log`, whose last
+    /// entry is `last`.
     ///
     /// # Errors
     /// The log cannot be read.

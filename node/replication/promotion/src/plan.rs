@@ -13,7 +13,7 @@ use crate::position::{covers, order};
 pub struct Survivor {
     /// Its name and addresses.
     pub member: v1::Member,
-    /// How far its data reaches.
+    /// The extent of its log and its applied state.
     pub position: v1::ReplicaPosition,
 }
 
@@ -57,8 +57,8 @@ impl Plan {
         Ok(Self { chosen, survivors, lost })
     }
 
-    /// The proposal for the chosen node. `coordinator` always votes, because it may be the only
-    /// unsealed node.
+    /// Builds the proposal for the chosen node: the new term and membership. `coordinator` is
+    /// always made a voter, because it may be the only unsealed node.
     pub(crate) fn proposal(&self, coordinator: u64) -> v1::PromotionRecord {
         let chosen = self.chosen.member.node_id;
         let mut voters = Vec::from_iter(self.survivors.iter().map(|one| one.member.node_id));
@@ -85,12 +85,13 @@ impl Plan {
     }
 }
 
-/// The most survivors that become voters. The others become read replicas.
+/// The maximum number of survivors that become voters. The others become read replicas.
 pub const VOTERS_MAX: usize = 5;
-/// The least distance to the survivors' terms. The old cluster may hold elections for as long as it
-/// is cut off, and must never reach a term of the new one.
+/// The minimum amount by which a promotion's term exceeds every survivor's term. It is large
+/// because the old cluster may keep holding elections, and must never reach a term of the new one.
 const TERMS_AHEAD: u64 = 100_000_000;
-/// Separates the terms of groups of survivors that promote without knowing of each other.
+/// The term offset for each position of the chosen node in the old membership. It gives different
+/// terms to groups of survivors that promote without knowing of each other.
 const TERMS_APART: u64 = 100_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! How far a replica's data reaches, read from its storage rather than from Raft.
+//! A replica's position: the extent of its log and state, read from storage rather than from Raft.
 
 use std::io;
 
@@ -47,13 +47,13 @@ pub fn read_position(
     Ok(position)
 }
 
-/// A replica's last entry, committed or not.
+/// Returns the ID of a replica's last log entry, committed or not.
 #[must_use]
 pub fn last_id(position: &ReplicaPosition) -> Option<LogId> {
     position.tail.last().copied().or(position.committed)
 }
 
-/// Orders logs as Raft's election rule does.
+/// Returns the last entry's term and index, a sort key that orders logs as Raft's elections do.
 pub(crate) fn order(position: &ReplicaPosition) -> (u64, u64) {
     last_id(position).map_or((0, 0), |id| (id.term, id.index))
 }

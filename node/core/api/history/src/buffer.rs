@@ -11,28 +11,29 @@ use prost::Message;
 
 use crate::record::{Access, Action, Actor, Credential, Entry, Packer, Part, Span};
 
-/// The memory of all pending records. A namespace may use as much as it leaves free, so that it
-/// cannot displace the others.
+/// The memory limit for all pending records. A namespace may use only as much as it leaves free, so
+/// that it cannot displace the others.
 const BYTES_MAX: usize = 32 << 20;
 
 /// The memory of a record beyond its encoded size.
 const OVERHEAD_BYTES: usize = 320;
 
-/// With this much pending, about a hundred entries, waiting lets each count more reads.
+/// The pending size, about a hundred entries, from which batches are sent less often. A longer
+/// interval merges more reads into each entry.
 const BUSY_BYTES: usize = 64 << 10;
 
-/// A batch writes to each of its namespaces, which costs as much as several reads. Waiting this
-/// long for each bounds that work, however widely the requests are spread.
+/// The minimum batch interval for each namespace with pending records. A batch writes to each of
+/// its namespaces, so this bounds the write rate however many are active.
 const NAMESPACE_INTERVAL: Duration = Duration::from_millis(3);
 
-/// The most keys that are recognized as repeats. Reaching the limit clears them.
+/// The maximum number of keys that are remembered to recognize repeats. Reaching it clears them.
 const RECENT_MAX: usize = 4096;
 
 /// Identifies the requests that one entry counts. It is cheap to compute.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Key {
     pub(crate) token: u128,
-    /// Of the response, to notice a new value without parsing it.
+    /// A checksum of the response, which detects a changed value without parsing it.
     pub(crate) checksum: u32,
     pub(crate) mount: u128,
     pub(crate) path: String,
@@ -46,9 +47,9 @@ pub(crate) struct Buffer(Arc<Mutex<Pending>>);
 struct Pending {
     namespaces: BTreeMap<NamespaceId, Records>,
     bytes: usize,
-    /// Whether some namespace is halfway to dropping records.
+    /// Whether some namespace has used half of the memory available to it.
     is_filling: bool,
-    /// Whether a record does more than repeat a recent read or use.
+    /// Whether any pending record is more than a repeat of a recent read or use.
     has_news: bool,
     /// The hashes of recent keys, which outlast their batch.
     recent: BTreeSet<u64>,
@@ -56,12 +57,12 @@ struct Pending {
 
 #[derive(Default)]
 struct Records {
-    /// By token and mount, because an entity has another display name at each auth mount.
+    /// The actors by token and mount. An entity has a different display name at each auth mount.
     actors: BTreeMap<(u128, u128), Actor>,
     entries: BTreeMap<Key, Box<Entry>>,
     credentials: Vec<Credential>,
     bytes: usize,
-    /// The records that did not fit.
+    /// The number and time range of the records that were dropped for lack of memory.
     dropped: Span,
 }
 
@@ -104,8 +105,8 @@ impl Buffer {
         }
     }
 
-    /// The time between batches. Each costs a log entry, which higher counts alone do not justify
-    /// every second.
+    /// Returns how long to wait between batches. Each batch costs a log entry, so the wait is
+    /// longer on a busy node, or if the pending records only repeat recent ones.
     pub(crate) fn interval(&self) -> Duration {
         let pending = self.lock();
         let namespaces = u32::try_from(pending.namespaces.len()).unwrap_or(u32::MAX);
@@ -120,7 +121,8 @@ impl Buffer {
         self.lock().bytes
     }
 
-    /// Empties the buffer. It is synchronous, so that cancelling a flush cannot lose records.
+    /// Empties the buffer, and returns its records as the parts of a batch. It is synchronous, so
+    /// that cancelling a flush cannot lose records.
     pub(crate) fn take(&self) -> Vec<Part> {
         let namespaces = self.lock().take();
         let mut parts = Vec::new();
@@ -152,7 +154,8 @@ impl Pending {
         std::mem::take(&mut self.namespaces)
     }
 
-    /// Notes whether a new entry is a repeat, while that can affect the interval.
+    /// Sets `has_news` unless `key` repeats a recent read or use. A busy buffer skips the check,
+    /// because its interval does not depend on it.
     fn note(&mut self, key: &Key) {
         if self.bytes < BUSY_BYTES {
             if self.recent.len() >= RECENT_MAX {
@@ -163,7 +166,8 @@ impl Pending {
         }
     }
 
-    /// Makes room for a record, or counts it as dropped.
+    /// Reserves memory for a record, and returns its namespace's records. If the record does not
+    /// fit, counts it as dropped and returns `None`.
     fn reserve(&mut self, id: NamespaceId, bytes: usize, now_ms: u64) -> Option<&mut Records> {
         let (records, bytes) = (self.namespaces.entry(id).or_default(), bytes + OVERHEAD_BYTES);
         let needed = self.bytes + records.bytes + bytes;

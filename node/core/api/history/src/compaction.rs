@@ -22,14 +22,14 @@ use crate::record::{
 
 /// The feature level from which every leader keeps last writes.
 const LAST_WRITES_LEVEL: u32 = 5;
-/// A smaller journal is compacted only once a day.
+/// The journal size below which a namespace is compacted only once a day.
 const JOURNAL_BYTES_MIN: u64 = 1 << 20;
-/// A record's tag and length in its segment.
+/// The bytes that a record's tag and length take in its segment.
 const FRAME_BYTES: usize = 4;
-/// The records that are processed without yielding.
+/// The number of records that are processed before yielding to other tasks.
 const STEP_RECORDS: usize = 1024;
 
-/// The leader's work on one namespace.
+/// The compaction of one namespace, which runs on the leader.
 pub(crate) struct Compaction<'a> {
     pub(crate) kernel: &'a Kernel,
     pub(crate) namespace: NamespaceId,
@@ -38,7 +38,8 @@ pub(crate) struct Compaction<'a> {
 }
 
 impl Compaction<'_> {
-    /// Does what is due. A `thorough` run also drains a small inbox, and looks for leftover rows.
+    /// Drains the inbox, and compacts the journal if that is due. A `thorough` run also drains a
+    /// small inbox, and deletes the rows that an interrupted compaction left.
     pub(crate) async fn run(&self, thorough: bool, now_ms: u64) -> Result<(), Error> {
         let inbox = self.begin()?.count(&journal::path(&[INBOX]), false);
         let (inbox, step) = (inbox.map_err(errors::from_barrier)?, ROWS_MAX as u64);
@@ -104,7 +105,7 @@ impl Compaction<'_> {
         .await
     }
 
-    /// The KV mounts, including those in the trash.
+    /// Maps the accessor of each KV mount, even one in the trash, to whether it has version 1.
     fn kv_mounts(&self) -> Result<BTreeMap<String, bool>, Error> {
         let tx = &mut self.begin()?;
         let mut mounts = Vec::from_iter(self.kernel.mounts.at(tx)?.listed().cloned());
@@ -158,7 +159,8 @@ impl Compaction<'_> {
     }
 }
 
-/// The journal may grow in proportion to the base, which bounds how often a record is rewritten.
+/// Whether a namespace needs a compaction because of its size or age. The journal may grow in
+/// proportion to the base, which bounds how often a record is rewritten.
 pub(crate) fn is_due(head: &Head, config: &Config, now_ms: u64) -> bool {
     let is_old = now_ms.saturating_sub(head.compacted_ms) >= DAY_MS;
     head.journal_bytes >= (head.base_bytes / 2).max(JOURNAL_BYTES_MIN.min(config.bytes_max))
@@ -166,7 +168,7 @@ pub(crate) fn is_due(head: &Head, config: &Config, now_ms: u64) -> bool {
         || (is_old && head.base_bytes + head.journal_bytes > 0)
 }
 
-/// The current head, if only batches have changed it since `old`.
+/// Loads the current head. Fails with `Busy` if a compaction or a restore has replaced `old`.
 fn unchanged(tx: &mut Transaction, old: &Head) -> Result<Head, Error> {
     let head = Head::load(tx)?;
     let is_same = head.generation == old.generation && head.journal_end >= old.journal_end;
@@ -189,10 +191,10 @@ fn drain_inbox(tx: &mut Transaction) -> Result<(), Error> {
     Head::load(tx)?.append(tx, segment.into())
 }
 
-/// The sum of some segments.
+/// The merged records of several segments.
 #[derive(Default)]
 struct Table {
-    /// Entries refer to their actor by a number, which is cheaper to compare.
+    /// The number of each actor. Entries use the number, because it is cheaper to compare.
     actors: BTreeMap<Actor, usize>,
     entries: BTreeMap<(usize, Access), Span>,
     credentials: Vec<Credential>,
@@ -259,7 +261,8 @@ impl Table {
         packer.finish()
     }
 
-    /// The sizes of uses, changes and credentials. An actor lasts as long as its newest entry.
+    /// Returns the times and sizes of the uses, changes and credentials. An actor gets the time of
+    /// its newest entry, because it is stored for as long as that entry is.
     async fn sizes(&self, actors: &[Actor]) -> [Sizes; 3] {
         let mut sizes: [Sizes; 3] = Default::default();
         let mut previous: [Option<(&usize, usize)>; 2] = [None; 2];
@@ -302,8 +305,9 @@ fn size(record: &impl Message) -> u64 {
     (record.encoded_len() + FRAME_BYTES) as u64
 }
 
-/// For each class, the time up to which its records must be removed, or 0. The largest class always
-/// gives way, so a flood of reads cannot remove the record of a new token.
+/// Returns, for each class, the time up to which records must be removed to fit `bytes_max`, or 0.
+/// Records are always removed from the largest class, so that a flood of reads cannot evict the
+/// record of a new token.
 fn cutoffs<const N: usize>(mut classes: [Sizes; N], bytes_max: u64) -> [u64; N] {
     let mut totals = classes.each_ref().map(|class| class.iter().map(|it| it.1).sum::<u64>());
     for class in &mut classes {

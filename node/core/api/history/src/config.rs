@@ -16,14 +16,14 @@ pub(crate) const FEATURE: &str = "the access history";
 pub(crate) const HOUR_MS: u64 = 3_600_000;
 pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// Tags are never reused.
+/// The stored settings of the access history. Tags are never reused.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Config {
     #[prost(bool, tag = "1")]
     pub(crate) enabled: bool,
     #[prost(uint64, tag = "2")]
     pub(crate) retention_ms: u64,
-    /// The size of a namespace's compacted history.
+    /// The size limit of each namespace's compacted history.
     #[prost(uint64, tag = "3")]
     pub(crate) bytes_max: u64,
     /// When recording was last turned on again, or 0.
@@ -40,7 +40,8 @@ impl Config {
     }
 }
 
-/// A core row, so that the core revision validates a cached copy.
+/// Returns the path of the settings. It is a core row, so that a cached copy is valid while the
+/// core revision is unchanged.
 fn row() -> Path {
     let segments = vec!["access-history".to_owned()];
     Path { owner: Owner::Cluster, mount: MountId::CORE, segments, flat: false }

@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::journal;
 use crate::record::Batch;
 
-/// Beyond this number, gaps are merged.
+/// The maximum number of stored gaps. Older gaps are merged to make room for new ones.
 const GAPS_MAX: usize = 256;
 
 /// The cluster's runs. Tags are never reused.
@@ -89,7 +89,8 @@ impl Runs {
         Ok(())
     }
 
-    /// The gaps of the transaction's namespace. Only the nodes in `flushed` have nothing pending.
+    /// Returns the gaps of the transaction's namespace. A running node that is not in `flushed`
+    /// adds a gap, because it may have unsent records.
     pub(crate) fn gaps(
         &self,
         tx: &mut Transaction,
@@ -120,7 +121,7 @@ struct Gaps {
     all: Vec<Gap>,
 }
 
-/// A time from which records may be missing.
+/// A time range in which records may be missing.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub(crate) struct Gap {
     #[prost(uint64, tag = "1")]
@@ -131,7 +132,7 @@ pub(crate) struct Gap {
     reason: i32,
     #[prost(string, tag = "4")]
     node: String,
-    /// Empty if all namespaces are affected.
+    /// The ID of the affected namespace; empty if all are affected.
     #[prost(bytes = "vec", tag = "5")]
     namespace: Vec<u8>,
 }
@@ -166,8 +167,8 @@ impl Gap {
 }
 
 impl Gaps {
-    /// At the limit, merges two old gaps: if possible of the new one's namespace, so that one
-    /// namespace's gaps do not spread to the others.
+    /// Adds a gap. At the limit, it first merges two old gaps. It prefers those of the new gap's
+    /// namespace, so that one namespace's gaps do not spread to the others.
     fn push(&mut self, new: Gap) {
         if self.all.len() >= GAPS_MAX {
             let mut own = (0..self.all.len()).filter(|&at| self.all[at].namespace == new.namespace);
@@ -204,7 +205,8 @@ struct GapView {
 }
 
 impl Window {
-    /// The window of a history that starts at `start_ms`, for a query from `since_ms` (0: any time).
+    /// Creates the window for a query from `since_ms` (0 for any time), on a history that starts at
+    /// `start_ms`.
     pub(crate) fn new(
         wall: WallTime,
         recording: bool,

@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 pub(crate) const FIELDS_MAX: usize = 1024;
 const HASH_STACK_BYTES_MAX: usize = 16 << 10;
 
-/// Where a response has the secret.
+/// The layout of a response that contains a secret.
 #[derive(Clone, Copy)]
 pub(crate) enum Format {
     /// KV version 1.
@@ -26,7 +26,7 @@ pub(crate) enum Format {
     Rotated,
 }
 
-/// A secret's version, and the fingerprints of its fields by name.
+/// Parses a response, and returns the secret's version and each field's name and fingerprint.
 pub(crate) fn of(barrier: &Barrier, format: Format, data: &[u8]) -> (u64, Vec<(String, u32)>) {
     let (version, fields) = parse(format, data).unwrap_or_default();
     let hash = |(name, value): (String, &RawValue)| (name, fingerprint(barrier, value.get()));
@@ -65,8 +65,8 @@ fn parse(format: Format, data: &[u8]) -> serde_json::Result<(u64, Fields<'_>)> {
     Ok((0, fields))
 }
 
-/// Ignores how the JSON is escaped, spaced and ordered. Its frame must lie below the caller's, to be
-/// wiped.
+/// Computes the fingerprint of a JSON value, ignoring its escaping, spacing and key order. It is
+/// never inlined, so that the caller can wipe its stack frame.
 #[inline(never)]
 fn fingerprint(barrier: &Barrier, json: &str) -> u32 {
     let may_vary = json.starts_with(['{', '[']) || json.contains('\\');

@@ -27,19 +27,20 @@ use crate::recorder::Recorder;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Flush {
-    /// If the pending records have waited long enough.
+    /// Sends only if the batch interval has passed.
     IfDue,
-    /// At once.
+    /// Sends at once.
     Now,
-    /// At once, and the node will record nothing more.
+    /// Sends at once and closes the node's run, because it will record nothing more.
     Last,
 }
 
 /// The access history of an unsealed node.
 pub struct History {
-    /// Weak, because the kernel owns its observer.
+    /// The kernel. The reference is weak, because the kernel owns this history as its observer.
     kernel: Weak<Kernel>,
-    /// A core revision, shifted left, and in the lowest bit whether recording is on at it.
+    /// Caches whether recording is on, in the lowest bit. The other bits are the core revision at
+    /// which that was read.
     recording: AtomicU64,
     buffer: Buffer,
     outbox: Mutex<Outbox>,
@@ -69,7 +70,7 @@ struct Schedule {
 }
 
 impl History {
-    /// A history that records nothing until [`Self::start`].
+    /// Creates a history that records nothing until [`Self::start`] is called.
     pub fn new(kernel: &Arc<Kernel>) -> Arc<Self> {
         Arc::new(Self {
             kernel: Arc::downgrade(kernel),
@@ -92,7 +93,8 @@ impl History {
     /// [`Self::append`]. It is safe to cancel.
     ///
     /// # Errors
-    /// That of `send`. The next call sends the same batch again.
+    /// `Sealed` if the node is sealed, or the error of `send`. After the latter, the next call
+    /// sends the same batch again.
     pub async fn flush<F: Future<Output = Result<(), Error>>>(
         &self,
         flush: Flush,
@@ -131,7 +133,8 @@ impl History {
     /// Commits a batch of the member `node`, unless it was committed before. Runs on the leader.
     ///
     /// # Errors
-    /// As a write.
+    /// `InvalidRequest` if the batch is malformed or a member is too old for the history. Otherwise
+    /// the node is sealed or the commit failed.
     pub async fn append(&self, node: &str, batch: Bytes) -> Result<(), Error> {
         let kernel = self.kernel()?;
         let batch = Batch::decode(batch).map_err(|_| malformed())?;
@@ -163,7 +166,7 @@ impl History {
     /// `members`.
     ///
     /// # Errors
-    /// The first failure, after the other namespaces have had their turn.
+    /// The first failure of a compaction, after the other namespaces have been processed.
     pub async fn maintain(&self, members: &[String]) -> Result<(), Error> {
         let kernel = self.kernel()?;
         let mut probe = kernel.transaction();
@@ -209,7 +212,8 @@ impl History {
         Ok(vec![ONLY_NODE.to_owned()])
     }
 
-    /// Reads the settings beside `tx`, so that they are no condition of its commit.
+    /// Whether recording is on in the view of `tx`. The settings are read in a separate
+    /// transaction, so that they do not become a condition of its commit.
     fn is_recording(&self, kernel: &Kernel, tx: &Transaction) -> Result<bool, Error> {
         let (revision, cached) =
             (tx.view().core_revision(), self.recording.load(Ordering::Relaxed));
@@ -291,7 +295,7 @@ impl Outbox {
 }
 
 impl Schedule {
-    /// The namespaces that need a visit, and whether a visit to all namespaces is due.
+    /// Takes the namespaces that have grown, and returns whether a visit to all namespaces is due.
     fn take(&mut self, now: Duration) -> (BTreeSet<NamespaceId>, bool) {
         let is_due = now >= *self.visited.get_or_insert(now) + VISIT_INTERVAL;
         if is_due {
@@ -341,6 +345,6 @@ fn malformed() -> Error {
 
 /// The most namespaces in one batch.
 const PARTS_MAX: usize = 64;
-/// The journal that may await compaction, if the configured size is smaller.
+/// The journal size above which new batches are dropped, unless the configured size is larger.
 const BACKLOG_BYTES: u64 = 16 << 20;
 const VISIT_INTERVAL: Duration = Duration::from_mins(10);

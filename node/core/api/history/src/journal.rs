@@ -31,10 +31,11 @@ const ROW_OVERHEAD_BYTES: u64 = 1024;
 /// The most inbox rows that a query reads. The leader keeps far fewer.
 const INBOX_ROWS_MAX: usize = 100_000;
 
-/// A query may keep this multiple of the stored history, so that any `max_bytes` stays readable.
+/// The memory that a query may use, as a multiple of the stored history's size. The limit is
+/// relative, so that a history of any `max_bytes` can be read.
 const DECODED_FACTOR: usize = 10;
 
-/// Tags are never reused.
+/// The row that identifies a namespace's current base and journal. Tags are never reused.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Head {
     /// The random ID of the base.
@@ -71,7 +72,7 @@ pub(crate) struct Evicted {
     pub(crate) credentials_ms: u64,
     #[prost(uint64, tag = "4")]
     pub(crate) last_uses_ms: u64,
-    /// `None` until compactions keep last writes.
+    /// The time for last writes; `None` until the feature level lets compactions keep them.
     #[prost(uint64, optional, tag = "5")]
     pub(crate) last_writes_ms: Option<u64>,
 }
@@ -135,7 +136,7 @@ fn journal_row(number: u64) -> Path {
     path(&[JOURNAL, &number.to_string()])
 }
 
-/// Up to `limit` rows of a directory. They are no condition of the commit.
+/// Lists up to `limit` rows of a directory, without making them a condition of the commit.
 pub(crate) fn scan(tx: &Transaction, directory: &str, limit: usize) -> Result<Vec<Path>, Error> {
     let page = tx.scan(&path(&[directory]), limit).map_err(errors::from_barrier)?;
     Ok(page.names.iter().map(|name| path(&[directory, name])).collect())
@@ -145,7 +146,8 @@ pub(crate) fn scan(tx: &Transaction, directory: &str, limit: usize) -> Result<Ve
 pub(crate) struct Segments(Vec<Bytes>);
 
 impl Segments {
-    /// The whole history of the transaction's namespace.
+    /// Loads the base, journal and inbox of the transaction's namespace, and charges them to
+    /// `memory`.
     pub(crate) async fn all(
         kernel: &Kernel,
         tx: &mut Transaction,

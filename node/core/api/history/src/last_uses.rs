@@ -22,7 +22,7 @@ use crate::snapshot::{Mounts, Reader, charged_entry};
 
 /// The last uses in one namespace.
 pub struct LastUses {
-    /// The objects have no mount path.
+    /// The time of each object's last use. The keys omit the mount path, which a remount changes.
     times: BTreeMap<Object, u64>,
     writes: BTreeMap<Object, Span>,
     unversioned_writes: BTreeMap<Object, Span>,
@@ -37,7 +37,7 @@ impl LastUses {
     /// Collects the members' pending history, and reads that of `namespace`.
     ///
     /// # Errors
-    /// As a read.
+    /// No quorum is reachable, the namespace cannot be read, or the memory limit is exceeded.
     pub async fn load(kernel: &Kernel, namespace: NamespaceId) -> Result<Self, Error> {
         Self::load_within(kernel, namespace, true, &Charge::for_report()).await
     }
@@ -46,15 +46,16 @@ impl LastUses {
     /// no round trip or log entry.
     ///
     /// # Errors
-    /// As a read.
+    /// The namespace cannot be read, or the memory limit is exceeded.
     pub async fn load_committed(kernel: &Kernel, namespace: NamespaceId) -> Result<Self, Error> {
         Self::load_within(kernel, namespace, false, &Charge::for_report()).await
     }
 
-    /// [`Self::load`] if `collects`, or else [`Self::load_committed`], as a part of a report's memory.
+    /// Loads the last uses, and charges their memory to `report`. It works like [`Self::load`] if
+    /// `collects` is set, and like [`Self::load_committed`] otherwise.
     ///
     /// # Errors
-    /// As a read, or as [`Charge::add`].
+    /// The history cannot be read, or [`Charge::add`] refuses the memory.
     pub async fn load_within(
         kernel: &Kernel,
         namespace: NamespaceId,

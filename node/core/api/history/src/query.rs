@@ -49,9 +49,10 @@ type Key = (String, Action, u64, Arc<Actor>);
 
 #[derive(Serialize, Deserialize)]
 struct Cursor {
-    /// A duration would mean another time on each page.
+    /// The first page's `since` as a cluster time, because a duration would shift with each page.
     since_ms: u64,
-    /// An access after this time may have moved its entry to a page that was already returned.
+    /// The time up to which the first page saw every access. A later access may have moved its
+    /// entry to a page that was already returned.
     settled_ms: u64,
     after: String,
 }
@@ -99,7 +100,7 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     Ok(Response { warnings, ..respond(window, entries, next)? })
 }
 
-/// The entries that `path` selects.
+/// Collects and merges the entries that `path` selects. `visible` redacts their actors.
 async fn find(
     snapshot: &mut Snapshot,
     path: &str,
@@ -129,8 +130,8 @@ async fn find(
 }
 
 impl Cursor {
-    /// Sorts the newest entries first. Those that have moved since the first page follow all others,
-    /// in an order that further accesses do not change.
+    /// Returns an entry's sort key, which puts the newest first. Entries that have moved since the
+    /// first page follow all others, in an order that further accesses do not change.
     fn position(&self, key: &Key, span: Span) -> String {
         let has_moved = !self.after.is_empty() && span.last_ms > self.settled_ms;
         let age = if has_moved { u64::MAX } else { u64::MAX - span.last_ms };
@@ -138,14 +139,16 @@ impl Cursor {
     }
 }
 
-/// A key as text. Of a token's digest, it has only the part that a batch token's ID shows too.
+/// Encodes a key as a string for cursors. It reveals only the first 8 bytes of the token's digest,
+/// which a batch token's ID shows too.
 fn name((path, action, version, actor): &Key) -> String {
     let token = u64::from_be_bytes(actor.digest.first_chunk().copied().unwrap_or_default());
     let details = crc32fast::hash(&actor.encode_to_vec());
     format!("{path}\t{}{version:016x}{token:016x}{details:08x}", *action as i32)
 }
 
-/// Why a path may have selected nothing, so that a mistake does not pass for an unread secret.
+/// Returns a warning that explains why `path` may have selected nothing, so that a mistyped path is
+/// not taken for a secret that nobody has read.
 pub(crate) fn hint(mounts: &Mounts, path: &str) -> Option<String> {
     let hint = match mounts.split(&format!("{path}/")) {
         _ if matches!(path, "" | "auth/") => return None,
@@ -170,7 +173,7 @@ fn visible(actor: Actor, home: &[u8], ancestors: &[Vec<u8>]) -> Actor {
     Actor { display_name: name.to_owned(), ..Actor::default() }
 }
 
-/// The response with one page of entries.
+/// Builds the response for one page of entries.
 pub(crate) fn respond(
     window: Window,
     entries: impl Serialize,
@@ -282,7 +285,7 @@ pub(crate) fn check_path<'p>(cx: &mut Context<'_>, sent: &'p str) -> Result<&'p 
     Ok(path)
 }
 
-/// The cluster time of `since`; 0 if it is absent.
+/// Parses `since` into a cluster time. Returns 0 if it is absent.
 pub(crate) fn since_ms(cx: &Context<'_>, since: Option<&str>) -> Result<u64, Error> {
     let Some(text) = since.map(str::trim).filter(|text| !text.is_empty()) else { return Ok(0) };
     let wall = cx.kernel.wall_time(cx.call.now_ms);

@@ -22,7 +22,7 @@ pub(crate) struct Segment {
     pub(crate) credentials: Vec<Credential>,
     #[prost(message, repeated, tag = "3")]
     pub(crate) last_uses: Vec<LastUse>,
-    /// Of KV version 1 secrets, which store no time themselves.
+    /// The last writes to KV version 1 secrets, which store no time themselves.
     #[prost(message, repeated, tag = "4")]
     pub(crate) last_writes: Vec<LastUse>,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Activity {
     pub(crate) entries: Vec<Entry>,
 }
 
-/// A token, described so that the history outlives it.
+/// The token that made a request. Its details are copied, because the history outlives it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub(crate) struct Actor {
     /// The [`digest`] of the token.
@@ -109,7 +109,7 @@ pub(crate) struct Object {
     /// The mount's accessor, which a remount does not change.
     #[prost(string, tag = "2")]
     pub(crate) mount: String,
-    /// Shown if the mount no longer exists.
+    /// The mount's path at the time of the access. It is shown if the mount no longer exists.
     #[prost(string, tag = "3")]
     pub(crate) mount_path: String,
 }
@@ -233,7 +233,7 @@ pub(crate) enum Kind {
     SshCertificate = 5,
 }
 
-/// What remains of an object's entries after they have expired.
+/// The time of an object's last use or write, which is kept after its entries have expired.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct LastUse {
     #[prost(message, required, tag = "1")]
@@ -251,7 +251,7 @@ pub(crate) struct Packer {
 }
 
 impl Packer {
-    /// Consecutive entries of one actor share its description.
+    /// Adds an entry. Consecutive entries of one actor share one copy of the actor.
     pub(crate) fn entry(&mut self, actor: &Actor, entry: Entry) {
         let mut bytes = entry.encoded_len();
         match self.open.activities.last_mut().filter(|last| last.actor == *actor) {
@@ -297,7 +297,7 @@ impl Packer {
     }
 }
 
-/// What a node sends to the leader.
+/// The records that a node sends to the leader in one message.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Batch {
     /// Identifies the node's *run*: the time from an unseal until it seals or stops.

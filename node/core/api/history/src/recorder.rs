@@ -15,7 +15,8 @@ use crate::journal;
 use crate::meaning;
 use crate::record::{Access, Action, Actor, Credential, Kind, Object, digest};
 
-/// A larger certificate that its mount does not store must be revoked by hand.
+/// The largest certificate that the history stores for a mount that does not. A larger one must be
+/// revoked by hand.
 const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
 
 /// The hash and record of a token.
@@ -68,7 +69,8 @@ impl Recorder<'_> {
         self.store(credentials, tx)
     }
 
-    /// A plugin does not say which of its responses are secret, so all without a lease count.
+    /// Whether the request may have read a secret from a plugin. A plugin does not mark its secret
+    /// responses, so every authenticated read without a lease counts.
     fn may_be_plugin_secret(&self, mount: &MountRecord) -> bool {
         let &Observed { request, response, caller, .. } = self.seen;
         let is_opaque = mount.plugin().is_some() && !meaning::is_versioned(mount);
@@ -111,7 +113,7 @@ impl Recorder<'_> {
         self.seen.defer(move || buffer.count(namespace, key, now_ms, actor, describe));
     }
 
-    /// The lease, secret ID or certificate that an engine has issued to a token.
+    /// Returns the lease, secret ID or certificate that an engine has issued to the caller.
     fn issued(&self, mount: &MountRecord, path: &str, is_unstored: bool) -> Vec<Credential> {
         let &Observed { mount: Some(_), caller: Some(_), response, pattern, now_ms, .. } =
             self.seen
@@ -152,7 +154,8 @@ impl Recorder<'_> {
         all
     }
 
-    /// The token that the request has created. Renewals and unwrapping also return a token.
+    /// Returns the token that the request has created, if any. It checks the route, because
+    /// renewals and unwrapping respond with a token that is not new.
     fn token(&self, tx: &mut Transaction) -> Result<Option<Credential>, Error> {
         let &Observed { mount, pattern, response, .. } = self.seen;
         let is_login = mount.is_some() || pattern == "sys/mfa/validate";
@@ -170,8 +173,8 @@ impl Recorder<'_> {
         Ok(Some(credential))
     }
 
-    /// Counts the use of a login's role and secret ID, and returns the latter. Logins are counted by
-    /// entity, because each has another token.
+    /// Counts the use of a login's role and secret ID, and returns the secret ID. Logins are
+    /// counted by entity, because each login has a different token.
     fn login(&self, mount: &Arc<MountRecord>, token: &TokenRecord) -> Option<Credential> {
         let (barrier, role) = (&self.kernel.barrier, meaning::login_role(mount, token)?);
         let entity = Arc::new(TokenRecord {
@@ -202,8 +205,9 @@ impl Recorder<'_> {
 
     /// Adds the credentials to the request's log entry if it has one, and otherwise to the buffer.
     ///
-    /// An orphan batch token that another token creates gets a log entry for this alone: only this
-    /// record links the two, so a crash would let it survive a leak revocation.
+    /// An orphan batch token that another token creates is always committed, even if the request
+    /// writes nothing else. Only this record links the two tokens, so losing it in a crash would
+    /// let the orphan survive a leak revocation.
     fn store(&self, mut credentials: Vec<Credential>, tx: &mut Transaction) -> Result<bool, Error> {
         for credential in &mut credentials {
             credential.creator = self.seen.caller.map(|(hash, it)| Box::new(Actor::new(hash, it)));
@@ -247,7 +251,8 @@ pub(crate) fn object(mount: &MountRecord, path: &str) -> Object {
     Object { path: path.to_owned(), mount: mount.accessor.clone(), mount_path: mount.path.clone() }
 }
 
-/// The PEM of the certificate in base64 DER, or of the first one in a bundle with its private key.
+/// Extracts the first certificate from base64 DER or a PEM bundle, and returns it as PEM. Returns
+/// an empty string if it is too large.
 fn leaf(text: &str) -> String {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";

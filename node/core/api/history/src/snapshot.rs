@@ -16,7 +16,7 @@ use crate::history::History;
 use crate::journal::{Head, Segments};
 use crate::record::{Object, weight};
 
-/// The history, with every request that a reachable node has served before it was opened.
+/// Reads the history. Opening it first commits the pending records of every reachable node.
 pub(crate) struct Reader<'a> {
     kernel: &'a Kernel,
     flushed: Vec<String>,
@@ -33,7 +33,7 @@ impl<'a> Reader<'a> {
         Ok(Self { kernel, flushed, wall: kernel.wall_time(now_ms) })
     }
 
-    /// Reads only what this node has applied, and contacts no other node.
+    /// Creates a reader that sees only what this node has applied, and contacts no other node.
     pub(crate) fn committed(kernel: &'a Kernel) -> Self {
         let now_ms = kernel.barrier.ledger().view().stamped_ms();
         Self { kernel, flushed: Vec::new(), wall: kernel.wall_time(now_ms) }
@@ -68,7 +68,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The value of `key`. A new one is charged to `memory`.
+/// Returns the value of `key`. If it is missing, inserts a default and charges it to `memory`.
 pub(crate) fn charged_entry<'m, K: Ord + prost::Message, V: Default>(
     map: &'m mut BTreeMap<K, V>,
     key: K,
@@ -88,20 +88,21 @@ fn history_of(kernel: &Kernel) -> Option<&History> {
 /// A namespace's history at one revision.
 pub(crate) struct Snapshot {
     pub(crate) segments: Segments,
-    /// Counts the segments, and what is derived from them and ends with them.
+    /// The memory charge for the segments, and for derived data that is dropped with them.
     pub(crate) memory: Charge,
     pub(crate) mounts: Mounts,
     pub(crate) head: Head,
     /// Since when the cluster has been recording; `None` if it is not.
     pub(crate) started_ms: Option<u64>,
-    /// Earlier records have expired, even if no compaction has removed them yet.
+    /// The time before which records have expired, even if no compaction has removed them yet.
     pub(crate) expired_ms: u64,
     gaps: Vec<Gap>,
     wall: WallTime,
 }
 
 impl Snapshot {
-    /// The window of a query from `since_ms`, on records that were evicted up to `evicted_ms`.
+    /// Returns the window of a query from `since_ms`. The time up to `evicted_ms` is a gap, because
+    /// the size limit removed its records.
     pub(crate) fn window(&self, since_ms: u64, evicted_ms: u64) -> Window {
         let start_ms = self.started_ms.unwrap_or(self.wall.cluster_ms).max(self.expired_ms);
         let mut gaps = self.gaps.clone();

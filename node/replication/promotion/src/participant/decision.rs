@@ -75,7 +75,8 @@ impl Participant {
         }
     }
 
-    /// Enters the term of a decided promotion, which also ends the old leader's lease.
+    /// Stores a promotion as decided, and votes for the chosen node in its term. The new term also
+    /// ends the old leader's lease.
     pub(super) async fn adopt(&self, record: v1::PromotionRecord) -> io::Result<()> {
         let v1::PromotionRecord { term, epoch, chosen, .. } = record;
         if self.parts.log.vote().is_none_or(|vote| vote.term <= term) {
@@ -110,8 +111,8 @@ impl Participant {
         Err(PromotionError::Survivor(member.name, reason))
     }
 
-    /// Appends whichever of the two entries the log lacks. The membership comes last, so a node that
-    /// has it can be elected.
+    /// Decides a promotion: appends its epoch and membership entries unless the log has them, and
+    /// adopts it. The membership comes last, so that any node that has it can be elected.
     async fn decide(&self, record: v1::PromotionRecord) -> io::Result<()> {
         let recovered = v1::Recovered { epoch: record.epoch, survivor: record.chosen };
         let cluster = Some(v1::ClusterChange { kind: Some(Kind::Recovered(recovered)) });
@@ -130,13 +131,13 @@ impl Participant {
     }
 }
 
-/// The entry that starts a promotion's epoch.
+/// Returns the ID of the log entry that starts a promotion's epoch.
 pub(super) fn first_id(record: &v1::PromotionRecord) -> v1::LogId {
     let index = index(record.fork).map_or(0, |index| index + 1);
     v1::LogId { term: record.term, leader_id: 0, index }
 }
 
-/// The entry that makes the survivors the members.
+/// Returns the ID of the log entry that makes the survivors the members.
 pub(super) fn membership_id(record: &v1::PromotionRecord) -> v1::LogId {
     let first = first_id(record);
     v1::LogId { index: first.index + 1, ..first }

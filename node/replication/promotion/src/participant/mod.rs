@@ -29,7 +29,7 @@ pub struct Participant {
     parts: RaftParts,
     identities: IdentityStore,
     transport: Arc<dyn Transport>,
-    /// Equals the file on disk.
+    /// The pending and decided promotions. A change is published only after it is on disk.
     history: watch::Sender<v1::PromotionHistory>,
     /// Held while `history` changes, and for the whole of a promotion that this node decides.
     lock: Mutex<()>,
@@ -38,10 +38,10 @@ pub struct Participant {
 }
 
 impl Participant {
-    /// Reads the promotions that this node knows.
+    /// Creates a participant, and loads its pending and decided promotions from disk.
     ///
     /// # Errors
-    /// Their file is damaged.
+    /// The promotions file cannot be read or is corrupt.
     pub fn open(
         config: RaftConfig,
         parts: RaftParts,
@@ -59,13 +59,14 @@ impl Participant {
         !self.history.borrow().pending.is_empty()
     }
 
-    /// The last promotion that this node survived.
+    /// Returns the last decided promotion in which this node was a survivor.
     #[must_use]
     pub fn last_decided(&self) -> Option<v1::PromotionRecord> {
         self.history.borrow().decided.last().cloned()
     }
 
-    /// The configuration with which Raft rejects the cluster from before the last promotion.
+    /// Returns the configuration with which Raft must start. It names the last promotion, so that
+    /// Raft rejects messages from the cluster that was replaced.
     #[must_use]
     pub fn raft_config(&self) -> RaftConfig {
         let promoted = self.last_decided().map(|record| decision::first_id(&record));
@@ -76,7 +77,8 @@ impl Participant {
     /// An aborted promotion does not repeat the handshake.
     ///
     /// # Errors
-    /// As [`StartupHandshake::run`], [`Self::check_not_replaced`] or [`Self::check_not_removed`].
+    /// [`StartupHandshake::run`], [`Self::check_not_replaced`] or [`Self::check_not_removed`] found
+    /// that this node must be quarantined.
     pub async fn handshake(&self, handshake: &StartupHandshake) -> Result<(), Quarantined> {
         let mut changes = self.history.subscribe();
         loop {
@@ -104,7 +106,7 @@ impl Participant {
         }
     }
 
-    /// The history that this node belongs to.
+    /// Returns this node's [`Lineage`], which detects promotions that excluded it.
     #[must_use]
     pub fn lineage(&self) -> Lineage {
         let ids = [self.parts.log.state().last, self.config.recovery];
@@ -114,7 +116,8 @@ impl Participant {
     /// Polls `peers` for a promotion that excluded this node. The future keeps no file open.
     ///
     /// # Errors
-    /// There is one. The caller must stop Raft and record the quarantine.
+    /// A peer reports that the cluster was promoted without this node. The caller must stop Raft
+    /// and record the quarantine.
     pub fn check_not_replaced(
         &self,
         peers: Vec<v1::Member>,
@@ -137,7 +140,7 @@ impl Participant {
     /// `request.from`, and the future must not be cancelled.**
     ///
     /// # Errors
-    /// The step was refused or failed.
+    /// The request is malformed, another promotion has overtaken it, or its step failed.
     pub async fn serve(
         &self,
         host: &dyn Host,
@@ -181,10 +184,11 @@ impl Participant {
         }
     }
 
-    /// This node's position, without what only a running Raft knows.
+    /// Reads this node's position from storage. The leader and the time of the last contact are
+    /// left unset, because only a running Raft knows them.
     ///
     /// # Errors
-    /// As [`read_position`].
+    /// The log cannot be read or has a gap; see [`read_position`].
     pub fn stored_position(&self) -> io::Result<v1::ReplicaPosition> {
         let snapshot = self.parts.snapshots.unverified_behind(&self.parts.state);
         let snapshot = snapshot.or_else(|| self.parts.snapshots.latest().ok().flatten());
@@ -231,7 +235,8 @@ impl Participant {
         Ok(v1::ReplicaPosition { leader: before.leader, ..self.stored_position()? })
     }
 
-    /// Any survivor may know that a promotion was decided. Only the chosen one knows that it was not.
+    /// Polls the other survivors for a promotion's outcome, and returns `None` while it is unknown.
+    /// Any survivor can report a decision, but only the chosen node can report an abort.
     async fn poll_outcome(&self, record: &v1::PromotionRecord) -> Option<Outcome> {
         let mut polls = FuturesUnordered::new();
         for member in self.others(&record.membership) {
@@ -292,7 +297,8 @@ enum Outcome {
     Aborted,
 }
 
-/// The decided promotions that a node remembers for the nodes that they excluded.
+/// The maximum number of decided promotions that a node stores. Excluded nodes poll for them to
+/// learn that they were replaced.
 const DECIDED_MAX: usize = 8;
 /// A peer's term or index at or above this is invalid.
 const NUMBER_MAX: u64 = 1 << 53;

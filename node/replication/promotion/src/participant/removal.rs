@@ -13,11 +13,13 @@ use super::{Participant, decision};
 use crate::host::target;
 
 impl Participant {
-    /// Polls the other survivors if this node lacks the entries of its last promotion. Call it
-    /// periodically. The future keeps no file open.
+    /// Checks that this node was not removed after its last promotion. It polls the other survivors
+    /// only while this node lacks that promotion's entries. Call it periodically. The future keeps
+    /// no file open.
     ///
     /// # Errors
-    /// One of them has removed this node. The caller must stop Raft and record the quarantine.
+    /// A survivor reports that this node was removed. The caller must stop Raft and record the
+    /// quarantine.
     pub fn check_not_removed(&self) -> BoxFuture<'static, Result<(), Quarantined>> {
         let mut polls = FuturesUnordered::new();
         if let Some(record) = self.last_decided().filter(|last| self.lacks_entries(last)) {

@@ -38,7 +38,8 @@ impl Participant {
     /// leader by themselves. **The future must not be cancelled.**
     ///
     /// # Errors
-    /// Except after `Unknown` and a storage failure, the survivors resume as they were.
+    /// A survivor refused or failed, or the plan is outdated. The survivors then resume unchanged.
+    /// After `Unknown` or a storage failure, the promotion may still have been decided.
     pub async fn promote(&self, host: &dyn Host, plan: &Plan) -> Result<u64, PromotionError> {
         let (proposal, chosen) = (plan.proposal(self.config.node_id), &plan.chosen.member);
         let (term, name) = (proposal.term, chosen.name.clone());
@@ -52,7 +53,8 @@ impl Participant {
         }
     }
 
-    /// Also contacts the members that only other survivors know, because this node may lag.
+    /// Returns every member that responds, with its position. Members that only other survivors
+    /// list are contacted too, because this node's membership may be outdated.
     async fn find_survivors(&self, host: &dyn Host) -> Result<Vec<Survivor>, PromotionError> {
         let (own, position) = (self.config.node_id, self.position(host)?);
         let member = members(&position.membership).iter().find(|member| member.node_id == own);

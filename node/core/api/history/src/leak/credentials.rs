@@ -34,7 +34,8 @@ pub(super) enum Status {
     Ended,
 }
 
-/// `compromised` has the digests of the tokens that a revocation ends.
+/// Looks up whether a credential is still valid, and whether it can be revoked. `compromised` has
+/// the digests of the tokens that the revocation covers.
 pub(super) async fn status(
     scope: &Scope<'_>,
     record: &Credential,
@@ -85,7 +86,7 @@ fn batch_status(
     })
 }
 
-/// The fields of a batch token that decide its validity.
+/// Rebuilds a batch token's record, with only the fields that decide its validity.
 fn batch_token(record: &Credential) -> TokenRecord {
     TokenRecord {
         kind: tokens::Kind::Batch as i32,

@@ -23,13 +23,14 @@ use scope::Scope;
 use subject::{LeakBody, Subject};
 use trace::Trace;
 
-/// How often one request looks again for credentials that were created while it was revoking.
+/// The maximum number of passes in one request. A later pass finds the credentials that were
+/// created during the previous one.
 const PASSES_MAX: usize = 3;
 
 /// The most credentials that one log entry revokes.
 const BATCH_CREDENTIALS: usize = 32;
 
-/// A pass stops searching further namespaces once it has this much to revoke.
+/// The size of the collected credentials at which a pass stops searching further namespaces.
 const PASS_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) async fn report(cx: &mut Context<'_>, body: LeakBody) -> Result<Response, Error> {
@@ -84,7 +85,8 @@ pub(crate) async fn revoke(cx: &mut Context<'_>, body: LeakBody) -> Result<Respo
         .map_err(errors::after_commit)
 }
 
-/// The credentials for one pass, by namespace. The final report counts any that it leaves out.
+/// Collects the active credentials for one pass, by namespace, except those whose revocation has
+/// failed. It stops at [`PASS_BYTES_MAX`]; the final report counts any that remain.
 async fn find_active<'a>(
     mut trace: Trace<'a, '_>,
     outcome: &Outcome,
@@ -108,7 +110,8 @@ async fn find_active<'a>(
     Ok(parts)
 }
 
-/// Returns how many credentials were revoked. One that fails does not protect the others.
+/// Revokes a batch of credentials, and returns how many were revoked. A batch that fails is retried
+/// one credential at a time, so that one failure does not leave the others active.
 async fn revoke_batch(
     scope: &Scope<'_>,
     batch: &[&Found],
@@ -130,7 +133,8 @@ async fn revoke_batch(
     Ok(revoked)
 }
 
-/// A caller that revoked its own token could not resume.
+/// Refuses a revocation that includes the caller's token or one of its ancestors. The caller could
+/// not resume the revocation without its token.
 fn check_caller(cx: &Context<'_>, active: &[Found]) -> Result<(), Error> {
     let (caller, tx) = (cx.caller()?, &mut cx.kernel.transaction());
     let (mut own, mut parent) = (vec![digest(&caller.hash)], caller.record.parent.clone());

@@ -26,7 +26,8 @@ pub(super) struct Outcome {
     pub(super) failures: BTreeMap<String, String>,
 }
 
-/// One page of each list. The counts and the window always cover the whole leak.
+/// Runs the trace, and builds a response with one page of each list. The counts and the window
+/// always cover the whole leak.
 pub(super) async fn respond(
     mut trace: Trace<'_, '_>,
     mut outcome: Outcome,
@@ -86,7 +87,7 @@ struct Report {
     manual: Page,
 }
 
-/// The causes of rows, in the order of a namespace's tasks.
+/// The kind of finding that a row reports. A namespace's manual tasks are sorted in this order.
 #[derive(Clone, Copy)]
 enum Section {
     Entity,
@@ -97,13 +98,13 @@ enum Section {
 }
 
 impl Section {
-    /// The key of a row in the namespace `prefix`.
+    /// Builds the sort key of a row in the namespace `prefix`.
     fn key(self, prefix: &str, fields: &[&str]) -> String {
         format!("/{prefix}\t{}\t{}", self as u8, fields.join("\t"))
     }
 }
 
-/// Sorts after every key, because keys begin with a slash or a digit.
+/// The cursor of a finished list. It sorts after every key, as keys begin with a slash or a digit.
 const END: &str = "~";
 
 /// All reads of one secret.
@@ -285,7 +286,7 @@ impl Report {
     }
 }
 
-/// The fingerprints of a secret's current fields; `None` if it no longer exists.
+/// Reads a secret, and returns the fingerprints of its fields, or `None` if it no longer exists.
 async fn current_fields(
     scope: &Scope<'_>,
     object: &Object,

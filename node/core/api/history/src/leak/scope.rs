@@ -32,8 +32,8 @@ impl Scope<'_> {
         format!("{}{}", self.prefix, self.mounts.path(object))
     }
 
-    /// The mount that issued a credential. It may be in the trash, from which the credential would
-    /// return with it. The commit fails if it is purged meanwhile.
+    /// Finds the mount that issued a credential. It also searches the trash, because restoring a
+    /// mount restores its credentials. The commit fails if the mount is purged meanwhile.
     pub(super) fn issuer(
         &self,
         tx: &mut Transaction,

@@ -45,9 +45,10 @@ pub(crate) struct LeakBody {
 /// Where a report continues.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Cursor {
-    /// A duration would mean another time on each page.
+    /// The first page's `since` as a cluster time, because a duration would shift with each page.
     pub(super) since_ms: u64,
-    /// The first page's count, so that later pages compare only their own secrets.
+    /// The number of changed secrets. The first page counts them, so that later pages compare only
+    /// their own secrets.
     pub(super) secrets_changed: usize,
     /// The last key of each list; `None` if the list has ended.
     pub(super) after: [Option<String>; 4],
@@ -200,7 +201,8 @@ impl Subject {
         )))
     }
 
-    /// Since when the history must be complete for the report to be.
+    /// Returns the time from which a complete report needs a history without gaps: the start of the
+    /// leak, or the leaked credential's creation if that is later.
     pub(super) fn needed_ms(&self) -> u64 {
         let own = self.credentials.iter().filter(|_| self.entity_ids.is_empty());
         let created_ms = own.map(|it| it.created_ms).filter(|&ms| ms > 0).min();
@@ -260,7 +262,8 @@ impl LeakBody {
     }
 }
 
-/// Names the namespace of a descendant's token, to a caller that may send the request there.
+/// Refuses a token of a descendant namespace with an error that names the namespace. It does so
+/// only if the caller may send the request there.
 fn refuse_descendant(cx: &Context<'_>, token: &tokens::TokenRecord) -> Result<(), Error> {
     let table = cx.kernel.namespaces.at(&mut cx.kernel.transaction())?;
     if let Some(home) = table.by_id(token.namespace()?).filter(|home| !home.removed)
@@ -279,7 +282,8 @@ fn given(value: &Option<String>) -> Option<&str> {
     value.as_deref().map(str::trim).filter(|text| !text.is_empty())
 }
 
-/// What an actor reveals of a service token whose creation is not in the history.
+/// Builds a partial credential from an actor, for a service token whose creation is not in the
+/// history. Returns `None` if the actor has no accessor.
 fn token_of(actor: Actor) -> Option<Credential> {
     let token = Credential::new(Kind::Token, &actor.accessor, Object::default(), 0);
     (!token.id.is_empty()).then_some(Credential { digest: actor.digest, ..token })

@@ -22,7 +22,7 @@ use crate::snapshot::{Reader, charged_entry};
 
 /// A search of the request's namespace and its descendants.
 pub(super) struct Trace<'a, 'b> {
-    /// Of the namespaces that were searched so far.
+    /// The combined window of the namespaces that were searched so far.
     pub(super) window: Option<Window>,
     /// Whether a descendant is sealed, locked or closed to the caller.
     pub(super) has_skipped: bool,
@@ -39,14 +39,15 @@ pub(super) struct Trace<'a, 'b> {
 /// The effects of a leak in one namespace.
 pub(super) struct Part<'a> {
     pub(super) scope: Scope<'a>,
-    /// In the order of their revocation.
+    /// The compromised credentials, in the order of their revocation.
     pub(super) credentials: Vec<Found>,
     pub(super) history: Segments,
     pub(super) memory: Charge,
 }
 
 impl<'a, 'b> Trace<'a, 'b> {
-    /// A token acts only in its namespace and below, so parents are searched before their children.
+    /// Starts a search at the request's namespace. Parents are searched before their children,
+    /// because a token acts only in its own namespace and below.
     pub(super) fn new(
         kernel: &'a Kernel,
         call: &'a Call<'a>,
@@ -111,6 +112,8 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(Part { scope, credentials, history: snapshot.segments, memory: snapshot.memory })
     }
 
+    /// Finds a namespace's compromised credentials, including those created indirectly, in the
+    /// order of their revocation. It remembers the tokens for the search of child namespaces.
     async fn credentials(
         &mut self,
         history: &Segments,
@@ -171,6 +174,7 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(all)
     }
 
+    /// Collects the accesses of the compromised tokens and entities since the leak began.
     pub(super) async fn accesses(
         &self,
         history: &Segments,
@@ -189,7 +193,7 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(accesses)
     }
 
-    /// The roles and users that the leak changed, with each entity that has logged in since.
+    /// Finds the roles and users that the leak changed, with each entity that has logged in since.
     /// These logins may be the intruder's or the owner's, so they are reported and not followed.
     pub(super) async fn logins(
         &self,

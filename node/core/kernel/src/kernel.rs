@@ -1,7 +1,7 @@
 //! The state that all requests on an unsealed node share.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -88,6 +88,8 @@ pub struct Kernel {
     pub(crate) lease_counts: Mutex<BTreeMap<(u64, String), LeaseCount>>,
     /// The mount at which the next trim of the engine cache continues.
     trim_cursor: Mutex<MountKey>,
+    /// The position among the deleted namespaces at which their cleanup continues.
+    pub(crate) erase_cursor: AtomicUsize,
     /// Encoded lockout buckets with the logins that failed while this node was cut off.
     pub(crate) local_lockouts: Mutex<BTreeMap<u16, Vec<u8>>>,
     /// Rate-limits unauthenticated root token generation and rekey requests.
@@ -144,6 +146,7 @@ impl Kernel {
             jobs: JobLocks::default(),
             lease_counts: Mutex::default(),
             trim_cursor: Mutex::default(),
+            erase_cursor: AtomicUsize::default(),
             local_lockouts: Mutex::default(),
             ceremony_limiter: CeremonyLimiter::default(),
             recipients: Recipients::default(),

@@ -7,8 +7,7 @@ use conclave_mount::EngineError as Error;
 use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
-/// A key share.
-pub type Share = Zeroizing<Vec<u8>>;
+pub use conclave_state::{RekeyPlan, Share};
 
 /// A step of root token generation.
 pub enum RootStep {
@@ -78,17 +77,6 @@ pub enum RekeyStep {
         /// One of the new shares.
         share: Share,
     },
-}
-
-/// The parameters of the rekey.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct RekeyPlan {
-    /// The number of new shares.
-    pub shares: u8,
-    /// The number of required shares.
-    pub threshold: u8,
-    /// Whether the new shares must be verified before they take effect.
-    pub verify: bool,
 }
 
 /// The progress of a rekey.

@@ -1,4 +1,6 @@
-//! The request pipeline and the state that it works on: namespaces, mounts, tokens and leases.
+//! Runs requests, and the leases and jobs that they leave behind.
+//!
+//! Namespaces, mounts, policies and tokens are stored by `conclave-state`, and re-exported here.
 //!
 //! Start with `pipeline.rs`. The groups of modules below are layers, from the top down. No module
 //! imports from a higher layer, and there are no import cycles; `cargo xtask tidy` checks both.
@@ -7,7 +9,6 @@
 //! - A handler runs only with a `Permit`, which only `authorization` can create.
 //! - A request reads its token, policies, mounts and data from one view, and every read is a
 //!   condition of its commit.
-//! - Tokens are stored under keyed hashes.
 //!
 //! The crate knows no specific engine, and nothing of Raft, the disk or HTTP. Engines and the
 //! system API are passed in by `conclave-core`, which is the interface for the rest of the node.
@@ -54,21 +55,11 @@ pub mod kernel;
 pub mod observer;
 pub mod plugins;
 
-// Stored records and their caches.
-mod acl_cache;
-pub mod audit_devices;
-pub mod mounts;
-pub mod namespaces;
-pub mod password_policy;
-pub mod policy_store;
-pub mod tokens;
-pub mod trash;
-
-// Scheduling and locking.
-pub mod expiration;
+// Locking.
 mod locks;
 
 // Ports to the node.
+pub mod audit_devices;
 pub mod ceremony_state;
 pub mod feature_level;
 pub mod key_ceremonies;
@@ -78,7 +69,6 @@ pub mod operator;
 pub mod canonical;
 pub mod errors;
 pub mod request;
-pub mod settings;
 pub mod system_route;
 
 mod deprecated;
@@ -87,6 +77,10 @@ pub use conclave_identity as identity;
 pub use conclave_mount::{EngineError as Error, ErrorCode, Operation};
 pub use conclave_pgp as pgp;
 pub use conclave_records::{catalog, cluster_secrets, ids, pause, rows, transaction, wall_time};
+use conclave_state::acl_cache;
+pub use conclave_state::{
+    expiration, mounts, namespaces, password_policy, policy_store, settings, tokens, trash,
+};
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
 pub use deprecated::router;
@@ -95,5 +89,4 @@ pub use request::{Request, Response, Token};
 pub use settings::Settings;
 
 #[cfg(any(test, feature = "testing"))]
-#[allow(clippy::unwrap_used, clippy::new_without_default, missing_docs, reason = "test support")]
-pub mod testing;
+pub use conclave_state::testing;

@@ -31,19 +31,21 @@ const ENTRY_BYTES: usize = 1024;
 
 /// A token's compiled policies and identity.
 #[derive(Clone)]
-pub(crate) struct TokenRights {
-    pub(crate) acl: Arc<Acl>,
+pub struct TokenRights {
+    /// The compiled policies.
+    pub acl: Arc<Acl>,
     /// The token's entity, if it has one and it was resolved.
-    pub(crate) identity: Option<Arc<Identity>>,
+    pub identity: Option<Arc<Identity>>,
 }
 
 /// The descendant namespace in which a token is being used.
-pub(crate) struct ChildNamespace<'a> {
-    pub(crate) id: NamespaceId,
+pub struct ChildNamespace<'a> {
+    /// Its ID.
+    pub id: NamespaceId,
     /// Its path relative to the token's namespace, with a trailing slash.
-    pub(crate) path: &'a str,
+    pub path: &'a str,
     /// The revision at its creation. Older policies in format 1 only restrict access in it.
-    pub(crate) made_after: u64,
+    pub made_after: u64,
 }
 
 /// A namespace's cache entries at one revision of its `authority` row.
@@ -75,7 +77,7 @@ pub struct AclCache {
 impl AclCache {
     /// Compiles a token's policies and those of its entity, in the transaction's view and
     /// namespace. Unknown policies are ignored. Fails if the entity is deleted or disabled.
-    pub(crate) fn rights(
+    pub fn rights(
         &self,
         tx: &mut Transaction,
         names: &[String],
@@ -86,7 +88,7 @@ impl AclCache {
     }
 
     /// Like [`Self::rights`], for a token that is used in a child namespace.
-    pub(crate) fn rights_below(
+    pub fn rights_below(
         &self,
         tx: &mut Transaction,
         below: Option<&ChildNamespace<'_>>,

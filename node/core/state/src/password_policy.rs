@@ -5,6 +5,9 @@ use prost::Message;
 
 use crate::{Error, errors, policy_store, rows};
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "released paths")]
+pub use crate::deprecated::{put, put_with_source};
 pub use conclave_password_policy::{PasswordPolicy, PasswordPolicyError};
 
 /// The maximum size of a policy.
@@ -12,12 +15,26 @@ pub const TEXT_BYTES_MAX: usize = 64 << 10;
 
 /// A password policy as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-struct PasswordPolicyRecord {
+#[non_exhaustive]
+pub struct PasswordPolicyRecord {
+    /// The policy in HCL.
     #[prost(string, tag = "1")]
-    text: String,
+    pub text: String,
     /// As the client sent it. Passwords always come from the operating system's entropy.
     #[prost(string, tag = "2")]
-    entropy_source: String,
+    pub entropy_source: String,
+}
+
+impl PasswordPolicyRecord {
+    /// A record of a policy that was parsed and checked.
+    pub fn new(text: String, entropy_source: String) -> Self {
+        Self { text, entropy_source }
+    }
+
+    /// Stores the policy under this name.
+    pub fn store(&self, tx: &mut Transaction, name: &str) -> Result<(), Error> {
+        rows::write(tx, &rows::password_policy(name), self)
+    }
 }
 
 /// The text of the policy with this name.
@@ -32,22 +49,6 @@ pub fn load(tx: &mut Transaction, name: &str) -> Result<Option<PasswordPolicy>, 
     let policy = PasswordPolicy::parse(&text)
         .map_err(|error| Error::internal(format!("a stored policy does not parse: {error}")))?;
     Ok(Some(policy))
-}
-
-/// Stores a policy that was parsed and checked.
-pub fn put(tx: &mut Transaction, name: &str, text: String) -> Result<(), Error> {
-    put_with_source(tx, name, text, String::new())
-}
-
-/// As [`put`], with an entropy source.
-pub fn put_with_source(
-    tx: &mut Transaction,
-    name: &str,
-    text: String,
-    source: String,
-) -> Result<(), Error> {
-    let record = PasswordPolicyRecord { text, entropy_source: source };
-    rows::write(tx, &rows::password_policy(name), &record)
 }
 
 /// The entropy source of a policy; empty if it has none.

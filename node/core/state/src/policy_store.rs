@@ -167,7 +167,7 @@ pub(crate) fn collect_names(
 
 /// Whether any policy has ever used alias metadata in a template. If not, a login that changes this
 /// metadata need not invalidate ACLs.
-pub(crate) fn depend_on_logins(tx: &mut Transaction) -> Result<bool, Error> {
+pub fn depend_on_logins(tx: &mut Transaction) -> Result<bool, Error> {
     Ok(tx.get(&rows::policies_on_logins()).map_err(errors::from_barrier)?.is_some())
 }
 

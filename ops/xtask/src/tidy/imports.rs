@@ -8,9 +8,10 @@ use super::{own_packages, text};
 /// package, and `conclave-duration` to all. Development dependencies are not restricted, nor are
 /// the optional ones of a `testing` feature.
 const TABLE: &[(&str, &[&str])] = &[
-    ("conclave-proto", &[]),
+    ("conclave-codes", &[]),
+    ("conclave-proto", &["codes"]),
     ("conclave-ports", &[]),
-    ("conclave-base", &[]),
+    ("conclave-base", &["codes"]),
     ("conclave-duration", &[]),
     ("conclave-egress", &["x509"]),
     ("conclave-resolver", &[]),
@@ -126,6 +127,20 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-audit-devices", &["audit", "barrier", "mount", "records"]),
     ("conclave-identity", &["barrier", "mount", "policy", "records"]),
     (
+        "conclave-state",
+        &[
+            "audit",
+            "barrier",
+            "identity",
+            "jose",
+            "memory",
+            "mount",
+            "password-policy",
+            "policy",
+            "records",
+        ],
+    ),
+    (
         "conclave-kernel",
         &[
             "audit",
@@ -133,13 +148,11 @@ const TABLE: &[(&str, &[&str])] = &[
             "barrier",
             "budget",
             "identity",
-            "jose",
-            "memory",
             "mount",
-            "password-policy",
             "pgp",
             "policy",
             "records",
+            "state",
         ],
     ),
     ("conclave-token-api", &["barrier", "kernel", "mount"]),

@@ -10,8 +10,9 @@ use std::path::Path;
 use super::files::{collect, without_tests};
 
 /// The source directory and root file of each layered crate.
-const CRATES: [(&str, &str); 4] = [
+const CRATES: [(&str, &str); 5] = [
     ("node/core/kernel/src", "lib.rs"),
+    ("node/core/state/src", "lib.rs"),
     ("node/server/runtime/src", "lib.rs"),
     ("client/agent/src", "lib.rs"),
     ("client/cli/src", "main.rs"),

@@ -47,7 +47,7 @@ fn next_to_erase(kernel: &Kernel) -> Result<Option<NamespaceId>, Error> {
     for namespace in table.removed() {
         needed.insert(namespace.parent()?);
     }
-    let (removed, cursor) = (Vec::from_iter(table.removed()), &kernel.namespaces.erase_cursor);
+    let (removed, cursor) = (Vec::from_iter(table.removed()), &kernel.erase_cursor);
     for _ in 0..removed.len().min(EXAMINED_MAX) {
         let namespace = removed[cursor.load(Ordering::Relaxed) % removed.len()];
         let id = namespace.id()?;

@@ -1,5 +1,6 @@
 use super::*;
-use crate::mounts::DURATION_MS_DEFAULT;
+
+const DURATION_MS_DEFAULT: u64 = 15 * 60 * 1000;
 
 fn login_name(name: u8) -> LoginName {
     let settings = LockoutSettings::default();

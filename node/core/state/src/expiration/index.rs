@@ -15,27 +15,33 @@ use crate::{Error, errors, rows};
 /// The most slots per level that one scan examines.
 const PARTS_MAX: usize = 256;
 
+/// Something that expires or runs at a scheduled time.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Entry {
+pub enum Entry {
+    /// A lease.
     Lease(LeaseId),
     /// The keyed hash of a token.
     Token([u8; 32]),
+    /// An engine's background job.
     Job(JobId),
 }
 
 /// An entry that is due, and the second of its slot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Due {
-    pub(crate) second: u64,
-    pub(crate) entry: Entry,
+pub struct Due {
+    /// The slot, in seconds of cluster time.
+    pub second: u64,
+    /// The entry.
+    pub entry: Entry,
 }
 
 /// The slot for an expiry at `ms`, rounded up so that nothing expires early.
-pub(crate) fn second_of(ms: u64) -> u64 {
+pub fn second_of(ms: u64) -> u64 {
     ms.div_ceil(1000)
 }
 
-pub(crate) fn put(tx: &mut Transaction, second: u64, entry: &Entry) -> Result<(), Error> {
+/// Adds an entry to a slot.
+pub fn put(tx: &mut Transaction, second: u64, entry: &Entry) -> Result<(), Error> {
     let value = match entry {
         Entry::Lease(id) => id.as_str().as_bytes().to_vec(),
         Entry::Token(_) | Entry::Job(_) => Vec::new(),
@@ -43,12 +49,13 @@ pub(crate) fn put(tx: &mut Transaction, second: u64, entry: &Entry) -> Result<()
     tx.put(&row(second, entry), value.into()).map_err(errors::from_barrier)
 }
 
-pub(crate) fn remove(tx: &mut Transaction, second: u64, entry: &Entry) -> Result<(), Error> {
+/// Removes an entry from a slot.
+pub fn remove(tx: &mut Transaction, second: u64, entry: &Entry) -> Result<(), Error> {
     tx.delete(&row(second, entry)).map_err(errors::from_barrier)
 }
 
 /// The first entries that are due at `now_ms`, at most `limit`.
-pub(crate) fn due(tx: &mut Transaction, now_ms: u64, limit: usize) -> Result<Vec<Due>, Error> {
+pub fn due(tx: &mut Transaction, now_ms: u64, limit: usize) -> Result<Vec<Due>, Error> {
     let mut found = Vec::new();
     let now = parts(now_ms / 1000);
     for far in names(tx, &[], &now[0])? {
@@ -68,7 +75,7 @@ pub(crate) fn due(tx: &mut Transaction, now_ms: u64, limit: usize) -> Result<Vec
 }
 
 /// The first entries of one slot, at most `limit`.
-pub(crate) fn at(tx: &mut Transaction, second: u64, limit: usize) -> Result<Vec<Due>, Error> {
+pub fn at(tx: &mut Transaction, second: u64, limit: usize) -> Result<Vec<Due>, Error> {
     let (slot, mut found) = (parts(second), Vec::new());
     collect(tx, slot.each_ref().map(String::as_str), limit, &mut found)?;
     Ok(found)
@@ -143,7 +150,7 @@ const JOB_PREFIX: &str = "job.";
 const LAST: &str = "ff";
 
 /// SHA-256 of the mount's id and the job's name.
-pub(crate) type JobId = [u8; 32];
+pub type JobId = [u8; 32];
 
 #[cfg(test)]
 mod tests {

@@ -40,7 +40,7 @@ fn split(text: &str) -> Option<(NamespaceId, &str)> {
 
 impl LeaseId {
     /// A new ID for a lease that is issued at `path`.
-    pub(crate) fn make(ports: &Ports, namespace: NamespaceId, path: &str) -> Self {
+    pub fn make(ports: &Ports, namespace: NamespaceId, path: &str) -> Self {
         let name = ids::make_base62(ports);
         Self([&lease_prefix(namespace, path.trim_end_matches('/')), "/", &*name].concat())
     }
@@ -71,7 +71,7 @@ impl LeaseId {
     }
 
     /// The namespace of a [`lease_prefix`].
-    pub(crate) fn namespace_of_prefix(prefix: &str) -> Option<NamespaceId> {
+    pub fn namespace_of_prefix(prefix: &str) -> Option<NamespaceId> {
         split(&[prefix, "/"].concat()).map(|(namespace, _)| namespace)
     }
 

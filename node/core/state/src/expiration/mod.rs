@@ -1,9 +1,11 @@
 //! The stored schedule of expiries and revocations. Tokens, leases and jobs add entries, and the
-//! `leases` module processes them.
+//! kernel's `leases` module processes them.
 
-pub(crate) mod index;
+#[doc(hidden)]
+pub mod index;
 mod lease_id;
 mod queue;
 
 pub use lease_id::{LeaseId, is_below, lease_prefix};
-pub(crate) use queue::{RevocationRecord, TokenIndexRecord, enqueue, has_leases, revoke_leases_of};
+#[doc(hidden)]
+pub use queue::{RevocationRecord, TokenIndexRecord, enqueue, has_leases, revoke_leases_of};

@@ -1,5 +1,7 @@
 //! The system API's entries in the mount list.
 
+use conclave_audit::MountPart;
+
 use super::record::MountRecord;
 
 /// A part of the system API that is listed as a mount.
@@ -56,5 +58,11 @@ impl BuiltIn {
     pub fn at(path: &str) -> &'static Self {
         let mut others = [&Self::TOKEN, &Self::IDENTITY].into_iter();
         others.find(|other| path.starts_with(other.path)).unwrap_or(&Self::SYSTEM)
+    }
+}
+
+impl From<&BuiltIn> for MountPart<'_> {
+    fn from(&BuiltIn { path, kind, accessor, class, .. }: &BuiltIn) -> Self {
+        Self { point: path, kind, accessor, class, ..Self::default() }
     }
 }

@@ -8,7 +8,7 @@ use crate::settings::milliseconds;
 
 const THRESHOLD_DEFAULT: u64 = 5;
 
-pub(crate) const DURATION_MS_DEFAULT: u64 = 15 * 60 * 1000;
+const DURATION_MS_DEFAULT: u64 = 15 * 60 * 1000;
 
 /// A mount's lockout tuning; 0 selects the default. Tags are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]

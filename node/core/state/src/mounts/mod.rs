@@ -17,8 +17,6 @@ use prost::Message;
 use crate::{Error, Settings, errors, rows};
 
 pub use built_in::BuiltIn;
-#[cfg(test)]
-pub(crate) use lockout::DURATION_MS_DEFAULT;
 pub use lockout::LockoutSettings;
 pub use record::{GENERIC, MountRecord};
 pub use registry::EngineRegistry;
@@ -128,10 +126,8 @@ impl MountTable {
         self.find_with_view(path).map(|(mount, _)| mount)
     }
 
-    pub(crate) fn find_with_view(
-        &self,
-        path: &str,
-    ) -> Option<(&Arc<MountRecord>, &Arc<MountView>)> {
+    /// Like [`Self::find`], and also returns the engine's view of the mount.
+    pub fn find_with_view(&self, path: &str) -> Option<(&Arc<MountRecord>, &Arc<MountView>)> {
         let mounts = self.mounts.iter().zip(&self.views);
         let above = mounts.filter(|(mount, _)| path.starts_with(&mount.path));
         above.max_by_key(|(mount, _)| mount.path.len())
@@ -199,7 +195,7 @@ impl MountCache {
     }
 
     /// Like [`Self::current`] for any namespace. `None` if it is not cached.
-    pub(crate) fn current_in(&self, namespace: NamespaceId) -> Option<Arc<MountTable>> {
+    pub fn current_in(&self, namespace: NamespaceId) -> Option<Arc<MountTable>> {
         if namespace == NamespaceId::ROOT {
             return Some(self.current());
         }
@@ -236,7 +232,7 @@ pub fn cubbyhole_rows() -> conclave_barrier::Path {
 }
 
 /// The directory of cubbyholes, by token ID.
-pub(crate) fn cubbyholes() -> conclave_barrier::Path {
+pub fn cubbyholes() -> conclave_barrier::Path {
     conclave_barrier::Path {
         owner: Owner::Cluster,
         mount: MountId(CUBBYHOLE_ID),

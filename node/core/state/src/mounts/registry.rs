@@ -14,8 +14,10 @@ use crate::{Error, ErrorCode};
 #[derive(Clone)]
 pub struct EngineRegistry {
     engines: BTreeMap<Class, BTreeMap<&'static str, Arc<dyn Engine>>>,
-    pub(crate) network: Arc<dyn Network>,
-    pub(crate) key_workers: Option<Arc<dyn Workers>>,
+    /// The engines' outbound connections.
+    pub network: Arc<dyn Network>,
+    /// Threads for key generation, if it has its own.
+    pub key_workers: Option<Arc<dyn Workers>>,
     /// Runs external plugins, if the node has a plugin directory.
     pub plugin_host: Option<Arc<dyn Launcher>>,
     /// The plugin names of the built-in database drivers, which the catalog lists.
@@ -89,7 +91,7 @@ impl EngineRegistry {
     }
 }
 
-/// The properties that all plugins share. Their requests go to a [`crate::plugins::Backend`].
+/// The properties that all plugins share. Their requests go to the kernel's `plugins::Backend`.
 struct External;
 
 impl Engine for External {

@@ -16,14 +16,14 @@ mod record;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use conclave_barrier::{Barrier, NamespaceId, NamespaceKeys, Plain, Transaction};
 use conclave_records::weighted_map::WeightedMap;
 use subtle::ConstantTimeEq;
 
-use crate::key_ceremonies::{RekeyPlan, Share};
+use crate::key_shares::{RekeyPlan, Share};
 use crate::{Error, ErrorCode, errors, rows};
 
 pub use record::{NamespaceRecord, ShareRecord};
@@ -56,8 +56,6 @@ pub struct Namespaces {
     cursor: Mutex<Option<NamespaceId>>,
     /// Namespaces with unfinished maintenance.
     revisits: Mutex<VecDeque<NamespaceId>>,
-    /// The position among the deleted namespaces at which their cleanup continues.
-    pub(crate) erase_cursor: AtomicUsize,
 }
 
 /// A namespace's unseal or rekey attempt.
@@ -130,7 +128,7 @@ impl Namespaces {
     }
 
     /// Like [`Self::enter`], but does not conflict with changes to other namespaces.
-    pub(crate) fn enter_peeking(
+    pub fn enter_peeking(
         &self,
         barrier: &Arc<Barrier>,
         tx: &mut Transaction,
@@ -298,7 +296,7 @@ impl Namespaces {
     }
 
     /// Whether this node has entered the namespace, and has not found it sealed or erased since.
-    pub(crate) fn is_open(&self, id: NamespaceId) -> bool {
+    pub fn is_open(&self, id: NamespaceId) -> bool {
         id == NamespaceId::ROOT || self.opened().contains(&id)
     }
 

@@ -11,19 +11,19 @@ use crate::Error;
 
 /// The inputs from which an ancestor's ACL is compiled. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct AncestorRecord {
+pub struct AncestorRecord {
     /// The namespace ID; empty for the root namespace.
     #[prost(bytes = "vec", tag = "1")]
-    pub(crate) namespace: Vec<u8>,
+    pub namespace: Vec<u8>,
     /// Policy names, sorted and deduplicated.
     #[prost(string, repeated, tag = "2")]
-    pub(crate) policies: Vec<String>,
+    pub policies: Vec<String>,
     /// The entity ID, or empty.
     #[prost(string, tag = "3")]
-    pub(crate) entity_id: String,
+    pub entity_id: String,
     /// Whether the descendant also inherits the denials of this ancestor's rules.
     #[prost(bool, tag = "4")]
-    pub(crate) keeps_denials: bool,
+    pub keeps_denials: bool,
 }
 
 /// A token's ancestors, oldest first.
@@ -34,7 +34,7 @@ struct AncestorsRecord {
 }
 
 /// Decodes a token's ancestors. A token from a login has none.
-pub(crate) fn of(token: &TokenRecord) -> Result<Vec<AncestorRecord>, Error> {
+pub fn of(token: &TokenRecord) -> Result<Vec<AncestorRecord>, Error> {
     if !token.inherits() {
         return Ok(Vec::new());
     }
@@ -54,7 +54,7 @@ pub fn creators(token: &TokenRecord) -> Result<Vec<TokenRecord>, Error> {
 }
 
 /// Encodes a new token's ancestors for [`TokenRecord::login_private`].
-pub(crate) fn encode(ancestors: Vec<AncestorRecord>) -> Result<Bytes, Error> {
+pub fn encode(ancestors: Vec<AncestorRecord>) -> Result<Bytes, Error> {
     if ancestors.len() > super::ANCESTORS_MAX {
         return Err(Error::invalid(format!(
             "a token may inherit the restrictions of at most {} tokens; create it from an earlier one",

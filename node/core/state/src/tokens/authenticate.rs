@@ -12,11 +12,12 @@ use crate::{Error, Token, errors, rows};
 
 /// An authenticated token.
 #[derive(Clone)]
+#[non_exhaustive]
 pub struct Caller {
     /// The keyed hash of the token string.
     pub hash: [u8; 32],
     /// The keyed hash of the string that the client sent, which may be an envelope or a JWT.
-    pub(crate) sent_hash: [u8; 32],
+    pub sent_hash: [u8; 32],
     /// The token's record.
     pub record: Arc<TokenRecord>,
 }
@@ -24,7 +25,7 @@ pub struct Caller {
 /// Checks the token and every ancestor in the request's view. Their rows become conditions of the
 /// commit, so a concurrent revocation makes it fail. Unknown, revoked and expired tokens get the
 /// same error.
-pub(crate) fn authenticate(
+pub fn authenticate(
     barrier: &Barrier,
     tx: &mut Transaction,
     token: &Token,
@@ -45,7 +46,7 @@ pub(crate) fn authenticate(
 }
 
 /// Checks the client's address against a token's bound CIDRs.
-pub(crate) fn check_address(cidrs: &[String], address: Option<IpAddr>) -> Result<(), Error> {
+pub fn check_address(cidrs: &[String], address: Option<IpAddr>) -> Result<(), Error> {
     let networks =
         Networks::parse(cidrs).map_err(|_| Error::internal("a token has an invalid bound CIDR"))?;
     if networks.admit(address) { Ok(()) } else { Err(errors::permission_denied()) }
@@ -111,11 +112,7 @@ pub fn has_lost_parent(tx: &mut Transaction, record: &TokenRecord) -> Result<boo
 }
 
 /// Decrements the token's use count, and revokes it after the last use.
-pub(crate) fn charge_use(
-    barrier: &Barrier,
-    tx: &mut Transaction,
-    caller: &Caller,
-) -> Result<(), Error> {
+pub fn charge_use(barrier: &Barrier, tx: &mut Transaction, caller: &Caller) -> Result<(), Error> {
     if caller.record.uses_left == 0 {
         return Ok(());
     }
@@ -134,7 +131,7 @@ pub(crate) fn charge_use(
 
 /// Consumes a wrapping token: deletes its response, and leaves a tombstone until it expires to
 /// detect a second use.
-pub(crate) fn mark_unwrapped(
+pub fn mark_unwrapped(
     barrier: &Barrier,
     tx: &mut Transaction,
     hash: &[u8; 32],
@@ -146,6 +143,6 @@ pub(crate) fn mark_unwrapped(
 }
 
 /// The ID under which the caller's cubbyhole is stored. Empty for a batch token, which has none.
-pub(crate) fn token_id(caller: &Caller) -> String {
+pub fn token_id(caller: &Caller) -> String {
     if caller.record.is_batch() { String::new() } else { rows::encode(&caller.hash) }
 }

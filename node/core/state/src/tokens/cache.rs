@@ -21,7 +21,7 @@ const ROW_BYTES: usize = 256;
 
 /// Validated tokens by the keyed hashes of the strings that clients sent.
 #[derive(Default)]
-pub(crate) struct TokenCache(RwLock<WeightedMap<[u8; 32], Arc<CachedToken>>>);
+pub struct TokenCache(RwLock<WeightedMap<[u8; 32], Arc<CachedToken>>>);
 
 struct CachedToken {
     caller: Caller,
@@ -34,7 +34,7 @@ struct CachedToken {
 
 impl TokenCache {
     /// Like [`authenticate`], but uses and fills the cache.
-    pub(crate) fn authenticate(
+    pub fn authenticate(
         &self,
         barrier: &Barrier,
         tx: &mut Transaction,

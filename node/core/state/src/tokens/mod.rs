@@ -10,7 +10,8 @@
 //! a tree of any size. Those records are read in the request's view, and are conditions of its
 //! commit. A batch token is not stored: it carries its own encrypted record.
 
-pub(crate) mod ancestors;
+#[doc(hidden)]
+pub mod ancestors;
 pub mod auth_mount;
 mod authenticate;
 mod batch;
@@ -29,12 +30,12 @@ mod wrapping_jwt;
 #[expect(deprecated, reason = "a released path")]
 pub use crate::deprecated::visit;
 pub use ancestors::creators;
-pub(crate) use authenticate::{
-    Caller, authenticate, charge_use, check_address, mark_unwrapped, token_id,
-};
+#[doc(hidden)]
+pub use authenticate::{Caller, authenticate, charge_use, check_address, mark_unwrapped, token_id};
 pub use authenticate::{has_lost_parent, is_valid, predates_restore};
 pub use batch::{BATCH_REVOCATION_LEVEL, is_batch_revoked, revoke_batch};
-pub(crate) use cache::TokenCache;
+#[doc(hidden)]
+pub use cache::TokenCache;
 pub use create::{
     NewToken, TtlLimits, create, create_root, derive_policies, explicit_end, tighter,
 };
@@ -44,7 +45,8 @@ pub use store::{
     delete, delete_role, find, find_by_accessor, hash, load, load_role, put, put_role,
     revoke_alone, visit_all,
 };
-pub(crate) use wrapping_jwt::{Claims as JwtClaims, sign as sign_jwt};
+#[doc(hidden)]
+pub use wrapping_jwt::{Claims as JwtClaims, sign as sign_jwt};
 
 /// The longest token or accessor that is looked up.
 const TEXT_BYTES_MAX: usize = 512;

@@ -93,7 +93,7 @@ pub struct TokenRecord {
     /// The entity ID, or empty.
     #[prost(string, tag = "20")]
     pub entity_id: String,
-    /// Its wrapping state. Only [`crate::wrapping`] creates wrapping tokens.
+    /// Its wrapping state. Only the kernel's `wrapping` module creates wrapping tokens.
     #[prost(enumeration = "Wrapping", tag = "21")]
     pub wrapping: i32,
     /// The namespace ID; empty for the root namespace.
@@ -113,7 +113,7 @@ pub struct TokenRecord {
 
 impl TokenRecord {
     /// Whether this token, ignoring its ancestors, still lets its children be valid.
-    pub(crate) fn keeps_children_valid(&self, now_ms: u64) -> bool {
+    pub fn keeps_children_valid(&self, now_ms: u64) -> bool {
         self.revoked_alone || self.expires_ms == 0 || now_ms < self.expires_ms
     }
 
@@ -125,7 +125,7 @@ impl TokenRecord {
     }
 
     /// Whether it is the common parent of an auth mount's tokens, which no client has.
-    pub(crate) fn is_mount_parent(&self) -> bool {
+    pub fn is_mount_parent(&self) -> bool {
         self.created_ms == 0 && self.accessor.is_empty()
     }
 
@@ -141,7 +141,7 @@ impl TokenRecord {
     }
 
     /// Whether it is an unexpired tombstone.
-    pub(crate) fn is_tombstone(&self, now_ms: u64) -> bool {
+    pub fn is_tombstone(&self, now_ms: u64) -> bool {
         self.wrapping() == Wrapping::Opened && self.keeps_children_valid(now_ms)
     }
 

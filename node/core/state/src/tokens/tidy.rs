@@ -25,7 +25,7 @@ pub struct PrefixRevocation {
 
 impl PrefixRevocation {
     /// Whether it selects this token. A token without an expiry has no lease and is never selected.
-    pub(crate) fn selects(&self, token: &TokenRecord) -> bool {
+    pub fn selects(&self, token: &TokenRecord) -> bool {
         let method: &[u8] = if token.mount_path_bytes > 0 { &token.parent } else { &[] };
         let path = token.path.get(token.mount_path_bytes as usize..).unwrap_or_default();
         token.expires_ms > 0

@@ -33,19 +33,20 @@ const JWT_BYTES_MAX: usize = 2048;
 
 /// The JWT's payload, which is not encrypted.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Claims<'a> {
+pub struct Claims<'a> {
     /// The accessor of a wrapped token.
-    pub(crate) accessor: Cow<'a, str>,
+    pub accessor: Cow<'a, str>,
     /// The address for unwrapping.
-    pub(crate) addr: Cow<'a, str>,
+    pub addr: Cow<'a, str>,
     /// The expiry, in seconds since the Unix epoch.
-    pub(crate) exp: u64,
+    pub exp: u64,
     /// The creation time.
-    pub(crate) iat: u64,
+    pub iat: u64,
     /// The wrapping token.
-    pub(crate) jti: Cow<'a, str>,
+    pub jti: Cow<'a, str>,
+    /// Always `wrapping`.
     #[serde(rename = "type")]
-    pub(crate) kind: Cow<'a, str>,
+    pub kind: Cow<'a, str>,
 }
 
 impl Default for Claims<'_> {
@@ -55,7 +56,8 @@ impl Default for Claims<'_> {
     }
 }
 
-pub(crate) fn sign(tx: &mut Transaction, claims: &Claims<'_>) -> Result<Zeroizing<String>, Error> {
+/// Signs the claims, and creates the signing key if there is none.
+pub fn sign(tx: &mut Transaction, claims: &Claims<'_>) -> Result<Zeroizing<String>, Error> {
     let claims = serde_json::to_vec(claims)
         .map(Zeroizing::new)
         .map_err(|_| Error::internal("cannot serialize the claims of a wrapping token"))?;

@@ -27,12 +27,11 @@ pub(crate) struct Arguments {
 /// A change to one of these affects every crate.
 const SHARED: [&str; 3] = ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml"];
 
-/// The crates below these directories have the core's integration tests. Those start no process, so
-/// they run whenever unit tests do.
-const CORE: [&str; 2] = ["node/core", "node/auth/local"];
+/// The crate with the core's integration tests. They need no server, so they run with unit tests.
+const CORE: &str = "node/core/assembly";
 
 /// Runs all tests of changed crates, and the unit tests of the crates that depend on them.
-/// Dependants in [`CORE`] also run their integration tests.
+/// If [`CORE`] is among those, its integration tests run too.
 ///
 /// # Errors
 /// A step fails.
@@ -47,8 +46,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let mut programs = Vec::new();
         report.step("build", || test_programs().map(|built| programs = built));
         for TestProgram { name, path, directory, is_unit } in programs {
-            let is_quick =
-                is_unit || CORE.iter().any(|core| directory.starts_with(step::root().join(core)));
+            let is_quick = is_unit || directory == step::root().join(CORE);
             if changed.contains(&directory) || (is_quick && affected.contains(&directory)) {
                 let mut command = Command::new(path);
                 needs::permit(command.current_dir(directory).arg("--quiet"));
@@ -160,15 +158,9 @@ mod tests {
     fn an_engine_edit_affects_only_the_crates_that_link_or_test_with_it() {
         let crates = crates(&tidy::metadata().expect("cargo describes the workspace"));
         let affected = |file: &str| with_dependants(&crates, &owners(&crates, &[file.into()]));
-        let expected = [
-            "node/engines/transit",
-            "node/import",
-            "jepsen/fuzz",
-            "node/server/conclaved",
-            "node/core/api/history",
-            "node/core/api/sys",
-        ]
-        .map(|path| step::root().join(path));
+        let expected =
+            ["node/engines/transit", "node/import", "jepsen/fuzz", "node/server/conclaved", CORE]
+                .map(|path| step::root().join(path));
         assert_eq!(affected("node/engines/transit/src/lib.rs"), expected.into());
         assert!(affected("node/core/mount/src/lib.rs").contains(&step::root().join("node/sim")));
         assert_eq!(affected("Cargo.lock").len(), crates.len());

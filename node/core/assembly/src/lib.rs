@@ -46,8 +46,6 @@ pub use conclave_sys_api::{API_VERSION, AutopilotConfig, CorsRules};
 #[doc(hidden)]
 pub use deprecated::*;
 
-#[cfg(any(test, feature = "testing"))]
+#[cfg(feature = "testing")]
 #[allow(clippy::unwrap_used, clippy::new_without_default, reason = "test support")]
 pub mod testing;
-#[cfg(test)]
-mod tests;

@@ -1,7 +1,5 @@
 //! Login MFA (`identity/mfa/…` and `sys/mfa/validate`), tested through a whole core.
 
-#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

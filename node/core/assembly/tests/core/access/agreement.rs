@@ -8,20 +8,17 @@ use conclave_kernel::{ErrorCode, Operation};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
-use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner, contextualize_config};
+use proptest::test_runner::{Config, TestRunner, contextualize_config};
 use serde_json::{Value, json};
 
-use crate::{bench, items, review, role, rule, subject};
+use super::{bench, items, review, role, rule, subject};
 
 /// `PROPTEST_CASES` sets the number of cases.
 #[test]
 fn reviews_agree_with_real_requests() {
     let config =
         Config { cases: 24, failure_persistence: None, max_shrink_iters: 32, ..Config::default() };
-    let mut runner = TestRunner::new_with_rng(
-        contextualize_config(config),
-        TestRng::deterministic_rng(RngAlgorithm::ChaCha),
-    );
+    let mut runner = TestRunner::new(contextualize_config(config));
     let (allowed, changed) = (Cell::new(0), Cell::new(0));
     let inputs =
         (vec(policy(), POLICIES.len()), policy(), vec(subsequence(&POLICIES[..], 0..3), 7));

@@ -3,7 +3,7 @@
 use conclave_core::testing::client_token;
 use serde_json::json;
 
-use crate::{bench, column, readers, review, role, rule, subject};
+use super::{bench, column, readers, review, role, rule, subject};
 
 #[test]
 fn only_writes_that_lead_to_access_are_escalations() {

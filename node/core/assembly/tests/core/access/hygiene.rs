@@ -6,7 +6,7 @@ use conclave_kernel::testing::finish;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::json;
 
-use crate::{bench, column, review, role, rule};
+use super::{bench, column, review, role, rule};
 
 const DAY_S: u64 = 24 * 60 * 60;
 

@@ -1,7 +1,5 @@
 //! Access reviews on a whole core.
 
-#![allow(clippy::unwrap_used, reason = "test support")]
-
 mod agreement;
 mod escalation;
 mod hygiene;

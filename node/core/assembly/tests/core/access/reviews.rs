@@ -4,7 +4,7 @@ use conclave_core::testing::{CONTROL_GROUP, client_token, code, entity_id, parse
 use conclave_kernel::ErrorCode;
 use serde_json::json;
 
-use crate::{bench, column, readers, review, role, rule, subject};
+use super::{bench, column, readers, review, role, rule, subject};
 
 #[test]
 fn a_grant_names_its_rule_groups_and_conditions() {

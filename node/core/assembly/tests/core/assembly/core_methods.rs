@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
+use conclave_core::Core;
+use conclave_core::testing::{Bench, assert_invalid};
 use conclave_kernel::testing::{MemoryLedger, finish, new_barrier};
 use serde_json::json;
-
-use crate::Core;
-use crate::testing::{Bench, assert_invalid};
 
 #[test]
 fn cluster_secrets_are_stored_and_replaced() {

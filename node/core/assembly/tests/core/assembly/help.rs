@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use conclave_core::testing::{Bench, code, parsed};
 use conclave_kernel::help::{NODE_ROUTES, fields};
 use conclave_kernel::{Error, ErrorCode, Operation, Token};
 use conclave_mount::testing::{names_the_field, sample_path};
 use conclave_mount::{BodyFields, Kind};
 use serde_json::{Value, json};
-
-use crate::testing::{Bench, code, parsed};
 
 fn help(bench: &Bench, path: &str, token: Option<&str>) -> Result<Value, Error> {
     read_with(bench, path, "help", "1", token)

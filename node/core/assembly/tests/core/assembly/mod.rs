@@ -1,4 +1,4 @@
-//! Tests of the assembly itself. Each assembled crate has its own tests, in its `tests` directory.
+//! The assembled route table, its help, and the methods of `Core`.
 
 mod api_inventory;
 mod core_methods;

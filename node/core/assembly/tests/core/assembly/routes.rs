@@ -1,9 +1,8 @@
 //! Invariants of the table of system routes.
 
+use conclave_core::testing::Bench;
 use conclave_kernel::system_route::{self, Effect, ROOT_ONLY_PREFIXES, SystemRoute};
 use conclave_mount::{Access, RouteTable};
-
-use crate::testing::Bench;
 
 /// A second route with the same pattern and operation would be unreachable.
 #[test]

@@ -1,7 +1,5 @@
 //! The access history on a whole core, with real engines.
 
-#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 mod leaks;
 mod namespaces;
 mod paging;

@@ -1,7 +1,5 @@
 //! The pipeline and the stored state, tested through a whole core on an in-memory ledger.
 
-#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 mod audit;
 mod bad_engine;
 mod engine_contract;

@@ -11,7 +11,7 @@ use conclave_mount::Access;
 use conclave_mount::testing::LeasingEngine;
 use serde_json::json;
 
-use crate::leases::external_system::lease_bench;
+use super::leases::external_system::lease_bench;
 
 /// Creates `team-0` and so on, each with a mount at `kv/`.
 fn with_namespaces(bench: Bench, count: usize) -> Bench {

@@ -7,7 +7,7 @@ use conclave_kernel::request::{Wrap, WrapFormat};
 use conclave_kernel::{Operation, Settings};
 use serde_json::json;
 
-use crate::leases::external_system::lease_bench;
+use super::leases::external_system::lease_bench;
 
 const HOUR_S: u64 = 3600;
 

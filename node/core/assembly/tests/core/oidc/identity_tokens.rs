@@ -8,7 +8,7 @@ use conclave_kernel::transaction::update;
 use conclave_kernel::{ErrorCode, Operation, errors, rows};
 use serde_json::{Value, json};
 
-use crate::{
+use super::{
     Caller, ISSUER, claims, data, key_ids, maintain_on_new_node, new_caller, read_public,
     send_fields,
 };

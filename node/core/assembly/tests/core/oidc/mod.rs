@@ -1,7 +1,5 @@
 //! Identity tokens and the OIDC provider, tested through a whole core.
 
-#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 mod identity_tokens;
 mod provider;
 

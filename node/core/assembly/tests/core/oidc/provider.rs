@@ -5,7 +5,7 @@ use conclave_core::testing::{Bench, code as code_of, parsed};
 use conclave_kernel::{ErrorCode, Operation, rows};
 use serde_json::{Value, json};
 
-use crate::{Caller, ISSUER, claims, data, key_ids, maintain_on_new_node, new_caller, send_fields};
+use super::{Caller, ISSUER, claims, data, key_ids, maintain_on_new_node, new_caller, send_fields};
 
 /// An OIDC client of the provider `p`.
 struct Application {

@@ -1,7 +1,5 @@
 //! The handlers of `sys/`, tested through a whole core.
 
-#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 mod authorization;
 mod ceremonies;
 mod cluster;

@@ -1,0 +1,16 @@
+//! Tests of a whole core on an in-memory ledger, with one module for each area.
+//!
+//! They are one program, so that the core is linked once.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod access;
+mod assembly;
+mod auth;
+mod history;
+mod identity;
+mod kernel;
+mod mfa;
+mod oidc;
+mod sys;
+mod token;

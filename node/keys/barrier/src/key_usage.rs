@@ -20,7 +20,7 @@ use crate::aead::{FORMAT, RecordKind};
 use crate::barrier::Barrier;
 use crate::error::{BarrierError, damaged};
 use crate::keyring::{self, Keyring};
-use crate::ledger::{Batch, Committed, Condition, Key, LedgerError, LedgerView, Write};
+use crate::ledger::{Batch, BoxFuture, Committed, Condition, Key, LedgerError, LedgerView, Write};
 use crate::records::count::CountRow;
 use crate::root::{DecryptedKeyring, Root};
 use crate::system_rows;
@@ -159,33 +159,37 @@ impl Barrier {
 
     /// Makes one attempt to reserve at least `messages`, rotating the key if necessary. A conflict
     /// is not an error: the caller checks its reservation again.
-    async fn reserve_once(&self, messages: u64) -> Result<(), BarrierError> {
-        let view = self.ledger.view();
-        self.refresh_keys(&*view)?;
-        let (keyring, root) = self.current_keys();
-        if keyring.is_outdated() {
-            return self.rotate_once(view).await.map(drop);
-        }
-        let block = self.limits.block_messages.max(messages);
-        let (reserved, revision) = self.read_count(&*view, &root, keyring.term)?;
-        if reserved.saturating_add(block) > self.limits.messages_per_key_max {
-            return self.rotate_once(view).await.map(drop);
-        }
-        drop(view);
-        let key = system_rows::count(keyring.term);
-        let batch = Batch {
-            conditions: vec![
-                Condition::Key { key: key.clone(), revision },
-                // Reserve nothing for a key that was rotated meanwhile.
-                Condition::Key { key: system_rows::keyring(), revision: keyring.revision },
-            ],
-            writes: vec![self.count_write(&root, keyring.term, reserved + block)],
-            ..Batch::default()
-        };
-        if applied(self.ledger.commit(batch).await?)? {
-            self.reservation().add(key_id(&keyring), block);
-        }
-        Ok(())
+    ///
+    /// Boxed, so that each crate that commits does not compile this future again.
+    fn reserve_once(&self, messages: u64) -> BoxFuture<'_, Result<(), BarrierError>> {
+        Box::pin(async move {
+            let view = self.ledger.view();
+            self.refresh_keys(&*view)?;
+            let (keyring, root) = self.current_keys();
+            if keyring.is_outdated() {
+                return self.rotate_once(view).await.map(drop);
+            }
+            let block = self.limits.block_messages.max(messages);
+            let (reserved, revision) = self.read_count(&*view, &root, keyring.term)?;
+            if reserved.saturating_add(block) > self.limits.messages_per_key_max {
+                return self.rotate_once(view).await.map(drop);
+            }
+            drop(view);
+            let key = system_rows::count(keyring.term);
+            let batch = Batch {
+                conditions: vec![
+                    Condition::Key { key: key.clone(), revision },
+                    // Reserve nothing for a key that was rotated meanwhile.
+                    Condition::Key { key: system_rows::keyring(), revision: keyring.revision },
+                ],
+                writes: vec![self.count_write(&root, keyring.term, reserved + block)],
+                ..Batch::default()
+            };
+            if applied(self.ledger.commit(batch).await?)? {
+                self.reservation().add(key_id(&keyring), block);
+            }
+            Ok(())
+        })
     }
 
     /// Makes one attempt to add a data key and reserve its first block for this node. Returns the

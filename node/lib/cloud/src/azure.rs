@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::lock::Mutex;
 use http::Request;
 
@@ -94,33 +95,41 @@ impl Identity {
         if let Some(token) = cached.get(resource).filter(|old| is_fresh(cloud, old.expires_ms)) {
             return Ok(token.clone());
         }
-        let token = Box::pin(self.fetch(cloud, resource)).await?;
+        let token = self.fetch(cloud, resource).await?;
         cached.insert(resource.to_owned(), token.clone());
         Ok(token)
     }
 
-    async fn fetch(&self, cloud: &Cloud, resource: &str) -> Result<Token, Error> {
-        let client = cloud.setting(&self.client_id, &["AZURE_CLIENT_ID"]).unwrap_or_default();
-        let (field, proof, assertion_type) = match self.effective_source(cloud) {
-            Source::Secret(secret) => ("client_secret", secret.into(), ""),
-            Source::Federated(assertion) => ("client_assertion", assertion.read()?, JWT_BEARER),
-            Source::Ambient => {
-                let token = managed_identity_token(cloud, resource, ("client_id", &client)).await;
-                let missing = |error| format!("no Azure credentials were found: {error}");
-                return token.map_err(|error| Error::other(missing(error)));
-            }
-        };
-        let tenant = cloud.setting(&self.tenant_id, &["AZURE_TENANT_ID"]);
-        let tenant = tenant.ok_or_else(|| Error::other("'tenant_id' is required"))?;
-        let url = format!("{}/{}/oauth2/v2.0/token", self.authority, escape(&tenant));
-        let fields = [
-            ("grant_type", "client_credentials"),
-            ("client_id", &client),
-            ("scope", &format!("{resource}/.default")),
-            ("client_assertion_type", assertion_type),
-            (field, &proof),
-        ];
-        Token::request(cloud, &url, &fields).await
+    /// Requests a new token. Boxed, so that other crates do not compile this future again.
+    fn fetch<'a>(
+        &'a self,
+        cloud: &'a Cloud,
+        resource: &'a str,
+    ) -> BoxFuture<'a, Result<Token, Error>> {
+        Box::pin(async move {
+            let client = cloud.setting(&self.client_id, &["AZURE_CLIENT_ID"]).unwrap_or_default();
+            let (field, proof, assertion_type) = match self.effective_source(cloud) {
+                Source::Secret(secret) => ("client_secret", secret.into(), ""),
+                Source::Federated(assertion) => ("client_assertion", assertion.read()?, JWT_BEARER),
+                Source::Ambient => {
+                    let token =
+                        managed_identity_token(cloud, resource, ("client_id", &client)).await;
+                    let missing = |error| format!("no Azure credentials were found: {error}");
+                    return token.map_err(|error| Error::other(missing(error)));
+                }
+            };
+            let tenant = cloud.setting(&self.tenant_id, &["AZURE_TENANT_ID"]);
+            let tenant = tenant.ok_or_else(|| Error::other("'tenant_id' is required"))?;
+            let url = format!("{}/{}/oauth2/v2.0/token", self.authority, escape(&tenant));
+            let fields = [
+                ("grant_type", "client_credentials"),
+                ("client_id", &client),
+                ("scope", &format!("{resource}/.default")),
+                ("client_assertion_type", assertion_type),
+                (field, &proof),
+            ];
+            Token::request(cloud, &url, &fields).await
+        })
     }
 
     fn effective_source(&self, cloud: &Cloud) -> Source {

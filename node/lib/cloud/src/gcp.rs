@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use conclave_jose::{Algorithm, SigningKey, compact};
+use futures::future::BoxFuture;
 use futures::lock::Mutex;
 use http::{Method, Request};
 use serde_json::{Value, json};
@@ -98,37 +99,45 @@ impl Source {
         }
     }
 
-    async fn fetch(&self, cloud: &Cloud) -> Result<Token, Error> {
-        match self {
-            Self::Key(key) => key.token(cloud, CLOUD_PLATFORM).await,
-            Self::User(file) => {
-                let mut fields = vec![("grant_type", "refresh_token")];
-                for name in ["client_id", "client_secret", "refresh_token"] {
-                    fields.push((name, text(file, name)?));
+    /// Requests a new token. Boxed, so that other crates do not compile this future again.
+    fn fetch<'a>(&'a self, cloud: &'a Cloud) -> BoxFuture<'a, Result<Token, Error>> {
+        Box::pin(async move {
+            match self {
+                Self::Key(key) => key.token(cloud, CLOUD_PLATFORM).await,
+                Self::User(file) => {
+                    let mut fields = vec![("grant_type", "refresh_token")];
+                    for name in ["client_id", "client_secret", "refresh_token"] {
+                        fields.push((name, text(file, name)?));
+                    }
+                    Token::request(cloud, text(file, "token_uri").unwrap_or(TOKEN_URL), &fields)
+                        .await
                 }
-                Token::request(cloud, text(file, "token_uri").unwrap_or(TOKEN_URL), &fields).await
-            }
-            Self::Federated { audience, token, token_url, impersonation_url } => {
-                let fields = [
-                    ("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"),
-                    ("requested_token_type", "urn:ietf:params:oauth:token-type:access_token"),
-                    ("subject_token_type", "urn:ietf:params:oauth:token-type:jwt"),
-                    ("subject_token", &token.read()?),
-                    ("audience", audience),
-                    ("scope", CLOUD_PLATFORM),
-                ];
-                let token = Token::request(cloud, token_url, &fields).await?;
-                if impersonation_url.is_empty() {
-                    return Ok(token);
+                Self::Federated { audience, token, token_url, impersonation_url } => {
+                    let fields = [
+                        ("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"),
+                        ("requested_token_type", "urn:ietf:params:oauth:token-type:access_token"),
+                        ("subject_token_type", "urn:ietf:params:oauth:token-type:jwt"),
+                        ("subject_token", &token.read()?),
+                        ("audience", audience),
+                        ("scope", CLOUD_PLATFORM),
+                    ];
+                    let token = Token::request(cloud, token_url, &fields).await?;
+                    if impersonation_url.is_empty() {
+                        return Ok(token);
+                    }
+                    impersonate(cloud, &token, impersonation_url, &[CLOUD_PLATFORM.into()], 3600)
+                        .await
                 }
-                impersonate(cloud, &token, impersonation_url, &[CLOUD_PLATFORM.into()], 3600).await
+                Self::Ambient => {
+                    let body = instance_metadata(cloud, "service-accounts/default/token").await;
+                    let missing = |error| format!("no Google credentials were found: {error}");
+                    Token::parse(
+                        cloud,
+                        body.map_err(|error| Error::other(missing(error)))?.as_bytes(),
+                    )
+                }
             }
-            Self::Ambient => {
-                let body = instance_metadata(cloud, "service-accounts/default/token").await;
-                let missing = |error| format!("no Google credentials were found: {error}");
-                Token::parse(cloud, body.map_err(|error| Error::other(missing(error)))?.as_bytes())
-            }
-        }
+        })
     }
 }
 
@@ -157,7 +166,7 @@ impl Identity {
             Source::Ambient => &Source::from_environment(cloud)?,
             source => source,
         };
-        Ok(cached.insert(Box::pin(source.fetch(cloud)).await?).clone())
+        Ok(cached.insert(source.fetch(cloud).await?).clone())
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 
 use conclave_barrier::{NamespaceId, Path, ScanCursor, Transaction};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 
 use super::bulk_order::{BulkOrder, is_queued};
 use super::record::{LeaseRecord, OutgoingRecord};
@@ -169,15 +170,22 @@ pub async fn finish(kernel: &Kernel, revocation: &BulkRevocation) -> Result<(), 
 }
 
 /// Revokes one batch. Returns `false` once the queue row is gone.
-async fn advance(kernel: &Kernel, revocation: &BulkRevocation) -> Result<bool, Error> {
-    if !is_queued(&mut kernel.transaction(), &revocation.name)? {
-        return Ok(false);
-    }
-    let Ok(token) = <[u8; 32]>::try_from(revocation.record.token.as_slice()) else {
-        return revoke_by_prefix(kernel, revocation).await;
-    };
-    let held = token_index::held(&mut kernel.transaction(), &token, BATCH_LEASES)?;
-    revoke_by_tokens(kernel, &[(revocation.name.clone(), token, held)]).await.map(|()| true)
+///
+/// Boxed, so that other crates do not compile this future again.
+fn advance<'a>(
+    kernel: &'a Kernel,
+    revocation: &'a BulkRevocation,
+) -> BoxFuture<'a, Result<bool, Error>> {
+    Box::pin(async move {
+        if !is_queued(&mut kernel.transaction(), &revocation.name)? {
+            return Ok(false);
+        }
+        let Ok(token) = <[u8; 32]>::try_from(revocation.record.token.as_slice()) else {
+            return revoke_by_prefix(kernel, revocation).await;
+        };
+        let held = token_index::held(&mut kernel.transaction(), &token, BATCH_LEASES)?;
+        revoke_by_tokens(kernel, &[(revocation.name.clone(), token, held)]).await.map(|()| true)
+    })
 }
 
 async fn revoke_by_tokens(kernel: &Kernel, tokens: &[TokenBatch]) -> Result<(), Error> {

@@ -13,7 +13,7 @@ use conclave_barrier::{CommitOutcome, Transaction};
 use conclave_mount::{Engine, Request};
 use conclave_ports::Elapsed;
 use futures::channel::mpsc;
-use futures::future::try_join;
+use futures::future::{BoxFuture, try_join};
 use futures::{StreamExt, stream};
 
 use super::origin::Origin;
@@ -169,39 +169,43 @@ async fn claim(kernel: &Kernel, origin: &Origin, names: &[String]) -> Result<(),
 }
 
 /// Revokes leases with bounded concurrency, and reschedules those that fail.
-async fn revoke_batch(
-    kernel: &Kernel,
-    origin: &Origin,
-    names: &[String],
+///
+/// Boxed, so that other crates do not compile this future again.
+fn revoke_batch<'a>(
+    kernel: &'a Kernel,
+    origin: &'a Origin,
+    names: &'a [String],
     trigger: Trigger,
-) -> Result<Attempts, Error> {
-    let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
-    let calls = names.iter().map(|name| async move {
-        // Held until the result is committed, so that a concurrent attempt finds the lease gone.
-        let lock = shared(&kernel.jobs.leases, name.clone()).lock_owned().await;
-        ((name, revoke_one(kernel, origin, name, trigger, now_ms).await), lock)
-    });
-    let calls: Vec<_> = calls.collect();
-    let (sender, receiver) = mpsc::unbounded();
-    let calling = async move {
-        let mut results = stream::iter(calls).buffer_unordered(CONCURRENT_MAX);
-        while let Some(result) = results.next().await {
-            // The receiver is dropped early only if a commit fails, which also ends this future.
-            drop(sender.unbounded_send(result));
-        }
-        Ok(())
-    };
-    let committing = async move {
-        let mut all = Attempts::default();
-        // Results that arrive during a commit are batched into the next one.
-        let mut receiver = receiver.ready_chunks(outbox::BATCH_NAMES);
-        while let Some(results) = receiver.next().await {
-            let (results, _locks): (Vec<_>, Vec<_>) = results.into_iter().unzip();
-            all = all.merge(commit_results(kernel, origin, results).await?);
-        }
-        Ok(all)
-    };
-    try_join(calling, committing).await.map(|((), attempts)| attempts)
+) -> BoxFuture<'a, Result<Attempts, Error>> {
+    Box::pin(async move {
+        let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
+        let calls = names.iter().map(|name| async move {
+            // Held until the result is committed, so that a concurrent attempt finds the lease gone.
+            let lock = shared(&kernel.jobs.leases, name.clone()).lock_owned().await;
+            ((name, revoke_one(kernel, origin, name, trigger, now_ms).await), lock)
+        });
+        let calls: Vec<_> = calls.collect();
+        let (sender, receiver) = mpsc::unbounded();
+        let calling = async move {
+            let mut results = stream::iter(calls).buffer_unordered(CONCURRENT_MAX);
+            while let Some(result) = results.next().await {
+                // The receiver is dropped early only if a commit fails, which also ends this future.
+                drop(sender.unbounded_send(result));
+            }
+            Ok(())
+        };
+        let committing = async move {
+            let mut all = Attempts::default();
+            // Results that arrive during a commit are batched into the next one.
+            let mut receiver = receiver.ready_chunks(outbox::BATCH_NAMES);
+            while let Some(results) = receiver.next().await {
+                let (results, _locks): (Vec<_>, Vec<_>) = results.into_iter().unzip();
+                all = all.merge(commit_results(kernel, origin, results).await?);
+            }
+            Ok(all)
+        };
+        try_join(calling, committing).await.map(|((), attempts)| attempts)
+    })
 }
 
 enum Revocation {

@@ -1,5 +1,6 @@
 //! Where AWS credentials come from.
 
+use futures::future::BoxFuture;
 use futures::lock::Mutex;
 use zeroize::Zeroizing;
 
@@ -91,22 +92,27 @@ impl Identity {
         let mut cached = self.cached.lock().await;
         match &*cached {
             Some(credentials) if is_fresh(cloud, credentials.expires_ms) => Ok(credentials.clone()),
-            _ => Ok(cached.insert(Box::pin(self.fetch(cloud)).await?).clone()),
+            _ => Ok(cached.insert(self.fetch(cloud).await?).clone()),
         }
     }
 
-    async fn fetch(&self, cloud: &Cloud) -> Result<Credentials, Error> {
-        match &self.source {
-            Source::Keys(credentials) => Ok(credentials.clone()),
-            Source::Ambient => ambient(cloud, &self.region).await,
-            Source::Profile { file, name } => profile::credentials(cloud, file, name, &self.region)
-                .await?
-                .ok_or_else(|| Error::other("the AWS profile has no credentials")),
-            Source::WebIdentity { role_arn, session_name, token, endpoint } => {
-                let sts = sts::for_role(cloud, role_arn, &self.region, endpoint);
-                sts::web_identity(cloud, &sts, role_arn, session_name, token).await
+    /// Requests new credentials. Boxed, so that other crates do not compile this future again.
+    fn fetch<'a>(&'a self, cloud: &'a Cloud) -> BoxFuture<'a, Result<Credentials, Error>> {
+        Box::pin(async move {
+            match &self.source {
+                Source::Keys(credentials) => Ok(credentials.clone()),
+                Source::Ambient => ambient(cloud, &self.region).await,
+                Source::Profile { file, name } => {
+                    profile::credentials(cloud, file, name, &self.region)
+                        .await?
+                        .ok_or_else(|| Error::other("the AWS profile has no credentials"))
+                }
+                Source::WebIdentity { role_arn, session_name, token, endpoint } => {
+                    let sts = sts::for_role(cloud, role_arn, &self.region, endpoint);
+                    sts::web_identity(cloud, &sts, role_arn, session_name, token).await
+                }
             }
-        }
+        })
     }
 }
 

@@ -200,12 +200,6 @@ impl Mounted {
     }
 }
 
-impl From<&BuiltIn> for MountPart<'_> {
-    fn from(&BuiltIn { path, kind, accessor, class, .. }: &BuiltIn) -> Self {
-        Self { point: path, kind, accessor, class, ..Self::default() }
-    }
-}
-
 /// Why a request failed.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Refusal<'a> {

@@ -18,6 +18,7 @@ use tokio::task::spawn_blocking;
 
 use crate::failure_logs::FailureLogs;
 use crate::http::NodeClient;
+use crate::processes::Processes;
 use crate::time;
 
 /// A running `conclaved dev`. Dropping it ends its processes and deletes its files.
@@ -28,9 +29,11 @@ pub(crate) struct Cluster {
     restarted: BTreeSet<usize>,
     /// The wrapper of each node that is behind a proxy.
     wrappers: BTreeMap<usize, Vec<String>>,
+    /// The nodes whose files the test has corrupted.
+    corrupted: BTreeSet<usize>,
     // These three must be dropped in this order.
     logs: FailureLogs,
-    processes: conclave_testkit::Cluster,
+    processes: Processes,
     directory: TempDir,
 }
 
@@ -40,14 +43,38 @@ impl Cluster {
         Self::start_with(&conclaved(), flags).await
     }
 
-    /// Like [`start`](Self::start), with a server that has the engine [`LEASE_ENGINE`].
+    /// Like [`start`](Self::start), for a test whose subject is not elections. If thresholds are
+    /// off, the Raft timeouts are so long that a busy machine causes no election.
+    pub(crate) async fn start_stable(flags: &[&str]) -> anyhow::Result<Self> {
+        Self::start_stable_with(&conclaved(), flags).await
+    }
+
+    /// Like [`start_stable`](Self::start_stable), with a server that has the engine
+    /// [`LEASE_ENGINE`].
     pub(crate) async fn start_with_lease_engine(flags: &[&str]) -> anyhow::Result<Self> {
-        Self::start_with(&built(LEASE_SERVER), flags).await
+        Self::start_stable_with(&built(LEASE_SERVER), flags).await
+    }
+
+    async fn start_stable_with(program: &Path, flags: &[&str]) -> anyhow::Result<Self> {
+        if time::has_thresholds() {
+            return Self::start_with(program, flags).await;
+        }
+        let timeouts = json!({"raft": {
+            "heartbeat_ms": 250, "election_timeout_ms_min": 2000, "election_timeout_ms_max": 3000,
+        }});
+        let directory = TempDir::with_prefix(DIRECTORY_PREFIX)?;
+        let file = directory.path().join("timeouts.json").display().to_string();
+        std::fs::write(&file, timeouts.to_string())?;
+        let flags = [flags, &["--config", &file]].concat();
+        let cluster = Self::start_in(directory, program, &flags).await?;
+        // A restarted node reads only its own file.
+        cluster.processes.nodes.iter().try_for_each(|node| node.configure(&timeouts))?;
+        Ok(cluster)
     }
 
     /// Like [`start`](Self::start), with another server program.
     pub(crate) async fn start_with(program: &Path, flags: &[&str]) -> anyhow::Result<Self> {
-        let directory = tempfile::Builder::new().prefix("conclave-jepsen-").tempdir()?;
+        let directory = TempDir::with_prefix(DIRECTORY_PREFIX)?;
         Self::start_in(directory, program, flags).await
     }
 
@@ -67,17 +94,19 @@ impl Cluster {
             let flags = Vec::from_iter(flags.iter().map(String::as_str));
             conclave_testkit::Cluster::launch(command, &flags, &path)
         });
-        let processes = time::timeout(START_MAX, "cluster start-up", launch).await???;
+        let processes = Processes(time::timeout(START_MAX, "cluster start-up", launch).await???);
         let id = |node: usize| processes.ready["nodes"][node]["id"].as_u64().context("no node ID");
         let node_ids = (0..processes.nodes.len()).map(id).collect::<anyhow::Result<_>>()?;
         let logs = FailureLogs::new(directory.path());
-        let (restarted, wrappers) = Default::default();
-        let mut cluster = Self { node_ids, restarted, wrappers, logs, processes, directory };
+        let (restarted, wrappers, corrupted) = Default::default();
+        let mut cluster =
+            Self { node_ids, restarted, wrappers, corrupted, logs, processes, directory };
         cluster.set_program(program);
         Ok(cluster)
     }
 
-    /// Stops the cluster gracefully, and deletes its files.
+    /// Stops the cluster gracefully, and deletes its files. It fails if a node has logged a panic
+    /// or exited unexpectedly, so every test must end with it.
     pub(crate) async fn stop(self) -> anyhow::Result<()> {
         self.halt().await.map(drop)
     }
@@ -95,7 +124,7 @@ impl Cluster {
             let waited = time::wait_until(STOP_MAX, "node exit", exited).await;
             waited.context("SIGTERM does not stop a restarted node")?;
         }
-        let stop = spawn_blocking(move || processes.stop());
+        let stop = spawn_blocking(move || processes.stop().and_then(|()| processes.check()));
         time::timeout(STOP_MAX, "the exit of conclaved dev", stop).await???;
         logs.discard();
         Ok(directory)
@@ -188,7 +217,8 @@ impl Cluster {
 
     /// Waits for a leader. A deposed one may still claim to lead, so the highest term counts.
     pub(crate) async fn leader(&self, client: &Client) -> anyhow::Result<usize> {
-        for _ in 0..LEADER_POLLS_MAX {
+        let start = time::now();
+        while start.elapsed() < time::threshold(ELECTION_MAX) {
             let statuses = self.statuses(client).await;
             let claims = statuses.iter().filter(|(_, status)| is_leader(status));
             if let Some((_, node)) = claims.map(|(node, status)| (status.term, *node)).max() {
@@ -280,7 +310,29 @@ impl Cluster {
         let mut command = self.node(node).command_under(wrapper);
         self.processes.nodes[node].spawn(&mut command)?;
         self.restarted.insert(node);
+        if self.corrupted.contains(&node) {
+            self.expect_exit(node);
+        }
         Ok(())
+    }
+
+    /// Allows the node's current process to exit by itself.
+    pub(crate) fn expect_exit(&self, node: usize) {
+        self.node(node).watchdog().expect_exit();
+    }
+
+    /// Allows panics in the code of the node's storage engine, which corrupt files can cause.
+    pub(crate) fn expect_engine_panics(&self, node: usize) {
+        for source in STORAGE_ENGINES {
+            self.node(node).watchdog().expect_panic(source);
+        }
+    }
+
+    /// Allows a stopped node's later processes to exit, because any of them may detect corruption.
+    /// A [`rejoin`](Self::rejoin) ends that.
+    pub(crate) fn expect_corruption(&mut self, node: usize) {
+        self.corrupted.insert(node);
+        self.expect_engine_panics(node);
     }
 
     /// Acts as a service manager: restarts each restarted node that has exited with an error.
@@ -366,6 +418,7 @@ impl Cluster {
     pub(crate) async fn rejoin(&mut self, node: usize) -> anyhow::Result<()> {
         self.kill(node).await?;
         self.run_offline(node, "rejoin", &["--yes"]).await?;
+        self.corrupted.remove(&node);
         for entry in std::fs::read_dir(self.data_directory(node))? {
             let entry = entry?;
             if entry.file_name().to_string_lossy().starts_with("set-aside") {
@@ -428,7 +481,10 @@ pub(crate) fn has_applied(status: &NodeStatus, index: u64) -> bool {
 /// The type of a test engine. Reading its path `for/SECONDS` issues a lease with that TTL.
 pub(crate) const LEASE_ENGINE: &str = "lender";
 const LEASE_SERVER: &str = "examples/lender";
+const DIRECTORY_PREFIX: &str = "conclave-jepsen-";
+/// Parts of the source paths of the storage engines.
+const STORAGE_ENGINES: [&str; 2] = ["/redb-", "/sled-"];
 const START_MAX: Duration = Duration::from_secs(90);
 const STOP_MAX: Duration = Duration::from_secs(30);
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
-const LEADER_POLLS_MAX: usize = 400;
+const ELECTION_MAX: Duration = Duration::from_secs(30);

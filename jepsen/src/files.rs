@@ -33,7 +33,7 @@ pub(crate) fn copy_file(from: &Path, to: &Path) -> std::io::Result<()> {
         if n == 0 {
             return Ok(());
         }
-        if buffer[..n].iter().any(|byte| *byte != 0) {
+        if !is_zero(&buffer[..n]) {
             target.write_all_at(&buffer[..n], offset)?;
         }
         offset += n as u64;
@@ -84,7 +84,9 @@ pub(crate) fn used_bytes(path: &Path) -> std::io::Result<u64> {
         let length = usize::try_from(end - begin).unwrap_or(BUFFER_BYTES);
         file.seek(SeekFrom::Start(begin))?;
         file.read_exact(&mut buffer[..length])?;
-        if let Some(last) = buffer[..length].iter().rposition(|byte| *byte != 0) {
+        if !is_zero(&buffer[..length])
+            && let Some(last) = buffer[..length].iter().rposition(|byte| *byte != 0)
+        {
             return Ok(begin + last as u64 + 1);
         }
         end = begin;
@@ -119,6 +121,11 @@ pub(crate) fn swap(one: &Path, other: &Path) -> std::io::Result<()> {
     std::fs::rename(one, &temporary)?;
     std::fs::rename(other, one)?;
     std::fs::rename(temporary, other)
+}
+
+/// Whether all bytes are zero. It compares slices, which is fast even in a debug build.
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes.split_first().is_none_or(|(first, rest)| *first == 0 && bytes.starts_with(rest))
 }
 
 const BUFFER_BYTES: usize = 1 << 20;

@@ -18,6 +18,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
 
+use crate::response::ResponseExt;
 use crate::time;
 
 /// A client of one node. Its request methods each use a new connection.
@@ -131,6 +132,12 @@ impl NodeClient {
         let api = self.info.api.with_token(&self.token);
         let download = tokio::task::spawn_blocking(move || api.send_raw("GET", path, &[], b""));
         Ok(time::timeout(self.timeout, "a response", download).await???)
+    }
+
+    /// The node's current Raft term.
+    pub(crate) async fn term(&self) -> anyhow::Result<u64> {
+        let status = self.call("GET", "sys/seal-status", &[SDK_HEADER], b"").await?;
+        status.field("/node/term")?.as_u64().context("the term is not a number")
     }
 
     /// Opens a connection for several requests.
@@ -270,5 +277,7 @@ fn is_framed(response: &Response) -> bool {
     response.status == 204 || has("content-length") || has("transfer-encoding")
 }
 
+/// Requests what a node adds for the SDK: error codes, and its Raft status.
+pub(crate) const SDK_HEADER: (&str, &str) = ("x-conclave-client", "jepsen");
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 64 << 20;

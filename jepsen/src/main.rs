@@ -14,6 +14,7 @@ mod cluster;
 mod failure_logs;
 mod http;
 mod members;
+mod processes;
 mod response;
 
 mod files;
@@ -28,11 +29,12 @@ mod task;
 mod time;
 
 use std::num::NonZeroUsize;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 
 use report::Report;
 use security::AtScale;
@@ -63,7 +65,7 @@ struct Arguments {
     /// Runs one workload as `short` would.
     #[arg(long, conflicts_with = "full")]
     short: bool,
-    /// How many workloads `short` runs at a time.
+    /// How many workloads `short` and `untimed` run at a time.
     #[arg(long, default_value = "1")]
     jobs: NonZeroUsize,
     /// The `conclaved` of the release that `rolling-upgrade` starts from.
@@ -132,7 +134,8 @@ async fn main() -> ExitCode {
     let what = what.expect("clap requires a selection without a subcommand");
     let short = short || what == Selection::Short;
     let effort = Effort { scale, full: full || what == Selection::All, short, seed };
-    if short {
+    let jobs = if matches!(what, Selection::Short | Selection::Untimed) { jobs.get() } else { 1 };
+    if short || jobs > 1 {
         time::disable_thresholds();
     }
     let length = match (effort.full, short) {
@@ -142,8 +145,8 @@ async fn main() -> ExitCode {
     };
     let options = format!("--scale {scale} --seed {seed}{length}");
     let runs = what.workloads().into_iter();
-    let runs = runs.map(|workload| run(workload.name(), &options, attempt(workload, effort)));
-    let jobs = if what == Selection::Short { jobs.get() } else { 1 };
+    // Boxed because the futures of workloads are large.
+    let runs = runs.map(|workload| run(workload.name(), &options, Box::pin(workload.run(effort))));
     let mut outcomes: Vec<_> = futures::stream::iter(runs).buffer_unordered(jobs).collect().await;
     if let (Selection::RollingUpgrade, Some(old)) = (what, old) {
         let upgrade = Box::pin(workloads::rolling_upgrade::run(&old));
@@ -152,7 +155,7 @@ async fn main() -> ExitCode {
     let passed = outcomes.iter().filter(|outcome| outcome.is_ok()).count();
     let failed: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
     println!("jepsen: {passed} passed, {} failed", failed.len());
-    // Failures are repeated at the end, where a truncated CI log still shows them.
+    // Failures are listed again at the end, where a truncated CI log still shows them.
     for line in &failed {
         println!("jepsen: failed: {line}");
     }
@@ -172,26 +175,8 @@ fn one_line(error: &str) -> String {
     format!("{first} […] {last}")
 }
 
-/// Repeats a short run once if it failed because of an election, which an overloaded machine can
-/// cause in a healthy cluster. No other failure is repeated.
-async fn attempt(workload: Workload, effort: Effort) -> anyhow::Result<Report> {
-    // Boxed because the futures of workloads are large.
-    match Box::pin(workload.run(effort)).await {
-        Err(error) if effort.short && is_unavailability(&format!("{error:#}")) => {
-            println!("   repeating {} after an unexpected election: {error:#}", workload.name());
-            Box::pin(workload.run(effort)).await
-        }
-        outcome => outcome,
-    }
-}
-
-fn is_unavailability(error: &str) -> bool {
-    [": 503 {", "nothing was executed", "no other voter is live"]
-        .iter()
-        .any(|sign| error.contains(sign))
-}
-
-/// Runs one workload and prints its result. The error is a line for the summary.
+/// Runs one workload and prints its result. The error is a line for the summary. A failed workload
+/// is never repeated.
 async fn run(
     name: &str,
     options: &str,
@@ -200,7 +185,8 @@ async fn run(
     println!("-- {name}");
     let start = time::now();
     let record = |report: Report| report::record_faults(&report.faults).map(|()| report.summary);
-    match work.await.and_then(record) {
+    let outcome = AssertUnwindSafe(work).catch_unwind().await;
+    match outcome.unwrap_or_else(|_| Err(anyhow::anyhow!("it panicked"))).and_then(record) {
         Ok(summary) => {
             println!("   ok: {name}: {summary} ({} s)", start.elapsed().as_secs());
             Ok(())
@@ -218,13 +204,6 @@ const LINE_CHARS_MAX: usize = 600;
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_unavailability_is_repeated() {
-        assert!(is_unavailability(r#"a restore: 503 {"errors":["the leader changed"]}"#));
-        assert!(!is_unavailability("https://127.0.0.1:12503: 503 lost, 0 wrong"));
-        assert!(!is_unavailability("catching up did not happen within 120s"));
-    }
 
     #[test]
     fn aliases_select_the_same_workloads() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::fs::File;
 use std::path::PathBuf;
 
 use anyhow::Context;
@@ -71,8 +72,16 @@ pub(crate) fn directory() -> anyhow::Result<PathBuf> {
     Ok(directory)
 }
 
+/// Locks the output `name` against other runs of this program, until the file is dropped.
+pub(crate) fn lock(name: &str) -> anyhow::Result<File> {
+    let file = File::create(directory()?.join(name).with_extension("lock"))?;
+    file.lock()?;
+    Ok(file)
+}
+
 /// Merges `faults` into the results of earlier runs, and rewrites `summary.md`.
 pub(crate) fn record_faults(faults: &[(String, FaultCounts)]) -> anyhow::Result<()> {
+    let _lock = lock("summary")?;
     let (directory, mut all) = (directory()?, BTreeMap::<String, FaultCounts>::new());
     let file = directory.join("summary.json");
     if let Ok(text) = std::fs::read(&file) {

@@ -42,12 +42,15 @@ pub(crate) trait ResponseExt: Sized {
 
 impl ResponseExt for Response {
     fn check(self, statuses: &[u16], what: &str) -> anyhow::Result<Self> {
-        ensure!(statuses.contains(&self.status), "{what}: {}, not {statuses:?}", excerpt(&self));
+        ensure!(
+            statuses.contains(&self.status),
+            WrongStatus::new(&self, what, &format!("{statuses:?}"))
+        );
         Ok(self)
     }
 
     fn check_4xx(self, what: &str) -> anyhow::Result<Self> {
-        ensure!((400..500).contains(&self.status), "{what}: {}, not 4xx", excerpt(&self));
+        ensure!((400..500).contains(&self.status), WrongStatus::new(&self, what, "4xx"));
         Ok(self)
     }
 
@@ -71,6 +74,28 @@ impl ResponseExt for Response {
         self
     }
 }
+
+/// The error for a response with an unexpected status.
+#[derive(Debug)]
+pub(crate) struct WrongStatus {
+    pub(crate) status: u16,
+    message: String,
+}
+
+impl WrongStatus {
+    fn new(response: &Response, what: &str, expected: &str) -> Self {
+        let message = format!("{what}: {}, not {expected}", excerpt(response));
+        Self { status: response.status, message }
+    }
+}
+
+impl std::fmt::Display for WrongStatus {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for WrongStatus {}
 
 /// The status and the start of the body.
 fn excerpt(response: &Response) -> String {

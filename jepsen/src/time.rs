@@ -20,6 +20,12 @@ pub(crate) fn threshold(limit: Duration) -> Duration {
     if has_thresholds() { limit } else { limit.max(HANG) }
 }
 
+/// Returns `pause`, or at least `shared` if thresholds are off, because other tests then need the
+/// CPU.
+pub(crate) fn paced(pause: Duration, shared: Duration) -> Duration {
+    if has_thresholds() { pause } else { pause.max(shared) }
+}
+
 #[expect(clippy::disallowed_methods, reason = "black-box tests measure real time")]
 pub(crate) fn now() -> Instant {
     Instant::now()
@@ -59,7 +65,7 @@ pub(crate) async fn wait_until(
 ) -> anyhow::Result<()> {
     timeout(limit, what, async {
         while !check().await {
-            sleep(POLL).await;
+            sleep(paced(POLL, POLL_PACED)).await;
         }
     })
     .await
@@ -68,3 +74,4 @@ pub(crate) async fn wait_until(
 const HANG_DETECTOR_MIN: Duration = Duration::from_secs(10);
 const HANG: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);
+const POLL_PACED: Duration = Duration::from_millis(100);

@@ -98,7 +98,7 @@ impl Cell {
         let mut testbed = Testbed::start(program, self.nodes).await?;
         let result = Box::pin(self.exercise(&mut testbed, history)).await;
         testbed.copy_logs(logs)?;
-        result.and(testbed.check_for_panics()).and(testbed.cluster.stop().await)
+        result.and(testbed.cluster.stop().await)
     }
 
     async fn exercise(self, testbed: &mut Testbed, history: &History) -> anyhow::Result<()> {

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use conclave_proto::ErrorCode;
 use conclave_testkit::Response;
 use serde_json::Value;
 
 use super::history::{Event, History, Kind, UNEXPECTED};
-use crate::http::{NodeClient, Request, Session};
+use crate::http::{NodeClient, Request, SDK_HEADER, Session};
+use crate::response::ResponseExt;
 use crate::seed::Seed;
 use crate::time;
 
@@ -104,6 +106,7 @@ impl Connection {
         let mut session = session.map_err(|error| Failure::Refused(error.to_string()))?;
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let token = token.unwrap_or(&self.root.token);
+        let headers = &[headers, &[SDK_HEADER]].concat();
         let request = Request { method, target: path, token, headers, body: body.as_bytes() };
         let response = time::timeout(TIMEOUT, "a response", session.send(&request)).await.flatten();
         let response = response.map_err(|error| Failure::Unknown(error.to_string()))?;
@@ -115,37 +118,42 @@ impl Connection {
 /// Trusts the server's claim that a request was not executed. If it takes effect, the history
 /// becomes invalid.
 fn classify(response: Response) -> Result<Response, Failure> {
-    let refused = || NOT_EXECUTED.iter().any(|message| response.text().contains(message));
+    let code = response.header("x-conclave-error").and_then(|code| code.parse().ok());
+    let is_refused = NOT_EXECUTED.iter().any(|known| Some(*known as u32) == code);
     match response.status {
         429 | 501 | 507 => Err(Failure::Refused(response.to_string())),
-        503 if refused() => Err(Failure::Refused(response.to_string())),
+        503 if is_refused => Err(Failure::Refused(response.to_string())),
         503 => Err(Failure::Unknown(response.to_string())),
         _ => Ok(response),
     }
 }
 
-/// Repeats a set-up request until it succeeds, because a loaded machine causes elections.
+/// Repeats a set-up request after a connection error or a status in [`NOT_READY`].
 pub(super) async fn configure(root: &NodeClient, path: &str, body: Value) -> anyhow::Result<()> {
+    let is_mount = path.starts_with("sys/mounts/") || path.starts_with("sys/auth/");
     let mut last = Err(anyhow!("no response"));
     let done = time::wait_until(SET_UP_MAX, path, async || {
         last = root.post(path, &body).await;
-        last.as_ref().is_ok_and(|response| {
-            response.status < 300 || response.text().contains("already in use")
-        })
+        if is_mount && last.as_ref().is_ok_and(|response| response.status == 400) {
+            // An attempt whose response was lost may have created the mount.
+            last = root.get(&format!("{path}/tune")).await;
+        }
+        last.as_ref().is_ok_and(|response| !NOT_READY.contains(&response.status))
     });
-    done.await.with_context(|| {
-        last.map_or_else(|error| error.to_string(), |response| response.to_string())
-    })
+    let waited = done.await;
+    last.with_context(|| path.to_owned())?.check(&[200, 202, 204], path).and(waited)
 }
 
-/// Over HTTP, only the message distinguishes a 503 that is safe to retry.
-const NOT_EXECUTED: [&str; 5] = [
-    "nothing was executed",
-    "is sealed",
-    "has just started",
-    "waits for the outcome",
-    "no longer a member",
+/// The codes of a 503 that guarantee that nothing was executed.
+const NOT_EXECUTED: [ErrorCode; 5] = [
+    ErrorCode::Sealed,
+    ErrorCode::NoLeader,
+    ErrorCode::Unavailable,
+    ErrorCode::DeadlineExceeded,
+    ErrorCode::Quarantined,
 ];
+/// The statuses during an election, a membership change, an upgrade or a lack of space.
+const NOT_READY: [u16; 7] = [400, 404, 409, 429, 501, 503, 507];
 /// Shorter than a fault, so that a deposed leader receives requests after its successor's writes.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const BACKOFF: Duration = Duration::from_millis(100);

@@ -96,15 +96,6 @@ impl Testbed {
         Ok(state.json()["data"]["feature_level"].is_u64())
     }
 
-    /// A node that panics while it stops would otherwise go unnoticed.
-    pub(super) fn check_for_panics(&self) -> anyhow::Result<()> {
-        for index in 0..self.cluster.size() {
-            let log = std::fs::read_to_string(self.cluster.node(index).log_file())?;
-            anyhow::ensure!(!log.contains("panicked at"), "{} panicked", node_name(index));
-        }
-        Ok(())
-    }
-
     async fn statuses(&self) -> Vec<Option<NodeStatus>> {
         let status = async |node| {
             time::timeout(STATUS_MAX, "a status", self.cluster.status(&self.admin, node))

@@ -209,9 +209,13 @@ pub(super) async fn check_code_is_single_use(case: &TestCase) -> anyhow::Result<
     let mfa = Mfa::new(case).await?;
     let anna = mfa.user("anna").await?;
     mfa.enforce().await?;
+    // Only the codes race. Concurrent password hashes would spread them out, or time out.
+    let mut logins = Vec::new();
+    for node in case.nodes.iter().cycle().take(CONCURRENCY) {
+        logins.push((node, mfa.begin(node, "anna").await?));
+    }
     let code = anna.code();
-    let tries =
-        (0..CONCURRENCY).map(|number| mfa.log_in_with(case.round_robin(number), "anna", &code));
+    let tries = logins.iter().map(|(node, id)| mfa.validate(node, id, &code));
     let responses = join_all(tries).await.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
     let (granted, others): (Vec<_>, Vec<_>) =
         responses.into_iter().partition(|response| response.status == 200);

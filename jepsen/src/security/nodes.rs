@@ -28,7 +28,7 @@ pub(super) async fn operator_endpoints_need_authorization_in_every_role(
 
 /// Uses a separate cluster, because the other checks need every node to vote and serve.
 async fn check_learner_and_sealed_node() -> anyhow::Result<()> {
-    let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
+    let cluster = Cluster::start_stable(&["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
     let case = TestCase::only(&cluster, cluster.leader(&client).await?)?;
     let (learner, sealed) = (&case.nodes[1], &case.nodes[2]);

@@ -1,8 +1,9 @@
 //! The result of each check at each position. A missing result counts as a failure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use super::timing::TimingNotRun;
 use super::{Check, all};
 
 /// The role of the node under test.
@@ -46,7 +47,7 @@ impl Position {
 /// The outcomes by check name and position.
 pub(crate) struct Results {
     pub(crate) positions: &'static [Position],
-    outcomes: BTreeMap<(&'static str, Position), Result<(), String>>,
+    outcomes: BTreeMap<(&'static str, Position), anyhow::Result<()>>,
 }
 
 impl Results {
@@ -54,7 +55,7 @@ impl Results {
         Self { positions, outcomes: BTreeMap::new() }
     }
 
-    pub(crate) fn record(&mut self, check: Check, position: Position, outcome: Result<(), String>) {
+    pub(crate) fn record(&mut self, check: Check, position: Position, outcome: anyhow::Result<()>) {
         self.outcomes.insert((check.name, position), outcome);
     }
 
@@ -65,13 +66,23 @@ impl Results {
             for &position in self.positions {
                 let error = match self.outcomes.get(&(check.name, position)) {
                     Some(Ok(())) => continue,
-                    Some(Err(error)) => error.as_str(),
-                    None => "missing: it did not run",
+                    Some(Err(error)) if error.is::<TimingNotRun>() => continue,
+                    Some(Err(error)) => format!("{error:#}"),
+                    None => "missing: it did not run".to_owned(),
                 };
                 failures.push(format!("{} at the {}: {error}", title(check), position.title()));
             }
         }
         failures
+    }
+
+    /// The names of the checks that did not compare response times.
+    pub(crate) fn timing_not_run(&self) -> BTreeSet<&'static str> {
+        let errors = self
+            .outcomes
+            .iter()
+            .filter_map(|(key, outcome)| Some((key.0, outcome.as_ref().err()?)));
+        errors.filter(|(_, error)| error.is::<TimingNotRun>()).map(|(name, _)| name).collect()
     }
 
     /// The results as a Markdown table.
@@ -83,6 +94,7 @@ impl Results {
         for check in all() {
             let label = |&position: &Position| match self.outcomes.get(&(check.name, position)) {
                 Some(Ok(())) => "ok",
+                Some(Err(error)) if error.is::<TimingNotRun>() => "timing not run",
                 Some(Err(_)) => "FAILED",
                 None => "MISSING",
             };
@@ -113,8 +125,18 @@ mod tests {
         }
         assert!(results.failures().is_empty());
         assert!(!results.table().contains("MISSING"));
-        results.record(checks[0], Position::Leader, Err("seen".into()));
+        results.record(checks[0], Position::Leader, Err(anyhow::anyhow!("seen")));
         assert_eq!(results.failures(), [format!("{} at the leader: seen", title(checks[0]))]);
         assert!(results.table().contains("FAILED"));
+    }
+
+    #[test]
+    fn a_skipped_timing_comparison_neither_passes_nor_fails() {
+        let mut results = Results::new(&[Position::Leader]);
+        for check in all() {
+            results.record(check, Position::Leader, Err(anyhow::anyhow!(TimingNotRun)));
+        }
+        assert!(results.failures().is_empty() && !results.table().contains("| ok"));
+        assert_eq!(results.timing_not_run().len(), all().count());
     }
 }

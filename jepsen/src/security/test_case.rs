@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use conclave_fakes::{Azure, Fake};
 use conclave_testkit::Response;
+use memchr::memmem;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
@@ -239,7 +240,9 @@ impl TestCase {
         let logs = self.process_logs()?;
         for canary in canaries {
             for (path, text) in &logs {
-                let Some(offset) = text.find(canary.as_str()) else { continue };
+                let Some(offset) = memmem::find(text.as_bytes(), canary.as_bytes()) else {
+                    continue;
+                };
                 let before: String = text[..offset].chars().rev().take(CONTEXT_CHARS).collect();
                 let before: String = before.chars().rev().collect();
                 anyhow::bail!("{canary} appears in {}, after {before:?}", path.display());
@@ -251,8 +254,8 @@ impl TestCase {
     /// Waits until a hashed audit log contains `text`. Only then does the absence of a canary prove
     /// anything.
     pub(crate) async fn wait_audited(&self, text: &str) -> anyhow::Result<()> {
-        let found =
-            async || self.audit_logs().is_ok_and(|logs| logs.iter().any(|log| log.contains(text)));
+        let has_text = |log: &String| memmem::find(log.as_bytes(), text.as_bytes()).is_some();
+        let found = async || self.audit_logs().is_ok_and(|logs| logs.iter().any(has_text));
         time::wait_until(LOGGED_MAX, &format!("an audit record with {text}"), found).await
     }
 }

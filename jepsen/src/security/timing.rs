@@ -104,6 +104,16 @@ async fn check_equal_times(case: &TestCase, existing: &str, missing: &str) -> an
     samples.check_alike(0.3, Duration::from_millis(1))
 }
 
+/// A check's responses were correct, but the machine may be too busy to compare their times.
+#[derive(Debug)]
+pub(super) struct TimingNotRun;
+
+impl std::fmt::Display for TimingNotRun {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("response times were not compared")
+    }
+}
+
 /// Response times of several variants of a request.
 struct Samples<const N: usize> {
     names: [&'static str; N],
@@ -129,16 +139,14 @@ impl<const N: usize> Samples<N> {
     }
 
     /// Checks that the minimum of each variant is close to that of the first: within `fraction` of
-    /// it, or within `noise`. A run without thresholds compares nothing.
+    /// it, or within `noise`. A run without thresholds returns [`TimingNotRun`], so this must be
+    /// the last step of a check.
     fn check_alike(self, fraction: f64, noise: Duration) -> anyhow::Result<()> {
+        ensure!(time::has_thresholds(), TimingNotRun);
         let shortest = self.taken.map(|samples| samples.into_iter().min().unwrap_or_default());
         let tolerance = shortest[0].mul_f64(fraction).max(noise);
         let alike = shortest.iter().all(|other| shortest[0].abs_diff(*other) <= tolerance);
-        ensure!(
-            alike || !time::has_thresholds(),
-            "the shortest of {:?} are {shortest:?}",
-            self.names
-        );
+        ensure!(alike, "the shortest of {:?} are {shortest:?}", self.names);
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{TestCase, approle};
 use crate::cluster::LEASE_ENGINE;
 use crate::http::{NodeClient, Request};
-use crate::response::ResponseExt;
+use crate::response::{ResponseExt, WrongStatus};
 use crate::time;
 
 /// CVE-2025-5999: the check for `root` ran before policy names were trimmed and lowercased.
@@ -99,13 +99,16 @@ pub(super) async fn batch_token_and_its_leases_expire_on_time(
     let policies = ["default".to_owned(), case.policy("leases", &rule).await?];
     // A loaded machine may need longer than the TTL to get here, and then gets a longer one.
     let mut ttl_s = 3;
+    let is_denial = |error: &anyhow::Error| {
+        error.downcast_ref::<WrongStatus>().is_some_and(|wrong| matches!(wrong.status, 400 | 403))
+    };
     let (batch, lease_id, end) = loop {
         let (start, ttl) = (time::now(), Duration::from_secs(ttl_s));
         let batch =
             case.token(json!({"type": "batch", "ttl": ttl_s, "policies": policies})).await?;
         let end = time::now() + ttl + Duration::from_millis(SLACK_MS);
         match lease_while_valid(case, &batch, &mount, ttl_s).await {
-            Err(_) if start.elapsed() >= ttl => ttl_s *= 2,
+            Err(error) if start.elapsed() >= ttl && is_denial(&error) => ttl_s *= 2,
             lease_id => break (batch, lease_id?, end),
         }
     };

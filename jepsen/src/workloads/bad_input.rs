@@ -19,7 +19,7 @@ struct Case {
 
 /// Sends every case to every node, then removes the quorum.
 pub(crate) async fn run() -> anyhow::Result<String> {
-    let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
+    let mut cluster = Cluster::start_stable(&["--nodes", "3"]).await?;
     let mut sent = 0;
     for root in cluster.http_all()? {
         for Case { name, method, path, body, status } in cases() {

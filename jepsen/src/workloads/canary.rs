@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use conclave_sdk::Client;
+use memchr::memmem;
 use serde_json::json;
 
 use crate::cluster::Cluster;
@@ -15,7 +16,7 @@ use crate::{files, time};
 /// the nodes forward requests, restart, and build and stream snapshots. Then searches for the
 /// canary.
 pub(crate) async fn run() -> anyhow::Result<String> {
-    let mut cluster = Cluster::start(&["--nodes", "3", "--record-peer-frames"]).await?;
+    let mut cluster = Cluster::start_stable(&["--nodes", "3", "--record-peer-frames"]).await?;
     let client = cluster.client().await?;
     write_everywhere(&cluster).await?;
     snapshot_often(&mut cluster, &client).await?;
@@ -140,7 +141,7 @@ fn search(directory: &Path) -> anyhow::Result<Searched> {
         searched.files += 1;
         searched.snapshots += u64::from(path.extension().is_some_and(|end| end == "snapshot"));
         searched.bytes += bytes.len() as u64;
-        if bytes.windows(CANARY.len()).any(|window| window == CANARY.as_bytes()) {
+        if memmem::find(&bytes, CANARY.as_bytes()).is_some() {
             searched.hits.push(path.display().to_string());
         }
     }
@@ -154,7 +155,7 @@ fn recorded_frames(directory: &Path) -> anyhow::Result<u64> {
     for node in ["node-1", "node-2", "node-3"] {
         let file = directory.join("cluster").join(node).join("peer-frames.bin");
         let bytes = std::fs::read(file).context("no peer frame was recorded: invalid run")?;
-        let readable = bytes.windows(NAME.len()).any(|window| window == NAME);
+        let readable = memmem::find(&bytes, NAME).is_some();
         ensure!(readable, "cannot read the recording of {node}: invalid run");
         total += bytes.len() as u64;
     }

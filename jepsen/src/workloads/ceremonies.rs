@@ -15,7 +15,7 @@ use crate::time;
 
 /// Rekeys a cluster twice.
 pub(crate) async fn run() -> anyhow::Result<String> {
-    let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
+    let mut cluster = Cluster::start_stable(&["--nodes", "3"]).await?;
     let client = cluster.client().await?;
     client.kv("secret").put("kept", json!({"n": 1}), None).await?;
     let first = cluster.unseal_keys();

@@ -37,7 +37,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
 }
 
 async fn round() -> anyhow::Result<(Duration, usize)> {
-    let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
+    let mut cluster = Cluster::start_stable(&["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
     let patch = json!({"storage": {"raft": {"reserve_bytes": RESERVE_BYTES}}});
     cluster.reconfigure(&client, &patch).await?;

@@ -26,8 +26,10 @@ pub(crate) async fn leader(scale: u32) -> anyhow::Result<String> {
             idle.push(TcpStream::connect(peer).await?);
         }
     }
+    writers.burst().await?;
     cluster.kill(node).await?;
     time::sleep(AFTER_KILL * scale).await;
+    writers.wait_for_writes().await?;
     let history = writers.stop().await?;
     drop(idle);
 
@@ -55,6 +57,7 @@ pub(crate) async fn all(scale: u32) -> anyhow::Result<String> {
     let writers = Writers::on(&cluster, CLIENTS, Duration::ZERO).await?;
     time::sleep(WARM_UP * scale).await;
 
+    writers.burst().await?;
     cluster.kill_all().await?;
     for node in 0..cluster.size() {
         cluster.restart(node)?;
@@ -65,6 +68,7 @@ pub(crate) async fn all(scale: u32) -> anyhow::Result<String> {
     }
     let serving = killed.elapsed();
     time::sleep(AFTER_KILL * scale).await;
+    writers.wait_for_writes().await?;
     let history = writers.stop().await?;
     history.check(&cluster, &[0, 1, 2]).await?;
     cluster.stop().await?;

@@ -91,8 +91,10 @@ async fn stop_leader(cluster: &mut Cluster) -> anyhow::Result<Duration> {
     let writers = Writers::on(cluster, 4, Duration::ZERO).await?;
     time::sleep(Duration::from_secs(1)).await;
     let leader = cluster.leader(&observer).await?;
+    writers.burst().await?;
     cluster.signal(leader, Signal::TERM)?;
     time::sleep(Duration::from_secs(2)).await;
+    writers.wait_for_writes().await?;
     let history = writers.stop().await?;
     let gap = history.longest_gap();
     ensure!(

@@ -15,7 +15,7 @@ use crate::time;
 /// A removed and erased follower must rejoin under its name with a new ID. Also checks join tokens,
 /// a step-down, and the removal of a running node.
 pub(crate) async fn run() -> anyhow::Result<String> {
-    let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
+    let mut cluster = Cluster::start_stable(&["--nodes", "3"]).await?;
     let client = cluster.client().await?;
     for i in 0..50 {
         client.kv("secret").put(&format!("k{i}"), json!({"i": i}), None).await?;

@@ -159,17 +159,21 @@ impl Workload {
         }
     }
 
-    /// Whether it has wall-clock thresholds, and so needs an idle machine.
+    /// Whether it has wall-clock thresholds or needs a race to occur, and so needs an idle machine.
     pub(crate) fn has_thresholds(self) -> bool {
         matches!(
             self,
             Self::KillLeader
+                | Self::BadInput
                 | Self::Membership
                 | Self::Lifecycle
                 | Self::Failover
                 | Self::MembershipUnderLoad
                 | Self::DiskFull
                 | Self::SlowDisk
+                | Self::Security
+                | Self::Revocation
+                | Self::SingleUse
                 | Self::Clocks
                 | Self::Rotation
         )

@@ -35,7 +35,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
 }
 
 async fn round() -> anyhow::Result<usize> {
-    let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
+    let mut cluster = Cluster::start_stable(&["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
     let mut model = Model::new(VALUE_BYTES);
     model.write(&client, 0..KEYS).await?;

@@ -39,7 +39,7 @@ struct Scenario {
 
 impl Scenario {
     async fn start() -> anyhow::Result<Self> {
-        let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
+        let cluster = Cluster::start_stable(&["--nodes", "3", "--seal", "static"]).await?;
         let client = cluster.client().await?;
         let mut model = Model::new(VALUE_BYTES);
         model.write(&client, 0..KEYS).await?;

@@ -33,13 +33,15 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
 }
 
 async fn round(seed: &mut Seed) -> anyhow::Result<Duration> {
-    let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
+    let mut cluster = Cluster::start_stable(&["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
     let mut model = Model::new(VALUE_BYTES);
     model.write(&client, 0..KEYS).await?;
     let patch = json!({"storage": {"raft": {"scrub_mib_per_s": SCRUB_MIB_PER_S}}});
     cluster.reconfigure(&client, &patch).await?;
     let node = seed.below(3);
+    cluster.expect_exit(node);
+    cluster.expect_engine_panics(node);
     let start = time::now();
     flip_state(&cluster.data_directory(node).join("state"), seed)?;
     time::wait_until(DETECTION_MAX, "the exit of a node with damaged state", async || {

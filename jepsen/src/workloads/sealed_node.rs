@@ -12,7 +12,7 @@ use crate::time;
 /// Seals a follower and restarts it after further writes. It must catch up while sealed, and serve
 /// those writes once it is unsealed.
 pub(crate) async fn run() -> anyhow::Result<String> {
-    let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
+    let mut cluster = Cluster::start_stable(&["--nodes", "3"]).await?;
     let client = cluster.client().await?;
     let leader = cluster.leader(&client).await?;
     let node = (leader + 1) % 3;

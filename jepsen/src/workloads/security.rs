@@ -17,6 +17,7 @@ use tokio::task::spawn_blocking;
 use super::{Effort, backup};
 use crate::cluster::Cluster;
 use crate::http::NodeClient;
+use crate::response::WrongStatus;
 use crate::security::{API_LOGS, AtScale, CONCURRENT, Check, EXCLUSIVE, HASHED_LOG, RAW_LOG};
 use crate::security::{Position, Results, Shared, TestCase, all};
 use crate::{report, time};
@@ -31,7 +32,12 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     outcome?;
     let failures = results.failures();
     ensure!(failures.is_empty(), "{} checks failed:\n{}", failures.len(), failures.join("\n"));
-    Ok(format!("{} checks in {} cluster positions", all().count(), results.positions.len()))
+    let untimed = results.timing_not_run();
+    for name in &untimed {
+        println!("not run: the timing comparison of {name}");
+    }
+    let (passed, positions) = (all().count() - untimed.len(), results.positions.len());
+    Ok(format!("{passed} checks in {positions} cluster positions, {} incomplete", untimed.len()))
 }
 
 /// Runs one abuse scenario at full scale, at the leader of a new cluster.
@@ -160,7 +166,7 @@ async fn run_all(
         // Each check has a thread, because a search of the logs would stall the others for seconds.
         let runtime = Handle::current();
         let thread = spawn_blocking(move || runtime.block_on(run_check(check, case)));
-        async move { (check, thread.await.unwrap_or_else(|error| Err(error.to_string()))) }
+        async move { (check, thread.await.unwrap_or_else(|error| Err(error.into()))) }
     };
     let mut outcomes =
         futures::stream::iter(CONCURRENT.iter().map(run)).buffer_unordered(CONCURRENCY);
@@ -186,38 +192,59 @@ fn test_case(
     TestCase { name, node: nodes[0].clone(), nodes: nodes.to_vec(), shared: shared.clone() }
 }
 
-/// In a short run, a check that may have failed because of load is repeated once, with new names.
-async fn run_check(check: Check, case: TestCase) -> Result<(), String> {
-    match attempt(check, &case).await {
-        Err(error) if !time::has_thresholds() && may_be_load(&error) => {
-            println!("   repeating {}: {error}", check.name);
-            attempt(check, &TestCase { name: case.name.replace("chk", "rep"), ..case }).await
-        }
-        outcome => outcome,
+/// Runs a check. A short run repeats it once, with new names, if an election interrupted it. No
+/// check requests one, but a busy machine can cause it.
+async fn run_check(check: Check, case: TestCase) -> anyhow::Result<()> {
+    let before = case.node.term().await?;
+    let Err(error) = attempt(check, &case).await else { return Ok(()) };
+    let after = case.node.term().await.unwrap_or(before);
+    if time::has_thresholds() || !is_caused_by_election(&error, before, after) {
+        return Err(error);
     }
+    let (name, cause) = (check.name, crate::one_line(&format!("{error:#}")));
+    println!("repeated: {name}: the term changed from {before} to {after}: {cause}");
+    attempt(check, &TestCase { name: case.name.replace("chk", "rep"), ..case }).await
 }
 
-/// An unexpected election, or a connection whose request this process sent too late. A node that
-/// has crashed fails the repetition too.
-fn may_be_load(error: &str) -> bool {
-    crate::is_unavailability(error) || error.contains("closed without a response")
+/// Whether a request got a 503 and the Raft term rose. An election excuses no other failure.
+fn is_caused_by_election(error: &anyhow::Error, term_before: u64, term_after: u64) -> bool {
+    let status = error.downcast_ref::<WrongStatus>().map(|wrong| wrong.status);
+    term_after > term_before && status == Some(503)
 }
 
 /// Turns a panic or a hang into a failure.
-async fn attempt(check: Check, case: &TestCase) -> Result<(), String> {
+async fn attempt(check: Check, case: &TestCase) -> anyhow::Result<()> {
     let running = AssertUnwindSafe((check.run)(case)).catch_unwind();
-    match time::timeout(CHECK_MAX, "the check to finish", running).await {
-        Ok(Ok(outcome)) => outcome.map_err(|error| format!("{error:#}")),
-        Ok(Err(_)) => Err("it panicked".to_owned()),
-        Err(hung) => Err(format!("{hung:#}")),
-    }
+    let outcome = time::timeout(CHECK_MAX, "the check to finish", running).await?;
+    outcome.ok().context("it panicked")?
 }
 
 const NODES: usize = 3;
 /// Concurrent checks. They mostly wait for the nodes.
 const CONCURRENCY: usize = 6;
-const CHECK_MAX: Duration = Duration::from_secs(300);
+const CHECK_MAX: Duration = Duration::from_secs(600);
 const FAILOVER_MAX: Duration = Duration::from_secs(20);
 const ENVIRONMENT_SECRET: &str = "umgebungsgeheimnis7x3k";
 const AZURE_ENDPOINTS: [&str; 3] =
     ["AZURE_AUTHORITY_HOST", "AZURE_GRAPH_ENDPOINT", "AZURE_RESOURCE_MANAGER_ENDPOINT"];
+
+#[cfg(test)]
+mod tests {
+    use conclave_testkit::Response;
+
+    use super::*;
+    use crate::response::ResponseExt;
+
+    #[test]
+    fn only_a_503_with_a_new_term_is_repeated() {
+        let error = |status: u16| {
+            let head = format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\n\r\n");
+            let response = Response::read(&mut head.as_bytes()).unwrap();
+            response.check(&[403], "a read").context("a learner").unwrap_err()
+        };
+        assert!(is_caused_by_election(&error(503), 2, 3));
+        assert!(!is_caused_by_election(&error(503), 2, 2));
+        assert!(!is_caused_by_election(&error(200), 2, 3));
+        assert!(!is_caused_by_election(&anyhow::anyhow!("{:#}", error(503)), 2, 3));
+    }
+}

@@ -31,7 +31,7 @@ pub(super) async fn rekey(
     let needed = usize::try_from(started["required"].as_u64().context("required")?)?;
     let update = format!("{path}/update");
     let wrong = json!({"key": shares[0], "nonce": "wrong"});
-    ensure!(request(next()?, "PUT", &update, &wrong).await.is_err(), "a wrong nonce was accepted");
+    next()?.call_json("PUT", &update, &wrong).await?.check(&[400], "a wrong nonce")?;
     let mut last = Value::Null;
     for share in &shares[..needed] {
         let body = json!({"key": share, "nonce": started["nonce"]});

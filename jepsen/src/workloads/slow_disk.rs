@@ -175,6 +175,7 @@ impl Scenario {
     async fn fail_sync(&mut self, of_leader: bool) -> anyhow::Result<()> {
         let leader = self.cluster.leader(&self.client).await?;
         let node = if of_leader { leader } else { (leader + 1) % 3 };
+        self.cluster.expect_exit(node);
         self.set(node, "fail")?;
         time::wait_until(EXIT_MAX, "the exit of a node whose fsync failed", async || {
             self.cluster.exit_status(node).is_some()

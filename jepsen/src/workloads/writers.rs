@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -24,20 +24,30 @@ pub(crate) struct History {
 
 /// Writers that run until they are stopped.
 pub(crate) struct Writers {
-    stop: Arc<AtomicBool>,
+    shared: Arc<Shared>,
     tasks: Vec<tokio::task::JoinHandle<History>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    stop: AtomicBool,
+    acknowledged: AtomicUsize,
+    /// Writers do not pause until this many writes are acknowledged.
+    burst_end: AtomicUsize,
 }
 
 impl Writers {
     /// Starts one writer for each client. It writes new keys, and sleeps for `pause` after each.
+    /// Without thresholds, the rate of all writers is limited too.
     pub(crate) fn start(clients: Vec<Client>, pause: Duration) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
+        let pause = time::paced(pause, INTERVAL_PACED * clients.len() as u32);
+        let shared = Arc::<Shared>::default();
         let tasks = clients
             .into_iter()
             .enumerate()
-            .map(|(number, client)| task::spawn(write(number, client, pause, stop.clone())))
+            .map(|(number, client)| task::spawn(write(number, client, pause, shared.clone())))
             .collect();
-        Self { stop, tasks }
+        Self { shared, tasks }
     }
 
     /// Starts `count` writers, each with its own client.
@@ -53,9 +63,26 @@ impl Writers {
         Ok(Self::start(clients, pause))
     }
 
+    /// Waits until writes that start after this call have been acknowledged.
+    pub(crate) async fn wait_for_writes(&self) -> anyhow::Result<()> {
+        let count = || self.shared.acknowledged.load(Ordering::Relaxed);
+        let target = count() + 2 * self.tasks.len();
+        time::wait_until(PROGRESS_MAX, "acknowledged writes", async || count() >= target).await
+    }
+
+    /// Suspends the pauses for some writes, and returns during them, so that a fault that follows
+    /// interrupts writes.
+    pub(crate) async fn burst(&self) -> anyhow::Result<()> {
+        self.shared.burst_end.store(usize::MAX, Ordering::Relaxed);
+        self.wait_for_writes().await?;
+        let end = self.shared.acknowledged.load(Ordering::Relaxed) + BURST_WRITES;
+        self.shared.burst_end.store(end, Ordering::Relaxed);
+        Ok(())
+    }
+
     /// Stops the writers and merges their histories.
     pub(crate) async fn stop(self) -> anyhow::Result<History> {
-        self.stop.store(true, Ordering::Relaxed);
+        self.shared.stop.store(true, Ordering::Relaxed);
         let mut all = History::default();
         for task in self.tasks {
             let one = task.await?;
@@ -68,22 +95,25 @@ impl Writers {
     }
 }
 
-async fn write(number: usize, client: Client, pause: Duration, stop: Arc<AtomicBool>) -> History {
+async fn write(number: usize, client: Client, pause: Duration, shared: Arc<Shared>) -> History {
     let kv = client.kv("secret");
     let mut history = History::default();
     for value in 0.. {
-        if stop.load(Ordering::Relaxed) {
+        if shared.stop.load(Ordering::Relaxed) {
             break;
         }
         let path = format!("writer-{number}/key-{value}");
         match kv.put(&path, json!({"value": value}), None).await {
             Ok(_) => {
                 history.acknowledged.insert(path, value);
+                shared.acknowledged.fetch_add(1, Ordering::Relaxed);
                 history.times.push(time::now());
             }
             Err(_) => history.unknown += 1,
         }
-        if !pause.is_zero() {
+        let is_burst =
+            shared.acknowledged.load(Ordering::Relaxed) < shared.burst_end.load(Ordering::Relaxed);
+        if !pause.is_zero() && !is_burst {
             time::sleep(pause).await;
         }
     }
@@ -125,3 +155,8 @@ impl History {
             .await
     }
 }
+
+/// The shortest mean interval between the writes of all writers, if thresholds are off.
+const INTERVAL_PACED: Duration = Duration::from_millis(40);
+const BURST_WRITES: usize = 64;
+const PROGRESS_MAX: Duration = Duration::from_secs(30);

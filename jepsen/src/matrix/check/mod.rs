@@ -62,6 +62,7 @@ pub(super) fn missing_operation(workload: Workload, events: &[Event]) -> Option<
 pub(super) fn porcupine() -> anyhow::Result<&'static Path> {
     static PROGRAM: OnceLock<anyhow::Result<PathBuf>> = OnceLock::new();
     let built = PROGRAM.get_or_init(|| {
+        let _lock = crate::report::lock("porcupine")?;
         let program = crate::report::directory()?.join("porcupine");
         let mut go = Command::new(conclave_testkit::program("go"));
         go.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/porcupine")).env("CGO_ENABLED", "0");

@@ -29,7 +29,7 @@ use tamper::Archive;
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let kills = effort.count_or(1, KILLS_CI, KILLS_ALL);
     let mut seed = Seed::new(effort.seed, 0xba);
-    let mut scenario = Scenario::start().await?;
+    let mut scenario = Scenario::start(effort).await?;
     let loaded = scenario.save_under_load().await?;
     let credentials = Credentials::issue(&scenario.cluster).await?;
     scenario.save_by_command().await?;
@@ -65,10 +65,10 @@ pub(super) struct Scenario {
 }
 
 impl Scenario {
-    async fn start() -> anyhow::Result<Self> {
-        let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
+    async fn start(effort: Effort) -> anyhow::Result<Self> {
+        let cluster = Cluster::start_stable(&["--nodes", "3", "--seal", "static"]).await?;
         let client = cluster.client().await?;
-        let mut current = Model::new(VALUE_BYTES);
+        let mut current = Model::new(if effort.short { VALUE_BYTES_SHORT } else { VALUE_BYTES });
         current.write(&client, 0..KEYS).await?;
         Ok(Self {
             cluster,
@@ -85,9 +85,9 @@ impl Scenario {
     async fn save_under_load(&mut self) -> anyhow::Result<usize> {
         let follower = (self.cluster.leader(&self.client).await? + 1) % 3;
         let writers = Writers::on(&self.cluster, WRITERS, Duration::ZERO).await?;
-        time::sleep(Duration::from_millis(500)).await;
+        writers.burst().await?;
         self.backup = save(&self.cluster, follower).await?;
-        time::sleep(Duration::from_millis(500)).await;
+        writers.wait_for_writes().await?;
         let history = writers.stop().await?;
         self.restore(follower, &self.backup).await?.check(&[204], "a restore")?;
         self.epoch += 1;
@@ -337,6 +337,8 @@ const KILLS_CI: u64 = 3;
 const KILLS_ALL: u64 = 30;
 const KEYS: u64 = 128;
 const VALUE_BYTES: usize = 16 << 10;
+/// Enough for a restore of three log entries.
+const VALUE_BYTES_SHORT: usize = 4 << 10;
 const WRITERS: usize = 4;
 /// Ranges from before the first log entry of a restore to after its last.
 const KILL_AFTER_MS_MAX: u64 = 500;

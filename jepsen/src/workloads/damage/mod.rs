@@ -142,6 +142,7 @@ impl Scenario {
         let (data, older) = (self.cluster.data_directory(node), self.copy_of(node));
         let before = self.cluster.directory().join("before");
         files::replace_directory(&before, &data)?;
+        self.cluster.expect_corruption(node);
         let what = fault.apply(target, &data, &older, &mut self.seed)?;
         std::fs::rename(&before, older.with_extension("next"))?;
         let healed = self.repair(node, old, &what).await.with_context(|| {

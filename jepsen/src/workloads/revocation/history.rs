@@ -143,6 +143,9 @@ impl Reader {
                 Some(grant) => self.try_grant(&grant).await,
                 None => time::sleep(BETWEEN).await,
             }
+            if !time::has_thresholds() {
+                time::sleep(BETWEEN_PACED).await;
+            }
         }
     }
 
@@ -181,6 +184,8 @@ const RECENT: usize = 12;
 /// Longer than a partitioned node waits for a quorum, so that its response is observed.
 const USE_MAX: Duration = Duration::from_millis(2300);
 const BETWEEN: Duration = Duration::from_millis(20);
+/// Leaves CPU time to other tests.
+const BETWEEN_PACED: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {

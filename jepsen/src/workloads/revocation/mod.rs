@@ -156,6 +156,7 @@ impl Faults {
         match kind {
             0 => {
                 cluster.kill(leader).await?;
+                cluster.leader(client).await?;
                 time::sleep(duration).await;
                 cluster.restart(leader)?;
             }

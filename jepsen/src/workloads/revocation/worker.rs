@@ -40,9 +40,10 @@ impl Worker {
                 break;
             }
             // A scenario whose set-up fails is skipped.
-            if let Ok(revocation) = self.set_up(round).await {
+            let revocation = self.set_up(round).await;
+            time::sleep(time::paced(IN_USE, IN_USE_PACED)).await;
+            if let Ok(revocation) = revocation {
                 created += 1;
-                time::sleep(IN_USE).await;
                 self.revoke(revocation).await;
             }
         }
@@ -51,7 +52,8 @@ impl Worker {
 
     async fn set_up(&mut self, round: usize) -> anyhow::Result<Revocation> {
         let name = format!("w{}r{round}", self.number);
-        match round % KINDS {
+        // Workers start at different kinds, so that a few rounds cover all of them.
+        match (round + self.number * KINDS / super::WORKERS) % KINDS {
             0 => self.token(&name).await,
             1 => self.self_revocation(&name).await,
             2 => self.accessor(&name).await,
@@ -245,4 +247,5 @@ const KINDS: usize = 12;
 const DEPTH: usize = 3;
 /// How long the readers use a grant before it is revoked.
 const IN_USE: Duration = Duration::from_millis(60);
+const IN_USE_PACED: Duration = Duration::from_millis(300);
 const REQUEST_MAX: Duration = Duration::from_secs(3);

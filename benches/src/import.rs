@@ -51,7 +51,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     node.unseal(&serde_json::from_value::<Vec<String>>(result["unseal_keys_b64"].clone())?);
     let keys: Value = serde_json::from_slice(&fs::read(keys)?)?;
     let client = node.api.with_token(keys["token"].as_str().context("no token")?);
-    client.retry("GET", &format!("secret/data/{}", name(size - 1)), Value::Null);
+    client.retrying(&[503]).get(&format!("secret/data/{}", name(size - 1)));
     println!("an old token read a secret {:.1} s after the start", started.elapsed().as_secs_f64());
     Ok(())
 }
@@ -63,7 +63,7 @@ fn fill(vault: &Api, size: usize) -> Value {
     vault.post("sys/mounts/secret", json!({"type": "kv-v2"}));
     let write = |index: usize| {
         let secret = json!({"data": {"value": format!("{index:0VALUE_BYTES$}")}});
-        vault.retry("POST", &format!("secret/data/{}", name(index)), secret);
+        vault.retrying(&[400]).post(&format!("secret/data/{}", name(index)), secret);
         vault.post("auth/token/create", json!({"policies": ["app"]}))["auth"]["client_token"].take()
     };
     std::thread::scope(|scope| {

@@ -83,7 +83,7 @@ impl OpenBao {
         wait_until_formed(&nodes);
         // `conclaved dev` has this mount from the start.
         root.post("sys/mounts/secret", json!({"type": "kv", "options": {"version": "2"}}));
-        root.retry("PUT", "secret/data/first", json!({"data": {"a": "b"}}));
+        root.retrying(&[400]).ok("PUT", "secret/data/first", json!({"data": {"a": "b"}}));
         Ok(Self { target: Target::new(&nodes, 0)?, nodes, multiplier, _directory: directory })
     }
 
@@ -172,14 +172,15 @@ fn wait_until_formed(nodes: &[Node]) {
     for (node, status) in nodes.iter().zip([ACTIVE, STANDBY, STANDBY]) {
         wait_for_health(node, &[status]);
     }
-    nodes[0].api.wait_for("sys/storage/raft/configuration", |response| {
+    nodes[0].api.retrying(&[503]).wait_for("sys/storage/raft/configuration", |response| {
         let servers = response["data"]["config"]["servers"].as_array().into_iter().flatten();
         servers.filter(|server| server["voter"] == true).count() == nodes.len()
     });
 }
 
 fn wait_for_health(node: &Node, statuses: &[u16]) {
-    node.api.until("GET", "sys/health", Value::Null, |health| statuses.contains(&health.status));
+    let starting = node.api.retrying(&[429, 500, 501, 503]);
+    starting.until("GET", "sys/health", Value::Null, |health| statuses.contains(&health.status));
 }
 
 const SEAL_KEY_FILE: &str = "seal.key";

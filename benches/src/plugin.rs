@@ -75,7 +75,8 @@ async fn prepare(target: &Target, sha256: &str) -> anyhow::Result<()> {
         // Every measured write then deletes a version, however many came before it.
         ("external/config", json!({"max_versions": 1})),
     ] {
-        target.api().retry("POST", path, body);
+        // A new KV mount of Vault's plugin returns 400 while it upgrades its storage.
+        target.api().retrying(&[400, 503]).post(path, body);
     }
     let mount = target.api().get("sys/mounts/external");
     anyhow::ensure!(mount["data"]["running_sha256"] == sha256, "the built-in engine was mounted");

@@ -65,7 +65,7 @@ fn switchover_pause(cluster: &Regions) -> anyhow::Result<Duration> {
         let writer = scope.spawn(|| {
             let mut longest = Duration::ZERO;
             while !is_done.load(Ordering::Relaxed) {
-                longest = longest.max(timed(|| Ok(api.retry("POST", SECRET, secret())))?);
+                longest = longest.max(timed(|| Ok(api.retrying(&[503]).post(SECRET, secret())))?);
             }
             Ok(longest)
         });
@@ -82,10 +82,11 @@ fn promotion_time(cluster: &mut Regions) -> anyhow::Result<Duration> {
     cluster.kill("west");
     cluster
         .api("east")
+        .retrying(&[503])
         .wait_for("sys/storage/raft/region/promote", |plan| plan["possible"] == true);
     timed(|| {
         command(cluster, "east", &["promote", &cluster.shares[0], &cluster.shares[1]])?;
-        Ok(cluster.api("east").retry("POST", SECRET, secret()))
+        Ok(cluster.api("east").retrying(&[503]).post(SECRET, secret()))
     })
 }
 

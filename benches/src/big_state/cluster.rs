@@ -96,15 +96,9 @@ impl Cluster {
         (0..NODES).try_for_each(|node| self.stop(node, sampler))
     }
 
-    /// Fails if a node has exited unexpectedly.
+    /// Fails if a node has logged a panic or exited unexpectedly.
     pub(crate) fn check_running(&mut self) -> anyhow::Result<()> {
-        for (node, is_started) in self.nodes.iter_mut().zip(self.is_started) {
-            if is_started && let Some(status) = node.exit_status() {
-                let log = node.log_file();
-                anyhow::bail!("{} exited ({status}); see {}", node.name, log.display());
-            }
-        }
-        Ok(())
+        Ok(self.nodes.iter_mut().try_for_each(Node::check)?)
     }
 
     /// A node's status; `None` while it is unreachable.

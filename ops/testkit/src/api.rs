@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::wait::WAIT_MAX;
-use crate::{Response, Stream, exchange, poll};
+use crate::{Response, Retrying, Stream, exchange};
 
 /// Sends requests to one server, each on a new connection. It follows no redirect, and repeats a
-/// request only where a method says so.
+/// request only through [`retrying`](Self::retrying).
 ///
 /// A path is relative to `/v1/` unless it starts with a slash. It is sent without escaping.
 #[derive(Clone)]
@@ -114,50 +113,9 @@ impl Api {
         response.map(|response| response.text().into_owned()).unwrap_or_default()
     }
 
-    /// Repeats a GET until its JSON body meets the condition, whatever the status. Returns the body.
-    #[track_caller]
-    pub fn wait_for(&self, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        self.until("GET", path, Value::Null, |response| condition(&response.json())).json()
-    }
-
-    /// Repeats a GET until its status is exactly `expected`. Returns the body.
-    #[track_caller]
-    pub fn wait_for_status(&self, path: &str, expected: u16) -> Value {
-        self.until("GET", path, Value::Null, |response| response.status == expected).json()
-    }
-
-    /// Repeats a request until it succeeds, and returns the whole response body.
-    #[track_caller]
-    pub fn retry(&self, method: &str, path: &str, body: Value) -> Value {
-        self.until(method, path, body, Response::is_success).json()
-    }
-
-    /// Repeats a request until it gets a response that meets the condition. A request that gets no
-    /// response is repeated too.
-    ///
-    /// # Panics
-    /// After two minutes, with the last response.
-    #[track_caller]
-    pub fn until(
-        &self,
-        method: &str,
-        path: &str,
-        body: Value,
-        condition: impl Fn(&Response) -> bool,
-    ) -> Response {
-        let mut last = None;
-        let what = format!("{method} {path} at {}", self.address);
-        let outcome = poll(&what, WAIT_MAX, || match self.send(method, path, &body) {
-            Ok(response) if condition(&response) => Some(response),
-            other => {
-                last = Some(other);
-                None
-            }
-        });
-        match outcome {
-            Ok(response) => response,
-            Err(error) => panic!("{error}; last outcome: {last:?}"),
-        }
+    /// A client that repeats a request after a connection error or one of these statuses.
+    pub fn retrying<'a>(&'a self, statuses: &'a [u16]) -> Retrying<'a> {
+        Retrying { api: self, statuses }
     }
 
     /// Sends a JSON body, or no body for `null`.

@@ -11,10 +11,10 @@ use tempfile::TempDir;
 
 use crate::node::strings;
 use crate::process::{self, CLOUD_METADATA};
-use crate::{Api, Node, Postgres, built, free_ports, poll};
+use crate::{Api, Node, Postgres, Watchdog, built, free_ports, poll};
 
 /// A running `conclaved dev`: initialized, unsealed, and with KV version 2 at `secret/`. Dropping it
-/// stops every node.
+/// stops every node, and fails the test as dropping a [`Node`] does.
 pub struct Cluster {
     /// The nodes, with root clients. [`kill_leader`](Self::kill_leader) removes one.
     pub nodes: Vec<Node>,
@@ -23,6 +23,8 @@ pub struct Cluster {
     /// The content of `--ready-file`.
     pub ready: Value,
     supervisor: Child,
+    /// Watches the supervisor. Each node has its own.
+    watchdog: Watchdog,
     directory: PathBuf,
     /// The last field, so that the nodes can still read their logs when they are dropped.
     temporary: Option<TempDir>,
@@ -31,6 +33,11 @@ pub struct Cluster {
 impl Cluster {
     /// The root token, except after [`launch`](Self::launch).
     pub const TOKEN: &str = "test-root-token";
+
+    /// HCL for election timeouts that a loaded machine does not reach. Several nodes get it unless
+    /// their `config` sets these, or they come from [`launch`](Self::launch).
+    pub const STABLE_LEADER: &str =
+        "raft { election_timeout_ms_min = 1500 election_timeout_ms_max = 2200 }\n";
 
     /// Starts 1, 3 or 5 nodes that serve plain HTTP, in a temporary directory.
     pub fn start(nodes: u8) -> Self {
@@ -57,6 +64,8 @@ impl Cluster {
 
     fn start_temporary(command: Command, nodes: u8, flags: &[&str], config: &str) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
+        let can_elect = nodes > 1 && !config.contains("election_timeout");
+        let config = [if can_elect { Self::STABLE_LEADER } else { "" }, config].concat();
         let (nodes, file) = (nodes.to_string(), directory.path().join("extra.hcl"));
         let mut flags = [&["--nodes", &nodes, "--root-token", Self::TOKEN], flags].concat();
         if !config.is_empty() {
@@ -91,6 +100,7 @@ impl Cluster {
             ca_file: None,
             ready: Value::Null,
             supervisor: process::spawn(&mut command, &directory.join(LOG))?,
+            watchdog: Watchdog::new("conclaved dev"),
             directory: directory.to_owned(),
             temporary: None,
         };
@@ -105,6 +115,8 @@ impl Cluster {
         cluster.ca_file = cluster.ready["ca_file"].as_str().map(PathBuf::from);
         cluster.nodes = parse_nodes(&cluster.ready, Path::new(command.get_program()))
             .ok_or_else(|| io::Error::other("the ready file is incomplete"))?;
+        cluster.watchdog.watch(&directory.join(LOG), 0)?;
+        cluster.nodes.iter().try_for_each(|node| node.watchdog().watch(&node.log_file(), 0))?;
         Ok(cluster)
     }
 
@@ -148,8 +160,20 @@ impl Cluster {
     /// # Errors
     /// A process does not exit in time.
     pub fn stop(&mut self) -> io::Result<()> {
+        self.prepare_for_exit();
         self.nodes.iter_mut().try_for_each(Node::stop_child)?;
         process::terminate(&mut self.supervisor).map(drop)
+    }
+
+    /// Checks now what dropping the cluster would check.
+    ///
+    /// # Errors
+    /// With the unexpected panics and exits since the previous call.
+    pub fn check(&mut self) -> io::Result<()> {
+        self.record_exit();
+        let checks = self.nodes.iter_mut().map(Node::check).chain([self.watchdog.check()]);
+        let faults = Vec::from_iter(checks.filter_map(Result::err).map(|error| error.to_string()));
+        if faults.is_empty() { Ok(()) } else { Err(io::Error::other(faults.join("\n"))) }
     }
 
     /// The cluster's directory, which tests may use for their own files.
@@ -202,10 +226,24 @@ impl Cluster {
         self.api().post("database/config/main", connection);
         self.api().post("database/roles/app", role);
     }
+
+    /// Reports the exits that have already happened to the watchdogs, and allows later ones.
+    fn prepare_for_exit(&mut self) {
+        self.nodes.iter_mut().for_each(Node::prepare_for_exit);
+        self.record_exit();
+        self.watchdog.expect_exit();
+    }
+
+    fn record_exit(&mut self) {
+        if let Ok(Some(status)) = self.supervisor.try_wait() {
+            self.watchdog.record_exit(status);
+        }
+    }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        self.prepare_for_exit();
         // Before the nodes log their shutdown, which would push the cause out of view.
         if std::thread::panicking() {
             self.nodes.clear();

@@ -1,11 +1,42 @@
-//! Released methods of `conclave_e2e::Api`, which is a re-export of [`Api`].
+//! Released methods of [`Api`] that have a replacement.
 
-use ureq::http::Response;
+use serde_json::Value;
 
-use crate::Api;
+use crate::{Api, Response};
 
 #[doc(hidden)]
 impl Api {
+    #[deprecated = "use `retrying`"]
+    #[track_caller]
+    pub fn wait_for(&self, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
+        self.retrying(&every_status()).wait_for(path, condition)
+    }
+
+    #[deprecated = "use `retrying`"]
+    #[track_caller]
+    pub fn wait_for_status(&self, path: &str, expected: u16) -> Value {
+        self.retrying(&every_status()).wait_for_status(path, expected)
+    }
+
+    #[deprecated = "use `retrying`"]
+    #[track_caller]
+    pub fn retry(&self, method: &str, path: &str, body: Value) -> Value {
+        self.retrying(&every_status()).ok(method, path, body)
+    }
+
+    #[deprecated = "use `retrying`"]
+    #[track_caller]
+    pub fn until(
+        &self,
+        method: &str,
+        path: &str,
+        body: Value,
+        condition: impl Fn(&Response) -> bool,
+    ) -> Response {
+        self.retrying(&every_status()).until(method, path, body, condition)
+    }
+
+    #[cfg(feature = "deprecated")]
     #[deprecated = "use `send_raw`"]
     pub fn raw(
         &self,
@@ -13,9 +44,9 @@ impl Api {
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Result<Response<Vec<u8>>, ureq::Error> {
+    ) -> Result<ureq::http::Response<Vec<u8>>, ureq::Error> {
         let response = self.send_raw(method, path, headers, body)?;
-        let mut builder = Response::builder().status(response.status);
+        let mut builder = ureq::http::Response::builder().status(response.status);
         for (name, value) in response.headers.iter().filter_map(|line| line.split_once(':')) {
             builder = builder.header(name, value.trim());
         }
@@ -23,6 +54,11 @@ impl Api {
     }
 }
 
+fn every_status() -> Vec<u16> {
+    (100..1000).collect()
+}
+
+#[cfg(feature = "deprecated")]
 #[cfg(test)]
 mod tests {
     use std::io::{BufRead, BufReader, Write};

@@ -4,6 +4,7 @@
 //! - [`Node`] is one server process, either of a [`Cluster`] or with its own configuration.
 //! - [`Links`] delays and cuts the traffic between nodes.
 //! - [`Regions`] is a cluster in several regions, connected by such links.
+//! - [`Watchdog`] fails a test if one of their processes logs a panic or exits unasked.
 //! - [`Api`] is a blocking HTTP client. [`exchange`] sends arbitrary bytes.
 //! - [`program`] finds or installs a third-party program, and [`Service`] runs it.
 //!
@@ -14,9 +15,11 @@ mod cluster;
 mod links;
 mod node;
 mod regions;
+mod watchdog;
 
 mod api;
 mod http;
+mod retrying;
 #[cfg(feature = "tls")]
 mod tls;
 
@@ -35,7 +38,6 @@ mod service;
 mod slapd;
 mod vault;
 
-#[cfg(feature = "deprecated")]
 mod deprecated;
 
 pub use api::Api;
@@ -54,6 +56,7 @@ pub use programs::{
 };
 pub use python::python_environment;
 pub use regions::{Regions, RegionsBuilder};
+pub use retrying::Retrying;
 pub use rustix::process::Signal;
 pub use service::{Service, unprivileged};
 pub use slapd::Slapd;
@@ -61,3 +64,4 @@ pub use slapd::Slapd;
 pub use tls::tls_config;
 pub use vault::{save_snapshot, start_raft_vault, start_vault};
 pub use wait::{poll, wait_for, wait_until};
+pub use watchdog::Watchdog;

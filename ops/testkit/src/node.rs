@@ -10,12 +10,14 @@ use serde_json::{Value, json};
 
 use crate::process::{self, STOP_MAX};
 use crate::wait::WAIT_MAX;
-use crate::{Api, free_ports, poll, wait_until};
+use crate::{Api, Watchdog, free_ports, poll, wait_until};
 
 /// A `conclaved server`, or another server that takes the same arguments and configuration.
 ///
 /// It can be stopped, reconfigured and started again on the same data. Dropping it kills a process
-/// that it started, and prints the end of the log if the test is panicking.
+/// that it started, and prints the end of the log if the test is panicking. Its [`Watchdog`] then
+/// fails the test if a process logged a panic, or exited without a signal from this node or a call
+/// of [`wait_for_exit`](Self::wait_for_exit).
 pub struct Node {
     /// A client of this node. It has the root token after [`init`](Self::init), and in a
     /// [`Cluster`](crate::Cluster).
@@ -35,6 +37,7 @@ pub struct Node {
     child: Option<Child>,
     /// The length of the log file at the latest start.
     log_offset: usize,
+    watchdog: Watchdog,
 }
 
 impl Node {
@@ -92,6 +95,7 @@ impl Node {
             directory: directory.to_owned(),
             child: None,
             log_offset: 0,
+            watchdog: Watchdog::new(name),
         }
     }
 
@@ -178,17 +182,26 @@ impl Node {
         if self.child.is_some() {
             self.kill()?;
         }
+        self.record_exit();
         let log = self.log_file();
         self.log_offset = log.metadata().map_or(0, |file| file.len() as usize);
-        self.pid = self.child.insert(process::spawn(command, &log)?).id();
+        process::open_log(&log)?;
+        self.watchdog.watch(&log, self.log_offset as u64)?;
+        let child = process::spawn(command, &log).inspect_err(|_| self.watchdog.expect_exit())?;
+        self.pid = self.child.insert(child).id();
         Ok(())
     }
 
-    /// Sends a signal to the process, and does not wait.
+    /// Sends a signal to the process, and does not wait. After `SIGKILL`, `SIGTERM`, `SIGINT` or
+    /// `SIGQUIT`, its exit is expected.
     ///
     /// # Errors
     /// The process does not exist.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
+        if [Signal::KILL, Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal) {
+            self.record_disappearance();
+            self.watchdog.expect_exit();
+        }
         process::signal(self.pid, signal)
     }
 
@@ -197,6 +210,7 @@ impl Node {
     /// # Errors
     /// There is no such process, or it does not exit.
     pub fn kill(&mut self) -> io::Result<()> {
+        self.prepare_for_exit();
         match &mut self.child {
             Some(child) => child.kill().and_then(|()| child.wait()).map(drop),
             None => self.signal(Signal::KILL).and_then(|()| self.wait_for_exit()).map(drop),
@@ -209,6 +223,7 @@ impl Node {
     /// # Errors
     /// There is no such process, or it does not exit in time.
     pub fn stop(&mut self) -> io::Result<Option<ExitStatus>> {
+        self.prepare_for_exit();
         match &mut self.child {
             Some(child) => process::terminate(child).map(Some),
             None => self.signal(Signal::TERM).and_then(|()| self.wait_for_exit()),
@@ -220,6 +235,7 @@ impl Node {
     /// # Errors
     /// It does not exit in time.
     pub fn wait_for_exit(&mut self) -> io::Result<Option<ExitStatus>> {
+        self.watchdog.expect_exit();
         let what = format!("{} to exit", self.name);
         if self.child.is_some() {
             return poll(&what, WAIT_MAX, || self.exit_status()).map(Some);
@@ -239,6 +255,20 @@ impl Node {
             return self.exit_status().is_some();
         }
         !process::parse_pid(self.pid).is_ok_and(|pid| test_kill_process(pid).is_ok())
+    }
+
+    /// The watchdog, with which a test declares the panics and exits that it expects.
+    pub fn watchdog(&self) -> &Watchdog {
+        &self.watchdog
+    }
+
+    /// Checks now what dropping the node would check.
+    ///
+    /// # Errors
+    /// With the unexpected panics and exits since the previous call.
+    pub fn check(&mut self) -> io::Result<()> {
+        self.record_exit();
+        self.watchdog.check()
     }
 
     /// The IDs of the running child processes.
@@ -283,7 +313,7 @@ impl Node {
     /// Waits until this node is the unsealed leader.
     #[track_caller]
     pub fn wait_until_active(&self) {
-        self.api.retry("GET", "sys/health", Value::Null);
+        self.api.retrying(&[429, 474, 501, 503]).get("sys/health");
     }
 
     /// Waits for the API, and initializes a new cluster with `request` as the body of `sys/init`.
@@ -299,11 +329,15 @@ impl Node {
         ["keys", "recovery_keys"].iter().flat_map(|field| strings(&response[field])).collect()
     }
 
-    /// Submits each share, and repeats it until the node accepts it.
+    /// Submits each share, and repeats it while the node is starting or joining.
     #[track_caller]
     pub fn unseal(&self, shares: &[String]) {
         for share in shares {
-            self.api.with_token("").retry("PUT", "sys/unseal", json!({"key": share}));
+            self.api.with_token("").retrying(&[501, 503]).ok(
+                "PUT",
+                "sys/unseal",
+                json!({"key": share}),
+            );
         }
     }
 
@@ -312,7 +346,7 @@ impl Node {
     #[track_caller]
     pub fn wait_for_voters(nodes: &[&Self]) {
         for node in nodes {
-            node.api.wait_for("sys/storage/raft/configuration", |response| {
+            node.api.retrying(&[501, 503]).wait_for("sys/storage/raft/configuration", |response| {
                 let Some(members) = response["data"]["config"]["servers"].as_array() else {
                     return false;
                 };
@@ -339,6 +373,27 @@ impl Node {
         self.child.as_mut().map_or(Ok(()), |child| process::terminate(child).map(drop))
     }
 
+    /// Reports an exit that has already happened to the watchdog, and allows a later one.
+    pub(crate) fn prepare_for_exit(&mut self) {
+        self.record_exit();
+        self.watchdog.expect_exit();
+    }
+
+    /// Reports the exit to the watchdog, if the process has exited.
+    fn record_exit(&mut self) {
+        match self.exit_status() {
+            Some(status) => self.watchdog.record_exit(status),
+            None => self.record_disappearance(),
+        }
+    }
+
+    /// Like [`record_exit`](Self::record_exit), for a process that cannot be reaped here.
+    fn record_disappearance(&self) {
+        if process::parent_of(self.pid).is_none() {
+            self.watchdog.record_exit("status unknown");
+        }
+    }
+
     #[track_caller]
     fn wait_while_running(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
         wait_until(what, || {
@@ -353,6 +408,10 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
+        // A cluster checks its own members, which exit with it.
+        if self.child.is_some() {
+            self.record_exit();
+        }
         if self.child.is_some() && !self.has_exited() {
             // Vault's plugins would outlive it. While it is stopped, it cannot restart them.
             let _ = self.signal(Signal::STOP);
@@ -403,6 +462,7 @@ mod tests {
         let mut node = Node::new(Path::new("echo"), directory.path(), "a").unwrap();
         node.start().unwrap();
         node.wait_for_log("server --config");
+        node.watchdog().expect_exit();
         node.spawn(&mut node.command_under(&["sh", "-c", "echo second; exit 3"])).unwrap();
         assert_eq!(node.wait_for_exit().unwrap().and_then(|status| status.code()), Some(3));
         assert!(node.has_exited());

@@ -6,14 +6,14 @@
 //! ordinary user runs the tests. **This is no security boundary**: it owns all of root's files.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock};
 
 use rustix::process::geteuid;
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space, unshare_unsafe};
 
 use crate::programs;
 
@@ -25,7 +25,12 @@ use crate::programs;
 pub fn drop_privileges(command: &mut Command) -> &mut Command {
     static NAMESPACE: LazyLock<Option<Arc<File>>> = LazyLock::new(|| {
         // Unlike `eprintln!`, this is not captured by the test harness.
-        let warn = |error| _ = writeln!(io::stderr(), "warning: servers run as root: {error}");
+        let warn = |error| {
+            _ = writeln!(
+                io::stderr(),
+                "warning: no user namespace, so servers run as root: {error}"
+            )
+        };
         geteuid().is_root().then(create_namespace)?.map_err(warn).ok()
     });
     match &*NAMESPACE {
@@ -34,17 +39,17 @@ pub fn drop_privileges(command: &mut Command) -> &mut Command {
     }
 }
 
+#[expect(unsafe_code, reason = "running code between `fork` and `exec` has no safe interface")]
 fn create_namespace() -> io::Result<Arc<File>> {
-    let mut unshare = Command::new("unshare");
-    unshare.args(["--user", "sh", "-c", "echo; read -r line"]);
-    let mut member = unshare.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    let started = member.stdout.take().expect("standard output is piped").read_exact(&mut [0]);
+    // It keeps the new namespace alive until its input is closed.
+    let mut cat = Command::new("cat");
+    // SAFETY: the hook makes one system call, which does not unshare the file descriptors.
+    unsafe { cat.pre_exec(|| Ok(unshare_unsafe(UnshareFlags::NEWUSER)?)) };
+    let mut member = cat.stdin(Stdio::piped()).spawn()?;
     let path = |name| format!("/proc/{}/{name}", member.id());
-    let namespace = started
-        .and_then(|()| fs::write(path("uid_map"), ID_MAP))
+    let namespace = fs::write(path("uid_map"), ID_MAP)
         .and_then(|()| fs::write(path("gid_map"), ID_MAP))
-        .and_then(|()| File::open(path("ns/user")))
-        .map_err(|error| io::Error::other(format!("cannot create a user namespace: {error}")));
+        .and_then(|()| File::open(path("ns/user")));
     member.wait()?;
     let namespace = Arc::new(namespace?);
     // Under `sudo`, the programs may be in a private directory of a third user.
@@ -73,6 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs user namespaces"]
     fn a_server_has_the_tests_files_but_no_privileges() {
         let (private, mut shell) = (tempfile::NamedTempFile::new().unwrap(), Command::new("sh"));
         let script = r#"test "$(id -u)" != 0; grep -q 'CapPrm:.0*$' /proc/self/status

@@ -68,9 +68,14 @@ pub(crate) fn spawn(command: &mut Command, log: &Path) -> io::Result<Child> {
         command.env(CLOUD_METADATA, "off");
     }
     drop_privileges(command);
-    let log = File::options().create(true).append(true).mode(0o600).open(log)?;
+    let log = open_log(log)?;
     let child = command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log).spawn();
     child.map_err(|error| io::Error::other(format!("cannot start {command:?}: {error}")))
+}
+
+/// Opens a log for appending, and creates it if it is missing.
+pub(crate) fn open_log(log: &Path) -> io::Result<File> {
+    File::options().create(true).append(true).mode(0o600).open(log)
 }
 
 /// Sends `SIGTERM` and waits for the exit. After [`STOP_MAX`] it kills the process and fails.

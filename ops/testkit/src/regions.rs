@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::{Api, Links, Node, built};
 
 /// A running cluster with a static seal, a join secret and KV version 2 at `secret/`. Dropping it
-/// kills every node.
+/// kills every node, and fails the test as dropping a [`Node`] does.
 pub struct Regions {
     /// The nodes in the order of their declaration, with root clients.
     pub nodes: Vec<Node>,
@@ -89,7 +89,7 @@ impl RegionsBuilder {
         cluster.shares =
             cluster.nodes[0].init(json!({"recovery_shares": 3, "recovery_threshold": 2}));
         let root = cluster.api("");
-        root.retry("POST", "sys/mounts/secret", json!({"type": "kv-v2"}));
+        root.retrying(&[503]).post("sys/mounts/secret", json!({"type": "kv-v2"}));
         for (index, (name, _)) in self.nodes.iter().enumerate().skip(1) {
             cluster.nodes[index].api = cluster.nodes[index].api.with_token(root.token());
             cluster.restart(name);
@@ -181,7 +181,9 @@ impl Regions {
     #[track_caller]
     pub fn wait_for_state(&self, selector: &str, condition: impl Fn(&Value) -> bool) -> Value {
         let holds = |response: &Value| response["data"].is_object() && condition(&response["data"]);
-        self.api(selector).wait_for("sys/storage/raft/autopilot/state", holds)["data"].take()
+        self.api(selector).retrying(&[501, 503]).wait_for("sys/storage/raft/autopilot/state", holds)
+            ["data"]
+            .take()
     }
 
     /// Cuts the selected nodes off from all others, until [`Links::heal`].

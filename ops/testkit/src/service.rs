@@ -7,10 +7,14 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::wait_for;
+use crate::{Watchdog, parent_of, wait_for};
 
-/// A server in a process group of its own. Dropping it kills the group.
-pub struct Service(Child);
+/// A server in a process group of its own. Dropping it kills the group, and fails the test if the
+/// server logged a panic or exited without a [signal](Self::signal).
+pub struct Service {
+    child: Child,
+    watchdog: Watchdog,
+}
 
 impl Service {
     /// Starts `command` with its output in `log`, and waits until it listens on loopback `port`.
@@ -21,20 +25,29 @@ impl Service {
         let output = File::create(log).expect("the log file can be created");
         command.stdout(output.try_clone().expect("a file can be cloned")).stderr(output);
         let child = command.stdin(Stdio::null()).process_group(0).spawn();
-        let mut service = Self(child.unwrap_or_else(|error| panic!("{command:?}: {error}")));
+        let child = child.unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        let watchdog = Watchdog::new(&command.get_program().to_string_lossy());
+        let mut service = Self { child, watchdog };
         wait_for(&format!("{command:?} to listen"), || {
-            if let Ok(Some(status)) = service.0.try_wait() {
+            if let Ok(Some(status)) = service.child.try_wait() {
                 let log = std::fs::read_to_string(log).unwrap_or_default();
                 panic!("{command:?} exited with {status}:\n{log}");
             }
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()
         });
+        service.watchdog.watch(log, 0).expect("the log file can be read");
         service
     }
 
     /// Sends a signal, such as `STOP` or `CONT`, to the server's process group.
     pub fn signal(&self, name: &str) {
-        let script = format!("kill -s {name} -- -{}", self.0.id());
+        if ["KILL", "TERM", "INT", "QUIT"].contains(&name) {
+            if parent_of(self.child.id()).is_none() {
+                self.watchdog.record_exit("status unknown");
+            }
+            self.watchdog.expect_exit();
+        }
+        let script = format!("kill -s {name} -- -{}", self.child.id());
         let _ = Command::new("sh").args(["-c", &script]).stderr(Stdio::null()).status();
     }
 }
@@ -42,7 +55,7 @@ impl Service {
 impl Drop for Service {
     fn drop(&mut self) {
         self.signal("KILL");
-        let _ = self.0.wait();
+        let _ = self.child.wait();
     }
 }
 

@@ -21,7 +21,8 @@ pub fn start_vault(directory: &Path, root_token: &str) -> (Service, Api) {
     command.arg(format!("-dev-listen-address=127.0.0.1:{port}"));
     let service = Service::start(&mut command, port, &directory.join("vault.log"));
     let api = Api::new(&format!("http://127.0.0.1:{port}"), root_token, None);
-    api.wait_for_status("secret/config", 200);
+    // It listens before it has unsealed, created the token, and mounted and upgraded the engine.
+    api.retrying(&[400, 403, 404, 500, 503]).get("secret/config");
     (service, api)
 }
 

@@ -59,7 +59,7 @@ const DISCARDED: &[(&str, &[&str])] = &[
             "sys/uiconfig_plaintext",
         ],
     ),
-    ("usage statistics", &["sys/billing/", "sys/counters/"]),
+    ("usage statistics", &["pki-certificate-counts/", "sys/billing/", "sys/counters/"]),
 ];
 
 const LEFT_OUT: &[(&str, &[&str])] = &[

@@ -1,4 +1,4 @@
-// What the browser tests share. ops/e2e/tests/console starts the servers and describes them in
+// What the browser tests share. ops/e2e/tests/e2e/console.rs starts the servers and describes them in
 // CONSOLE_TEST. docs/console.md lists the other variables.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -13,9 +13,37 @@ export const servers = JSON.parse(process.env.CONSOLE_TEST);
 export const { address } = servers;
 export const MARKUP = `<img src=x onerror="alert(1)"> & 'é' #?%41`;
 
+const DISABLED_FEATURES = [
+  // The address bar's pop-ups take two CPU seconds to load in each new profile.
+  "WebUIOmniboxPopup",
+  "WebUIOmniboxAimPopup",
+  // This list replaces Playwright's, of which these apply here.
+  "AimEnabled",
+  "AvoidUnnecessaryBeforeUnloadCheckSync",
+  "DestroyProfileOnBrowserClose",
+  "HttpsUpgrades",
+  "LensOverlay",
+  "MediaRouter",
+  "NetworkTimeServiceQuerying",
+  "OptimizationHints",
+  "PaintHolding",
+  "PreconnectToSearch",
+];
+/** Turns off the rules whose violations are too mild to fail an audit. */
+const MILD_RULES = Object.fromEntries(
+  axe._audit.rules
+    .filter(({ impact }) => impact === "minor" || impact === "moderate")
+    .map(({ id }) => [id, { enabled: false }]),
+);
+
 const browser = await chromium.launch({
   executablePath: servers.chromium,
-  args: ["--disable-gpu", "--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
+  args: [
+    "--disable-gpu",
+    "--disable-quic",
+    `--disable-features=${DISABLED_FEATURES}`,
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+  ],
 });
 after(() => browser.close());
 
@@ -200,7 +228,10 @@ class Tab {
       });
     }
     if (!(await this.page.evaluate(() => "axe" in window))) await this.page.evaluate(axe.source);
-    const { violations } = await this.page.evaluate(() => window.axe.run({ resultTypes: ["violations"] }));
+    const { violations } = await this.page.evaluate(
+      (rules) => window.axe.run({ resultTypes: ["violations"], rules }),
+      MILD_RULES,
+    );
     const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
     assert.deepEqual(
       serious.map(({ id, nodes }) => `${name}: ${id}: ${nodes[0].html}`),

@@ -4,7 +4,7 @@
 //! plans, copies, resumes, catches up and verifies. **The source is only read**, because its client
 //! is wrapped in a type that cannot write. Reports contain paths and field names, never values.
 //!
-//! The tests are in `ops/e2e/tests/migrate`.
+//! The tests are in `ops/e2e/tests/e2e/migrate`.
 
 mod catalog;
 mod fields;

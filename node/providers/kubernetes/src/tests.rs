@@ -1,4 +1,4 @@
-//! What needs no API server. `ops/e2e/tests/deploy/kubernetes` covers the rest with a real one.
+//! What needs no API server. `ops/e2e/tests/e2e/deploy/kubernetes` covers the rest with a real one.
 
 use conclave_mount::testing::{Harness, block_on};
 use conclave_mount::{ErrorCode, Router};

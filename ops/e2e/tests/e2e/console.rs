@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use conclave_e2e::{Cluster, Node, built, repository};
 use conclave_fakes::{Azure, Google};
 use conclave_testkit::{
-    Moto, Postgres, Regions, Slapd, has_node_modules, install_node_modules, program,
+    Moto, Postgres, Regions, Slapd, has_node_modules, install_node_modules, parent_of, program,
 };
 use serde_json::{Value, json};
 
 #[test]
+#[ignore = "needs chromium, moto, node, postgres, slapd"]
 fn every_flow_works_in_chromium() {
     let directory = repository("client/ui");
     if !has_node_modules(&directory) {
@@ -61,6 +62,11 @@ fn every_flow_works_in_chromium() {
     node.current_dir(directory).env("CONSOLE_TEST", servers.to_string());
     let status = node.args(["--test-reporter=spec", "e2e/main.js"]).status();
     assert!(status.expect("node starts").success());
+    // The flows kill the eastern node, and whichever node leads the cluster.
+    regions.nodes[0].watchdog().expect_exit();
+    if let Some(killed) = cluster.nodes.iter().find(|node| parent_of(node.pid).is_none()) {
+        killed.watchdog().expect_exit();
+    }
 }
 
 fn uninitialized_node(cluster: &Cluster) -> Node {

@@ -5,6 +5,7 @@ use conclave_testkit::{Slapd, wait_for};
 use serde_json::{Value, json};
 
 #[test]
+#[ignore = "needs slapd"]
 fn people_log_in_with_their_directory_password() {
     let lockout = "user_lockout \"ldap\" { lockout_threshold = 2 }";
     let cluster = Cluster::start_with(1, &["--plain-http"], lockout);
@@ -28,7 +29,7 @@ fn people_log_in_with_their_directory_password() {
     assert!(!token.to_string().contains(Slapd::PASSWORD));
     alice.post("auth/token/renew-self", json!({}));
     root.ok("DELETE", "auth/ldap/groups/engineers", Value::Null);
-    assert_ne!(alice.request("POST", "auth/token/renew-self", json!({})).0, 200);
+    alice.expect(400, "POST", "auth/token/renew-self", json!({}));
 
     let unknown = log_in(&root, "nobody", Slapd::PASSWORD);
     assert_eq!(unknown.0, 400);
@@ -48,6 +49,7 @@ fn people_log_in_with_their_directory_password() {
 }
 
 #[test]
+#[ignore = "needs slapd"]
 fn a_new_leader_rotates_and_revokes_accounts() {
     let mut cluster = Cluster::start(3);
     let (slapd, api) = (Slapd::start(cluster.directory()), cluster.follower());

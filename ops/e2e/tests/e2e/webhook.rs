@@ -8,6 +8,7 @@ use conclave_testkit::{program, wait_for};
 use serde_json::{Value, json};
 
 #[test]
+#[ignore = "needs go"]
 fn the_esxi_example_manages_accounts_on_the_simulator() {
     let cluster = Cluster::start(1);
     let test = cluster.directory().join("esxi.test");

@@ -1,4 +1,4 @@
-//! The PKI engine on an in-memory mount. `ops/e2e/tests/pki` tests it with real clients.
+//! The PKI engine on an in-memory mount. `ops/e2e/tests/e2e/pki` tests it with real clients.
 
 mod acme;
 mod acme_client;

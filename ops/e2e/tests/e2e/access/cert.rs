@@ -4,7 +4,7 @@ use conclave_e2e::Cluster;
 use conclave_testkit::{Service, free_port, wait_for};
 use serde_json::{Value, json};
 
-use crate::{command, output, save};
+use crate::access::{command, output, save};
 
 /// Trusts a new CA, and makes the certificates `a` and `b` with these `openssl x509` options.
 fn set_up(cluster: &Cluster, options: &str) {
@@ -47,6 +47,7 @@ fn revoke_a(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs curl, openssl"]
 fn logins_renewals_and_revocations_hold_on_every_node() {
     let mut cluster = Cluster::start_with(3, &[], "");
     save(&cluster, "extensions", "extendedKeyUsage=clientAuth");
@@ -77,13 +78,14 @@ fn logins_renewals_and_revocations_hold_on_every_node() {
     output(&cluster, "conclave write auth/cert/crls/ca crl=@crl.pem");
     cluster.kill_leader();
     for node in &cluster.nodes {
-        node.api.wait_for_status("sys/mounts", 200);
+        node.api.retrying(&[503]).wait_for_status("sys/mounts", 200);
         assert!(post(&cluster, &node.api.address, "a", "auth/cert/login").contains("revoked"));
         assert!(post(&cluster, &node.api.address, "b", "auth/cert/login").contains("client_token"));
     }
 }
 
 #[test]
+#[ignore = "needs curl, openssl"]
 fn enterprise_constraints_are_followed_and_the_log_names_a_violation() {
     let cluster = Cluster::start_with(1, &[], "");
     for line in [
@@ -128,6 +130,7 @@ fn enterprise_constraints_are_followed_and_the_log_names_a_violation() {
 }
 
 #[test]
+#[ignore = "needs curl, nginx, openssl"]
 fn only_a_listed_proxy_can_pass_on_a_certificate() {
     let (port, proxy_port) = (free_port(), free_port());
     let listener = format!(

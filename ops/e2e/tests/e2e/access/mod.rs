@@ -1,5 +1,4 @@
 //! SSH certificates, one-time passwords and certificate login, against OpenSSH, OpenSSL, curl and Vault.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cert;
 mod ssh;

@@ -7,9 +7,10 @@ use conclave_e2e::{Cluster, run};
 use conclave_testkit::{Service, free_port};
 use serde_json::{Value, json};
 
-use crate::{command, output, save};
+use crate::access::{command, output, save};
 
 #[test]
+#[ignore = "needs ssh, ssh-keygen, sshd"]
 fn sshd_and_ssh_accept_each_others_certificates() {
     let cluster = Cluster::start(1);
     let (port, user) = (free_port(), run(Command::new("id").arg("-un")));
@@ -83,6 +84,7 @@ fn start_sshd(cluster: &Cluster, port: u16, host: &Value) -> Service {
 }
 
 #[test]
+#[ignore = "needs ssh"]
 fn the_cluster_accepts_a_one_time_password_once() {
     let cluster = Cluster::start(3);
     for line in [
@@ -93,6 +95,8 @@ fn the_cluster_accepts_a_one_time_password_once() {
     ] {
         output(&cluster, &format!("conclave {line}"));
     }
+    // The command asks `ssh` to resolve the destination.
+    conclave_testkit::program("ssh");
     let password = output(&cluster, "conclave ssh -no-exec -field=key app@127.0.0.1 -F none");
     let code = cluster.follower().get("totp/code/k")["data"].clone();
     for (path, body) in [("ssh/verify", json!({"otp": password})), ("totp/code/k", code)] {

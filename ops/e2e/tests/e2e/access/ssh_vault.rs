@@ -5,9 +5,10 @@ use conclave_e2e::{Cluster, run};
 use conclave_testkit::{Api, start_vault};
 use serde_json::{Value, json};
 
-use crate::{command, output, save};
+use crate::access::{command, output, save};
 
 #[test]
+#[ignore = "needs ssh-keygen, vault"]
 fn signing_routes_produce_the_same_certificates_as_vault() {
     let cluster = Cluster::start(1);
     let (_vault, vault) = start_vault(cluster.directory(), "root");

@@ -34,6 +34,7 @@ fn a_wrapped_secret_id_serves_for_every_login() {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn wrapped_and_encrypted_sinks_have_the_formats_of_vault_agent() {
     use aws_lc_rs::{aead, agreement, hkdf};
     use data_encoding::BASE64;

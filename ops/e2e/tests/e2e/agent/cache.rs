@@ -14,6 +14,7 @@ fn client(agent: &Agent) -> Api {
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn the_token_and_its_leases_survive_a_restart_in_an_encrypted_file() {
     let cluster = cluster(1);
     let _postgres = rotation::database(&cluster, 3600);
@@ -58,6 +59,7 @@ fn the_token_and_its_leases_survive_a_restart_in_an_encrypted_file() {
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn a_proxy_that_starts_during_an_outage_keeps_its_leases() {
     let cluster = cluster(1);
     let _postgres = rotation::database(&cluster, 3600);

@@ -11,6 +11,7 @@ fn certificate(parameters: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn a_certificate_survives_a_restart_and_is_renewed() {
     let cluster = cluster(1);
     let api = cluster.api();

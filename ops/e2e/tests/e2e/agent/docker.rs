@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "needs curl, postgres"]
 fn a_service_reads_only_its_own_paths() {
     let cluster = cluster(1);
     let postgres = rotation::database(&cluster, 3600);

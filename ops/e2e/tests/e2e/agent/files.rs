@@ -9,6 +9,7 @@ fn agent(cluster: &Cluster, templates: &[String]) -> Agent {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn files_and_commands_behave_as_with_vault() {
     let cluster = cluster(1);
     put(&cluster, "shop", json!({"key": "value", "odd-key": "other"}));

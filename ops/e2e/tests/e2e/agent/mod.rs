@@ -1,7 +1,5 @@
 //! `conclave agent` and `conclave proxy` against real clusters.
 
-#![cfg(test)]
-
 mod auth;
 mod cache;
 mod certificates;
@@ -22,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use conclave_e2e::{Cluster, built, run};
-use conclave_testkit::{Signal, program, wait_for};
+use conclave_testkit::{Signal, Watchdog, program, wait_for};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -73,6 +71,7 @@ fn template(destination: &str, contents: &str, settings: &str) -> String {
 struct Agent {
     command: Command,
     process: Option<Child>,
+    watchdog: Watchdog,
     directory: TempDir,
 }
 
@@ -90,11 +89,12 @@ impl Agent {
         command.args([mode, "-config=agent.hcl"]).current_dir(&directory);
         command.env_remove("VAULT_TOKEN").env_remove("VAULT_ADDR").env("STAGE", "prod");
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        Self { command, process: None, directory }
+        Self { command, process: None, watchdog: Watchdog::new(mode), directory }
     }
 
     fn spawn(mut self) -> Self {
         self.process = Some(self.command.spawn().unwrap());
+        self.watchdog.watch(&self.path("output"), 0).unwrap();
         self
     }
 
@@ -107,6 +107,7 @@ impl Agent {
         let log = File::create(self.path("output")).unwrap();
         command.args(self.command.get_args()).arg("-exit-after-auth");
         self.process = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+        self.watchdog.watch(&self.path("output"), 0).unwrap();
         assert_eq!(self.exit_code(), 0);
     }
 
@@ -160,6 +161,7 @@ impl Agent {
         let process = self.process.as_mut().unwrap();
         let status = wait_for("the agent to exit", || process.try_wait().unwrap());
         self.process = None;
+        self.watchdog.check().unwrap();
         status.code().unwrap()
     }
 }
@@ -171,7 +173,10 @@ impl Drop for Agent {
             let lines: Vec<_> = output.lines().collect();
             eprintln!("agent output:\n{}", lines[lines.len().saturating_sub(15)..].join("\n"));
         }
-        self.signal(Signal::TERM);
+        match self.process.as_mut().map(Child::try_wait) {
+            Some(Ok(Some(status))) => self.watchdog.record_exit(status),
+            _ => self.signal(Signal::TERM),
+        }
         let _ = self.process.as_mut().map(Child::wait);
     }
 }

@@ -5,6 +5,7 @@ use conclave_e2e::Api;
 use super::*;
 
 #[test]
+#[ignore = "needs vault"]
 fn namespaces_apply_as_with_vault_agent() {
     let cluster = cluster(1);
     let api = cluster.api();
@@ -32,7 +33,8 @@ fn namespaces_apply_as_with_vault_agent() {
             );
             let _proxy = Agent::new(&cluster, &program, "proxy", &config).spawn();
             let proxy = Api::new(&format!("http://{address}"), "", None);
-            proxy.wait_for_status(through_proxy, 200);
+            // Vault's proxy forwards requests without a token until it has logged in.
+            proxy.retrying(&[403, 503]).wait_for_status(through_proxy, 200);
         }
     }
 }

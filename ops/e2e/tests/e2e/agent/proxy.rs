@@ -8,6 +8,7 @@ const HEADER: &str = "-HX-Vault-Request: true";
 const BROWSER: &str = "-HOrigin: https://example.test";
 
 #[test]
+#[ignore = "needs curl, postgres, vault"]
 fn the_proxy_adds_its_token_and_caches_leases_until_they_are_revoked() {
     let mut cluster = cluster(3);
     let _postgres = rotation::database(&cluster, 3600);
@@ -64,6 +65,7 @@ fn the_proxy_adds_its_token_and_caches_leases_until_they_are_revoked() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn listeners_check_the_peer_and_the_request_header() {
     let cluster = cluster(1);
     let user = cluster.directory().metadata().unwrap().uid();

@@ -25,6 +25,7 @@ pub(crate) fn database(cluster: &Cluster, ttl: u32) -> Postgres {
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn no_login_fails_across_rotations_and_a_leader_kill() {
     let mut cluster = cluster(3);
     let postgres = database(&cluster, 20);

@@ -5,6 +5,7 @@ use std::net::UdpSocket;
 use super::*;
 
 #[test]
+#[ignore = "needs curl"]
 fn metrics_are_scraped_and_pushed_and_the_log_level_is_reloaded() {
     let cluster = cluster(1);
     put(&cluster, "a", json!({}));

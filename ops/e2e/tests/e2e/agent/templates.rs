@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "needs vault"]
 fn templates_render_byte_for_byte_as_with_vault_agent() {
     let cluster = cluster(1);
     cluster.api().post("sys/mounts/kv", json!({"type": "kv"}));

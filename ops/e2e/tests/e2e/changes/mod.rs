@@ -1,7 +1,5 @@
 //! Watch and transactions.
 
-#![cfg(test)]
-
 mod transactions;
 mod watch;
 

@@ -5,7 +5,7 @@ use std::fs;
 use conclave_e2e::{Api, Cluster, run};
 use serde_json::{Value, json};
 
-use crate::{commit, put, read, token, write};
+use crate::changes::{commit, put, read, token, write};
 
 /// Three nodes that keep their leader on a loaded machine.
 fn stable_cluster() -> Cluster {

@@ -5,20 +5,23 @@ use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_e2e::{Cluster, run};
-use conclave_testkit::{program, wait_for};
+use conclave_testkit::{Watchdog, program, wait_for};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{commit, put, token, write};
+use crate::changes::{commit, put, token, write};
 
 /// A background process whose output goes to files.
-struct Process(Child, TempDir);
+struct Process(Child, TempDir, Watchdog);
 
 impl Process {
     fn spawn(command: &mut Command) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let file = |name| File::create(directory.path().join(name)).unwrap();
-        Self(command.stdout(file("out")).stderr(file("err")).spawn().unwrap(), directory)
+        let child = command.stdout(file("out")).stderr(file("err")).spawn().unwrap();
+        let watchdog = Watchdog::new("the watcher");
+        watchdog.watch(&directory.path().join("err"), 0).unwrap();
+        Self(child, directory, watchdog)
     }
 
     fn read(&self, name: &str) -> String {
@@ -27,6 +30,11 @@ impl Process {
 
     fn expect_note(&self, text: &str) {
         wait_for(text, || self.read("err").contains(text).then_some(()));
+    }
+
+    fn expect_failure(&self, cause: &str) {
+        self.2.expect_exit();
+        self.expect_note(cause);
     }
 
     fn events(&self) -> Vec<Value> {
@@ -50,6 +58,9 @@ impl Drop for Process {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("{:.2000}\n{:.2000}", self.read("out"), self.read("err"));
+        }
+        if let Ok(Some(status)) = self.0.try_wait() {
+            self.2.record_exit(status);
         }
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -93,14 +104,14 @@ fn watchers_see_exactly_the_committed_writes_through_three_leader_kills() {
                 cluster.nodes[index].kill().unwrap();
                 watcher.at_least(watcher.events().len() + 30);
                 cluster.nodes[index].start().unwrap();
-                apis[index].wait_for_status("secret/data/app", 200);
+                apis[index].retrying(&[503]).wait_for_status("secret/data/app", 200);
             }
         });
         let outcome = kills.join();
         done.store(true, Ordering::Relaxed);
         outcome.unwrap();
     });
-    let last = apis[0].retry("POST", "secret/data/app", json!({"data": {}}));
+    let last = apis[0].retrying(&[503]).post("secret/data/app", json!({"data": {}}));
     let last = last["data"]["version"].as_u64().unwrap();
     let events = watcher.at_least(last as usize);
     let versions: Vec<_> = events.iter().map(|event| event["version"].as_u64().unwrap()).collect();
@@ -191,7 +202,7 @@ fn policies_apply_at_delivery_and_the_watch_ends_with_its_token() {
     watcher.at_least(3);
     api.post("auth/token/revoke", json!({"token": app}));
     write_all();
-    watcher.expect_note("invalid token");
+    watcher.expect_failure("invalid token");
     watcher.expect(&[
         "kv-v2/data-write secret/a 1",
         "kv-v2/data-write secret/d 1",
@@ -200,7 +211,7 @@ fn policies_apply_at_delivery_and_the_watch_ends_with_its_token() {
 
     let idle = watch(&cluster, &short, &[]);
     api.post("auth/token/renew", json!({"token": short, "increment": "1s"}));
-    idle.expect_note("invalid token");
+    idle.expect_failure("invalid token");
 }
 
 #[test]
@@ -254,6 +265,7 @@ fn a_restore_or_an_unknown_position_requires_a_resync() {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn the_vault_cli_subscribes_over_a_web_socket() {
     let cluster = Cluster::start_with(1, &[], "");
     let api = cluster.api();
@@ -272,5 +284,5 @@ fn the_vault_cli_subscribes_over_a_web_socket() {
     assert_eq!(event["data"]["plugin_info"]["plugin"], "kv");
     assert!(!event.to_string().contains("canary"));
     api.post("auth/token/revoke", json!({"token": app}));
-    vault.expect_note("invalid token");
+    vault.expect_failure("invalid token");
 }

@@ -107,6 +107,6 @@ fn kubernetes_error(api: &Api, url: &str) -> String {
 #[track_caller]
 fn error(api: &Api, path: &str, body: Value) -> String {
     let (status, response) = api.request("POST", path, body);
-    assert!(status >= 400, "{path}: {status} {response}");
+    assert!([400, 500].contains(&status), "{path}: {status} {response}");
     response["errors"].to_string()
 }

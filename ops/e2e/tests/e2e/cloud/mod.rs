@@ -35,6 +35,7 @@ fn aws_config(moto: &Moto) -> Value {
 }
 
 #[test]
+#[ignore = "needs moto"]
 fn an_issued_aws_key_logs_in_until_the_next_leader_revokes_it() {
     let mut cluster = Cluster::start(3);
     let moto = Moto::start(cluster.directory());
@@ -71,7 +72,7 @@ fn an_issued_aws_key_logs_in_until_the_next_leader_revokes_it() {
     );
 
     cluster.kill_leader();
-    cluster.api().wait_for_status("aws/roles/app", 200);
+    cluster.api().retrying(&[503]).wait_for_status("aws/roles/app", 200);
     revoke(&cluster.api(), &issued);
     let refused = cluster.cli(&["login"]).args(arguments.split(' ')).envs(key).output().unwrap();
     assert!(
@@ -82,6 +83,7 @@ fn an_issued_aws_key_logs_in_until_the_next_leader_revokes_it() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn an_ec2_instance_logs_in_with_its_identity_document() {
     let cluster = Cluster::start(1);
     let api = enable(&cluster, "aws");

@@ -7,7 +7,7 @@ use conclave_e2e::{Api, built, run};
 use conclave_testkit::program;
 use serde_json::{Value, json};
 
-use crate::deployment::{Deployment, STATE};
+use crate::cluster::deployment::{Deployment, STATE};
 
 const CONFIGURATION: &str = "sys/storage/raft/autopilot/configuration";
 const REPLICA: &[(&str, &str)] = &[("VAULT_RAFT_RETRY_JOIN_AS_NON_VOTER", "true")];
@@ -94,6 +94,7 @@ fn a_new_member_votes_only_after_the_stabilization_time() {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn our_cli_and_vaults_configure_autopilot_and_show_its_state() {
     let mut nodes = Deployment::new(&[], "");
     nodes.start(1);

@@ -7,7 +7,7 @@ use conclave_e2e::{built, run};
 use conclave_testkit::Moto;
 use serde_json::{Value, json};
 
-use crate::deployment::Deployment;
+use crate::cluster::deployment::Deployment;
 
 const STATUS: &str = "sys/storage/raft/snapshot-auto/status/test";
 
@@ -100,6 +100,7 @@ fn a_new_leader_continues_the_schedule() {
 }
 
 #[test]
+#[ignore = "needs moto"]
 fn s3_takes_small_and_multipart_backups() {
     let mut nodes = Deployment::new(&[], "");
     let moto = Moto::start(&nodes.path(""));

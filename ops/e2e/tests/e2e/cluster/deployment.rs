@@ -82,9 +82,10 @@ impl Deployment {
 
     /// Polls `path` until its `data` meets the condition.
     pub(crate) fn wait(&self, node: u8, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        let response = self.api(node).until("GET", path, Value::Null, |response| {
-            response.status == 200 && condition(&response.json()["data"])
-        });
+        let response =
+            self.api(node).retrying(&[501, 503]).until("GET", path, Value::Null, |response| {
+                response.status == 200 && condition(&response.json()["data"])
+            });
         response.json()["data"].take()
     }
 
@@ -99,7 +100,7 @@ impl Deployment {
 
     /// Repeats an idempotent write until it succeeds: a loaded machine can cause an election.
     pub(crate) fn write(&self, node: u8, path: &str, body: &Value) {
-        self.api(node).retry("POST", path, body.clone());
+        self.api(node).retrying(&[501, 503]).post(path, body.clone());
     }
 
     /// Waits until a time series meets the condition.

@@ -6,7 +6,7 @@ use std::process::Command;
 use conclave_e2e::run;
 use serde_json::{Value, json};
 
-use crate::deployment::Deployment;
+use crate::cluster::deployment::Deployment;
 
 const REQUESTS: &str = r#"
 audit "file" { options { file_path = "audit.log" } }

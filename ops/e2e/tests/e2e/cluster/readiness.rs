@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::deployment::Deployment;
+use crate::cluster::deployment::Deployment;
 
 const HEALTH: &str = "sys/health?standbyok=true";
 
@@ -17,7 +17,7 @@ fn a_follower_is_ready_only_once_it_votes_and_the_leader_can_reach_it() {
     wait_until_unready(&nodes, 3, "not been promoted");
     nodes.write(1, configuration, &json!({"server_stabilization_time": "0s"}));
     for node in 1..=3 {
-        nodes.api(node).wait_for_status(HEALTH, 200);
+        nodes.api(node).retrying(&[474, 501, 503]).wait_for_status(HEALTH, 200);
     }
 
     // Nothing listens at the address that the node announces, as with an outdated DNS record. It
@@ -28,20 +28,20 @@ fn a_follower_is_ready_only_once_it_votes_and_the_leader_can_reach_it() {
     nodes.wait_for_log(1, &address);
     wait_until_unready(&nodes, 3, "no leader replicates");
     nodes.wait_for_log(1, "cannot connect to a peer");
-    nodes.api(2).wait_for_status(HEALTH, 200);
+    nodes.api(2).retrying(&[474, 501, 503]).wait_for_status(HEALTH, 200);
 
     // After a full restart, a quorum becomes ready without the third voter, which then follows.
     (1..=3).for_each(|node| nodes.kill(node));
     for started in [&[1, 2][..], &[3]] {
         started.iter().for_each(|node| nodes.start(*node));
         for node in started {
-            nodes.api(*node).wait_for_status(HEALTH, 200);
+            nodes.api(*node).retrying(&[474, 501, 503]).wait_for_status(HEALTH, 200);
         }
     }
 }
 
 fn wait_until_unready(nodes: &Deployment, node: u8, reason: &str) {
-    nodes.api(node).until("GET", HEALTH, Value::Null, |response| {
+    nodes.api(node).retrying(&[474, 501, 503]).until("GET", HEALTH, Value::Null, |response| {
         response.status == 474 && response.text().contains(reason)
     });
 }

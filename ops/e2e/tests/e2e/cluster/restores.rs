@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::Command;
 
 use conclave_e2e::{Api, built, run};
-use conclave_testkit::{Postgres, wait_for};
+use conclave_testkit::{Postgres, program, wait_for};
 use serde_json::{Value, json};
 
-use crate::deployment::Deployment;
+use crate::cluster::deployment::Deployment;
 
 const ACCOUNTS: &str =
     "SELECT rolname, rolpassword, rolvaliduntil FROM pg_authid WHERE rolcanlogin ORDER BY 1";
@@ -16,6 +16,7 @@ const DYNAMIC_USERS: &str = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v
 const STATUS: &str = "sys/storage/raft/snapshot-auto/status/test";
 
 #[test]
+#[ignore = "needs postgres"]
 fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
     let postgres = Postgres::start();
     let (production, mut copy) = (start(""), start(""));
@@ -84,6 +85,7 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
 }
 
 #[test]
+#[ignore = "needs openssl, postgres"]
 fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
     let (postgres, nodes) = (Postgres::start(), start(""));
     let api = nodes.api(1);
@@ -175,6 +177,23 @@ fn a_replacement_cluster_does_not_shadow_the_old_backups() {
     assert!(before.iter().all(|file| after.contains(file)), "{after:?}");
 }
 
+#[test]
+fn the_attempt_that_wrote_a_restored_backup_is_not_in_progress() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = schedule(directory.path()).replace(r#""1s""#, r#""1h""#);
+    let saved = start(&config).wait(1, STATUS, |status| status["last_success"] != "");
+    let file = saved["last_snapshot_url"].as_str().unwrap().trim_start_matches("file://");
+
+    let new = start(&config);
+    new.wait(1, STATUS, |status| status["last_snapshot_end"] != "");
+    cli(&new, &format!("operator snapshot restore -force {file}"));
+    let status = new.wait(1, STATUS, |now| {
+        now["last_snapshot_start"] == saved["last_snapshot_start"] && now["in_progress"] == false
+    });
+    assert_eq!(status["last_snapshot_end"], "");
+    assert_eq!(cli(&new, "status -field=paused"), "true");
+}
+
 fn start(config: &str) -> Deployment {
     let mut nodes = Deployment::new(&[], config);
     nodes.start(1);
@@ -220,7 +239,7 @@ fn crl_number(nodes: &Deployment, path: &str) -> u64 {
     let crl = nodes.api(1).send_raw("GET", &format!("pki/{path}"), &[], &[]).expect("a response");
     fs::write(&file, crl.body).expect("the CRL is written");
     let arguments = ["crl", "-inform", "DER", "-noout", "-crlnumber", "-in"];
-    let line = run(Command::new("openssl").args(arguments).arg(file));
+    let line = run(Command::new(program("openssl")).args(arguments).arg(file));
     u64::from_str_radix(line.trim_start_matches("crlNumber=").trim_start_matches("0x"), 16)
         .expect("a CRL number")
 }

@@ -53,6 +53,7 @@ fn wait_for_metric(cluster: &Cluster, start: &str) {
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn failing_revocations_outlive_their_mount_and_leader_until_repaired() {
     let (mut cluster, postgres) = (Cluster::start(3), Postgres::start());
     let api = cluster.api();
@@ -96,6 +97,7 @@ fn failing_revocations_outlive_their_mount_and_leader_until_repaired() {
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn a_tenants_failures_are_named_and_its_parent_resolves_them() {
     let (cluster, postgres) = (Cluster::start(1), Postgres::start());
     let api = cluster.api();
@@ -127,6 +129,7 @@ fn a_tenants_failures_are_named_and_its_parent_resolves_them() {
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn a_slow_revocation_completes() {
     let (cluster, postgres) = (Cluster::start(1), Postgres::start());
     let api = cluster.api();

@@ -4,7 +4,7 @@ use conclave_e2e::Api;
 use conclave_testkit::wait_for;
 use serde_json::{Value, json};
 
-use crate::{start, user};
+use crate::conditions::{start, user};
 
 const POLICY: &str = r#"
 path "sys/control-group/*" { capabilities = ["update", "list"] }

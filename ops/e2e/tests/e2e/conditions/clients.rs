@@ -3,7 +3,7 @@
 use conclave_e2e::run;
 use serde_json::{Value, json};
 
-use crate::{guarded, start, user};
+use crate::conditions::{guarded, start, user};
 
 const AGENT: &str = r#"
 exit_after_auth = true

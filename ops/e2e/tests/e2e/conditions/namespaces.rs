@@ -3,7 +3,7 @@
 use conclave_e2e::Api;
 use serde_json::{Value, json};
 
-use crate::{guarded, start};
+use crate::conditions::{guarded, start};
 
 /// A requester and a member of `leads`, both of the namespace `home`, where `team/` is at `prefix`.
 fn people(root: &Api, home: &str, prefix: &str) -> [Api; 2] {
@@ -43,8 +43,8 @@ fn only_a_group_of_the_requesters_namespace_approves() {
         assert_eq!(review(stranger), [404, 403, 403]);
         // An early unwrap, from either namespace, does not use the token up.
         for path in ["sys/wrapping/unwrap", "team/sys/wrapping/unwrap"] {
-            assert!(unwrap(path).0 >= 400, "{path}");
-            assert!(root.request("POST", path, json!({"token": held["token"]})).0 >= 400, "{path}");
+            assert_eq!(unwrap(path).0, 400, "{path}");
+            root.expect(400, "POST", path, json!({"token": held["token"]}));
         }
         assert_eq!(review(lead), [200; 3]);
         assert_eq!(unwrap("team/sys/wrapping/unwrap").1["data"]["key"], "value");

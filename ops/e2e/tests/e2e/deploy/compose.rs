@@ -6,7 +6,7 @@ use conclave_e2e::{Api, built};
 use conclave_testkit::{Service, drop_privileges};
 use serde_json::json;
 
-use crate::{items, reserved_port, source, text, wait_for_members, yaml};
+use crate::deploy::{items, reserved_port, source, text, wait_for_members, yaml};
 
 /// Each `up` would otherwise create a new anonymous volume, and orphan the last one.
 #[test]
@@ -52,16 +52,19 @@ fn three_nodes_form_a_cluster_without_a_manual_step() {
     };
     let (nodes, _running): (Vec<_>, Vec<_>) = ports.iter().map(start).unzip();
     for node in &nodes {
-        node.wait_for_status("sys/health?standbyok=true", 200);
+        node.retrying(&[474, 501, 503]).wait_for_status("sys/health?standbyok=true", 200);
     }
 
     // A ready node can still lose its leader, and then asks the client to try again.
     let password = json!({"password": "correct horse"});
-    let login = nodes[0].retry("POST", "auth/userpass/login/admin", password);
+    let login = nodes[0].retrying(&[503]).post("auth/userpass/login/admin", password);
     let admin = |node: usize| nodes[node].with_token(text(&login["auth"]["client_token"]));
     wait_for_members(&admin(0), 3, 0);
-    admin(1).retry("POST", "secret/data/app", json!({"data": {"a": "b"}}));
-    assert_eq!(admin(2).wait_for_status("secret/data/app", 200)["data"]["data"]["a"], "b");
+    admin(1).retrying(&[503]).post("secret/data/app", json!({"data": {"a": "b"}}));
+    assert_eq!(
+        admin(2).retrying(&[503]).wait_for_status("secret/data/app", 200)["data"]["data"]["a"],
+        "b"
+    );
 }
 
 /// A loaded test machine must not cause elections.

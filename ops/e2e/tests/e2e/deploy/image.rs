@@ -7,9 +7,10 @@ use conclave_e2e::{Api, built, repository, run};
 use conclave_testkit::{Service, free_ports, program};
 use serde_json::{Value, json};
 
-use crate::{items, text};
+use crate::deploy::{items, text};
 
 #[test]
+#[ignore = "needs buildah, busybox"]
 fn the_image_runs_without_root_from_the_variables_of_vault() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
@@ -44,7 +45,8 @@ fn the_image_runs_without_root_from_the_variables_of_vault() {
     );
     let _dev = Service::start(&mut container(&variables, &image["Cmd"]), port, &root.join("dev"));
     let api = Api::new(&format!("http://127.0.0.1:{port}"), "dev", None);
-    api.wait_for_status("secret/config", 200);
+    // It listens before it has initialized itself, and created the token and the mount.
+    api.retrying(&[403, 404, 501, 503]).wait_for_status("secret/config", 200);
     let put = json!(["vault", "kv", "put", "secret/app", "a=b"]);
     run(&mut container(&variables[2..], &put));
     assert_eq!(api.get("secret/data/app")["data"]["data"]["a"], "b");

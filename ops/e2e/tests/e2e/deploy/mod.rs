@@ -1,7 +1,5 @@
 //! Packages, the image, Compose, monitoring and orchestrators, deployed as the manual describes.
 
-#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 mod compose;
 mod image;
 mod kubernetes;
@@ -45,7 +43,7 @@ fn reserved_port() -> u16 {
 }
 
 fn wait_for_members(api: &Api, voters: usize, replicas: usize) {
-    api.wait_for("sys/storage/raft/configuration", |response| {
+    api.retrying(&[503]).wait_for("sys/storage/raft/configuration", |response| {
         let members = items(&response["data"]["config"]["servers"]);
         let voting = members.iter().filter(|member| member["voter"] == true).count();
         voting == voters && members.len() == voters + replicas

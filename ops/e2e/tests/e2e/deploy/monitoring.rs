@@ -7,9 +7,10 @@ use conclave_e2e::{Cluster, repository, run};
 use conclave_testkit::{program, wait_for};
 use serde_json::{Value, json};
 
-use crate::{items, source, text};
+use crate::deploy::{items, source, text};
 
 #[test]
+#[ignore = "needs promtool"]
 fn promtool_accepts_the_alerts_and_the_dashboard_queries() {
     let promtool =
         |verb, file| run(Command::new(program("promtool")).args([verb, "rules"]).arg(file));

@@ -7,9 +7,10 @@ use std::process::Command;
 use conclave_e2e::{built, run};
 use conclave_testkit::{Service, drop_privileges, program};
 
-use crate::{manual, reserved_port, source};
+use crate::deploy::{manual, reserved_port, source};
 
 #[test]
+#[ignore = "needs dpkg-deb, systemd-analyze"]
 fn the_packages_run_outside_the_checkout() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();

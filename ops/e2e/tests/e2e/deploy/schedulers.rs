@@ -7,11 +7,12 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use conclave_e2e::{Cluster, run};
 use serde_json::{Value, json};
 
-use crate::{manual, openssl, text};
+use crate::deploy::{manual, openssl, text};
 
 const APPLICATION: &str = "/usr/local/bin/web";
 
 #[test]
+#[ignore = "needs openssl"]
 fn tasks_get_their_secret() {
     let cluster = Cluster::start(1);
     cluster.api().post("secret/data/web", json!({"data": {"password": "it's $ecret"}}));

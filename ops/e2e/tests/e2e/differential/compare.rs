@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use serde_json::Value;
 
-use crate::script::Step;
+use crate::differential::script::Step;
 
 /// Fields whose value depends on the moment or on the server: only their type is compared.
 const VOLATILE: [&str; 3] = ["creation_time", "last_renewal_time", "server_time_utc"];

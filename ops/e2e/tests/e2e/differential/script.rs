@@ -22,8 +22,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail};
 use conclave_testkit::wait_for;
 
-use crate::compare::Response;
-use crate::server::Server;
+use crate::differential::compare::Response;
+use crate::differential::server::Server;
 
 /// One request, and what is expected of its responses.
 #[derive(Default)]

@@ -6,9 +6,10 @@ use conclave_e2e::run;
 use conclave_testkit::{program, tools_directory};
 use serde_json::json;
 
-use crate::{PASSWORD, ROLE_ID, SECRET_ID, example, installed, job, start};
+use crate::integrations::{PASSWORD, ROLE_ID, SECRET_ID, example, installed, job, start};
 
 #[test]
+#[ignore = "needs python3"]
 fn ansible_installs_a_password_without_logging_it() {
     let ansible = installed(
         "ansible",
@@ -33,6 +34,7 @@ fn ansible_installs_a_password_without_logging_it() {
 }
 
 #[test]
+#[ignore = "needs terraform, terraform-provider-vault"]
 fn terraform_copies_a_password_without_storing_it() {
     let [terraform, _] = ["terraform", "terraform-provider-vault"].map(program);
     let plugins =

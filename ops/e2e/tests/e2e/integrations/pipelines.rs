@@ -9,9 +9,10 @@ use conclave_e2e::{Cluster, run};
 use conclave_testkit::program;
 use serde_json::{Value, json};
 
-use crate::{PASSWORD, ROLE_ID, SECRET_ID, example, job, start};
+use crate::integrations::{PASSWORD, ROLE_ID, SECRET_ID, example, job, start};
 
 #[test]
+#[ignore = "needs openssl"]
 fn each_pipeline_logs_in_deploys_and_leaves_no_token() {
     let cluster = start();
     let jwt = trusted_jwt(&cluster);

@@ -4,7 +4,7 @@ use conclave_e2e::{Cluster, run};
 use conclave_testkit::program;
 use serde_json::json;
 
-use crate::{example, installed, job, start};
+use crate::integrations::{example, installed, job, start};
 
 /// Creates a key and saves its public half as `key.pub`.
 fn start_with_key(name: &str, kind: &str) -> Cluster {
@@ -20,6 +20,7 @@ fn start_with_key(name: &str, kind: &str) -> Cluster {
 
 /// The flags and the empty trusted root keep cosign from contacting Sigstore's services.
 #[test]
+#[ignore = "needs cosign"]
 fn cosign_signs_a_file() {
     let (cosign, cluster) = (program("cosign"), start_with_key("release", "ecdsa-p256"));
     let script = r#"
@@ -33,6 +34,7 @@ fn cosign_signs_a_file() {
 }
 
 #[test]
+#[ignore = "needs javac, mvn, openssl, osslsigncode"]
 fn jsign_makes_an_authenticode_signature() {
     let _ = ["javac", "mvn", "openssl", "osslsigncode"].map(program);
     let jsign = installed(

@@ -7,6 +7,7 @@ use conclave_testkit::{Api, program, tools_directory};
 use serde_json::{Value, json};
 
 #[test]
+#[ignore = "needs terraform, terraform-provider-vault"]
 fn mounts_that_terraform_destroyed_are_restored_whole_by_a_new_leader() {
     let mut cluster = Cluster::start(3);
     let (api, directory) = (cluster.api(), cluster.directory().to_owned());
@@ -31,7 +32,7 @@ fn mounts_that_terraform_destroyed_are_restored_whole_by_a_new_leader() {
     let paths = "sys/mounts sys/policies/acl/shop shop/data/db shop/metadata/db shop/data/api/key \
                  shop/metadata/api/key shop/data/unmanaged?version=1 legacy/db transit/keys/orders";
     let read_all = |api: &Api| -> Vec<Value> {
-        paths.split(' ').map(|path| api.retry("GET", path, Value::Null)["data"].clone()).collect()
+        paths.split(' ').map(|path| api.retrying(&[503]).get(path)["data"].clone()).collect()
     };
     let before = read_all(&api);
 
@@ -39,7 +40,7 @@ fn mounts_that_terraform_destroyed_are_restored_whole_by_a_new_leader() {
     api.expect(404, "GET", "shop/data/unmanaged", Value::Null);
     cluster.kill_leader();
     let api = cluster.api();
-    api.retry("POST", "secret/data/elected", json!({"data": {}}));
+    api.retrying(&[503]).post("secret/data/elected", json!({"data": {}}));
     for (path, contents) in
         [("shop", 2), ("legacy", 1), ("transit", 1), ("sys/policies/acl/shop", 0)]
     {
@@ -58,11 +59,13 @@ fn mounts_that_terraform_destroyed_are_restored_whole_by_a_new_leader() {
 }
 
 #[test]
+#[ignore = "needs script"]
 fn the_cli_asks_only_on_a_terminal() {
     let cluster = Cluster::start(1);
     let api = cluster.api();
     api.post("sys/auth/userpass", json!({"type": "userpass"}));
     api.post("sys/namespaces/team", json!({}));
+    program("script");
     let on_terminal = |command: &str, answer: &str| {
         let script = format!("echo {answer} | script -qc 'conclave {command}' /dev/null || true");
         run(cluster.command("sh").args(["-c", &script]))

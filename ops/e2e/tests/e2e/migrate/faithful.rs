@@ -7,9 +7,10 @@ use conclave_e2e::{Api, Cluster};
 use conclave_testkit::start_vault;
 use serde_json::{Value, json};
 
-use crate::{findings, get, migrate, output, put, report, text};
+use crate::migrate::{findings, get, migrate, output, put, report, text};
 
 #[test]
+#[ignore = "needs vault"]
 fn settings_keys_and_certificates_are_copied_or_reported() {
     let cluster = Cluster::start(1);
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
@@ -71,6 +72,7 @@ fn settings_keys_and_certificates_are_copied_or_reported() {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn a_dry_run_and_a_rehearsal_predict_the_failures() {
     let cluster = Cluster::start(1);
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
@@ -115,6 +117,7 @@ fn a_dry_run_and_a_rehearsal_predict_the_failures() {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn a_dry_run_predicts_denials_and_collisions() {
     let cluster = Cluster::start(1);
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
@@ -170,6 +173,7 @@ fn a_dry_run_predicts_denials_and_collisions() {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn a_large_group_is_summarized_and_copied() {
     let cluster = Cluster::start(1);
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());

@@ -7,9 +7,10 @@ use conclave_e2e::{Api, Cluster};
 use conclave_testkit::{Postgres, start_vault, wait_until};
 use serde_json::{Value, json};
 
-use crate::{findings, get, migrate, output, put, report, text};
+use crate::migrate::{findings, get, migrate, output, put, report, text};
 
 #[test]
+#[ignore = "needs vault"]
 fn a_killed_migration_resumes_without_a_difference() {
     let count =
         std::env::var("CONCLAVE_TEST_MIGRATE_SECRETS").map_or(300, |n| n.parse::<usize>().unwrap());
@@ -47,13 +48,16 @@ fn a_killed_migration_resumes_without_a_difference() {
 }
 
 #[test]
+#[ignore = "needs postgres, vault"]
 fn clients_keep_working_and_the_report_names_the_rest() {
     let cluster = Cluster::start(1);
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
     for (path, body) in include_str!("source.txt").lines().filter_map(|line| line.split_once(' ')) {
         // A new KV mount refuses requests for a moment.
         wait_until(path, || {
-            vault.send_raw("POST", path, &[], body.as_bytes()).unwrap().is_success()
+            let response = vault.send_raw("POST", path, &[], body.as_bytes()).unwrap();
+            assert!(response.is_success() || response.status == 400, "{path}: {response}");
+            response.is_success()
         });
     }
     create_identities(&vault);
@@ -118,6 +122,7 @@ fn clients_keep_working_and_the_report_names_the_rest() {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn catching_up_overwrites_nothing_without_the_flag() {
     let cluster = Cluster::start(1);
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());

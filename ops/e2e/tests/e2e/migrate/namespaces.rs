@@ -3,7 +3,7 @@
 use conclave_e2e::Cluster;
 use serde_json::json;
 
-use crate::{migrate, report};
+use crate::migrate::{migrate, report};
 
 #[test]
 fn namespaces_are_copied_with_their_descendants() {

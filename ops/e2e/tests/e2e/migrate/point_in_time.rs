@@ -4,7 +4,7 @@ use conclave_e2e::{Api, Cluster, run};
 use conclave_testkit::wait_for;
 use serde_json::{Value, json};
 
-use crate::{get, output, put, report, text};
+use crate::migrate::{get, output, put, report, text};
 
 #[test]
 fn a_prefix_is_restored_and_losses_are_named() {

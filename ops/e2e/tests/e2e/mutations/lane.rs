@@ -4,9 +4,9 @@ use conclave_e2e::{Api, Cluster};
 use conclave_testkit::{Slapd, wait_for};
 use serde_json::{Value, json};
 
-use crate::mutation::Mutation;
-use crate::proxy::Proxy;
-use crate::servers::{PASSWORD, Protocol, Servers};
+use crate::mutations::mutation::Mutation;
+use crate::mutations::proxy::Proxy;
+use crate::mutations::servers::{PASSWORD, Protocol, Servers};
 
 pub(crate) struct Lane {
     api: Api,

@@ -10,8 +10,6 @@
 //! | `CONCLAVE_MUTATIONS_SECONDS` | How long new seeds are started; by default 90 |
 //! | `CONCLAVE_MUTATIONS_SEEDS` | Runs only these seeds, separated by commas |
 
-#![cfg(test)]
-
 mod lane;
 mod mutation;
 mod proxy;
@@ -29,10 +27,14 @@ use mutation::Mutation;
 use servers::{Protocol, Servers};
 
 #[test]
-#[ignore = "takes two minutes and needs MongoDB: `cargo xtask soak` runs it"]
+#[ignore = "soak: runs for a fixed wall-clock time, and needs MongoDB"]
 fn mutated_replies_neither_end_nor_grow_a_node() {
     let program = setting("SERVER").map_or_else(|| built("conclaved"), PathBuf::from);
     let cluster = Cluster::start_program(&program, 3);
+    // A mutated reply may crash a driver, but only in its own process.
+    for node in &cluster.nodes {
+        node.watchdog().expect_panic("a child process panicked");
+    }
     let servers = Servers::start(&cluster);
     let lanes = Protocol::ALL.map(|protocol| Lane::all(&cluster, &servers, protocol));
     lanes.iter().flatten().for_each(Lane::wait_until_it_works);
@@ -125,7 +127,7 @@ impl Run {
 
     fn command(&self, name: &str, value: &str) -> String {
         format!(
-            "{PREFIX}SERVER={} {PREFIX}{name}={value} cargo test --workspace --test mutations -- --ignored",
+            "{PREFIX}SERVER={} {PREFIX}{name}={value} cargo test --workspace --test e2e mutations:: -- --ignored",
             self.program.display()
         )
     }

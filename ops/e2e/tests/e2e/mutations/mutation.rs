@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::servers::Protocol;
+use crate::mutations::servers::Protocol;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Mutation {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::mutation::{Mutation, Then};
+use crate::mutations::mutation::{Mutation, Then};
 
 /// It runs until the process exits.
 pub(crate) struct Proxy {

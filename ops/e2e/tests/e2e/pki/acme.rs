@@ -7,9 +7,10 @@ use conclave_e2e::{Cluster, run};
 use conclave_testkit::{Service, free_port, program, wait_for};
 use serde_json::json;
 
-use crate::{VERIFY, dns, expect_ocsp, hierarchy, openssl, post, read, save, text};
+use crate::pki::{VERIFY, dns, expect_ocsp, hierarchy, openssl, post, read, save, text};
 
 #[test]
+#[ignore = "needs certbot, lego, nginx, openssl"]
 fn certbot_and_lego_complete_every_challenge_through_a_round_robin_proxy() {
     let (http, tls) = (free_port(), free_port());
     let acme =
@@ -52,6 +53,7 @@ fn certbot_and_lego_complete_every_challenge_through_a_round_robin_proxy() {
 }
 
 #[test]
+#[ignore = "needs certbot, nginx"]
 fn validation_does_not_connect_to_loopback_by_default() {
     let target = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = target.local_addr().unwrap().port();

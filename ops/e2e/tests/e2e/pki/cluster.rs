@@ -4,9 +4,10 @@ use conclave_e2e::{Api, Cluster, run};
 use conclave_testkit::wait_for;
 use serde_json::{Value, json};
 
-use crate::{VERIFY, download, expect_ocsp, hierarchy, openssl, post, save, text};
+use crate::pki::{VERIFY, download, expect_ocsp, hierarchy, openssl, post, save, text};
 
 #[test]
+#[ignore = "needs openssl"]
 fn every_node_issues_and_reports_a_revocation_even_after_tidy_and_failover() {
     let mut cluster = Cluster::start(3);
     hierarchy(&cluster);
@@ -44,7 +45,7 @@ fn every_node_issues_and_reports_a_revocation_even_after_tidy_and_failover() {
     only_reading_an_issuer_is_public(&api);
     cluster.kill_leader();
     for node in &cluster.nodes {
-        node.api.wait_for_status("pki/cert/ca", 200);
+        node.api.retrying(&[503]).wait_for_status("pki/cert/ca", 200);
     }
     expect_revoked(&cluster);
     expiry_reports(&cluster, text(&kept["serial_number"]));

@@ -4,9 +4,10 @@ use conclave_e2e::{Cluster, run};
 use conclave_testkit::{program, python_environment};
 use serde_json::{Value, json};
 
-use crate::{download, hierarchy, openssl, post, save};
+use crate::pki::{download, hierarchy, openssl, post, save};
 
 #[test]
+#[ignore = "needs openssl, python3, vault"]
 fn pkilint_and_vaults_health_check_accept_a_hierarchy() {
     let cluster = &Cluster::start_with(1, &["--plain-http"], "");
     hierarchy(cluster);

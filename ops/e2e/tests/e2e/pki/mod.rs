@@ -2,7 +2,7 @@
 
 mod acme;
 mod cluster;
-mod dns;
+pub(crate) mod dns;
 mod lint;
 mod openssl;
 mod signing;

@@ -3,9 +3,12 @@
 use conclave_e2e::Cluster;
 use serde_json::{Value, json};
 
-use crate::{VERIFY, download, expect_ocsp, hierarchy, mount, openssl, post, read, save, text};
+use crate::pki::{
+    VERIFY, download, expect_ocsp, hierarchy, mount, openssl, post, read, save, text,
+};
 
 #[test]
+#[ignore = "needs openssl"]
 fn openssl_and_the_engine_understand_each_other() {
     let cluster = &Cluster::start(1);
     hierarchy(cluster);

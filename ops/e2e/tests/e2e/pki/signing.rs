@@ -8,11 +8,12 @@ use conclave_e2e::{Api, Cluster, run};
 use conclave_testkit::{program, start_vault};
 use serde_json::Value;
 
-use crate::{mount, openssl, save};
+use crate::pki::{mount, openssl, save};
 
 type Fields = BTreeMap<String, String>;
 
 #[test]
+#[ignore = "needs openssl, vault"]
 fn every_signing_route_produces_what_vault_does() {
     let cluster = &Cluster::start_with(1, &["--plain-http"], "");
     let (_vault, api) = start_vault(cluster.directory(), "root");

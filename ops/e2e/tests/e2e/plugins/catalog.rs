@@ -4,9 +4,10 @@ use conclave_testkit::plugins::test_plugin;
 use conclave_testkit::{Api, start_raft_vault};
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
+use crate::plugins::fixture::Fixture;
 
 #[test]
+#[ignore = "needs go, vault"]
 fn the_catalog_responds_as_vault_does() {
     let fixture = Fixture::start(1);
     let (command, sha256) = fixture.install(&test_plugin());
@@ -45,6 +46,7 @@ fn comparable(data: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn mounts_follow_the_catalog_and_keep_their_data() {
     let fixture = Fixture::start(1);
     let (root, team) = (&fixture.api, &fixture.api.with_namespace("team"));
@@ -65,7 +67,7 @@ fn mounts_follow_the_catalog_and_keep_their_data() {
     assert!(failed["errors"].to_string().contains("not found in the catalog"), "{failed}");
     assert_eq!(team.get("sys/mounts/own")["data"]["running_sha256"], "");
     fixture.register("secret", "kv", &["secret"]);
-    assert_eq!(team.retry("GET", "own/items/a", Value::Null)["data"]["value"], "kept");
+    assert_eq!(team.retrying(&[503]).get("own/items/a")["data"]["value"], "kept");
 
     // Only a new backend sees a write that bypasses the plugin's cache.
     team.post("own/storage", json!({"do": "put", "key": "items/a"}));
@@ -74,6 +76,7 @@ fn mounts_follow_the_catalog_and_keep_their_data() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn only_sudo_in_the_root_namespace_registers_and_only_files_of_the_directory() {
     let fixture = Fixture::start_with(1, "unsafe_allow_api_audit_creation = true");
     let (api, path) = (&fixture.api, "sys/plugins/catalog/secret/test");
@@ -108,6 +111,7 @@ fn only_sudo_in_the_root_namespace_registers_and_only_files_of_the_directory() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_mistake_in_the_catalog_leaves_mounts_running() {
     let fixture = Fixture::start(1);
     let (api, path) = (&fixture.api, "sys/plugins/catalog/secret/test");

@@ -9,7 +9,7 @@ use conclave_testkit::{
 };
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
+use crate::plugins::fixture::Fixture;
 
 const ROOT_PASSWORD: &str = "canary-root-password";
 
@@ -32,18 +32,20 @@ impl Fixture {
     pub(crate) fn connect(&self, api: &Api, name: &str, plugin: &str) {
         let connection = json!({"plugin_name": plugin, "directory": self.shared(),
             "username": "root", "password": ROOT_PASSWORD, "allowed_roles": "*"});
-        api.retry("POST", &format!("db/config/{name}"), connection);
-        api.retry(
-            "POST",
-            &format!("db/roles/{name}"),
-            json!({"db_name": name, "default_ttl": "1h"}),
-        );
+        api.retrying(&[503]).post(&format!("db/config/{name}"), connection);
+        api.retrying(&[503])
+            .post(&format!("db/roles/{name}"), json!({"db_name": name, "default_ttl": "1h"}));
     }
 
     /// The ID of the process that creates a user for `role`.
     pub(crate) fn process_of(&self, api: &Api, role: &str) -> u32 {
-        let issued = api.retry("GET", &format!("db/creds/{role}"), Value::Null);
+        let issued = api.retrying(&[503]).get(&format!("db/creds/{role}"));
         self.issued_user(&issued)["process"].as_u64().unwrap().try_into().unwrap()
+    }
+
+    /// Waits out the back-off after a failure of the plugin.
+    pub(crate) fn wait_for_plugin(&self) {
+        self.api.retrying(&[500, 503]).get("db/creds/main");
     }
 
     fn add_user(&self, name: &str, password: &str) {
@@ -69,33 +71,35 @@ impl Fixture {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn leases_and_rotations_continue_on_a_new_leader() {
     let mut fixture = start(3, "");
     let api = fixture.cluster.follower();
-    let issued = api.retry("GET", "db/creds/main", Value::Null);
+    let issued = api.retrying(&[503]).get("db/creds/main");
     let user = fixture.issued_user(&issued);
     assert_eq!(user["credential"], issued["data"]["password"]);
     fixture.add_user("batch", "first");
     let role = json!({"db_name": "main", "username": "batch", "rotation_period": "1h"});
-    api.retry("POST", "db/static-roles/batch", role);
-    api.retry("POST", "db/rotate-root/main", Value::Null);
+    api.retrying(&[503]).post("db/static-roles/batch", role);
+    api.retrying(&[503]).post("db/rotate-root/main", Value::Null);
     assert_ne!(fixture.user("root")["credential"], ROOT_PASSWORD);
     let before = fixture.user("batch");
 
     fixture.cluster.kill_leader();
     let (api, lease) = (fixture.cluster.api(), &issued["lease_id"]);
-    api.retry("POST", "sys/leases/renew", json!({"lease_id": lease, "increment": "5h"}));
+    api.retrying(&[503]).post("sys/leases/renew", json!({"lease_id": lease, "increment": "5h"}));
     let gained = fixture.issued_user(&issued)["expires"].as_i64().unwrap()
         - user["expires"].as_i64().unwrap();
     assert!(gained > 3 * 3600, "{gained}");
-    api.retry("POST", "db/rotate-role/batch", Value::Null);
-    let password = &api.retry("GET", "db/static-creds/batch", Value::Null)["data"]["password"];
+    api.retrying(&[503]).post("db/rotate-role/batch", Value::Null);
+    let password = &api.retrying(&[503]).get("db/static-creds/batch")["data"]["password"];
     assert!(*password == fixture.user("batch")["credential"] && *password != before["credential"]);
-    api.retry("POST", "sys/leases/revoke", json!({"lease_id": lease}));
+    api.retrying(&[503]).post("sys/leases/revoke", json!({"lease_id": lease}));
     wait_until("the user's deletion", || fixture.issued_user(&issued).is_null());
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_root_password_survives_an_error_or_a_crash_after_the_change() {
     let fixture = start(1, "");
     let (api, password) = (&fixture.api, || fixture.user("root")["credential"].clone());
@@ -104,12 +108,14 @@ fn a_root_password_survives_an_error_or_a_crash_after_the_change() {
         api.post("db/config/main", json!({"root_rotation_statements": statement}));
         api.expect(status, "POST", "db/rotate-root/main", Value::Null);
         assert_ne!(password(), before);
-        api.retry("POST", "db/config/main", json!({"root_rotation_statements": []}));
-        fixture.process_of(api, "main");
+        // The connection cannot be verified until the rotation is completed.
+        api.retrying(&[400]).post("db/config/main", json!({"root_rotation_statements": []}));
+        fixture.wait_for_plugin();
     }
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_static_role_keeps_the_password_that_was_set_before_an_outage() {
     let fixture = start(1, "");
     let (api, file) = (&fixture.api, |name: &str| fixture.shared().join(name));
@@ -123,13 +129,13 @@ fn a_static_role_keeps_the_password_that_was_set_before_an_outage() {
         api.expect(500, "POST", path, body);
         let set = fixture.user("batch")["credential"].clone();
         fs::remove_file(file("down")).unwrap();
-        wait_until("the password that was set", || {
-            api.retry("GET", "db/static-creds/batch", Value::Null)["data"]["password"] == set
-        });
+        // A role returns 500 until its first rotation has finished.
+        api.retrying(&[500]).wait_for("db/static-creds/batch", |it| it["data"]["password"] == set);
     }
 }
 
 #[test]
+#[ignore = "needs go"]
 fn settings_reach_the_plugin_and_their_secrets_stay_hidden() {
     let fixture = start(1, "");
     let api = &fixture.api;
@@ -152,6 +158,7 @@ fn settings_reach_the_plugin_and_their_secrets_stay_hidden() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_connection_follows_its_version_a_pin_and_a_reload() {
     let fixture = start(1, "");
     let (api, (command, sha256)) = (&fixture.api, fixture.install(&test_plugin()));
@@ -174,6 +181,7 @@ fn a_connection_follows_its_version_a_pin_and_a_reload() {
 }
 
 #[test]
+#[ignore = "needs go, openssl"]
 fn roles_issue_rsa_keys_and_client_certificates() {
     let fixture = start(1, "");
     let api = &fixture.api;
@@ -221,6 +229,7 @@ fn roles_issue_rsa_keys_and_client_certificates() {
 }
 
 #[test]
+#[ignore = "needs go, vault"]
 fn a_vault_snapshot_carries_connections_keys_and_leases() {
     let mut fixture = Fixture::start(1);
     let path = |name| fixture.cluster.directory().join(name);
@@ -254,7 +263,7 @@ fn a_vault_snapshot_carries_connections_keys_and_leases() {
     node.api = node.api.with_token(result["root_token"].as_str().unwrap());
     node.start().unwrap();
     node.unseal(&serde_json::from_value::<Vec<String>>(result["unseal_keys_b64"].clone()).unwrap());
-    node.api.retry("POST", "sys/resume", Value::Null);
+    node.api.retrying(&[503]).post("sys/resume", Value::Null);
     assert_eq!(node.api.get("db/config/main")["data"], vault.api.get("db/config/main")["data"]);
     assert_eq!(key(&node.api), key(&vault.api));
     node.api.post("db/rotate-role/batch", Value::Null);

@@ -61,6 +61,6 @@ impl Fixture {
     pub(crate) fn register_program(&self, kind: &str, name: &str, program: &Path, args: &[&str]) {
         let (command, sha256) = self.install(program);
         let entry = json!({"command": command, "sha256": sha256, "args": args});
-        self.api.retry("POST", &format!("sys/plugins/catalog/{kind}/{name}"), entry);
+        self.api.retrying(&[503]).post(&format!("sys/plugins/catalog/{kind}/{name}"), entry);
     }
 }

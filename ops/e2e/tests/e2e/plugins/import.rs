@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 #[test]
+#[ignore = "needs go, vault"]
 fn data_leases_and_tokens_of_plugins_survive_an_import() {
     let takeover = Takeover::start();
     let (vault, users) = (&takeover.vault.api.clone(), takeover.path("users"));
@@ -40,7 +41,7 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
     let (node, findings) = takeover.import();
     let api = &node.api;
     assert_eq!(findings, ["queue/"]);
-    assert_eq!(paths.map(|path| api.retry("GET", path, Value::Null)["data"].take()), before);
+    assert_eq!(paths.map(|path| api.retrying(&[503]).get(path)["data"].take()), before);
     let client = api.with_token(login["auth"]["client_token"].as_str().unwrap());
     assert_eq!(client.post("auth/token/renew-self", json!({}))["auth"]["lease_duration"], 7200);
     let again = api.with_token("").post("auth/test/login", json!({"user": "app"}));
@@ -55,19 +56,20 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
 
     let entry = json!({"args": ["secret"], "version": "v2.0.0"});
     takeover.register(api, "secret/rabbitmq", &test_plugin(), entry);
-    let roles = api.retry("POST", "queue/storage", json!({"key": "role/"}));
+    let roles = api.retrying(&[503]).post("queue/storage", json!({"key": "role/"}));
     assert_eq!(roles["data"]["keys"], json!(["app"]));
 }
 
 #[test]
-#[ignore = "builds published plugins"]
+#[ignore = "soak: builds published plugins"]
 fn published_plugins_read_the_imported_data() {
     let takeover = Takeover::start();
     let (vault, kv) = (&takeover.vault.api, "vault-plugin-secrets-kv");
     takeover.register(vault, &format!("secret/{kv}"), &published(Published::Kv), json!({}));
     vault.post("sys/mounts/kv", json!({"type": kv}));
     vault.post("sys/mounts/kv/tune", json!({"options": {"version": "2"}}));
-    vault.wait_for_status("kv/config", 200);
+    // The KV plugin returns 400 while it upgrades its data.
+    vault.retrying(&[400, 503]).wait_for_status("kv/config", 200);
     vault.post("kv/data/app", json!({"data": {"a": "b"}}));
     vault.post("sys/auth/kerberos", json!({"type": "kerberos"}));
     vault.post("auth/kerberos/groups/dev", json!({"policies": "dev"}));
@@ -77,7 +79,10 @@ fn published_plugins_read_the_imported_data() {
     let (node, findings) = takeover.import();
     assert_eq!(findings, ["auth/kerberos/"]);
     takeover.register(&node.api, "auth/kerberos", &published(Published::Kerberos), json!({}));
-    assert_eq!(paths.map(|path| node.api.wait_for_status(path, 200)["data"].take()), before);
+    assert_eq!(
+        paths.map(|path| node.api.retrying(&[400, 503]).wait_for_status(path, 200)["data"].take()),
+        before
+    );
 }
 
 /// A Vault whose plugin directory Conclave uses too.

@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use conclave_testkit::{Node, Postgres, run, wait_until};
+use conclave_testkit::{Node, Postgres, program, run, wait_until};
 use seccompiler::SeccompCmpOp::{Ge, MaskedEq};
 use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCondition, SeccompFilter, SeccompRule,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::database;
-use crate::fixture::Fixture;
-use crate::missing::wait_for_missing;
+use crate::plugins::database;
+use crate::plugins::fixture::Fixture;
+use crate::plugins::missing::wait_for_missing;
 
 #[test]
+#[ignore = "needs go, postgres"]
 fn drivers_plugins_and_host_info_work_with_the_system_calls_of_linux_5_13() {
     let fixture = on_old_kernel(LAST_OF_LINUX_5_13, || database::start(1, ""));
     let (api, postgres) = (&fixture.api, Postgres::start());
@@ -40,6 +41,7 @@ fn drivers_plugins_and_host_info_work_with_the_system_calls_of_linux_5_13() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_leader_without_landlock_reports_it_and_hands_over() {
     let mut fixture = database::start(3, "");
     for index in 0..3 {
@@ -49,7 +51,7 @@ fn a_leader_without_landlock_reports_it_and_hands_over() {
         node.wait_for_log("plugins are disabled: cannot set up the sandbox: Landlock");
         wait_for_missing(node, 1);
     }
-    fixture.api.retry("POST", "secret/data/a", json!({"data": {"a": "b"}}));
+    fixture.api.retrying(&[503]).post("secret/data/a", json!({"data": {"a": "b"}}));
 
     let upgraded = (fixture.cluster.leader() + 1) % 3;
     restart(&mut fixture, upgraded, &[]);
@@ -58,6 +60,7 @@ fn a_leader_without_landlock_reports_it_and_hands_over() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn without_landlock_plugins_run_with_a_warning_if_the_sandbox_is_optional() {
     let start = || database::start(1, "plugin_require_sandbox = false");
     let mut fixture = on_old_kernel(LAST_OF_LINUX_5_12, start);
@@ -66,19 +69,21 @@ fn without_landlock_plugins_run_with_a_warning_if_the_sandbox_is_optional() {
 }
 
 #[test]
+#[ignore = "needs go, user namespaces"]
 fn a_node_that_cannot_run_a_child_process_reports_it_until_it_can() {
     let mut fixture = database::start(1, "");
+    let _ = ["unshare", "mount"].map(program);
     let hide = r#"mount -t tmpfs none /proc && exec "$@""#;
     let wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-c", hide, "sh"];
     let node = restart(&mut fixture, 0, &wrapper);
     node.wait_for_log("this node cannot run child processes");
     wait_for_missing(node, 1);
 
-    let mut inside = Command::new("nsenter");
+    let mut inside = Command::new(program("nsenter"));
     inside.args(["--user", "--mount", "--preserve-credentials", "--target", &node.pid.to_string()]);
     run(inside.args(["umount", "--no-mtab", "/proc"]));
     wait_for_missing(node, 0);
-    fixture.process_of(&fixture.api, "main");
+    fixture.wait_for_plugin();
 }
 
 fn restart<'a>(fixture: &'a mut Fixture, index: usize, wrapper: &[&str]) -> &'a mut Node {
@@ -90,7 +95,7 @@ fn restart<'a>(fixture: &'a mut Fixture, index: usize, wrapper: &[&str]) -> &'a 
     node.configure(&config).unwrap();
     node.spawn(&mut node.command_under(wrapper)).unwrap();
     node.unseal(&keys);
-    node.api.retry("GET", "sys/mounts", Value::Null);
+    node.api.retrying(&[503]).get("sys/mounts");
     node
 }
 

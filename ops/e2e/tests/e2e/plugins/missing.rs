@@ -4,16 +4,17 @@ use std::fs;
 
 use conclave_testkit::plugins::test_plugin;
 use conclave_testkit::{Node, wait_until};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::fixture::Fixture;
+use crate::plugins::fixture::Fixture;
 
 #[test]
+#[ignore = "needs go"]
 fn leadership_moves_to_the_node_that_has_the_file() {
     let mut fixture = Fixture::start(3);
     fixture.register("secret", "test", &["secret"]);
-    fixture.api.retry("POST", "sys/mounts/test", json!({"type": "test"}));
-    fixture.api.retry("POST", "test/items/a", json!({"value": "b"}));
+    fixture.api.retrying(&[503]).post("sys/mounts/test", json!({"type": "test"}));
+    fixture.api.retrying(&[503]).post("test/items/a", json!({"value": "b"}));
     let (command, _) = fixture.install(&test_plugin());
     let (common, own) = (fixture.directory().join(&command), tempfile::tempdir().unwrap());
 
@@ -28,10 +29,12 @@ fn leadership_moves_to_the_node_that_has_the_file() {
     for node in &mut fixture.cluster.nodes {
         wait_for_missing(node, 1);
         node.wait_for_log("cannot run the plugin test");
-        node.api.wait_for("sys/seal-status", |it| it["reason"].to_string().contains("plugins"));
+        node.api
+            .retrying(&[])
+            .wait_for("sys/seal-status", |it| it["reason"].to_string().contains("plugins"));
     }
-    fixture.api.retry("POST", "secret/data/a", json!({"data": {"a": "b"}}));
-    fixture.api.wait_for("sys/storage/raft/autopilot/state", |state| {
+    fixture.api.retrying(&[503]).post("secret/data/a", json!({"data": {"a": "b"}}));
+    fixture.api.retrying(&[503]).wait_for("sys/storage/raft/autopilot/state", |state| {
         let mut servers = state["data"]["servers"].as_object().into_iter().flatten();
         state["data"]["healthy"] == true && servers.all(|(_, it)| it["missing_plugins"] == 1)
     });
@@ -39,7 +42,7 @@ fn leadership_moves_to_the_node_that_has_the_file() {
     fs::copy(test_plugin(), own.path().join(command)).unwrap();
     wait_for_missing(&fixture.cluster.nodes[chosen], 0);
     wait_until("the transfer", || fixture.cluster.leader() == chosen);
-    assert_eq!(fixture.api.retry("GET", "test/items/a", Value::Null)["data"]["value"], "b");
+    assert_eq!(fixture.api.retrying(&[503]).get("test/items/a")["data"]["value"], "b");
 }
 
 pub(crate) fn wait_for_missing(node: &Node, count: usize) {

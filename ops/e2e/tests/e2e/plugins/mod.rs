@@ -1,7 +1,4 @@
-//! Real plugin programs, built with Vault's SDK, on real clusters. The ignored tests are slow or
-//! use the published plugins; `cargo xtask soak` runs them.
-
-#![cfg(test)]
+//! Real plugin programs, built with Vault's SDK, on real clusters.
 
 mod catalog;
 mod database;

@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use conclave_testkit::{Signal, signal, wait_for, wait_until};
 use serde_json::{Value, json};
 
-use crate::database::start;
-use crate::fixture::Fixture;
+use crate::plugins::database::start;
+use crate::plugins::fixture::Fixture;
 
 /// Has the plugin run a statement while it creates a user. Returns the password or the error.
 fn execute(fixture: &Fixture, statement: &str) -> Result<String, String> {
@@ -34,6 +34,7 @@ fn wait_for_exit(pid: u32) {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_plugin_reaches_shared_files_but_not_the_node() {
     let listed = tempfile::tempdir().unwrap();
     let fixture = start(1, &format!("plugin_readable_paths = [{:?}]", listed.path()));
@@ -71,6 +72,7 @@ fn a_plugin_reaches_shared_files_but_not_the_node() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn only_a_multiplexed_plugin_shares_a_process_and_only_within_a_namespace() {
     let fixture = start(1, "");
     let (api, tenant) = (&fixture.api, fixture.api.with_namespace("team"));
@@ -96,6 +98,7 @@ fn only_a_multiplexed_plugin_shares_a_process_and_only_within_a_namespace() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_failing_plugin_restarts_and_its_output_is_not_logged() {
     let fixture = start(1, "plugin_memory_limit = 268435456");
     let password = execute(&fixture, "print").unwrap();
@@ -114,6 +117,7 @@ fn a_failing_plugin_restarts_and_its_output_is_not_logged() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn the_largest_plugin_with_its_helpers_gives_way_to_the_memory_budget() {
     let mut fixture = start(1, "memory_budget = 209715200");
     let (root, tenant) = (fixture.api.clone(), fixture.api.with_namespace("team"));
@@ -126,7 +130,7 @@ fn the_largest_plugin_with_its_helpers_gives_way_to_the_memory_budget() {
     wait_for_exit(larger);
 
     fixture.api = root.clone();
-    root.retry("GET", "db/creds/main", Value::Null);
+    fixture.wait_for_plugin();
     assert_fails(&fixture, "helper 130", "memory_budget of 200 MiB is used up");
     assert_eq!(fixture.process_of(&root.with_namespace("team"), "main"), smaller);
     let metrics = root.metrics();
@@ -136,6 +140,7 @@ fn the_largest_plugin_with_its_helpers_gives_way_to_the_memory_budget() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_plugin_and_its_children_and_files_end_when_the_node_seals_or_dies() {
     for seals in [true, false] {
         let mut fixture = start(1, "");
@@ -155,6 +160,7 @@ fn a_plugin_and_its_children_and_files_end_when_the_node_seals_or_dies() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_program_that_does_not_start_is_explained() {
     let fixture = start(1, "");
     let refusal = |name: &str| {
@@ -179,6 +185,7 @@ fn a_program_that_does_not_start_is_explained() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn output_is_logged_if_the_operator_chooses_so() {
     let fixture = start(1, "unsafe_log_plugin_output = true");
     execute(&fixture, "log hello").unwrap();
@@ -188,7 +195,7 @@ fn output_is_logged_if_the_operator_chooses_so() {
 }
 
 #[test]
-#[ignore = "waits for two time limits"]
+#[ignore = "soak: waits for two time limits"]
 fn a_hung_call_times_out_and_a_frozen_process_is_replaced() {
     let fixture = start(1, "");
     assert_fails(&fixture, "hang", "timed out");
@@ -196,5 +203,6 @@ fn a_hung_call_times_out_and_a_frozen_process_is_replaced() {
     signal(frozen, Signal::STOP).unwrap();
     assert_fails(&fixture, "", "stopped responding");
     wait_for_exit(frozen);
+    fixture.wait_for_plugin();
     assert_ne!(fixture.process_of(&fixture.api, "main"), frozen);
 }

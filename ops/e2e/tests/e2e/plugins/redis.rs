@@ -6,10 +6,10 @@ use conclave_testkit::plugins::{Published, published};
 use conclave_testkit::{Api, Service, free_port, program, run, start_raft_vault, wait_until};
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
+use crate::plugins::fixture::Fixture;
 
 #[test]
-#[ignore = "builds a published plugin"]
+#[ignore = "soak: builds a published plugin"]
 fn the_redis_plugin_responds_as_under_vault_through_a_leader_kill() {
     let (mut fixture, directory) = (Fixture::start(3), tempfile::tempdir().unwrap());
     let (command, sha256) = fixture.install(&published(Published::Redis));
@@ -19,7 +19,7 @@ fn the_redis_plugin_responds_as_under_vault_through_a_leader_kill() {
     let theirs = scenario(&vault.api, &entry, || vault.api.clone());
     let ours = scenario(&fixture.cluster.follower(), &entry, || {
         fixture.cluster.kill_leader();
-        fixture.cluster.api().retry("POST", "db/config/cache/ping", Value::Null);
+        fixture.cluster.api().retrying(&[503]).post("db/config/cache/ping", Value::Null);
         fixture.cluster.api()
     });
     let differences: Vec<_> = ours.iter().zip(&theirs).filter(|(a, b)| a != b).collect();

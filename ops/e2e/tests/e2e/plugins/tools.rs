@@ -7,9 +7,10 @@ use conclave_testkit::plugins::test_plugin;
 use conclave_testkit::{built, program, run, tools_directory};
 use serde_json::Value;
 
-use crate::fixture::Fixture;
+use crate::plugins::fixture::Fixture;
 
 #[test]
+#[ignore = "needs go, vault"]
 fn our_command_line_prints_what_vaults_does() {
     let fixture = Fixture::start(1);
     let (command, sha256) = fixture.install(&test_plugin());
@@ -43,6 +44,7 @@ fn our_command_line_prints_what_vaults_does() {
 }
 
 #[test]
+#[ignore = "needs go, terraform, terraform-provider-vault"]
 fn terraform_registers_pins_mounts_and_destroys() {
     let fixture = Fixture::start(1);
     let (command, sha256) = fixture.install(&test_plugin());

@@ -41,7 +41,7 @@ fn once_settled_a_member_is_ready_exactly_if_it_serves() {
             _ => cluster.links.block(target),
         }
         if network != 0 {
-            cluster.nodes[target].api.wait_for_status(HEALTH, 474);
+            cluster.nodes[target].api.retrying(&[474, 501, 503]).wait_for_status(HEALTH, 474);
         }
         wait_until("the reports to match the requests", || {
             thread::scope(|scope| {
@@ -53,7 +53,9 @@ fn once_settled_a_member_is_ready_exactly_if_it_serves() {
         set_faults(false);
         // Without a request, because a load balancer sends none to a node that is not ready.
         for node in &cluster.nodes {
-            node.api.wait_for(HEALTH, |health| health["causes"] == json!([]));
+            node.api
+                .retrying(&[474, 501, 503])
+                .wait_for(HEALTH, |health| health["causes"] == json!([]));
         }
     }
 }
@@ -64,8 +66,8 @@ fn a_leader_that_no_follower_can_call_hands_over_once() {
     let old = Node::leader(&cluster.nodes);
     let follower = &cluster.nodes[(old + 1) % 3];
     cluster.links.block(old);
-    follower.api.retry("POST", SECRET, json!({"data": {"key": "new"}}));
-    cluster.nodes[old].api.wait_for_status(HEALTH, 474);
+    follower.api.retrying(&[503]).post(SECRET, json!({"data": {"key": "new"}}));
+    cluster.nodes[old].api.retrying(&[474, 501, 503]).wait_for_status(HEALTH, 474);
     let state = cluster.wait_for_state(&follower.name, |state| state["failure_tolerance"] == 0);
     assert_ne!(state["leader"], cluster.nodes[old].name);
     cluster.links.heal();
@@ -85,7 +87,10 @@ fn a_member_that_cannot_call_the_leader_says_so_everywhere() {
     assert_eq!(state["servers"]["west-1"]["node_status"], "alive");
     let reason = state["servers"]["west-1"]["reason"].as_str().unwrap();
     for method in ["GET", "DELETE"] {
-        cluster.api("west").until(method, SECRET, Value::Null, |it| it.text().contains(reason));
+        cluster
+            .api("west")
+            .retrying(&[503])
+            .until(method, SECRET, Value::Null, |it| it.text().contains(reason));
     }
     assert!(run(&mut cluster.cli("west", &["status"])).contains(reason));
     assert_eq!(run(&mut cluster.cli("west", &["status", "-field=ready"])).trim(), "false");
@@ -115,7 +120,7 @@ fn start(sockets: &[PathBuf]) -> Regions {
         builder = builder.configure(&format!("east-{number}"), patch);
     }
     let cluster = builder.start();
-    cluster.api("").retry("POST", SECRET, json!({"data": {"key": "value"}}));
+    cluster.api("").retrying(&[503]).post(SECRET, json!({"data": {"key": "value"}}));
     cluster
 }
 
@@ -147,7 +152,9 @@ fn set_full(node: &Node, full: bool) {
     let limit = full.then_some(used + used / 12);
     node.configure(&json!({"storage": {"raft": {"data_bytes_max": limit}}})).unwrap();
     node.signal(Signal::HUP).unwrap();
-    node.api.wait_for(HEALTH, |health| health["causes"].to_string().contains("disk_full") == full);
+    node.api
+        .retrying(&[474, 501, 503])
+        .wait_for(HEALTH, |health| health["causes"].to_string().contains("disk_full") == full);
 }
 
 /// Discards audit records, until the socket's file is removed.

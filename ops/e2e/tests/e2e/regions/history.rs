@@ -7,7 +7,7 @@ const HISTORY: &str = "sys/access/history?path=secret/app";
 
 /// Waits until the history has this many reads, and gaps with these reasons.
 fn wait_for(api: &Api, reads: u64, reasons: &[&str]) {
-    api.wait_for(HISTORY, |response| {
+    api.retrying(&[503]).wait_for(HISTORY, |response| {
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
         let (entries, gaps) =
             (list(&response["data"]["entries"]), list(&response["data"]["window"]["gaps"]));
@@ -33,12 +33,12 @@ fn a_replicas_reads_survive_a_partition_and_its_crash_leaves_a_gap() {
     let mut regions = builder.configure("west", local).start();
     let (east, west) = (regions.api("east"), regions.api("west"));
     east.post("secret/data/app", json!({"data": {"password": "p"}}));
-    west.wait_for_status("secret/data/app", 200);
+    west.retrying(&[404, 503]).wait_for_status("secret/data/app", 200);
     wait_for(&east, 1, &[]);
 
     regions.isolate("west");
     for _ in 0..20 {
-        west.wait_for_status("secret/data/app", 200);
+        west.retrying(&[503]).wait_for_status("secret/data/app", 200);
     }
     wait_for(&east, 1, &["unreachable"]);
     regions.links.heal();
@@ -46,9 +46,9 @@ fn a_replicas_reads_survive_a_partition_and_its_crash_leaves_a_gap() {
 
     // No query collects this read: the replica sends it by itself.
     east.post("secret/data/app", json!({"data": {"password": "new"}}));
-    west.wait_for_status(HISTORY, 200);
+    west.retrying(&[503]).wait_for_status(HISTORY, 200);
     let before = batches(&west);
-    west.wait_for_status("secret/data/app", 200);
+    west.retrying(&[503]).wait_for_status("secret/data/app", 200);
     wait_until("the replica's batch", || batches(&west) != before);
     regions.kill("west");
     wait_for(&east, 22, &["unreachable"]);

@@ -1,7 +1,5 @@
 //! Clusters in several regions and zones, with links that can be delayed and cut.
 
-#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 mod health;
 mod history;
 mod local_reads;

@@ -16,20 +16,20 @@ fn a_cut_off_quorum_is_fenced_rejoins_and_reports_its_writes() {
     let refusal = west.expect(400, "PUT", PROMOTE, json!({"key": cluster.shares[0]}));
     assert!(refusal.to_string().contains("still re"), "{refusal}");
     assert_eq!(west.get(PROMOTE)["survivors"], json!([]));
-    let token = east.retry("POST", "auth/token/create", json!({}))["auth"].take();
+    let token = east.retrying(&[503]).post("auth/token/create", json!({}))["auth"].take();
     put(&east, "deleted");
 
     // The node that the operator contacts is not the most advanced.
     cluster.isolate("west-1");
     put(&east, "newest");
-    cluster.api("west-2").retry("GET", "secret/data/newest", Value::Null);
+    cluster.api("west-2").retrying(&[503]).get("secret/data/newest");
     wait_until_applied(&cluster.api("west-2"), &east);
     cluster.kill("west-1");
     cluster.links.heal();
     cluster.isolate("west");
     cluster.restart("west-1");
     let mut expected = diverge(&east);
-    east.retry("POST", "auth/token/revoke", json!({"token": token["client_token"]}));
+    east.retrying(&[503]).post("auth/token/revoke", json!({"token": token["client_token"]}));
     expected.insert(format!("delete auth/token/accessors/{}", token["accessor"].as_str().unwrap()));
 
     let plan = wait_for_plan(&west, 2);
@@ -49,9 +49,9 @@ fn a_cut_off_quorum_is_fenced_rejoins_and_reports_its_writes() {
     assert!(table.contains("team/kv/inner"), "{table}");
     for node in &cluster.nodes {
         for name in ["newest", "deleted", "after"] {
-            node.api.retry("GET", &format!("secret/data/{name}"), Value::Null);
+            node.api.retrying(&[501, 503]).get(&format!("secret/data/{name}"));
         }
-        node.api.wait_for_status("secret/data/lost/0", 404);
+        node.api.retrying(&[501, 503]).wait_for_status("secret/data/lost/0", 404);
         assert_eq!(has_old_data(node), node.name.starts_with("east"), "{}", node.name);
         assert!(!node.log().contains("lost/0"));
     }
@@ -64,13 +64,18 @@ fn a_cut_off_quorum_is_fenced_rejoins_and_reports_its_writes() {
 /// Gives the old cluster a higher term, a longer and compacted log, and keys that the survivors lack.
 /// Returns the changes as the report lists them.
 fn diverge(old: &Api) -> BTreeSet<String> {
+    // A step-down returns 400 until another voter is fit to lead.
     for path in ["sys/step-down", "sys/rotate", "sys/namespaces/team"] {
-        old.retry("POST", path, json!({}));
+        old.retrying(&[400, 503]).post(path, json!({}));
     }
-    old.retry("POST", "team/sys/mounts/kv", json!({"type": "kv"}));
-    old.retry("POST", "team/kv/inner", json!({"a": "b"}));
-    old.retry("PUT", "sys/policies/acl/new", json!({"policy": "path \"a\" { policy = \"read\" }"}));
-    old.retry("DELETE", "secret/metadata/deleted", Value::Null);
+    old.retrying(&[503]).post("team/sys/mounts/kv", json!({"type": "kv"}));
+    old.retrying(&[503]).post("team/kv/inner", json!({"a": "b"}));
+    old.retrying(&[503]).ok(
+        "PUT",
+        "sys/policies/acl/new",
+        json!({"policy": "path \"a\" { policy = \"read\" }"}),
+    );
+    old.retrying(&[503]).ok("DELETE", "secret/metadata/deleted", Value::Null);
     let lost = (0..30).map(|number| format!("lost/{number}")).inspect(|name| put(old, name));
     let others = ["write team/kv/inner", "write sys/policies/new", "delete secret/deleted"];
     lost.map(|name| format!("write secret/{name}")).chain(others.map(String::from)).collect()
@@ -95,7 +100,7 @@ fn a_replica_with_local_reads_is_promoted() {
     let (one, two) = (&cluster.shares[0], &cluster.shares[1]);
     run(&mut cluster.cli("west", &["operator", "region", "promote", one, two]));
     put(&west, "after");
-    west.retry("GET", "secret/data/before", Value::Null);
+    west.retrying(&[503]).get("secret/data/before");
 }
 
 #[test]
@@ -106,7 +111,7 @@ fn local_reads_continue_after_an_aborted_promotion() {
     let west = cluster.api("west-1");
     cluster.isolate("west-2");
     put(&west, "before");
-    west.retry("GET", "secret/data/before", Value::Null);
+    west.retrying(&[503]).get("secret/data/before");
     wait_until_applied(&west, &cluster.api("east"));
     cluster.kill("east");
     cluster.links.reconnect(1, 2);
@@ -124,14 +129,14 @@ fn local_reads_continue_after_an_aborted_promotion() {
         });
     });
     cluster.nodes[1].wait_for_log("the forced promotion was aborted");
-    west.retry("GET", "secret/data/before", Value::Null);
+    west.retrying(&[503]).get("secret/data/before");
     west.expect(503, "POST", "secret/data/after", json!({"data": {}}));
 
     cluster.links.delay(2, 1, Duration::ZERO);
     cluster.links.heal();
     cluster.restart("east");
     put(&west, "after");
-    cluster.api("west-2").retry("GET", "secret/data/after", Value::Null);
+    cluster.api("west-2").retrying(&[404, 503]).get("secret/data/after");
 }
 
 #[test]
@@ -157,12 +162,15 @@ fn two_operators_at_once_cause_one_promotion() {
 
     cluster.restart("east");
     assert!(!wait_for_reports(&survivors[0], 2).contains("write secret/before"));
-    cluster.api("east").retry("GET", "secret/data/after", Value::Null);
+    cluster.api("east").retrying(&[501, 503]).get("secret/data/after");
     cluster.wait_for_state("west", |state| state["servers"]["east-3"]["role"] == "tiebreaker");
     cluster.restart("east-3");
     cluster.nodes[2].wait_until_listening();
     cluster.wait_for_state("west", |state| state["healthy"] == true);
-    survivors[0].retry("POST", "sys/storage/raft/region/switch", json!({"region": "east"}));
+    // The switchover is refused while a member is unhealthy.
+    survivors[0]
+        .retrying(&[400, 503])
+        .post("sys/storage/raft/region/switch", json!({"region": "east"}));
     cluster.wait_for_state("east", |state| state["voter_region"] == "east");
     cluster.kill("west");
     put(&cluster.api("east"), "home");
@@ -178,7 +186,7 @@ fn a_promotion_survives_a_crash_before_and_after_its_decision() {
     let shares = cluster.shares.clone();
     // Finds nothing to do if an earlier attempt got further than intended.
     let promote = || {
-        let plan = west.wait_for(PROMOTE, |plan| {
+        let plan = west.retrying(&[503]).wait_for(PROMOTE, |plan| {
             plan["survivors"][1].is_object() || plan["reason"].to_string().contains("a quorum")
         });
         for share in shares[..2].iter().filter(|_| plan["possible"] == true) {
@@ -199,7 +207,7 @@ fn a_promotion_survives_a_crash_before_and_after_its_decision() {
     }
     promote();
     put(&west, "after");
-    cluster.api("west-2").retry("GET", "secret/data/before", Value::Null);
+    cluster.api("west-2").retrying(&[503]).get("secret/data/before");
     assert!(!cluster.nodes.iter().any(has_old_data));
 }
 
@@ -224,18 +232,26 @@ fn a_survivor_that_is_removed_before_it_has_the_new_entries_is_fenced() {
             cluster.nodes[3].wait_for_log("the surviving members are now the cluster");
             cluster.isolate("west-3");
         });
-        west.retry("POST", "sys/storage/raft/remove-peer", json!({"server_id": "west-3"}));
+        // The removal is refused until the remaining voters respond.
+        west.retrying(&[400, 503])
+            .post("sys/storage/raft/remove-peer", json!({"server_id": "west-3"}));
         if restarts {
             cluster.kill("west-3");
             cluster.links.heal();
             cluster.restart("west-3");
         } else {
             // Its start-up check has timed out, so only the periodic one can fence it.
-            cluster.api("west-3").wait_for("sys/seal-status", |status| status["sealed"] == false);
+            cluster
+                .api("west-3")
+                .retrying(&[])
+                .wait_for("sys/seal-status", |status| status["sealed"] == false);
             cluster.links.heal();
         }
         cluster.nodes[3].wait_for_log("no longer a member");
-        cluster.api("west-3").wait_for("sys/seal-status", |status| status["sealed"] == true);
+        cluster
+            .api("west-3")
+            .retrying(&[])
+            .wait_for("sys/seal-status", |status| status["sealed"] == true);
         put(&west, "after");
         assert!(!has_old_data(&cluster.nodes[3]), "a removed node does not rejoin by itself");
     }
@@ -251,7 +267,7 @@ fn unseal_shares_promote_a_node_that_lost_power_and_readmit_the_old_voter() {
     old.start().unwrap();
     let shares = old.init(json!({"secret_shares": 2, "secret_threshold": 2}));
     old.unseal(&shares);
-    old.api.retry("POST", "sys/mounts/secret", json!({"type": "kv-v2"}));
+    old.api.retrying(&[503]).post("sys/mounts/secret", json!({"type": "kv-v2"}));
     survivor.start().unwrap();
     survivor.unseal(&shares);
     let api = survivor.api.with_token(old.api.token());
@@ -276,7 +292,7 @@ fn unseal_shares_promote_a_node_that_lost_power_and_readmit_the_old_voter() {
     assert_eq!(submit(json!({"reset": true})).1["progress"], 0);
     submit(json!({"key": shares[1]}));
     assert_eq!(submit(json!({"key": shares[0]})).1["complete"], true);
-    api.retry("GET", "secret/data/before", Value::Null);
+    api.retrying(&[503]).get("secret/data/before");
 
     // The old root key may have been lost with the site.
     let rekey = api.post("sys/rekey/init", json!({"secret_shares": 1, "secret_threshold": 1}));
@@ -286,33 +302,35 @@ fn unseal_shares_promote_a_node_that_lost_power_and_readmit_the_old_voter() {
     old.wait_for_log("joins the promoted cluster");
     old.start().unwrap();
     old.wait_until_listening();
-    old.api.wait_for("sys/seal-status", |status| status["t"] == 1);
-    old.api.wait_for_status("secret/data/before", 503);
+    old.api.retrying(&[]).wait_for("sys/seal-status", |status| status["t"] == 1);
+    old.api.retrying(&[501]).wait_for_status("secret/data/before", 503);
     old.api.expect(400, "PUT", "sys/init", json!({"secret_shares": 1, "secret_threshold": 1}));
     old.unseal(&[rekeyed["keys"][0].as_str().unwrap().to_owned()]);
     assert_eq!(Vec::from_iter(wait_for_reports(&api, 1)), ["write secret/lost"]);
 }
 
 fn put(api: &Api, name: &str) {
-    api.retry("POST", &format!("secret/data/{name}"), json!({"data": {"value": 1}}));
+    api.retrying(&[503]).post(&format!("secret/data/{name}"), json!({"data": {"value": 1}}));
 }
 
 /// A read is not enough, because a lagging node forwards it.
 fn wait_until_applied(replica: &Api, voter: &Api) {
-    voter.retry("GET", "sys/mounts", Value::Null);
+    voter.retrying(&[503]).get("sys/mounts");
     let applied = |api: &Api| api.get("sys/leader")["raft_applied_index"].as_u64().unwrap();
     let index = applied(voter);
     wait_until("the replica has caught up", || applied(replica) >= index);
 }
 
 fn wait_for_plan(api: &Api, survivors: usize) -> Value {
-    api.with_token("").wait_for(PROMOTE, |plan| plan["survivors"][survivors - 1].is_object())
+    api.with_token("")
+        .retrying(&[503])
+        .wait_for(PROMOTE, |plan| plan["survivors"][survivors - 1].is_object())
 }
 
 /// Waits for this many complete reports, and returns their changes.
 fn wait_for_reports(api: &Api, count: usize) -> BTreeSet<String> {
     let has_all = |body: &Value| body["data"]["reports"].as_array().map(Vec::len) == Some(count);
-    let data = api.wait_for(LOST_WRITES, has_all)["data"].take();
+    let data = api.retrying(&[503]).wait_for(LOST_WRITES, has_all)["data"].take();
     for report in data["reports"].as_array().unwrap() {
         assert_eq!((&report["warnings"], &report["omitted"]), (&json!([]), &json!(0)));
     }

@@ -12,15 +12,15 @@ fn the_default_timeouts_elect_write_and_read_over_a_slow_link() {
     let regions = Regions::builder().voters("east", 2).voters("west", 2);
     let mut cluster = regions.round_trip(Duration::from_millis(round_trip)).start();
     cluster.kill("east-1");
-    cluster.api("west").retry("POST", "secret/data/app", json!({"data": {"key": "value"}}));
+    cluster.api("west").retrying(&[503]).post("secret/data/app", json!({"data": {"key": "value"}}));
     for node in &cluster.nodes[1..] {
-        let secret = node.api.retry("GET", "secret/data/app", Value::Null);
+        let secret = node.api.retrying(&[503]).get("secret/data/app");
         assert_eq!(secret["data"]["data"]["key"], "value");
     }
 }
 
 #[test]
-#[ignore = "takes three minutes: `cargo xtask soak` runs it"]
+#[ignore = "soak: takes three minutes"]
 #[expect(clippy::disallowed_methods, reason = "tests with real processes run in real time")]
 fn a_replica_joins_at_2_mbit_per_second_over_a_link_that_drops() {
     let regions = Regions::builder().voters("east", 1).replicas("west", 1);
@@ -51,7 +51,7 @@ fn a_replica_joins_at_2_mbit_per_second_over_a_link_that_drops() {
         written = applied(&leader);
         sleep(Duration::from_millis(250));
     }
-    assert_eq!(replica.retry("GET", "bulk/drops", Value::Null)["data"]["count"], drops);
+    assert_eq!(replica.retrying(&[503]).get("bulk/drops")["data"]["count"], drops);
     let log = cluster.nodes[0].log();
     log.lines().filter(|line| line.contains("snapshot")).for_each(|line| println!("{line}"));
     println!("{shown}The replica served after {:.0?} and {drops} drops.", started.elapsed());

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use conclave_testkit::{Regions, run, wait_until};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::writer::Writer;
+use crate::regions::writer::Writer;
 
 fn wait_for_voters_in(cluster: &Regions, region: &str) {
     let state = cluster.wait_for_state(region, |state| {
@@ -26,6 +26,7 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
     for (body, cause) in [(json!({}), "is required"), (json!({"region": "north"}), "east, west")] {
         cluster
             .api("")
+            .retrying(&[503])
             .until("POST", SWITCH, body, |it| it.status == 400 && it.text().contains(cause));
     }
     // A slow member misses a check on a loaded machine, and the switchover is then refused.
@@ -34,8 +35,7 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
     wait_for_voters_in(&cluster, "west");
 
     // Nodes that lose their disks keep their new roles, whatever their configuration specifies.
-    let old =
-        cluster.api("west").retry("GET", MEMBERS, Value::Null)["data"]["config"]["index"].as_u64();
+    let old = cluster.api("west").retrying(&[503]).get(MEMBERS)["data"]["config"]["index"].as_u64();
     for name in ["east-3", "west-3"] {
         cluster.kill(name);
         let data = cluster.nodes[cluster.indexes(name)[0]].directory().join("data");
@@ -43,7 +43,7 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
         cluster.restart(name);
     }
     for (name, voter) in [("east-3", false), ("west-3", true)] {
-        cluster.api("west").wait_for(MEMBERS, |response| {
+        cluster.api("west").retrying(&[503]).wait_for(MEMBERS, |response| {
             let mut all = response["data"]["config"]["servers"].as_array().into_iter().flatten();
             all.any(|it| {
                 it["node_id"] == name && it["raft_id"].as_u64() > old && it["voter"] == voter
@@ -52,7 +52,7 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
     }
     cluster.wait_for_state("west", |state| state["servers"]["east-3"]["role"] == "replica");
 
-    cluster.api("west").retry("POST", SWITCH, json!({"region": "east"}));
+    cluster.api("west").retrying(&[400, 503]).post(SWITCH, json!({"region": "east"}));
     cluster.wait_for_state("west", |state| state["regions"]["east"]["voters"] != json!([]));
     cluster.kill("");
     cluster.restart("");
@@ -64,9 +64,12 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
 fn a_region_that_is_cut_off_shows_its_lag_and_its_last_view() {
     let mut cluster = Regions::builder().voters("east", 1).replicas("west", 1).start();
     let (east, members) = (cluster.api("east"), ["operator", "members"]);
-    cluster.api("west").wait_for("sys/leader", |leader| leader["last_view"].is_null());
+    cluster
+        .api("west")
+        .retrying(&[503])
+        .wait_for("sys/leader", |leader| leader["last_view"].is_null());
     cluster.isolate("west");
-    east.retry("POST", "secret/data/app", json!({"data": {"a": "b"}}));
+    east.retrying(&[503]).post("secret/data/app", json!({"data": {"a": "b"}}));
     let state = cluster
         .wait_for_state("east", |state| state["regions"]["west"]["lag_ms"].as_u64() > Some(1000));
     assert_eq!(state["regions"]["east"]["survives_loss"], false);

@@ -6,14 +6,14 @@ use std::time::Duration;
 use conclave_testkit::{Regions, RegionsBuilder, wait_until};
 use serde_json::{Value, json};
 
-use crate::writer::{CANARY, Writer};
+use crate::regions::writer::{CANARY, Writer};
 
 fn two_sites(voters: usize) -> RegionsBuilder {
     Regions::builder().voters("east", voters).voters("west", voters).tiebreaker("third")
 }
 
 fn lead_from(cluster: &Regions, region: &str) {
-    cluster.api(region).retry("POST", PREFER, json!({"region": region}));
+    cluster.api(region).retrying(&[503]).post(PREFER, json!({"region": region}));
     cluster.wait_for_state(region, |state| {
         let survives = |name| state["regions"][name]["survives_loss"] == true;
         state["leader"].as_str().unwrap().starts_with(region)
@@ -27,13 +27,16 @@ fn either_site_can_be_lost_even_if_only_the_tiebreaker_has_the_newest_writes() {
     let mut cluster = two_sites(1).start();
     lead_from(&cluster, "east");
     cluster.isolate("west");
-    cluster.api("east").retry("POST", "secret/data/last", json!({"data": {"value": CANARY}}));
+    cluster
+        .api("east")
+        .retrying(&[503])
+        .post("secret/data/last", json!({"data": {"value": CANARY}}));
     cluster.kill("east");
     // The restart discards what the cut links still hold.
     cluster.restart("west");
     cluster.links.heal();
     let writer = Writer::start(cluster.api("west"), "sites");
-    let secret = cluster.api("west").retry("GET", "secret/data/last", Value::Null);
+    let secret = cluster.api("west").retrying(&[503]).get("secret/data/last");
     assert_eq!(secret["data"]["data"]["value"], CANARY);
     assert!(cluster.nodes[2].log().contains("transferring leadership"));
 
@@ -50,10 +53,16 @@ fn either_site_can_be_lost_even_if_only_the_tiebreaker_has_the_newest_writes() {
 fn a_tiebreaker_gets_no_key_and_blocks_no_ceremony() {
     let mut cluster = two_sites(1).start();
     let (east, third) = (cluster.api("east"), cluster.api("third"));
-    let health = third.wait_for_status("sys/health?standbyok=true", 472);
+    let health = third.retrying(&[474, 501, 503]).wait_for_status("sys/health?standbyok=true", 472);
     assert!(health["sealed"] == true && health["tiebreaker"] == true);
-    third.wait_for_status("sys/health?tiebreakercode=200", 200);
-    assert!(third.wait_for_status("secret/data/app", 503).to_string().contains("tiebreaker"));
+    third.retrying(&[474, 501, 503]).wait_for_status("sys/health?tiebreakercode=200", 200);
+    assert!(
+        third
+            .retrying(&[503])
+            .wait_for_status("secret/data/app", 503)
+            .to_string()
+            .contains("tiebreaker")
+    );
     let key = cluster.shares[0].clone();
     for (path, body) in [
         ("sys/unseal", json!({"key": key})),
@@ -63,7 +72,8 @@ fn a_tiebreaker_gets_no_key_and_blocks_no_ceremony() {
         assert!(third.expect(400, "PUT", path, body).to_string().contains("tiebreaker"));
     }
     third.expect(503, "PUT", "sys/rekey-recovery-key/update", json!({"key": key, "nonce": "n"}));
-    east.until("POST", PREFER, json!({"region": "third"}), |response| response.status == 400);
+    east.retrying(&[503])
+        .until("POST", PREFER, json!({"region": "third"}), |response| response.status == 400);
 
     let seal = json!({"static": {"current_key": "6b".repeat(32), "previous_key": "5a".repeat(32)}});
     let peers = json!({"allow": true, "allow_join_secret_members": true});
@@ -83,6 +93,7 @@ fn a_tiebreaker_gets_no_key_and_blocks_no_ceremony() {
         cluster.nodes[2].configure(&patch).unwrap();
         cluster.restart("third");
         cluster.nodes[2].wait_for_log(refusal);
+        assert!(!cluster.nodes[2].wait_for_exit().unwrap().unwrap().success());
     }
 
     cluster.kill("third");
@@ -121,7 +132,7 @@ fn rekey(cluster: &Regions) -> bool {
 }
 
 #[test]
-#[ignore = "measures the pauses in docs/performance.md"]
+#[ignore = "soak: measures the wall-clock pauses in docs/performance.md"]
 fn measure_the_loss_of_the_leaders_site() {
     let cluster = two_sites(2).round_trip(Duration::from_millis(80)).start();
     for (is_behind, prefix) in [(false, "caught-up"), (true, "behind")] {
@@ -132,13 +143,13 @@ fn measure_the_loss_of_the_leaders_site() {
                     .into_iter()
                     .for_each(|(from, to)| cluster.links.cut(from, to));
             }
-            cluster.api("east").retry("POST", "secret/data/last", json!({"data": {}}));
+            cluster.api("east").retrying(&[503]).post("secret/data/last", json!({"data": {}}));
             cluster.isolate("east");
             #[expect(clippy::disallowed_methods, reason = "this measures real time")]
             let start = std::time::Instant::now();
             let leads = |name| cluster.api(name).get("sys/leader")["is_self"] == true;
             wait_until("a leader", || leads("west-1") || leads("west-2"));
-            cluster.api("west").retry("POST", "secret/data/next", json!({"data": {}}));
+            cluster.api("west").retrying(&[503]).post("secret/data/next", json!({"data": {}}));
             println!("{prefix}: first write after {:.2?}", start.elapsed());
             cluster.links.heal();
         }

@@ -44,7 +44,8 @@ impl Writer {
     pub(crate) fn verify(self, reader: &Api) {
         self.wait_for_progress();
         let (prefix, writes) = (self.prefix, self.writes.lock().unwrap().clone());
-        let list = reader.retry("LIST", &format!("secret/metadata/{prefix}"), Value::Null);
+        let list =
+            reader.retrying(&[503]).ok("LIST", &format!("secret/metadata/{prefix}"), Value::Null);
         let keys = list["data"]["keys"].as_array().unwrap();
         for (number, _) in &writes {
             assert!(keys.contains(&number.to_string().into()), "{prefix}/{number} is lost");

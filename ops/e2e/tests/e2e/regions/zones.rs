@@ -3,7 +3,7 @@
 use conclave_testkit::Regions;
 use serde_json::{Value, json};
 
-use crate::writer::Writer;
+use crate::regions::writer::Writer;
 
 #[test]
 fn a_standby_replaces_a_failed_voter_until_its_zone_returns() {
@@ -19,11 +19,8 @@ fn a_standby_replaces_a_failed_voter_until_its_zone_returns() {
     };
     cluster.wait_for_state("", is_spread);
     let (api, writer) = (cluster.api("east-3"), Writer::start(cluster.api("east-3"), "zones"));
-    api.retry(
-        "POST",
-        "sys/storage/raft/autopilot/configuration",
-        json!({"last_contact_threshold": "1s"}),
-    );
+    api.retrying(&[503])
+        .post("sys/storage/raft/autopilot/configuration", json!({"last_contact_threshold": "1s"}));
 
     cluster.kill("east-4");
     cluster.wait_for_state("", |state| {
@@ -38,7 +35,7 @@ fn a_standby_replaces_a_failed_voter_until_its_zone_returns() {
 
     let standby = state["non_voters"][0].as_str().unwrap();
     assert_eq!(state["servers"][standby]["node_type"], "zone-standby");
-    api.retry("POST", "sys/storage/raft/demote", json!({"server_id": standby}));
+    api.retrying(&[503]).post("sys/storage/raft/demote", json!({"server_id": standby}));
     cluster.wait_for_state("", |state| state["servers"][standby]["role"] == "replica");
 }
 

@@ -8,7 +8,7 @@ use conclave_e2e::{Cluster, run};
 use conclave_testkit::{has_node_modules, install_node_modules, program, python_environment};
 use serde_json::{Map, Value, json};
 
-use crate::fail;
+use crate::run::fail;
 
 #[test]
 fn values_survive_every_syntax_and_a_shell() {
@@ -46,6 +46,7 @@ fn values_survive_every_syntax_and_a_shell() {
 }
 
 #[test]
+#[ignore = "needs node, python3"]
 fn shells_and_dotenv_libraries_read_the_same_values() {
     let cluster = Cluster::start(1);
     let (api, file) = (cluster.api(), cluster.directory().join("saved.env"));
@@ -88,7 +89,7 @@ fn shells_and_dotenv_libraries_read_the_same_values() {
 
 /// What Node's dotenv and python-dotenv read from a file.
 fn libraries(file: &Path) -> [Value; 2] {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run/dotenv");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/run/dotenv");
     if !has_node_modules(&directory) {
         assert!(std::env::var_os("CONCLAVE_TEST_INSTALL").is_some(), "set CONCLAVE_TEST_INSTALL=1");
         install_node_modules(&directory).expect("the npm packages are installed");

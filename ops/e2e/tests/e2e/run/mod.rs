@@ -102,6 +102,7 @@ fn files_are_in_memory_and_do_not_survive_a_kill() {
 }
 
 #[test]
+#[ignore = "needs postgres"]
 fn one_lease_is_renewed_and_then_revoked() {
     let (cluster, postgres) = (start(), Postgres::start());
     let api = cluster.api();

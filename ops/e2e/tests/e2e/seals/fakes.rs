@@ -5,9 +5,10 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use conclave_fakes::Signer;
 use serde_json::{Value, json};
 
-use crate::server::Server;
+use crate::seals::server::Server;
 
 pub(crate) const CLIENT_SECRET: &str = "canary-client-secret-0123456789";
 const GCP_KEY: &str = "projects/shop/locations/global/keyRings/ring/cryptoKeys/unseal";
@@ -42,10 +43,10 @@ impl Clouds {
         let accept =
             move || listener.incoming().flatten().for_each(|stream| drop(serve(&stream, &shared)));
         std::thread::Builder::new().spawn(accept).unwrap();
-        let mut openssl = std::process::Command::new(conclave_testkit::program("openssl"));
+
         let account = json!({
             "type": "service_account", "project_id": "shop", "client_email": "seal@shop.example",
-            "private_key_id": "1", "private_key": conclave_e2e::run(openssl.args(["genpkey", "-algorithm", "RSA"])),
+            "private_key_id": "1", "private_key": Signer::default().private_pem(),
             "token_uri": format!("{url}/token"),
         });
         let file = server.directory().join("account.json");

@@ -1,6 +1,6 @@
 //! The AES-GCM conventions of HSMs that cannot run here, modelled on their documentation.
 
-#[path = "../../../../node/keys/kms/src/pkcs11/nonce.rs"]
+#[path = "../../../../../node/keys/kms/src/pkcs11/nonce.rs"]
 mod nonce;
 
 type Module = fn(&mut [u8]) -> Result<Vec<u8>, &'static str>;

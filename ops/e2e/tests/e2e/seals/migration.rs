@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use conclave_testkit::wait_for;
-use serde_json::{Value, json};
+use conclave_testkit::{Node, wait_for};
+use serde_json::json;
 
-use crate::fakes::Clouds;
-use crate::server::{MIGRATED, Server, disabled, with};
-use crate::services::{softhsm, static_key};
+use crate::seals::fakes::Clouds;
+use crate::seals::server::{MIGRATED, Server, disabled, with};
+use crate::seals::services::{softhsm, static_key};
 
 #[test]
+#[ignore = "needs softhsm2-util"]
 fn share_holders_approve_a_migration_from_and_to_shamir() {
     let mut server = Server::new();
     let hsm = softhsm(&mut server);
@@ -40,10 +41,7 @@ fn a_cluster_migrates_while_it_serves_and_votes_without_its_kms() {
     let clouds = Clouds::start(&mut first);
     first.restart(&clouds.azure).init(1);
     let mut nodes = [first.add_peer(&clouds.azure), first.add_peer(&clouds.azure), first];
-    wait_for("three voters", || {
-        let members = nodes[0].api.request("GET", "sys/storage/raft/configuration", Value::Null).1;
-        (members.to_string().matches(r#""voter":true"#).count() == 3).then_some(())
-    });
+    Node::wait_for_voters(&nodes.each_ref().map(|server| &**server));
     let both = disabled(&clouds.azure) + &clouds.gcp;
     // One member cannot use the new seal, which holds up the migration.
     nodes[0].restart(&clouds.gcp.replace("\"ring\"", "\"typo\"")).stays_sealed("azurekeyvault");
@@ -85,6 +83,7 @@ fn a_crash_during_a_migration_leaves_a_working_seal() {
 }
 
 #[test]
+#[ignore = "needs softhsm2-util"]
 fn any_of_survives_a_lost_kms_and_recovery_shares_survive_all() {
     let mut server = Server::new();
     let (clouds, hsm) = (Clouds::start(&mut server), softhsm(&mut server));

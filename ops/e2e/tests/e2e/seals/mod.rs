@@ -1,5 +1,4 @@
 //! Auto-unseal, combined seals and seal migration, with real server processes.
-#![cfg(test)]
 
 mod fakes;
 mod hsm_nonces;

@@ -5,11 +5,12 @@ use conclave_fakes::Fake;
 use conclave_testkit::{Moto, start_vault, wait_for};
 use serde_json::json;
 
-use crate::fakes::{CLIENT_SECRET, Clouds};
-use crate::server::{MIGRATED, Server, disabled, shares, with};
-use crate::services::{PIN, aws, softhsm, static_key, transit};
+use crate::seals::fakes::{CLIENT_SECRET, Clouds};
+use crate::seals::server::{MIGRATED, Server, disabled, shares, with};
+use crate::seals::services::{PIN, aws, softhsm, static_key, transit};
 
 #[test]
+#[ignore = "needs moto"]
 fn aws_kms_unseals_rekeys_and_restores() {
     let mut server = Server::new();
     let moto = Moto::start(server.directory());
@@ -51,6 +52,7 @@ fn azure_and_google_cloud_follow_key_versions() {
 }
 
 #[test]
+#[ignore = "needs softhsm2-util"]
 fn an_hsm_unseals_with_aes_and_rsa_keys() {
     let mut server = Server::new();
     let aes = softhsm(&mut server);
@@ -80,6 +82,7 @@ fn an_hsm_unseals_with_aes_and_rsa_keys() {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn transit_verifies_tls_and_migrates_to_vault() {
     let (cluster, mut server) = (Cluster::start_with(1, &[], ""), Server::new());
     let (untrusted, token) = transit(&cluster.api());

@@ -78,9 +78,7 @@ impl Server {
 
     /// Repeats a write until the cluster has a leader that accepts it.
     pub(crate) fn write(&self, path: &str, body: Value) -> Value {
-        let response = self.api.until("POST", path, body, |response| response.status < 500);
-        assert!(response.is_success(), "{path}: {response}");
-        response.json()
+        self.api.retrying(&[501, 503]).post(path, body)
     }
 
     pub(crate) fn status(&self) -> Value {
@@ -92,7 +90,9 @@ impl Server {
     }
 
     pub(crate) fn serves(&self) {
-        self.api.wait_for("cubbyhole/canary", |secret| secret["data"]["value"] == "intact");
+        self.api
+            .retrying(&[501, 503])
+            .wait_for("cubbyhole/canary", |secret| secret["data"]["value"] == "intact");
     }
 
     pub(crate) fn stays_sealed(&self, reason: &str) {

@@ -7,7 +7,7 @@ use conclave_e2e::{Api, run};
 use conclave_testkit::{Moto, program};
 use serde_json::{Value, json};
 
-use crate::server::Server;
+use crate::seals::server::Server;
 
 pub(crate) const PIN: &str = "canary-pin-4711";
 

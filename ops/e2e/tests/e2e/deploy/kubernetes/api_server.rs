@@ -8,7 +8,7 @@ use conclave_testkit::{Api, Service, program};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{openssl, reserved_port, text};
+use crate::deploy::{openssl, reserved_port, text};
 
 pub(super) struct ApiServer {
     pub(super) port: u16,
@@ -85,10 +85,11 @@ impl ApiServer {
         text(&self.create(&path, request)["status"]["token"]).into()
     }
 
-    /// Authorization follows changes with a delay.
+    /// Authorization follows changes with a delay, and `/readyz` returns 500 at first.
     pub(super) fn wait_for_status(&self, token: &str, path: &str, statuses: &[u16]) {
         let api = self.api(token);
-        api.until("GET", path, Value::Null, |response| statuses.contains(&response.status));
+        api.retrying(&[401, 403, 404, 429, 500, 503])
+            .until("GET", path, Value::Null, |response| statuses.contains(&response.status));
     }
 
     #[track_caller]

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::api_server::ApiServer;
 use super::kubelet::{Kubelet, Pod};
-use crate::{items, manual, openssl, reserved_port, text, wait_for_members};
+use crate::deploy::{items, manual, openssl, reserved_port, text, wait_for_members};
 
 /// Three voters, a read replica and the injector.
 pub(super) struct Release {
@@ -45,7 +45,7 @@ impl Release {
         let admin_token = text(&login["auth"]["client_token"]).to_owned();
         let admin = api.with_token(&admin_token);
         wait_for_members(&admin, 3, 1);
-        admin.wait_for("sys/storage/raft/autopilot/state", |state| {
+        admin.retrying(&[503]).wait_for("sys/storage/raft/autopilot/state", |state| {
             let region = |name| &state["data"]["servers"][name]["region"];
             NODES.map(region) == ["east", "east", "east", "west"]
         });
@@ -175,7 +175,7 @@ fn check_service_monitor(kube: &ApiServer, pod: &Pod) {
     let path = format!("{path}?format={}", text(&endpoint["params"]["format"][0]));
     let metrics = api.send_raw("GET", &path, &[], b"").unwrap();
     assert!(metrics.text().contains("\nconclave_raft_leader 0"));
-    assert_ne!(api.request("GET", "sys/seal-status", Value::Null).0, 200);
+    api.expect(403, "GET", "sys/seal-status", Value::Null);
 }
 
 const MONITORS: &str = "/apis/monitoring.coreos.com/v1/servicemonitors";

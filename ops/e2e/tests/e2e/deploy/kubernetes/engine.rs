@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{ApiServer, Release};
-use crate::text;
+use crate::deploy::text;
 
 const SHOP: &str = "/api/v1/namespaces/shop";
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";

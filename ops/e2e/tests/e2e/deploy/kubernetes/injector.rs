@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::kubelet::named;
 use super::{ApiServer, Release};
-use crate::{items, manual, reserved_port, text, yaml};
+use crate::deploy::{items, manual, reserved_port, text, yaml};
 
 const PODS: &str = "/api/v1/namespaces/shop/pods";
 
@@ -90,7 +90,7 @@ pub(super) fn a_caching_sidecar_starts_first_and_updates_secrets(release: &Relea
     wait_for("the startup probe", || has_started().then_some(()));
     assert_eq!(read("database"), "PASSWORD=correct-horse\n");
     let proxy = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
-    proxy.wait_for_status("secret/data/shop/database", 200);
+    proxy.retrying(&[503]).wait_for_status("secret/data/shop/database", 200);
     admin.post("secret/data/shop/database", json!({"data": {"password": "rotated"}}));
     wait_for("the new password", || (read("database") == "PASSWORD=rotated\n").then_some(()));
     assert_eq!(read("token"), token, "the sidecar continues with the init container's token");

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::api_server::ApiServer;
-use crate::{items, text};
+use crate::deploy::{items, text};
 
 pub(super) struct Kubelet {
     /// The loopback port of each `host:port`. A pod's wildcard address has the pod's name as its host.
@@ -62,7 +62,9 @@ impl Pod<'_> {
         for probe in container.values().filter_map(|field| field.get("httpGet")) {
             let port = self.port(text(&probe["port"]));
             let url = format!("{}://127.0.0.1:{port}", text(&probe["scheme"]).to_lowercase());
-            Api::new(&url, "", Some(&ca_file)).wait_for_status(text(&probe["path"]), 200);
+            Api::new(&url, "", Some(&ca_file))
+                .retrying(&[474, 501, 503])
+                .wait_for_status(text(&probe["path"]), 200);
         }
     }
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{ApiServer, Release};
-use crate::text;
+use crate::deploy::text;
 
 pub(super) fn each_namespace_reads_only_its_own_secrets(release: &Release) {
     release.follow("auth/kubernetes");

@@ -16,6 +16,7 @@ use api_server::ApiServer;
 use chart::Release;
 
 #[test]
+#[ignore = "needs etcd, helm, kube-apiserver, openssl"]
 fn the_chart_serves_logins_tokens_pods_and_operators() {
     let kube = ApiServer::start();
     for (name, tier) in [("shop", "web"), ("billing", "internal")] {

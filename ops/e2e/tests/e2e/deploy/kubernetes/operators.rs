@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Release;
-use crate::{manual, openssl, text, yaml};
+use crate::deploy::{manual, openssl, text, yaml};
 
 pub(super) fn external_secrets(release: &Release) {
     let [store, secret] = [0, 1].map(|index| manifest("external-secrets", index));

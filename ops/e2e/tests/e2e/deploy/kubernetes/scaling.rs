@@ -8,7 +8,7 @@ use conclave_testkit::wait_until;
 use serde_json::json;
 
 use super::chart::Release;
-use crate::wait_for_members;
+use crate::deploy::wait_for_members;
 
 pub(super) fn lowering_the_values_removes_members_without_a_failed_write(release: &mut Release) {
     let Release { admin, pods, processes, kubelet, kube, .. } = release;
@@ -24,7 +24,8 @@ pub(super) fn lowering_the_values_removes_members_without_a_failed_write(release
         run(helm.args(["--namespace=conclave", "--reuse-values", "--set", values]));
     };
     // The leader is then among the pods that go.
-    admin.retry("PUT", "sys/step-down", json!({}));
+    // A step-down returns 400 until another voter is fit to lead.
+    admin.retrying(&[400, 503]).ok("PUT", "sys/step-down", json!({}));
 
     std::thread::scope(|scope| {
         let ((running, stopped), writer) = (channel::<()>(), &first);

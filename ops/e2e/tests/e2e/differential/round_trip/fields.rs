@@ -18,7 +18,7 @@ use super::Difference;
 use super::area::{Area, Body, Mount, Route};
 use super::openapi::{self, Documents, fill};
 use super::pair::{Pair, status_difference, summary};
-use crate::compare::Response;
+use crate::differential::compare::Response;
 
 pub(super) struct RoundTrip<'a, 's> {
     mount: &'a Mount,

@@ -16,7 +16,7 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 
-use crate::server::Server;
+use crate::differential::server::Server;
 use area::Area;
 use fixtures::Fixtures;
 use openapi::Documents;
@@ -38,9 +38,10 @@ impl Difference {
 }
 
 #[test]
+#[ignore = "needs openssl, postgres, slapd, vault"]
 fn what_is_written_reads_back_as_from_vault() -> anyhow::Result<()> {
     let directory =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/differential/round_trip/areas");
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/differential/round_trip/areas");
     let only = std::env::var("DIFFERENTIAL_AREA").ok();
     let selected = AREAS.iter().filter(|name| only.as_deref().is_none_or(|only| only == **name));
     let read = |name: &str| Area::read(&directory.join(format!("{name}.txt")));

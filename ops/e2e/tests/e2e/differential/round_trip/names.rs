@@ -4,7 +4,7 @@ use super::Difference;
 use super::area::{Body, Route};
 use super::openapi::{Documents, fill};
 use super::pair::{Pair, status_difference};
-use crate::compare::Response;
+use crate::differential::compare::Response;
 
 /// Uses a name that does not exist, and a malformed one, on a route with a parameter.
 pub(super) fn probe_unknown(

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::server::Server;
+use crate::differential::server::Server;
 
 pub(super) struct Documents {
     vault: Document,

@@ -9,8 +9,8 @@ use conclave_testkit::{Api, wait_for};
 use serde_json::{Value, json};
 
 use super::area::{Body, Mount};
-use crate::compare::Response;
-use crate::server::Server;
+use crate::differential::compare::Response;
+use crate::differential::server::Server;
 
 /// Errors with which Vault refuses any request for a moment: while it prepares a new KV mount, and
 /// while another area's thread replaces a rate limit that covers all paths.

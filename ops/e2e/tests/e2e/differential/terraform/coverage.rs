@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::{Terraform, sources};
 
 #[test]
+#[ignore = "needs terraform, terraform-provider-vault"]
 fn the_terraform_configuration_has_every_supported_type() -> Result<()> {
     let schema: Value = serde_json::from_str(&Terraform::init()?.run("providers schema -json")?)?;
     let schema = &schema["provider_schemas"]["registry.terraform.io/hashicorp/vault"];

@@ -18,6 +18,7 @@ use deletions::{Objects, mounts};
 use services::Services;
 
 #[test]
+#[ignore = "needs openssl, postgres, slapd, terraform, terraform-provider-vault"]
 fn terraform_applies_plans_no_changes_restores_deleted_objects_and_destroys() -> Result<()> {
     let mut terraform = Terraform::init()?;
     let services = Services::start(terraform.directory.path())?;
@@ -113,7 +114,7 @@ impl Terraform {
 }
 
 fn source_directory() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/differential/terraform")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/e2e/differential/terraform")
 }
 
 /// The name and text of each `.tf` file.

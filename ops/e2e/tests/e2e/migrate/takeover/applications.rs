@@ -7,14 +7,17 @@ use conclave_testkit::{Service, free_port, program, tools_directory, wait_until}
 use serde_json::json;
 
 use super::Scenario;
-use crate::text;
+use crate::migrate::text;
 
 /// `vault agent` keeps its token, and renders a secret that is written after the takeover.
 pub(super) fn fill_agent(scenario: &mut Scenario) {
     let (vault, directory, port) =
         (scenario.vault.clone(), scenario.directory.clone(), free_port());
     vault.post("sys/mounts/agent-kv", json!({"type": "kv-v2"}));
-    vault.retry("POST", "agent-kv/data/app", json!({"data": {"password": "canary-before"}}));
+    // A new KV mount refuses requests for a moment.
+    vault
+        .retrying(&[400])
+        .post("agent-kv/data/app", json!({"data": {"password": "canary-before"}}));
     let policy = r#"path "agent-kv/data/app" { capabilities = ["read"] }"#;
     vault.post("sys/policies/acl/agent", json!({"policy": policy}));
     vault.post("sys/auth/agent", json!({"type": "approle"}));

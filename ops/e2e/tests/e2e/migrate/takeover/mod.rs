@@ -21,7 +21,7 @@ use conclave_e2e::{Api, Node, built, run};
 use conclave_testkit::{save_snapshot, start_raft_vault};
 use serde_json::{Value, json};
 
-use crate::text;
+use crate::migrate::text;
 use scenario::{Check, Scenario};
 
 type Fill = fn(&mut Scenario);
@@ -37,6 +37,7 @@ const AREAS: [(&str, Fill); 7] = [
 ];
 
 #[test]
+#[ignore = "needs certbot, moto, openssl, postgres, slapd, terraform, vault"]
 fn applications_keep_working_after_a_takeover() {
     let directory = tempfile::tempdir().unwrap();
     let (base, snapshot) = (directory.path(), directory.path().join("vault.snap"));

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::import;
 
 #[test]
+#[ignore = "needs vault"]
 fn vaults_transit_seal_opens_the_snapshot_and_can_seal_the_new_cluster() {
     let service = Cluster::start_with(1, &["--plain-http"], "");
     let (base, api) = (service.directory(), service.api());

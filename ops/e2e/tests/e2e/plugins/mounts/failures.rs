@@ -23,6 +23,7 @@ fn change_leader(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_crash_fails_one_request_and_a_reload_fails_none() {
     let fixture = start(1);
     let api = &fixture.api;
@@ -36,6 +37,7 @@ fn a_crash_fails_one_request_and_a_reload_fails_none() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_deposed_leaders_plugin_cannot_write_and_is_not_repeated() {
     let fixture = start(3);
     let (cluster, api) = (&fixture.cluster, &fixture.cluster.follower());
@@ -46,7 +48,9 @@ fn a_deposed_leaders_plugin_cannot_write_and_is_not_repeated() {
         change_leader(cluster);
         storage(api, "p", "put", "deposed");
         for (status, body) in [write, issue].map(|request| request.join().unwrap()) {
-            assert!(status >= 500, "{status} {body}");
+            // The plugin fails on its next write, unless the node has ended the call first.
+            let was_refused = status == 500 && body.to_string().contains("readonly storage");
+            assert!(was_refused || status == 503, "{status} {body}");
         }
     });
     assert_eq!(calls(api, "p", "deposed"), 2);
@@ -54,30 +58,32 @@ fn a_deposed_leaders_plugin_cannot_write_and_is_not_repeated() {
 
     // Among four leaders of three nodes, one has led before.
     for value in ["1", "2", "3"] {
-        api.retry("POST", "p/items/a", json!({"value": value}));
+        api.retrying(&[503]).post("p/items/a", json!({"value": value}));
         change_leader(cluster);
-        assert_eq!(api.retry("GET", "p/items/a", Null)["data"]["value"], value);
+        assert_eq!(api.retrying(&[503]).get("p/items/a")["data"]["value"], value);
     }
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_new_leader_takes_over_leases_and_periodic_work_unless_paused() {
     let mut fixture = start(3);
-    let lease = json!({"lease_id": fixture.api.retry("GET", "p/creds", Null)["lease_id"]});
-    fixture.api.retry("POST", "sys/pause", Null);
+    let lease = json!({"lease_id": fixture.api.retrying(&[503]).get("p/creds")["lease_id"]});
+    fixture.api.retrying(&[503]).post("sys/pause", Null);
     storage(&fixture.api, "p", "wal", "unfinished");
     fixture.cluster.kill_leader();
     let api = &fixture.cluster.api();
     let periods = calls(api, "p", "periodic");
-    api.retry("POST", "sys/leases/revoke", lease);
+    api.retrying(&[503]).post("sys/leases/revoke", lease);
     wait_for_calls(api, "revoke", 1);
     assert_eq!(calls(api, "p", "periodic"), periods);
-    api.retry("POST", "sys/resume", Null);
+    api.retrying(&[503]).post("sys/resume", Null);
     wait_for_calls(api, "periodic", periods + 1);
     wait_for_calls(api, "rollback", 1);
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_restore_or_a_seal_replaces_the_backend() {
     let fixture = start(1);
     let api = &fixture.api;
@@ -86,13 +92,13 @@ fn a_restore_or_a_seal_replaces_the_backend() {
     api.post("p/items/a", json!({"value": "later"}));
     let restored = api.send_raw("POST", "sys/storage/raft/snapshot", &[], &backup).unwrap();
     assert!(restored.is_success(), "{}", restored.text());
-    assert_eq!(api.retry("GET", "p/items/a", Null)["data"]["value"], "saved");
+    assert_eq!(api.retrying(&[503]).get("p/items/a")["data"]["value"], "saved");
 
     storage(api, "p", "put", "items/a");
     api.post("sys/seal", Null);
-    api.wait_for("sys/seal-status", |status| status["sealed"] == true);
+    api.retrying(&[]).wait_for("sys/seal-status", |status| status["sealed"] == true);
     fixture.cluster.nodes[0].unseal(&fixture.cluster.unseal_keys());
-    assert_eq!(api.retry("GET", "p/items/a", Null)["data"]["value"], "");
+    assert_eq!(api.retrying(&[503]).get("p/items/a")["data"]["value"], "");
 
     let create = ["namespace", "create", "-key-shares=1", "-key-threshold=1", "team"];
     conclave_testkit::run(&mut fixture.cluster.cli(&create));
@@ -104,6 +110,7 @@ fn a_restore_or_a_seal_replaces_the_backend() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_restored_copy_starts_only_the_plugins_that_opt_in() {
     let (original, copy) = (start(1), start(1));
     original.api.post("p/items/a", json!({"value": "saved"}));
@@ -112,9 +119,11 @@ fn a_restored_copy_starts_only_the_plugins_that_opt_in() {
     let api = &copy.api;
     let restored = api.send_raw("POST", "sys/storage/raft/snapshot-force", &[], &backup).unwrap();
     assert!(restored.is_success(), "{}", restored.text());
-    api.wait_for("sys/seal-status", |status| status["sealed"] == true);
+    api.retrying(&[]).wait_for("sys/seal-status", |status| status["sealed"] == true);
     copy.cluster.nodes[0].unseal(&original.cluster.unseal_keys());
-    let refusal = api.wait_for("p/items/a", |error| error.to_string().contains("paused copy"));
+    let refusal = api
+        .retrying(&[400, 503])
+        .wait_for("p/items/a", |error| error.to_string().contains("paused copy"));
     let value = refusal["errors"][0].as_str().unwrap().rsplit('=').next().unwrap();
     api.post("sys/mounts/p/tune", json!({"options": {"run_on_copy": value}}));
     assert_eq!(api.get("p/items/a")["data"]["value"], "saved");
@@ -125,6 +134,7 @@ fn a_restored_copy_starts_only_the_plugins_that_opt_in() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_backend_that_hangs_while_it_initializes_can_be_repaired() {
     let fixture = start(1);
     let api = &fixture.api;

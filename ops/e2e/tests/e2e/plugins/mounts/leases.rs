@@ -7,6 +7,7 @@ use serde_json::json;
 use super::{calls, client, concurrently, start, storage, wait_for_calls};
 
 #[test]
+#[ignore = "needs go"]
 fn leases_follow_the_plugins_terms_and_keep_its_data() {
     let fixture = start(1);
     let api = &fixture.api;
@@ -33,6 +34,7 @@ fn leases_follow_the_plugins_terms_and_keep_its_data() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_credential_is_revoked_if_its_lease_cannot_be_committed() {
     let fixture = start(1);
     let api = &fixture.api;
@@ -51,6 +53,7 @@ fn a_credential_is_revoked_if_its_lease_cannot_be_committed() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn revocation_outlasts_an_outage_and_the_mount() {
     let fixture = start(1);
     let api = &fixture.api;
@@ -70,7 +73,7 @@ fn revocation_outlasts_an_outage_and_the_mount() {
     api.post("p/items/a", json!({"value": "kept"}));
     api.ok("DELETE", "sys/mounts/p", Null);
     wait_until("the plugin has stopped", || super::failures::processes(api) == 0);
-    api.retry("POST", "sys/trash/restore/p", json!({}));
+    api.retrying(&[503]).post("sys/trash/restore/p", json!({}));
     wait_for_calls(api, "revoke", 2);
     assert_eq!(api.get("p/items/a")["data"]["value"], "kept");
 }

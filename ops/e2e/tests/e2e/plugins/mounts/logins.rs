@@ -5,7 +5,7 @@ use serde_json::Value::Null;
 use serde_json::{Value, json};
 
 use super::{calls, concurrently, logged_in, start, storage};
-use crate::fixture::Fixture;
+use crate::plugins::fixture::Fixture;
 
 /// Enables `auth/a`, with a user `app` in the external group `ops`. Returns the mount's accessor.
 fn enable(fixture: &Fixture) -> Value {
@@ -28,6 +28,7 @@ fn log_in(api: &Api) -> Value {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_login_has_an_entity_and_groups_that_renewal_refreshes() {
     let fixture = start(1);
     let api = &fixture.api;
@@ -57,6 +58,7 @@ fn a_login_has_an_entity_and_groups_that_renewal_refreshes() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn a_login_waits_for_its_second_factor() {
     let fixture = start(1);
     let (api, accessor) = (&fixture.api, enable(&fixture));
@@ -77,6 +79,7 @@ fn a_login_waits_for_its_second_factor() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn the_system_view_describes_the_mount_and_the_caller() {
     let fixture = start(1);
     let api = &fixture.api;

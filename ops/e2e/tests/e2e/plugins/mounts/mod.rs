@@ -10,20 +10,20 @@ mod vault;
 use conclave_testkit::{Api, wait_until};
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
+use crate::plugins::fixture::Fixture;
 
 /// A cluster with the test plugin's secrets engine at `p/`.
 fn start(nodes: u8) -> Fixture {
     let fixture = Fixture::start(nodes);
     fixture.register("secret", "test", &["secret"]);
-    fixture.api.retry("POST", "sys/mounts/p", json!({"type": "test"}));
+    fixture.api.retrying(&[503]).post("sys/mounts/p", json!({"type": "test"}));
     fixture
 }
 
 /// Makes the test plugin call its storage, and returns the keys of a listing.
 fn storage(api: &Api, mount: &str, action: &str, key: &str) -> Value {
     let body = json!({"do": action, "key": key});
-    api.retry("POST", &format!("{mount}/storage"), body)["data"]["keys"].take()
+    api.retrying(&[503]).post(&format!("{mount}/storage"), body)["data"]["keys"].take()
 }
 
 /// How often the test plugin has logged a call.

@@ -7,7 +7,7 @@ use conclave_testkit::{Api, Node, run, start_raft_vault};
 use serde_json::Value::Null;
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
+use crate::plugins::fixture::Fixture;
 
 /// Three Conclave nodes and a Vault that have registered one program as `external`.
 pub(super) struct Pair {
@@ -32,10 +32,11 @@ impl Pair {
         [self.fixture.cluster.follower(), self.vault.api.clone()]
     }
 
-    /// Repeats a request on each server until it succeeds.
+    /// Repeats a request on each server until it succeeds. The KV plugin returns 400 while it
+    /// upgrades its data.
     pub(super) fn both(&self, method: &str, path: &str, body: Value) {
         for api in self.apis() {
-            api.retry(method, path, body.clone());
+            api.retrying(&[400, 503]).ok(method, path, body.clone());
         }
     }
 
@@ -83,7 +84,7 @@ pub(super) fn normalize(value: Value) -> Value {
 }
 
 #[test]
-#[ignore = "builds a published plugin: `cargo xtask soak` runs it"]
+#[ignore = "soak: builds a published plugin"]
 fn the_published_kv_plugin_upgrades_and_survives_a_leader_kill() {
     let mut pair = Pair::start("secret", &published(Published::Kv), &[]);
     pair.both("POST", "sys/mounts/kv", json!({"type": "external"}));
@@ -113,7 +114,7 @@ fn the_published_kv_plugin_upgrades_and_survives_a_leader_kill() {
 }
 
 #[test]
-#[ignore = "starts Vault and three nodes: `cargo xtask soak` runs it"]
+#[ignore = "soak: starts Vault and three nodes"]
 fn unusual_responses_are_those_of_vault() {
     let pair = Pair::start("secret", &test_plugin(), &["secret"]);
     let config = json!({"allowed_response_headers": ["X-Allowed"]});

@@ -89,6 +89,6 @@ fn the_time_that_a_replica_was_suspended_counts() {
     cluster.nodes[1].signal(Signal::CONT).unwrap();
     let west = cluster.api("west");
     west.expect(503, "GET", SECRET, Value::Null);
-    west.wait_for(SECRET, |body| body.to_string().contains("is older than"));
-    west.wait_for_status("sys/health?standbyok", 474);
+    west.retrying(&[503]).wait_for(SECRET, |body| body.to_string().contains("is older than"));
+    west.retrying(&[474, 501, 503]).wait_for_status("sys/health?standbyok", 474);
 }

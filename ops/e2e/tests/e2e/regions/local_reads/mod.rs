@@ -24,7 +24,7 @@ fn start(max_staleness: &str, outage_allowance: &str) -> Regions {
 /// Waits until the replica has every write, and serves local reads.
 fn catch_up(cluster: &Regions) {
     let west = cluster.api("west");
-    linearizable(&west).wait_for_status(SECRET, 200);
+    linearizable(&west).retrying(&[503]).wait_for_status(SECRET, 200);
     wait_for("a local read", || age(&read(&west)));
 }
 

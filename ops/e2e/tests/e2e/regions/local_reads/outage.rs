@@ -16,7 +16,7 @@ fn a_replica_serves_what_needs_no_write_until_it_restarts() {
         east.post(&format!("pki/roles/{role}"), settings);
     }
     let name = json!({"common_name": "app.test"});
-    west.retry("POST", "pki/issue/stored", name.clone());
+    west.retrying(&[503]).post("pki/issue/stored", name.clone());
     let [revoked, counted] = [json!({}), json!({"num_uses": 5})]
         .map(|settings| west.with_token(token(&east.post("auth/token/create", settings))));
 
@@ -54,7 +54,8 @@ fn a_replica_serves_what_needs_no_write_until_it_restarts() {
     );
 
     cluster.restart("west");
-    west.wait_for(SECRET, |body| body["errors"].is_array() || body["data"].is_object());
+    west.retrying(&[503])
+        .wait_for(SECRET, |body| body["errors"].is_array() || body["data"].is_object());
     west.expect(503, "GET", SECRET, Value::Null);
     cluster.links.heal();
     assert_eq!(read(&revoked).status, 403);
@@ -87,7 +88,7 @@ fn batch_logins_work_with_lockout_and_their_tokens_expire() {
         assert_refused(&west, "POST", "auth/approle/login", credentials, "needs a write");
     }
     for login in [west.post("auth/approle/login", brief), expiring] {
-        east.with_token(token(&login)).wait_for_status(LOOKUP, 403);
+        east.with_token(token(&login)).retrying(&[503]).wait_for_status(LOOKUP, 403);
         west.with_token(token(&login)).expect(403, "GET", LOOKUP, Value::Null);
     }
     for (status, password) in

@@ -4,13 +4,14 @@ use conclave_e2e::Api;
 use serde_json::{Value, json};
 
 use super::Scenario;
-use crate::text;
+use crate::migrate::text;
 
 pub(super) fn fill(scenario: &mut Scenario, user: &Api) {
     let vault = scenario.vault.clone();
     vault.post("sys/mounts/identity-old", json!({"type": "generic"}));
     vault.post("sys/mounts/identity-kv", json!({"type": "kv-v2"}));
-    vault.wait_for_status("identity-kv/config", 200);
+    // A new KV mount refuses requests for a moment.
+    vault.retrying(&[400]).wait_for_status("identity-kv/config", 200);
     vault.post("identity-kv/config", json!({"max_versions": 4, "delete_version_after": "900h"}));
     scenario.same("identity-kv/config", &[]);
     for version in 1..=6 {

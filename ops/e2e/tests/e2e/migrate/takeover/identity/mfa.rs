@@ -4,7 +4,7 @@ use conclave_e2e::Api;
 use serde_json::{Value, json};
 
 use super::{Scenario, enable_userpass, log_in, password};
-use crate::text;
+use crate::migrate::text;
 
 pub(super) fn fill(scenario: &mut Scenario) {
     let vault = scenario.vault.clone();

@@ -5,7 +5,7 @@ use conclave_e2e::Api;
 use serde_json::{Value, json};
 
 use super::Scenario;
-use crate::text;
+use crate::migrate::text;
 
 pub(super) fn fill(scenario: &mut Scenario, user: &Api, entity_id: &str) {
     let vault = scenario.vault.clone();

@@ -6,7 +6,8 @@ use conclave_e2e::run;
 use conclave_testkit::program;
 use serde_json::{Value, json};
 
-use super::{Scenario, dns, get, post, text};
+use super::{Scenario, get, post, text};
+use crate::pki::dns;
 
 pub(super) fn fill(scenario: &mut Scenario) {
     let (vault, directory) = (scenario.vault.clone(), scenario.directory.clone());

@@ -1,8 +1,6 @@
 //! The engines that hold keys: transit, PKI, SSH and TOTP.
 
 mod acme;
-#[path = "../../../pki/dns.rs"]
-mod dns;
 mod pki;
 mod ssh;
 mod transit;
@@ -11,7 +9,7 @@ use conclave_e2e::Api;
 use serde_json::{Value, json};
 
 use super::Scenario;
-use crate::text;
+use crate::migrate::text;
 
 pub(super) fn fill(scenario: &mut Scenario) {
     pki::fill(scenario);

@@ -67,8 +67,8 @@ fn leases(scenario: &mut Scenario, postgres: &Arc<Postgres>) {
     let (while_paused, held) = (column.clone(), expired.clone());
     scenario.check(move |conclave| {
         let request = json!({"lease_id": held["lease_id"]});
-        conclave.until("POST", "sys/leases/lookup", request, |response| {
-            !response.is_success() || response.json()["data"]["ttl"] == 0
+        conclave.retrying(&[503]).until("POST", "sys/leases/lookup", request, |response| {
+            response.status == 400 || response.json()["data"]["ttl"] == 0
         });
         assert_eq!(while_paused("1", &held), "1");
     });
@@ -111,7 +111,9 @@ fn static_roles(scenario: &mut Scenario, postgres: &Arc<Postgres>) {
         let is_new = |body: &Value| {
             body["data"]["password"].is_string() && body["data"]["password"] != delayed["password"]
         };
-        let rotated = conclave.wait_for("providers-db/static-creds/delayed", is_new)["data"].take();
+        let rotated =
+            conclave.retrying(&[503]).wait_for("providers-db/static-creds/delayed", is_new)["data"]
+                .take();
         let kept = conclave.get("providers-db/static-creds/periodic")["data"].take();
         assert_eq!(kept["password"], periodic["password"]);
         assert_eq!(
@@ -141,7 +143,8 @@ fn interrupted_root_rotation(scenario: &mut Scenario, postgres: Arc<Postgres>) {
         scenario.vault.expect(500, "POST", "providers-db/rotate-root/interrupted", Value::Null);
     });
     scenario.check_resumed(move |conclave| {
-        let login = conclave.retry("GET", "providers-db/creds/later", Value::Null)["data"].take();
+        // The database refuses the old password until the rotation is completed.
+        let login = conclave.retrying(&[500, 503]).get("providers-db/creds/later")["data"].take();
         postgres.query_as(text(&login["username"]), text(&login["password"]), "SELECT").unwrap();
         assert!(postgres.query_as("interrupted", "canary", "SELECT").is_err());
     });

@@ -1,5 +1,4 @@
 //! The engines and auth methods that act on other systems.
-#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod aws;
 mod database;

@@ -28,7 +28,7 @@ pub(super) fn fill(scenario: &mut Scenario) {
         parent.post("auth/token/revoke-self", json!({}));
         let name = text(&kept["lease_id"]).replace("tokens-ssh/creds/web/", "");
         let list = "sys/leases/lookup/tokens-ssh/creds/web?list=true";
-        conclave.wait_for(list, |list| list["data"]["keys"] == json!([name]));
+        conclave.retrying(&[503]).wait_for(list, |list| list["data"]["keys"] == json!([name]));
         for (lease, status) in [(&revoked, 400), (&of_child, 400), (&of_batch, 400), (&kept, 200)] {
             let otp = json!({"otp": lease["data"]["key"]});
             conclave.expect(status, "POST", "tokens-ssh/verify", otp);
@@ -37,7 +37,9 @@ pub(super) fn fill(scenario: &mut Scenario) {
     scenario.before_snapshot(|scenario| {
         let brief = issue(&scenario.vault, "tokens-ssh-brief");
         scenario.check_resumed(move |conclave| {
-            conclave.wait_for_status("sys/leases/lookup/tokens-ssh-brief/creds/web?list=true", 404);
+            conclave
+                .retrying(&[503])
+                .wait_for_status("sys/leases/lookup/tokens-ssh-brief/creds/web?list=true", 404);
             let otp = json!({"otp": brief["data"]["key"]});
             conclave.expect(400, "POST", "tokens-ssh-brief/verify", otp);
         });

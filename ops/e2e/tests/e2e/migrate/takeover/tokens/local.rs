@@ -30,8 +30,8 @@ fn userpass(scenario: &mut Scenario) {
     let session = log_in(&vault, ada, password());
     let of_session = child(&session, json!({}));
     same_lookup(scenario, &session);
-    for _ in 0..3 {
-        assert_ne!(vault.with_token("").request("POST", locked, json!({"password": "x"})).0, 200);
+    for status in [400, 400, 403] {
+        vault.with_token("").expect(status, "POST", locked, json!({"password": "x"}));
     }
     scenario.check_resumed(move |conclave| {
         let fresh = log_in(conclave, ada, password());

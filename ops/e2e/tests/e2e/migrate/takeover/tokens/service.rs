@@ -139,7 +139,7 @@ fn roles_govern_their_tokens(scenario: &mut Scenario) {
         conclave.post("auth/token/lookup", json!({"token": far.token()}));
         assert_invalid(&far);
         conclave.post("sys/leases/revoke-prefix/auth/token/create/tokens-ci/first", json!({}));
-        ci.wait_for_status("auth/token/lookup-self", 403);
+        ci.retrying(&[503]).wait_for_status("auth/token/lookup-self", 403);
     });
 }
 

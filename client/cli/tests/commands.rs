@@ -16,7 +16,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use conclave_testkit::{Node, built, free_ports, poll};
+use conclave_testkit::{Node, built, free_ports, parent_of, poll};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -31,6 +31,8 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 /// A node, and a working directory for the commands that use it.
 struct Dev {
     node: Node,
+    /// The process ID of the real node, if `node` is a development server.
+    member: Option<u32>,
     folder: TempDir,
     address: String,
     unseal_key: String,
@@ -38,6 +40,9 @@ struct Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
+        if self.member.is_some_and(|pid| parent_of(pid).is_none()) {
+            self.node.watchdog().record_exit("the development server's node");
+        }
         // On `SIGTERM`, a development server stops its node and removes its files.
         let _ = self.node.stop();
     }
@@ -62,7 +67,17 @@ impl Dev {
         let log = dev.node.log();
         dev.address = word_after(&log, "VAULT_ADDR=");
         dev.unseal_key = word_after(&log, "Unseal Key: ");
+        dev.watch_member();
         dev
+    }
+
+    /// The log of a development server's node is beside its configuration, the last argument.
+    fn watch_member(&mut self) {
+        let pid = self.node.children()[0];
+        let arguments = fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("the node runs");
+        let config = Path::new(arguments.rsplit_terminator('\0').next().expect("an argument"));
+        self.node.watchdog().add_log(&config.with_file_name("node.log")).expect("a log");
+        self.member = Some(pid);
     }
 
     /// Starts an uninitialized node without peers. Its peer port follows its API port.
@@ -82,7 +97,13 @@ impl Dev {
         fs::create_dir(folder.path().join("tls")).expect("created");
         let node = Node::new(&built("conclaved"), &folder.path().join("server"), name);
         let node = node.expect("a node");
-        Self { address: node.api.address.clone(), unseal_key: String::new(), node, folder }
+        Self {
+            address: node.api.address.clone(),
+            unseal_key: String::new(),
+            node,
+            member: None,
+            folder,
+        }
     }
 
     /// Runs every step and reports all that fail.

@@ -42,6 +42,7 @@ const NEW: &str = "gpg --passphrase ''";
 const DECRYPT: &str = "while read value; do echo $value | base64 -d | gpg -d; echo; done";
 
 #[test]
+#[ignore = "needs gpg"]
 fn init_rekey_and_generate_root_encrypt_to_gpg_keys() {
     let dev = Dev::start_alone("node-1");
     let _keyring = Keyring::with(
@@ -92,6 +93,7 @@ fn init_rekey_and_generate_root_encrypt_to_gpg_keys() {
 }
 
 #[test]
+#[ignore = "needs gpg"]
 fn a_bad_key_is_refused_before_anything_is_initialized() {
     let seal = r#"seal "static" { key_file = "seal.key" }"#;
     let mut dev = Dev::prepare("node-1");

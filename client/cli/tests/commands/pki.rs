@@ -43,6 +43,7 @@ fn without_messages(results: &Value) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn checks_have_the_results_and_exit_codes_of_vaults_cli() {
     let (dev, vault) = (start(), program("vault").display().to_string());
     dev.expect(&[
@@ -80,6 +81,7 @@ fn checks_have_the_results_and_exit_codes_of_vaults_cli() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn reissue_keeps_the_names_constraints_and_key_type() {
     let dev = start();
     let text = |name: &str| {
@@ -123,6 +125,7 @@ fn a_token_needs_no_permission_to_read_issuers() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn transit_import_takes_pem_and_refuses_hex() {
     let openssl = program("openssl").display().to_string();
     Dev::start("").expect(&[

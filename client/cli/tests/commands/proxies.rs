@@ -70,6 +70,7 @@ impl Nginx {
 }
 
 #[test]
+#[ignore = "needs nginx, openssl"]
 fn every_command_works_through_nginx_below_a_path_prefix() {
     let mut dev = Dev::start("-dev-ha");
     let nginx = Nginx::start(&dev);
@@ -78,6 +79,7 @@ fn every_command_works_through_nginx_below_a_path_prefix() {
 }
 
 #[test]
+#[ignore = "needs nginx, openssl"]
 fn a_node_is_initialized_and_joined_through_nginx() {
     let (mut first, mut second) = (Dev::start_alone("node-1"), Dev::start_alone("node-2"));
     let (nginx, leader) = ([&first, &second].map(Nginx::start), first.address.clone());
@@ -92,6 +94,7 @@ fn a_node_is_initialized_and_joined_through_nginx() {
 }
 
 #[test]
+#[ignore = "needs nginx, openssl, tinyproxy"]
 fn each_kind_of_proxy_is_passed_and_each_failure_names_its_cause() {
     let dev = Dev::start("");
     let nginx = Nginx::start(&dev);
@@ -143,6 +146,7 @@ fn each_kind_of_proxy_is_passed_and_each_failure_names_its_cause() {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx, openssl"]
 async fn the_sdk_behaves_the_same_through_nginx() -> Result<(), conclave_sdk::Error> {
     let dev = Dev::start("");
     let nginx = Nginx::start(&dev);

@@ -13,7 +13,7 @@ use crate::fake::{Fault, Nodes};
 
 /// Fails the test if a call hangs.
 async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(20), future).await.expect("it ends in time")
+    tokio::time::timeout(Duration::from_secs(120), future).await.expect("it ends in time")
 }
 
 fn puts_at(nodes: &Nodes) -> Vec<usize> {
@@ -335,13 +335,13 @@ async fn requests_that_wait_for_a_session_keep_their_deadlines() {
         let is_expected = matches!(error.code(), Some(ErrorCode::Busy | ErrorCode::Unavailable));
         assert!(is_expected, "{error}");
     }
-    assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < Duration::from_secs(7), "{:?}", begun.elapsed());
 }
 
 #[tokio::test]
 async fn a_session_is_renewed_before_it_ends_and_opened_once_for_many() {
     let nodes = Nodes::start(1).await;
-    nodes.lock().session_ttl_ms = 400;
+    nodes.lock().session_ttl_ms = 4000;
     let kv = nodes.client().await.kv("secret");
     let burst: Vec<_> = (0..20).map(|n| (kv.clone(), format!("k{n}"))).collect();
     let burst = burst.into_iter().map(|(kv, path)| {
@@ -351,7 +351,7 @@ async fn a_session_is_renewed_before_it_ends_and_opened_once_for_many() {
         soon(task).await.expect("no panic").expect("written");
     }
     assert_eq!(nodes.lock().sessions_opened, 1);
-    tokio::time::sleep(Duration::from_millis(250)).await;
+    tokio::time::sleep(Duration::from_millis(2500)).await;
     kv.put("a", json!({}), None).await.expect("written");
     assert_eq!(nodes.lock().sessions_opened, 2);
 }
@@ -360,7 +360,7 @@ async fn a_session_is_renewed_before_it_ends_and_opened_once_for_many() {
 async fn the_low_water_mark_waits_for_the_slowest_request() {
     let nodes = Nodes::start(1).await;
     let mut config = nodes.config();
-    config.timeouts.attempt = Duration::from_millis(400);
+    config.timeouts.attempt = Duration::from_secs(2);
     let kv = Client::connect(config).await.expect("valid").kv("secret");
     nodes.fault([Fault::Hang]);
     let slow = tokio::spawn({

@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::{approle, connect, database_example, soon, start};
 
 #[tokio::test]
+#[ignore = "needs postgres"]
 async fn a_lost_response_never_issues_a_second_credential() -> Result<(), Error> {
     let ((cluster, direct), postgres) = (start().await, Postgres::start());
     cluster.mount_database(&postgres, "1h");

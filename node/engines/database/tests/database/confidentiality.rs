@@ -11,6 +11,7 @@ use crate::mount::{intend, mount, put};
 use crate::scenarios::configured;
 
 #[tokio::test]
+#[ignore = "needs redis-server"]
 async fn redis_without_the_auth_command_does_not_reveal_the_password() {
     let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
     let mut command = Command::new(program("redis-server"));
@@ -31,6 +32,7 @@ async fn redis_without_the_auth_command_does_not_reveal_the_password() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs postgres"]
 async fn passwords_that_the_database_repeats_are_redacted() {
     let (server, own) = (Postgres::start(), crate::scenarios::ADMIN_PASSWORD);
     let mut mount = configured(&server).await;

@@ -12,6 +12,7 @@ use crate::scenarios::{self, ADMIN_PASSWORD, Database, configured};
 const CREATE: &str = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}';";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs mariadbd, openssl"]
 async fn mariadb() {
     let server = Mariadb::start();
     scenarios::run_all(&server).await;

@@ -1,15 +1,4 @@
-//! The engine against real MongoDB and Valkey servers.
-
-#![cfg(test)]
-
-#[path = "database/certificates.rs"]
-mod certificates;
-#[path = "database/mount.rs"]
-mod mount;
-#[path = "database/redis_server.rs"]
-mod redis_server;
-#[path = "database/scenarios.rs"]
-mod scenarios;
+//! The engine against real MongoDB servers.
 
 use std::process::Command;
 
@@ -20,18 +9,12 @@ use mongodb::options::{ClientOptions, Credential};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use certificates::Certificates;
-use mount::{issue, put, refusal};
-use scenarios::Database;
+use crate::certificates::Certificates;
+use crate::mount::{issue, put, refusal};
+use crate::scenarios::{self, Database};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn valkey() {
-    let server = redis_server::Redis::start("valkey");
-    scenarios::run_all(&server).await;
-    server.check_rules_tls_and_persistence().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "soak: MongoDB is a large download"]
 async fn mongodb() {
     let server = Mongodb::start(&[]);
     server.create_superuser();
@@ -57,6 +40,7 @@ async fn mongodb() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "soak: MongoDB is a large download"]
 async fn a_mongodb_secondary_leads_to_the_primary() {
     let options = ["--replSet=set", "--keyFile=set.key"];
     let (primary, secondary) = (Mongodb::start(&options), Mongodb::start(&options));

@@ -9,6 +9,7 @@ use crate::mount::{Mount, issue, put, refusal, restart};
 use crate::scenarios::{ADMIN_PASSWORD, Database, configured};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs pgbouncer, postgres"]
 async fn pgbouncer() {
     let (server, directory, port) = (Postgres::start(), tempfile::tempdir().unwrap(), free_port());
     let (user, password) = (Postgres::SUPERUSER, Postgres::PASSWORD);

@@ -36,11 +36,13 @@ impl Database for Postgres {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs postgres"]
 async fn scenarios() {
     scenarios::run_all(&Postgres::start()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs postgres"]
 async fn dynamic_users() {
     let server = Postgres::start();
     server.query("CREATE TABLE orders (id serial)").unwrap();
@@ -193,6 +195,7 @@ async fn the_pool_is_bounded_and_reconnects(server: &Postgres) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs postgres"]
 async fn rotation() {
     let server = Postgres::start();
     server.set_user("service", "initial");
@@ -261,6 +264,7 @@ async fn a_root_statement_without_effect_keeps_both_passwords(server: &Postgres)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs postgres"]
 async fn tls_modes_and_several_hosts() {
     let (own, other) = (Certificates::make(), Certificates::make());
     let rules =
@@ -304,6 +308,7 @@ async fn tls_modes_and_several_hosts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs openssl, postgres"]
 async fn version_1_certificates_work_in_every_mode_that_checks_no_name() {
     let own = Certificates::make_version_1();
     let rules = "hostssl all postgres 127.0.0.1/32 scram-sha-256\nhostssl all admin 127.0.0.1/32 cert\n\

@@ -9,6 +9,7 @@ use crate::scenarios::{ADMIN_PASSWORD, Database, configured, static_password};
 const MANUAL: &str = include_str!("../../../../../docs/engines/database.md");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs postgres"]
 async fn postgres_statements() {
     let server = Postgres::start();
     let mut mount = the_manuals_user_issues_and_reassigns(&server).await;

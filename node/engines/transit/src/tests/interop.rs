@@ -7,6 +7,7 @@ use super::*;
 use crate::crypto::hash::Hash;
 
 #[test]
+#[ignore = "needs vault"]
 fn backups_move_between_vault_and_conclave() {
     let (mut vault, mut ours) = (Vault::start(), mount());
     let mut requests = Vec::from(VAULT_KINDS.map(portable));
@@ -171,6 +172,7 @@ fn signature_options(kind: &str) -> Vec<(Value, bool)> {
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn wrapped_keys_move_between_vault_and_conclave() {
     let (mut vault, mut ours) = (Vault::start(), mount());
     let destination = |key: Value| merged(&key, json!({"type": "rsa-4096"}));
@@ -246,6 +248,7 @@ fn public_key_gains_its_private_key(vault: &mut Vault, ours: &mut Mount, kind: &
 }
 
 #[test]
+#[ignore = "needs vault"]
 fn responses_and_errors_match_vault() {
     let (mut vault, mut ours) = (Vault::start(), mount());
     for line in include_str!("requests.txt").lines().filter(|line| !line.starts_with('#')) {

@@ -141,6 +141,7 @@ fn a_long_batch_keeps_its_order_and_errors() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn openssl_certifies_a_key_from_its_request() {
     let (mut mount, directory) = (mount(), tempfile::tempdir().unwrap());
     let openssl = |arguments: &str| openssl(directory.path(), arguments);

@@ -70,6 +70,7 @@ fn proxy_urls_are_parsed() {
 }
 
 #[tokio::test]
+#[ignore = "needs tinyproxy"]
 async fn tinyproxy_tunnels_with_a_login() {
     let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
     let own = Identity::new("idp.test", IsCa::NoCa, 4000);

@@ -94,6 +94,7 @@ fn text(value: &Value) -> &str {
 
 /// The scenarios share one server, which takes seconds to start.
 #[tokio::test]
+#[ignore = "needs moto, openssl"]
 async fn against_moto() {
     let directory = tempfile::tempdir().unwrap();
     let moto = Moto::start(directory.path());

@@ -15,6 +15,7 @@ use crate::connection::Connection;
 use crate::directory::password_change;
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn tls_is_verified_and_servers_are_tried_in_order() {
     let (_files, slapd, mut mount) = start(crate::auth()).await;
     for url in [&slapd.tls_url, &slapd.url] {
@@ -75,6 +76,7 @@ async fn settings_without_effect_warn_or_are_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn root_rotation_survives_a_crash_at_every_commit() {
     let (_files, slapd, mut mount) = start(crate::auth()).await;
     mount.passwords.insert("weak".into(), "short".into());

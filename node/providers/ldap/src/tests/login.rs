@@ -19,6 +19,7 @@ async fn configured(slapd: &Slapd, changes: &Value) -> Mount {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn names_are_literal_and_failures_look_alike_in_every_mode() {
     let (_files, slapd, mut engine) = start(crate::engine()).await;
     let dn = format!("dn: cn=app,{}\nchangetype: modify\n", Slapd::USERS);
@@ -50,6 +51,7 @@ async fn names_are_literal_and_failures_look_alike_in_every_mode() {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn filters_select_users_and_groups() {
     let (_files, slapd, mut mount) = start(crate::auth()).await;
     mount.write("config", &json!({"groupfilter": "((cn=*))"})).await.unwrap();
@@ -72,6 +74,7 @@ async fn filters_select_users_and_groups() {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn a_renewal_repeats_the_login() {
     let (_files, slapd, mut engine) = start(crate::engine()).await;
     let mut mount = configured(&slapd, &json!({"token_policies": "a"})).await;
@@ -91,6 +94,7 @@ async fn a_renewal_repeats_the_login() {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn a_second_name_does_not_select_the_alias() {
     let (_files, slapd, mut engine) = start(crate::engine()).await;
     let dn = format!("dn: cn=bob,{}\nchangetype: modify\n", Slapd::USERS);
@@ -104,6 +108,7 @@ async fn a_second_name_does_not_select_the_alias() {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn a_user_with_two_addresses_has_one_alias() {
     let (_files, slapd, mut engine) = start(crate::engine()).await;
     let dn = format!("dn: cn=alice,{}\nchangetype: modify\n", Slapd::USERS);

@@ -68,6 +68,7 @@ async fn check_out(mount: &mut Mount) -> (Value, Lease) {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn a_static_password_is_never_lost() {
     let (_files, slapd, mut mount) = start(crate::engine()).await;
     crash(&mut mount, 2, "static-role/r", &json!({"username": "app", "rotation_period": "1h"}))
@@ -90,6 +91,7 @@ async fn a_static_password_is_never_lost() {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn a_refused_import_leaves_no_role() {
     let (_files, slapd, mut mount) = start(crate::engine()).await;
     let role = json!({"username": "app", "rotation_period": "1h"});
@@ -111,6 +113,7 @@ async fn a_refused_import_leaves_no_role() {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn a_dynamic_account_leaves_no_orphan() {
     let (_files, slapd, mut mount) = start(crate::engine()).await;
     let windows = format!("\u{feff}{}", CREATE.replace('\n', "\r\n"));
@@ -167,6 +170,7 @@ async fn malformed_ldif_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs slapd"]
 async fn an_account_is_checked_out_to_one_client_at_a_time() {
     let (_files, slapd, mut mount) = start(crate::engine()).await;
     let (none, one) = (json!({}), json!({"service_account_names": "shared1"}));

@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "modes_do_not_depend_on_the_umask runs it in a child process"]
+    #[ignore = "child: modes_do_not_depend_on_the_umask"]
     fn creates_files_under_a_restrictive_umask() {
         let root = std::env::var_os(CHILD_ROOT).expect("the parent test sets the path");
         rustix::process::umask(Mode::from_raw_mode(0o277));

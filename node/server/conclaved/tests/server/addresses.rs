@@ -20,7 +20,7 @@ fn members_change_their_addresses_one_by_one_and_all_at_once() {
 
     let (token, _) = nodes::init(&mut a);
     let start = |name, peers: &[&Node]| nodes::start(directory.path(), name, &seal, peers, &token);
-    a.api.retry("PUT", "sys/step-down", Value::Null);
+    a.api.retrying(&[503]).ok("PUT", "sys/step-down", Value::Null);
     let refusal = put(&a, "sys/storage/raft/join", json!({}));
     assert!(refusal.status == 400 && refusal.text().contains("a cluster of its own"), "{refusal}");
     let (b, c) = (start("b", &[&a]), start("c", &[&a]));
@@ -32,17 +32,20 @@ fn members_change_their_addresses_one_by_one_and_all_at_once() {
     let mut members = vec![a, b, c];
     for name in ["a", "b", "c"] {
         drop(members.remove(0));
-        members[0].api.retry("PUT", "cubbyhole/moving", json!({"name": name}));
+        members[0].api.retrying(&[503]).ok("PUT", "cubbyhole/moving", json!({"name": name}));
         members.push(start(name, &[]));
         Node::wait_for_voters(&Vec::from_iter(&members));
     }
     let urls = Vec::from_iter(members.iter().map(|node| json!(node.api.address)));
-    members[0].api.wait_for("sys/leader", |leader| urls.contains(&leader["leader_address"]));
+    members[0]
+        .api
+        .retrying(&[503])
+        .wait_for("sys/leader", |leader| urls.contains(&leader["leader_address"]));
 
     drop(members);
     let a = start("a", &[]);
     let b = start("b", &[&a]);
     let c = start("c", &[&a, &b]);
     Node::wait_for_voters(&[&a, &b, &c]);
-    c.api.wait_for("cubbyhole/moving", |secret| secret["data"]["name"] == "c");
+    c.api.retrying(&[503]).wait_for("cubbyhole/moving", |secret| secret["data"]["name"] == "c");
 }

@@ -3,11 +3,10 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use conclave_sdk::{Client, Operation};
-use conclave_testkit::{Signal, poll};
+use conclave_testkit::{Signal, wait_until};
 use serde_json::{Value, json};
 
 use crate::grpc::{connect, mount_secret, new_cluster};
@@ -27,7 +26,7 @@ async fn requests_are_audited_across_rotation_and_restart() -> anyhow::Result<()
 
     std::fs::rename(&log, &moved)?;
     node.signal(Signal::HUP)?;
-    let _ = poll("the new file", Duration::from_secs(5), || log.exists().then_some(()));
+    wait_until("the new file", || log.exists());
     client.kv("secret").get("app", None).await?.context("it was written")?;
     drop(node);
     let node = start_tls(base, &extra)?;

@@ -24,6 +24,7 @@ const STALLED_COMMITS: &str =
 const DYNAMIC_USERS: &str = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
 
 #[test]
+#[ignore = "needs postgres"]
 fn a_killed_leader_leaves_no_orphan_user_and_loses_no_password() {
     let (directory, postgres) = (tempfile::tempdir().unwrap(), Postgres::start());
     postgres.query(SET_UP).unwrap();
@@ -52,7 +53,7 @@ fn a_killed_leader_leaves_no_orphan_user_and_loses_no_password() {
         for (method, path, body) in requests {
             scope.spawn(move || {
                 let (status, _) = leader.api.request(method, path, body);
-                assert!(!(200..300).contains(&status), "the stalled {path} succeeded");
+                assert_eq!(status, 0, "the stalled {path} got a response");
             });
         }
         wait_for_query(STALLED_COMMITS, "3");
@@ -63,7 +64,7 @@ fn a_killed_leader_leaves_no_orphan_user_and_loses_no_password() {
     postgres.query("INSERT INTO released DEFAULT VALUES").unwrap();
     wait_for_query("SELECT count(*) >= 3 FROM held", "t");
 
-    follower.wait_for("database/static-creds/service", |new| {
+    follower.retrying(&[503]).wait_for("database/static-creds/service", |new| {
         let password = &new["data"]["password"];
         password.is_string() && *password != first["data"]["password"] && logs_in(new)
     });

@@ -12,9 +12,11 @@ use crate::broken_databases::{self, PASSWORD};
 use crate::nodes::{self, CONCLAVED};
 
 #[test]
+#[ignore = "needs postgres"]
 fn responses_that_crash_a_driver_fail_only_their_connection() -> anyhow::Result<()> {
     let (directory, postgres) = (tempfile::tempdir()?, Postgres::start());
     let (node, _) = start(Path::new(CONCLAVED), directory.path());
+    node.watchdog().expect_panic("a child process panicked at mysql_");
     let api = &node.api;
     for namespace in ["tenant", "other"] {
         add_namespace(api, namespace);

@@ -32,7 +32,7 @@ const STEPS: [&str; 9] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs redis-server: `cargo xtask outside` runs it"]
+#[ignore = "needs redis-server"]
 async fn no_kill_leaves_a_user_without_a_lease_or_a_lease_without_its_user() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let base = directory.path();
@@ -53,6 +53,7 @@ async fn no_kill_leaves_a_user_without_a_lease_or_a_lease_without_its_user() -> 
 
     for step in STEPS {
         let mut node = start(base, &redis, step)?;
+        node.watchdog().expect_exit();
         let api = node.api.clone();
         let work = async {
             let client = connect(&api, &token).await?;
@@ -133,7 +134,7 @@ fn start(base: &Path, redis: &Redis, step: &str) -> anyhow::Result<Node> {
 }
 
 #[test]
-#[ignore = "the test above runs it as its node"]
+#[ignore = "child: no_kill_leaves_a_user_without_a_lease_or_a_lease_without_its_user"]
 fn node_with_the_redis_engine() {
     #[derive(Parser)]
     struct Program {
@@ -145,7 +146,9 @@ fn node_with_the_redis_engine() {
     let engine = RedisUsers { socket, killed_at: std::env::var(STEP).unwrap_or_default() };
     let _ = (*tls::provider()).clone().install_default();
     let program = Program::parse_from(["conclaved".into(), "--config".into(), file]);
-    server::run_with(program.server, vec![Arc::new(engine)]).expect("it runs until it is killed");
+    let mut plugins = conclave_server::plugins();
+    plugins.engines.push(Arc::new(engine));
+    program.server.run(plugins).expect("it runs until it is killed");
 }
 
 const CONFIG: &str = "CONCLAVE_TEST_CONFIG";

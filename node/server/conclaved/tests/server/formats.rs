@@ -39,6 +39,7 @@ fn format_4_remains_readable() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn format_5_remains_readable() -> anyhow::Result<()> {
     check_fixture("5")
 }
@@ -114,7 +115,7 @@ impl Expected {
         assert!(!self.requests.is_empty(), "the fixture expects nothing");
         let root = node.api.with_token(&self.root_token);
         // Some migrations wait for the feature level.
-        root.wait_for("sys/storage/raft/autopilot/state", |state| {
+        root.retrying(&[503]).wait_for("sys/storage/raft/autopilot/state", |state| {
             state["data"]["feature_level"] == FEATURE_LEVEL
         });
         // What is in the trash can be read only after a restore.

@@ -52,13 +52,13 @@ fn a_request_with_a_key_runs_once_in_the_whole_cluster() {
     assert_eq!(current_version(followers[1]), 6);
 }
 
-/// Writes the secret with an idempotency key, and retries after a 5xx as a client would. Every
+/// Writes the secret with an idempotency key, and retries after a 503 as a client would. Every
 /// attempt must get a response.
 fn put(node: &Node, key: &str, value: u64) -> Response {
     let (api, body) =
         (node.api.with_header("idempotency-key", key), json!({"data": {"value": value}}));
     let send = || api.send("POST", "secret/data/app", &body).unwrap();
-    wait_for("a leader", || Some(send()).filter(|response| response.status < 500))
+    wait_for("a leader", || Some(send()).filter(|response| response.status != 503))
 }
 
 /// The version that a write returned.
@@ -70,5 +70,6 @@ fn version(response: Response) -> u64 {
 }
 
 fn current_version(node: &Node) -> Value {
-    node.api.wait_for_status("secret/metadata/app", 200)["data"]["current_version"].take()
+    node.api.retrying(&[503]).wait_for_status("secret/metadata/app", 200)["data"]["current_version"]
+        .take()
 }

@@ -36,7 +36,7 @@ fn a_join_token_is_used_at_the_configured_peers() {
     let base = tempfile::tempdir().unwrap();
     let mut first = start(base.path(), "node-1", &json!({}));
     first.init(json!({"secret_shares": 1, "secret_threshold": 1}));
-    first.api.wait_for("sys/leader", |leader| leader["is_self"] == true);
+    first.api.retrying(&[503]).wait_for("sys/leader", |leader| leader["is_self"] == true);
     let token = first.api.post("sys/storage/raft/join-token", json!({}))["data"]["token"].take();
     assert!(token.is_string());
 
@@ -70,12 +70,12 @@ fn a_node_without_peers_joins_the_requested_address_with_its_own_secret() {
         let base = tempfile::tempdir().unwrap();
         let first = start(base.path(), "node-1", &config);
         first.api.expect(200, "POST", "sys/init", json!({}));
-        first.api.wait_for("sys/leader", |leader| leader["is_self"] == true);
+        first.api.retrying(&[503]).wait_for("sys/leader", |leader| leader["is_self"] == true);
         let second = start(base.path(), "node-2", &config);
         let body = json!({"leader_cluster_addr": first.cluster_address});
         let (status, response) = join(&second, &body);
         assert_eq!(status, 200, "{response}");
-        second.api.wait_for("sys/seal-status", |status| status["sealed"] == false);
+        second.api.retrying(&[]).wait_for("sys/seal-status", |status| status["sealed"] == false);
     }
 }
 

@@ -64,11 +64,11 @@ fn the_failure_count_survives_the_leader(cluster: &mut Cluster) {
     }
 }
 
-/// Retries after a 5xx. The response has no `date` header, so that responses can be compared.
+/// Retries after a 503. The response has no `date` header, so that responses can be compared.
 fn log_in(node: &Node, name: &str, password: &str) -> Response {
     let (path, body) = (format!("auth/userpass/login/{name}"), json!({"password": password}));
     let send = || node.api.with_token("").send("POST", &path, &body).unwrap();
-    let mut response = wait_for("a leader", || Some(send()).filter(|one| one.status < 500));
+    let mut response = wait_for("a leader", || Some(send()).filter(|one| one.status != 503));
     response.headers.retain(|line| !line.starts_with("date:"));
     response
 }

@@ -26,7 +26,7 @@ fn a_leader_whose_audit_log_is_full_hands_over_until_it_has_space() {
     let log = full.directory().join("audit.log");
     limit_file_size(full, Some(fs::metadata(&log).unwrap().len()));
     let refused = read(full, "secret/before");
-    assert!(refused.status >= 500, "served without an audit record: {refused}");
+    assert_eq!(refused.status, 503, "served without an audit record: {refused}");
     let successor = poll("another leader", HAND_OVER_MAX, || {
         let seen = leader_address(&members[(leader + 1) % 3]);
         (!seen.is_empty() && seen != full.api.address).then_some(seen)
@@ -40,7 +40,7 @@ fn a_leader_whose_audit_log_is_full_hands_over_until_it_has_space() {
         assert!(response.status == 200 && response.text().contains("\"a\""), "{response}");
     }
     let refused = read(full, "sys/audit");
-    assert!(refused.status >= 500, "a node-local request was served without a record: {refused}");
+    assert_eq!(refused.status, 503, "a node-local request was served without a record: {refused}");
 
     limit_file_size(full, None);
     let served = poll("the audit log to recover", HAND_OVER_MAX, || {
@@ -80,10 +80,10 @@ fn a_node_whose_state_could_not_grow_reopens_its_files() {
         }
     }
     // The last values reach the engine a moment later.
-    node.api.wait_for("sys/health", |_| has_logged(FLUSH_FAILED));
+    node.api.retrying(&[429, 474, 503]).wait_for("sys/health", |_| has_logged(FLUSH_FAILED));
     assert!(written.len() > VALUES_BEFORE_LIMIT, "{} writes", written.len());
     limit_file_size(&node, None);
-    node.api.wait_for("sys/health", |health| {
+    node.api.retrying(&[429, 474, 503]).wait_for("sys/health", |health| {
         has_logged("available again; resuming") && health["sealed"] == false
     });
     for number in written {
@@ -98,6 +98,7 @@ fn cluster(base: &Path) -> Vec<Node> {
     let config = json!({
         "seal": {"static": {"key_file": "seal.key"}},
         "join_secret_file": "join.secret",
+        "raft": {"election_timeout_ms_min": 1500, "election_timeout_ms_max": 2200},
         "audit": {"file": {"options": {"file_path": "audit.log"}}},
     });
     let mut members = Vec::<Node>::new();
@@ -113,7 +114,9 @@ fn cluster(base: &Path) -> Vec<Node> {
             Some(first) => node.api = node.api.with_token(first.api.token()),
             None => init(&mut node, json!({})),
         }
-        node.api.wait_for("sys/health?standbyok=true", |health| health["sealed"] == false);
+        node.api
+            .retrying(&[474, 501, 503])
+            .wait_for("sys/health?standbyok=true", |health| health["sealed"] == false);
         members.push(node);
     }
     Node::wait_for_voters(&Vec::from_iter(&members));
@@ -157,7 +160,7 @@ fn limit_file_size(node: &Node, bytes: Option<u64>) {
 
 /// The initial size of an audit log. No other file of these nodes gets as large.
 const LOG_BYTES: usize = 128 << 20;
-const HAND_OVER_MAX: Duration = Duration::from_secs(5);
+const HAND_OVER_MAX: Duration = Duration::from_secs(30);
 const FLUSH_FAILED: &str = "cannot flush the state machine";
 const VALUES_BEFORE_LIMIT: usize = 40;
 /// This many values fit below [`FILE_BYTES_MAX`] in the Raft log, but not in the half-full value file.

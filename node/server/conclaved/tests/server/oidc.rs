@@ -16,6 +16,7 @@ use crate::grpc::{connect, new_cluster};
 use crate::nodes::dev;
 
 #[test]
+#[ignore = "needs node, npm"]
 fn people_and_machines_log_in_through_any_node() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let provider = Provider::start(directory.path(), free_port())?;
@@ -79,7 +80,7 @@ fn a_callback_works_once_after_a_failover(world: &World<'_>) -> anyhow::Result<(
         callbacks.push(format!("auth/oidc/oidc/callback?{query}"));
     }
     nodes[leader].signal(Signal::KILL)?;
-    first.until("POST", auth_url, body, |response| response.status == 200);
+    first.retrying(&[503]).until("POST", auth_url, body, |response| response.status == 200);
 
     // A second exchange of the code would fail with the provider's error instead.
     let responses = std::thread::scope(|scope| {

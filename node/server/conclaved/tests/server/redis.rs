@@ -28,7 +28,7 @@ impl Redis {
     /// Starts a server without persistence, on a Unix socket.
     pub(crate) async fn start(directory: &Path) -> anyhow::Result<Self> {
         let socket = directory.join("redis.sock");
-        let process = Command::new("redis-server")
+        let process = Command::new(conclave_testkit::program("redis-server"))
             .args(["--port", "0", "--save", "", "--unixsocket"])
             .arg(&socket)
             .current_dir(directory)

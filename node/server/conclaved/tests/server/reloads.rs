@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use conclave_testkit::Node;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::nodes::{self, CONCLAVED};
 
@@ -14,7 +14,7 @@ fn a_reload_fails_with_each_cause_and_the_node_keeps_serving() -> anyhow::Result
     let audit = json!({"audit": {"file": {"local": {"options": {"file_path": "audit.log"}}}}});
     let mut node = nodes::start_tls(directory.path(), &audit)?;
     nodes::init(&mut node);
-    node.api.retry("GET", "sys/mounts", Value::Null);
+    node.api.retrying(&[503]).get("sys/mounts");
     assert_eq!(reload(&node), (true, String::new()));
 
     // Each file is replaced by a directory, which not even root can open as a file.
@@ -29,7 +29,7 @@ fn a_reload_fails_with_each_cause_and_the_node_keeps_serving() -> anyhow::Result
         causes.push(cause);
         let (succeeded, errors) = reload(&node);
         assert!(!succeeded && causes.iter().all(|cause| errors.contains(cause)), "{errors}");
-        node.api.retry("GET", "sys/mounts", Value::Null);
+        node.api.retrying(&[503]).get("sys/mounts");
     }
     for (name, _) in files {
         fs::remove_dir(directory.path().join(name))?;

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use conclave_core::testing::Bench;
 use conclave_mount::{Access, Class, MountOptions, Purpose, Route};
 use conclave_testkit::Api;
@@ -11,7 +13,7 @@ use serde_json::{Value, json};
 use crate::{grpc, nodes};
 
 /// A new route that writes must have a purpose, or be added to `reserve_refused.txt`. That file also
-/// has sessions, transactions and root token generation, whose handlers claim the reserve themselves.
+/// has sessions and transactions, whose handlers claim the reserve themselves.
 #[test]
 fn every_route_that_a_full_disk_refuses_is_listed_and_removes_nothing() {
     let mut refused = BTreeSet::new();
@@ -60,7 +62,7 @@ async fn an_operator_logs_in_after_a_flood_removes_access_and_frees_the_disk() -
     let directory = tempfile::tempdir()?;
     let config = json!({"storage": {"raft": {"data_bytes_max": 64 << 20}}});
     let mut node = nodes::start_tls(directory.path(), &config)?;
-    nodes::init(&mut node);
+    let (_, recovery_key) = nodes::init(&mut node);
     let root = &node.api;
     let removals = prepare(root);
     let log_in = |user: &str| {
@@ -88,16 +90,27 @@ async fn an_operator_logs_in_after_a_flood_removes_access_and_frees_the_disk() -
         fill();
         operator.with_header("Idempotency-Key", &format!("key-{index}")).ok(method, path, body);
     }
-    root.wait_for("pki/tidy-status", |status| status["data"]["state"] == "Finished");
+    root.retrying(&[503])
+        .wait_for("pki/tidy-status", |status| status["data"]["state"] == "Finished");
     for (path, retention, warns) in [("sys/pause", "2d", true), ("sys/resume", "1d", false)] {
         fill();
         operator.post(path, json!({}));
         let lowered = operator.post("sys/config/trash", json!({"retention": retention}));
         assert_eq!(lowered.to_string().contains("keep their space"), warns, "{lowered}");
     }
-    operator.ok("DELETE", "sys/mounts/bulk", Value::Null);
-    root.retry("POST", "secret/data/after", json!({"data": {"a": 1}}));
+    fill();
+    generate_root(&operator, &recovery_key).ok("DELETE", "sys/mounts/bulk", Value::Null);
+    root.retrying(&[503, 507]).post("secret/data/after", json!({"data": {"a": 1}}));
     Ok(())
+}
+
+fn generate_root(api: &Api, key: &str) -> Api {
+    let attempt = api.post("sys/generate-root/attempt", json!({}));
+    let body = json!({"nonce": attempt["nonce"], "key": key});
+    let done = api.with_token("").post("sys/generate-root/update", body);
+    let encoded = STANDARD_NO_PAD.decode(done["encoded_token"].as_str().unwrap()).unwrap();
+    let pairs = encoded.iter().zip(attempt["otp"].as_str().unwrap().bytes());
+    api.with_token(&String::from_iter(pairs.map(|(byte, pad)| char::from(byte ^ pad))))
 }
 
 /// Creates one of each kind of object, and returns the requests that remove them.
@@ -110,7 +123,7 @@ fn prepare(root: &Api) -> Vec<(&'static str, &'static str, Value)> {
         ("auth/userpass", "userpass"),
         ("auth/approle", "approle"),
     ] {
-        root.retry("POST", &format!("sys/{path}"), json!({"type": kind}));
+        root.retrying(&[503]).post(&format!("sys/{path}"), json!({"type": kind}));
     }
     for (name, extra) in [("admin", "sudo"), ("app", "read")] {
         let policy = format!(r#"path "*" {{ capabilities = ["update", "delete", "{extra}"] }}"#);

@@ -29,7 +29,7 @@ async fn one_unseal_after_a_restore_into_a_new_cluster_unseals_all() -> anyhow::
     restoring.operator().restore_snapshot(true, || Ok(Cursor::new(backup.clone()))).await?;
     for node in [&mut a, &mut b] {
         node.api = node.api.with_token(&old_token);
-        node.api.wait_for("sys/seal-status", |status| status["sealed"] == true);
+        node.api.retrying(&[]).wait_for("sys/seal-status", |status| status["sealed"] == true);
     }
     b.unseal(&[old_share]);
     Node::wait_for_voters(&[&a, &b]);
@@ -52,8 +52,9 @@ fn the_key_is_replaced_once_every_running_member_has_it() {
     drop(a);
     let mut a = start("a", &both, &[]);
     Node::wait_for_voters(&[&a, &b]);
-    if a.api.wait_for("sys/leader", |_| true)["is_self"] != true {
-        b.api.retry("PUT", "sys/step-down", Value::Null);
+    if a.api.retrying(&[503]).wait_for("sys/leader", |_| true)["is_self"] != true {
+        // A step-down returns 400 until another voter is fit to lead.
+        b.api.retrying(&[400, 503]).ok("PUT", "sys/step-down", Value::Null);
     }
     a.wait_for_log("is not replaced yet");
     assert!(!a.log().contains(REPLACED));
@@ -72,9 +73,9 @@ async fn recovery_shares_replace_a_lost_key_and_older_backups_need_force() -> an
     let directory = tempfile::tempdir()?;
     let mut node = nodes::start(directory.path(), "a", &static_seal("01"), &[], "");
     let (token, share) = nodes::init(&mut node);
-    node.api.retry("PUT", "cubbyhole/a", json!({"n": 1}));
+    node.api.retrying(&[503]).ok("PUT", "cubbyhole/a", json!({"n": 1}));
     let backup = save_backup(&client(&node).await?).await?;
-    node.api.retry("PUT", "cubbyhole/a", json!({"n": 2}));
+    node.api.retrying(&[503]).ok("PUT", "cubbyhole/a", json!({"n": 2}));
 
     let restart = |node: Node| {
         drop(node);
@@ -91,16 +92,16 @@ async fn recovery_shares_replace_a_lost_key_and_older_backups_need_force() -> an
     let refused = restoring.operator().restore_snapshot(false, open).await;
     let refused = refused.err().context("it was restored without force")?.to_string();
     ensure!(refused.contains("would seal every node") && refused.contains("-force"), "{refused}");
-    node.api.wait_for("cubbyhole/a", |secret| secret["data"]["n"] == 2);
+    node.api.retrying(&[503]).wait_for("cubbyhole/a", |secret| secret["data"]["n"] == 2);
     restoring.operator().restore_snapshot(true, open).await?;
     node.wait_for_log(REPLACED);
 
-    restart(node).api.wait_for("cubbyhole/a", |secret| secret["data"]["n"] == 1);
+    restart(node).api.retrying(&[503]).wait_for("cubbyhole/a", |secret| secret["data"]["n"] == 1);
     Ok(())
 }
 
 /// A root client, once the node serves reads.
 async fn client(node: &Node) -> anyhow::Result<Client> {
-    node.api.retry("GET", "sys/mounts", Value::Null);
+    node.api.retrying(&[503]).get("sys/mounts");
     connect(&node.api, node.api.token()).await
 }

@@ -21,7 +21,7 @@ fn rewrites_never_fill_the_disk_and_deletions_free_it() {
         node.api.ok("DELETE", &format!("secret/{secret}"), Value::Null);
     }
     wait_until("the space to return", || free_bytes(&node) > 64 * MIB);
-    wait_until("a write", || write(&node, 1, 1) == 204);
+    node.api.retrying(&[503, 507]).post("secret/1", value(1));
     assert_stored(&node, 0, 0);
 }
 
@@ -43,7 +43,7 @@ fn a_log_that_leaves_no_room_for_a_snapshot_is_compacted() {
     node.configure(&limit(used_bytes + 12 * MIB)).unwrap();
     node.signal(Signal::HUP).unwrap();
     node.wait_for_log("no snapshot fits on the disk");
-    wait_until("a write", || write(&node, 40, 0) == 204);
+    node.api.retrying(&[503, 507]).post("secret/40", value(0));
 
     // The new snapshot must be enough to rebuild the state.
     node.kill().unwrap();

@@ -17,7 +17,7 @@ fn after_a_manual_seal_only_the_static_key_unseals() {
     node.init(json!({}));
     node.wait_until_active();
     assert_eq!(node.api.request("PUT", "sys/seal", Value::Null).0, 204);
-    anonymous.wait_for("sys/seal-status", |status| status["sealed"] == true);
+    anonymous.retrying(&[]).wait_for("sys/seal-status", |status| status["sealed"] == true);
     let unseal = |key: &str| anonymous.request("PUT", "sys/unseal", json!({"key": key}));
     for wrong in ["c4a8".repeat(16), format!("{key}01"), "c4".into()] {
         let (status, error) = unseal(&wrong);

@@ -65,7 +65,8 @@ fn a_pod_delays_its_stop_until_the_others_have_a_quorum() -> anyhow::Result<()> 
     wait_until_ready(&cluster);
 
     cluster[2].kill()?;
-    let write = |node: &Node| node.api.retry("PUT", WRITE_PATH, json!({"policy": "# empty"}));
+    let write =
+        |node: &Node| node.api.retrying(&[503]).ok("PUT", WRITE_PATH, json!({"policy": "# empty"}));
     write(&cluster[1]);
     cluster[1].signal(Signal::TERM)?;
     cluster[1].wait_for_log("not stopping yet: the other voters would have no quorum");
@@ -94,7 +95,7 @@ fn start_cluster(base: &Path) -> Vec<Node> {
 
 fn wait_until_ready(cluster: &[Node]) {
     for node in cluster {
-        node.api.retry("GET", "sys/health?standbyok=true", Value::Null);
+        node.api.retrying(&[474, 501, 503]).get("sys/health?standbyok=true");
     }
 }
 

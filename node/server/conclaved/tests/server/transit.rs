@@ -30,7 +30,12 @@ fn transit_serves_on_every_node_and_survives_the_leader() {
     cluster.kill_leader();
     for node in &cluster.nodes {
         let decrypts = |response: &Response| response.json()["data"]["plaintext"] == DATA;
-        node.api.until("POST", "transit/decrypt/kept", encrypted.clone(), decrypts);
+        node.api.retrying(&[503]).until(
+            "POST",
+            "transit/decrypt/kept",
+            encrypted.clone(),
+            decrypts,
+        );
         assert_eq!(post(&node.api, "verify/signer", proof.clone())["valid"], true);
     }
 }
@@ -84,7 +89,7 @@ fn an_overdue_key_rotates(api: &Api) {
         json!({"keys": {"1": version}, "latest_version": 1, "auto_rotate_period": hour_ns});
     let backup = STANDARD.encode(json!({"policy": policy}).to_string());
     post(api, "restore/overdue", json!({"backup": backup}));
-    api.wait_for("transit/keys/overdue", |key| key["data"]["latest_version"] == 2);
+    api.retrying(&[503]).wait_for("transit/keys/overdue", |key| key["data"]["latest_version"] == 2);
 }
 
 #[test]
@@ -107,6 +112,7 @@ fn transit_repeats_no_nonce_in_a_million_ciphertexts() {
 }
 
 #[test]
+#[ignore = "needs cosign, sops"]
 fn transit_works_with_sops_and_cosign() -> std::io::Result<()> {
     let directory = tempfile::tempdir()?;
     let (cluster, home) = (start(directory.path()), directory.path());

@@ -181,6 +181,7 @@ async fn closing_ends_the_connection() {
 }
 
 #[tokio::test]
+#[ignore = "needs rsyslogd"]
 async fn rsyslog_with_default_limits_stores_whole_records_under_the_tag() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name| directory.path().join(name).display().to_string();

@@ -2,8 +2,9 @@
 
 mod crls;
 mod paths;
+#[path = "../../../lib/x509/tests/paths/table.rs"]
+mod table;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,41 +17,29 @@ use conclave_mount::{
 use conclave_x509::extension;
 use conclave_x509::ocsp::{self, Answer, CertId, Status};
 use conclave_x509::{
-    AltNames, Certificate, CrlEntry, CrlTemplate, Extension, KeyType, Name, Oid, PrivateKey,
-    Serial, Signer, Template, oid, pem,
+    AltNames, Certificate, CertificateTemplate, CrlEntry, CrlTemplate, Extension, KeyType, Name,
+    Oid, PrivateKey, Serial, Signer, oid, pem,
 };
 use futures::future::BoxFuture;
 use prost::Message;
 use serde_json::{Value, json};
+use table::{SEQUENCE, directory_name, encode};
 
 const NOW: u64 = START_MS / 1000;
-const SEQUENCE: u8 = 0x30;
-
-/// One DER value of less than 256 bytes.
-fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
-    let length = u8::try_from(content.len()).unwrap();
-    let header = if length < 0x80 { vec![tag, length] } else { vec![tag, 0x81, length] };
-    [&header[..], content].concat()
-}
-
-fn directory_name(name: &Name) -> Vec<u8> {
-    encode(0xa4, &encode(SEQUENCE, name.as_bytes()))
-}
 
 struct Party {
     key: PrivateKey,
     certificate: Certificate,
 }
 
-fn template(name: &str, key: &PrivateKey, extensions: Vec<Extension>) -> Template {
-    Template {
-        serial: Serial::new(name.as_bytes()),
-        subject: Name::new([(oid::COMMON_NAME, &[name.to_owned()][..])]).unwrap(),
-        not_before: NOW,
-        not_after: NOW + 86_400,
-        public_key: key.public_key().clone(),
+fn template(name: &str, key: &PrivateKey, extensions: Vec<Extension>) -> CertificateTemplate {
+    CertificateTemplate::new(
+        Serial::new(name.as_bytes()),
+        Name::new([(oid::COMMON_NAME, &[name.to_owned()][..])]).unwrap(),
+        NOW..=NOW + 86_400,
+        key.public_key().clone(),
         extensions,
-    }
+    )
 }
 
 impl Party {
@@ -222,10 +211,8 @@ fn a_pinned_certificate_admits_only_itself() {
     let mut mount = trusting(&[&root, &leaf], json!({}));
     assert!(login(&mut mount, &[&leaf]).is_ok());
     assert!(login(&mut mount, &[&root.issue("a")]).is_err(), "same serial and issuer, another key");
-    let renamed = Template {
-        serial: leaf.certificate.serial.clone(),
-        ..template("victim", &leaf.key, Vec::new())
-    };
+    let mut renamed = template("victim", &leaf.key, Vec::new());
+    renamed.serial = leaf.certificate.serial.clone();
     leaf.certificate = renamed.sign(&leaf.signer()).unwrap();
     assert!(login(&mut mount, &[&leaf]).is_err(), "same key, another name");
 }
@@ -257,7 +244,8 @@ fn without_a_common_name_the_alias_is_a_name_that_the_role_lists() {
     let uris = vec!["spiffe://b.test/admin".into(), "spiffe://a.test/web".into()];
     let names = AltNames { dns: vec!["a.test".into()], uris, ..AltNames::default() };
     let extensions = Vec::from_iter(names.to_extension(&subject).unwrap());
-    let unnamed = Template { subject, ..template("a", &leaf.key, extensions) };
+    let mut unnamed = template("a", &leaf.key, extensions);
+    unnamed.subject = subject;
     leaf.certificate = unnamed.sign(&root.signer()).unwrap();
     let alias = |role| login(&mut trusting(&[&root], role), &[&leaf]).map(|login| login.alias);
     let by_uri = json!({"allowed_uri_sans": "spiffe://a.test/*"});

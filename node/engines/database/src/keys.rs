@@ -202,14 +202,13 @@ impl Issuer {
                 .map(|id| extension::authority_key_id(&id))
                 .transpose()?,
         ];
-        let template = conclave_x509::Template {
-            serial: Serial::new(&cx.random::<19>()),
-            subject: Name::new([(oid::COMMON_NAME, &[common_name][..])])?,
-            not_before: (cx.wall_time_ms() / 1000).saturating_sub(CLOCK_SKEW_SECONDS),
-            not_after: expires_ms / 1000,
-            public_key: key.public_key().clone(),
-            extensions: extensions.into_iter().flatten().collect(),
-        };
+        let template = conclave_x509::CertificateTemplate::new(
+            Serial::new(&cx.random::<19>()),
+            Name::new([(oid::COMMON_NAME, &[common_name][..])])?,
+            (cx.wall_time_ms() / 1000).saturating_sub(CLOCK_SKEW_SECONDS)..=expires_ms / 1000,
+            key.public_key().clone(),
+            extensions.into_iter().flatten().collect(),
+        );
         let signer =
             Signer { name: &self.certificate.subject, key: &self.key, algorithm: self.algorithm };
         let (certificate, block) = (template.sign(&signer)?, key.traditional()?);

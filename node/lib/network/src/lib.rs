@@ -5,6 +5,7 @@
 //! limit and a size limit, and stays within its namespace's share of connections, resolver threads
 //! and memory. This crate knows nothing about mounts, storage or callers.
 
+mod deprecated;
 mod dns;
 mod footprint;
 mod outbound;
@@ -15,9 +16,12 @@ mod transfer;
 mod transport;
 mod validation;
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use deprecated::{tls_config, tls_config_with_versions};
 pub use outbound::Outbound;
 pub use rule::AddressRule;
-pub use tls::{tls_config, tls_config_with_versions};
+pub use tls::TlsClientOptions;
 pub use transfer::Transfer;
 pub use validation::ValidationRule;
 

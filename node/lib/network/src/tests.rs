@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
 use crate::transport::{RESPONSE_BYTES_MAX, Stream};
-use crate::{AddressRule, Outbound, ValidationRule, tls_config};
+use crate::{AddressRule, Outbound, TlsClientOptions, ValidationRule};
 
 #[tokio::test]
 async fn redirects_are_followed_and_checked_against_the_rule() {
@@ -163,12 +163,18 @@ async fn a_client_certificate_is_presented_and_https_is_never_left() {
     let mut tls = trusting(&own.certificate, "");
     assert!(get(&direct(&[]), &server.url("https", "/"), &tls).await.is_err());
     tls.client_certificate_pem = client.certificate;
-    assert!(tls_config(&tls).unwrap_err().message.contains("client key"));
+    assert!(TlsClientOptions::new(&tls).build().unwrap_err().message.contains("client key"));
     tls.client_key_pem = client.key;
     assert_eq!(get(&direct(&[]), &server.url("https", "/"), &tls).await.unwrap().body(), "hello");
     let error = get(&direct(&[]), &server.url("https", "/down"), &tls).await.unwrap_err();
     assert!(error.message.contains("from HTTPS to HTTP") && plain.heads().is_empty(), "{error}");
-    assert!(tls_config(&trusting("not PEM", "")).unwrap_err().message.contains("CA certificate"));
+    assert!(
+        TlsClientOptions::new(&trusting("not PEM", ""))
+            .build()
+            .unwrap_err()
+            .message
+            .contains("CA certificate")
+    );
 }
 
 /// The proxy responds itself and connects to nothing.

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 
 use crate::footprint::structure_bytes;
-use crate::tls::{server_name, tls_config};
+use crate::tls::{TlsClientOptions, server_name};
 
 /// The largest response body.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -36,7 +36,9 @@ pub(crate) async fn secure(
     tls: &TlsOptions,
 ) -> Result<Stream, Failure> {
     let name = server_name(if tls.server_name.is_empty() { host } else { &tls.server_name })?;
-    Ok(Box::new(TlsConnector::from(tls_config(tls)?).connect(name, stream).await?))
+    Ok(Box::new(
+        TlsConnector::from(TlsClientOptions::new(tls).build()?).connect(name, stream).await?,
+    ))
 }
 
 /// Asks the proxy at the other end of `stream` for a tunnel to `authority`.

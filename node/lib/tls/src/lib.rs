@@ -31,7 +31,7 @@ pub use identity::NodeIdentity;
 pub use peer::{Expect, peer_client_config, peer_server_config};
 pub use pin::SpkiPin;
 pub use public::PublicTls;
-pub use settings::{TlsFiles, TlsPolicy, TlsVersion};
+pub use settings::{TlsFiles, TlsPolicy, TlsServerOptions, TlsVersion};
 
 /// A certificate or TLS failure.
 #[derive(Debug, thiserror::Error)]

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::any_client::AnyClient;
 use crate::{TlsError, dev, provider, read_file};
-use crate::{TlsFiles, TlsPolicy, TlsVersion};
+use crate::{TlsFiles, TlsServerOptions, TlsVersion};
 
 /// The API listener's certificate. [`PublicTls::reload`] replaces it for new connections.
 pub struct PublicTls {
@@ -73,21 +73,13 @@ impl PublicTls {
     /// The server configuration, which offers HTTP/2 and HTTP/1.1.
     ///
     /// # Errors
-    /// [`TlsError::Configuration`] if the provider lacks a version.
-    pub fn server_config(self: &Arc<Self>, min: TlsVersion) -> Result<Arc<ServerConfig>, TlsError> {
-        self.server_config_with(min, &TlsPolicy::default())
-    }
-
-    /// Like [`PublicTls::server_config`], with a listener's further restrictions.
-    ///
-    /// # Errors
     /// The client CA file is unusable, or the restrictions leave no cipher suite.
-    pub fn server_config_with(
+    pub fn listener_config(
         self: &Arc<Self>,
-        min: TlsVersion,
-        policy: &TlsPolicy,
+        options: &TlsServerOptions,
     ) -> Result<Arc<ServerConfig>, TlsError> {
         use rustls::version::{TLS12, TLS13};
+        let (min, policy) = (options.version_min, &options.policy);
         let allowed = min..=policy.version_max.unwrap_or(TlsVersion::Tls13);
         let versions = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)].into_iter();
         let versions: Vec<_> =

@@ -2,6 +2,16 @@
 
 use std::path::PathBuf;
 
+/// The options of [`PublicTls::listener_config`](crate::PublicTls::listener_config).
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct TlsServerOptions {
+    /// The lowest version that is offered.
+    pub version_min: TlsVersion,
+    /// Restrictions on versions, cipher suites and clients.
+    pub policy: TlsPolicy,
+}
+
 /// The certificate and key files of a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {

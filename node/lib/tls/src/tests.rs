@@ -304,7 +304,8 @@ fn the_public_certificate_is_reloaded_and_a_bad_file_changes_nothing() {
     let (first, second) = (make_dev_ca().expect("made"), make_dev_ca().expect("made"));
     write(&sign_dev_server(&first, &names).expect("signed"));
     let tls = PublicTls::load(&files).expect("it reads");
-    let server = tls.server_config(TlsVersion::Tls12).expect("a configuration");
+    let options = crate::TlsServerOptions { version_min: TlsVersion::Tls12, ..Default::default() };
+    let server = tls.listener_config(&options).expect("a configuration");
     let trusts =
         |ca: &DevCa| handshake(public_client(&ca.certificate_pem), Arc::clone(&server)).is_ok();
     assert!(trusts(&first) && !trusts(&second));
@@ -320,7 +321,9 @@ fn the_public_certificate_is_reloaded_and_a_bad_file_changes_nothing() {
 #[test]
 fn a_generated_certificate_is_trusted_as_its_own_root() {
     let tls = PublicTls::make(&["peer.conclave.internal".to_owned()]).expect("made");
-    let server = tls.server_config(crate::TlsVersion::Tls13).expect("a configuration");
+    let options =
+        crate::TlsServerOptions { version_min: crate::TlsVersion::Tls13, ..Default::default() };
+    let server = tls.listener_config(&options).expect("a configuration");
     let client = public_client(tls.made_certificate_pem().expect("it was made here"));
     let (client, _) = handshake(client, server).expect("they trust");
     assert_eq!(client.protocol_version(), Some(ProtocolVersion::TLSv1_3));

@@ -1,5 +1,7 @@
 //! Certificates (RFC 5280, section 4).
 
+use std::ops::RangeInclusive;
+
 use der::asn1::{BitString, Int, OctetString};
 use der::{Any, Decode, DecodeOwned, Encode, Sequence, Tag, Tagged};
 use x509_cert::Version;
@@ -37,7 +39,8 @@ pub struct Certificate {
 }
 
 /// A certificate to be signed.
-pub struct Template {
+#[non_exhaustive]
+pub struct CertificateTemplate {
     /// The serial number.
     pub serial: Serial,
     /// The subject.
@@ -48,20 +51,31 @@ pub struct Template {
     pub not_after: u64,
     /// The subject's key.
     pub public_key: PublicKey,
-    /// All extensions; signing adds none.
+    /// The extensions whose identifiers fit an [`Oid`]. Signing adds none.
     pub extensions: Vec<Extension>,
+    /// The remaining extensions.
+    pub other_extensions: Vec<AnyExtension>,
 }
 
-impl Template {
-    /// Signs the certificate.
-    pub fn sign(self, signer: &Signer<'_>) -> Result<Certificate> {
-        self.sign_with(Vec::new(), signer)
+impl CertificateTemplate {
+    /// Creates a template that is valid during the seconds in `validity`.
+    pub fn new(
+        serial: Serial,
+        subject: Name,
+        validity: RangeInclusive<u64>,
+        public_key: PublicKey,
+        extensions: Vec<Extension>,
+    ) -> Self {
+        let (not_before, not_after) = validity.into_inner();
+        let other_extensions = Vec::new();
+        Self { serial, subject, not_before, not_after, public_key, extensions, other_extensions }
     }
 
-    /// Signs the certificate with further extensions.
-    pub fn sign_with(self, others: Vec<AnyExtension>, signer: &Signer<'_>) -> Result<Certificate> {
+    /// Signs the certificate.
+    pub fn sign(self, signer: &Signer<'_>) -> Result<Certificate> {
         let time = |seconds| Any::from_der(&Time::from(date_time(seconds)?).to_der()?);
-        let extensions = self.extensions.into_iter().map(AnyExtension::from).chain(others);
+        let extensions =
+            self.extensions.into_iter().map(AnyExtension::from).chain(self.other_extensions);
         let content = Content {
             version: Version::V3,
             serial: self.serial.to_int()?,

@@ -12,7 +12,8 @@ use crate::{AltNames, AnyExtension, Error, Extension, KeyType, Name, PublicKey, 
 use crate::{extension, oid, pem};
 
 /// A CSR with a valid signature.
-pub struct Csr {
+#[non_exhaustive]
+pub struct CertificateRequest {
     /// The requested subject.
     pub subject: Name,
     /// The key to certify.
@@ -21,6 +22,8 @@ pub struct Csr {
     pub key_type: KeyType,
     /// The requested extensions whose identifiers fit an [`Oid`](crate::Oid).
     pub extensions: Vec<Extension>,
+    /// The remaining requested extensions.
+    pub other_extensions: Vec<AnyExtension>,
     /// The requested alternative names.
     pub alt_names: AltNames,
     /// The requested bits of [`extension::key_usage`].
@@ -29,23 +32,14 @@ pub struct Csr {
     pub is_ca: bool,
 }
 
-impl Csr {
+impl CertificateRequest {
     /// Parses and verifies the first CSR in `text`.
     pub fn from_pem(text: &str) -> Result<Self> {
-        Ok(Self::with_other_extensions(text)?.0)
-    }
-
-    /// Like [`from_pem`](Self::from_pem), but also returns the extensions that the CSR cannot hold.
-    pub fn with_other_extensions(text: &str) -> Result<(Self, Vec<AnyExtension>)> {
-        Self::parse(&pem::first(text, "CERTIFICATE REQUEST")?.der)
+        Self::from_der(&pem::first(text, "CERTIFICATE REQUEST")?.der)
     }
 
     /// Parses and verifies DER.
     pub fn from_der(der: &[u8]) -> Result<Self> {
-        Ok(Self::parse(der)?.0)
-    }
-
-    fn parse(der: &[u8]) -> Result<(Self, Vec<AnyExtension>)> {
         let signed = Signed::from_der(der)?;
         let content: Content = signed.content.decode_as()?;
         let public_key = PublicKey(content.public_key);
@@ -64,10 +58,10 @@ impl Csr {
         for value in requests.flat_map(|attribute| attribute.values.iter()) {
             extensions.extend(value.decode_as::<Vec<AnyExtension>>()?);
         }
-        let (extensions, others) = AnyExtension::split(extensions)?;
+        let (extensions, other_extensions) = AnyExtension::split(extensions)?;
         let usage = extension::decode::<KeyUsage>(&extensions, oid::KEY_USAGE)?;
         let basic = extension::decode::<BasicConstraints>(&extensions, oid::BASIC_CONSTRAINTS)?;
-        let csr = Self {
+        Ok(Self {
             subject: Name::parse(content.subject)?,
             public_key,
             key_type,
@@ -75,8 +69,8 @@ impl Csr {
             key_usage: usage.map_or(0, |usage| usage.0.bits()),
             is_ca: basic.is_some_and(|basic| basic.ca),
             extensions,
-        };
-        Ok((csr, others))
+            other_extensions,
+        })
     }
 
     /// Returns a DER request for the signer's own name and key.

@@ -1,8 +1,10 @@
-//! Keys, certificates, CSRs, CRLs and OCSP, shared by PKI, certificate login and outbound TLS.
+//! Keys, certificates, CSRs, CRLs, OCSP and [`path`] validation, shared by PKI, certificate login and
+//! outbound TLS.
 //!
 //! The `der` and `x509-cert` crates encode and parse; `aws-lc-rs` signs and verifies. This crate has
-//! no clock and makes no policy decisions. Times are Unix seconds.
+//! no clock, and its callers decide whom to trust. Times are Unix seconds.
 
+pub mod path;
 pub mod pem;
 
 mod algorithm;
@@ -25,13 +27,18 @@ pub mod oid;
 pub mod policies;
 mod serial;
 
+mod deprecated;
+
 pub use algorithm::{Algorithm, Hash};
 pub use alt_names::{AltNames, OtherName};
 pub use any_oid::{AnyExtension, AnyOid};
 pub use canonical_name::CanonicalName;
-pub use certificate::{Certificate, Template};
+pub use certificate::{Certificate, CertificateTemplate};
 pub use crl::{Crl, CrlEntry, CrlTemplate};
-pub use csr::Csr;
+pub use csr::CertificateRequest;
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use deprecated::{Csr, Template};
 pub use der::asn1::ObjectIdentifier as Oid;
 pub use name::Name;
 pub use name_constraints::{ConstraintFault, ServerConstraints};

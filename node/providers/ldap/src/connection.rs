@@ -131,7 +131,7 @@ impl Connection {
             "both client_tls_cert and client_tls_key must be set"
         );
         servers("url", &self.url)?;
-        conclave_network::tls_config(&self.tls_options()).map(drop)
+        conclave_network::TlsClientOptions::new(&self.tls_options()).build().map(drop)
     }
 
     pub(crate) fn warning(&self) -> Option<String> {
@@ -145,7 +145,10 @@ impl Connection {
         let versions: Vec<_> =
             versions.filter_map(|(name, it)| allowed.contains(&name).then_some(it)).collect();
         require!(!versions.is_empty(), "TLS before 1.2 is not supported; raise 'tls_max_version'");
-        conclave_network::tls_config_with_versions(&self.tls_options(), &versions)
+        let tls = self.tls_options();
+        let mut options = conclave_network::TlsClientOptions::new(&tls);
+        options.versions = &versions;
+        options.build()
     }
 
     pub(crate) fn dereference(&self) -> u8 {

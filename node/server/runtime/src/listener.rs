@@ -30,7 +30,7 @@ pub(crate) use bound::Bound;
 use crate::config::{Address, Listener, ProxyProtocol};
 use crate::node::Node;
 use crate::system;
-use crate::tls::PublicTls;
+use crate::tls::{PublicTls, TlsServerOptions};
 use bound::Socket;
 use connections::{Activity, Connections};
 use flood_control::FloodControl;
@@ -111,8 +111,10 @@ impl PublicListener {
             },
         )
         .with_certificate_header(listener.certificate_header.clone());
-        let (version_min, policy) = (listener.tls_version_min, &listener.tls_policy);
-        let tls = tls.map(|tls| tls.server_config_with(version_min, policy)).transpose()?;
+        let mut options = TlsServerOptions::default();
+        options.version_min = listener.tls_version_min;
+        options.policy = listener.tls_policy.clone();
+        let tls = tls.map(|tls| tls.listener_config(&options)).transpose()?;
         // Connections may use half of the file descriptors. The rest are for storage and peers.
         let files = getrlimit(Resource::Nofile).current.and_then(|max| usize::try_from(max).ok());
         Ok(Self {

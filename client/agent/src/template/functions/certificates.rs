@@ -1,7 +1,8 @@
 //! Sprig's keys and certificates. Each rendering makes new ones.
 
 use conclave_x509::{
-    AltNames, Certificate, KeyType, Name, PrivateKey, Serial, Signer, Template, extension, oid, pem,
+    AltNames, Certificate, CertificateTemplate, KeyType, Name, PrivateKey, Serial, Signer,
+    extension, oid, pem,
 };
 use data_encoding::BASE64;
 
@@ -87,14 +88,13 @@ impl Request {
         let (name, signing_key) =
             self.issuer.as_ref().map_or((&subject, key), |it| (&it.0.subject, &it.1));
         let now = crate::time::unix().as_secs();
-        let template = Template {
+        let template = CertificateTemplate::new(
             serial,
-            subject: subject.clone(),
-            not_before: now,
-            not_after: now.saturating_add(self.days.saturating_mul(86_400)),
-            public_key: key.public_key().clone(),
-            extensions: extensions.into_iter().flatten().collect(),
-        };
+            subject.clone(),
+            now..=now.saturating_add(self.days.saturating_mul(86_400)),
+            key.public_key().clone(),
+            extensions.into_iter().flatten().collect(),
+        );
         template.sign(&Signer {
             name,
             key: signing_key,

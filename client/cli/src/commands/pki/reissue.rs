@@ -172,7 +172,9 @@ const OMITTED_LIMITS: [(Oid, &str); 5] = [
 
 #[cfg(test)]
 mod tests {
-    use conclave_x509::{KeyType, Name, PrivateKey, Serial, Signer, Template, extension};
+    use conclave_x509::{
+        CertificateTemplate, KeyType, Name, PrivateKey, Serial, Signer, extension,
+    };
 
     use super::*;
 
@@ -181,14 +183,13 @@ mod tests {
         let (key, values) = (PrivateKey::generate(KeyType::P256).unwrap(), ["corp".to_owned()]);
         let warning = |attribute, purposes| {
             let name = Name::new([(attribute, &values[..])]).unwrap();
-            let template = Template {
-                serial: Serial::new(&[1]),
-                subject: name.clone(),
-                not_before: 0,
-                not_after: 1,
-                public_key: key.public_key().clone(),
-                extensions: Vec::from_iter(extension::extended_key_usage(purposes).unwrap()),
-            };
+            let template = CertificateTemplate::new(
+                Serial::new(&[1]),
+                name.clone(),
+                0..=1,
+                key.public_key().clone(),
+                Vec::from_iter(extension::extended_key_usage(purposes).unwrap()),
+            );
             let signer = Signer { name: &name, key: &key, algorithm: key.key_type().algorithm() };
             omissions(&template.sign(&signer).unwrap())
         };

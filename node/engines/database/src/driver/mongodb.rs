@@ -345,7 +345,7 @@ fn tls(
         skip_verify: from_url.allow_invalid_certificates == Some(true),
         ..TlsOptions::default()
     };
-    Ok(Some(conclave_network::tls_config(&options)?.into()))
+    Ok(Some(conclave_network::TlsClientOptions::new(&options).build()?.into()))
 }
 
 fn is_primary(hello: &Document) -> bool {

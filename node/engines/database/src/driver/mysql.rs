@@ -41,7 +41,7 @@ impl Mysql {
             target.tls = TlsMode::Verified;
         }
         options.skip_verify |= target.tls != TlsMode::Verified;
-        let tls = conclave_network::tls_config(&options)?.into();
+        let tls = conclave_network::TlsClientOptions::new(&options).build()?.into();
         let server_name = Some(options.server_name).filter(|name| !name.is_empty());
         Ok(Self { server_name: server_name.unwrap_or_else(|| target.host.clone()), target, tls })
     }

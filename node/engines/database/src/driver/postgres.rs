@@ -42,7 +42,9 @@ struct PostgresSession {
 impl Postgres {
     pub(crate) fn new(details: &Details, files: NodeFiles) -> Result<Self, EngineError> {
         let target = postgres_url::parse(details, files)?;
-        let tls = MakeRustlsConnect::new((*conclave_network::tls_config(&target.tls)?).clone());
+        let tls = MakeRustlsConnect::new(
+            (*conclave_network::TlsClientOptions::new(&target.tls).build()?).clone(),
+        );
         let scheme = details.choice("password_authentication", &["password", "scram-sha-256"])?;
         let hashes_passwords = scheme == "scram-sha-256";
         Ok(Self { target, tls, hashes_passwords, grants: Arc::default() })

@@ -149,7 +149,7 @@ fn tls(details: &Details, host: &str) -> Result<(TlsConnector, ServerName<'stati
     };
     let name = ServerName::try_from(host.to_owned())
         .map_err(|_| EngineError::invalid("'host' is not a host name or an IP address"))?;
-    Ok((conclave_network::tls_config(&options)?.into(), name))
+    Ok((conclave_network::TlsClientOptions::new(&options).build()?.into(), name))
 }
 
 fn rules(creation: &Change) -> Result<Vec<String>, Failure> {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use conclave_mount::{Context, Raw};
-use conclave_x509::{Certificate, Csr, extension, oid};
+use conclave_x509::{Certificate, CertificateRequest, extension, oid};
 use serde::Deserialize;
 
 use super::directory::Directory;
@@ -29,7 +29,7 @@ pub(super) fn finalize(cx: &mut Context<'_>, call: &Call<'_>) -> Outcome<Raw> {
     let mut order = order::load(cx, call)?;
     Kind::OrderNotReady.unless(order.status(cx)? == Status::Ready, "the order is not ready")?;
     let der = jws::decode(&call.body::<FinalizeRequest>()?.csr)?;
-    let csr = Csr::from_der(&der).map_err(|error| Kind::BadCsr.because(error))?;
+    let csr = CertificateRequest::from_der(&der).map_err(|error| Kind::BadCsr.because(error))?;
     check_csr(&csr, call, &order)?;
 
     let mut names = order::allowed_names(cx, call, &order)?;
@@ -54,7 +54,7 @@ pub(super) fn finalize(cx: &mut Context<'_>, call: &Call<'_>) -> Outcome<Raw> {
     order::view(cx, call, &order)
 }
 
-fn check_csr(csr: &Csr, call: &Call<'_>, order: &Order) -> Outcome<()> {
+fn check_csr(csr: &CertificateRequest, call: &Call<'_>, order: &Order) -> Outcome<()> {
     let alt = &csr.alt_names;
     let names = csr.subject.values(oid::COMMON_NAME).into_iter().chain(alt.dns.clone());
     let names = names.map(|name| name.to_ascii_lowercase());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_x509::{AnyExtension, AnyOid, Certificate, Csr, Extension, Oid, OtherName};
+use conclave_x509::{AnyOid, Certificate, CertificateRequest, Extension, Oid, OtherName};
 use conclave_x509::{extension, oid, pem};
 
 use super::names::{alternatives_of, by_field};
@@ -10,18 +10,17 @@ use crate::error::{Cause, Result, ensure};
 use crate::fields::enumerate;
 
 pub(crate) struct SentCsr {
-    pub(crate) csr: Csr,
-    pub(super) other_extensions: Vec<AnyExtension>,
+    pub(crate) csr: CertificateRequest,
     unused_blocks: Option<String>,
 }
 
 impl SentCsr {
     pub(crate) fn parse(text: &str) -> Result<Self> {
-        let (csr, other_extensions) = Csr::with_other_extensions(text).field("csr")?;
-        let fits = csr.extensions.len() + other_extensions.len() <= EXTENSIONS_MAX;
+        let csr = CertificateRequest::from_pem(text).field("csr")?;
+        let fits = csr.extensions.len() + csr.other_extensions.len() <= EXTENSIONS_MAX;
         ensure!(fits, "csr has more than {EXTENSIONS_MAX} extensions");
         let unused_blocks = pem::unused("csr", text, "CERTIFICATE REQUEST", 1);
-        Ok(Self { csr, other_extensions, unused_blocks })
+        Ok(Self { csr, unused_blocks })
     }
 
     /// Compares the CSR with the finished certificate, so that no route can drop a part unnoticed.
@@ -45,7 +44,7 @@ impl SentCsr {
     }
 
     fn omitted_names(&self, certificate: &Certificate) -> Vec<String> {
-        let Csr { alt_names, extensions, .. } = &self.csr;
+        let CertificateRequest { alt_names, extensions, .. } = &self.csr;
         let asked = by_field(alt_names, &OtherName::all(extensions).unwrap_or_default());
         let present = alternatives_of(certificate);
         let mut omitted = Vec::from_iter(asked.difference(&present).map(|(_, name)| name.clone()));
@@ -60,14 +59,14 @@ impl SentCsr {
         let mut ids = Vec::from_iter(omitted.map(|one| AnyOid::from(one.extn_id)));
         // These are copied together or not at all.
         let lacks_others = || certificate.other_extensions().unwrap_or_default().is_empty();
-        if !self.other_extensions.is_empty() && lacks_others() {
-            ids.extend(self.other_extensions.iter().map(|one| one.id.clone()));
+        if !self.csr.other_extensions.is_empty() && lacks_others() {
+            ids.extend(self.csr.other_extensions.iter().map(|one| one.id.clone()));
         }
         ids.iter().map(label).collect()
     }
 
     fn is_met(&self, asked: &Extension, certificate: &Certificate) -> bool {
-        let Csr { extensions, key_usage, is_ca, .. } = &self.csr;
+        let CertificateRequest { extensions, key_usage, is_ca, .. } = &self.csr;
         match asked.extn_id {
             oid::SUBJECT_ALT_NAME => true,
             oid::KEY_USAGE => certificate.key_usage().unwrap_or(0) & key_usage == *key_usage,

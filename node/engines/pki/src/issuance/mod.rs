@@ -8,7 +8,7 @@ mod output;
 
 use conclave_mount::Context;
 use conclave_x509::{AnyExtension, Certificate, Extension, Name, OtherName, PublicKey};
-use conclave_x509::{Serial, Signer, Template, extension, oid};
+use conclave_x509::{CertificateTemplate, Serial, Signer, extension, oid};
 
 pub(crate) use csr::SentCsr;
 pub(crate) use lifetime::Lifetime;
@@ -67,14 +67,14 @@ impl<'a> Draft<'a> {
 
     /// Takes the CSR's subject and extensions, except a claim to be a CA, and adds `other_sans`.
     pub(crate) fn copy(&mut self, sent: &SentCsr, fields: &NameFields) -> Result<()> {
-        let SentCsr { csr, other_extensions, .. } = sent;
+        let csr = &sent.csr;
         // Go, unlike other verifiers, cannot even parse a certificate with a malformed URI.
         csr.alt_names.uris.iter().try_for_each(|uri| names::checked_uri(uri).map(drop))?;
         let malformed = names::check_host_names(&csr.alt_names).err();
         self.warnings.extend(malformed.map(|error| error.message));
 
         self.subject = csr.subject.clone();
-        self.other_extensions.clone_from(other_extensions);
+        self.other_extensions.clone_from(&csr.other_extensions);
         let claims_ca = |one: &Extension| csr.is_ca && one.extn_id == oid::BASIC_CONSTRAINTS;
         self.set(csr.extensions.iter().filter(|one| !claims_ca(one)).cloned());
         let others = fields.other_names()?;
@@ -133,7 +133,10 @@ impl<'a> Draft<'a> {
             Vec::from_iter(defaults.into_iter().flatten().filter(|one| !has(one.extn_id)));
         extensions.extend(missing);
         let (not_before, public_key) = (now.saturating_sub(role.backdating()), key.clone());
-        let template = Template { serial, subject, not_before, not_after, public_key, extensions };
-        Ok((template.sign_with(self.other_extensions, signer).internal()?, warnings))
+        let validity = not_before..=not_after;
+        let mut template =
+            CertificateTemplate::new(serial, subject, validity, public_key, extensions);
+        template.other_extensions = self.other_extensions;
+        Ok((template.sign(signer).internal()?, warnings))
     }
 }

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 
 use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, StringList};
-use conclave_x509::{AltNames, AnyOid, Certificate, Csr, Extension, Name, OtherName, oid};
+use conclave_x509::{
+    AltNames, AnyOid, Certificate, CertificateRequest, Extension, Name, OtherName, oid,
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -55,7 +57,7 @@ pub(crate) struct NameFields {
 
 impl NameFields {
     /// The same fields, with the CSR's user IDs if the request has none.
-    pub(crate) fn or_user_ids_of(&self, csr: &Csr) -> Self {
+    pub(crate) fn or_user_ids_of(&self, csr: &CertificateRequest) -> Self {
         let mut fields = self.clone();
         if fields.user_ids.0.is_empty() {
             fields.user_ids.0 = csr.subject.values(oid::USER_ID);
@@ -64,7 +66,7 @@ impl NameFields {
     }
 
     /// Takes each name from the request or from the CSR, as the role specifies.
-    pub(crate) fn resolve(&self, role: &Role, csr: Option<&Csr>) -> Result<Names> {
+    pub(crate) fn resolve(&self, role: &Role, csr: Option<&CertificateRequest>) -> Result<Names> {
         let from_csr =
             |attribute, is_used| csr.filter(|_| is_used)?.subject.values(attribute).pop();
         let common_name = from_csr(oid::COMMON_NAME, role.use_csr_common_name);
@@ -136,7 +138,7 @@ impl Names {
         OtherName::prepend(&self.others, extension.as_slice(), subject).field("other_sans")
     }
 
-    fn take_alternatives(&mut self, csr: &Csr) -> Result<()> {
+    fn take_alternatives(&mut self, csr: &CertificateRequest) -> Result<()> {
         let (alt, others) = (csr.alt_names.clone(), OtherName::all(&csr.extensions).field("csr")?);
         let is_complete = others.len() == alt.others.len() + alt.unsupported;
         ensure!(is_complete, "the CSR has an alternative name that only sign-verbatim can copy");

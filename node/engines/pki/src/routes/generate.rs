@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_mount::{Context, Endpoint, Reply, post};
-use conclave_x509::{Csr, PrivateKey, Signer, extension};
+use conclave_x509::{CertificateRequest, PrivateKey, Signer, extension};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -173,7 +173,10 @@ async fn intermediate(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<Csr
     warnings.extend(output.unused_key_format(NewKey::exported(&cx, &key)));
     Catalog::save(&mut cx, &catalog)?;
     let signer = Signer { name, key: &key, algorithm: keys::algorithm(&key, &role)? };
-    let csr = output.encode("CERTIFICATE REQUEST", &Csr::create(&signer, extensions).internal()?);
+    let csr = output.encode(
+        "CERTIFICATE REQUEST",
+        &CertificateRequest::create(&signer, extensions).internal()?,
+    );
     let key = NewKey::exported(&cx, &key).map(|key| output.key(key)).transpose()?;
     let response =
         CsrResponse { csr: output.bundle(key.as_ref(), csr, &[]), key_id: record.id, key };

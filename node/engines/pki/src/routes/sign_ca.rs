@@ -1,7 +1,7 @@
 //! Signing other CAs.
 
 use conclave_mount::{Context, Endpoint, Hint, Reply, post};
-use conclave_x509::{Certificate, KeyType, Template, extension, pem};
+use conclave_x509::{Certificate, CertificateTemplate, KeyType, extension, pem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -149,8 +149,10 @@ async fn self_issued(mut cx: Context<'_>, body: SelfIssuedRequest) -> Result<Rep
         extensions.retain(|theirs| theirs.extn_id != ours.extn_id);
         extensions.push(ours);
     }
-    let template = Template { serial, subject, not_before, not_after, public_key, extensions };
-    let signed = template.sign_with(others, &ca.signer(key_type.algorithm())).internal()?;
+    let validity = not_before..=not_after;
+    let mut template = CertificateTemplate::new(serial, subject, validity, public_key, extensions);
+    template.other_extensions = others;
+    let signed = template.sign(&ca.signer(key_type.algorithm())).internal()?;
     let response =
         CrossSigned { certificate: signed.to_pem(), issuing_ca: ca.issuer.own.pem.clone() };
     Ok(Reply::new(&response)?.with_warnings(warnings))

@@ -1,7 +1,9 @@
 //! What the ACME server refuses.
 
 use conclave_mount::Operation::{Read, Write};
-use conclave_x509::{AltNames, Certificate, Hash, Name, Serial, Signer, Template, extension, oid};
+use conclave_x509::{
+    AltNames, Certificate, CertificateTemplate, Hash, Name, Serial, Signer, extension, oid,
+};
 use serde_json::{Value, json};
 
 use crate::acme_client::{Client, enabled, encode, outcome};
@@ -100,8 +102,7 @@ fn alpn_certificate(
     let mut extensions = vec![extension::raw(oid::ACME_IDENTIFIER, is_critical, value)?];
     extensions.extend(alt.to_extension(name)?);
     let (serial, subject, public_key) = (Serial::new(&[1]), name.clone(), key.public_key().clone());
-    let template =
-        Template { serial, subject, not_before: 0, not_after: 1, public_key, extensions };
+    let template = CertificateTemplate::new(serial, subject, 0..=1, public_key, extensions);
     Ok(template.sign(&Signer { name, key, algorithm: key.key_type().algorithm() })?.der)
 }
 

@@ -1,7 +1,7 @@
 //! Bounds on chain building, templates and allow-lists.
 
 use conclave_mount::Operation;
-use conclave_x509::{Name, PrivateKey, Serial, Signer, Template, extension, oid};
+use conclave_x509::{CertificateTemplate, Name, PrivateKey, Serial, Signer, extension, oid};
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -12,14 +12,13 @@ fn ca(serial: u32, (subject, key): (&str, &PrivateKey), signer: (&str, &PrivateK
     let name =
         |text: &str| Name::new([(oid::COMMON_NAME, &[text.to_owned()][..])]).expect("a name");
     let now = conclave_mount::testing::START_MS / 1000;
-    let template = Template {
-        serial: Serial::new(&(serial + 1).to_be_bytes()),
-        subject: name(subject),
-        not_before: now,
-        not_after: now + DAY,
-        public_key: key.public_key().clone(),
-        extensions: vec![extension::basic_constraints(true, None).expect("an extension")],
-    };
+    let template = CertificateTemplate::new(
+        Serial::new(&(serial + 1).to_be_bytes()),
+        name(subject),
+        now..=now + DAY,
+        key.public_key().clone(),
+        vec![extension::basic_constraints(true, None).expect("an extension")],
+    );
     let (name, key) = (&name(signer.0), signer.1);
     let signed = template.sign(&Signer { name, key, algorithm: key.key_type().algorithm() });
     signed.expect("a certificate").to_pem() + "\n"

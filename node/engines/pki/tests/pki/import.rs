@@ -3,7 +3,9 @@
 use conclave_mount::testing::block_on;
 use conclave_mount::{ErrorCode, Operation};
 use conclave_x509::extension::{self, Subtrees};
-use conclave_x509::{AltNames, Extension, Name, PrivateKey, Serial, Signer, Template, oid, pem};
+use conclave_x509::{
+    AltNames, CertificateTemplate, Extension, Name, PrivateKey, Serial, Signer, oid, pem,
+};
 use serde_json::{Value, json};
 
 use crate::support::{DAY, Pki, certificate, csr, new_key};
@@ -19,14 +21,13 @@ impl Ca {
     fn new(name: &str, parent: Option<&Self>, length: Option<u64>, more: &[Extension]) -> Self {
         let name = Name::new([(oid::COMMON_NAME, &[name.to_owned()][..])]).expect("a name");
         let (key, now) = (new_key(), conclave_mount::testing::START_MS / 1000);
-        let template = Template {
-            serial: Serial::new(&[1]),
-            subject: name.clone(),
-            not_before: now,
-            not_after: now + DAY,
-            public_key: key.public_key().clone(),
-            extensions: [&[extension::ca(length).expect("an extension")], more].concat(),
-        };
+        let template = CertificateTemplate::new(
+            Serial::new(&[1]),
+            name.clone(),
+            now..=now + DAY,
+            key.public_key().clone(),
+            [&[extension::ca(length).expect("an extension")], more].concat(),
+        );
         let (issuer, signing_key) = parent.map_or((&name, &key), |ca| (&ca.name, &ca.key));
         let signer =
             Signer { name: issuer, key: signing_key, algorithm: key.key_type().algorithm() };

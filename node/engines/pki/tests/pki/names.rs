@@ -1,6 +1,8 @@
 //! Odd and malformed names, identifiers and usages.
 
-use conclave_x509::{Certificate, Csr, Name, OtherName, Signer, extension, oid, pem};
+use conclave_x509::{
+    Certificate, CertificateRequest, Name, OtherName, Signer, extension, oid, pem,
+};
 use serde_json::{Value, json};
 
 use crate::support::{Pki, certificate, csr, merged, new_key};
@@ -27,7 +29,10 @@ fn a_csrs_user_id_is_kept_if_the_role_allows_it() {
     let name =
         &Name::new([(oid::USER_ID, &values[..1]), (oid::COMMON_NAME, &values[1..])]).unwrap();
     let key = &new_key();
-    let der = Csr::create(&Signer { name, key, algorithm: key.key_type().algorithm() }, Vec::new());
+    let der = CertificateRequest::create(
+        &Signer { name, key, algorithm: key.key_type().algorithm() },
+        Vec::new(),
+    );
     let (mut pki, csr) = (Pki::new(), pem::encode("CERTIFICATE REQUEST", &der.unwrap()));
     pki.rejects("sign/any", json!({"csr": csr}), "user_id jdoe");
     pki.role("any", json!({"allow_any_name": true, "allowed_user_ids": "jdoe"}));

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use conclave_mount::testing::{Harness, block_on};
 use conclave_mount::{ErrorCode, Operation, Raw, Router};
-use conclave_x509::{AltNames, Certificate, Crl, Csr, KeyType, Name, PrivateKey, Signer};
+use conclave_x509::{
+    AltNames, Certificate, CertificateRequest, Crl, KeyType, Name, PrivateKey, Signer,
+};
 use conclave_x509::{ocsp, oid, pem};
 use serde_json::{Value, json};
 
@@ -163,7 +165,7 @@ pub(crate) fn csr_der(key: &PrivateKey, fields: &Value) -> Vec<u8> {
     let name = &name.expect("a name");
     let extensions = Vec::from_iter(alt.to_extension(name).expect("ASCII names"));
     let signer = Signer { name, key, algorithm: key.key_type().algorithm() };
-    Csr::create(&signer, extensions).expect("a CSR")
+    CertificateRequest::create(&signer, extensions).expect("a CSR")
 }
 
 pub(crate) fn csr(fields: &Value) -> String {

@@ -2,7 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use conclave_x509::{Certificate, Crl, Hash, KeyType, Name, PrivateKey, Serial, Signer, Template};
+use conclave_x509::{
+    Certificate, CertificateTemplate, Crl, Hash, KeyType, Name, PrivateKey, Serial, Signer,
+};
 use conclave_x509::{extension, oid, pem};
 use serde_json::{Value, json};
 
@@ -46,15 +48,14 @@ impl Ca {
     }
 }
 
-fn template(name: &str, serial: u8, key: &PrivateKey) -> Template {
-    Template {
-        serial: Serial::new(&[0x10, serial]),
-        subject: Name::new([(oid::COMMON_NAME, &[name.to_owned()][..])]).unwrap(),
-        not_before: 0,
-        not_after: 4_000_000_000,
-        public_key: key.public_key().clone(),
-        extensions: Vec::new(),
-    }
+fn template(name: &str, serial: u8, key: &PrivateKey) -> CertificateTemplate {
+    CertificateTemplate::new(
+        Serial::new(&[0x10, serial]),
+        Name::new([(oid::COMMON_NAME, &[name.to_owned()][..])]).unwrap(),
+        0..=4_000_000_000,
+        key.public_key().clone(),
+        Vec::new(),
+    )
 }
 
 fn import<const N: usize>(records: [(&str, Value); N]) -> Imported {

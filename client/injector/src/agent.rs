@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::Defaults;
+use crate::AgentDefaults;
 use crate::annotations::{Annotations, invalid};
 
 /// What the agent's containers need.
@@ -27,7 +27,7 @@ impl<'a> Agent<'a> {
     /// `token_path` is the file with the pod's service account token, if it has one.
     pub(crate) fn new(
         annotations: &mut Annotations<'a>,
-        defaults: &Defaults,
+        defaults: &AgentDefaults,
         token_path: Option<&str>,
     ) -> Result<Self, String> {
         let mut agent = Self {
@@ -182,7 +182,7 @@ impl<'a> Agent<'a> {
 fn auth_method(
     annotations: &mut Annotations,
     kind: &str,
-    defaults: &Defaults,
+    defaults: &AgentDefaults,
     token_path: Option<&str>,
 ) -> Result<Value, String> {
     let options = annotations.family("auth-config-").into_iter();

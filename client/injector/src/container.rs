@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::agent::{Agent, CONFIG_FILE, CONFIG_MAP_DIRECTORY, FILE_DIRECTORY, PID_FILE};
 use crate::annotations::{Annotations, invalid};
-use crate::{Defaults, json_patch};
+use crate::{AgentDefaults, json_patch};
 
 /// What the two containers have in common.
 pub(crate) struct Base<'a> {
@@ -20,7 +20,7 @@ impl<'a> Base<'a> {
     pub(crate) fn new(
         spec: &Value,
         annotations: &mut Annotations,
-        defaults: &Defaults,
+        defaults: &AgentDefaults,
         agent: &'a Agent<'a>,
         variables: Vec<Value>,
     ) -> Result<Self, String> {

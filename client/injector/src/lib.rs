@@ -20,22 +20,13 @@ mod annotations;
 mod json_patch;
 mod options;
 
-use std::path::PathBuf;
+mod deprecated;
 
-pub use options::{Options, Setting};
-pub use server::Webhook;
-
-/// The settings of an agent whose pod does not override them.
-pub struct Defaults {
-    /// The container image.
-    pub image: String,
-    /// The cluster's URL.
-    pub address: String,
-    /// The CA certificate for that URL. It is read for each pod, so it can be rotated.
-    pub ca_file: Option<PathBuf>,
-    /// The mount path of the auth method.
-    pub auth_path: String,
-}
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use deprecated::{Defaults, Options, Webhook};
+pub use options::{AgentDefaults, Setting};
+pub use server::Server;
 
 #[cfg(test)]
 mod tests;

@@ -1,17 +1,26 @@
-//! Cluster-wide defaults of annotations, and the flags and variables that set them in vault-k8s.
+//! Cluster-wide defaults of agents, and the flags and variables that set them in vault-k8s.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-/// Further settings of injected agents.
-#[derive(Debug, Default)]
+/// The settings of an agent whose pod does not override them.
+#[derive(Debug)]
 #[non_exhaustive]
-pub struct Options {
+pub struct AgentDefaults {
+    /// The container image.
+    pub image: String,
+    /// The cluster's URL.
+    pub address: String,
+    /// The CA certificate for that URL. It is read for each pod, so it can be rotated.
+    pub ca_file: Option<PathBuf>,
+    /// The mount path of the auth method.
+    pub auth_path: String,
     /// Values for pods that lack an annotation, by its name without `vault.hashicorp.com/`.
     pub annotations: BTreeMap<String, String>,
-    /// The cluster's CA certificate, if [`Defaults::ca_file`](crate::Defaults::ca_file) is unset.
+    /// The cluster's CA certificate, if [`Self::ca_file`] is unset.
     pub ca_pem: Option<String>,
 }
 
@@ -34,7 +43,7 @@ enum Effect {
 }
 
 impl Setting {
-    /// All but those in [`Webhook`](crate::Webhook) and the listening address.
+    /// All but the addresses, the image, the auth path and the webhook's certificate and key.
     pub fn all() -> impl Iterator<Item = Self> {
         let annotations =
             ANNOTATIONS.map(|(flag, variable, name)| (flag, variable, Effect::Annotation(name)));
@@ -45,7 +54,19 @@ impl Setting {
     }
 }
 
-impl Options {
+impl AgentDefaults {
+    /// Creates the defaults of agents that log in at `auth/kubernetes`.
+    pub fn new(image: String, address: String) -> Self {
+        Self {
+            image,
+            address,
+            ca_file: None,
+            auth_path: "auth/kubernetes".into(),
+            annotations: BTreeMap::new(),
+            ca_pem: None,
+        }
+    }
+
     /// Applies a setting. Returns false if it has no effect.
     pub fn set(&mut self, setting: Setting, value: &str) -> bool {
         match setting.effect {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::Defaults;
+use crate::AgentDefaults;
 use crate::agent::{Agent, HOME};
 use crate::annotations::{Annotations, PREFIX, invalid, items};
 use crate::container::Base;
@@ -16,7 +16,7 @@ use crate::volumes::{self, FILE_PREFIX, Volumes};
 pub(crate) fn patch(
     pod: &Value,
     annotations: &mut Annotations,
-    defaults: &Defaults,
+    defaults: &AgentDefaults,
     ca: Option<String>,
 ) -> Result<Value, String> {
     let spec = &pod["spec"];

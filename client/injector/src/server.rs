@@ -24,36 +24,34 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use crate::{Defaults, Options, review};
+use crate::{AgentDefaults, review};
 
 /// Serves `POST /mutate` and `GET /health/ready`.
-pub struct Webhook {
+#[non_exhaustive]
+pub struct Server {
     /// The certificate chain. It is read for each connection, so renewal needs no restart.
     pub cert_file: PathBuf,
     /// The certificate's private key.
     pub key_file: PathBuf,
     /// The settings of injected agents.
-    pub defaults: Defaults,
+    pub defaults: AgentDefaults,
 }
 
-impl Webhook {
+impl Server {
+    /// Creates a server. It reads no file before [`Self::serve`].
+    pub fn new(cert_file: PathBuf, key_file: PathBuf, defaults: AgentDefaults) -> Self {
+        Self { cert_file, key_file, defaults }
+    }
+
     /// Serves until the future is dropped.
     ///
     /// # Errors
-    /// A file is unusable at the start, or the listener fails.
+    /// A file is unusable at the start, a default annotation is invalid, or the listener fails.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
-        self.serve_with(listener, Options::default()).await
-    }
-
-    /// Like [`Self::serve`], with further settings.
-    ///
-    /// # Errors
-    /// Also if a default annotation is invalid.
-    pub async fn serve_with(self, listener: TcpListener, options: Options) -> io::Result<()> {
-        for warning in review::check(&self.defaults, &options).map_err(io::Error::other)? {
+        for warning in review::check(&self.defaults).map_err(io::Error::other)? {
             eprintln!("warning: {warning}");
         }
-        let (mut tls, options) = (self.load_tls()?, Arc::new(options));
+        let mut tls = self.load_tls()?;
         self.defaults.ca_file.as_deref().map(read_pem).transpose()?;
         let (webhook, large_bodies) = (Arc::new(self), Arc::new(Semaphore::new(LARGE_BODIES_MAX)));
         let mut connections = JoinSet::new();
@@ -66,12 +64,8 @@ impl Webhook {
                 Ok(current) => tls = current,
                 Err(error) => eprintln!("keeping the previous certificate: {error}"),
             }
-            let connection = webhook.clone().serve_connection(
-                tls.clone(),
-                stream,
-                options.clone(),
-                large_bodies.clone(),
-            );
+            let connection =
+                webhook.clone().serve_connection(tls.clone(), stream, large_bodies.clone());
             connections.spawn(tokio::time::timeout(CONNECTION_TIME_MAX, connection));
         }
     }
@@ -94,12 +88,11 @@ impl Webhook {
         self: Arc<Self>,
         tls: TlsAcceptor,
         stream: TcpStream,
-        options: Arc<Options>,
         large_bodies: Arc<Semaphore>,
     ) {
         let Ok(stream) = tls.accept(stream).await else { return };
         let service = service_fn(|request| async {
-            let (status, body) = self.respond(request, &options, &large_bodies).await;
+            let (status, body) = self.respond(request, &large_bodies).await;
             let mut response = Response::new(body.to_string());
             *response.status_mut() = status;
             response
@@ -118,7 +111,6 @@ impl Webhook {
     async fn respond(
         &self,
         request: Request<Incoming>,
-        options: &Options,
         large_bodies: &Semaphore,
     ) -> (StatusCode, Value) {
         match (request.method(), request.uri().path()) {
@@ -132,7 +124,7 @@ impl Webhook {
                 };
                 let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await.ok();
                 let body = body.and_then(|body| review::parse(&body.to_bytes()));
-                match body.and_then(|body| review::respond(&body, &self.defaults, options)) {
+                match body.and_then(|body| review::respond(&body, &self.defaults)) {
                     Some(response) => (StatusCode::OK, response),
                     None => {
                         let message = "the body must be an AdmissionReview of at most 4 MiB and 50,000 values";

@@ -1,4 +1,4 @@
-//! Annotations and their patches. `ops/e2e/tests/deploy` runs the webhook behind an API server.
+//! Annotations and their patches. `ops/e2e/tests/e2e/deploy` runs the webhook behind an API server.
 
 mod compatibility;
 
@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
 use crate::annotations::PREFIX;
-use crate::{Defaults, Options, Setting, review};
+use crate::{AgentDefaults, Setting, review};
 
 fn pod(annotations: &[(&str, &str)]) -> Value {
     let all = [("agent-inject", "true"), ("role", "web")].iter().chain(annotations);
@@ -27,22 +27,17 @@ fn pod(annotations: &[(&str, &str)]) -> Value {
     })
 }
 
-fn defaults() -> Defaults {
-    Defaults {
-        image: "conclave".into(),
-        address: "https://conclave.system.svc:8200".into(),
-        ca_file: None,
-        auth_path: "auth/kubernetes".into(),
-    }
+fn defaults() -> AgentDefaults {
+    AgentDefaults::new("conclave".into(), "https://conclave.system.svc:8200".into())
 }
 
 fn respond(pod: &Value) -> Value {
-    respond_with(pod, &Options { ca_pem: Some("CA".into()), ..Options::default() })
+    respond_with(pod, &AgentDefaults { ca_pem: Some("CA".into()), ..defaults() })
 }
 
-fn respond_with(pod: &Value, options: &Options) -> Value {
+fn respond_with(pod: &Value, defaults: &AgentDefaults) -> Value {
     let review = json!({"request": {"uid": "1", "object": pod}});
-    review::respond(&review, &defaults(), options).unwrap()["response"].take()
+    review::respond(&review, defaults).unwrap()["response"].take()
 }
 
 fn mutated(annotations: &[(&str, &str)]) -> Value {

@@ -5,7 +5,7 @@ use std::net::{AddrParseError, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Args, FromArgMatches};
-use conclave_injector::{Defaults, Options, Setting, Webhook};
+use conclave_injector::{AgentDefaults, Server, Setting};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -68,20 +68,16 @@ impl Injector {
         let listener = TcpListener::bind(self.listen).await.map_err(|error| {
             io::Error::other(format!("cannot listen on {}: {error}", self.listen))
         })?;
-        let defaults = Defaults {
-            image: self.image,
-            address: self.server_address,
-            ca_file: self.server_ca_file,
-            auth_path: self.auth_path,
-        };
-        let mut options = self.compatible.options();
-        options.annotations.extend(self.annotation);
-        let webhook =
-            Webhook { cert_file: self.tls_cert_file, key_file: self.tls_key_file, defaults };
+        let mut defaults = AgentDefaults::new(self.image, self.server_address);
+        defaults.ca_file = self.server_ca_file;
+        defaults.auth_path = self.auth_path;
+        self.compatible.apply(&mut defaults);
+        defaults.annotations.extend(self.annotation);
+        let webhook = Server::new(self.tls_cert_file, self.tls_key_file, defaults);
         // The first process of a container ignores signals for which it has no handler.
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
-            failure = webhook.serve_with(listener, options) => failure,
+            failure = webhook.serve(listener) => failure,
             interrupted = tokio::signal::ctrl_c() => interrupted,
             _ = terminate.recv() => Ok(()),
         }
@@ -90,19 +86,17 @@ impl Injector {
 
 impl Compatible {
     /// As in vault-k8s, a variable overrides its flag.
-    fn options(&self) -> Options {
+    fn apply(&self, defaults: &mut AgentDefaults) {
         let variables = Setting::all().filter_map(|setting| {
             let value = std::env::var(format!("AGENT_INJECT_{}", setting.variable)).ok()?;
             (!value.is_empty()).then_some((setting, value))
         });
-        let mut options = Options::default();
         for (setting, value) in self.0.iter().cloned().chain(variables) {
-            if !options.set(setting, &value) {
+            if !defaults.set(setting, &value) {
                 let Setting { flag, variable, .. } = setting;
                 terminal::warn(&format!("-{flag} (AGENT_INJECT_{variable}) has no effect"));
             }
         }
-        options
     }
 }
 

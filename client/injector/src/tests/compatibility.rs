@@ -209,9 +209,9 @@ fn the_agent_gets_the_aws_identity_of_the_application() {
 #[test]
 fn the_settings_of_the_injector_are_defaults_of_annotations() {
     let with = |variable: &str, value: &str, own: &[(&str, &str)]| {
-        let mut options = Options::default();
+        let mut options = defaults();
         assert!(options.set(Setting::all().find(|it| it.variable == variable).unwrap(), value));
-        assert_eq!(review::check(&defaults(), &options), Ok(vec![]));
+        assert_eq!(review::check(&options), Ok(vec![]));
         let pod = patched(pod(own), &respond_with(&pod(own), &options));
         sidecar(&pod)["securityContext"].clone()
     };
@@ -224,7 +224,7 @@ fn the_settings_of_the_injector_are_defaults_of_annotations() {
     assert!(assigned["runAsUser"].is_null() && assigned["runAsNonRoot"] == true);
 
     let annotations = [("agent-run-as-user".into(), "nobody".into())].into();
-    assert!(review::check(&defaults(), &Options { annotations, ca_pem: None }).is_err());
+    assert!(review::check(&AgentDefaults { annotations, ..defaults() }).is_err());
 }
 
 /// Annotations, by a value that differs from the default.

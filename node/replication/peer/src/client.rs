@@ -28,8 +28,7 @@ use crate::failure::{Failure, ForwardError};
 use crate::liveness::Receipts;
 use crate::reused_stream::{ReplyStream, ReusedStream};
 use crate::route::{Origin, Route};
-use crate::sighting::with_reached;
-use crate::{MESSAGE_BYTES_MAX, resumption};
+use crate::{Announcement, MESSAGE_BYTES_MAX, metadata, resumption};
 
 /// Implements [`PeerTransport`] over gRPC, and sends the peer RPCs that are not part of Raft.
 pub struct TonicTransport {
@@ -142,23 +141,14 @@ impl TonicTransport {
     }
 
     /// Sends this node's addresses to a member.
-    pub fn announce(
+    pub fn send_announcement(
         &self,
         target: &Target,
-        request: v1::AnnounceRequest,
+        announcement: Announcement,
     ) -> BoxFuture<'static, Result<v1::AnnounceReply, PeerError>> {
-        self.announce_reached(target, request, &[])
-    }
-
-    /// Like [`Self::announce`], and also sends the IP addresses of the members in `reached`.
-    pub fn announce_reached(
-        &self,
-        target: &Target,
-        request: v1::AnnounceRequest,
-        reached: &[u64],
-    ) -> BoxFuture<'static, Result<v1::AnnounceReply, PeerError>> {
+        let Announcement { request, reached } = announcement;
         let located = reached.iter().filter_map(|id| Some((*id, self.address_of(*id)?)));
-        let request = with_reached(request, located);
+        let request = metadata::encode_announcement(request, located);
         self.request(
             target,
             CONTROL_TIMEOUT,
@@ -173,7 +163,7 @@ impl TonicTransport {
         let Origin { identity, ports, .. } = &self.origin;
         let announcing = async {
             let connection = dial(identity, ports, address, Expect::Pin(pin)).await.ok()?;
-            let request = with_reached(request, std::iter::empty());
+            let request = metadata::encode_announcement(request, []);
             client(single_channel(connection)).announce(request).await.ok()
         };
         let found = matches!(ports.within(CONTROL_TIMEOUT, announcing.boxed()).await, Ok(Some(_)));
@@ -473,9 +463,7 @@ impl PeerTransport for TonicTransport {
         target: &Target,
         request: v1::StatusRequest,
     ) -> BoxFuture<'static, Result<v1::StatusReply, PeerError>> {
-        self.status_with_labels(target, request)
-            .map(|result| result.map(|(reply, ..)| reply))
-            .boxed()
+        self.member_status(target, request).map(|(reply, _)| reply).boxed()
     }
 }
 

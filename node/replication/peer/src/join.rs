@@ -24,7 +24,6 @@ use conclave_system::{Address, ApiAddr, NodeName};
 use conclave_tls::{CaCertificate, Expect, NodeIdentity, SpkiPin, request_pin};
 use conclave_topology::Labels;
 use rustls::pki_types::CertificateDer;
-use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use zeroize::Zeroizing;
@@ -35,7 +34,7 @@ use crate::proof::{EXPORTER_BYTES, EXPORTER_LABEL, Nonce, Session};
 use crate::seal_challenge::{SEAL_ANSWER_ID, into_reply};
 use crate::service::caller_of;
 use crate::token::TOKEN_ID_BYTES_MAX;
-use crate::{JoinRefusal, PeerHandler, labels};
+use crate::{JoinRefusal, PeerHandler, metadata};
 
 /// A join request with a valid proof, from a connection that uses the key in its CSR.
 pub struct VerifiedJoin {
@@ -101,8 +100,7 @@ impl Join for JoinService {
         request: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinReply>, Status> {
         let caller = caller_of(&request)?;
-        let labels = labels::get(request.metadata()).unwrap_or_default();
-        let request = request.into_inner();
+        let (request, labels) = metadata::decode_join(request);
         let session = self.session(&caller);
         let nonce = nonce_of(&request.nonce)?;
         if request.token_id == SEAL_ANSWER_ID
@@ -174,12 +172,8 @@ fn nonce_of(bytes: &[u8]) -> Result<Nonce, Status> {
 fn refusal_status(refusal: JoinRefusal) -> Status {
     match refusal {
         JoinRefusal::NotLeader(leader) => {
-            let mut metadata = MetadataMap::new();
-            if let Some(Ok(address)) = leader.map(|address| address.parse()) {
-                metadata.insert(LEADER_KEY, address);
-            }
             let text = "this node is not the leader; send the request to the leader";
-            Status::with_metadata(Code::FailedPrecondition, text, metadata)
+            metadata::encode_redirect(Status::failed_precondition(text), leader)
         }
         JoinRefusal::UnknownToken => {
             Status::unauthenticated("the join token is unknown, used or expired")
@@ -190,7 +184,8 @@ fn refusal_status(refusal: JoinRefusal) -> Status {
 }
 
 /// The parameters of a joining node.
-pub struct JoinParams {
+#[non_exhaustive]
+pub struct JoinOptions {
     /// The node's key.
     pub identity: Arc<NodeIdentity>,
     /// The source of nonces and timers.
@@ -209,6 +204,34 @@ pub struct JoinParams {
     pub api_addr: String,
     /// Join as a learner that never votes.
     pub non_voter: bool,
+    /// The highest feature level that the node supports.
+    pub feature_level: u32,
+    /// The node's region and zone.
+    pub labels: Labels,
+}
+
+impl JoinOptions {
+    /// Creates the options of a voter without labels. The caller must set the name and addresses.
+    pub fn new(
+        identity: Arc<NodeIdentity>,
+        ports: Ports,
+        secret: Zeroizing<Vec<u8>>,
+        feature_level: u32,
+    ) -> Self {
+        Self {
+            identity,
+            ports,
+            addresses: Vec::new(),
+            token_id: Vec::new(),
+            secret,
+            name: String::new(),
+            cluster_addr: String::new(),
+            api_addr: String::new(),
+            non_voter: false,
+            feature_level,
+            labels: Labels::default(),
+        }
+    }
 }
 
 /// Why a node could not join.
@@ -304,22 +327,10 @@ pub enum JoinError {
 ///
 /// # Errors
 /// The most informative error, if all addresses fail.
-pub async fn join(params: &JoinParams, feature_level: u32) -> Result<v1::JoinReply, JoinError> {
-    join_with_labels(params, feature_level, &Labels::default()).await
-}
-
-/// Like [`join()`], for a node with labels.
-///
-/// # Errors
-/// As [`join()`].
-pub async fn join_with_labels(
-    params: &JoinParams,
-    feature_level: u32,
-    labels: &Labels,
-) -> Result<v1::JoinReply, JoinError> {
+pub async fn join_cluster(options: &JoinOptions) -> Result<v1::JoinReply, JoinError> {
     let mut errors = Vec::new();
-    for address in &params.addresses {
-        match join_through(params, address, feature_level, labels).await {
+    for address in &options.addresses {
+        match join_through(options, address).await {
             Ok(reply) => return Ok(reply),
             Err(error) => errors.push(error),
         }
@@ -360,15 +371,10 @@ impl ErrorRank {
 }
 
 /// Tries one address, following leader redirects.
-async fn join_through(
-    params: &JoinParams,
-    address: &str,
-    feature_level: u32,
-    labels: &Labels,
-) -> Result<v1::JoinReply, JoinError> {
+async fn join_through(options: &JoinOptions, address: &str) -> Result<v1::JoinReply, JoinError> {
     let mut address = address.to_owned();
     for _hop in 0..=HOPS_MAX {
-        match Attempt::connect(params, &address).await?.run(feature_level, labels).await? {
+        match Attempt::connect(options, &address).await?.run().await? {
             Outcome::Joined(reply) => return Ok(*reply),
             Outcome::Redirect(leader) => address = leader,
         }
@@ -383,32 +389,32 @@ enum Outcome {
 
 /// The handshake with one node, over one TLS session.
 struct Attempt<'a> {
-    params: &'a JoinParams,
+    options: &'a JoinOptions,
     address: &'a str,
     session: Session,
     client: JoinClient<Channel>,
 }
 
 impl<'a> Attempt<'a> {
-    async fn connect(params: &'a JoinParams, address: &'a str) -> Result<Self, JoinError> {
+    async fn connect(options: &'a JoinOptions, address: &'a str) -> Result<Self, JoinError> {
         let unreachable =
             |reason: String| JoinError::Unreachable { address: address.to_owned(), reason };
-        let dialed = dial(&params.identity, &params.ports, address, Expect::AnyoneWhoProvesLater);
+        let dialed = dial(&options.identity, &options.ports, address, Expect::AnyoneWhoProvesLater);
         let connection = dialed.await.map_err(|error| unreachable(error.to_string()))?;
-        let session = session_of(connection.get_ref().1, params.identity.pin())
+        let session = session_of(connection.get_ref().1, options.identity.pin())
             .ok_or_else(|| unreachable("it presented no certificate".to_owned()))?;
         let client = JoinClient::new(single_channel(connection));
-        Ok(Self { params, address, session, client })
+        Ok(Self { options, address, session, client })
     }
 
-    async fn run(mut self, feature_level: u32, labels: &Labels) -> Result<Outcome, JoinError> {
-        let nonce: Nonce = self.params.ports.random();
+    async fn run(mut self) -> Result<Outcome, JoinError> {
+        let nonce: Nonce = self.options.ports.random();
         let challenge = match self.hello(&nonce).await {
             Ok(challenge) => challenge,
             Err(status) => return self.handle_refusal(&status),
         };
         let cluster_nonce = self.verify(&challenge, &nonce)?;
-        match self.prove(&nonce, &cluster_nonce, feature_level, labels).await? {
+        match self.prove(&nonce, &cluster_nonce).await? {
             Ok(reply) => self.check_reply(reply).map(|reply| Outcome::Joined(Box::new(reply))),
             Err(status) => self.handle_refusal(&status),
         }
@@ -416,16 +422,17 @@ impl<'a> Attempt<'a> {
 
     async fn hello(&mut self, nonce: &Nonce) -> Result<v1::JoinChallenge, Status> {
         let hello = v1::JoinHello {
-            token_id: self.params.token_id.clone().into(),
+            token_id: self.options.token_id.clone().into(),
             nonce: nonce.to_vec().into(),
         };
-        let response = self.params.ports.within(HELLO_TIMEOUT, self.client.hello(hello)).await;
+        let response = self.options.ports.within(HELLO_TIMEOUT, self.client.hello(hello)).await;
         response.map_err(|_| timed_out())?.map(Response::into_inner)
     }
 
     /// Verifies the cluster's proof before this node sends its own.
     fn verify(&self, challenge: &v1::JoinChallenge, nonce: &Nonce) -> Result<Nonce, JoinError> {
-        let known = self.session.verify_cluster_proof(&challenge.proof, &self.params.secret, nonce);
+        let known =
+            self.session.verify_cluster_proof(&challenge.proof, &self.options.secret, nonce);
         match challenge.nonce.as_ref().try_into() {
             Ok(cluster_nonce) if known => Ok(cluster_nonce),
             _ => Err(JoinError::NotTheCluster { address: self.address.to_owned() }),
@@ -436,29 +443,26 @@ impl<'a> Attempt<'a> {
         &mut self,
         nonce: &Nonce,
         cluster_nonce: &Nonce,
-        feature_level: u32,
-        labels: &Labels,
     ) -> Result<Result<v1::JoinReply, Status>, JoinError> {
-        let params = self.params;
-        let csr = params
+        let options = self.options;
+        let csr = options
             .identity
-            .make_csr(&params.name)
+            .make_csr(&options.name)
             .map_err(|error| JoinError::OwnKey(error.to_string()))?;
-        let proof = self.session.node_proof(&params.secret, nonce, cluster_nonce);
+        let proof = self.session.node_proof(&options.secret, nonce, cluster_nonce);
         let request = v1::JoinRequest {
-            token_id: params.token_id.clone().into(),
+            token_id: options.token_id.clone().into(),
             proof: proof.to_vec().into(),
             nonce: nonce.to_vec().into(),
-            name: params.name.clone(),
-            cluster_addr: params.cluster_addr.clone(),
-            api_addr: params.api_addr.clone(),
+            name: options.name.clone(),
+            cluster_addr: options.cluster_addr.clone(),
+            api_addr: options.api_addr.clone(),
             csr: csr.into(),
-            non_voter: params.non_voter,
-            feature_level,
+            non_voter: options.non_voter,
+            feature_level: options.feature_level,
         };
-        let mut request = Request::new(request);
-        labels::insert(request.metadata_mut(), labels);
-        let response = params.ports.within(JOIN_TIMEOUT, self.client.join(request)).await;
+        let request = metadata::encode_join(request, &options.labels);
+        let response = options.ports.within(JOIN_TIMEOUT, self.client.join(request)).await;
         Ok(response.unwrap_or_else(|_| Err(timed_out())).map(Response::into_inner))
     }
 
@@ -471,7 +475,7 @@ impl<'a> Attempt<'a> {
             CaCertificate::from_der(&reply.ca_certificate).map_err(|e| bad(e.to_string()))?;
         let certified_id = authority.node_id_of(&certificate).map_err(|e| bad(e.to_string()))?;
         let pin = SpkiPin::of_certificate(&certificate).map_err(|e| bad(e.to_string()))?;
-        if certified_id != reply.node_id || pin != self.params.identity.pin() {
+        if certified_id != reply.node_id || pin != self.options.identity.pin() {
             return Err(bad("its certificate is another node's".to_owned()));
         }
         Ok(reply)
@@ -481,13 +485,10 @@ impl<'a> Attempt<'a> {
         let address = self.address.to_owned();
         let reason = status.message().to_owned();
         match status.code() {
-            Code::FailedPrecondition => {
-                let leader = status.metadata().get(LEADER_KEY).and_then(|v| v.to_str().ok());
-                match leader.and_then(Address::parse) {
-                    Some(leader) => Ok(Outcome::Redirect(leader.to_string())),
-                    None => Err(JoinError::NoLeader { address }),
-                }
-            }
+            Code::FailedPrecondition => match metadata::decode_redirect(status) {
+                Some(leader) => Ok(Outcome::Redirect(leader.to_string())),
+                None => Err(JoinError::NoLeader { address }),
+            },
             Code::Unauthenticated => Err(JoinError::NotAccepted { address, reason }),
             Code::PermissionDenied | Code::InvalidArgument => {
                 Err(JoinError::Refused { address, reason })
@@ -508,8 +509,6 @@ fn timed_out() -> Status {
     Status::deadline_exceeded("timed out")
 }
 
-/// The metadata key for the leader's peer address, as `host:port`, in a redirect.
-const LEADER_KEY: &str = "conclave-leader";
 const HOPS_MAX: usize = 3;
 /// Covers two commits, for the ID and the membership change, and the time to catch up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,7 +1,7 @@
 //! The transport between nodes: gRPC over mutual TLS 1.3, on a dedicated port.
 //!
 //! [`PeerServer`] authorizes each message and passes it to Raft or the node. [`TonicTransport`] is
-//! the client. [`join()`] makes a new node a member.
+//! the client. [`join_cluster`] makes a new node a member.
 //!
 //! A message's sender must own the connection's key. A non-member can use only the `Join` service,
 //! or Raft if the cluster CA signed its key, because the local membership may lag.
@@ -14,10 +14,9 @@ mod deprecated;
 mod failure;
 mod handshakes;
 mod join;
-mod labels;
 mod listener;
 mod liveness;
-mod missing_plugins;
+mod metadata;
 mod probe;
 mod promotion;
 mod proof;
@@ -47,12 +46,13 @@ use zeroize::Zeroizing;
 
 pub use client::TonicTransport;
 pub use failure::ForwardError;
-pub use join::{JoinError, JoinParams, VerifiedJoin, join, join_with_labels, most_informative};
+pub use join::{JoinError, JoinOptions, VerifiedJoin, join_cluster, most_informative};
 pub use listener::{PeerServer, PeerServerError};
 pub use probe::{PeerStatus, peer_status, probe};
 pub use recorder::FrameRecorder;
 pub use seal_challenge::{SEAL_ANSWER_ID, derive_seal_answer, seal_record_of};
-pub use sighting::Sighting;
+pub use sighting::{Announcement, Sighting};
+pub use status::MemberReport;
 pub use token::{JoinToken, read_join_secret};
 pub use unseal::{UnsealContext, UnsealError, UnsealKey, seal_root_key};
 

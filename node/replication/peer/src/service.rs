@@ -14,8 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::{Access, Caller, Kind};
 use crate::join::check_addresses;
-use crate::status::insert_report;
-use crate::{PeerHandler, Sighting, labels, missing_plugins};
+use crate::{MemberReport, PeerHandler, Sighting, metadata};
 
 #[derive(Clone)]
 pub(crate) struct PeerService {
@@ -182,15 +181,15 @@ impl Peer for PeerService {
     ) -> Result<Response<v1::StatusReply>, Status> {
         self.check(&request, request.get_ref().from, Kind::Raft)?;
         let reply = async { self.raft()?.on_status(request.into_inner()).await.map_err(status_of) };
-        let reply = reply.await.map_err(|mut refusal| {
-            insert_report(refusal.metadata_mut(), self.handler.health_report());
-            refusal
+        let reply = reply.await.map_err(|refusal| {
+            metadata::encode_status_refusal(refusal, self.handler.health_report())
         })?;
-        let mut response = Response::new(v1::StatusReply { info: self.handler.info(), ..reply });
-        insert_report(response.metadata_mut(), self.handler.health_report());
-        labels::insert(response.metadata_mut(), &self.handler.labels());
-        missing_plugins::insert(response.metadata_mut(), &self.handler.missing_plugins());
-        Ok(response)
+        let report = MemberReport {
+            labels: Some(self.handler.labels()),
+            missing_plugins: self.handler.missing_plugins(),
+            health: self.handler.health_report(),
+        };
+        Ok(metadata::encode_status(v1::StatusReply { info: self.handler.info(), ..reply }, report))
     }
 
     async fn forward(
@@ -206,9 +205,10 @@ impl Peer for PeerService {
         request: Request<v1::AnnounceRequest>,
     ) -> Result<Response<v1::AnnounceReply>, Status> {
         self.check(&request, request.get_ref().from, Kind::Member)?;
-        let sighting = Sighting::of(&request, caller_of(&request)?.remote);
-        let request = request.into_inner();
+        let remote = caller_of(&request)?.remote;
+        let (request, reached) = metadata::decode_announcement(request);
         check_addresses(&request.cluster_addr, &request.api_addr)?;
+        let sighting = Sighting::of(&request, reached, remote);
         let reply = self.handler.announce(request);
         self.handler.record_sighting(sighting);
         Ok(Response::new(reply))

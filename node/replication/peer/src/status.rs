@@ -1,47 +1,41 @@
-//! The status call. A member's health report travels in the metadata of the response, or of the
-//! refusal if Raft is not running. Older nodes ignore that entry and do not send it.
+//! The status call, which returns a member's Raft status and its report about itself.
 
 use conclave_proto::v1;
 use conclave_raft::{PeerError, Target};
 use conclave_topology::{HealthReport, Labels, MissingPlugins};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use tonic::Response;
-use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::failure::Failure;
-use crate::{TonicTransport, labels, missing_plugins};
+use crate::{TonicTransport, metadata};
 
-/// A status response, the labels unless the member is too old to have any, and its missing plugins.
-type MemberStatus = Result<(v1::StatusReply, Option<Labels>, MissingPlugins), PeerError>;
+/// What a member reports about itself besides its Raft status.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberReport {
+    /// The member's labels. `None` if its version has none.
+    pub labels: Option<Labels>,
+    /// The plugins that it cannot run.
+    pub missing_plugins: MissingPlugins,
+    /// Its own verdict on its health. `None` if its version has none.
+    pub health: Option<HealthReport>,
+}
 
 impl TonicTransport {
-    /// Requests a member's status.
-    pub fn status_with_labels(
+    /// Requests a member's status. A member without Raft fails, and reports only its health.
+    pub fn member_status(
         &self,
         target: &Target,
         request: v1::StatusRequest,
-    ) -> BoxFuture<'static, MemberStatus> {
-        self.status_with_health(target, request).map(|(status, _)| status).boxed()
-    }
-
-    /// Requests a member's status and health report. A member without Raft returns only the report.
-    pub fn status_with_health(
-        &self,
-        target: &Target,
-        request: v1::StatusRequest,
-    ) -> BoxFuture<'static, (MemberStatus, Option<HealthReport>)> {
+    ) -> BoxFuture<'static, (Result<v1::StatusReply, PeerError>, MemberReport)> {
         let node_id = target.node_id;
-        let decode = move |response: Result<Response<_>, Failure>| match response {
-            Ok(response) => {
-                let (metadata, reply, _) = response.into_parts();
-                let status = (reply, labels::get(&metadata), missing_plugins::get(&metadata));
-                (Ok(status), get_report(&metadata))
-            }
+        let decode = move |response: Result<_, Failure>| match response.map(metadata::decode_status)
+        {
+            Ok((reply, report)) => (Ok(reply), report),
             Err(failure) => {
                 let report = match &failure {
-                    Failure::Status(status) => get_report(status.metadata()),
-                    _ => None,
+                    Failure::Status(status) => metadata::decode_status_refusal(status),
+                    _ => MemberReport::default(),
                 };
                 (Err(failure.into_peer_error(node_id)), report)
             }
@@ -49,15 +43,3 @@ impl TonicTransport {
         self.call_status(target, request).map(decode).boxed()
     }
 }
-
-pub(crate) fn insert_report(metadata: &mut MetadataMap, report: Option<HealthReport>) {
-    if let Some(report) = report {
-        metadata.insert_bin(KEY, MetadataValue::from_bytes(&report.to_bytes()));
-    }
-}
-
-fn get_report(metadata: &MetadataMap) -> Option<HealthReport> {
-    HealthReport::from_bytes(&metadata.get_bin(KEY)?.to_bytes().ok()?)
-}
-
-const KEY: &str = "conclave-health-bin";

@@ -17,7 +17,7 @@ use futures::future::join_all;
 
 use crate::base::Base;
 use crate::contacts::Contacts;
-use crate::peer::{Sighting, TonicTransport, seal_challenge};
+use crate::peer::{Announcement, Sighting, TonicTransport, seal_challenge};
 use crate::phase::Phase;
 use crate::seal_migration::SealMigrator;
 use crate::topology::Topology;
@@ -143,8 +143,9 @@ impl Announcer {
         request: &v1::AnnounceRequest,
         search: bool,
     ) -> Result<v1::AnnounceReply, PeerError> {
-        let reached = self.contacts.reached();
-        let reply = self.transport.announce_reached(target, request.clone(), &reached).await;
+        let mut announcement = Announcement::from(request.clone());
+        announcement.reached = self.contacts.reached();
+        let reply = self.transport.send_announcement(target, announcement).await;
         self.contacts.record_reply(target.node_id, &reply);
         if search && matches!(reply, Err(PeerError::Unreachable { .. })) {
             let addresses = self.base.retry_join_addresses();

@@ -489,9 +489,13 @@ async fn only_a_member_announces_its_own_valid_addresses() {
     };
     // An announced address takes precedence over the membership's.
     transport.set_address(SERVER_ID, &std::mem::take(&mut target.member.cluster_addr));
-    transport.announce(&target, request(2, "node.example:8201")).await.expect("a reply");
-    let for_another = transport.announce(&target, request(3, "node.example:8201")).await;
+    transport
+        .send_announcement(&target, request(2, "node.example:8201").into())
+        .await
+        .expect("a reply");
+    let for_another =
+        transport.send_announcement(&target, request(3, "node.example:8201").into()).await;
     assert!(refusal(for_another).contains("key"));
-    let unspecified = transport.announce(&target, request(2, "0.0.0.0:8201")).await;
+    let unspecified = transport.send_announcement(&target, request(2, "0.0.0.0:8201").into()).await;
     assert!(refusal(unspecified).contains("cluster_addr"));
 }

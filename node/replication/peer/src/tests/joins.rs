@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn joiner(server: &Running) -> JoinParams {
-    JoinParams {
+fn joiner(server: &Running) -> JoinOptions {
+    JoinOptions {
         identity: make_identity("joiner"),
         ports: system::ports(),
         addresses: vec![server.address.to_string()],
@@ -13,19 +13,21 @@ fn joiner(server: &Running) -> JoinParams {
         cluster_addr: "127.0.0.1:8201".to_owned(),
         api_addr: "https://127.0.0.1:8200".to_owned(),
         non_voter: true,
+        feature_level: 1,
+        labels: Labels::default(),
     }
 }
 
-async fn join_error(params: &JoinParams) -> JoinError {
-    join(params, 1).await.expect_err("it must be refused")
+async fn join_error(params: &JoinOptions) -> JoinError {
+    join_cluster(params).await.expect_err("it must be refused")
 }
 
 #[tokio::test]
 async fn a_node_that_knows_the_secret_joins() {
     let server = serve(host()).await;
     for token_id in [&b""[..], b"token"] {
-        let params = JoinParams { token_id: token_id.to_vec(), ..joiner(&server) };
-        let reply = join(&params, 1).await.expect("the node is admitted");
+        let params = JoinOptions { token_id: token_id.to_vec(), ..joiner(&server) };
+        let reply = join_cluster(&params).await.expect("the node is admitted");
         assert_eq!(reply.node_id, 9);
         let admitted = server.host.admitted.lock().expect("no panic").pop().expect("one");
         assert_eq!((admitted.name.as_str(), admitted.non_voter), ("joiner", true));
@@ -36,7 +38,7 @@ async fn a_node_that_knows_the_secret_joins() {
 #[tokio::test]
 async fn a_cluster_that_does_not_know_the_secret_gets_no_proof() {
     let server = serve(host()).await;
-    let params = JoinParams { secret: Zeroizing::new(vec![6; 32]), ..joiner(&server) };
+    let params = JoinOptions { secret: Zeroizing::new(vec![6; 32]), ..joiner(&server) };
     let error = join_error(&params).await;
     assert!(matches!(error, JoinError::NotTheCluster { .. }), "{error}");
     assert!(server.host.admitted.lock().expect("no panic").is_empty());
@@ -45,9 +47,9 @@ async fn a_cluster_that_does_not_know_the_secret_gets_no_proof() {
 #[tokio::test]
 async fn an_unknown_token_is_refused() {
     let server = serve(host()).await;
-    let params = JoinParams { token_id: b"other".to_vec(), ..joiner(&server) };
+    let params = JoinOptions { token_id: b"other".to_vec(), ..joiner(&server) };
     assert!(matches!(join_error(&params).await, JoinError::NotAccepted { .. }));
-    let params = JoinParams { token_id: vec![1; 1000], ..joiner(&server) };
+    let params = JoinOptions { token_id: vec![1; 1000], ..joiner(&server) };
     assert!(matches!(join_error(&params).await, JoinError::NotAccepted { .. }));
 }
 
@@ -55,9 +57,12 @@ async fn an_unknown_token_is_refused() {
 async fn names_and_addresses_are_checked_after_the_proof() {
     let server = serve(host()).await;
     for (params, field) in [
-        (JoinParams { name: "a/b".to_owned(), ..joiner(&server) }, "name"),
-        (JoinParams { cluster_addr: "0.0.0.0:1".to_owned(), ..joiner(&server) }, "cluster address"),
-        (JoinParams { api_addr: "no-scheme".to_owned(), ..joiner(&server) }, "API address"),
+        (JoinOptions { name: "a/b".to_owned(), ..joiner(&server) }, "name"),
+        (
+            JoinOptions { cluster_addr: "0.0.0.0:1".to_owned(), ..joiner(&server) },
+            "cluster address",
+        ),
+        (JoinOptions { api_addr: "no-scheme".to_owned(), ..joiner(&server) }, "API address"),
     ] {
         let error = join_error(&params).await;
         assert!(
@@ -72,14 +77,14 @@ async fn names_and_addresses_are_checked_after_the_proof() {
 async fn a_joiner_follows_a_limited_number_of_redirects() {
     let leader = serve(host()).await;
     let follower = follower_of(leader.address).await;
-    assert_eq!(join(&joiner(&follower), 1).await.expect("it follows").node_id, 9);
+    assert_eq!(join_cluster(&joiner(&follower)).await.expect("it follows").node_id, 9);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let dead = listener.local_addr().expect("it is bound");
     drop(listener);
     let lost = follower_of(dead).await;
     assert!(matches!(join_error(&joiner(&lost)).await, JoinError::Unreachable { .. }));
     let far = follower_of(follower.address).await;
-    assert!(join(&joiner(&far), 1).await.is_ok(), "two hops are fine");
+    assert!(join_cluster(&joiner(&far)).await.is_ok(), "two hops are fine");
     let (one, other) = (follower_of(dead).await, follower_of(dead).await);
     one.point_to(other.address);
     other.point_to(one.address);
@@ -87,7 +92,7 @@ async fn a_joiner_follows_a_limited_number_of_redirects() {
     // If the first address is unreachable, the next one is tried.
     let mut params = joiner(&leader);
     params.addresses.insert(0, dead.to_string());
-    assert!(join(&params, 1).await.is_ok());
+    assert!(join_cluster(&params).await.is_ok());
     // A refusal is reported in preference to an unreachable address, in any order.
     params.name = "a/b".to_owned();
     params.addresses.push(dead.to_string());

@@ -88,8 +88,9 @@ async fn an_announcement_locates_its_sender_and_the_members_that_it_reaches() {
     };
     let transport = server.member(2);
     vote(&transport, &server.target(), 2).await.expect("a reply");
-    transport.announce(&server.target(), request.clone()).await.expect("a reply");
-    transport.announce_reached(&server.target(), request, &[SERVER_ID]).await.expect("a reply");
+    transport.send_announcement(&server.target(), request.clone().into()).await.expect("a reply");
+    let announcement = Announcement { request, reached: vec![SERVER_ID] };
+    transport.send_announcement(&server.target(), announcement).await.expect("a reply");
     let sightings = server.host.sightings.lock().expect("no panic");
     assert_eq!(sightings[0].address, Some(([127, 0, 0, 1], 8201).into()));
     assert_eq!(sightings[0].reached, Some(BTreeMap::new()));

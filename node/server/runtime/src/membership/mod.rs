@@ -125,12 +125,13 @@ impl Membership {
     ) -> Option<v1::StatusReply> {
         let target = Target { node_id: member.node_id, member: member.clone() };
         let request = v1::StatusRequest { from: running.node_id, ..Default::default() };
-        let reply = self.transport.status_with_health(&target, request);
-        let (status, health) = self.base.ports.within(limit, reply).await.ok().unzip();
-        self.topology.set_health(member.node_id, health.flatten());
-        let (reply, labels, missing) = status?.ok()?;
-        self.topology.on_report(member.node_id, labels.unwrap_or_default());
-        self.topology.set_missing_plugins(member.node_id, missing);
+        let reply = self.transport.member_status(&target, request);
+        let (status, report) = self.base.ports.within(limit, reply).await.ok().unzip();
+        let report = report.unwrap_or_default();
+        self.topology.set_health(member.node_id, report.health);
+        let reply = status?.ok()?;
+        self.topology.on_report(member.node_id, report.labels.unwrap_or_default());
+        self.topology.set_missing_plugins(member.node_id, report.missing_plugins);
         Some(reply)
     }
 

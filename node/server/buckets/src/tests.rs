@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use conclave_backup::BackupStore;
 use conclave_cloud::Cloud;
-use conclave_config::{BackupDestination, Config, Overrides};
+use conclave_config::{Destination, NodeConfig, Overrides};
 use conclave_fakes::Fake;
 use conclave_network::{AddressRule, Outbound};
 use conclave_ports::Ports;
@@ -48,7 +48,7 @@ impl Fixture {
             backup "a" {{ interval = "1h" path_prefix = "{PREFIX}" {keys} }}"#
         );
         std::fs::write(&path, text)?;
-        let (config, extensions) = Config::load_extended(&[path], &Overrides::default())?;
+        let config = NodeConfig::load(&[path], &Overrides::default())?;
         let network =
             |ports: &Ports| Arc::new(Outbound::new(ports.clone(), AddressRule::default()));
         let real = conclave_system::ports();
@@ -63,9 +63,10 @@ impl Fixture {
         ]);
         let ports = Ports { clock: self.server.clone(), ..real };
         let services = Services { cloud, network: network(&ports), ports };
-        match config.backups.first().map(|schedule| &schedule.destination) {
-            Some(BackupDestination::S3(location)) => services.s3(location),
-            _ => services.bucket(&extensions.bucket_backups[0].destination),
+        match &config.backups[0].destination {
+            Destination::S3(location) => services.s3(location),
+            Destination::Bucket(bucket) => services.bucket(bucket),
+            other => panic!("not a bucket: {other:?}"),
         }
     }
 

@@ -90,7 +90,9 @@ fn main() -> anyhow::Result<()> {
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     match Arguments::parse().command {
         Command::Server(arguments) => {
-            server::run_with(arguments, vec![Arc::new(LeaseEngine::default())])
+            let mut plugins = conclave_server::plugins();
+            plugins.engines.push(Arc::new(LeaseEngine::default()));
+            arguments.run(plugins)
         }
         Command::Dev(arguments) => dev::run(arguments),
     }

@@ -1,5 +1,6 @@
 //! `conclaved` as a library: the node runtime with every engine that Conclave ships.
 
+mod deprecated;
 mod engines;
 mod external_plugins;
 pub mod import_vault;
@@ -29,27 +30,10 @@ pub mod commands {
 
     /// `conclaved server`: runs one node until a signal stops it.
     pub mod server {
-        use std::sync::Arc;
-
-        use conclave_mount::Engine;
         pub use conclave_runtime::commands::server::*;
 
-        /// Runs the node.
-        ///
-        /// # Errors
-        /// The node cannot start, or it stopped because of a failure.
-        pub fn run(arguments: Arguments) -> anyhow::Result<()> {
-            run_with(arguments, Vec::new())
-        }
-
-        /// Runs a node with additional engines. Every node of a cluster must have the same engines.
-        ///
-        /// # Errors
-        /// As [`run`].
-        pub fn run_with(arguments: Arguments, extra: Vec<Arc<dyn Engine>>) -> anyhow::Result<()> {
-            let mut plugins = crate::plugins();
-            plugins.engines.extend(extra);
-            run_with_plugins(arguments, plugins)
-        }
+        #[doc(hidden)]
+        #[expect(deprecated, reason = "a released path")]
+        pub use crate::deprecated::{run, run_with};
     }
 }

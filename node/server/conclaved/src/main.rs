@@ -83,7 +83,7 @@ fn main() -> ExitCode {
     // Every file that this process creates is private to its owner, including the storage engine's.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let outcome = match Arguments::parse_from(std::env::args_os().map(with_two_dashes)).command {
-        Command::Server(arguments) => server::run(arguments),
+        Command::Server(arguments) => arguments.run(conclave_server::plugins()),
         Command::Reload(arguments) => reload::run(arguments),
         Command::Rejoin(arguments) => rejoin::run(arguments),
         Command::Recover(arguments) => recover::run(arguments),

@@ -75,15 +75,15 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::Config;
+    use crate::NodeConfig;
     use conclave_audit::sinks::Target;
 
-    fn parse(audit: &str) -> Result<Config, ConfigError> {
+    fn parse(audit: &str) -> Result<NodeConfig, ConfigError> {
         let text = format!(
             r#"{{"listener": {{"tcp": {{"address": "127.0.0.1:8200"}}}},
                 "storage": {{"raft": {{"path": "data", "node_id": "node-1"}}}}, {audit}}}"#
         );
-        Config::parse(&text, Path::new("/etc/conclave"))
+        NodeConfig::parse(&text, Path::new("/etc/conclave"))
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::{ConfigError, NodeName};
 /// One `backup` block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct BackupSchedule<D = BackupDestination> {
+pub struct Schedule {
     /// The label of the block, in lower case.
     pub name: String,
     /// Time between the starts of two backups.
@@ -18,16 +18,19 @@ pub struct BackupSchedule<D = BackupDestination> {
     /// How many backups are kept; at least 1.
     pub retain: usize,
     /// Where the backups are stored.
-    pub destination: D,
+    pub destination: Destination,
 }
 
 /// Where a schedule keeps its backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BackupDestination {
+#[non_exhaustive]
+pub enum Destination {
     /// A directory on the leader.
     Directory(PathBuf),
     /// A bucket of S3 or of a compatible service.
     S3(S3Location),
+    /// A bucket of another service.
+    Bucket(Bucket),
 }
 
 /// A bucket and a prefix. Empty strings select defaults.
@@ -48,7 +51,7 @@ pub struct S3Location {
     pub path_style: bool,
 }
 
-/// The destinations that [`BackupDestination`] lacks.
+/// A bucket of a service that does not use the S3 protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Bucket {
@@ -123,34 +126,36 @@ impl fmt::Debug for BucketKey {
 pub(crate) fn read(
     root: &mut Section,
     warnings: &mut Vec<String>,
-) -> Result<(Vec<BackupSchedule>, Vec<BackupSchedule<Bucket>>), ConfigError> {
-    let (mut names, mut schedules, mut buckets) = (Vec::new(), Vec::new(), Vec::new());
+) -> Result<Vec<Schedule>, ConfigError> {
+    let mut schedules = Vec::<Schedule>::new();
     for (name, mut section) in root.labelled("backup")? {
-        if NodeName::parse(&name).is_none() || names.contains(&name) {
+        if NodeName::parse(&name).is_none() || schedules.iter().any(|other| other.name == name) {
             let reason = "the label must be unique, and 1 to 63 letters, digits, `-`, `_` or `.`";
             return Err(section.unsupported("", reason));
         }
-        names.push(name.clone());
-        match section.keyword("storage_type")?.as_deref() {
-            Some("local") => schedules.push(read_schedule(name, &mut section, read_directory)?),
-            Some("aws-s3") => schedules.push(read_schedule(name, &mut section, read_s3)?),
-            Some("azure-blob") => buckets.push(read_schedule(name, &mut section, read_azure)?),
-            Some("google-gcs") => buckets.push(read_schedule(name, &mut section, read_google)?),
+        let read_destination: ReadDestination = match section.keyword("storage_type")?.as_deref() {
+            Some("local") => read_directory,
+            Some("aws-s3") => read_s3,
+            Some("azure-blob") => |section| read_azure(section).map(Destination::Bucket),
+            Some("google-gcs") => |section| read_google(section).map(Destination::Bucket),
             Some(_) => return Err(section.invalid("storage_type", STORAGE_TYPES)),
             None => return Err(section.missing("storage_type", STORAGE_TYPES)),
-        }
+        };
+        schedules.push(read_schedule(name, &mut section, read_destination)?);
         section.finish(warnings)?;
     }
-    Ok((schedules, buckets))
+    Ok(schedules)
 }
 
-fn read_schedule<D>(
+type ReadDestination = fn(&mut Section) -> Result<Destination, ConfigError>;
+
+fn read_schedule(
     name: String,
     section: &mut Section,
-    read_destination: fn(&mut Section) -> Result<D, ConfigError>,
-) -> Result<BackupSchedule<D>, ConfigError> {
+    read_destination: ReadDestination,
+) -> Result<Schedule, ConfigError> {
     let interval = section.duration("interval")?;
-    Ok(BackupSchedule {
+    Ok(Schedule {
         name,
         interval: interval.ok_or_else(|| section.missing("interval", "a duration like \"1h\""))?,
         retain: section.integer("retain", 1..=RETAIN_MAX)?.unwrap_or(RETAIN_DEFAULT) as usize,
@@ -158,13 +163,13 @@ fn read_schedule<D>(
     })
 }
 
-fn read_directory(section: &mut Section) -> Result<BackupDestination, ConfigError> {
-    let directory = section.path("path_prefix")?.map(BackupDestination::Directory);
+fn read_directory(section: &mut Section) -> Result<Destination, ConfigError> {
+    let directory = section.path("path_prefix")?.map(Destination::Directory);
     directory.ok_or_else(|| section.missing("path_prefix", "the path of a directory"))
 }
 
-fn read_s3(section: &mut Section) -> Result<BackupDestination, ConfigError> {
-    Ok(BackupDestination::S3(S3Location {
+fn read_s3(section: &mut Section) -> Result<Destination, ConfigError> {
+    Ok(Destination::S3(S3Location {
         bucket: read_name(section, "aws_s3_bucket")?,
         prefix: read_prefix(section)?,
         region: read_text(section, "aws_s3_region")?,

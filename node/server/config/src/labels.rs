@@ -3,7 +3,7 @@
 use conclave_topology::Labels;
 
 use crate::section::Section;
-use crate::{BackupSchedule, Bucket, Config, ConfigError, Seal, StorageKind};
+use crate::{ConfigError, NodeConfig, Seal, StorageKind};
 
 pub(crate) fn read(storage: &mut Section) -> Result<Labels, ConfigError> {
     let mut labels = Labels::default();
@@ -19,16 +19,12 @@ pub(crate) fn read(storage: &mut Section) -> Result<Labels, ConfigError> {
 }
 
 /// Rejects the settings that would give a tiebreaker a key, or keep it from voting.
-pub(crate) fn check_tiebreaker(
-    root: &Section,
-    config: &Config,
-    bucket_backups: &[BackupSchedule<Bucket>],
-) -> Result<(), ConfigError> {
+pub(crate) fn check_tiebreaker(root: &Section, config: &NodeConfig) -> Result<(), ConfigError> {
     for (key, is_set) in [
         ("seal", config.seal != Seal::Shamir),
         ("peer_unseal", config.peer_unseal.allow),
         ("initialize", !config.initialize.is_empty()),
-        ("backup", !config.backups.is_empty() || !bucket_backups.is_empty()),
+        ("backup", !config.backups.is_empty()),
     ] {
         if is_set {
             return Err(root.unsupported(key, "a tiebreaker never has a key; remove this block"));

@@ -1,8 +1,8 @@
 //! The server configuration, in HCL 1 or JSON, with Vault's block and key names.
 //!
-//! Loading returns a fully validated [`Config`], or an error with the file, line, column, key and
-//! expected value. An unknown key only adds to [`Config::warnings`], except that a misspelling of a
-//! known key is an error in HCL.
+//! Loading returns a fully validated [`NodeConfig`], or an error with the file, line, column, key
+//! and expected value. An unknown key only adds to [`NodeConfig::warnings`], except that a
+//! misspelling of a known key is an error in HCL.
 //!
 //! Scalars and single blocks in later files replace earlier ones. Listeners, seals and audit
 //! devices accumulate.
@@ -21,6 +21,7 @@ mod local_reads;
 mod logging;
 mod overrides;
 mod plugins;
+mod reload;
 mod sanitized;
 mod seal;
 mod section;
@@ -44,8 +45,7 @@ use conclave_system::text::parse_boolean;
 use conclave_topology::Labels;
 
 pub use backup::{
-    AzureAuth, AzureLocation, BackupDestination, BackupSchedule, Bucket, BucketKey, GoogleLocation,
-    S3Location,
+    AzureAuth, AzureLocation, Bucket, BucketKey, Destination, GoogleLocation, S3Location, Schedule,
 };
 pub use conclave_audit::sinks::AuditConfig;
 pub use conclave_system::{Address, ApiAddr, NodeName};
@@ -69,7 +69,8 @@ use source::Source;
 
 /// The validated configuration of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Config {
+#[non_exhaustive]
+pub struct NodeConfig {
     /// The API listeners; at least one.
     pub listeners: Vec<Listener>,
     /// The address on which this node listens for peers and joining nodes.
@@ -95,7 +96,7 @@ pub struct Config {
     /// Where audit logs are written.
     pub audit: AuditConfig,
     /// Scheduled backups, which run while this node is the leader.
-    pub backups: Vec<BackupSchedule>,
+    pub backups: Vec<Schedule>,
     /// The requests that set up a new cluster; empty if an operator initializes it.
     pub initialize: Vec<InitialRequest>,
     /// The URL under which clients reach this node.
@@ -116,14 +117,6 @@ pub struct Config {
     pub raft: RaftTiming,
     /// For tests: a file that receives this node's peer traffic without TLS.
     pub danger_record_peer_frames: Option<PathBuf>,
-    /// Warnings about unknown and ignored keys.
-    pub warnings: Vec<String>,
-}
-
-/// The settings that are not in [`Config`], whose fields are fixed by the compatibility promise.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub struct Extensions {
     /// The node's region and zone, and whether it is a tiebreaker.
     pub labels: Labels,
     /// Set if this node may serve reads from stale state.
@@ -132,8 +125,8 @@ pub struct Extensions {
     pub plugins: Option<PluginConfig>,
     /// The bytes that child processes and reports may use together, if the operator has set them.
     pub memory_budget: Option<u64>,
-    /// Scheduled backups to Azure and Google Cloud, in addition to [`Config::backups`].
-    pub bucket_backups: Vec<BackupSchedule<Bucket>>,
+    /// Warnings about unknown and ignored keys.
+    pub warnings: Vec<String>,
 }
 
 /// The members to which an unsealed leader sends the root key.
@@ -145,37 +138,18 @@ pub struct PeerUnseal {
     pub allow_join_secret_members: bool,
 }
 
-impl Config {
+impl NodeConfig {
     /// Loads the files in `paths`. A directory expands to its sorted `*.hcl` and `*.json` files.
-    /// Paths in a file are relative to its directory. Environment variables override the files.
+    /// Paths in a file are relative to its directory. `overrides` take precedence over the files.
     ///
     /// # Errors
     /// [`ConfigError`], which names the location and the key.
-    pub fn load(paths: &[PathBuf]) -> Result<Self, ConfigError> {
-        Self::load_with(paths, &Overrides::from_environment())
-    }
-
-    /// Like [`Config::load`], with `overrides` in place of the environment.
-    ///
-    /// # Errors
-    /// [`ConfigError`], which names the location and the key.
-    pub fn load_with(paths: &[PathBuf], overrides: &Overrides) -> Result<Self, ConfigError> {
-        Self::load_extended(paths, overrides).map(|(config, _)| config)
-    }
-
-    /// Like [`Config::load_with`], and also returns the [`Extensions`].
-    ///
-    /// # Errors
-    /// [`ConfigError`], which names the location and the key.
-    pub fn load_extended(
-        paths: &[PathBuf],
-        overrides: &Overrides,
-    ) -> Result<(Self, Extensions), ConfigError> {
-        let (config, mut extensions) = Self::read(root_of_files(paths)?, overrides)?;
-        if let Some(plugins) = &mut extensions.plugins {
+    pub fn load(paths: &[PathBuf], overrides: &Overrides) -> Result<Self, ConfigError> {
+        let mut config = Self::read(root_of_files(paths)?, overrides)?;
+        if let Some(plugins) = &mut config.plugins {
             plugins.private_paths.extend(source::files_of(paths)?);
         }
-        Ok((config, extensions))
+        Ok(config)
     }
 
     /// Parses `text`, in which paths are relative to `base`.
@@ -185,10 +159,9 @@ impl Config {
     pub fn parse(text: &str, base: &Path) -> Result<Self, ConfigError> {
         let sources = vec![Source::parse("configuration", text, base)?];
         Self::read(root_of(sources, "configuration"), &Overrides::default())
-            .map(|(config, _)| config)
     }
 
-    fn read(mut root: Section, overrides: &Overrides) -> Result<(Self, Extensions), ConfigError> {
+    fn read(mut root: Section, overrides: &Overrides) -> Result<Self, ConfigError> {
         let mut warnings = Vec::new();
         root.apply(overrides, "");
         vault::ignore(&mut root, vault::ROOT, &mut warnings);
@@ -203,7 +176,7 @@ impl Config {
         let api_addr = advertised::read_api_addr(&mut root, &listeners, &mut warnings)?;
         let cluster =
             advertised::read_cluster(&mut root, storage.kind, &listeners, cluster, &api_addr)?;
-        let (backups, bucket_backups) = backup::read(&mut root, &mut warnings)?;
+        let backups = backup::read(&mut root, &mut warnings)?;
         let config = Self {
             seal,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
@@ -229,19 +202,20 @@ impl Config {
             storage,
             api_addr,
             cluster_addr: cluster.advertised,
+            labels,
+            local_reads: local_reads::read(&mut root, &mut warnings)?,
+            memory_budget: root.integer("memory_budget", MEMORY_BUDGET_BYTES)?,
+            plugins: None,
             warnings: Vec::new(),
         };
-        if labels.tiebreaker {
-            labels::check_tiebreaker(&root, &config, &bucket_backups)?;
+        if config.labels.tiebreaker {
+            labels::check_tiebreaker(&root, &config)?;
         }
-        let local_reads = local_reads::read(&mut root, &mut warnings)?;
         let plugins = plugins::read(&mut root, &config)?;
-        let memory_budget = root.integer("memory_budget", MEMORY_BUDGET_BYTES)?;
-        let extensions = Extensions { memory_budget, labels, local_reads, plugins, bucket_backups };
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;
-        Ok((Self { warnings, ..config }, extensions))
+        Ok(Self { plugins, warnings, ..config })
     }
 }
 
@@ -273,7 +247,7 @@ fn root_of(sources: Vec<(Arc<Source>, Body)>, name: &str) -> Section {
 }
 
 /// Warns about Vault server environment variables that have no effect here.
-fn warn_about_variables(overrides: &Overrides, config: &Config, warnings: &mut Vec<String>) {
+fn warn_about_variables(overrides: &Overrides, config: &NodeConfig, warnings: &mut Vec<String>) {
     for (key, value, variable) in overrides.below("environment.") {
         let reason = match key {
             "seal_type" if !value.eq_ignore_ascii_case(config.seal.name()) => {

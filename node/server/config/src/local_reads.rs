@@ -41,7 +41,7 @@ const STALENESS_EXPECTED: &str = "a duration of at least \"100ms\"";
 
 #[cfg(test)]
 mod tests {
-    use crate::Config;
+    use crate::NodeConfig;
 
     #[test]
     fn an_invalid_limit_is_named() {
@@ -52,7 +52,7 @@ mod tests {
         ] {
             let text =
                 format!("listener \"tcp\" {{}}\nstorage \"inmem\" {{}}\nlocal_reads {{ {block} }}");
-            let error = Config::parse(&text, "/".as_ref()).unwrap_err().to_string();
+            let error = NodeConfig::parse(&text, "/".as_ref()).unwrap_err().to_string();
             assert!(error.contains(&format!("local_reads.{key}")), "{error}");
         }
     }

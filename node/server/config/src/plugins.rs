@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use conclave_audit::sinks::Target;
 
 use crate::section::Section;
-use crate::{BackupDestination, Config, ConfigError, StorageKind};
+use crate::{ConfigError, Destination, NodeConfig, StorageKind};
 
 /// The settings of external plugins.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -38,7 +38,7 @@ impl PluginConfig {
     }
 
     /// The key of a setting through which a client or a plugin could write to the directory.
-    fn writer(&self, config: &Config) -> Option<&'static str> {
+    fn writer(&self, config: &NodeConfig) -> Option<&'static str> {
         let overlaps = |path: &PathBuf| {
             self.contains(path) || resolve(&self.directory).starts_with(resolve(path))
         };
@@ -46,7 +46,7 @@ impl PluginConfig {
             |device| matches!(&device.target, Target::File { path, .. } if self.contains(path)),
         );
         let has_backups = config.backups.iter().any(|backup| {
-            matches!(&backup.destination, BackupDestination::Directory(path) if self.contains(path))
+            matches!(&backup.destination, Destination::Directory(path) if self.contains(path))
         });
         let writers = [
             ("storage", data_directory(config).is_some_and(|path| overlaps(&path))),
@@ -64,7 +64,7 @@ impl PluginConfig {
 /// An unsafe directory disables plugins, but is no error: version 0.1.0 started with any value.
 pub(crate) fn read(
     root: &mut Section,
-    config: &Config,
+    config: &NodeConfig,
 ) -> Result<Option<PluginConfig>, ConfigError> {
     let mut plugins = PluginConfig {
         tmpdir: root.path("plugin_tmpdir")?,
@@ -90,13 +90,13 @@ fn paths(section: &mut Section, key: &str) -> Result<Vec<PathBuf>, ConfigError> 
     Ok(texts.iter().map(|text| section.location(key).base().join(text)).collect())
 }
 
-fn private_paths(config: &Config) -> Vec<PathBuf> {
+fn private_paths(config: &NodeConfig) -> Vec<PathBuf> {
     let tls = config.listeners.iter().filter_map(|listener| listener.tls_files.as_ref());
     let keys = tls.map(|files| files.key.clone()).chain(config.seal.key_files());
     keys.chain(config.join_secret_file.clone()).chain(data_directory(config)).collect()
 }
 
-fn data_directory(config: &Config) -> Option<PathBuf> {
+fn data_directory(config: &NodeConfig) -> Option<PathBuf> {
     (config.storage.kind != StorageKind::InMemory).then(|| config.storage.path.clone())
 }
 
@@ -118,7 +118,7 @@ const MEMORY_BYTES: std::ops::RangeInclusive<u64> = 128 << 20..=1 << 40;
 
 #[cfg(test)]
 mod tests {
-    use crate::{Config, Overrides};
+    use crate::{NodeConfig, Overrides};
 
     #[test]
     fn a_directory_that_the_node_writes_to_disables_plugins() {
@@ -143,8 +143,8 @@ mod tests {
             let node = r#"listener "tcp" {} storage "raft" { path = "data" node_id = "n" }"#;
             std::fs::write(&file, format!("{node}\nplugin_directory = {directory:?}\n{extra}"))
                 .unwrap();
-            let (_, more) = Config::load_extended(&[file], &Overrides::default()).unwrap();
-            assert_eq!(more.plugins.unwrap().overlap.unwrap_or_default(), key);
+            let config = NodeConfig::load(&[file], &Overrides::default()).unwrap();
+            assert_eq!(config.plugins.unwrap().overlap.unwrap_or_default(), key);
         }
     }
 }

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::logging::LogFormat;
-use crate::{Config, Listener};
+use crate::{Listener, NodeConfig};
 
-impl Config {
+impl NodeConfig {
     /// Lists each field by name, so that a new setting is not shown until it is added here.
     pub fn sanitized(&self) -> Value {
         let listeners: Vec<_> = self.listeners.iter().map(sanitized_listener).collect();

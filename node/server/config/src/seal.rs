@@ -290,14 +290,14 @@ const UNKNOWN_TYPE: &str =
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Config;
+    use crate::NodeConfig;
 
     fn parse(keys: &str) -> Result<Seal, ConfigError> {
         let text = format!(
             "listener \"tcp\" {{ address = \"127.0.0.1:8200\" }}\n\
              storage \"raft\" {{ path = \"data\" node_id = \"one\" }}\nseal \"static\" {{ {keys} }}"
         );
-        Config::parse(&text, Path::new("/etc/conclave")).map(|config| config.seal)
+        NodeConfig::parse(&text, Path::new("/etc/conclave")).map(|config| config.seal)
     }
 
     #[test]

@@ -20,8 +20,12 @@ const MINIMAL: &str = r#"{
     "storage": {"raft": {"path": "data", "node_id": "node-1"}}
 }"#;
 
-fn parse(text: &str) -> Result<Config, ConfigError> {
-    Config::parse(text, Path::new("/etc/conclave"))
+fn load(paths: &[PathBuf]) -> Result<NodeConfig, ConfigError> {
+    NodeConfig::load(paths, &Overrides::default())
+}
+
+fn parse(text: &str) -> Result<NodeConfig, ConfigError> {
+    NodeConfig::parse(text, Path::new("/etc/conclave"))
 }
 
 #[test]
@@ -176,6 +180,17 @@ fn addresses_round_trip() {
 
 #[test]
 fn read_errors_name_the_file() {
-    let error = Config::load(&["/nonexistent/c.json".into()]).expect_err("there is none");
+    let error = load(&["/nonexistent/c.json".into()]).expect_err("there is none");
     assert!(error.to_string().contains("/nonexistent/c.json"), "{error}");
+}
+
+#[test]
+fn a_configured_reserve_as_large_as_the_data_limit_gets_a_warning() {
+    for (reserve, count) in
+        [("", 0), (r#""reserve_bytes": 1048576,"#, 0), (r#""reserve_bytes": 67108864,"#, 1)]
+    {
+        let keys = format!(r#"{reserve} "data_bytes_max": 67108864, "path""#);
+        let warnings = parse(&MINIMAL.replace(r#""path""#, &keys)).expect("it is valid").warnings;
+        assert_eq!(warnings.iter().filter(|text| text.contains("reserve_bytes")).count(), count);
+    }
 }

@@ -40,13 +40,8 @@ impl AuditDevices {
         Self { plugins: plugins.filter(|plugins| plugins.overlap.is_none()), ..self }
     }
 
-    /// Reopens every sink for log rotation. A failure is logged, and the old sink stays in use.
-    pub async fn reopen(&self) {
-        self.try_reopen().await.iter().for_each(|failure| tracing::error!("{failure}"));
-    }
-
-    /// Like [`Self::reopen`], but returns the failures.
-    pub(crate) async fn try_reopen(&self) -> Vec<String> {
+    /// Reopens every sink for log rotation. Returns the failures, whose old sinks stay in use.
+    pub async fn reopen_all(&self) -> Vec<String> {
         let devices: Vec<_> = self.running().values().cloned().collect();
         let mut failures = Vec::new();
         for device in devices {

@@ -11,15 +11,14 @@ use conclave_ports::Ports;
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-use crate::config::{Config, Extensions};
+use crate::config::NodeConfig;
 use crate::errors;
 use crate::phase::Phase;
 use crate::process_check::ProcessCheck;
 
 /// The state that all services share. State that only some of them need belongs in a service.
 pub(crate) struct Base {
-    pub(crate) config: Config,
-    pub(crate) extensions: Extensions,
+    pub(crate) config: NodeConfig,
     pub(crate) ports: Ports,
     pub(crate) process_check: ProcessCheck,
     phase: RwLock<Phase>,
@@ -36,10 +35,9 @@ pub(crate) struct Base {
 pub(crate) type Transition<'a> = MutexGuard<'a, ()>;
 
 impl Base {
-    pub(crate) fn new(config: Config, extensions: Extensions, ports: Ports) -> Arc<Self> {
+    pub(crate) fn new(config: NodeConfig, ports: Ports) -> Arc<Self> {
         Arc::new(Self {
             config,
-            extensions,
             ports,
             process_check: ProcessCheck::default(),
             phase: RwLock::new(Phase::Uninitialized),
@@ -131,7 +129,7 @@ impl Base {
     }
 
     pub(crate) fn is_tiebreaker(&self) -> bool {
-        self.extensions.labels.tiebreaker
+        self.config.labels.tiebreaker
     }
 
     /// Fails on a tiebreaker. Call it before a share is accepted or a key is created.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use conclave_config::{Extensions, PluginConfig};
+use conclave_config::{NodeConfig, PluginConfig};
 use conclave_core::{Core, EngineRegistry};
 use conclave_mount::{Engine, Workers};
 use conclave_network::Outbound;
@@ -26,11 +26,10 @@ pub(crate) struct Engines {
 impl Engines {
     pub(crate) fn start(
         plugins: &Plugins,
-        extensions: &Extensions,
+        config: &NodeConfig,
         network: Arc<Outbound>,
     ) -> anyhow::Result<Self> {
-        let external =
-            extensions.plugins.clone().map(|config| (plugins.external_for(&config), config));
+        let external = config.plugins.clone().map(|config| (plugins.external_for(&config), config));
         if let Some((Err(Disabled(reason)), _)) = &external {
             tracing::warn!("{reason}");
         }

@@ -34,7 +34,7 @@ impl Topology {
     }
 
     pub(crate) fn own(&self) -> &Labels {
-        &self.base.extensions.labels
+        &self.base.config.labels
     }
 
     /// A member's latest known labels. A tiebreaker stays one, whatever it reports later.

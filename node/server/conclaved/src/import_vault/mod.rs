@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use anyhow::{Context, anyhow, ensure};
 use conclave_import::{Cluster, Imported, Snapshot};
 use conclave_runtime::commands::check_owner;
-use conclave_runtime::config::{Config, Overrides, Seal, StorageKind};
+use conclave_runtime::config::{NodeConfig, Overrides, Seal, StorageKind};
 use conclave_runtime::files::explain_read_only;
 use conclave_runtime::node::offline::OfflineNode;
 use conclave_runtime::system;
@@ -69,8 +69,7 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
         "standard output is closed or /dev/null, so the new shares would be lost; use a terminal, \
          a file or a pipe"
     );
-    let (mut config, extensions) =
-        Config::load_extended(&arguments.config, &Overrides::from_environment())?;
+    let mut config = NodeConfig::load(&arguments.config, &Overrides::from_environment())?;
     let plan = arguments.keys.plan(&config.seal)?;
     let vault_seal = match arguments.vault_config.as_slice() {
         [] => config.seal.clone(),
@@ -97,14 +96,15 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
         None => check_data_dir(&config.storage.path)?,
     }
 
-    let node = OfflineNode::open(config.clone(), crate::plugins()).await?;
+    let node = OfflineNode::new(config.clone(), crate::plugins())?;
     let (input, terminal) = Input::open()?;
+    let plugin_directory = config.plugins.as_ref().map(|it| it.directory.clone());
     let job = Job { arguments: &arguments, config: &config, snapshot, vault_seal, input, plan };
     let outcome = tokio::select! {
         biased;
         () = interrupted => Err(anyhow!("interrupted; nothing was imported")),
         error = node.failure() => Err(error),
-        outcome = Box::pin(job.run(&node, extensions.plugins.map(|it| it.directory))) => outcome,
+        outcome = Box::pin(job.run(&node, plugin_directory)) => outcome,
     };
     drop(terminal);
     // A full disk is the cause of whatever error it has led to.
@@ -130,7 +130,7 @@ fn check_data_dir(path: &Path) -> anyhow::Result<()> {
 
 struct Job<'a> {
     arguments: &'a Arguments,
-    config: &'a Config,
+    config: &'a NodeConfig,
     snapshot: File,
     vault_seal: Seal,
     input: Input,

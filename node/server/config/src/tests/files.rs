@@ -23,13 +23,13 @@ fn later_files_replace_scalars_and_single_blocks_and_add_listeners() {
         ("d.hcl", STORAGE),
         ("sub/e.hcl", "storage \"raft\" { path = \"other\" node_id = \"e\" }"),
     ]);
-    let one = Config::load(&[directory.path().to_owned()]).expect("valid together");
+    let one = load(&[directory.path().to_owned()]).expect("valid together");
     assert_eq!(one.log_level, LogLevel::Error);
     assert_eq!(one.cluster_name, "b");
     let addresses: Vec<_> = one.listeners.iter().map(|one| one.address.to_string()).collect();
     assert_eq!(addresses, ["127.0.0.1:8200", "127.0.0.1:8300"]);
     assert_eq!(one.storage.path, directory.path().join("data"), "the directory below is not read");
-    let more = Config::load(&[directory.path().to_owned(), directory.path().join("sub/e.hcl")]);
+    let more = load(&[directory.path().to_owned(), directory.path().join("sub/e.hcl")]);
     let more = more.expect("valid together");
     assert_eq!(more.storage.path, directory.path().join("sub/other"), "from its own directory");
     assert_eq!(more.storage.node_name.as_str(), "e");
@@ -45,7 +45,7 @@ fn editor_temporary_files_are_ignored() {
         ("a.hcl~", "{"),
         ("readme.txt", "{"),
     ]);
-    Config::load(&[directory.path().to_owned()]).expect("the others are not read");
+    load(&[directory.path().to_owned()]).expect("the others are not read");
 }
 
 #[test]
@@ -53,12 +53,10 @@ fn errors_name_the_file() {
     let directory =
         directory(&[("a.hcl", STORAGE), ("b.hcl", "listener \"tcp\" {\n  adress = \"x\"\n}")]);
     let file = directory.path().join("b.hcl");
-    let error =
-        Config::load(&[directory.path().to_owned()]).expect_err("a key is misspelled").to_string();
+    let error = load(&[directory.path().to_owned()]).expect_err("a key is misspelled").to_string();
     let expected = "unknown key `listener.tcp.adress`; did you mean `address`?";
     assert_eq!(error, format!("{}:2:3: {expected}", file.display()));
-    let error =
-        Config::load(&[directory.path().join("a.hcl")]).expect_err("no listener").to_string();
+    let error = load(&[directory.path().join("a.hcl")]).expect_err("no listener").to_string();
     let expected = "`listener` is missing; set it to a block `listener \"tcp\"` with an `address`";
     assert_eq!(error, format!("{}: {expected}", directory.path().join("a.hcl").display()));
 }
@@ -66,8 +64,7 @@ fn errors_name_the_file() {
 #[test]
 fn a_directory_without_configuration_files_is_an_error() {
     let directory = directory(&[("readme.txt", "")]);
-    let error =
-        Config::load(&[directory.path().to_owned()]).expect_err("nothing there").to_string();
+    let error = load(&[directory.path().to_owned()]).expect_err("nothing there").to_string();
     assert!(error.contains("the directory contains no .hcl or .json file"), "{error}");
 }
 
@@ -75,7 +72,7 @@ fn a_directory_without_configuration_files_is_an_error() {
 fn an_empty_directory_and_a_file_named_twice_add_nothing() {
     let (empty, full) = (directory(&[]), directory(&[("a.json", MINIMAL)]));
     let paths = [empty.path().to_owned(), full.path().to_owned(), full.path().join("./a.json")];
-    assert_eq!(Config::load(&paths).expect("valid").listeners.len(), 1);
+    assert_eq!(load(&paths).expect("valid").listeners.len(), 1);
 }
 
 #[test]
@@ -85,7 +82,7 @@ fn windows_encodings_and_line_endings_are_accepted() {
     let load = |bytes: &[u8]| {
         let file = directory.path().join("node.hcl");
         std::fs::write(&file, bytes).expect("writable");
-        Config::load(&[file]).expect("valid")
+        load(&[file]).expect("valid")
     };
     for text in [hcl.as_str(), MINIMAL] {
         let crlf = text.replace('\n', "\r\n");

@@ -4,7 +4,7 @@ use super::*;
 
 const RAFT: &str = r#"storage "raft" { path = "data" node_id = "n" }"#;
 
-fn with_raft(text: &str) -> Config {
+fn with_raft(text: &str) -> NodeConfig {
     parse(&format!("{text}\n{RAFT}")).expect(text)
 }
 
@@ -109,7 +109,7 @@ fn variables_override_files() {
             r#"listener "tcp" {{}} api_addr = "https://file:1" cluster_addr = "file:2" {RAFT}"#
         );
         let sources = vec![Source::parse("c", &text, Path::new(""))?];
-        Config::read(crate::root_of(sources, "c"), overrides).map(|(config, _)| config)
+        NodeConfig::read(crate::root_of(sources, "c"), overrides)
     };
     let config = read(&overrides).expect("it is valid");
     assert_eq!(config.api_addr.to_string(), "https://bao:1");

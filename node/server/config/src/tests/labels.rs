@@ -7,7 +7,7 @@ fn read(storage: &str, rest: &str, overrides: &Overrides) -> Result<Labels, Conf
         r#"listener "tcp" {{}} storage "raft" {{ path = "d" node_id = "n" {storage} }} {rest}"#
     );
     let sources = vec![Source::parse("c", &text, Path::new(""))?];
-    Config::read(crate::root_of(sources, "c"), overrides).map(|(_, extensions)| extensions.labels)
+    NodeConfig::read(crate::root_of(sources, "c"), overrides).map(|config| config.labels)
 }
 
 #[test]

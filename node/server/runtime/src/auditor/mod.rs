@@ -24,7 +24,7 @@ impl Auditor {
     pub(crate) fn new(base: &Arc<Base>, transport: &Arc<TonicTransport>) -> Arc<Self> {
         let (config, name) = (base.config.audit.clone(), base.node_name().to_owned());
         let devices = AuditDevices::new(config, name, base.ports.clone());
-        let devices = Arc::new(devices.protecting(base.extensions.plugins.clone()));
+        let devices = Arc::new(devices.protecting(base.config.plugins.clone()));
         Arc::new(Self { base: base.clone(), devices, transport: transport.clone() })
     }
 

@@ -18,7 +18,7 @@ use super::Backups;
 use super::plan::check_own;
 use crate::backup::{BackupStore, DirectoryStore, ScheduleStatus, Series, verify};
 use crate::base::Base;
-use crate::config::{BackupDestination, BackupSchedule, Bucket, Config, Extensions};
+use crate::config::{Destination, NodeConfig, Schedule};
 use crate::errors::with_detail;
 use crate::failure_streak::FailureStreak;
 use crate::phase::Phase;
@@ -30,7 +30,6 @@ pub(crate) struct BackupScheduler {
     base: Arc<Base>,
     backups: Arc<Backups>,
     stores: Stores,
-    schedules: Vec<Schedule>,
     /// Serializes the writing of archives, so that two cannot count on the same free space.
     writing: tokio::sync::Mutex<()>,
 }
@@ -46,21 +45,19 @@ impl BackupScheduler {
             base: base.clone(),
             backups: backups.clone(),
             stores: Stores::new(plugins, network, base.ports.clone()),
-            schedules: Schedule::configured(&base.config, &base.extensions),
             writing: tokio::sync::Mutex::default(),
         })
     }
 
     /// Checks the destination of every schedule, without sending a request.
     pub(crate) fn check(
-        config: &Config,
-        extensions: &Extensions,
+        config: &NodeConfig,
         plugins: &Plugins,
         ports: Ports,
     ) -> anyhow::Result<()> {
         let network = Outbound::new(ports.clone(), config.outbound_allow.clone());
         let stores = Stores::new(plugins, Arc::new(network), ports);
-        Schedule::configured(config, extensions).iter().try_for_each(|schedule| {
+        config.backups.iter().try_for_each(|schedule| {
             let checked = stores.open(&schedule.destination).and_then(|store| store.check());
             checked.with_context(|| format!("backup {:?}", schedule.name))
         })
@@ -70,7 +67,7 @@ impl BackupScheduler {
     /// metric keeps rising while a backup hangs.
     pub(crate) fn spawn(self: &Arc<Self>) {
         let base = &self.base;
-        for schedule in &self.schedules {
+        for schedule in &self.base.config.backups {
             let state = (schedule.clone(), FailureStreak::default());
             base.spawn_periodic("scheduled backup", self, POLL_INTERVAL, state, |this, state| {
                 let (schedule, failures) = state;
@@ -92,19 +89,19 @@ impl BackupScheduler {
         let render = |schedule: &Schedule| {
             Ok((schedule.name.clone(), self.load_status(schedule)?.render(schedule.interval)))
         };
-        self.schedules.iter().map(render).collect()
+        self.base.config.backups.iter().map(render).collect()
     }
 
     async fn back_up_if_due(&self, schedule: &Schedule) -> Result<(), Error> {
         let Phase::Unsealed(running, _) = self.base.phase() else { return Ok(()) };
-        if !running.raft.leads()
-            || self.base.check_not_initializing().is_err()
-            || !self.is_unpaused()
-        {
+        if !running.raft.leads() || self.base.check_not_initializing().is_err() {
             return Ok(());
         }
         let (mut status, now_ms) = (self.load_status(schedule)?, self.base.ports.clock.wall_ms());
-        if !status.is_due(schedule.interval, now_ms) {
+        if status.is_in_progress() {
+            return self.abandon_attempt(schedule).await;
+        }
+        if !self.is_unpaused() || !status.is_due(schedule.interval, now_ms) {
             return Ok(());
         }
         // Committing the status also proves that this node is the leader and has every acknowledged
@@ -119,6 +116,19 @@ impl BackupScheduler {
         }
         status.end(error, self.base.ports.clock.wall_ms());
         self.store_status(schedule, &status).await
+    }
+
+    /// Closes an attempt that this leader is not running. Its node died or was sealed, or the status
+    /// was restored from a scheduled backup, which always contains its own start.
+    async fn abandon_attempt(&self, schedule: &Schedule) -> Result<(), Error> {
+        let (core, name) = (self.base.core()?, record_name(schedule));
+        // A new leader may not have applied the attempt's end yet, and must not overwrite it.
+        let update = core.update_cluster_secret(&name, |stored| {
+            let mut status = decode_status(stored)?;
+            status.abandon();
+            Ok(status.encode_to_vec())
+        });
+        reserve::scope(Claim::Unlimited, Box::pin(update)).await
     }
 
     async fn back_up(
@@ -193,8 +203,7 @@ impl BackupScheduler {
 
     fn load_status(&self, schedule: &Schedule) -> Result<ScheduleStatus, Error> {
         let stored = self.base.core()?.cluster_secret(&record_name(schedule))?;
-        ScheduleStatus::decode(stored.unwrap_or_default().as_slice())
-            .map_err(|error| Error::internal(format!("corrupt backup status: {error}")))
+        decode_status(stored.unwrap_or_default().as_slice())
     }
 
     async fn store_status(
@@ -224,55 +233,23 @@ impl Stores {
 
     fn open(&self, destination: &Destination) -> anyhow::Result<Box<dyn BackupStore>> {
         match destination {
-            Destination::Basic(BackupDestination::Directory(path)) => {
-                Ok(Box::new(DirectoryStore(path.clone())))
-            }
+            Destination::Directory(path) => Ok(Box::new(DirectoryStore(path.clone()))),
             Destination::Bucket(bucket) => {
                 let open = self.bucket.context("this program lacks the storage type")?;
                 Ok(open(bucket, self.network.clone(), self.ports.clone()))
             }
-            Destination::Basic(BackupDestination::S3(location)) => {
+            Destination::S3(location) => {
                 let open = self.s3.context("this program was built without an S3 client")?;
                 Ok(open(location, self.network.clone(), self.ports.clone()))
             }
+            _ => anyhow::bail!("this program lacks the storage type"),
         }
     }
 }
 
-/// A `backup` block of any storage type.
-#[derive(Clone)]
-struct Schedule {
-    name: String,
-    interval: Duration,
-    retain: usize,
-    destination: Destination,
-}
-
-#[derive(Clone)]
-enum Destination {
-    Basic(BackupDestination),
-    Bucket(Bucket),
-}
-
-impl Schedule {
-    fn configured(config: &Config, extensions: &Extensions) -> Vec<Self> {
-        let buckets = Self::all(&extensions.bucket_backups, Destination::Bucket);
-        Self::all(&config.backups, Destination::Basic).chain(buckets).collect()
-    }
-
-    fn all<D: Clone>(
-        blocks: &[BackupSchedule<D>],
-        kind: fn(D) -> Destination,
-    ) -> impl Iterator<Item = Self> {
-        blocks.iter().cloned().map(
-            move |BackupSchedule { name, interval, retain, destination, .. }| Self {
-                name,
-                interval,
-                retain,
-                destination: kind(destination),
-            },
-        )
-    }
+fn decode_status(stored: &[u8]) -> Result<ScheduleStatus, Error> {
+    ScheduleStatus::decode(stored)
+        .map_err(|error| Error::internal(format!("corrupt backup status: {error}")))
 }
 
 fn record_name(schedule: &Schedule) -> String {

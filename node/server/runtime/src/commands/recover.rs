@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use super::{check_owner, config_flags};
-use crate::config::Config;
+use crate::config::{NodeConfig, Overrides};
 use crate::data_dir::layout::TIEBREAKER_MARKER;
 use crate::recovery::{Found, Survivor};
 
@@ -24,9 +24,9 @@ pub struct Arguments {
 /// # Errors
 /// The node is running or is not a member, or its disk is damaged or cannot be written.
 pub fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let config = Config::load(&arguments.config)?;
+    let config = NodeConfig::load(&arguments.config, &Overrides::from_environment())?;
     check_owner(&config.storage.path)?;
-    let survivor = Survivor::open(&config)?;
+    let survivor = Survivor::lock(&config.storage)?;
     let found = survivor.found().clone();
     print!("{}", describe(&found));
     if !arguments.confirm {
@@ -44,7 +44,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
          {TIEBREAKER_MARKER} there, and recover with the cluster's seal in the configuration"
     );
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let recovery = runtime.block_on(survivor.take_over_logged(&config))?;
+    let recovery = runtime.block_on(survivor.recover(&config.audit))?;
     println!(
         "\nThis node is now the only member, in epoch {} from entry {} on. Start it:",
         recovery.epoch, recovery.log_id.index

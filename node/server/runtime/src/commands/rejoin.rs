@@ -11,7 +11,7 @@ use anyhow::Context;
 use conclave_store::disk::RealDisk;
 
 use super::{check_owner, config_flags};
-use crate::config::Config;
+use crate::config::{NodeConfig, Overrides};
 use crate::data_dir::layout::{next_aside, parts_in, set_aside};
 use crate::files::{self, write_private};
 use crate::peer::JoinToken;
@@ -39,7 +39,7 @@ pub struct Arguments {
 /// The node is running, the operator declined, or a file cannot be moved. The command can be
 /// repeated.
 pub fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let config = Config::load(&arguments.config)?;
+    let config = NodeConfig::load(&arguments.config, &Overrides::from_environment())?;
     let data_dir = &config.storage.path;
     anyhow::ensure!(data_dir.is_dir(), "there is no data directory {}", data_dir.display());
     check_owner(data_dir)?;
@@ -75,7 +75,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
 
 /// Prints how to delete the old data, which stays in the data directory and counts against its size
 /// limit.
-fn print_deletion(config: &Config, aside: &Path) {
+fn print_deletion(config: &NodeConfig, aside: &Path) {
     println!("Delete the old data once the node is a member again:");
     println!("  rm -r -- '{}'", aside.display());
     if config.storage.space.data_bytes_max.is_some() {
@@ -83,7 +83,7 @@ fn print_deletion(config: &Config, aside: &Path) {
     }
 }
 
-fn print_next(config: &Config, arguments: &Arguments) {
+fn print_next(config: &NodeConfig, arguments: &Arguments) {
     let name = config.storage.node_name.as_str();
     let start = format!("conclaved server{}", config_flags(&arguments.config));
     let by_secret = config.join_secret_file.is_some() && !config.storage.retry_join.is_empty();

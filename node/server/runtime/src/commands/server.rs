@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
-use conclave_mount::Engine;
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -14,16 +13,20 @@ use tokio::sync::watch;
 
 use super::check_owner;
 use crate::backups::BackupScheduler;
-use crate::config::{Config, ConfigError, Extensions, Listener, Overrides, Storage, StorageKind};
+use crate::config::{ConfigError, Listener, NodeConfig, Overrides, Storage, StorageKind};
 use crate::files::{explain_read_only, write_private};
 use crate::listener::{Bound, PublicListener, bind};
 use crate::logging::{self, LogControl};
 use crate::metrics::Metrics;
-use crate::node::Node;
+use crate::node::{Node, NodeOptions};
 use crate::peer::{FrameRecorder, PeerServer};
 use crate::reload::Reloader;
 use crate::tls::PublicTls;
 use crate::{Plugins, memory_budget, panics, service_manager, system};
+
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::deprecated::{run, run_with, run_with_plugins};
 
 /// `conclaved server`
 #[derive(clap::Args)]
@@ -53,53 +56,37 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    fn load(&self) -> Result<(Config, Extensions), ConfigError> {
+    /// Runs the node. Every node of a cluster must have the same `plugins`.
+    ///
+    /// # Errors
+    /// The node cannot start, or it stopped because of a failure.
+    pub fn run(self, plugins: Plugins) -> anyhow::Result<()> {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
+            .build()
+            .context("cannot start the async runtime")?;
+        let outcome = runtime.block_on(Box::pin(start(self, plugins)));
+        // Do not wait for tasks: all writers have stopped, and a read of standard input may block
+        // forever.
+        runtime.shutdown_background();
+        outcome.map_err(explain_read_only)
+    }
+
+    fn load(&self) -> Result<NodeConfig, ConfigError> {
         let mut overrides = Overrides::from_environment();
         overrides.set("log_level", self.log_level.clone(), "--log-level");
         overrides.set("log_format", self.log_format.clone(), "--log-format");
         overrides.set("log_file", self.log_file.clone(), "--log-file");
         overrides.set("plugin_directory", self.plugin_directory.clone(), "--plugin-directory");
-        Config::load_extended(&self.config, &overrides)
+        NodeConfig::load(&self.config, &overrides)
     }
-}
-
-/// Runs the node.
-///
-/// # Errors
-/// The node cannot start, or it stopped because of a failure.
-pub fn run(arguments: Arguments) -> anyhow::Result<()> {
-    run_with(arguments, Vec::new())
-}
-
-/// Runs a node with additional engines. Every node of a cluster must have the same engines.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_with(arguments: Arguments, engines: Vec<Arc<dyn Engine>>) -> anyhow::Result<()> {
-    run_with_plugins(arguments, Plugins { engines, ..Plugins::default() })
-}
-
-/// Runs a node with these plug-ins.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_with_plugins(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .context("cannot start the async runtime")?;
-    let outcome = runtime.block_on(Box::pin(start(arguments, plugins)));
-    // Do not wait for tasks: all writers have stopped, and a read of standard input may block
-    // forever.
-    runtime.shutdown_background();
-    outcome.map_err(explain_read_only)
 }
 
 async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
     // Register first, because an unhandled SIGHUP terminates the process. Reloads wait until
     // start-up ends.
     let hangup = signal(SignalKind::hangup())?;
-    let (mut config, extensions) = arguments.load()?;
+    let mut config = arguments.load()?;
     let logging = logging::install(config.log_format, config.log_level)?;
     if !arguments.verify_only {
         if config.storage.kind != StorageKind::InMemory {
@@ -119,8 +106,8 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
             load_public_tls(listener, &config)?;
         }
         config.seal.open(plugins.key_services, &system::ports())?;
-        BackupScheduler::check(&config, &extensions, &plugins, system::ports())?;
-        match extensions.plugins.as_ref().map(|config| plugins.external_for(config)) {
+        BackupScheduler::check(&config, &plugins, system::ports())?;
+        match config.plugins.as_ref().map(|config| plugins.external_for(config)) {
             Some(Err(disabled)) => println!("The configuration is valid, but {}", disabled.0),
             _ => println!("The configuration is valid."),
         }
@@ -133,13 +120,12 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
         let path = config.storage.path.display();
         tracing::warn!(%path, "`storage \"inmem\"` uses a temporary directory, deleted on exit");
     }
-    serve(&arguments, &config, extensions, &logging, hangup, plugins).await
+    serve(&arguments, &config, &logging, hangup, plugins).await
 }
 
 async fn serve(
     arguments: &Arguments,
-    config: &Config,
-    extensions: Extensions,
+    config: &NodeConfig,
     logging: &LogControl,
     hangup: Signal,
     plugins: Plugins,
@@ -149,7 +135,7 @@ async fn serve(
     }
     allow_open_files();
     let metrics = Metrics::install()?;
-    memory_budget::apply(extensions.memory_budget);
+    memory_budget::apply(config.memory_budget);
     panics::install_hook();
     let mut public = Vec::new();
     for listener in &config.listeners {
@@ -160,9 +146,9 @@ async fn serve(
     for address in [&config.cluster_address].into_iter().chain(&config.more_cluster_addresses) {
         cluster.push(bind(address, "listener.tcp.cluster_address").await?);
     }
-    let (ports, boot_id) = (panics::with_critical_tasks(system::ports()), system::boot_id());
+    let ports = panics::with_critical_tasks(system::ports());
     let node =
-        Node::open_extended(config.clone(), extensions, ports, boot_id, metrics, plugins).await?;
+        Node::new(NodeOptions { ports, plugins, ..NodeOptions::new(config.clone(), metrics) })?;
     let stop = stop_requested(arguments.exit_with_parent)?;
     // The data directory is now locked, so no other process is using the PID file.
     if let Some(path) = &config.pid_file {
@@ -209,7 +195,7 @@ async fn serve(
 }
 
 async fn serve_peers(
-    config: &Config,
+    config: &NodeConfig,
     node: &Arc<Node>,
     bound: TcpListener,
     mut stop: watch::Receiver<bool>,
@@ -251,7 +237,10 @@ fn allow_open_files() {
 }
 
 /// The configured certificate or a self-signed one. `None` for a listener without TLS.
-fn load_public_tls(listener: &Listener, config: &Config) -> anyhow::Result<Option<Arc<PublicTls>>> {
+fn load_public_tls(
+    listener: &Listener,
+    config: &NodeConfig,
+) -> anyhow::Result<Option<Arc<PublicTls>>> {
     if listener.socket.is_some() {
         return Ok(None);
     }

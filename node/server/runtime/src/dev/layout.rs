@@ -245,7 +245,7 @@ fn existing_nodes(base: &Path) -> anyhow::Result<Vec<NodeLayout>> {
             return Ok(nodes);
         }
         let parsed =
-            crate::config::Config::load_with(std::slice::from_ref(&config), &Default::default())?;
+            crate::config::NodeConfig::load(std::slice::from_ref(&config), &Default::default())?;
         let listener = &parsed.listeners[0];
         nodes.push(NodeLayout {
             api: reachable(listener.address.to_string().parse().context("listener address")?),

@@ -22,7 +22,7 @@ use crate::auditor::Auditor;
 use crate::base::{Base, Transition};
 use crate::data_dir::layout::TOKEN_FILE;
 use crate::errors::internal;
-use crate::peer::{JoinError, JoinParams, JoinToken, PeerStatus, join_with_labels, peer_status};
+use crate::peer::{JoinError, JoinOptions, JoinToken, PeerStatus, join_cluster, peer_status};
 use crate::phase::Phase;
 use crate::replica::Replica;
 use crate::unseal::Unsealer;
@@ -259,18 +259,16 @@ impl Joiner {
         credential: Credential,
         non_voter: bool,
     ) -> Result<v1::JoinReply, JoinError> {
-        let params = JoinParams {
-            identity: self.replica.tls().clone(),
-            ports: self.base.ports.clone(),
-            addresses: credential.addresses,
-            token_id: credential.token_id,
-            secret: credential.secret,
-            name: self.base.node_name().to_owned(),
-            cluster_addr: self.base.config.cluster_addr.to_string(),
-            api_addr: self.base.config.api_addr.to_string(),
-            non_voter,
-        };
-        join_with_labels(&params, FEATURE_LEVEL, &self.base.extensions.labels).await
+        let (identity, ports) = (self.replica.tls().clone(), self.base.ports.clone());
+        let mut options = JoinOptions::new(identity, ports, credential.secret, FEATURE_LEVEL);
+        options.addresses = credential.addresses;
+        options.token_id = credential.token_id;
+        options.name = self.base.node_name().to_owned();
+        options.cluster_addr = self.base.config.cluster_addr.to_string();
+        options.api_addr = self.base.config.api_addr.to_string();
+        options.non_voter = non_voter;
+        options.labels = self.base.config.labels.clone();
+        join_cluster(&options).await
     }
 
     /// Stores the certificate and identity from the leader's reply, and starts Raft.

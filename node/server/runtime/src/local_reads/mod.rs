@@ -52,7 +52,7 @@ struct Tracked {
 
 impl LocalReads {
     pub(crate) fn new(base: &Arc<Base>, transport: &Arc<TonicTransport>) -> Option<Arc<Self>> {
-        let limits = base.extensions.local_reads?;
+        let limits = base.config.local_reads?;
         let freshness = Freshness::new(limits.max_staleness, limits.outage_allowance);
         let tracked = Tracked { running: Weak::new(), history: (Weak::new(), None), freshness };
         Some(Arc::new(Self {

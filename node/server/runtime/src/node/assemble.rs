@@ -54,7 +54,7 @@ impl Node {
         let secret = config.join_secret_file.as_deref().map(read_join_secret).transpose()?;
         let spool = Spool::open(&config.storage.path).context("preparing the backup spool")?;
         let network = Arc::new(Outbound::new(ports.clone(), config.outbound_allow.clone()));
-        let engines = Engines::start(plugins, &base.extensions, network.clone())?;
+        let engines = Engines::start(plugins, &base.config, network.clone())?;
         let scheduler = Scheduler::start(&ports.clock).context("starting the worker threads")?;
 
         let (topology, migrator) = (Topology::new(&base), SealMigrator::new(&base, &seals));

@@ -33,7 +33,7 @@ impl Diagnostics for Node {
 
     fn sanitized_config(&self) -> serde_json::Value {
         let mut config = self.base.config.sanitized();
-        let plugins = self.base.extensions.plugins.clone().unwrap_or_default();
+        let plugins = self.base.config.plugins.clone().unwrap_or_default();
         config["plugin_directory"] = plugins.directory.to_string_lossy().into();
         config["plugin_tmpdir"] = plugins.tmpdir.unwrap_or_default().to_string_lossy().into();
         // SIGHUP may have changed the log level since start-up.

@@ -80,7 +80,6 @@ mod peer_api;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_mount::Engine;
 use conclave_ports::Ports;
 
 use crate::announce::Announcer;
@@ -88,7 +87,7 @@ use crate::auditor::Auditor;
 use crate::autopilot::Autopilot;
 use crate::backups::{BackupScheduler, Backups};
 use crate::base::Base;
-use crate::config::{Config, Extensions, SpaceLimits};
+use crate::config::{NodeConfig, SpaceLimits};
 use crate::forwarding::Forwarder;
 use crate::health::HealthCheck;
 use crate::history::HistoryWriter;
@@ -106,6 +105,7 @@ use crate::replica::Replica;
 use crate::scaling::Scaler;
 use crate::seal_migration::SealMigrator;
 use crate::status::StatusReporter;
+use crate::system;
 use crate::tls::NodeIdentity;
 use crate::topology::Topology;
 use crate::unseal::Unsealer;
@@ -144,50 +144,39 @@ pub struct Node {
     topology: Arc<Topology>,
 }
 
+/// The options of [`Node::new`].
+#[non_exhaustive]
+pub struct NodeOptions {
+    /// The node's configuration.
+    pub config: NodeConfig,
+    /// The metrics of this process.
+    pub metrics: Metrics,
+    /// The clock, randomness and task spawner.
+    pub ports: Ports,
+    /// Identifies the current boot of the machine.
+    pub boot_id: [u8; 16],
+    /// The engines and the other parts that the program supplies.
+    pub plugins: Plugins,
+}
+
+impl NodeOptions {
+    /// Creates options with the system's ports and boot ID, and the default plug-ins.
+    pub fn new(config: NodeConfig, metrics: Metrics) -> Self {
+        let (ports, boot_id) = (system::ports(), system::boot_id());
+        Self { config, metrics, ports, boot_id, plugins: Plugins::default() }
+    }
+}
+
 impl Node {
-    /// Opens the data directory. A member contacts its peers only in [`Node::run`]. `engines` are
-    /// served in addition to KV, cubbyhole, userpass and AppRole.
+    /// Opens the data directory. A member contacts its peers only in [`Node::run`]. **Call it within
+    /// a Tokio runtime.**
     ///
     /// # Errors
-    /// The directory is in use, cannot be written, or has damage that needs an operator.
-    pub async fn open(
-        config: Config,
-        ports: Ports,
-        boot_id: [u8; 16],
-        metrics: Metrics,
-        engines: Vec<Arc<dyn Engine>>,
-    ) -> anyhow::Result<Arc<Self>> {
-        let plugins = Plugins { engines, ..Plugins::default() };
-        Self::open_with_plugins(config, ports, boot_id, metrics, plugins).await
-    }
-
-    /// Like [`Node::open`], with other plug-ins besides engines.
-    ///
-    /// # Errors
-    /// As [`Node::open`], or a `seal` block is invalid.
-    pub async fn open_with_plugins(
-        config: Config,
-        ports: Ports,
-        boot_id: [u8; 16],
-        metrics: Metrics,
-        plugins: Plugins,
-    ) -> anyhow::Result<Arc<Self>> {
-        Self::open_extended(config, Extensions::default(), ports, boot_id, metrics, plugins).await
-    }
-
-    /// Like [`Node::open_with_plugins`], with the settings that [`Config::load_extended`] adds.
-    ///
-    /// # Errors
-    /// As [`Node::open_with_plugins`].
-    pub async fn open_extended(
-        config: Config,
-        extensions: Extensions,
-        ports: Ports,
-        boot_id: [u8; 16],
-        metrics: Metrics,
-        plugins: Plugins,
-    ) -> anyhow::Result<Arc<Self>> {
-        let base = Base::new(config, extensions, ports);
+    /// The directory is in use, cannot be written, or has damage that needs an operator; or a `seal`
+    /// block is invalid.
+    pub fn new(options: NodeOptions) -> anyhow::Result<Arc<Self>> {
+        let NodeOptions { config, metrics, ports, boot_id, plugins } = options;
+        let base = Base::new(config, ports);
         if let Some(test) = plugins.process_test {
             base.process_check.start(test, &base.ports);
         }
@@ -252,23 +241,14 @@ impl Node {
         }
     }
 
-    /// Reopens the audit logs, for log rotation.
-    pub async fn reopen_audit(&self) {
-        self.auditor.devices().reopen().await;
-    }
-
-    /// Like [`Node::reopen_audit`], but returns the failures instead of logging them.
-    pub(crate) async fn try_reopen_audit(&self) -> Vec<String> {
-        self.auditor.devices().try_reopen().await
+    /// Reopens the audit logs, for log rotation. Returns the failures.
+    pub async fn reopen_audit_logs(&self) -> Vec<String> {
+        self.auditor.devices().reopen_all().await
     }
 
     /// Changes the disk limits. They take effect at the next measurement of the free space.
     pub fn set_space(&self, limits: SpaceLimits) {
         self.replica.space().set_limits(limits);
-    }
-
-    pub(crate) fn extensions(&self) -> &Extensions {
-        &self.base.extensions
     }
 
     /// The node's key and certificates.

@@ -17,8 +17,8 @@ pub use conclave_gateway::InitResponse;
 use conclave_mount::Offline;
 use conclave_store::directory::LOCK_FILE;
 
-use super::Node;
-use crate::config::Config;
+use super::{Node, NodeOptions};
+use crate::config::NodeConfig;
 use crate::data_dir::layout::{self, FIRST_START_MARKER};
 use crate::errors::with_detail;
 use crate::metrics::Metrics;
@@ -56,11 +56,11 @@ impl OfflineNode {
         }
     }
 
-    /// Locks the data directory.
+    /// Locks the data directory. **Call it within a Tokio runtime.**
     ///
     /// # Errors
     /// It is not empty, is in use or cannot be written, or a `seal` block is invalid.
-    pub async fn open(mut config: Config, plugins: Plugins) -> anyhow::Result<Self> {
+    pub fn new(mut config: NodeConfig, plugins: Plugins) -> anyhow::Result<Self> {
         let (data_dir, ports) = (config.storage.path.clone(), system::ports());
         Self::check_empty(&data_dir)?;
         // An invalid seal must fail before the node writes its first files.
@@ -68,9 +68,11 @@ impl OfflineNode {
         config.storage.retry_join.clear();
         config.audit.devices.clear();
         config.join_secret_file = None;
+        config.labels = Default::default();
+        config.local_reads = None;
+        config.plugins = None;
         let (entries_before, metrics) = (entries(&data_dir)?, Metrics::install()?);
-        let node =
-            Node::open_with_plugins(config, ports, system::boot_id(), metrics, plugins).await?;
+        let node = Node::new(NodeOptions { ports, plugins, ..NodeOptions::new(config, metrics) })?;
         ensure!(node.replica.is_new(), "another process has just initialized the data directory");
         let offline = Self { node, entries_before, is_kept: false };
         layout::write_first_start_marker(&data_dir)?;
@@ -98,7 +100,7 @@ impl OfflineNode {
             ports: kernel.ports.clone(),
             workers: kernel.workers.clone(),
         };
-        let core = Core::open_with(parts, kernel.settings.clone()).map_err(with_detail)?;
+        let core = Core::new(parts, kernel.settings.clone().into()).map_err(with_detail)?;
         Ok((created, Arc::new(core)))
     }
 

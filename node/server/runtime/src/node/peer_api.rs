@@ -123,9 +123,10 @@ mod tests {
     use conclave_store::identity::{Identity, IdentityStore};
 
     use super::*;
-    use crate::config::Config;
+    use crate::config::NodeConfig;
     use crate::data_dir::open_state;
     use crate::metrics::Metrics;
+    use crate::node::NodeOptions;
     use crate::phase::Phase;
     use crate::system;
     use crate::tls::NodeIdentity;
@@ -139,7 +140,7 @@ mod tests {
     #[tokio::test]
     async fn a_starting_node_distinguishes_members_from_removed_nodes() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let config = Config::parse(CONFIG, directory.path()).expect("it is valid");
+        let config = NodeConfig::parse(CONFIG, directory.path()).expect("it is valid");
         let (data_dir, boot_id) = (&config.storage.path, system::boot_id());
         let pin = NodeIdentity::load_or_make(data_dir, "node-7").expect("a key").pin();
         let disk = Arc::new(RealDisk::open(data_dir).expect("a directory"));
@@ -159,8 +160,8 @@ mod tests {
         drop(state);
 
         let metrics = Metrics::install().expect("no other test does");
-        let node = Node::open(config, system::ports(), boot_id, metrics, Vec::new()).await;
-        let node = node.expect("it opens");
+        let node = Node::new(NodeOptions { boot_id, ..NodeOptions::new(config, metrics) })
+            .expect("it opens");
         assert!(matches!(node.base.phase(), Phase::Starting(_)), "only `run` starts the handshake");
         assert_eq!(node.member_by_pin(&pin), Some(7));
         assert!(node.is_member(7) && !node.is_removed(7));

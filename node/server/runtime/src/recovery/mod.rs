@@ -22,7 +22,7 @@ use conclave_store::state::EngineKind;
 use serde_json::json;
 
 use crate::audit::{AuditDevices, ceremony, fields};
-use crate::config::{Config, Storage};
+use crate::config::{AuditConfig, Storage};
 use crate::data_dir::{open_log, open_state};
 use crate::errors::internal;
 use crate::files::append;
@@ -42,12 +42,12 @@ impl Survivor {
     ///
     /// # Errors
     /// The node is running, belongs to no cluster, or has a damaged log.
-    pub fn open(config: &Config) -> anyhow::Result<Self> {
-        let data_dir = config.storage.path.clone();
+    pub fn lock(storage: &Storage) -> anyhow::Result<Self> {
+        let data_dir = storage.path.clone();
         anyhow::ensure!(data_dir.is_dir(), "there is no data directory {}", data_dir.display());
         let disk = RealDisk::open(&data_dir).context("stop the node first")?;
         let disk: Arc<dyn Disk> = Arc::new(disk);
-        let files = read_files(&disk, &config.storage)?;
+        let files = read_files(&disk, storage)?;
         Ok(Self { data_dir, disk, files })
     }
 
@@ -63,10 +63,10 @@ impl Survivor {
     ///
     /// # Errors
     /// As [`Self::take_over`].
-    pub async fn take_over_logged(self, config: &Config) -> anyhow::Result<Recovery> {
+    pub async fn recover(self, audit: &AuditConfig) -> anyhow::Result<Recovery> {
         let ports = crate::system::ports();
         let Found { name, epoch, .. } = self.found();
-        let devices = AuditDevices::new(config.audit.clone(), name.clone(), ports.clone());
+        let devices = AuditDevices::new(audit.clone(), name.clone(), ports.clone());
         let ceremony = ceremony("", "sys/recover", json!({"node": name, "epoch": epoch}));
         let is_file = |device: &WantedDevice| device.kind == "file";
         let audit = CeremonyTrail::begin_without_key(&devices, is_file, &ports, ceremony).await;

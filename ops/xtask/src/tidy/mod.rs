@@ -1,13 +1,15 @@
 //! Rules that the compiler does not enforce: imports, file sizes, dependencies and their licences,
-//! comparisons of secrets, terminology, and the paths and links in the manual.
+//! comparisons of secrets, deprecated items, terminology, and the paths and links in the manual.
 
 mod architecture;
 mod dependencies;
+mod deprecations;
 mod files;
 mod imports;
 mod layers;
 mod links;
 mod secrets;
+mod targets;
 mod words;
 
 use anyhow::{Context, bail};
@@ -21,11 +23,13 @@ use crate::step;
 /// There is a breach.
 pub(crate) fn run() -> anyhow::Result<()> {
     println!("\n== tidy");
-    let metadata = metadata()?;
+    let metadata = cargo_metadata("--locked")?;
     let mut breaches = Vec::new();
     imports::check(&metadata, &mut breaches);
     dependencies::check(&metadata, &mut breaches);
+    targets::check(&metadata, &mut breaches)?;
     files::check(&step::root(), &mut breaches)?;
+    deprecations::check(&step::root(), &mut breaches)?;
     layers::check(&step::root(), &mut breaches)?;
     secrets::check(&step::root(), &mut breaches)?;
     words::check(&step::root(), &mut breaches)?;
@@ -41,8 +45,13 @@ pub(crate) fn run() -> anyhow::Result<()> {
     bail!("{} tidy rule(s) broken", breaches.len())
 }
 
+/// Describes our own packages, which needs no download.
 pub(crate) fn metadata() -> anyhow::Result<Value> {
-    let output = step::cargo(&["metadata", "--format-version", "1", "--locked"])
+    cargo_metadata("--no-deps")
+}
+
+fn cargo_metadata(flag: &str) -> anyhow::Result<Value> {
+    let output = step::cargo(&["metadata", "--format-version", "1", flag])
         .output()
         .context("cargo metadata cannot be started")?;
     if !output.status.success() {

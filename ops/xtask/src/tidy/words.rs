@@ -92,7 +92,7 @@ fn split_words(name: &str) -> String {
 }
 
 /// Rust source without its string literals.
-fn without_strings(mut source: &str) -> String {
+pub(super) fn without_strings(mut source: &str) -> String {
     let mut code = String::new();
     while let Some(first) = source.chars().next() {
         let length = if source.starts_with("//") {

@@ -1,56 +1,41 @@
 //! The one table from an error code to its HTTP status, gRPC status and retry rule.
 
-/// The kind of an error, shared by the server, the SDK and the CLI.
-///
-/// The discriminants are sent between nodes and under [`Self::METADATA_KEY`]; they are
-/// never reused.
-///
-/// Engines use `conclave_mount::ErrorCode`, which has the same numbers, so that they need not depend
-/// on tonic. `conclave_gateway::wire_code` converts between the two.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u32)]
-pub enum ErrorCode {
-    /// The request is malformed, or contains a non-canonical name.
-    InvalidRequest = 1,
-    /// A check-and-set condition does not hold.
-    CasMismatch = 2,
-    /// The token is missing, invalid or lacks the capability. Also if the caller must not learn
-    /// whether the object exists.
-    PermissionDenied = 3,
-    /// No such route, object or version.
-    NotFound = 4,
-    /// The path exists, the operation does not.
-    UnsupportedOperation = 5,
-    /// The request id was used for another request.
-    Conflict = 6,
-    /// The body, or a value in it, is above its limit.
-    TooLarge = 7,
-    /// The body's media type is not understood.
-    UnsupportedMediaType = 8,
-    /// A quota is exceeded or a queue is full; a later retry may succeed.
-    Busy = 9,
-    /// The cluster was never initialised.
-    NotInitialized = 10,
-    /// This node is sealed.
-    Sealed = 11,
-    /// This node is not the leader and could not reach the leader. Nothing was executed.
-    NoLeader = 12,
-    /// A quorum could not be reached in time. Nothing was executed.
-    Unavailable = 13,
-    /// The request may or may not have been executed.
-    OutcomeUnknown = 14,
-    /// The request timed out before anything was executed.
-    DeadlineExceeded = 15,
-    /// This node is quarantined because its state differs from its peers'.
-    Quarantined = 16,
-    /// An internal server error.
-    Internal = 17,
-    /// The session of the request id is unknown or expired: this attempt was not executed, and
-    /// whether an earlier one was is unknown.
-    SessionUnknown = 18,
-    /// No node that could lead has disk space left. Nothing was executed; reads still work.
-    DiskFull = 19,
+use conclave_codes::{ErrorCode as EngineCode, Reason};
+
+macro_rules! define {
+    ($($(#[$doc:meta])* $name:ident = $number:literal,)*) => {
+        /// The kind of an error: the codes of engines, and one that only the gateway returns.
+        ///
+        /// The discriminants are sent between nodes and under [`Self::METADATA_KEY`]; they are
+        /// never reused.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        #[repr(u32)]
+        pub enum ErrorCode {
+            $($(#[$doc])* $name = $number,)*
+            /// The body's media type is not understood.
+            UnsupportedMediaType = 8,
+        }
+
+        impl ErrorCode {
+            /// Converts the code of an engine's error.
+            pub const fn from_engine(code: EngineCode) -> Self {
+                match code {
+                    $(EngineCode::$name => Self::$name,)*
+                }
+            }
+
+            /// The inverse of [`Self::from_engine`]. A wrong media type is an invalid request.
+            pub const fn to_engine(self) -> EngineCode {
+                match self {
+                    $(Self::$name => EngineCode::$name,)*
+                    Self::UnsupportedMediaType => EngineCode::InvalidRequest,
+                }
+            }
+        }
+    };
 }
+
+conclave_codes::error_codes!(define);
 
 /// What a client may do about an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,7 +61,7 @@ impl ErrorCode {
     pub const DATA_BYTES_MAX_KEY: &str = "conclave-error-data-max";
 
     /// The message of a `NotFound` for a missing object, as opposed to a missing mount or route.
-    pub const NOTHING_THERE: &str = "nothing is there";
+    pub const NOTHING_THERE: &str = Reason::MissingObject.phrase();
 
     /// The error data for a request ID at a path that does not support one. Nothing was executed.
     pub const ID_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
@@ -170,6 +155,14 @@ mod tests {
         }
         assert_eq!(ErrorCode::from_wire(0), None);
         assert_eq!(ErrorCode::from_wire(20), None);
+    }
+
+    #[test]
+    fn every_code_but_the_media_type_is_an_engine_code_with_the_same_number() {
+        for code in ErrorCode::ALL.into_iter().filter(|c| *c != ErrorCode::UnsupportedMediaType) {
+            assert_eq!(ErrorCode::from_engine(code.to_engine()), code);
+            assert_eq!(code.to_engine() as u32, code as u32, "{code:?}");
+        }
     }
 
     #[test]

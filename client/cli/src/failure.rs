@@ -1,6 +1,6 @@
 //! Command failures, with their exit codes and messages.
 
-use conclave_sdk::{Error, ErrorCode, Operation};
+use conclave_sdk::{Error, ErrorCode, Operation, Reason};
 
 use crate::{Style, exit, hint};
 
@@ -77,6 +77,14 @@ impl Failure {
         }
     }
 
+    /// The reason of a failed API request.
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        match self {
+            Self::Api(api) => api.error.reason(),
+            _ => None,
+        }
+    }
+
     fn hint(&self) -> Option<String> {
         match self {
             Self::Api(api) => api.hint.clone(),
@@ -93,7 +101,7 @@ impl ApiFailure {
         match error {
             Error::Refused { code, message, .. } => {
                 let (method, status) = (method(*operation), code.http_status());
-                let text = if *code == ErrorCode::NotFound && message == ErrorCode::NOTHING_THERE {
+                let text = if error.reason() == Some(Reason::MissingObject) {
                     String::new()
                 } else {
                     format!("\n* {message}")
@@ -116,18 +124,13 @@ impl From<Error> for Failure {
 }
 
 fn describe(error: &Error) -> String {
-    // A node's own message already has the explanation and the advice.
-    if let Error::OutcomeUnknown { message } = error
-        && message.contains("may or may not have been executed")
-    {
-        return message.clone();
+    match (error, error.reason()) {
+        // A node's own message already has the explanation and the advice.
+        (Error::OutcomeUnknown { message }, Some(Reason::UnconfirmedWrite)) => message.clone(),
+        // This message is fixed by Vault's clients and contains no advice.
+        (_, Some(Reason::NodeSealed)) => format!("{error}; {}", error.advice()),
+        _ => error.to_string(),
     }
-    let message = error.to_string();
-    // This message is fixed by Vault's clients and contains no advice.
-    if error.code() == Some(ErrorCode::Sealed) && message == "Vault is sealed" {
-        return format!("{message}; {}", error.advice());
-    }
-    message
 }
 
 fn action_prefix(action: &str) -> String {

@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
-use conclave_sdk::{Error, ErrorCode};
+use conclave_sdk::{Error, ErrorCode, Reason};
 
 /// The next step after a request to `path` has failed.
 pub(crate) fn for_request(path: &str, has_token: bool, error: &Error) -> Option<String> {
@@ -13,13 +13,13 @@ pub(crate) fn for_request(path: &str, has_token: bool, error: &Error) -> Option<
         ErrorCode::PermissionDenied if !has_token && !is_login => {
             Some("you are not logged in; run `conclave login`, or set CONCLAVE_TOKEN".into())
         }
-        ErrorCode::PermissionDenied if error.to_string().contains("preflight capability") => Some(
+        ErrorCode::PermissionDenied if error.reason() == Some(Reason::HiddenMount) => Some(
             "the token has expired, has no access to this mount, or the mount does not exist; \
              check with `conclave token lookup` and `conclave secrets list`"
                 .into(),
         ),
         ErrorCode::PermissionDenied => for_kv_path(path),
-        ErrorCode::NotFound if error.to_string().contains("no handler for route") => {
+        ErrorCode::NotFound if error.reason() == Some(Reason::MissingRoute) => {
             for_missing_mount(path)
         }
         _ => None,

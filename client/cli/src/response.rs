@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use conclave_sdk::{Error, ErrorCode, LogicalResponse};
+use conclave_sdk::{Error, ErrorCode, LogicalResponse, Reason};
 use serde_json::{Map, Value, json};
 
 use crate::{Failure, Format, Output, duration, numbers, output};
@@ -70,8 +70,8 @@ impl Response {
             return None;
         };
         let data = numbers::parse(data.as_ref()?.as_bytes()).ok()?;
-        let warnings =
-            Vec::from_iter((message != ErrorCode::NOTHING_THERE).then(|| message.clone()));
+        let is_warning = api.error.reason() != Some(Reason::MissingObject);
+        let warnings = Vec::from_iter(is_warning.then(|| message.clone()));
         Some(Self { data, warnings, is_absent: true, ..Self::default() })
     }
 

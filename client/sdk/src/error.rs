@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use conclave_proto::ErrorCode;
+use conclave_proto::{ErrorCode, Reason};
 
 /// Why a call failed. Neither `Display` nor `Debug` ever shows a token or a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -108,6 +108,14 @@ impl Error {
             Self::OutcomeUnknown { .. } => Some(ErrorCode::OutcomeUnknown),
             Self::Unreachable { .. } => Some(ErrorCode::Unavailable),
         }
+    }
+
+    /// The specific cause of a node's error, if its code has several that matter to callers.
+    pub fn reason(&self) -> Option<Reason> {
+        let (Self::Refused { message, .. } | Self::OutcomeUnknown { message }) = self else {
+            return None;
+        };
+        Reason::from_wire(self.code()?.to_engine(), message)
     }
 
     /// A general hint at what to do next.

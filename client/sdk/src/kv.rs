@@ -3,11 +3,11 @@
 use std::fmt;
 
 use bytes::Bytes;
-use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_client::KvClient;
 use conclave_proto::v1::{
     KvDeleteRequest, KvDeleteResponse, KvGetRequest, KvListRequest, KvPutRequest, KvPutResponse,
 };
+use conclave_proto::{ErrorCode, Reason};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -271,11 +271,7 @@ impl Kv {
 pub(crate) fn or_absent<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Ok(found) => Ok(Some(found)),
-        Err(Error::Refused { code: ErrorCode::NotFound, message, .. })
-            if message == ErrorCode::NOTHING_THERE =>
-        {
-            Ok(None)
-        }
+        Err(error) if error.reason() == Some(Reason::MissingObject) => Ok(None),
         Err(error) => Err(error),
     }
 }

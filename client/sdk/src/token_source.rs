@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-use crate::{Auth, Backoff, Client, Error, ErrorCode, Hold, Keeper, Login, runtime};
+use crate::{Auth, Backoff, Client, Error, Hold, Keeper, Login, Reason, runtime};
 
 /// Logs in, renews the token, and logs in again before it expires or after it is revoked.
 ///
@@ -133,8 +133,7 @@ impl Task {
             // A policy may deny the lookup to a valid token, and would deny it to the next one too.
             if (polls || is_requested)
                 && let Err(error) = auth.client.read("auth/token/lookup-self").await
-                && error.code() == Some(ErrorCode::PermissionDenied)
-                && error.to_string().contains("invalid token")
+                && error.reason() == Some(Reason::InvalidToken)
             {
                 return;
             }

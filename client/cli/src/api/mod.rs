@@ -6,7 +6,7 @@ mod required_policy;
 
 use std::collections::BTreeMap;
 
-use conclave_sdk::{Client, ErrorCode, Logical, Operation};
+use conclave_sdk::{Client, ErrorCode, Logical, Operation, Reason};
 use serde_json::Value;
 
 use crate::failure::ApiFailure;
@@ -180,7 +180,7 @@ impl Api {
     /// prints the same message for both.
     fn optional(&self, response: Result<Response, Failure>) -> Result<Option<Response>, Failure> {
         let is_missing_mount = |failure: &Failure| {
-            self.style == Style::Conclave && failure.to_string().contains("no handler for route")
+            self.style == Style::Conclave && failure.reason() == Some(Reason::MissingRoute)
         };
         match response {
             Ok(response) => Ok(Some(response)),

@@ -132,7 +132,7 @@ pub(super) async fn error(address: &Address, response: Response<Incoming>) -> St
     let Some((message, data)) = found else {
         return foreign(address, head.status, &head.headers, &body);
     };
-    match error_code(&head.headers).or_else(|| guess_code(head.status, &message)) {
+    match error_code(&head.headers).or_else(|| code_of_vault_error(head.status, &message)) {
         Some(code @ ErrorCode::NotFound) if message.is_empty() => {
             status(code, ErrorCode::NOTHING_THERE, data)
         }
@@ -155,8 +155,9 @@ pub(super) fn status(code: ErrorCode, message: &str, data: Option<Vec<u8>>) -> S
     status
 }
 
-/// For a response without the code's header. An ambiguous 503 has no code: its outcome is unknown.
-fn guess_code(status: StatusCode, message: &str) -> Option<ErrorCode> {
+/// The code of a response from Vault or an older node, which lacks the code's header.
+/// An ambiguous 503 has no code: its outcome is unknown.
+fn code_of_vault_error(status: StatusCode, message: &str) -> Option<ErrorCode> {
     match status.as_u16() {
         400 if message.contains("check-and-set") => Some(ErrorCode::CasMismatch),
         401 => Some(ErrorCode::PermissionDenied),

@@ -1,11 +1,11 @@
 //! The `Logical`, `Kv` and `Session` services.
 
 use bytes::Bytes;
-use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_server::Kv;
 use conclave_proto::v1::logical_server::Logical;
 use conclave_proto::v1::session_server::Session;
 use conclave_proto::v1::{self, LogicalRequest, LogicalResponse, Operation};
+use conclave_proto::{ErrorCode, Reason};
 use http::Method;
 use serde_json::json;
 use tonic::metadata::MetadataMap;
@@ -162,5 +162,6 @@ fn kv(
 /// The body of the 404 for a deleted version, which has its metadata.
 fn deleted_version(status: &Status) -> Option<Bytes> {
     let data = status.metadata().get_bin(ErrorCode::DATA_KEY)?.to_bytes().ok()?;
-    (status.message() == ErrorCode::NOTHING_THERE).then_some(data)
+    let reason = Reason::from_wire(ErrorCode::of(status)?.to_engine(), status.message());
+    (reason == Some(Reason::MissingObject)).then_some(data)
 }

@@ -2,30 +2,21 @@
 
 use std::panic::AssertUnwindSafe;
 
+use conclave_mount::Reason;
 use futures::FutureExt;
 
 use crate::{Error, ErrorCode};
 
 pub use conclave_records::errors::{from_barrier, from_ledger};
 pub(crate) use conclave_records::errors::{
-    into_storage_error, lost_too_many_races, not_initialized, outcome_unknown,
+    into_storage_error, lost_too_many_races, outcome_unknown,
 };
+pub use conclave_state::errors::permission_denied;
 
 /// Whether other background work can still succeed, unlike after a loss of leadership or quorum.
 pub(crate) fn affects_one_step(error: &Error) -> bool {
     use ErrorCode::{Busy, DiskFull, Internal, InvalidRequest, TooLarge};
     matches!(error.code, Busy | DiskFull | Internal | InvalidRequest | TooLarge)
-}
-
-/// For a missing token, or one whose policies do not allow the request: clients compare the text.
-pub fn permission_denied() -> Error {
-    Error::new(ErrorCode::PermissionDenied, "permission denied")
-}
-
-/// For a token that is unknown, revoked or expired. Vault Agent and other clients log in again if a
-/// 403 contains `invalid token`.
-pub(crate) fn invalid_token() -> Error {
-    Error::new(ErrorCode::PermissionDenied, "permission denied: invalid token")
 }
 
 /// One error for a wrong password, an unknown user and a locked-out user.
@@ -39,10 +30,8 @@ pub(crate) fn permission_denied_because(because: &dyn std::fmt::Display) -> Erro
 }
 
 pub(crate) fn no_handler(path: &str) -> Error {
-    Error::new(
-        ErrorCode::NotFound,
-        format!("no handler for route \"{path}\". route entry not found."),
-    )
+    let reason = Reason::MissingRoute;
+    Error::new(reason.code(), format!("{reason} \"{path}\". route entry not found."))
 }
 
 /// For a mount that is being upgraded. Clients compare the text.

@@ -2,8 +2,9 @@
 
 use conclave_barrier::BarrierError;
 use conclave_barrier::ledger::LedgerError;
-use conclave_mount::StorageError;
+use conclave_mount::{Reason, StorageError};
 
+use crate::reserve::{self, Claim, Pool};
 use crate::{Error, ErrorCode};
 
 /// Translates a barrier (encrypted storage) error for the client.
@@ -31,12 +32,7 @@ pub fn from_ledger(error: LedgerError) -> Error {
             (ErrorCode::NoLeader, "no leader could be reached and nothing was executed; try again")
         }
         LedgerError::Busy => (ErrorCode::Busy, "too many requests are waiting; try again later"),
-        LedgerError::DiskFull => (
-            ErrorCode::DiskFull,
-            "writes are refused: the disk is full on every node that could lead, or their audit \
-             devices fail. An operator can add disk space, or log in and free some with `kv \
-             metadata delete`, `kv destroy`, `secrets disable` or `trash purge`",
-        ),
+        LedgerError::DiskFull => return disk_full(reserve::current()),
         LedgerError::Unavailable => (
             ErrorCode::Unavailable,
             "no quorum responded and nothing was executed; check that a majority of nodes are \
@@ -71,15 +67,44 @@ pub fn not_initialized() -> Error {
 
 /// For a write that may or may not have committed.
 pub fn outcome_unknown() -> Error {
+    let reason = Reason::UnconfirmedWrite;
     Error::new(
-        ErrorCode::OutcomeUnknown,
-        "the request may or may not have been executed; read the current state before retrying",
+        reason.code(),
+        format!("the request {reason}; read the current state before retrying"),
     )
 }
 
 /// For a transaction that conflicted on every attempt.
 pub fn lost_too_many_races() -> Error {
     Error::new(ErrorCode::Busy, "too many concurrent changes to the same data; try again")
+}
+
+/// A ledger refuses a write that has a share of the reserve only if it exceeds that share.
+fn disk_full(claim: Claim) -> Error {
+    let Claim::Share(pool, _) = claim else {
+        return Error::new(
+            ErrorCode::DiskFull,
+            "writes are refused: the disk is full on every node that could lead, or their audit \
+             devices fail. An operator can add disk space, or log in and free some with `kv \
+             metadata delete`, `kv destroy`, `secrets disable` or `trash purge`",
+        );
+    };
+    let (owner, purpose) = match pool {
+        Pool::OperatorLogins => ("operator", "logins and tokens"),
+        Pool::OperatorControl => ("operator", "access settings"),
+        Pool::LoginSteps => ("auth method", "logins"),
+        Pool::Logins => ("caller", "logins and tokens"),
+        Pool::Control => ("caller", "access settings"),
+        Pool::Removals => ("caller", "removals"),
+    };
+    Error::new(
+        ErrorCode::DiskFull,
+        format!(
+            "the disk is full, and the request exceeds what is left of this {owner}'s share of the \
+             reserve for {purpose}. An operator can still delete data with an existing token, add \
+             disk space, or restart the leader to renew the shares"
+        ),
+    )
 }
 
 fn too_large(bytes: usize, bytes_max: usize) -> Error {

@@ -1,51 +1,7 @@
 //! The errors that engines return.
 
 use bytes::Bytes;
-
-/// The kind of an error. The gateway maps it to an HTTP or gRPC status.
-///
-/// The numbers are those of `conclave_proto::ErrorCode`, without 8, which only the gateway returns.
-/// They are stored with idempotent responses and are never reused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[repr(u32)]
-pub enum ErrorCode {
-    /// The request is malformed, or contains a non-canonical name.
-    InvalidRequest = 1,
-    /// A check-and-set condition does not hold.
-    CasMismatch = 2,
-    /// The token is missing, invalid or lacks the capability.
-    PermissionDenied = 3,
-    /// No such route, object or version.
-    NotFound = 4,
-    /// The path exists, the operation does not.
-    UnsupportedOperation = 5,
-    /// The idempotency ID was already used for a different request.
-    Conflict = 6,
-    /// A size limit is exceeded.
-    TooLarge = 7,
-    /// A quota is exceeded, a queue is full, or the request had too many write conflicts.
-    Busy = 9,
-    /// The cluster was never initialised.
-    NotInitialized = 10,
-    /// This node is sealed.
-    Sealed = 11,
-    /// No leader could be reached; nothing was executed.
-    NoLeader = 12,
-    /// No quorum could be reached; nothing was executed.
-    Unavailable = 13,
-    /// The request may or may not have been executed.
-    OutcomeUnknown = 14,
-    /// The request timed out before anything was executed.
-    DeadlineExceeded = 15,
-    /// This node's state differs from its peers'.
-    Quarantined = 16,
-    /// An internal server error.
-    Internal = 17,
-    /// The client's idempotency session is unknown or expired; this attempt was not executed.
-    SessionUnknown = 18,
-    /// No node that could lead has disk space left. Nothing was executed; reads still work.
-    DiskFull = 19,
-}
+use conclave_codes::ErrorCode;
 
 /// An error with separate messages for the caller and for the log.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -9,6 +9,7 @@ mod network;
 pub mod path;
 mod redact;
 
-pub use error::{EngineError, ErrorCode};
+pub use conclave_codes::{ErrorCode, Reason};
+pub use error::EngineError;
 pub use network::{Network, Offline, Reservation, TlsOptions, Validation};
 pub use redact::redact;

@@ -2,7 +2,7 @@
 
 use anyhow::anyhow;
 use conclave_barrier::BarrierError;
-use conclave_core::{Error, ErrorCode};
+use conclave_core::{Error, ErrorCode, Reason};
 use conclave_promotion::Participant;
 use conclave_raft::MembershipError;
 use conclave_seal::SealError;
@@ -20,7 +20,7 @@ pub(crate) fn already_initialized() -> Error {
 }
 
 pub(crate) fn sealed() -> Error {
-    Error::new(ErrorCode::Sealed, "Vault is sealed")
+    Error::new(ErrorCode::Sealed, Reason::NodeSealed.phrase())
 }
 
 /// The error of a node that is starting. It has the code `Sealed`, so clients treat it as sealed.
@@ -29,8 +29,8 @@ pub(crate) fn starting(promotion: &Participant) -> Error {
         "this node waits for the outcome of a forced promotion; start the other survivors, which may \
          have completed it"
     } else {
-        "this node has just started, and prepares its data or waits for a majority of its peers; \
-         check that they are running"
+        "this node has just started, and prepares its data; if it has peers, it also waits until a \
+         majority of them is running"
     };
     Error::new(ErrorCode::Sealed, message)
 }
@@ -58,9 +58,12 @@ pub(crate) fn no_leader() -> Error {
 
 /// The error for a request whose response was lost. The leader may have executed it.
 pub(crate) fn outcome_unknown() -> Error {
+    let reason = Reason::UnconfirmedWrite;
     Error::new(
-        ErrorCode::OutcomeUnknown,
-        "the leader did not respond: the request may or may not have been executed; check the result before retrying",
+        reason.code(),
+        format!(
+            "the leader did not respond: the request {reason}; check the result before retrying"
+        ),
     )
 }
 

@@ -180,8 +180,8 @@ fn requested_crl(cx: &mut Context<'_>, issuer: &Issuer) -> Result<Option<SignedC
 
 /// `vault pki health-check` skips an issuer only if the error has Vault's first words.
 fn no_crl(issuer: &Issuer) -> EngineError {
-    let id = &issuer.record.id;
-    gone(invalid!("unable to find CRL for issuer {id}: it lacks a key or the usage crl-signing"))
+    let (reason, id) = (conclave_mount::Reason::MissingCrl, &issuer.record.id);
+    gone(invalid!("{reason} for issuer {id}: it lacks a key or the usage crl-signing"))
 }
 
 struct Media {

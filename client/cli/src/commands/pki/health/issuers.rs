@@ -1,5 +1,6 @@
 //! The checks of issuers and their CRLs.
 
+use conclave_sdk::Reason;
 use conclave_x509::Crl;
 
 use super::settings::Settings;
@@ -54,7 +55,7 @@ pub(super) async fn crl_validity(survey: &mut Survey, settings: &Settings) -> Re
 /// `None` for an issuer without a CRL, such as one without a key.
 async fn read_crl(survey: &mut Survey, path: &str) -> Result<Option<Crl>, Failure> {
     let data = match survey.read(path).await {
-        Err(failure) if failure.to_string().contains("unable to find CRL") => return Ok(None),
+        Err(failure) if failure.reason() == Some(Reason::MissingCrl) => return Ok(None),
         other => other?.unwrap_or_default(),
     };
     let crl =

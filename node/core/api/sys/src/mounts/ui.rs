@@ -35,10 +35,11 @@ pub(crate) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mount = table.listed().find(|mount| own.starts_with(&mount.path));
     let mount = mount.filter(|mount| acl.shows_mount(&mount.path));
     let mount = mount.ok_or_else(|| {
+        let reason = conclave_mount::Reason::HiddenMount;
         Error::new(
             ErrorCode::PermissionDenied,
             format!(
-                "preflight capability check returned 403, please ensure client's policies grant \
+                "{reason} returned 403, please ensure client's policies grant \
                  access to path \"{path}\""
             ),
         )

@@ -1,12 +1,11 @@
 //! `sys/quotas`: rate limit quotas.
 
-use conclave_barrier::{NamespaceId, Transaction};
+use conclave_barrier::NamespaceId;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::quotas::{
-    self, EXEMPT_PATHS_MAX, Fallback, PathList, QUOTAS_MAX, QuotaOptions, QuotaRecord, QuotaTable,
-    TEXT_BYTES_MAX,
+    self, EXEMPT_PATHS_MAX, Fallback, QUOTAS_MAX, RateQuota, RateQuotas, TEXT_BYTES_MAX,
 };
-use conclave_kernel::{Error, Response, rows, system_route};
+use conclave_kernel::{Error, Response, system_route};
 use conclave_mount::fields::{Boolean, DurationMs, StringList, present};
 use conclave_mount::names;
 use conclave_mount::path::is_plain;
@@ -29,7 +28,7 @@ const GROUPINGS: [(&str, bool, bool); 4] = [
 const INTERVAL_MS_MAX: u64 = 30 * 24 * 3600 * 1000;
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let table = QuotaTable::load(cx.tx)?;
+    let table = RateQuotas::load(cx.tx)?;
     if table.quotas.is_empty() {
         return Err(Error::not_found());
     }
@@ -38,10 +37,10 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let table = QuotaTable::load(cx.tx)?;
+    let table = RateQuotas::load(cx.tx)?;
     let quota = table.quotas.iter().find(|quota| quota.name == cx.name());
     let quota = quota.ok_or_else(Error::not_found)?;
-    let fallback = QuotaOptions::load(cx.tx)?.fallbacks.remove(&quota.name).unwrap_or_default();
+    let fallback = quota.fallback;
     let grouping =
         GROUPINGS.iter().find(|known| (known.1, known.2) == (quota.by_entity, fallback.is_shared));
     Response::json(&json!({
@@ -60,13 +59,11 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 /// Replaces the quota. Omitted fields take their defaults.
 pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let (quota, fallback) = body.into_record(cx)?;
-    let mut table = QuotaTable::load(cx.tx)?;
+    let quota = body.into_quota(cx)?;
+    let mut table = RateQuotas::load(cx.tx)?;
     names::check(&quota.name, table.quotas.iter().any(|other| other.name == quota.name))?;
-    let mut options = QuotaOptions::load(cx.tx)?;
-    options.fallbacks.insert(quota.name.clone(), fallback);
     let role = fold_name(&quota.role);
-    let is_like = |other: &&QuotaRecord| other.path == quota.path && fold_name(&other.role) == role;
+    let is_like = |other: &&RateQuota| other.path == quota.path && fold_name(&other.role) == role;
     let mut others = table.quotas.iter().filter(|other| other.name != quota.name);
     if let Some(other) = others.find(is_like) {
         return Err(Error::invalid(format!(
@@ -80,28 +77,13 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     }
     let at = table.quotas.partition_point(|other| other.name < quota.name);
     table.quotas.insert(at, quota);
-    store(cx.tx, &table, options)
-}
-
-/// Stores both rows: nodes reload them when the table's revision changes.
-pub(crate) fn store(
-    tx: &mut Transaction,
-    table: &QuotaTable,
-    mut options: QuotaOptions,
-) -> Result<Response, Error> {
-    options.fallbacks.retain(|name, fallback| {
-        *fallback != Fallback::default() && table.quotas.iter().any(|quota| quota.name == *name)
-    });
-    if options != QuotaOptions::load(tx)? {
-        rows::write(tx, &rows::quota_options(), &options)?;
-    }
-    table.store(tx)?;
+    table.store(cx.tx)?;
     Ok(Response::empty())
 }
 
 /// Succeeds even if it does not exist.
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let mut table = QuotaTable::load(cx.tx)?;
+    let mut table = RateQuotas::load(cx.tx)?;
     let before = table.quotas.len();
     table.quotas.retain(|quota| quota.name != cx.name());
     names::check(cx.name(), table.quotas.len() < before)?;
@@ -112,9 +94,9 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let table = QuotaTable::load(cx.tx)?;
+    let table = RateQuotas::load(cx.tx)?;
     Response::json(&json!({
-        "absolute_rate_limit_exempt_paths": QuotaOptions::load(cx.tx)?.exempt_paths,
+        "absolute_rate_limit_exempt_paths": table.absolute_exempt_paths,
         "enable_rate_limit_audit_logging": table.audits_refusals,
         "enable_rate_limit_response_headers": table.shows_headers,
         "rate_limit_exempt_paths": table.exempt_paths(),
@@ -122,7 +104,7 @@ pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(crate) fn write_config(cx: &mut Context<'_>, body: ConfigBody) -> Result<Response, Error> {
-    let mut table = QuotaTable::load(cx.tx)?;
+    let mut table = RateQuotas::load(cx.tx)?;
     if let Some(Boolean(audits)) = body.enable_rate_limit_audit_logging {
         table.audits_refusals = audits;
     }
@@ -130,14 +112,13 @@ pub(crate) fn write_config(cx: &mut Context<'_>, body: ConfigBody) -> Result<Res
         table.shows_headers = shows;
     }
     if let Some(StringList(paths)) = body.rate_limit_exempt_paths {
-        table.exempt_paths =
-            Some(PathList { paths: check_exempt("rate_limit_exempt_paths", paths)? });
+        table.exempt_paths = Some(check_exempt("rate_limit_exempt_paths", paths)?);
     }
-    let mut options = QuotaOptions::load(cx.tx)?;
     if let Some(StringList(paths)) = body.absolute_rate_limit_exempt_paths {
-        options.exempt_paths = check_exempt("absolute_rate_limit_exempt_paths", paths)?;
+        table.absolute_exempt_paths = check_exempt("absolute_rate_limit_exempt_paths", paths)?;
     }
-    store(cx.tx, &table, options)
+    table.store(cx.tx)?;
+    Ok(Response::empty())
 }
 
 fn check_exempt(field: &str, paths: Vec<String>) -> Result<Vec<String>, Error> {
@@ -190,7 +171,7 @@ pub(crate) struct Body {
 }
 
 impl Body {
-    fn into_record(self, cx: &mut Context<'_>) -> Result<(QuotaRecord, Fallback), Error> {
+    fn into_quota(self, cx: &mut Context<'_>) -> Result<RateQuota, Error> {
         let name = cx.name().to_owned();
         let (by_entity, fallback) = self.grouping()?;
         let rate = self.rate.as_ref().and_then(number);
@@ -213,10 +194,12 @@ impl Body {
                 "a name may have at most {TEXT_BYTES_MAX} printable bytes"
             )));
         }
-        let inheritable = inheritable(cx, self.inheritable, &path)?;
-        let quota =
-            QuotaRecord { name, path, role, rate, interval_ms, block_ms, inheritable, by_entity };
-        Ok((quota, fallback))
+        let mut quota = RateQuota::default();
+        quota.inheritable = inheritable(cx, self.inheritable, &path)?;
+        (quota.name, quota.path, quota.role) = (name, path, role);
+        (quota.rate, quota.interval_ms, quota.block_ms) = (rate, interval_ms, block_ms);
+        (quota.by_entity, quota.fallback) = (by_entity, fallback);
+        Ok(quota)
     }
 
     /// Whether the quota counts by entity, and how it counts other requests.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use conclave_ports::Ports;
 
-use super::{QuotaRecord, RateLimitStatus};
+use super::{RateLimitStatus, RateQuota};
 
 const SETS: usize = 4096;
 const SLOTS_PER_SET: usize = 4;
@@ -52,7 +52,7 @@ struct Table {
 }
 
 impl Rate {
-    pub(super) fn new(quota: &QuotaRecord) -> Self {
+    pub(super) fn new(quota: &RateQuota) -> Self {
         Self::with_rate(quota, quota.rate)
     }
 
@@ -62,7 +62,7 @@ impl Rate {
         clippy::cast_precision_loss,
         reason = "a quota is validated as positive and bounded when it is written; a step is rounded"
     )]
-    pub(super) fn with_rate(quota: &QuotaRecord, rate: f64) -> Self {
+    pub(super) fn with_rate(quota: &RateQuota, rate: f64) -> Self {
         let interval_us = quota.interval_ms.max(1) as f64 * 1000.0;
         Self {
             burst: (rate as u64).max(1),

@@ -7,10 +7,11 @@
 //!   quota of the path.
 //! - Only the most specific quota applies: role, path, longest prefix, mount, then global.
 
+mod config;
 mod limiter;
-mod options;
 mod refusals;
 mod rules;
+mod stored;
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -18,7 +19,6 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use conclave_barrier::Transaction;
 use conclave_policy::fold::{fold_name, fold_path};
-use prost::Message;
 
 use crate::canonical::CanonicalPath;
 use crate::mounts::MountStorage;
@@ -27,7 +27,8 @@ use crate::{Error, Kernel, Operation, Request, Token, errors, leases, request, r
 use limiter::Limiter;
 use rules::Rules;
 
-pub use options::{Fallback, QuotaOptions};
+pub use config::{RateQuota, RateQuotas};
+pub use stored::{Fallback, PathList, QuotaOptions, QuotaRecord, QuotaTable};
 
 #[doc(hidden)]
 pub use crate::deprecated::quotas::*;
@@ -41,97 +42,11 @@ pub const TEXT_BYTES_MAX: usize = 256;
 /// The maximum number of exempt paths.
 pub const EXEMPT_PATHS_MAX: usize = 256;
 
-/// The paths that an operator needs to recover a cluster.
-const EXEMPT_PATHS_DEFAULT: [&str; 7] = [
-    "sys/generate-recovery-token/attempt",
-    "sys/generate-recovery-token/update",
-    "sys/generate-root/attempt",
-    "sys/generate-root/update",
-    "sys/health",
-    "sys/seal-status",
-    "sys/unseal",
-];
-
-/// All quotas as they are stored. Tags are never reused.
-#[derive(Clone, PartialEq, Message)]
-pub struct QuotaTable {
-    /// The rate quotas, sorted by name.
-    #[prost(message, repeated, tag = "1")]
-    pub quotas: Vec<QuotaRecord>,
-    /// Whether responses have rate limit headers.
-    #[prost(bool, tag = "2")]
-    pub shows_headers: bool,
-    /// The paths that are exempt from rate quotas; `None` selects the default list.
-    #[prost(message, optional, tag = "3")]
-    pub exempt_paths: Option<PathList>,
-    /// Whether refused requests are written to the audit log.
-    #[prost(bool, tag = "4")]
-    pub audits_refusals: bool,
-}
-
-/// A stored list of exempt paths. Tags are never reused.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct PathList {
-    /// Paths, or prefixes that end in `*`.
-    #[prost(string, repeated, tag = "1")]
-    pub paths: Vec<String>,
-}
-
-/// One rate quota. Tags are never reused.
-#[derive(Clone, PartialEq, Message)]
-pub struct QuotaRecord {
-    /// Unique among rate quotas.
-    #[prost(string, tag = "1")]
-    pub name: String,
-    /// Empty for a global quota, a mount path with its slash, an exact path, or a prefix ending in
-    /// `*`.
-    #[prost(string, tag = "2")]
-    pub path: String,
-    /// The login role or user name to which it applies, or empty.
-    #[prost(string, tag = "3")]
-    pub role: String,
-    /// The number of requests allowed per interval; always positive.
-    #[prost(double, tag = "4")]
-    pub rate: f64,
-    /// The interval that `rate` refers to.
-    #[prost(uint64, tag = "5")]
-    pub interval_ms: u64,
-    /// How long a client is blocked after exceeding the rate; 0 disables blocking.
-    #[prost(uint64, tag = "6")]
-    pub block_ms: u64,
-    /// Stored and reported back to clients. It does not affect rate limiting.
-    #[prost(bool, tag = "7")]
-    pub inheritable: bool,
-    /// Whether it counts by entity, falling back to the address for callers without one.
-    #[prost(bool, tag = "8")]
-    pub by_entity: bool,
-}
-
-impl QuotaTable {
-    /// Reads all quotas.
-    pub fn load(tx: &mut Transaction) -> Result<Self, Error> {
-        Ok(rows::read(tx, &rows::quotas())?.unwrap_or_default())
-    }
-
-    /// Replaces all quotas.
-    pub fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
-        rows::write(tx, &rows::quotas(), self)
-    }
-
-    /// The configured exempt paths, or the default ones.
-    pub fn exempt_paths(&self) -> Vec<String> {
-        match &self.exempt_paths {
-            Some(own) => own.paths.clone(),
-            None => EXEMPT_PATHS_DEFAULT.map(str::to_owned).to_vec(),
-        }
-    }
-}
-
 /// Moves the quotas below `from` to `to`, or deletes them.
 pub fn follow_mount(tx: &mut Transaction, from: &str, to: Option<&str>) -> Result<(), Error> {
     leases::quotas_follow_mount(tx, from, to)?;
-    let mut table = QuotaTable::load(tx)?;
-    let is_there = |quota: &QuotaRecord| quota.path.starts_with(from);
+    let mut table = RateQuotas::load(tx)?;
+    let is_there = |quota: &RateQuota| quota.path.starts_with(from);
     if !table.quotas.iter().any(is_there) {
         return Ok(());
     }
@@ -264,29 +179,21 @@ impl Quotas {
         let mut tx = kernel.barrier.transaction(ledger.view());
         let changed = tx.view().core_revision();
         // Every login and lease raises the core revision.
-        if tx.revision_of(&rows::quotas()).is_ok_and(|at| at == known.revision) {
+        let revision = tx.revision_of(&rows::quotas()).map_err(errors::from_barrier);
+        if revision.as_ref().is_ok_and(|at| *at == known.revision) {
             return self.keep_rules(changed, known);
         }
-        let row = tx.get(&rows::quotas()).map_err(errors::from_barrier);
-        let (row, options) = match row.and_then(|row| Ok((row, QuotaOptions::load(&mut tx)?))) {
-            Ok(rows) => rows,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the quotas; the previous ones stay in effect");
-                return known;
+        match revision.and_then(|revision| Ok((revision, RateQuotas::load(&mut tx)?))) {
+            Ok((revision, table)) => {
+                let rules = Rules::new(&table, revision, &known, &kernel.routes);
+                self.keep_rules(changed, Arc::new(rules))
             }
-        };
-        let (revision, table) = match row {
-            Some(row) => (row.revision, QuotaTable::decode(row.value)),
-            None => (0, Ok(QuotaTable::default())),
-        };
-        let rules = match table {
-            Ok(table) => Arc::new(Rules::new((&table, &options), revision, &known, &kernel.routes)),
             Err(error) => {
-                tracing::error!(%error, "the stored quotas are corrupt; the previous ones stay in effect");
-                return known;
+                let error = error.internal.unwrap_or(error.message);
+                tracing::warn!(error, "cannot read the quotas; the previous ones stay in effect");
+                known
             }
-        };
-        self.keep_rules(changed, rules)
+        }
     }
 
     /// Caches the rules as of the core revision `changed`.

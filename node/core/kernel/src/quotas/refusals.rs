@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::QuotaRecord;
+use super::RateQuota;
 use super::limiter::{Rate, Subject};
 use super::rules::Rules;
 use crate::{Error, ErrorCode, Kernel, request_audit};
@@ -31,7 +31,7 @@ impl super::Quotas {
             return;
         }
         let limit =
-            QuotaRecord { rate: RECORDS_PER_SECOND_MAX, interval_ms: 1000, ..Default::default() };
+            RateQuota { rate: RECORDS_PER_SECOND_MAX, interval_ms: 1000, ..Default::default() };
         let (rate_limit, now) = (Rate::new(&limit), kernel.ports.clock.monotonic());
         if self
             .limiter

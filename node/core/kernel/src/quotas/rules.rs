@@ -7,7 +7,7 @@ use conclave_mount::RouteTable;
 use conclave_policy::fold::{fold_name, fold_path};
 
 use super::limiter::{Rate, Subject};
-use super::{Fallback, QuotaOptions, QuotaRecord, QuotaTable};
+use super::{Fallback, RateQuota, RateQuotas};
 use crate::system_route::{self, SystemRoute};
 
 /// The compiled quota table.
@@ -25,8 +25,7 @@ pub(super) struct Rule {
     /// The key of its counters. Changing a quota changes its ID, which resets only its own
     /// counters.
     pub(super) id: u64,
-    record: QuotaRecord,
-    fallback: Fallback,
+    record: RateQuota,
     scope: Scope,
     /// The login role that the rule is limited to, trimmed and lower-cased.
     role: Option<String>,
@@ -44,7 +43,7 @@ impl Rule {
         entity: Option<&'a str>,
         client: Option<IpAddr>,
     ) -> (Rate, Subject<'a>) {
-        let Fallback { is_shared, rate } = self.fallback;
+        let Fallback { is_shared, rate } = self.record.fallback;
         let rate = if entity.is_none() && rate > 0.0 { rate } else { self.record.rate };
         let address = Subject::Address(client.filter(|_| !is_shared));
         (Rate::with_rate(&self.record, rate), entity.map_or(address, Subject::Entity))
@@ -101,24 +100,23 @@ impl Scope {
 impl Rules {
     /// Compiles the table. Quotas that are unchanged since `before` keep their counters.
     pub(super) fn new(
-        (table, options): (&QuotaTable, &QuotaOptions),
+        table: &RateQuotas,
         revision: u64,
         before: &Self,
         routes: &[SystemRoute],
     ) -> Self {
         let known: BTreeMap<&str, &Rule> =
             before.rules.iter().map(|rule| (rule.record.name.as_str(), rule)).collect();
-        let exempt = table.exempt_paths().into_iter().chain(options.exempt_paths.iter().cloned());
+        let exempt =
+            table.exempt_paths().into_iter().chain(table.absolute_exempt_paths.iter().cloned());
         let exempt = exempt.map(|path| Scope::new(&fold_path(&path)));
-        let fallback = |name: &str| options.fallbacks.get(name).copied().unwrap_or_default();
         let numbered = table.quotas.iter().zip(0_u64..);
-        let rule = |(quota, number): (&QuotaRecord, u64)| Rule {
+        let rule = |(quota, number): (&RateQuota, u64)| Rule {
             id: known
                 .get(quota.name.as_str())
-                .filter(|rule| rule.record == *quota && rule.fallback == fallback(&quota.name))
+                .filter(|rule| rule.record == *quota)
                 .map_or((revision << 16) | number, |rule| rule.id),
             record: quota.clone(),
-            fallback: fallback(&quota.name),
             scope: Scope::new(&quota.path),
             role: Some(fold_name(&quota.role)).filter(|role| !role.is_empty()),
             by_entity: quota.by_entity,

@@ -1,38 +1,44 @@
 use std::time::Duration;
 
 use conclave_mount::Route;
+use prost::Message;
 
 use super::limiter::{Rate, Subject};
 use super::*;
 use crate::system_route::{Effect, SystemRoute, TokenRule};
 use crate::testing::World;
 
-fn quota(path: &str, rate: f64) -> QuotaRecord {
-    QuotaRecord {
+fn quota(path: &str, rate: f64) -> RateQuota {
+    RateQuota {
         name: path.into(),
         path: path.into(),
         rate,
         interval_ms: 1000,
-        ..QuotaRecord::default()
+        ..RateQuota::default()
     }
 }
 
 #[test]
 fn golden_layout() {
-    let quota = QuotaRecord {
+    let quota = RateQuota {
         name: "n".into(),
         role: "r".into(),
         block_ms: 2,
         inheritable: true,
+        fallback: Fallback { is_shared: true, rate: 0.0 },
         ..quota("p", 1.0)
     };
-    let exempt_paths = Some(PathList { paths: vec!["e".into()] });
-    let table = QuotaTable {
-        quotas: vec![QuotaRecord { path: "p".into(), ..quota }],
+    let exempt_paths = Some(vec!["e".into()]);
+    let quotas = RateQuotas {
+        quotas: vec![RateQuota { path: "p".into(), ..quota }],
         shows_headers: true,
         exempt_paths,
         audits_refusals: true,
+        absolute_exempt_paths: vec!["a".into()],
     };
+    let (table, options) = quotas.clone().into_stored();
+    assert_eq!(hex::encode(options.encode_to_vec()), "0a016112070a016e12020801");
+    assert_eq!(RateQuotas::from_stored(table.clone(), options), quotas);
     assert_eq!(
         hex::encode(table.encode_to_vec()),
         "0a190a016e1201701a017221000000000000f03f28e80730023801\
@@ -43,7 +49,7 @@ fn golden_layout() {
 
 #[test]
 fn the_most_specific_quota_applies() {
-    let role = QuotaRecord { role: "Bob".into(), ..quota("auth/userpass/", 1.0) };
+    let role = RateQuota { role: "Bob".into(), ..quota("auth/userpass/", 1.0) };
     let quotas = vec![
         quota("", 1.0),
         quota("secret/", 1.0),
@@ -53,8 +59,8 @@ fn the_most_specific_quota_applies() {
         quota("auth/userpass/", 1.0),
         role,
     ];
-    let table = QuotaTable { quotas, ..QuotaTable::default() };
-    let rules = Rules::new((&table, &QuotaOptions::default()), 1, &Rules::default(), &routes());
+    let table = RateQuotas { quotas, ..RateQuotas::default() };
+    let rules = Rules::new(&table, 1, &Rules::default(), &routes());
     let find = |path, role| rules.find(path, role).map(|rule| rule.id & 0xffff);
     assert_eq!(find("sys/mounts", None), Some(0));
     assert_eq!(find("secretx/data", None), Some(0));
@@ -75,9 +81,8 @@ fn the_most_specific_quota_applies() {
     assert_eq!(find("auth/userpass/login/bob", Some("bob")), Some(6));
     assert!(rules.exempts("sys/generate-root/update"), "by default");
     assert!(!rules.exempts("sys/generate-recovery-token/update"), "there is no such route");
-    let own =
-        QuotaTable { exempt_paths: Some(PathList { paths: vec!["sys/int*".into()] }), ..table };
-    let rules = Rules::new((&own, &QuotaOptions::default()), 1, &Rules::default(), &routes());
+    let own = RateQuotas { exempt_paths: Some(vec!["sys/int*".into()]), ..table };
+    let rules = Rules::new(&own, 1, &Rules::default(), &routes());
     assert!(rules.exempts("sys/internal/ui/mounts"));
     assert!(!rules.exempts("sys/generate-root/update"));
 }
@@ -133,7 +138,7 @@ fn fractional_rates_and_block_intervals() {
     assert!(charge(&limiter, &slow, "10.0.0.1", 0).allowed);
     assert_eq!(charge(&limiter, &slow, "10.0.0.1", 900).retry_after_s, 2);
     assert!(charge(&limiter, &slow, "10.0.0.1", 2000).allowed);
-    let blocks = Rate::new(&QuotaRecord { block_ms: 60_000, ..quota("", 1.0) });
+    let blocks = Rate::new(&RateQuota { block_ms: 60_000, ..quota("", 1.0) });
     let limiter = Limiter::default();
     assert!(charge(&limiter, &blocks, "10.0.0.1", 0).allowed);
     assert_eq!(charge(&limiter, &blocks, "10.0.0.1", 10).retry_after_s, 60);

@@ -7,7 +7,9 @@ use conclave_barrier::Transaction;
 use conclave_kernel::Error;
 use conclave_kernel::expiration::is_below;
 use conclave_kernel::leases::{LeaseQuota, LeaseQuotas};
-use conclave_kernel::quotas::{Fallback, QUOTAS_MAX, QuotaOptions, QuotaRecord, QuotaTable};
+use conclave_kernel::quotas::{
+    Fallback, QUOTAS_MAX, QuotaOptions, QuotaRecord, QuotaTable, RateQuota, RateQuotas,
+};
 use prost::Message;
 
 /// Quotas whose paths are relative to the deleted path. Tags are never reused.
@@ -25,38 +27,33 @@ impl SavedQuotas {
     /// The quotas below `path`, which starts at the root namespace and ends in a slash.
     pub(super) fn below(tx: &mut Transaction, path: &str) -> Result<Self, Error> {
         let bare = path.trim_end_matches('/');
-        let (mut rates, mut leases) = (QuotaTable::load(tx)?.quotas, LeaseQuotas::load(tx)?.quotas);
-        rates.retain(|quota| quota.path.starts_with(path));
+        let (mut rates, mut leases) = (RateQuotas::load(tx)?, LeaseQuotas::load(tx)?.quotas);
+        rates.quotas.retain(|quota| quota.path.starts_with(path));
         leases.retain(|quota| is_below(&quota.path, bare));
-        let paths = rates.iter_mut().map(|quota| &mut quota.path);
+        let paths = rates.quotas.iter_mut().map(|quota| &mut quota.path);
         for path in paths.chain(leases.iter_mut().map(|quota| &mut quota.path)) {
             path.replace_range(..bare.len(), "");
         }
-        let mut fallbacks = QuotaOptions::load(tx)?.fallbacks;
-        fallbacks.retain(|name, _| rates.iter().any(|quota| quota.name == *name));
-        Ok(Self { rates, fallbacks, leases })
+        let (table, options) = rates.into_stored();
+        Ok(Self { rates: table.quotas, fallbacks: options.fallbacks, leases })
     }
 
     /// Adds the quotas below `path`, and returns warnings. Existing quotas take precedence.
-    pub(super) fn restore(
-        mut self,
-        tx: &mut Transaction,
-        path: &str,
-    ) -> Result<Vec<String>, Error> {
+    pub(super) fn restore(self, tx: &mut Transaction, path: &str) -> Result<Vec<String>, Error> {
         if self == Self::default() {
             return Ok(Vec::new());
         }
         let (bare, mut missing) =
             (path.trim_end_matches('/'), self.rates.len() + self.leases.len());
-        let (mut rates, mut options) = (QuotaTable::load(tx)?, QuotaOptions::load(tx)?);
-        for mut quota in self.rates {
+        let (mut table, mut options) = (QuotaTable::default(), QuotaOptions::default());
+        (table.quotas, options.fallbacks) = (self.rates, self.fallbacks);
+        let mut rates = RateQuotas::load(tx)?;
+        for mut quota in RateQuotas::from_stored(table, options).quotas {
             quota.path.insert_str(0, bare);
-            let conflicts = |other: &QuotaRecord| {
+            let conflicts = |other: &RateQuota| {
                 other.name == quota.name || (other.path == quota.path && other.role == quota.role)
             };
             if rates.quotas.len() < QUOTAS_MAX && !rates.quotas.iter().any(conflicts) {
-                let fallback = self.fallbacks.remove(&quota.name).unwrap_or_default();
-                options.fallbacks.insert(quota.name.clone(), fallback);
                 rates.quotas.push(quota);
                 missing -= 1;
             }
@@ -73,7 +70,7 @@ impl SavedQuotas {
         }
         rates.quotas.sort_by(|a, b| a.name.cmp(&b.name));
         leases.quotas.sort_by(|a, b| a.name.cmp(&b.name));
-        crate::quotas::store(tx, &rates, options)?;
+        rates.store(tx)?;
         leases.store(tx)?;
         let warning = format!("quotas that conflict with newer ones were not restored: {missing}");
         Ok(Vec::from_iter((missing > 0).then_some(warning)))

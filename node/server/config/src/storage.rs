@@ -144,12 +144,7 @@ fn read_storage(
         join_as_non_voter: section.boolean("retry_join_as_non_voter")?.unwrap_or(false),
         snapshot_entries: read_snapshot_entries(section)?,
         keep_entries: section.integer("trailing_logs", 0..=ENTRIES_MAX)?.unwrap_or(KEEP_DEFAULT),
-        space: SpaceLimits {
-            reserve_bytes: section
-                .integer("reserve_bytes", 0..=BYTES_MAX)?
-                .unwrap_or(RESERVE_BYTES_DEFAULT),
-            data_bytes_max: section.integer("data_bytes_max", DATA_BYTES_MIN..=BYTES_MAX)?,
-        },
+        space: read_space(section, warnings)?,
         state_engine: read_state_engine(section)?,
         state_cache_bytes: section
             .integer("state_cache_mib", 1..=STATE_CACHE_MIB_MAX)?
@@ -159,6 +154,26 @@ fn read_storage(
             .integer("scrub_mib_per_s", 0..=SCRUB_MIB_PER_S_MAX)?
             .unwrap_or(SCRUB_MIB_PER_S_DEFAULT)
             << 20,
+    })
+}
+
+/// An oversized reserve is not an error, because the node limits it.
+fn read_space(
+    section: &mut Section,
+    warnings: &mut Vec<String>,
+) -> Result<SpaceLimits, ConfigError> {
+    let reserve_bytes = section.integer("reserve_bytes", 0..=BYTES_MAX)?;
+    let data_bytes_max = section.integer("data_bytes_max", DATA_BYTES_MIN..=BYTES_MAX)?;
+    if reserve_bytes.zip(data_bytes_max).is_some_and(|(reserve, limit)| reserve >= limit) {
+        warnings.push(format!(
+            "{}: `{}` is not below `data_bytes_max`; the node reserves at most a tenth of that limit",
+            section.location("reserve_bytes"),
+            section.key("reserve_bytes"),
+        ));
+    }
+    Ok(SpaceLimits {
+        reserve_bytes: reserve_bytes.unwrap_or(RESERVE_BYTES_DEFAULT),
+        data_bytes_max,
     })
 }
 

@@ -52,6 +52,9 @@ impl Services {
             .with_skip_signature(true)
             .with_retry(no_retries())
             .with_http_connector(connection.clone());
+        if kms_key.contains(char::is_control) {
+            bail!("aws_s3_kms_key must not have a control character");
+        }
         if !kms_key.is_empty() {
             builder = builder.with_sse_kms_encryption(kms_key);
         }

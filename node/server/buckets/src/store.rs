@@ -46,13 +46,19 @@ impl Store {
     }
 
     async fn put(&self, name: &str, path: &Path) -> anyhow::Result<String> {
-        let key = Key::parse(format!("{}{name}", self.prefix)).context("invalid path_prefix")?;
+        let key = self.key(name)?;
         let file = File::open(path)?;
         let size = file.metadata()?.len();
         match self.upload(&key, &file, size).await {
             Err(error) if !self.is_stored_despite(&error, name, size).await => Err(error),
             _ => Ok(format!("{}/{key}", self.display_url)),
         }
+    }
+
+    fn key(&self, name: &str) -> anyhow::Result<Key> {
+        Key::parse(format!("{}{name}", self.prefix))
+            .ok()
+            .context("path_prefix must not have a `..` segment or a control character")
     }
 
     /// If the last response was lost, the retry finds the upload finished or the object locked.
@@ -180,7 +186,7 @@ impl Guarded {
 impl BackupStore for Guarded {
     fn check(&self) -> anyhow::Result<()> {
         let store = self.0.as_ref().map_err(|error| anyhow!("{error:#}"))?;
-        Key::parse(&store.prefix).map(drop).context("invalid path_prefix")
+        store.key("").map(drop)
     }
 
     fn put<'a>(&'a self, name: &'a str, file: &'a Path) -> BoxFuture<'a, anyhow::Result<String>> {

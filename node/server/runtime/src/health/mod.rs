@@ -77,8 +77,9 @@ impl HealthCheck {
         if matches!(
             error.code,
             ErrorCode::NoLeader | ErrorCode::Unavailable | ErrorCode::OutcomeUnknown
-        ) && let Some(Cause { message, .. }) = self.replication.cause_of_failure(running)
+        ) && let Some(cause) = self.replication.cause_of_failure(running)
         {
+            let message = describe(cause, is_only_voter(running));
             error.message = match error.code {
                 ErrorCode::OutcomeUnknown => format!("{}; {message}", error.message),
                 _ => format!("nothing was executed: {message}"),
@@ -143,7 +144,7 @@ impl HealthCheck {
         // A transfer that is left over does not count once the node has caught up.
         let mut problem: Problem = cause.map(|cause| match running.raft.snapshot_progress() {
             Some(progress) => Cause::RECEIVING_SNAPSHOT.with_message(progress.to_string()),
-            None => cause.into(),
+            None => cause.with_message(describe(cause, is_only_voter(running)).to_owned()),
         })?;
         problem.refuses_writes &= !self.replication.can_forward(running);
         Some(problem)
@@ -184,6 +185,19 @@ impl HealthCheck {
     }
 }
 
+/// The message of a replication problem. A single voter has no peers for an operator to check.
+fn describe(cause: Cause, is_only_voter: bool) -> &'static str {
+    match is_only_voter && [Cause::NO_LEADER, Cause::NO_QUORUM].contains(&cause) {
+        true => "this node is the only voter, and has not established its leadership yet",
+        false => cause.message,
+    }
+}
+
+fn is_only_voter(running: &Running) -> bool {
+    let voters = running.raft.status().members.into_iter().filter(|view| view.voter);
+    voters.map(|view| view.member.node_id).eq([running.node_id])
+}
+
 /// With filters, a failing device may block only some requests, so clients must keep the node.
 fn has_audit_filter(core: &Core) -> bool {
     let enabled = core.kernel().audit_devices.newest();
@@ -194,6 +208,17 @@ fn has_audit_filter(core: &Core) -> bool {
 const WRITE_BLOCKERS: [(Cause, &str); 3] = [
     (Cause::SEALED, "the leader is sealed"),
     (Cause::AUDIT_FAILING, "the leader cannot audit them"),
-    (Cause::DISK_FULL, "the leader is out of disk space, and refuses writes that add data"),
+    (Cause::DISK_FULL, "the leader is out of disk space for new data"),
 ];
 const INTERVAL: Duration = Duration::from_millis(200);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_with_other_voters_advises_checking_a_majority() {
+        assert!(describe(Cause::NO_LEADER, false).contains("majority"));
+        assert!(!describe(Cause::NO_LEADER, true).contains("majority"));
+    }
+}

@@ -114,8 +114,8 @@ impl Scope {
             (_, NamespaceId::ROOT) => Claim::share(Pool::Removals, &self.mount.id),
             (_, namespace) => reserve::background_claim(&*self.kernel()?, namespace),
         };
-        let outcome = reserve::scope(claim, Box::pin(tx.commit(None))).await;
-        let outcome = outcome.map_err(errors::from_barrier);
+        let commit = async move { tx.commit(None).await.map_err(errors::from_barrier) };
+        let outcome = reserve::scope(claim, Box::pin(commit)).await;
         if outcome.as_ref().is_err_and(|error| error.code == ErrorCode::OutcomeUnknown) {
             self.is_in_doubt.store(true, Ordering::Relaxed);
         }

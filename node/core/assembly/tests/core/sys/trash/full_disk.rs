@@ -16,11 +16,12 @@ fn set_level(bench: &Bench, level: Level) {
     *bench.ledger.level.lock().unwrap() = level;
 }
 
-/// Repeats a request, which must succeed at first, until it has used up its share.
+/// Repeats a request, which must succeed at first, until it has used up its share for `purpose`.
 #[track_caller]
-fn flood<T>(request: impl Fn(usize) -> Result<T, Error>) {
+fn flood<T>(purpose: &str, request: impl Fn(usize) -> Result<T, Error>) {
     let (count, error) = (0..500).find_map(|n| Some((n, request(n).err()?))).unwrap();
     assert!(count > 0 && error.code == ErrorCode::DiskFull, "after {count}: {error}");
+    assert!(error.message.contains(&format!("share of the reserve for {purpose}")), "{error}");
 }
 
 #[test]
@@ -94,11 +95,13 @@ fn floods_use_up_only_their_own_shares() {
         |token: &str, path: &str| bench.send_as(token, Operation::Delete, path, &json!({}));
     set_level(&bench, SCARCE);
 
-    flood(|n| log_in(&format!("instance-{n}"), "app"));
-    flood(|n| log_in("other", &format!("app-{n}")));
-    flood(|_| log_in("robot", "admin"));
-    flood(|n| bench.post_as(&a, &format!("a/sys/policies/acl/p{n}"), &json!({"policy": all})));
-    flood(|_| delete(&a, "a/sys/policies/acl/missing"));
+    flood("logins", |n| log_in(&format!("instance-{n}"), "app"));
+    flood("logins", |n| log_in("other", &format!("app-{n}")));
+    flood("logins", |_| log_in("robot", "admin"));
+    flood("access settings", |n| {
+        bench.post_as(&a, &format!("a/sys/policies/acl/p{n}"), &json!({"policy": all}))
+    });
+    flood("removals", |_| delete(&a, "a/sys/policies/acl/missing"));
 
     delete(&a, "a/kv/large").unwrap();
     delete(&b, "b/sys/policies/acl/admin").unwrap();

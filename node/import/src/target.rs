@@ -82,7 +82,7 @@ impl Target {
             kv_mount: String::new(),
             time_limit: REQUEST_TIME_MAX,
         };
-        let response = block_on(self.core.handle(&request))?;
+        let response = block_on(self.core.execute(&request))?;
         response.warnings.iter().for_each(|warning| self.journal.note(warning));
         Ok(serde_json::from_slice(&response.data.unwrap_or_default()).unwrap_or_default())
     }

@@ -86,7 +86,7 @@ impl Imported {
         let bench = Bench::new();
         let bench = engines(&bench).into_iter().fold(bench, Bench::with_engine);
         let delete = bench.request(Operation::Delete, "sys/mounts/secret", b"");
-        block_on(bench.core.handle(&delete)).unwrap();
+        block_on(bench.core.execute(&delete)).unwrap();
         let imported = crate::import(records, Cluster::new(bench.core.clone(), &bench.root_token));
         let crate::Imported { report, namespace_shares } = imported.unwrap();
         Self { bench, report, namespace_shares }
@@ -116,7 +116,7 @@ impl Imported {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let mut request = self.bench.request(operation, path, body.as_bytes());
         request.token = (!token.is_empty()).then(|| conclave_core::Token::new(token.into()));
-        let response = block_on(self.bench.core.handle(&request))?;
+        let response = block_on(self.bench.core.execute(&request))?;
         let parse = |json: Option<bytes::Bytes>| serde_json::from_slice::<Value>(&json?).ok();
         Ok(json!({"data": parse(response.data), "auth": parse(response.auth)}))
     }

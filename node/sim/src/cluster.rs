@@ -369,5 +369,5 @@ async fn mount_at(
         wrap: false,
     };
     let core = running.core().expect("a node that was just unsealed serves");
-    core.handle(&request.to_core_request()).await.map(drop)
+    core.execute(&request.to_core_request()).await.map(drop)
 }

@@ -14,14 +14,14 @@ use conclave_kernel::kernel::CoreParts;
 use conclave_kernel::leases::{self, RevocationRetries};
 use conclave_kernel::pipeline::{self, Admitted, Extensions, Pipeline};
 use conclave_kernel::quotas::RateLimitStatus;
-use conclave_kernel::request::LocalRead;
+use conclave_kernel::request::{ClientRequest, LocalRead, Served};
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::watch::{self, Hub, WatchStream};
 use conclave_kernel::{
     Error, Kernel, Operation, Request, Response, Settings, Token, cluster_secrets, errors, mounts,
     placement, routing, tokens, txn,
 };
-use conclave_mount::{Access, UndoneChanges};
+use conclave_mount::{Access, HeaderSelection, UndoneChanges};
 use conclave_oidc::provider;
 use conclave_ports::Ports;
 use conclave_sys_api::{AutopilotConfig, CorsCache, CorsRules};
@@ -31,12 +31,26 @@ use crate::maintenance::{Maintenance, from_reserve};
 
 /// Serves requests. It exists only while its node is unsealed; sealing drops it.
 pub struct Core {
-    pipeline: Pipeline,
+    pub(crate) pipeline: Pipeline,
     maintenance: Maintenance,
     revocations: Arc<RevocationRetries>,
     watchers: Arc<Hub>,
     cors: CorsCache,
     history: Arc<History>,
+}
+
+/// The optional parts of a [`Core`].
+#[derive(Default)]
+#[non_exhaustive]
+pub struct CoreOptions {
+    /// The settings from the node's configuration.
+    pub settings: Settings,
+}
+
+impl From<Settings> for CoreOptions {
+    fn from(settings: Settings) -> Self {
+        Self { settings }
+    }
 }
 
 /// The system API, and the hooks through which the kernel reaches MFA and OIDC.
@@ -67,17 +81,12 @@ fn extensions() -> Extensions {
 }
 
 impl Core {
-    /// Opens an initialized cluster with the default settings.
+    /// Opens an initialized cluster.
     ///
     /// # Errors
     /// `NotInitialized` if there is no mount table, `Internal` if it is corrupt.
-    pub fn open(parts: CoreParts) -> Result<Self, Error> {
-        Self::open_with(parts, Settings::default())
-    }
-
-    /// [`Self::open`] with the settings from the node's configuration.
-    pub fn open_with(parts: CoreParts, settings: Settings) -> Result<Self, Error> {
-        let pipeline = Pipeline::open(parts, settings, extensions())?;
+    pub fn new(parts: CoreParts, options: CoreOptions) -> Result<Self, Error> {
+        let pipeline = Pipeline::open(parts, options.settings, extensions())?;
         Ok(Self {
             history: History::new(&pipeline.kernel),
             pipeline,
@@ -112,25 +121,22 @@ impl Core {
         Ok((barrier, root_token))
     }
 
-    /// Serves a request. [`Self::access`] determines the node on which it must run.
+    /// Serves a client's request. [`Self::access`] determines the node on which it must run. `local`
+    /// may be set only if [`Self::may_read_stale`] or [`Self::may_log_in_locally`] allows it.
     ///
     /// # Errors
-    /// A write may have been executed only after `OutcomeUnknown` or `Internal`.
-    pub async fn handle(&self, request: &Request) -> Result<Response, Error> {
-        self.pipeline.handle(request).await
+    /// A write may have been executed only after `OutcomeUnknown` or `Internal`. For `local`, see
+    /// [`Pipeline::serve`].
+    pub async fn serve(&self, request: &ClientRequest, local: Option<LocalRead>) -> Served {
+        self.pipeline.serve(request, local).await
     }
 
-    /// Serves a request from this node's state, if [`Self::may_read_stale`] or
-    /// [`Self::may_log_in_locally`] allows it.
+    /// Serves a request that has no transport, such as an import's.
     ///
     /// # Errors
-    /// See [`Pipeline::handle_locally`].
-    pub async fn handle_locally(
-        &self,
-        request: &Request,
-        local: LocalRead,
-    ) -> Result<Response, Error> {
-        self.pipeline.handle_locally(request, local).await
+    /// As [`Self::serve`].
+    pub async fn execute(&self, request: &Request) -> Result<Response, Error> {
+        self.pipeline.execute(request).await
     }
 
     /// Audits a request that the node refuses to run, and returns the error for the client.
@@ -170,7 +176,7 @@ impl Core {
     /// `Busy` if this node has too many watchers.
     pub async fn watch(&self, request: Request) -> Result<WatchStream, Error> {
         let quotas = &self.pipeline.quotas;
-        watch::subscribe_with_quotas(self.kernel(), &self.watchers, quotas, request).await
+        watch::start(self.kernel(), &self.watchers, quotas, request).await
     }
 
     /// Whether a request must run on the leader. Any node can refuse an invalid path.
@@ -244,16 +250,14 @@ impl Core {
     }
 
     /// The request headers that are audited, or may go to a plugin. The gateway collects no others.
-    pub fn audited_headers(&self) -> Vec<String> {
-        let mut names = Vec::new();
+    pub fn header_selection(&self) -> HeaderSelection {
+        let mut selection = HeaderSelection::default();
         if let Some(enabled) = self.kernel().audit_devices.applied() {
-            names.extend(enabled.headers.iter().map(|(name, _)| name.to_owned()));
+            selection.names.extend(enabled.headers.iter().map(|(name, _)| name.to_owned()));
         }
         // This node's mount tables may be stale, so the leader selects a plugin's headers.
-        if self.kernel().external_mounts.get().is_some() {
-            names.push(conclave_mount::Client::ALL_HEADERS.to_owned());
-        }
-        names
+        selection.includes_passthrough = self.kernel().external_mounts.get().is_some();
+        selection
     }
 
     /// For how long no audit device has accepted records. `None` while one does.

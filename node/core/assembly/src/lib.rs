@@ -10,7 +10,7 @@ mod core;
 mod deprecated;
 mod maintenance;
 
-pub use self::core::Core;
+pub use self::core::{Core, CoreOptions};
 pub use ceremony_audit::{Ceremony, CeremonyTrail};
 pub use conclave_access::HygieneGauges;
 pub use conclave_audit as audit;
@@ -32,7 +32,8 @@ pub use conclave_kernel::pgp::PgpKey;
 pub use conclave_kernel::pipeline::Admitted;
 pub use conclave_kernel::quotas::RateLimitStatus;
 pub use conclave_kernel::request::{
-    Idempotency, IdempotencyKey, LocalRead, PassCodes, ReadLevel, RequestNumber, Wrap, WrapFormat,
+    ClientRequest, ErrorReply, Idempotency, IdempotencyKey, LocalRead, PassCodes, ReadLevel, Reply,
+    RequestNumber, Served, Wrap, WrapFormat, packed,
 };
 pub use conclave_kernel::routing::check_name as check_namespace;
 pub use conclave_kernel::settings::UserLockout;
@@ -40,7 +41,8 @@ pub use conclave_kernel::trash::default_retention as default_trash_retention;
 pub use conclave_kernel::watch::{WatchBatch, WatchStream};
 pub use conclave_kernel::{Request, Response, Settings, Token, reserve};
 pub use conclave_mount::{
-    Access, Client, EngineError as Error, ErrorCode, Networks, Operation, Raw, format_time,
+    Access, Client, EngineError as Error, ErrorCode, HeaderSelection, Networks, Operation, Raw,
+    Reason, format_time,
 };
 pub use conclave_sys_api::{API_VERSION, AutopilotConfig, CorsRules};
 #[doc(hidden)]

@@ -1,10 +1,10 @@
 //! An authorized request, as the stages after authorization see it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use conclave_barrier::Transaction;
-use conclave_mount::{Computed, HttpHead, MountView};
+use conclave_mount::{Client, Computed, MountView};
 
 use crate::authorization::{self, ChildAccess, MountRights, Permit};
 use crate::observer::{Deferred, Observed};
@@ -28,6 +28,7 @@ pub struct Call<'a> {
     pub unique: [u8; 16],
     /// Results of expensive work, shared by all attempts.
     pub computed: &'a Computed,
+    pub(crate) client: &'a Client,
     pub(crate) audit: &'a AuditContext<'a>,
     pub(crate) deferred: &'a Deferred,
 }
@@ -168,8 +169,6 @@ impl Call<'_> {
 #[derive(Default)]
 pub struct Progress {
     under_way: AtomicBool,
-    /// The headers that a plugin has set on its response.
-    pub(crate) http_head: OnceLock<Box<HttpHead>>,
 }
 
 impl Progress {

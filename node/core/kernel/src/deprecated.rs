@@ -2,30 +2,21 @@
 
 use std::sync::Arc;
 
-use conclave_barrier::{Barrier, NamespaceId, Transaction};
+use conclave_barrier::Transaction;
 use conclave_mount::BodyFields;
-use conclave_ports::Ports;
-use zeroize::Zeroizing;
 
 use crate::authorization::ChildAccess;
 use crate::call::Call;
 use crate::endpoint::Endpoint;
 use crate::expiration::LeaseId;
-use crate::key_ceremonies::Share;
 use crate::leases::{self, LeaseRecord};
-use crate::mounts::MountRecord;
-use crate::namespaces::Namespaces;
+use crate::pipeline::Pipeline;
 use crate::quotas::Quotas;
-use crate::tokens::stateless::{self, Decrypted};
-use crate::tokens::{self, NewToken, TokenRecord};
+use crate::request::{LocalRead, Response, packed};
 use crate::watch::{self, Hub, WatchStream};
-use crate::{Error, Kernel, Request, Settings, errors, help, rows};
+use crate::{Error, Kernel, Request, help};
 
 pub use crate::audit_devices::{AuditSinks as AuditPlaces, NoAuditSinks as NoAuditPlaces};
-
-/// A decrypted credential.
-#[deprecated = "use `Decrypted`"]
-pub type Opened = Decrypted;
 
 pub(crate) mod quotas {
     /// A caller's rate limit status.
@@ -116,52 +107,45 @@ impl Call<'_> {
     }
 }
 
-impl Namespaces {
-    /// Adds a key share.
-    #[deprecated = "use `submit_share`"]
-    pub fn give<T>(
+impl Pipeline {
+    /// Serves a request in the packed form.
+    #[deprecated = "use `serve` or `execute`"]
+    pub async fn handle(&self, request: &Request) -> Result<Response, Error> {
+        let client = conclave_mount::packed::client(&request.headers);
+        packed::pack(self.run(request, &client, &[], None).await)
+    }
+
+    /// Serves a request in the packed form from this node's state.
+    #[deprecated = "use `serve`"]
+    pub async fn handle_locally(
         &self,
-        id: NamespaceId,
-        share: Option<Share>,
-        inspect: impl FnOnce(&[Share]) -> (T, bool),
-    ) -> T {
-        self.submit_share(id, share, inspect)
+        request: &Request,
+        local: LocalRead,
+    ) -> Result<Response, Error> {
+        let client = conclave_mount::packed::client(&request.headers);
+        packed::pack(self.run(request, &client, &[], Some(local)).await)
     }
 }
 
-impl NewToken {
-    /// Applies the default and maximum TTL of the issuing mount.
-    #[deprecated = "use `with_mount_ttls`"]
-    pub fn given_at(self, mount: &MountRecord, settings: &Settings) -> Self {
-        self.with_mount_ttls(mount, settings)
-    }
-}
-
-/// Encrypts a stateless credential.
-#[deprecated = "use `encrypt`"]
-pub fn seal(
-    barrier: &Barrier,
-    ports: &Ports,
-    kind: &[u8],
-    record: Zeroizing<Vec<u8>>,
-) -> Result<Zeroizing<String>, Error> {
-    stateless::encrypt(barrier, ports, kind, record)
-}
-
-/// Decrypts a stateless credential.
-#[deprecated = "use `decrypt`"]
-pub fn open(barrier: &Barrier, kind: &[u8], text: &str) -> Option<Decrypted> {
-    stateless::decrypt(barrier, kind, text)
+/// Starts a watch.
+#[deprecated = "use `start`"]
+pub async fn subscribe_with_quotas(
+    kernel: &Arc<Kernel>,
+    hub: &Arc<Hub>,
+    quotas: &Quotas,
+    request: Request,
+) -> Result<WatchStream, Error> {
+    watch::start(kernel, hub, quotas, request).await
 }
 
 /// Starts a watch that no rate quota limits.
-#[deprecated = "use `subscribe_with_quotas`"]
+#[deprecated = "use `start`"]
 pub async fn subscribe(
     kernel: &Arc<Kernel>,
     hub: &Arc<Hub>,
     request: Request,
 ) -> Result<WatchStream, Error> {
-    watch::subscribe_with_quotas(kernel, hub, &Quotas::default(), request).await
+    watch::start(kernel, hub, &Quotas::default(), request).await
 }
 
 /// Queues a lease for revocation, as of the time of the newest log entry.
@@ -174,24 +158,4 @@ pub fn end(
 ) -> Result<(), Error> {
     let now_ms = tx.view().stamped_ms();
     leases::end_at(tx, id, lease, forced, now_ms)
-}
-
-/// Visits the valid tokens of the namespace. Returns a warning if there were too many.
-#[deprecated = "use `visit_all`"]
-pub fn visit(
-    tx: &mut Transaction,
-    now_ms: u64,
-    mut each: impl FnMut(&[u8; 32], TokenRecord),
-) -> Result<Option<String>, Error> {
-    const TOKENS_MAX: usize = 100_000;
-    let found = tx.scan(&rows::tokens(), TOKENS_MAX).map_err(errors::from_barrier)?;
-    for hash in found.names.iter().filter_map(|name| rows::decode_hash(name)) {
-        let Some(token) = tokens::load(tx, &hash)? else { continue };
-        if token.has_accessor() && token.is_of(tx) && tokens::is_valid(tx, &token, now_ms)? {
-            each(&hash, token);
-        }
-    }
-    Ok(found
-        .more
-        .then(|| format!("only the first {TOKENS_MAX} tokens were examined; tidy the token store")))
 }

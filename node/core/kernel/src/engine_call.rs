@@ -47,7 +47,7 @@ pub(crate) async fn serve(
     host.release_connection = Some(|kernel, tx, mount, name| {
         Box::pin(leases::release_connection(kernel, tx, mount, name))
     });
-    let cx = host.context(&request).with_headers(&call.request.headers);
+    let cx = host.context(&request).with_client(call.client);
     let mut response = engine.serve(cx).await;
     if let Ok(response) = &mut response {
         host.keep_removed(path)?;

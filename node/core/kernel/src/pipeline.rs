@@ -1,6 +1,6 @@
 //! The stages of a request.
 //!
-//! `Pipeline::handle` applies the time limit and audits the response, `retry` repeats an attempt
+//! `Pipeline::run` applies the time limit and audits the response, `retry` repeats an attempt
 //! whose commit conflicted, and `attempt` runs the stages once.
 //!
 //! One read barrier serves both authorization and the handler. A write that ends without a log
@@ -17,9 +17,9 @@ mod speculation;
 mod stream;
 mod use_count;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use conclave_mount::Computed;
+use conclave_mount::{Client, Computed, HttpHead};
 use conclave_policy::Factor;
 use conclave_ports::Elapsed;
 use futures::future::BoxFuture;
@@ -32,7 +32,7 @@ use crate::kernel::{CoreParts, WorkloadTokenSigner};
 use crate::login::SecondFactor;
 use crate::observer::Deferred;
 use crate::quotas::Quotas;
-use crate::request::LocalRead;
+use crate::request::{ClientRequest, ErrorReply, LocalRead, Reply, Served, packed};
 use crate::request_audit::AuditContext;
 use crate::reserve::{self, Claim};
 use crate::{
@@ -51,12 +51,12 @@ async fn attempt<'a>(
     start: Start,
     lock: &mut WriteLock<'a>,
 ) -> Result<Outcome, Interrupt> {
-    let &Execution { kernel, request, path, approved, unique, computed, audit, .. } = run;
+    let &Execution { kernel, request, path, approved, unique, computed, client, audit, .. } = run;
     let mut tx = kernel.transaction();
     let now_ms = transaction::now_ms(start.point(), &tx);
 
     // 1. Route, authenticate and authorize.
-    let decision = match authorization::route(kernel, request, path, &mut tx) {
+    let decision = match authorization::route(kernel, request, client.is_head, path, &mut tx) {
         Ok((location, Ok(target))) if target.is_plugin() => {
             return Box::pin(plugin::attempt(run, start, location, target, tx)).await;
         }
@@ -79,7 +79,8 @@ async fn attempt<'a>(
 
     // 4. Run the engine or the system handler.
     let (location, permit, deferred) = (&location, &permit, &Deferred::default());
-    let call = Call { request, location, permit, now_ms, unique, computed, audit, deferred };
+    let call =
+        Call { request, location, permit, now_ms, unique, computed, client, audit, deferred };
     let (result, follow_up) = dispatch::dispatch(run, &call, &target, &mut tx).await?;
 
     // 5. Wrap the response and commit.
@@ -99,6 +100,7 @@ struct Execution<'a> {
     pipeline: &'a Pipeline,
     kernel: &'a Kernel,
     request: &'a Request,
+    client: &'a Client,
     path: &'a CanonicalPath,
     /// The approvals that the request has received; empty unless a control group held it.
     approved: &'a [Factor],
@@ -106,7 +108,19 @@ struct Execution<'a> {
     /// Results of expensive work, which a retry reuses.
     computed: &'a Computed,
     progress: &'a Progress,
+    /// Receives the status and headers that a plugin sets on the outcome.
+    head: &'a OnceLock<Box<HttpHead>>,
     audit: &'a AuditContext<'a>,
+}
+
+impl Execution<'_> {
+    /// Records the head of the request's final response or error, and returns that outcome.
+    fn with_head<T>(&self, outcome: T, head: Option<Box<HttpHead>>) -> T {
+        if let Some(head) = head {
+            self.head.get_or_init(|| head);
+        }
+        outcome
+    }
 }
 
 /// Serves requests.
@@ -142,22 +156,26 @@ impl Pipeline {
         Ok(Self { kernel, quotas: Quotas::default(), endpoints, second_factor })
     }
 
-    /// Serves a request within its time limit, and audits the response.
-    pub async fn handle(&self, request: &Request) -> Result<Response, Error> {
-        self.handle_with(request, &[], None).await
-    }
-
-    /// Serves a read or a login from this node's state. Nothing is written.
+    /// Serves a client's request within its time limit, and audits the response. With `local`, it
+    /// serves a read or a login from this node's state, and writes nothing.
     ///
     /// # Errors
-    /// `NoLeader` if the request needs a write. The caller must then run it again, as it must after
-    /// any error unless [`LocalRead::is_final`], because those errors are not audited.
-    pub async fn handle_locally(
-        &self,
-        request: &Request,
-        local: LocalRead,
-    ) -> Result<Response, Error> {
-        self.handle_with(request, &[], Some(local)).await
+    /// With `local`, `NoLeader` if the request needs a write. The caller must then run it again, as
+    /// it must after any error unless [`LocalRead::is_final`], because those errors are not audited.
+    pub fn serve<'a>(
+        &'a self,
+        request: &'a ClientRequest,
+        local: Option<LocalRead>,
+    ) -> BoxFuture<'a, Served> {
+        Box::pin(self.run(request, &request.details, &[], local))
+    }
+
+    /// Serves a request that has no transport, such as an import's.
+    pub fn execute<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Error>> {
+        Box::pin(async move {
+            let served = self.run(request, &Client::default(), &[], None).await;
+            served.map(|reply| reply.response).map_err(|reply| reply.error)
+        })
     }
 
     /// Audits a request that the node refuses to run, and returns the error for the client.
@@ -165,34 +183,43 @@ impl Pipeline {
         AuditContext::new(&self.kernel, request).refuse(error).await
     }
 
-    async fn handle_with(
+    pub(crate) async fn run(
         &self,
         request: &Request,
+        client: &Client,
         approved: &[Factor],
         local: Option<LocalRead>,
-    ) -> Result<Response, Error> {
+    ) -> Served {
         let kernel = &*self.kernel;
         self.quotas.charge_role(kernel, request)?;
         let (progress, audit) =
             (Progress::default(), AuditContext::new(kernel, request).with_local(local));
-        let serve = Box::pin(self.serve(request, approved, &progress, &audit));
+        let head = OnceLock::new();
+        let serve = Box::pin(self.run_stages(request, client, approved, &progress, &head, &audit));
         let serve = errors::contain_panic(reserve::scope(Claim::Ordinary, serve));
         let result = kernel.ports.within(idempotency::time_limit(request), serve).await;
         let result = result.unwrap_or_else(|Elapsed| Err(progress.out_of_time()));
+        let code = result.as_ref().err().map(|error| error.code);
         let result = result.map_err(|error| wrapping::map_unwrap_error(request, error));
-        let mut result = audit.conclude(result).await;
-        // Added after the audit, which logs the mount type unhashed.
-        if let (Some(head), Ok(response)) = (progress.http_head.get(), &mut result) {
-            head.append_to(&mut response.mount_type);
+        let result = audit.conclude(result).await;
+        // A plugin's head does not apply to an error that has replaced its outcome.
+        let is_unchanged = code == result.as_ref().err().map(|error| error.code);
+        let head = head.into_inner().filter(|_| is_unchanged);
+        match result.map_err(|error| errors::log_internal(&request.id, error)) {
+            Ok(response) => Ok(Reply { response, head }),
+            Err(error) if head.is_some() => Err(ErrorReply { error, head }),
+            // The error may be that of a `Backend` method.
+            Err(error) => Err(packed::unpack_error(error)),
         }
-        result.map_err(|error| errors::log_internal(&request.id, error))
     }
 
-    async fn serve(
+    async fn run_stages(
         &self,
         request: &Request,
+        client: &Client,
         approved: &[Factor],
         progress: &Progress,
+        head: &OnceLock<Box<HttpHead>>,
         audit: &AuditContext<'_>,
     ) -> Result<Response, Error> {
         let (pipeline, kernel) = (self, &*self.kernel);
@@ -206,11 +233,13 @@ impl Pipeline {
             pipeline,
             kernel,
             request,
+            client,
             path,
             approved,
             unique,
             computed,
             progress,
+            head,
             audit,
         };
         if let Some(local) = audit.local() {
@@ -225,7 +254,10 @@ impl Pipeline {
         // The rest may be slow, so it runs without the write lock.
         if let Some(held) = released {
             progress.begin();
-            return self.run_approved(&held, request).await;
+            return match self.run_approved(&held, request).await {
+                Ok(reply) => Ok(run.with_head(reply.response, reply.head)),
+                Err(reply) => Err(run.with_head(reply.error, reply.head)),
+            };
         }
         if let Some(pending_lease) = pending_lease {
             Box::pin(pending_lease.fulfil(kernel, progress, &mut response)).await?;
@@ -238,7 +270,9 @@ impl Pipeline {
         &'a self,
         held: &'a HeldRequest,
         unwrap: &'a Request,
-    ) -> BoxFuture<'a, Result<Response, Error>> {
-        Box::pin(async move { self.handle_with(&held.request(unwrap)?, &held.factors, None).await })
+    ) -> BoxFuture<'a, Served> {
+        Box::pin(async move {
+            self.run(&held.request(unwrap)?, &Client::default(), &held.factors, None).await
+        })
     }
 }

@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::NamespaceId;
-use conclave_mount::{Caller, HttpHead, LEASE_PRIVATE_BYTES_MAX, Lease, LoginDetails, Storage};
+use conclave_mount::{
+    Caller, Client, HttpHead, LEASE_PRIVATE_BYTES_MAX, Lease, LoginDetails, Storage,
+};
 use futures::future::BoxFuture;
 
 use crate::mounts::MountRecord;
-use crate::request::Wrap;
+use crate::request::{ErrorReply, Wrap};
 use crate::tokens::TokenRecord;
 use crate::{Error, Request};
 
@@ -30,6 +32,8 @@ pub trait PluginMounts: Send + Sync {
 }
 
 /// A running plugin that serves one mount. Paths are relative to the mount.
+///
+/// An error that a method returns may have a [packed](crate::request::packed::pack_error) status.
 pub trait Backend: Send + Sync {
     /// Whether `path` is served without a token.
     fn is_public(&self, path: &str) -> bool;
@@ -65,6 +69,8 @@ pub trait Backend: Send + Sync {
 pub struct PluginRequest<'a> {
     /// The client's request. **Its token must not reach the plugin.**
     pub sent: &'a Request,
+    /// The request's HTTP method and certificates.
+    pub client: &'a Client,
     /// The mount's current settings.
     pub mount: &'a MountRecord,
     /// The path, parameters and caller, as an engine would get them.
@@ -74,10 +80,15 @@ pub struct PluginRequest<'a> {
 }
 
 impl<'a> PluginRequest<'a> {
-    pub(crate) fn new(sent: &'a Request, mount: &'a MountRecord, path: &str) -> Self {
+    pub(crate) fn new(
+        sent: &'a Request,
+        client: &'a Client,
+        mount: &'a MountRecord,
+        path: &str,
+    ) -> Self {
         let mut routed = crate::request::without_caller(sent, path);
         routed.caller = Caller { address: sent.client, ..Caller::default() };
-        Self { sent, mount, routed, creates: false }
+        Self { sent, client, mount, routed, creates: false }
     }
 }
 
@@ -95,6 +106,8 @@ pub struct PluginResponse {
     pub wrap: Option<Wrap>,
     /// The headers of a response that is not raw.
     pub head: Option<HttpHead>,
+    /// The handler's error. If it is set, the other fields are ignored.
+    pub failure: Option<ErrorReply>,
 }
 
 /// The terms on which a plugin renews a lease or token. A duration of 0 selects the mount's.

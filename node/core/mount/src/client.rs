@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine as _};
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
 
 use crate::Context;
 
@@ -10,9 +10,6 @@ use crate::Context;
 pub type Headers = BTreeMap<String, Vec<String>>;
 
 /// The details of a request beyond its path and body.
-///
-/// The method and the certificates travel among the [`Headers`] as pseudo-headers. As in HTTP/2, their
-/// names start with a colon, so no client can send one.
 #[derive(Debug, Clone, Default)]
 pub struct Client {
     /// The values of those [`Client::HEADERS`] that were sent.
@@ -23,65 +20,64 @@ pub struct Client {
     pub certificates: Vec<Vec<u8>>,
 }
 
-const HEAD: &str = ":head";
-const CERTIFICATES: &str = ":client-certificates";
-
 impl Client {
     /// The request headers that engines can read.
     pub const HEADERS: &[&str] = &["content-type", "if-modified-since", "if-none-match"];
+}
 
-    /// In a list of headers to collect, stands for all that a plugin's mount could pass through.
-    pub const ALL_HEADERS: &str = ":all";
+/// The request headers that the gateway collects for the audit log and for plugins.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct HeaderSelection {
+    /// Lower-case header names.
+    pub names: Vec<String>,
+    /// Whether it also collects every header that a plugin's mount could pass through.
+    pub includes_passthrough: bool,
+}
 
-    /// The client's certificate chain in these headers. See [`Context::client_certificates`].
-    pub fn sent_certificates(headers: &Headers) -> Vec<Vec<u8>> {
-        let encoded = headers.get(CERTIFICATES).into_iter().flatten();
-        encoded.map_while(|text| BASE64_STANDARD.decode(text).ok()).collect()
+/// The source from which a [`Context`] reads the details of its client.
+pub(crate) trait ClientSource: Sync {
+    fn header(&self, name: &str) -> Option<&String>;
+    fn is_head(&self) -> bool;
+    fn certificates(&self) -> Vec<Vec<u8>>;
+}
+
+impl ClientSource for Client {
+    fn header(&self, name: &str) -> Option<&String> {
+        self.headers.get(name)
     }
 
-    /// Adds the details to a request's headers.
-    pub fn add_to(self, mut headers: Headers) -> Headers {
-        for (name, value) in self.headers {
-            headers.entry(name).or_insert_with(|| vec![value]);
-        }
-        if self.is_head {
-            headers.insert(HEAD.into(), vec![String::new()]);
-        }
-        if !self.certificates.is_empty() {
-            let encoded = self.certificates.iter().map(|der| BASE64_STANDARD.encode(der));
-            headers.insert(CERTIFICATES.into(), encoded.collect());
-        }
-        headers
+    fn is_head(&self) -> bool {
+        self.is_head
     }
 
-    /// Whether these are the headers of a HEAD request.
-    pub fn sent_head(headers: &Headers) -> bool {
-        headers.contains_key(HEAD)
+    fn certificates(&self) -> Vec<Vec<u8>> {
+        self.certificates.clone()
     }
 }
 
 impl<'a> Context<'a> {
-    /// Attaches the headers that [`Client::add_to`] returned.
+    /// Attaches the details of the client's request.
     #[must_use]
-    pub fn with_headers(self, headers: &'a Headers) -> Self {
-        Self { headers: Some(headers), ..self }
+    pub fn with_client(self, client: &'a Client) -> Self {
+        Self { client: Some(client), ..self }
     }
 
     /// One of [`Client::HEADERS`]. The default content type, `application/json`, may be left out.
     pub fn header(&self, name: &str) -> Option<&'a str> {
         let name = Client::HEADERS.iter().find(|known| known.eq_ignore_ascii_case(name))?;
-        self.headers?.get(*name)?.first().map(String::as_str)
+        self.client?.header(name).map(String::as_str)
     }
 
     /// Whether this is a HEAD request. See [`Endpoint::head`](crate::Endpoint::head).
     pub fn is_head(&self) -> bool {
-        self.headers.is_some_and(Client::sent_head)
+        self.client.is_some_and(ClientSource::is_head)
     }
 
     /// The client's certificate chain in DER, leaf first; only for paths below `auth/`. The client has
     /// proved that it holds the leaf's key. **Nothing else is verified.**
     pub fn client_certificates(&self) -> Vec<Vec<u8>> {
-        self.headers.map(Client::sent_certificates).unwrap_or_default()
+        self.client.map(ClientSource::certificates).unwrap_or_default()
     }
 
     /// Decodes a path parameter in either base64 alphabet, such as the request of an OCSP GET.

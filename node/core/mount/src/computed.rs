@@ -3,25 +3,32 @@
 
 use std::any::Any;
 use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::workers::compute;
 use crate::{EngineError, Network, Workers};
 
-/// The results computed for one request, kept until it ends. Without them, a login that had a write
-/// conflict would hash its password again, and so be likely to have another conflict.
+/// The state of one request that outlives an attempt. Without it, a login that had a write conflict
+/// would hash its password again, and so be likely to have another conflict.
 #[derive(Clone, Default)]
-pub struct Computed(Arc<Mutex<Vec<Box<dyn Any + Send>>>>, pub(crate) NamespaceNetwork);
+pub struct Computed {
+    shared: Arc<Shared>,
+    /// The request's [`Network::for_namespace`], made when a handler first needs it.
+    network: OnceLock<Arc<dyn Network>>,
+}
 
-struct Acted;
+#[derive(Default)]
+struct Shared {
+    /// Pairs of a key and its result.
+    results: Mutex<Vec<Box<dyn Any + Send>>>,
+    /// Whether the request may have changed an external system.
+    has_acted: AtomicBool,
+}
 
-/// A request's [`Network::for_namespace`], made when a handler first needs it.
-#[derive(Clone, Default)]
-pub(crate) struct NamespaceNetwork(pub(crate) OnceLock<Arc<dyn Network>>);
-
-// The cell is written once, so a panic cannot leave it inconsistent.
-impl UnwindSafe for NamespaceNetwork {}
-impl RefUnwindSafe for NamespaceNetwork {}
+// `network` is written once, so a panic cannot leave it inconsistent.
+impl UnwindSafe for Computed {}
+impl RefUnwindSafe for Computed {}
 
 impl Computed {
     /// Runs `work` on a worker thread, unless an earlier attempt did so with an equal `key`.
@@ -70,12 +77,17 @@ impl Computed {
 
     /// Records that the request may have changed an external system.
     pub fn set_acted(&self) {
-        self.all().push(Box::new(Acted));
+        self.shared.has_acted.store(true, Ordering::Relaxed);
     }
 
     /// Whether [`act`](Self::act) or [`set_acted`](Self::set_acted) was called.
     pub fn has_acted(&self) -> bool {
-        self.all().iter().any(|one| one.is::<Acted>())
+        self.shared.has_acted.load(Ordering::Relaxed)
+    }
+
+    /// The request's network, which `make` creates on first use.
+    pub(crate) fn network(&self, make: impl FnOnce() -> Arc<dyn Network>) -> &Arc<dyn Network> {
+        self.network.get_or_init(make)
     }
 
     /// Awaits `work` unless an earlier attempt did so for an equal `key`. Errors are kept too.
@@ -103,14 +115,12 @@ impl Computed {
     }
 
     fn all(&self) -> MutexGuard<'_, Vec<Box<dyn Any + Send>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.results.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::Ordering;
-
     use futures::FutureExt;
 
     use super::*;

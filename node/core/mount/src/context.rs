@@ -12,12 +12,13 @@ use prost::Message;
 use zeroize::Zeroizing;
 
 use crate::catalog::{Launcher, Plugin, PluginType};
+use crate::client::ClientSource;
 use crate::identity::Rendered;
 use crate::storage::decode;
 use crate::workers::compute;
 use crate::{
-    EngineError, Headers, LoginDetails, MountKey, Network, PendingIssue, Request, Response,
-    RowCache, Storage, StorageError, Workers, pattern,
+    EngineError, LoginDetails, MountKey, Network, PendingIssue, Request, Response, RowCache,
+    Storage, StorageError, Workers, pattern,
 };
 
 /// How long one run of a job may take. It is cancelled then, and retried later.
@@ -36,7 +37,7 @@ pub struct Context<'a> {
     pub request: &'a Request,
     /// The pattern of the route or job that matched.
     pub(crate) pattern: &'static str,
-    pub(crate) headers: Option<&'a Headers>,
+    pub(crate) client: Option<&'a dyn ClientSource>,
     pub(crate) backend: Backend<'a>,
     pub(crate) rendered: Rendered,
     /// Replaces the node's workers.
@@ -224,7 +225,7 @@ impl<'a> Context<'a> {
         Self {
             request,
             pattern: "",
-            headers: None,
+            client: None,
             backend,
             rendered: Rendered::default(),
             workers: None,
@@ -241,7 +242,7 @@ impl<'a> Context<'a> {
         Self {
             request,
             pattern: "",
-            headers: None,
+            client: None,
             backend: Backend::StorageOnly(storage),
             rendered: Rendered::default(),
             workers,
@@ -256,12 +257,12 @@ impl<'a> Context<'a> {
 
     /// The same context for a changed request.
     pub(crate) fn for_request<'b>(&'b mut self, request: &'b Request) -> Context<'b> {
-        let Self { pattern, headers, workers, .. } = *self;
+        let Self { pattern, client, workers, .. } = *self;
         let backend = match &mut self.backend {
             Backend::Node(host, services) => Backend::Node(&mut **host, services),
             Backend::StorageOnly(storage) => Backend::StorageOnly(&mut **storage),
         };
-        Context { request, pattern, headers, backend, rendered: Rendered::default(), workers }
+        Context { request, pattern, client, backend, rendered: Rendered::default(), workers }
     }
 
     /// The path segment that matched `:name` or `*name`; empty if the pattern has no such name.
@@ -507,7 +508,7 @@ impl<'a> Context<'a> {
             panic!("a storage-only context has no network")
         };
         let confine = || network.for_namespace(&host.namespace_path());
-        self.request.computed.1.0.get_or_init(|| confine().unwrap_or_else(|| network.clone()))
+        self.request.computed.network(|| confine().unwrap_or_else(|| network.clone()))
     }
 
     /// The clock, for time limits, and the random source and task spawner.

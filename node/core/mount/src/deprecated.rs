@@ -1,5 +1,6 @@
 //! Released items that have been renamed or replaced.
 
+mod packed;
 mod words;
 
 pub(crate) use words::WordList;

@@ -84,6 +84,7 @@ mod hint;
 mod http_head;
 pub mod ignored;
 pub mod names;
+pub mod packed;
 mod page;
 pub mod pattern;
 mod raw;
@@ -124,10 +125,11 @@ pub mod testing;
 pub use alias_metadata::AliasMetadataBody;
 pub use body_fields::{BodyFields, Field, Kind};
 pub use cache::{MountKey, RowCache};
-pub use client::{Client, Headers};
+pub use client::{Client, HeaderSelection, Headers};
 pub use computed::Computed;
 pub use conclave_base::{
-    EngineError, ErrorCode, Network, Offline, Reservation, TlsOptions, Validation, path, redact,
+    EngineError, ErrorCode, Network, Offline, Reason, Reservation, TlsOptions, Validation, path,
+    redact,
 };
 pub use context::{Context, Host, JOB_TIME_MAX, Plan, Services};
 #[doc(hidden)]

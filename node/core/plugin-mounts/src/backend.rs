@@ -62,7 +62,7 @@ impl Running {
         let wire::Text { text: refusal } = instance.call("/pb.Backend/Setup", &setup).await?;
         if !refusal.is_empty() {
             let message = format!("the plugin refused the mount: {refusal}");
-            return Err(errors::with_status(400, &message, Vec::new()));
+            return Err(errors::with_status(400, &message, Vec::new()).error);
         }
         let wire::PathsReply { paths } = instance.call("/pb.Backend/SpecialPaths", &()).await?;
         let mount_point = [namespace_path, &mount.path].concat();
@@ -94,7 +94,9 @@ impl Running {
             let reply =
                 instance.call_within(INITIALIZE_TIME_MAX, "/pb.Backend/Initialize", &()).await;
             let error = match reply {
-                Ok(wire::Initialized { error: Some(failure) }) => errors::from_failure(&failure),
+                Ok(wire::Initialized { error: Some(failure) }) => {
+                    errors::from_failure(&failure).error
+                }
                 Err(error) if !error.is_unimplemented() => error.into(),
                 _ => return,
             };
@@ -120,7 +122,7 @@ impl Running {
 
     /// Runs the plugin's periodic function, and rolls back its old write-ahead log entries.
     pub(crate) async fn run_periodic(&self) -> Result<(), Error> {
-        match response::check(self.send(request::internal("rollback", "")).await?, &[]) {
+        match response::check(self.send(request::internal("rollback", "")).await?) {
             Err(error) if error.code != ErrorCode::UnsupportedOperation => Err(error),
             _ => Ok(()),
         }
@@ -174,14 +176,14 @@ impl Backend for Running {
             let is_public = self.is_public(&request.routed.path);
             let reply =
                 self.send(wire::Request { is_public, ..request::of_client(request) }).await?;
-            response::for_client(reply, request, is_public && request.mount.is_auth())
+            Ok(response::for_client(reply, request, is_public && request.mount.is_auth()))
         })
     }
 
     fn help<'a>(&'a self, path: &'a str) -> Pending<'a, Option<Bytes>> {
         Box::pin(async move {
             let reply = self.send(request::internal("help", path)).await?;
-            Ok(response::check(reply, &[])?.map(|response| response.data))
+            Ok(response::check(reply)?.map(|response| response.data))
         })
     }
 
@@ -202,7 +204,7 @@ impl Backend for Running {
             // An import brings Vault's leases of KV reads, which the plugin always refuses to revoke.
             let is_empty = request.secret.as_ref().is_some_and(|secret| secret.internal == "null");
             let reply = self.send(request).await?;
-            if is_empty { Ok(()) } else { response::check(reply, &[]).map(drop) }
+            if is_empty { Ok(()) } else { response::check(reply).map(drop) }
         })
     }
 

@@ -1,8 +1,7 @@
 //! Gives a plugin's errors the HTTP status that Vault gives them.
 
+use conclave_kernel::request::{ErrorReply, packed};
 use conclave_kernel::{Error, ErrorCode};
-use conclave_mount::HttpHead;
-use serde_json::Value;
 
 use crate::wire::Failure;
 
@@ -32,7 +31,7 @@ pub(crate) fn status(failure: &Failure, has_response: bool) -> u16 {
 }
 
 /// The error of a call that has no response.
-pub(crate) fn from_failure(failure: &Failure) -> Error {
+pub(crate) fn from_failure(failure: &Failure) -> ErrorReply {
     with_status(status(failure, failure.kind == USER_ERROR), &failure.message, Vec::new())
 }
 
@@ -41,13 +40,17 @@ pub(crate) fn from_failure(failure: &Failure) -> Error {
 pub(crate) fn of_existence_check(failure: &Failure) -> Option<Error> {
     match failure.kind {
         UNSUPPORTED_PATH => None,
-        USER_ERROR => Some(from_failure(failure)),
+        USER_ERROR => Some(packed::pack_error(from_failure(failure))),
         _ => Some(Error::new(ErrorCode::Internal, "the plugin's existence check failed")),
     }
 }
 
 /// An error with any status. Its code never tells a client that nothing was executed.
-pub(crate) fn with_status(status: u16, message: &str, headers: Vec<(String, String)>) -> Error {
+pub(crate) fn with_status(
+    status: u16,
+    message: &str,
+    headers: Vec<(String, String)>,
+) -> ErrorReply {
     let (code, usual_status) = match status {
         403 => (ErrorCode::PermissionDenied, 403),
         404 => (ErrorCode::NotFound, 404),
@@ -57,21 +60,19 @@ pub(crate) fn with_status(status: u16, message: &str, headers: Vec<(String, Stri
     };
     let message = &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)];
     let error = Error::new(code, conclave_plugin::with_sandbox_hint(message.to_owned()));
-    if status == usual_status && headers.is_empty() {
-        return error;
+    let mut reply = ErrorReply::from(error);
+    if status != usual_status || !headers.is_empty() {
+        let head = reply.head.get_or_insert_default();
+        (head.status, head.headers) = (Some(status), headers);
     }
-    let mut head = HttpHead::default();
-    (head.status, head.headers) = (Some(status), headers);
-    error.with_data(head.to_error_data())
+    reply
 }
 
-/// Adds the JSON that accompanies an error response. It is nested in an [`HttpHead`], so that it
-/// cannot pass for one and set headers.
-pub(crate) fn with_details(error: Error, details: &str) -> Error {
-    let head = error.data.clone().unwrap_or_else(|| HttpHead::default().to_error_data());
-    let mut data: Value = serde_json::from_slice(&head).unwrap_or_default();
-    data["data"] = serde_json::from_str(details).unwrap_or_default();
-    error.with_data(data.to_string().into())
+/// Adds the JSON that accompanies an error response. The error always gets a head, which marks the
+/// data as a plugin's, so that the gateway does not interpret it.
+pub(crate) fn with_details(mut reply: ErrorReply, details: &str) -> ErrorReply {
+    reply.head.get_or_insert_default();
+    reply.map(|error| error.with_data(details.to_owned().into()))
 }
 
 /// The error for a response that breaks the protocol.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use conclave_kernel::plugins::PluginRequest;
 use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::{Error, Operation};
-use conclave_mount::{Client, Lease, Page};
+use conclave_mount::{Lease, Page};
 use prost::Message;
 
 use crate::headers;
@@ -25,7 +25,7 @@ pub(crate) fn of_client(request: &PluginRequest<'_>) -> wire::Request {
     let PluginRequest { sent, mount, routed, .. } = request;
     let operation = match sent.operation {
         Operation::Write if request.creates => "create",
-        Operation::Read if Client::sent_head(&sent.headers) => "header",
+        Operation::Read if request.client.is_head => "header",
         operation => operation.name(),
     };
     wire::Request {
@@ -37,7 +37,7 @@ pub(crate) fn of_client(request: &PluginRequest<'_>) -> wire::Request {
         display_name: routed.caller.display_name.clone(),
         entity_id: routed.caller.entity_id.clone(),
         wrap: sent.wrap.map(|wrap| wire::Number { value: to_ns(wrap.ttl_ms) }),
-        connection: Some(connection(sent)),
+        connection: Some(connection(request)),
         ..internal(operation, &routed.path)
     }
 }
@@ -80,7 +80,7 @@ pub(crate) fn of_token(
         explicit_max_ttl_ns: to_ns(token.explicit_max_ttl_ms),
         ..stored
     };
-    let (auth, connection) = (Some(auth), Some(connection(request.sent)));
+    let (auth, connection) = (Some(auth), Some(connection(request)));
     Ok(wire::Request { auth, connection, ..internal("renew", &request.routed.path) })
 }
 
@@ -107,11 +107,11 @@ fn parameters(request: &conclave_mount::Request) -> Bytes {
     serde_json::to_vec(&query).unwrap_or_default().into()
 }
 
-fn connection(request: &conclave_kernel::Request) -> wire::Connection {
-    let chain = Client::sent_certificates(&request.headers).into_iter();
+fn connection(request: &PluginRequest<'_>) -> wire::Connection {
+    let chain = request.client.certificates.iter().cloned();
     let certificates: Vec<_> = chain.map(|der| wire::Certificate { der: der.into() }).collect();
     wire::Connection {
-        address: request.client.map(|address| address.to_string()).unwrap_or_default(),
+        address: request.sent.client.map(|address| address.to_string()).unwrap_or_default(),
         tls: (!certificates.is_empty())
             .then_some(wire::Tls { is_complete: true, chain: Some(wire::Chain { certificates }) }),
     }

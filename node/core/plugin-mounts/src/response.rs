@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use conclave_kernel::plugins::{PluginRequest, PluginResponse, Renewed};
-use conclave_kernel::request::{Wrap, WrapFormat};
+use conclave_kernel::request::{ErrorReply, Wrap, WrapFormat, packed};
 use conclave_kernel::{Error, Operation};
 use conclave_mount::{Login, Networks, NewLease, Raw, TokenKind};
 use prost::Message;
@@ -51,10 +51,15 @@ impl<'a> Fields<'a> {
 }
 
 /// Returns the response of a successful call, which may have none.
-pub(crate) fn check(
+pub(crate) fn check(reply: wire::Reply) -> Result<Option<wire::Response>, Error> {
+    outcome(reply, &[]).map_err(packed::pack_error)
+}
+
+/// The response of a call, or its error with the allowed headers.
+fn outcome(
     reply: wire::Reply,
     allowed_headers: &[String],
-) -> Result<Option<wire::Response>, Error> {
+) -> Result<Option<wire::Response>, ErrorReply> {
     let status = reply.error.as_ref().map(|error| errors::status(error, reply.response.is_some()));
     let failure = reply.error.map(|error| error.message);
     let Some(response) = reply.response else {
@@ -76,15 +81,27 @@ pub(crate) fn for_client(
     reply: wire::Reply,
     request: &PluginRequest<'_>,
     may_log_in: bool,
-) -> Result<PluginResponse, Error> {
+) -> PluginResponse {
+    convert(reply, request, may_log_in).unwrap_or_else(|failure| {
+        let mut failed = PluginResponse::default();
+        failed.failure = Some(failure);
+        failed
+    })
+}
+
+fn convert(
+    reply: wire::Reply,
+    request: &PluginRequest<'_>,
+    may_log_in: bool,
+) -> Result<PluginResponse, ErrorReply> {
     let (allowed, operation) = (&request.mount.allowed_response_headers, request.sent.operation);
     let mut converted = PluginResponse::default();
-    let Some(response) = check(reply, allowed)? else {
-        return if operation.reads() { Err(Error::not_found()) } else { Ok(converted) };
+    let Some(response) = outcome(reply, allowed)? else {
+        return if operation.reads() { Err(Error::not_found().into()) } else { Ok(converted) };
     };
     let fields = Fields::parse(&response.data)?;
     if is_empty_list(operation, &fields, &response.warnings) {
-        return Err(Error::not_found());
+        return Err(Error::not_found().into());
     }
     let headers = headers::of_response(&response.headers, allowed);
     // As in Vault, a response that has only headers counts as none.
@@ -115,7 +132,9 @@ pub(crate) fn for_client(
     }
     match response.auth {
         Some(auth) if may_log_in => add_login(&mut converted, auth)?,
-        Some(_) => return Err(malformed("a login outside an auth method's unauthenticated paths")),
+        Some(_) => {
+            return Err(malformed("a login outside an auth method's unauthenticated paths").into());
+        }
         None => {}
     }
     Ok(converted)
@@ -123,7 +142,7 @@ pub(crate) fn for_client(
 
 /// Converts the reply to the renewal of a lease.
 pub(crate) fn renewed_lease(reply: wire::Reply, issued_data: Bytes) -> Result<Renewed, Error> {
-    let response = check(reply, &[])?.unwrap_or_default();
+    let response = check(reply)?.unwrap_or_default();
     let secret = response.secret.ok_or_else(not_renewed)?;
     let mut renewed = renewed(secret.terms.clone());
     renewed.data = Some(response.data).filter(|data| data != "null");
@@ -134,7 +153,7 @@ pub(crate) fn renewed_lease(reply: wire::Reply, issued_data: Bytes) -> Result<Re
 
 /// Converts the reply to the renewal of a token.
 pub(crate) fn renewed_login(reply: wire::Reply) -> Result<Renewed, Error> {
-    let auth = check(reply, &[])?.and_then(|response| response.auth).ok_or_else(not_renewed)?;
+    let auth = check(reply)?.and_then(|response| response.auth).ok_or_else(not_renewed)?;
     let mut renewed = renewed(auth.terms.clone());
     renewed.period_ms = to_ms(auth.period_ns);
     renewed.explicit_max_ttl_ms = to_ms(auth.explicit_max_ttl_ns);
@@ -190,7 +209,7 @@ fn unless_deleted(raw: Raw) -> Result<Raw, Error> {
         && let Ok(envelope) = Fields::parse(&raw.body)
         && let [Some(_), Some(data), None] =
             ["request_id", "data", "warnings"].map(|name| envelope.json(name))
-        && conclave_mount::HttpHead::from_error_data(data.as_bytes()).is_none()
+        && conclave_mount::packed::error_head(data.as_bytes()).is_none()
     {
         return Err(Error::not_found().with_data(data.to_owned().into()));
     }

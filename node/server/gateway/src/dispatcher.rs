@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use conclave_core::{Operation, Request, Response};
+use conclave_core::{ClientRequest, Operation, Reply, Request, Response, Served};
 use conclave_ports::{Elapsed, Ports, Spawn};
 use conclave_proto::ErrorCode;
 use futures::future::BoxFuture;
@@ -34,8 +34,6 @@ pub(crate) struct Dispatcher {
     /// The limits on an uploaded backup.
     upload_limits: UploadLimits,
 }
-
-type Outcome<T> = Result<T, conclave_core::Error>;
 
 impl Dispatcher {
     pub(crate) fn new(
@@ -75,16 +73,16 @@ impl Dispatcher {
     /// `of_connection` is for a connection that signals its hangup instead of dropping the call.
     pub(crate) async fn call(
         &self,
-        request: Request,
+        request: ClientRequest,
         consistency: Consistency,
         permit: Arc<Permit>,
         of_connection: Option<Hangup>,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Reply, ApiError> {
         self.restrictions.check_path(&request.path)?;
         match request.operation {
             Operation::Read | Operation::List | Operation::Scan if request.wrap.is_none() => {
                 let call = match self.service.reads_locally() {
-                    false => self.service.call(request),
+                    false => self.service.respond(request, Hangup::default(), consistency),
                     // A denial is audited once the leader has confirmed it. A client must not evade
                     // that by disconnecting.
                     true => Box::pin(self.begin(permit.clone(), |service| {
@@ -183,14 +181,14 @@ impl Dispatcher {
     }
 
     /// Runs `work` to completion, even if the caller is dropped or the time limit passes.
-    async fn detached<T: Send + 'static>(
+    async fn detached<T: Send + 'static, E: Into<ApiError> + Send + 'static>(
         &self,
         permit: Arc<Permit>,
-        work: impl FnOnce(Arc<dyn Service>) -> BoxFuture<'static, Outcome<T>>,
+        work: impl FnOnce(Arc<dyn Service>) -> BoxFuture<'static, Result<T, E>>,
     ) -> Result<T, ApiError> {
         let future = self.begin(permit, work);
         match self.ports.within(self.time_limit + TIME_LIMIT_GRACE, future).await {
-            Ok(outcome) => outcome.map_err(ApiError::from),
+            Ok(outcome) => outcome.map_err(E::into),
             Err(Elapsed) => Err(ApiError::from_code(ErrorCode::OutcomeUnknown)),
         }
     }
@@ -198,7 +196,7 @@ impl Dispatcher {
     fn begin<T: Send + 'static>(
         &self,
         permit: Arc<Permit>,
-        work: impl FnOnce(Arc<dyn Service>) -> BoxFuture<'static, Outcome<T>>,
+        work: impl FnOnce(Arc<dyn Service>) -> BoxFuture<'static, T>,
     ) -> SpawnOnDrop<T> {
         let work = work(Arc::clone(&self.service));
         let work = async move {
@@ -212,24 +210,24 @@ impl Dispatcher {
 
 fn serve(
     service: Arc<dyn Service>,
-    request: Request,
+    request: ClientRequest,
     hangup: Hangup,
     consistency: Consistency,
-) -> BoxFuture<'static, Outcome<Response>> {
-    Box::pin(async move { service.call_with_consistency(request, hangup, consistency).await })
+) -> BoxFuture<'static, Served> {
+    Box::pin(async move { service.respond(request, hangup, consistency).await })
 }
 
 /// A future that is spawned if it is dropped before it completes. A request therefore costs a task
 /// only if its caller stops waiting.
 struct SpawnOnDrop<T: Send + 'static> {
-    work: Option<BoxFuture<'static, Outcome<T>>>,
+    work: Option<BoxFuture<'static, T>>,
     spawn: Arc<dyn Spawn>,
 }
 
 impl<T: Send + 'static> Future for SpawnOnDrop<T> {
-    type Output = Outcome<T>;
+    type Output = T;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome<T>> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
         // The future is taken out while it is polled, so that it is not spawned after a panic.
         let mut work = self.work.take().expect("it is not polled after its end");
         let polled = work.as_mut().poll(context);
@@ -276,7 +274,7 @@ mod tests {
             let work = async move {
                 triggered.await.unwrap();
                 end.send(()).unwrap();
-                Ok(())
+                Ok::<(), ()>(())
             };
             let mut future = SpawnOnDrop { work: Some(Box::pin(work)), spawn: tasks.clone() };
             if is_started {

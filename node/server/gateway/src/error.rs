@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use conclave_core as core;
-use conclave_proto::ErrorCode;
-
-use crate::wire_code;
+use conclave_mount::HttpHead;
+use conclave_proto::{ErrorCode, Reason};
 
 /// An error response.
 #[derive(Debug)]
@@ -17,6 +16,8 @@ pub(crate) struct ApiError {
     pub(crate) message: String,
     /// JSON data that accompanies the error.
     pub(crate) data: Option<Bytes>,
+    /// The status and headers that a plugin has set.
+    pub(crate) head: Option<Box<HttpHead>>,
     /// The request ID, if one was assigned before the failure.
     pub(crate) request_id: String,
     /// The redirect target.
@@ -30,6 +31,7 @@ impl ApiError {
             http_status: None,
             message: message.into(),
             data: None,
+            head: None,
             request_id: String::new(),
             location: None,
         }
@@ -101,7 +103,7 @@ impl From<core::Error> for ApiError {
         if let Some(detail) = &error.internal {
             tracing::error!(detail, code = ?error.code, "a request failed");
         }
-        let code = wire_code(error.code);
+        let code = ErrorCode::from_engine(error.code);
         let plain_404 = code == ErrorCode::NotFound;
         let message = if error.message.is_empty() && !plain_404 {
             default_message(code).to_owned()
@@ -109,6 +111,12 @@ impl From<core::Error> for ApiError {
             error.message
         };
         Self { data: error.data, ..Self::new(code, message) }
+    }
+}
+
+impl From<core::ErrorReply> for ApiError {
+    fn from(reply: core::ErrorReply) -> Self {
+        Self { head: reply.head, ..reply.error.into() }
     }
 }
 
@@ -125,8 +133,7 @@ fn default_message(code: ErrorCode) -> &'static str {
         ErrorCode::UnsupportedMediaType => "unsupported content type; send JSON",
         ErrorCode::Busy => "the server is busy; retry in a second",
         ErrorCode::NotInitialized => "the cluster is not initialized",
-        // Vault clients compare this message.
-        ErrorCode::Sealed => "Vault is sealed",
+        ErrorCode::Sealed => Reason::NodeSealed.phrase(),
         ErrorCode::NoLeader => "no leader is reachable; retry on this or another node",
         ErrorCode::Unavailable => {
             "no quorum is reachable; the request was not executed and can be retried"

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use conclave_core::{
-    Idempotency, IdempotencyKey, KEY_NOT_KEPT, Operation, PassCodes, ReadLevel, Token, Wrap,
-    check_namespace,
+    HeaderSelection, Idempotency, IdempotencyKey, KEY_NOT_KEPT, Operation, PassCodes, ReadLevel,
+    Token, Wrap, check_namespace,
 };
 use conclave_mount::fields::parse_bool;
 use conclave_proto::ErrorCode;
@@ -90,12 +90,13 @@ pub(crate) fn pairs(text: &str) -> impl Iterator<Item = Option<(String, String)>
     })
 }
 
-/// The headers with these names, for the audit log. Values that are not UTF-8 are omitted.
+/// The selected headers, for the audit log and plugins. Values that are not UTF-8 are omitted.
 pub(crate) fn audited(
     headers: &HeaderMap,
-    mut names: Vec<String>,
+    selection: HeaderSelection,
 ) -> BTreeMap<String, Vec<String>> {
-    if names.pop_if(|name| name == conclave_core::Client::ALL_HEADERS).is_some() {
+    let mut names = selection.names;
+    if selection.includes_passthrough {
         let sent = headers.keys().map(http::HeaderName::as_str);
         let is_own = |name: &str| matches!(name, "host" | "x-vault-token" | "x-vault-mfa");
         names.extend(sent.filter(|name| !is_own(name)).map(str::to_owned));

@@ -20,9 +20,9 @@ mod grpc;
 mod admission;
 mod backup;
 mod client;
-mod codes;
 mod config;
 mod consistency;
+mod deprecated;
 mod disconnect_probe;
 mod dispatcher;
 mod error;
@@ -49,10 +49,12 @@ mod telemetry;
 mod tests;
 
 pub use client::CertificateHeader;
-pub use codes::{from_wire_code, wire_code};
 pub use conclave_core::API_VERSION;
 pub use config::{GatewayConfig, HttpTimeouts, JsonLimits};
 pub use consistency::Consistency;
+#[doc(hidden)]
+#[expect(deprecated, reason = "released names")]
+pub use deprecated::{from_wire_code, wire_code};
 pub use gateway::{Ending, Gateway};
 pub use hangup::Hangup;
 pub use proxies::Proxies;

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use conclave_core::{
-    Error, ErrorCode, Pause, RateLimitStatus, Request, Response, Token, WatchStream,
+    ClientRequest, Error, ErrorCode, HeaderSelection, Pause, RateLimitStatus, Request, Response,
+    Served, Token, WatchStream, packed,
 };
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -138,7 +139,26 @@ pub type SnapshotBytes = BoxStream<'static, std::io::Result<Bytes>>;
 
 /// The node behind a [`Gateway`](crate::Gateway).
 pub trait Service: Send + Sync + 'static {
-    /// Serves a client request locally, or forwards it to the leader.
+    /// Serves a client's request locally, or forwards it to the leader. A request that may write
+    /// continues after a hangup, but expensive work that has not started by then can be skipped.
+    ///
+    /// By default it passes the request to one of the `call` methods.
+    fn respond(
+        &self,
+        request: ClientRequest,
+        hangup: Hangup,
+        consistency: Consistency,
+    ) -> BoxFuture<'_, Served> {
+        let request = Request { headers: packed::pack_headers(&request), ..request.request };
+        let call = if request.operation.reads() && request.wrap.is_none() && !self.reads_locally() {
+            self.call(request)
+        } else {
+            self.call_with_consistency(request, hangup, consistency)
+        };
+        Box::pin(async { packed::unpack(call.await) })
+    }
+
+    /// Serves a request in the [`packed`] form.
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>>;
 
     /// [`call`](Self::call) for a request that may write, and so continues after a hangup.
@@ -151,8 +171,7 @@ pub trait Service: Send + Sync + 'static {
         self.call(request)
     }
 
-    /// Whether this node is configured to serve reads from its own state. Every request then goes
-    /// to [`call_with_consistency`](Self::call_with_consistency).
+    /// Whether this node is configured to serve reads from its own state.
     fn reads_locally(&self) -> bool {
         false
     }
@@ -279,7 +298,12 @@ pub trait Service: Send + Sync + 'static {
     /// Metrics, for listeners that serve them without a token.
     fn metrics(&self) -> String;
 
-    /// The lower-case names of the headers to pass to the audit log.
+    /// The headers to collect for the audit log and for plugins.
+    fn header_selection(&self) -> HeaderSelection {
+        conclave_mount::packed::header_selection(self.audited_headers())
+    }
+
+    /// [`header_selection`](Self::header_selection) as a list of lower-case names.
     fn audited_headers(&self) -> Vec<String> {
         Vec::new()
     }

@@ -67,7 +67,7 @@ impl CoreLauncher {
             ports: self.base.ports.clone(),
             workers: self.engines.workers(),
         };
-        let core = Core::open_with(parts, self.base.config.settings.clone())?;
+        let core = Core::new(parts, self.base.config.settings.clone().into())?;
         core.history().start();
         self.engines.serve_plugins(&core);
         self.replica.reissue_certificate_if_ca_changed(running, &core);

@@ -106,14 +106,14 @@ impl Running {
         let core = self.core().ok_or_else(sealed)?;
         let core_request = request.to_core_request();
         if origin == Origin::Forwarded || core.access(&core_request) == Access::Read {
-            return to_client_result(core.handle(&core_request).await);
+            return to_client_result(core.execute(&core_request).await);
         }
         let clock = self.ports.clock.clone();
         let deadline = clock.monotonic() + TIME_LIMIT;
         loop {
             let status = self.raft.status();
             let attempt = match status.leader_id {
-                _ if status.is_leader => to_client_result(core.handle(&core_request).await),
+                _ if status.is_leader => to_client_result(core.execute(&core_request).await),
                 Some(leader) if leader != self.node_id => self.forward(leader, &request).await,
                 _ => Err(ClientError::new(ErrorCode::NoLeader, "no leader is known")),
             };
@@ -133,7 +133,7 @@ impl Running {
 
     /// Opens the core on `barrier` and starts serving requests.
     pub(crate) fn unseal_with(&self, barrier: Arc<Barrier>) -> Result<(), conclave_core::Error> {
-        let core = Core::open(CoreParts {
+        let parts = CoreParts {
             barrier,
             engines: EngineRegistry::new(vec![
                 Arc::new(Kv::new()),
@@ -149,7 +149,8 @@ impl Running {
             audit_places: Arc::new(conclave_core::NoAuditSinks),
             ports: self.ports.clone(),
             workers: Arc::new(Inline),
-        })?;
+        };
+        let core = Core::new(parts, conclave_core::CoreOptions::default())?;
         *lock(&self.core) = Some(Arc::new(core));
         self.publish_readiness();
         self.world.event(format_args!("node {} is unsealed", self.node_id));

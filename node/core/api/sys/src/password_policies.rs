@@ -49,7 +49,7 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     let policy = PasswordPolicy::parse(&text).map_err(|error| Error::invalid(error.to_string()))?;
     let rng = cx.kernel.ports.rng.as_ref();
     policy.check(rng).map_err(|error| Error::invalid(error.to_string()))?;
-    password_policy::put_with_source(cx.tx, cx.name(), text, source)?;
+    password_policy::PasswordPolicyRecord::new(text, source).store(cx.tx, cx.name())?;
     Ok(Response::empty())
 }
 

@@ -204,7 +204,7 @@ impl Bench {
         let (peer, mut requests) = (self.peer(), requests.into_iter());
         self.before_commit(move || {
             if let Some(request) = requests.next() {
-                finish(peer.handle(&request)).unwrap();
+                finish(peer.execute(&request)).unwrap();
             }
         });
     }
@@ -227,5 +227,5 @@ fn open_core(
         ports: ports.clone(),
         workers: workers.clone(),
     };
-    Arc::new(Core::open_with(parts, settings).unwrap_or_else(|error| panic!("{error}")))
+    Arc::new(Core::new(parts, settings.into()).unwrap_or_else(|error| panic!("{error}")))
 }

@@ -36,7 +36,7 @@ impl LoginBench {
         let login_node = bench.peer();
         for path in ["sys/auth/gate", "sys/auth/side"] {
             let mount = bench.request(Operation::Write, path, br#"{"type":"gate"}"#);
-            finish(login_node.handle(&mount)).unwrap();
+            finish(login_node.execute(&mount)).unwrap();
         }
         Self { bench, login_node }
     }
@@ -50,7 +50,7 @@ impl LoginBench {
     pub fn log_in_at(&self, mount: &str, name: &str, claims: &Value) -> Result<Value, Error> {
         let path = format!("auth/{mount}/login/{name}");
         let request = self.request_as(None, Operation::Write, &path, claims);
-        Ok(parsed(finish(self.login_node.handle(&request))?.auth))
+        Ok(parsed(finish(self.login_node.execute(&request))?.auth))
     }
 
     /// Creates the secret `secret/data/{path}` and a policy that may read it. Returns `name`.
@@ -66,7 +66,7 @@ impl LoginBench {
     pub fn can_read(&self, auth: &Value, path: &str) -> bool {
         let mut request = self.request(Operation::Read, &format!("secret/data/{path}"), b"");
         request.token = Some(Token::new(client_token(auth)));
-        let can_read = |core: &Core| match finish(core.handle(&request)) {
+        let can_read = |core: &Core| match finish(core.execute(&request)) {
             Ok(_) => true,
             Err(error) => {
                 assert_eq!(error.code, ErrorCode::PermissionDenied, "{path}");

@@ -81,7 +81,7 @@ impl Bench {
 
     /// Serves a request on the bench's node.
     pub fn send(&self, request: &Request) -> Result<Response, Error> {
-        finish(self.core.handle(request))
+        finish(self.core.execute(request))
     }
 
     /// Sends a request with this token. A read or a list is sent without the body.

@@ -73,12 +73,12 @@ impl Mfa {
     /// Logs in as anna with the code in the MFA header.
     fn log_in_with_code(&self, code: &str) -> Result<Value, Error> {
         let request = self.login("auth/gate/login/anna", &[&format!("phone:{code}")]);
-        finish(self.bench.login_node.handle(&request)).map(auth)
+        finish(self.bench.login_node.execute(&request)).map(auth)
     }
 
     /// Starts a login without a code, and returns its MFA request ID.
     fn begin(&self, path: &str) -> Result<String, Error> {
-        let auth = finish(self.bench.login_node.handle(&self.login(path, &[]))).map(auth)?;
+        let auth = finish(self.bench.login_node.execute(&self.login(path, &[]))).map(auth)?;
         Ok(mfa_request_id(&auth))
     }
 
@@ -88,7 +88,7 @@ impl Mfa {
     }
 
     fn validate(&self, core: &Core, id: &str, code: &str) -> Result<Value, Error> {
-        finish(core.handle(&self.validation(id, &json!({&self.method_id: [code]})))).map(auth)
+        finish(core.execute(&self.validation(id, &json!({&self.method_id: [code]})))).map(auth)
     }
 }
 
@@ -120,7 +120,7 @@ fn a_login_gets_its_token_after_its_code_is_validated() {
     let bench = &mfa.bench;
     let before = bench.commits();
     let path = "auth/gate/login/anna";
-    let response = finish(bench.login_node.handle(&mfa.login(path, &[]))).unwrap();
+    let response = finish(bench.login_node.execute(&mfa.login(path, &[]))).unwrap();
     assert_eq!(bench.commits(), before, "nothing is written");
     assert_eq!(response.warnings.len(), 1);
     let pending = auth(response);
@@ -172,7 +172,7 @@ fn every_enforcement_must_be_satisfied_by_one_of_its_methods() {
     let (phone, other_code) = (mfa.code(0), code_at(&url, now_ms));
     let send = |codes: Value| {
         let id = mfa.begin("auth/gate/login/anna").unwrap();
-        finish(bench.login_node.handle(&mfa.validation(&id, &codes))).map(auth)
+        finish(bench.login_node.execute(&mfa.validation(&id, &codes))).map(auth)
     };
     denied(send(json!({&other: [other_code]})));
     denied(send(json!({})));
@@ -327,7 +327,7 @@ fn running_and_new_nodes_enforce_mfa_immediately() {
     let mfa = Mfa::new();
     let other = mfa.bench.peer();
     let log_in =
-        |core: &Core| auth(finish(core.handle(&mfa.login("auth/gate/login/anna", &[]))).unwrap());
+        |core: &Core| auth(finish(core.execute(&mfa.login("auth/gate/login/anna", &[]))).unwrap());
     assert!(!client_token(&log_in(&other)).is_empty());
     mfa.enforce("all", &json!({"auth_method_accessors": mfa.bench.auth_accessor("gate")}));
     let new_node = mfa.bench.peer();
@@ -348,7 +348,7 @@ fn concurrent_uses_of_one_code_on_three_nodes_issue_one_token() {
     let validations = ids.iter().map(|id| mfa.validation(id, &payload));
     let requests: Vec<_> = logins.chain(validations).collect();
     let tries =
-        requests.iter().enumerate().map(|(index, request)| cores[index % 3].handle(request));
+        requests.iter().enumerate().map(|(index, request)| cores[index % 3].execute(request));
     let results = finish(join_all(tries));
     assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1);
 }
@@ -362,7 +362,7 @@ fn two_nodes_that_race_for_a_code_issue_one_token() {
     let mut first = Some(mfa.login("auth/gate/login/anna", &[&format!("phone:{code}")]));
     mfa.bench.before_commit(move || {
         if let Some(first) = first.take() {
-            assert!(!client_token(&auth(finish(peer.handle(&first)).unwrap())).is_empty());
+            assert!(!client_token(&auth(finish(peer.execute(&first)).unwrap())).is_empty());
         }
     });
     denied(mfa.log_in_with_code(&code));
@@ -470,7 +470,7 @@ fn an_enforcement_applies_in_child_namespaces() {
     let bench = &mfa.bench;
     let send = |namespace: &str, mut request: Request| {
         request.namespace = namespace.to_owned();
-        finish(bench.login_node.handle(&request))
+        finish(bench.login_node.execute(&request))
     };
     let write = |namespace: &str, path: &str, body: Value| {
         let request = bench.json_request(Operation::Write, path, &body);

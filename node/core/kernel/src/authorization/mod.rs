@@ -11,7 +11,7 @@ pub mod token_issuer;
 use std::sync::Arc;
 
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_mount::{Client, Page};
+use conclave_mount::Page;
 use conclave_policy::{AccessRequest, Acl, Capability, Decision, Denial, Factor, PageLimit, Usage};
 use serde_json::{Map, Value};
 
@@ -39,24 +39,25 @@ pub(crate) fn decide<'a>(
     now_ms: u64,
     tx: &mut Transaction,
 ) -> Result<(Location<'a>, Target, Permit), Error> {
-    let routed = route(kernel, request, path, tx)?;
+    let routed = route(kernel, request, false, path, tx)?;
     decide_routed(kernel, request, routed, approved, now_ms, tx)
 }
 
 /// A request's location, and its target or the error that only an authorized caller may see.
 pub(crate) type Routed<'a> = (Location<'a>, Result<Target, Error>);
 
-/// The first half of [`decide`].
+/// The first half of [`decide`]. A HEAD request needs a route that serves it.
 pub(crate) fn route<'a>(
     kernel: &Kernel,
     request: &Request,
+    is_head: bool,
     path: &'a CanonicalPath,
     tx: &mut Transaction,
 ) -> Result<Routed<'a>, Error> {
     check_read_level(request.read_level, tx)?;
     let mut location = routing::locate(kernel, request, path, tx)?;
     let mut target = routing::target_of(kernel, &location, request.operation, tx);
-    if Client::sent_head(&request.headers) && !target.as_ref().is_ok_and(serves_head) {
+    if is_head && !target.as_ref().is_ok_and(serves_head) {
         return Err(errors::unsupported_operation());
     }
     if let Ok(target) = &mut target {

@@ -83,7 +83,7 @@ async fn renewed_fields(
     let login =
         IssuedLogin { metadata: token.metadata.clone(), private: token.login_private.clone() };
     let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
-    let cx = host.context(&request).with_headers(&call.request.headers);
+    let cx = host.context(&request).with_client(call.client);
     let Some(hook) = kernel.engines.of(mount)?.renew_login(cx, &login) else {
         return fields_of(kernel, tx, mount, token);
     };
@@ -106,7 +106,7 @@ async fn renew_in_plugin(
     token: &mut TokenRecord,
 ) -> Result<TokenFields, Error> {
     let path = token.path.get(token.mount_path_bytes as usize..).unwrap_or_default();
-    let mut request = PluginRequest::new(call.request, mount, path);
+    let mut request = PluginRequest::new(call.request, call.client, mount, path);
     request.routed.now_ms = call.now_ms;
     let backend = kernel.plugin_backend(tx.namespace(), mount).await?;
     let renewed = call.computed.act((), backend.renew_login(&request, token)).await?;

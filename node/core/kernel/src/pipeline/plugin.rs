@@ -34,7 +34,7 @@ pub(super) async fn attempt(
     mut target: Target,
     mut tx: Transaction,
 ) -> Result<Outcome, Interrupt> {
-    let &Execution { kernel, request, approved, unique, computed, audit, progress, .. } = run;
+    let &Execution { kernel, request, approved, unique, computed, client, audit, .. } = run;
     let Start::Confirmed(point) = start else { return Err(Interrupt::Retry) };
     let now_ms = transaction::now_ms(&point, &tx);
     limits::check_target(request, &target)?;
@@ -42,7 +42,7 @@ pub(super) async fn attempt(
         return Err(errors::unsupported_operation().into());
     };
     let (mount, view, path) = (&*mount.clone(), view.clone(), path.clone());
-    let mut call_to_plugin = PluginRequest::new(request, mount, &path);
+    let mut call_to_plugin = PluginRequest::new(request, client, mount, &path);
     let (backend, found) = find_route(run, &location, &call_to_plugin, now_ms, &mut tx).await?;
     *route = Some(found);
 
@@ -55,7 +55,8 @@ pub(super) async fn attempt(
     audit.request(&location, &target, &permit, &mut tx).await?;
     idempotency::check_target(request, &target, &permit)?;
     let (location, permit, deferred) = (&location, &permit, &Deferred::default());
-    let call = Call { request, location, permit, now_ms, unique, computed, audit, deferred };
+    let call =
+        Call { request, location, permit, now_ms, unique, computed, client, audit, deferred };
     if permit.may_run().is_err() {
         // A control group holds the request.
         let (held, follow_up) = dispatch::dispatch(run, &call, &target, &mut tx).await?;
@@ -67,9 +68,12 @@ pub(super) async fn attempt(
 
     (call_to_plugin.routed, call_to_plugin.creates) =
         (call.engine_request(&path, &view), found.creates);
-    progress.begin();
+    run.progress.begin();
     computed.set_acted();
-    let reply = backend.handle(&call_to_plugin).await?;
+    let mut reply = backend.handle(&call_to_plugin).await?;
+    if let Some(failure) = reply.failure.take() {
+        return Err(run.with_head(failure.error, failure.head).into());
+    }
     let lease = reply.response.lease.as_ref().map(|lease| Lease {
         path,
         private: lease.private.clone(),
@@ -79,16 +83,15 @@ pub(super) async fn attempt(
         mount: view,
     });
     let mut undelivered = Undelivered { ports: &kernel.ports, backend, lease };
-    let head = reply.head.clone();
+    let mut head = reply.head.take().map(Box::new);
     let mut response = conclude(run, &call, &target, mount, reply).await?;
     undelivered.lease = None;
     response.mount_type = mount.type_name().to_owned().into();
     if response.wrap_info.is_some() {
         response.lease_id.clear();
-    } else if let Some(head) = head {
-        progress.http_head.get_or_init(|| Box::new(head));
+        head = None;
     }
-    Ok(response.into())
+    Ok(run.with_head(response, head).into())
 }
 
 /// Asks the plugin what the request requires of its caller.

@@ -1,6 +1,6 @@
 //! Authorizes and audits streaming routes, such as backups. The node transfers the data itself.
 
-use conclave_mount::Computed;
+use conclave_mount::{Client, Computed};
 use conclave_ports::Elapsed;
 
 use super::{limits, retry, use_count};
@@ -91,9 +91,10 @@ async fn check_stream(
     }
     let paid = retry::finished(use_count::prepay(kernel, &target, &permit, &tx).await)?;
     paid.ok_or_else(errors::lost_too_many_races)?;
-    let (location, permit) = (&location, &permit);
+    let (location, permit, client) = (&location, &permit, &Client::default());
     let (unique, computed) = (kernel.ports.random(), &Computed::default());
-    let call = Call { request, location, permit, now_ms, unique, computed, audit, deferred };
+    let call =
+        Call { request, location, permit, now_ms, unique, computed, client, audit, deferred };
     call.observe(kernel, &target, &Response::default(), &[], &mut tx)?;
     // Even a part of a download reveals data. A restore would erase an earlier record of itself.
     if request.operation.reads() {

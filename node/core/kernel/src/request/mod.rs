@@ -1,6 +1,8 @@
 //! Requests and responses, independent of HTTP and gRPC.
 
+mod exchange;
 mod local;
+pub mod packed;
 mod pass_codes;
 mod wrap;
 
@@ -13,42 +15,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_mount::{Computed, Page};
-use zeroize::Zeroizing;
 
 use crate::{Error, Operation};
 
+pub use conclave_state::Token;
+pub use exchange::{ClientRequest, ErrorReply, Reply, Served};
 pub use local::LocalRead;
 pub use pass_codes::PassCodes;
 pub(crate) use wrap::WrapInfo;
 pub use wrap::{Wrap, WrapFormat};
-
-/// A client token as the caller sent it. It has no `Debug` and is wiped on drop.
-///
-/// ```compile_fail
-/// fn printable<T: std::fmt::Debug>() {}
-/// printable::<conclave_kernel::request::Token>();
-/// ```
-/// ```compile_fail
-/// fn copyable<T: Clone>() {}
-/// copyable::<conclave_kernel::request::Token>();
-/// ```
-/// ```compile_fail
-/// fn comparable<T: PartialEq>() {}
-/// comparable::<conclave_kernel::request::Token>();
-/// ```
-pub struct Token(Zeroizing<String>);
-
-impl Token {
-    /// Wraps a token string.
-    pub fn new(text: String) -> Self {
-        Self(Zeroizing::new(text))
-    }
-
-    /// The token string, for hashing and for forwarding to the leader.
-    pub fn expose(&self) -> &str {
-        &self.0
-    }
-}
 
 /// The consistency level of a read. Only a node with local reads goes below linearizable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -100,8 +75,7 @@ pub struct Request {
     pub query: BTreeMap<String, String>,
     /// The client's address.
     pub client: Option<IpAddr>,
-    /// The audited request headers, by lower-case name, and the pseudo-headers that carry the
-    /// details of a [`Client`](conclave_mount::Client).
+    /// The headers for the audit log and for plugins, by lower-case name.
     pub headers: BTreeMap<String, Vec<String>>,
     /// The node that forwarded the request, or empty.
     pub forwarded_from: String,

@@ -21,7 +21,7 @@ use watcher::Watcher;
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
-pub use crate::deprecated::subscribe;
+pub use crate::deprecated::{subscribe, subscribe_with_quotas};
 pub use hub::Hub;
 
 /// The batches of a watch. It ends only after an error.
@@ -52,7 +52,7 @@ pub fn routes() -> Vec<Endpoint> {
 /// # Errors
 /// Any error of a read request. `Busy` if this node has too many watchers, or the prefix names a
 /// child namespace whose rate quota is exceeded.
-pub async fn subscribe_with_quotas(
+pub async fn start(
     kernel: &Arc<Kernel>,
     hub: &Arc<Hub>,
     quotas: &Quotas,

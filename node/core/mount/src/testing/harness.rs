@@ -15,8 +15,8 @@ use zeroize::Zeroizing;
 
 use super::{Inline, MemoryStorage, Mount, json};
 use crate::{
-    Client, Context, Engine, EngineError, Entry, Headers, Host, IssuedLogin, Lease, ListPage,
-    Login, LoginDetails, MountKey, NewLease, Offline, Operation, PendingIssue, Plan, Raw, Renewal,
+    Client, Context, Engine, EngineError, Entry, Host, IssuedLogin, Lease, ListPage, Login,
+    LoginDetails, MountKey, NewLease, Offline, Operation, PendingIssue, Plan, Raw, Renewal,
     Request, Response, RowCache, Services, Storage, StorageError,
 };
 
@@ -180,8 +180,7 @@ impl<E: Engine> Harness<E> {
             IssuedLogin { metadata: login.metadata.clone(), private: self.login.private.clone() };
         let (mut request, mut tx) = (self.internal("login"), self.begin());
         request.caller = self.mount.caller.clone();
-        let headers = self.client.clone().add_to(Headers::new());
-        let cx = Context::new(&request, &self.services, &mut tx).with_headers(&headers);
+        let cx = Context::new(&request, &self.services, &mut tx).with_client(&self.client);
         let missing = || EngineError::internal("the engine has no renewal hook");
         let outcome = self.mount.engine.renew_login(cx, &login).ok_or_else(missing)?.await;
         Ok(self.commit(tx, outcome)?.0)
@@ -228,14 +227,13 @@ impl<E: Engine> Harness<E> {
 
     async fn serve(&mut self, mut request: Request) -> Result<Response, EngineError> {
         request.unique = self.services.ports.random();
-        let headers = self.client.clone().add_to(Headers::new());
         if self.lose_races {
             let mut lost = self.begin();
-            let cx = Context::new(&request, &self.services, &mut lost).with_headers(&headers);
+            let cx = Context::new(&request, &self.services, &mut lost).with_client(&self.client);
             drop(self.mount.engine.serve(cx).await);
         }
         let mut tx = self.begin();
-        let cx = Context::new(&request, &self.services, &mut tx).with_headers(&headers);
+        let cx = Context::new(&request, &self.services, &mut tx).with_client(&self.client);
         let outcome = self.mount.engine.serve(cx).await;
         let (login, issue) = (tx.login.clone(), tx.issue.take());
         let (mut response, effect) = self.commit(tx, outcome)?;

@@ -130,7 +130,7 @@ impl Handlers {
             Consistency::parse(&context.headers, level, allows_stale, context.age.as_ref())?;
         let (request, permit) = self.request(context, call)?;
         let id = request.id.clone();
-        let response = self.dispatcher.call(request, consistency, permit, None).await?;
+        let response = self.dispatcher.call(request, consistency, permit, None).await?.response;
         Ok(CoreReply { id, response })
     }
 
@@ -139,7 +139,7 @@ impl Handlers {
         &self,
         context: Context,
         call: CoreCall,
-    ) -> Result<(core::Request, Arc<Permit>), ApiError> {
+    ) -> Result<(core::ClientRequest, Arc<Permit>), ApiError> {
         let mut quota_status = None;
         let input = rate_limit::Input {
             namespace: &context.namespace,
@@ -167,7 +167,7 @@ impl Handlers {
         let limit = self.dispatcher.time_limit;
         let certificates =
             client::chain(&call.path, &context.headers, context.certificates.as_ref())?;
-        let audited = head::audited(&context.headers, self.dispatcher.service.audited_headers());
+        let audited = head::audited(&context.headers, self.dispatcher.service.header_selection());
         let request = core::Request {
             id: self.dispatcher.service.make_request_id(),
             operation: call.operation,
@@ -177,7 +177,7 @@ impl Handlers {
             body: call.body,
             query: call.query,
             client: context.client,
-            headers: core::Client { certificates, ..Default::default() }.add_to(audited),
+            headers: audited,
             forwarded_from: String::new(),
             idempotency: call.request_id.map(idempotency).transpose()?,
             read_level: call
@@ -189,7 +189,8 @@ impl Handlers {
             kv_mount: call.kv_mount,
             time_limit: context.time_limit.map_or(limit, |timeout| timeout.min(limit)),
         };
-        Ok((request, context.permit))
+        let details = core::Client { certificates, ..Default::default() };
+        Ok((core::ClientRequest::new(request, details), context.permit))
     }
 }
 

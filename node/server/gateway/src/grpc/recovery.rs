@@ -42,7 +42,8 @@ impl Recovery for Handlers {
             Ok(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "a message contains no data")),
             Err(status) => Err(io::Error::other(status.message().to_owned())),
         });
-        let response = self.dispatcher.restore(request, force, bytes.boxed(), permit).await?;
+        let response =
+            self.dispatcher.restore(request.request, force, bytes.boxed(), permit).await?;
         let Report { epoch, paused, undone } = parse_data(response.data.as_ref())?;
         let undone = undone
             .into_iter()

@@ -28,7 +28,7 @@ type Saved = BoxStream<'static, Result<SnapshotBytes, Status>>;
 pub(super) async fn save(handlers: &Handlers, context: Context) -> Result<Response<Saved>, Status> {
     let call = CoreCall::new(Operation::Read, "sys/storage/raft/snapshot".to_owned());
     let (request, permit) = handlers.request(context, call)?;
-    let bytes = handlers.dispatcher.save(request, permit).await?;
+    let bytes = handlers.dispatcher.save(request.request, permit).await?;
     let messages = bytes.map(|part| match part {
         Ok(data) => Ok(SnapshotBytes { data }),
         Err(error) => {
@@ -89,7 +89,8 @@ pub(super) async fn restore(
         Ok(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "a message contains no data")),
         Err(status) => Err(io::Error::other(status.message().to_owned())),
     });
-    let response = handlers.dispatcher.restore(request, force, bytes.boxed(), permit).await?;
+    let response =
+        handlers.dispatcher.restore(request.request, force, bytes.boxed(), permit).await?;
     let Restored { epoch } = parse_data(response.data.as_ref())?;
     Ok(Response::new(RestoreSnapshotResponse { revision: response.revision, epoch }))
 }

@@ -28,7 +28,8 @@ impl Watch for Handlers {
         call.query.extend(after.map(|after| ("after".into(), after.to_string())));
         call.query.extend((epoch > 0).then(|| ("epoch".into(), epoch.to_string())));
         let (request, _permit) = self.request(context, call)?;
-        let batches = self.dispatcher.service.watch(request).await.map_err(ApiError::from)?;
+        let batches =
+            self.dispatcher.service.watch(request.request).await.map_err(ApiError::from)?;
         let messages = subscriptions.until_shutdown(batches).map_ok(message);
         Ok(Response::new(messages.map_err(|error| ApiError::from(error).into()).boxed()))
     }

@@ -76,7 +76,7 @@ impl HttpApi {
         head::require_root_namespace(request.headers())?;
         let id = self.dispatcher.service.make_request_id();
         let response =
-            self.call_core(path, &id, request, peer).await.map_err(with_request_id(&id))?;
+            self.call_core(path, &id, request, peer).await.map_err(with_request_id(&id))?.response;
         match response.data {
             Some(data) => respond(data, &response.warnings),
             None => Ok(json_response(StatusCode::NO_CONTENT, Bytes::new())),

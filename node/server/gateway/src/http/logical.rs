@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use conclave_core as core;
 use conclave_core::{CanonicalPath, Operation};
-use conclave_mount::{HttpHead, ignored};
+use conclave_mount::ignored;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
@@ -25,16 +25,16 @@ impl HttpApi {
         let shape = Shape::of(path, is_help_request(&request));
         let id = self.dispatcher.service.make_request_id();
         let endpoint = OidcEndpoint::at(path);
-        let mut reply = match (self.call_core(path, &id, request, peer).await, endpoint) {
+        let served = match (self.call_core(path, &id, request, peer).await, endpoint) {
             (Ok(reply), _) => reply,
             (Err(error), Some(endpoint)) => {
                 return endpoint.error_response(with_request_id(&id)(error));
             }
             (Err(error), None) => return Err(with_request_id(&id)(error)),
         };
-        let plugin_head = HttpHead::take_from(&mut reply.mount_type);
+        let reply = served.response;
         let mut response = raw::response(&reply).unwrap_or_else(|| enveloped(&id, &reply, shape));
-        raw::apply_head(plugin_head, &mut response);
+        raw::apply_head(served.head, &mut response);
         if let Some(endpoint) = endpoint {
             endpoint.add_cache_control(response.headers_mut());
         }
@@ -55,7 +55,7 @@ impl HttpApi {
         id: &str,
         request: Request<RequestBody>,
         peer: Peer,
-    ) -> Result<core::Response, ApiError> {
+    ) -> Result<core::Reply, ApiError> {
         let mut query = head::query(request.uri())?;
         let mut client = client::details(path, request.headers(), request.extensions().get())?;
         let (operation, path) = if is_help_request(&request) {
@@ -84,7 +84,7 @@ impl HttpApi {
             number => number,
         };
         let kv_mount = sdk::kv_mount(headers);
-        let audited = head::audited(headers, self.dispatcher.service.audited_headers());
+        let audited = head::audited(headers, self.dispatcher.service.header_selection());
         let redirect_uri = head::disables_forwarding(headers)?.then(|| request.uri().clone());
         let hangup = Hangup::of_connection(&request);
         let takes_body = takes_body(operation, path);
@@ -109,7 +109,7 @@ impl HttpApi {
             // An operation with a body ignores the query.
             query: if takes_body { head::Query::new() } else { query },
             client: Some(peer.address),
-            headers: client.add_to(audited),
+            headers: audited,
             forwarded_from: String::new(),
             idempotency,
             read_level,
@@ -119,8 +119,9 @@ impl HttpApi {
             time_limit: self.dispatcher.time_limit,
         };
         redirect_uri.map_or(Ok(()), |uri| self.redirect_to_leader(&request, &uri))?;
+        let request = core::ClientRequest::new(request, client);
         let mut reply = self.dispatcher.call(request, consistency, permit, hangup).await?;
-        reply.warnings.extend(warning);
+        reply.response.warnings.extend(warning);
         Ok(reply)
     }
 

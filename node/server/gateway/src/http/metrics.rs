@@ -29,7 +29,7 @@ impl HttpApi {
             self.dispatcher.service.metrics()
         } else {
             let id = self.dispatcher.service.make_request_id();
-            let response = self.call_core("sys/metrics", &id, request, peer).await?;
+            let response = self.call_core("sys/metrics", &id, request, peer).await?.response;
             let data = response.data.unwrap_or_default();
             serde_json::from_slice(&data)
                 .map_err(|_| ApiError::internal("the core's metrics are not a JSON string"))?

@@ -101,14 +101,10 @@ impl HttpApi {
 
     /// Builds the response for an error.
     pub(crate) fn error_response(&self, error: ApiError, peer: Peer) -> Response<ResponseBody> {
-        let plugin_head = error.data.as_deref().and_then(conclave_mount::HttpHead::from_error_data);
         let body = match &error.data {
-            Some(data) if plugin_head.is_some() => {
-                envelope::errors(&error.message, raw::error_details(data).as_ref())
-            }
             // A deleted KV version or a path hint. Clients parse the envelope of a 404 before they
             // report "not found".
-            Some(data) if error.code == ErrorCode::NotFound => {
+            Some(data) if error.code == ErrorCode::NotFound && error.head.is_none() => {
                 let warning = Some(error.message.clone()).filter(|text| !text.is_empty());
                 let enveloped = conclave_core::Response {
                     data: Some(data.clone()),
@@ -129,7 +125,7 @@ impl HttpApi {
         if let Some(location) = location {
             response.headers_mut().insert(header::LOCATION, location);
         }
-        raw::apply_head(plugin_head, &mut response);
+        raw::apply_head(error.head, &mut response);
         finish(response, peer)
     }
 

@@ -34,7 +34,8 @@ impl OidcEndpoint {
 
     /// Builds an OAuth error response if the core supplied one. Other errors pass through.
     pub(super) fn error_response(self, error: ApiError) -> HttpResult {
-        let parsed = error.data.as_ref().and_then(|data| serde_json::from_slice(data).ok());
+        let own_data = error.data.as_ref().filter(|_| error.head.is_none());
+        let parsed = own_data.and_then(|data| serde_json::from_slice(data).ok());
         let (Some(OAuthError { error: code, error_description }), Some(data)) =
             (parsed, &error.data)
         else {

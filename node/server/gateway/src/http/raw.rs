@@ -26,7 +26,7 @@ pub(super) fn response(response: &conclave_core::Response) -> Option<Response<By
 }
 
 /// Applies the status and headers that a plugin has set.
-pub(super) fn apply_head<B>(head: Option<HttpHead>, response: &mut Response<B>) {
+pub(super) fn apply_head<B>(head: Option<Box<HttpHead>>, response: &mut Response<B>) {
     let Some(head) = head else { return };
     if let Some(status) = head.status.and_then(|status| StatusCode::from_u16(status).ok()) {
         *response.status_mut() = status;
@@ -36,12 +36,6 @@ pub(super) fn apply_head<B>(head: Option<HttpHead>, response: &mut Response<B>) 
             response.headers_mut().append(name, value);
         }
     }
-}
-
-/// The `data` of a plugin's error, which is nested in its encoded [`HttpHead`].
-pub(super) fn error_details(head: &[u8]) -> Option<Bytes> {
-    let head: serde_json::Value = serde_json::from_slice(head).ok()?;
-    Some(head.get("data")?.to_string().into())
 }
 
 /// An OCSP GET ends in base64 (RFC 6960 §A.1), whose slashes can create empty path segments.

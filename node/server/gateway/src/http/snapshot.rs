@@ -71,7 +71,7 @@ impl HttpApi {
             body: Bytes::new(),
             query: head::Query::new(),
             client: Some(peer.address),
-            headers: head::audited(headers, self.dispatcher.service.audited_headers()),
+            headers: head::audited(headers, self.dispatcher.service.header_selection()),
             forwarded_from: String::new(),
             idempotency: None,
             read_level: head::read_level(headers)?,

@@ -16,6 +16,15 @@ async fn every_error_of_the_core_has_its_status() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_plugins_error_has_its_own_status_headers_and_data() {
+    let response = Server::new().send("GET /v1/errors/plugin", "", "").await;
+    assert_eq!(status(&response), 410);
+    assert!(response.to_lowercase().contains("x-a: b"), "{response}");
+    let body: serde_json::Value = serde_json::from_str(body(&response)).unwrap();
+    assert_eq!(body, serde_json::json!({"errors": ["gone"], "data": {"n": 1}}));
+}
+
+#[tokio::test(start_paused = true)]
 async fn unsupported_methods_and_media_types_are_rejected() {
     let server = Server::new();
     for line in [

@@ -18,7 +18,6 @@ use tonic::body::Body;
 use tonic::{Code, Request, Status};
 
 use super::support::{ALL_CODES, Server, body, spawn};
-use crate::wire_code;
 
 /// One HTTP/2 connection as the transport of generated clients.
 #[derive(Clone)]
@@ -140,8 +139,8 @@ async fn every_error_carries_its_code() {
     for code in ALL_CODES {
         let request = logical(v1::Operation::Read, &format!("errors/{code:?}"));
         let status = client.call(request).await.unwrap_err();
-        assert_eq!(code_of(&status), wire_code(code));
-        assert_eq!(status.code(), wire_code(code).grpc_code());
+        assert_eq!(code_of(&status), ErrorCode::from_engine(code));
+        assert_eq!(status.code(), ErrorCode::from_engine(code).grpc_code());
         assert_eq!(status.message(), "what went wrong; what to do");
     }
 }

@@ -149,6 +149,10 @@ fn respond(request: &Request) -> Result<Response, Error> {
     if let Some((name, _)) = oidc_provider(path) {
         return if name == "fine" { echo(request) } else { Err(oauth_error(name)) };
     }
+    if path == "errors/plugin" {
+        let packed = r#"{"http_status_code":410,"http_headers":[["x-a","b"]],"data":{"n":1}}"#;
+        return Err(Error::new(ErrorCode::NotFound, "gone").with_data(packed.into()));
+    }
     if path == "errors/large-data" {
         let data = format!("\"{}\"", "x".repeat(64 << 10));
         return Err(Error::not_found().with_data(data.into()));

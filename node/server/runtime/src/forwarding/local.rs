@@ -3,17 +3,17 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use conclave_core::{Access, Core, Error, ErrorCode, Request, Response};
+use conclave_core::{Access, ClientRequest, Core, ErrorCode, Request, Served};
 use conclave_gateway::{Consistency, Hangup};
 
-use super::{AWAITS_COMMIT, Forwarder};
+use super::Forwarder;
 use crate::errors::sealed;
 use crate::local_reads::{Admission, LocalReads, refusal};
 use crate::running::Running;
 
 /// How a request continues after its local attempts.
 enum Next {
-    Respond(Result<Response, Error>),
+    Respond(Served),
     /// Behind a read barrier, or on the leader.
     Linearize(Access),
 }
@@ -23,11 +23,11 @@ impl Forwarder {
     pub(crate) async fn dispatch_with(
         &self,
         local: &LocalReads,
-        mut request: Request,
+        mut request: ClientRequest,
         hangup: Hangup,
         consistency: Consistency,
-    ) -> Result<Response, Error> {
-        request.headers.insert(AWAITS_COMMIT.to_owned(), vec![String::new()]);
+    ) -> Served {
+        request.awaits_commit = true;
         let (phase, request) = (self.base.phase(), Arc::new(request));
         let (running, core) = phase.serving()?;
         // While there is a leader, it serves logins, so that it counts every failure.
@@ -45,7 +45,7 @@ impl Forwarder {
             // Forwarding over a dead link would leave the outcome of a write unknown.
             Next::Linearize(_) if local.is_cut_off(running) && !core.is_for_this_node(&request) => {
                 let error = refusal("cannot serve this request alone");
-                Err(Box::pin(core.refuse(&request, error)).await)
+                Err(Box::pin(core.refuse(&request, error)).await.into())
             }
             Next::Linearize(Access::Read) => {
                 Box::pin(self.dispatch_read(phase, request, hangup)).await
@@ -64,7 +64,7 @@ impl Forwarder {
         local: &LocalReads,
         running: &Running,
         core: &Arc<Core>,
-        request: &Arc<Request>,
+        request: &Arc<ClientRequest>,
         hangup: &Hangup,
         consistency: &Consistency,
     ) -> Next {
@@ -75,13 +75,14 @@ impl Forwarder {
                     Admission::Linearize => break,
                     Admission::Refuse(reason) => {
                         count("refused");
-                        return Next::Respond(Err(
-                            Box::pin(core.refuse(request, refusal(reason))).await
-                        ));
+                        let error = Box::pin(core.refuse(request, refusal(reason))).await;
+                        return Next::Respond(Err(error.into()));
                     }
                 };
-            match self.scheduler.handle_with(core, request, hangup, Some(read)).await {
-                Err(error) if error.code == ErrorCode::NoLeader => return to_leader(core, request),
+            match self.scheduler.handle(core, request, hangup, Some(read)).await {
+                Err(reply) if reply.error.code == ErrorCode::NoLeader => {
+                    return to_leader(core, request);
+                }
                 Err(_) if !read.is_final => {}
                 result => {
                     if let Some(age_ms) = read.age_ms {

@@ -12,7 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_barrier::Route;
-use conclave_core::{Access, Core, Error, ErrorCode, FEATURE_LEVEL, Request, Response};
+use conclave_core::{
+    Access, ClientRequest, Core, Error, ErrorCode, ErrorReply, FEATURE_LEVEL, Reason, Request,
+    Response, Served, packed,
+};
 use conclave_gateway::Hangup;
 use conclave_proto::v1;
 use conclave_raft::Target;
@@ -28,7 +31,8 @@ use crate::phase::Phase;
 use crate::running::Running;
 use crate::workers::Scheduler;
 use wire::{
-    Forwarded, check_wrapping, decrypt_forwarded, decrypt_reply, encrypt_reply, encrypt_request,
+    Forwarded, check_wrapping, decrypt_forwarded, decrypt_reply, encrypt_client_request,
+    encrypt_reply,
 };
 
 /// Forwards requests on a follower, and serves them on the leader. Owns the scheduler that runs
@@ -58,11 +62,7 @@ impl Forwarder {
         })
     }
 
-    pub(crate) fn dispatch(
-        &self,
-        request: Request,
-        hangup: Hangup,
-    ) -> BoxFuture<'_, Result<Response, Error>> {
+    pub(crate) fn dispatch(&self, request: ClientRequest, hangup: Hangup) -> BoxFuture<'_, Served> {
         let (phase, request) = (self.base.phase(), Arc::new(request));
         if phase.serving().is_ok_and(|(_, core)| core.access(&request) == Access::Read) {
             return Box::pin(self.dispatch_read(phase, request, hangup));
@@ -92,16 +92,16 @@ impl Forwarder {
         })?;
         let served = match request {
             Ok(Forwarded::Request(mut request)) => {
-                request.forwarded_from = running.member_name(route.from);
+                request.request.forwarded_from = running.member_name(route.from);
                 let (request, hangup) = (Arc::from(request), Hangup::default());
-                let served = self.scheduler.handle(core, &request, &hangup);
+                let served = self.scheduler.handle(core, &request, &hangup, None);
                 let result = self.while_unsealed(core, pin!(served)).await;
-                if let Some(Ok(response)) = &result
-                    && request.headers.contains_key(AWAITS_COMMIT)
+                if let Some(Ok(reply)) = &result
+                    && request.awaits_commit
                 {
-                    running.raft.announce_commit(response.revision);
+                    running.raft.announce_commit(reply.response.revision);
                 }
-                result.unwrap_or_else(|| Err(outcome_unknown()))
+                result.map_or_else(|| Err(outcome_unknown()), packed::pack)
             }
             Ok(Forwarded::AuditHeads(heads)) => {
                 let node = running.member_name(route.from);
@@ -122,26 +122,26 @@ impl Forwarder {
     async fn dispatch_read(
         &self,
         phase: Phase,
-        request: Arc<Request>,
+        request: Arc<ClientRequest>,
         hangup: Hangup,
-    ) -> Result<Response, Error> {
+    ) -> Served {
         let (running, core) = phase.serving()?;
         let began = self.base.ports.clock.monotonic();
-        let result =
-            self.while_unsealed(core, pin!(self.scheduler.handle(core, &request, &hangup))).await;
-        match result.unwrap_or_else(|| Err(sealed())) {
-            Err(error) if may_succeed_on_leader(core, &request, &error) => {
+        let result = self
+            .while_unsealed(core, pin!(self.scheduler.handle(core, &request, &hangup, None)))
+            .await;
+        let explain = |reply: ErrorReply| reply.map(|error| self.health.explain(running, error));
+        match result.unwrap_or_else(|| Err(sealed().into())) {
+            Err(reply) if may_succeed_on_leader(core, &request, &reply.error) => {
                 let spent = self.base.ports.clock.monotonic().saturating_sub(began);
                 let forwarded = self.forward_read(running, core, request, spent);
-                Box::pin(forwarded)
-                    .await
-                    .unwrap_or_else(|| Err(self.health.explain(running, error)))
+                Box::pin(forwarded).await.unwrap_or_else(|| Err(explain(reply)))
             }
-            Err(error) if needs_to_write(core, &request, &error) => {
+            Err(reply) if needs_to_write(core, &request, &reply.error) => {
                 drop(phase);
                 Box::pin(self.dispatch_write(request, hangup)).await
             }
-            result => result.map_err(|error| self.health.explain(running, error)),
+            result => result.map_err(explain),
         }
     }
 
@@ -151,29 +151,26 @@ impl Forwarder {
         &self,
         running: &Running,
         core: &Arc<Core>,
-        mut request: Arc<Request>,
+        mut request: Arc<ClientRequest>,
         spent: Duration,
-    ) -> Option<Result<Response, Error>> {
+    ) -> Option<Served> {
         let leader = running.remote_leader()?;
         let time_left = request.time_limit.checked_sub(spent + LEADER_POLL)?;
-        Arc::get_mut(&mut request)?.time_limit = time_left;
+        Arc::get_mut(&mut request)?.request.time_limit = time_left;
         metrics::counter!("conclave_reads_handed_on_total").increment(1);
         let forwarded = self.forward(running, core, &leader, &request);
         let result = self.while_unsealed(core, pin!(forwarded)).await?;
-        let is_from_leader =
-            |error: &Error| !matches!(error.code, ErrorCode::NoLeader | ErrorCode::OutcomeUnknown);
+        let is_from_leader = |reply: &ErrorReply| {
+            !matches!(reply.error.code, ErrorCode::NoLeader | ErrorCode::OutcomeUnknown)
+        };
         result.as_ref().err().is_none_or(is_from_leader).then_some(result)
     }
 
-    async fn dispatch_write(
-        &self,
-        mut request: Arc<Request>,
-        hangup: Hangup,
-    ) -> Result<Response, Error> {
+    async fn dispatch_write(&self, mut request: Arc<ClientRequest>, hangup: Hangup) -> Served {
         let ports = &self.base.ports;
         let (began, limit) = (ports.clock.monotonic(), request.time_limit);
         let election = self.base.config.raft.election_timeout_max;
-        let retry_deadline = |error: &Error| match error.code {
+        let retry_deadline = |reply: &ErrorReply| match reply.error.code {
             ErrorCode::NoLeader => Some(began + leader_wait(election).min(limit)),
             ErrorCode::Quarantined => Some(began + MEMBERSHIP_WAIT_MAX.min(limit)),
             _ => None,
@@ -183,27 +180,28 @@ impl Forwarder {
             let (running, core) = phase.serving()?;
             let serve = async {
                 if running.raft.leads() {
-                    return self.scheduler.handle(core, &request, &hangup).await;
+                    return self.scheduler.handle(core, &request, &hangup, None).await;
                 }
                 match running.remote_leader() {
                     Some(target) => Box::pin(self.forward(running, core, &target, &request)).await,
-                    None => Err(no_leader()),
+                    None => Err(no_leader().into()),
                 }
             };
             let attempt = self.while_unsealed(core, pin!(serve)).await;
-            let attempt = attempt.unwrap_or_else(|| Err(outcome_unknown()));
+            let attempt = attempt.unwrap_or_else(|| Err(outcome_unknown().into()));
             let deadline = attempt.as_ref().err().and_then(retry_deadline);
             let now = ports.clock.monotonic();
             if deadline.is_none_or(|deadline| now >= deadline) {
-                return attempt.map_err(|error| match error.code {
+                let explain = |error: Error| match error.code {
                     // This code is a leader's response, so the link is not the cause.
                     ErrorCode::Unavailable => error,
                     _ => warn_of_lost_shares(&request.path, self.health.explain(running, error)),
-                });
+                };
+                return attempt.map_err(|reply| reply.map(explain));
             }
             // The finished attempt has dropped its clone of the `Arc`, so `get_mut` succeeds.
             let Some(unshared) = Arc::get_mut(&mut request) else { return attempt };
-            unshared.time_limit = limit.saturating_sub(now - began).max(LEADER_POLL);
+            unshared.request.time_limit = limit.saturating_sub(now - began).max(LEADER_POLL);
             let _ = ports.within(LEADER_POLL, running.raft.changed()).await;
         }
     }
@@ -214,34 +212,37 @@ impl Forwarder {
         running: &Running,
         core: &Core,
         leader: &Target,
-        request: &Request,
-    ) -> Result<Response, Error> {
+        request: &ClientRequest,
+    ) -> Served {
         let cipher = core.barrier().peer_cipher();
         let route = Route { from: running.node_id, to: leader.node_id };
-        let (message, id) = encrypt_request(cipher, route, request)?;
+        let (message, id) = encrypt_client_request(cipher, route, request)?;
         match self.transport.forward(leader, message, request.time_limit).await {
             Ok(reply) => {
-                let response = decrypt_reply(cipher, route.back(), id, &reply)
+                let result = decrypt_reply(cipher, route.back(), id, &reply)
                     .and_then(|response| check_wrapping(request, response))
-                    .map_err(|error| hint_at_upgrade(error, || core.feature_level()))?;
+                    .map_err(|error| {
+                        hint_at_upgrade(&request.path, error, || core.feature_level())
+                    });
+                let reply = packed::unpack(result)?;
                 if let Some(local) = &self.local_reads
                     && !core.reads_anywhere(request)
                 {
-                    local.await_own_write(running, request, response.revision).await;
+                    local.await_own_write(running, request, reply.response.revision).await;
                 }
-                Ok(response)
+                Ok(reply)
             }
             Err(error @ (ForwardError::NotSent { .. } | ForwardError::Refused { .. })) => {
                 tracing::debug!(%error, "a request was not forwarded");
-                Err(no_leader())
+                Err(no_leader().into())
             }
             Err(error @ ForwardError::Stranger { .. }) => {
                 tracing::debug!(%error, "a request was not forwarded");
-                Err(not_a_member())
+                Err(not_a_member().into())
             }
             Err(error @ ForwardError::Lost { .. }) => {
                 tracing::debug!(%error, "a forwarded request got no response");
-                Err(outcome_unknown())
+                Err(outcome_unknown().into())
             }
         }
     }
@@ -280,10 +281,14 @@ fn leader_wait(election_timeout_max: Duration) -> Duration {
     LEADER_WAIT_MIN.max(election_timeout_max * 3)
 }
 
-/// Explains why a leader may lack a route during a rolling upgrade. It has only Vault's text for
-/// that error, and no code.
-fn hint_at_upgrade(mut error: Error, feature_level: impl FnOnce() -> u32) -> Error {
-    if error.message.starts_with("no handler for route \"sys/") && feature_level() < FEATURE_LEVEL {
+/// Explains why a leader may lack a route during a rolling upgrade.
+fn hint_at_upgrade(path: &str, mut error: Error, feature_level: impl FnOnce() -> u32) -> Error {
+    // The path may start with a namespace.
+    let is_system_path = path.starts_with("sys/") || path.contains("/sys/");
+    if Reason::from_wire(error.code, &error.message) == Some(Reason::MissingRoute)
+        && is_system_path
+        && feature_level() < FEATURE_LEVEL
+    {
         error.message.push_str(" The leader may run an older version; finish the upgrade first.");
     }
     error
@@ -322,8 +327,6 @@ fn warn_of_lost_shares(path: &str, error: Error) -> Error {
     )
 }
 
-/// A pseudo-header: the forwarding node responds only once it has applied the request's entry.
-const AWAITS_COMMIT: &str = ":awaits-commit";
 const REKEY_SHARE_PATHS: [&str; 4] = [
     "sys/rekey/update",
     "sys/rekey-recovery-key/update",
@@ -352,7 +355,7 @@ mod tests {
     fn a_missing_route_hints_at_an_upgrade_only_while_one_is_unfinished() {
         let hints = |path: &str, level| {
             let error = Error::new(ErrorCode::NotFound, format!("no handler for route {path:?}."));
-            hint_at_upgrade(error, || level).message.contains("upgrade")
+            hint_at_upgrade(path, error, || level).message.contains("upgrade")
         };
         assert!(hints("sys/pause", FEATURE_LEVEL - 1));
         assert!(!hints("sys/pause", FEATURE_LEVEL) && !hints("secret/app", FEATURE_LEVEL - 1));

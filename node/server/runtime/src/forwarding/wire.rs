@@ -1,7 +1,8 @@
 //! Encodes and encrypts forwarded requests and their responses.
 //!
 //! They are encrypted inside TLS with a key that only unsealed members have, so a peer's TLS key
-//! does not reveal a client's token or data.
+//! does not reveal a client's token or data. Transport details are sent in the [`packed`] form, which
+//! older members read too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,10 +11,9 @@ use bytes::Bytes;
 use conclave_barrier::{EnvelopeError, EnvelopeId, PeerCipher, Route};
 use conclave_core::audit::Head;
 use conclave_core::{
-    AuditHead, Error, ErrorCode, Idempotency, IdempotencyKey, Operation, PassCodes, ReadLevel,
-    Request, RequestNumber, Response, Token, Wrap, WrapFormat,
+    AuditHead, ClientRequest, Error, ErrorCode, Idempotency, IdempotencyKey, Operation, PassCodes,
+    ReadLevel, Request, RequestNumber, Response, Token, Wrap, WrapFormat, packed,
 };
-use conclave_gateway::{from_wire_code, wire_code};
 use conclave_proto::v1;
 use conclave_proto::v1::forwarded_request::ReadLevel as WireReadLevel;
 use prost::Message as _;
@@ -31,7 +31,25 @@ pub(crate) fn encrypt_request(
     route: Route,
     request: &Request,
 ) -> Result<(v1::ForwardRequest, EnvelopeId), Error> {
-    let plaintext = Zeroizing::new(into_wire(request).encode_to_vec());
+    encrypt(cipher, route, &into_wire(request))
+}
+
+/// Encrypts a request with the details of its transport. See [`encrypt_request`].
+pub(super) fn encrypt_client_request(
+    cipher: &PeerCipher,
+    route: Route,
+    request: &ClientRequest,
+) -> Result<(v1::ForwardRequest, EnvelopeId), Error> {
+    let headers = into_wire_headers(&packed::pack_headers(request));
+    encrypt(cipher, route, &v1::ForwardedRequest { headers, ..into_wire(request) })
+}
+
+fn encrypt(
+    cipher: &PeerCipher,
+    route: Route,
+    message: &v1::ForwardedRequest,
+) -> Result<(v1::ForwardRequest, EnvelopeId), Error> {
+    let plaintext = Zeroizing::new(message.encode_to_vec());
     if plaintext.len() > MESSAGE_BYTES_MAX - ENVELOPE_BYTES_MAX {
         return Err(Error::new(
             ErrorCode::TooLarge,
@@ -79,7 +97,7 @@ const HISTORY_OPERATION: u32 = 1000;
 /// A message from a member to the leader.
 pub(crate) enum Forwarded {
     /// A client's request.
-    Request(Box<Request>),
+    Request(Box<ClientRequest>),
     /// The latest sequence number and hash of each of the member's audit logs.
     AuditHeads(Vec<AuditHead>),
     /// A batch of access history. If it is empty, any member is to commit its own.
@@ -94,7 +112,7 @@ pub(crate) fn decrypt_request(
 ) -> Result<(Result<Request, Error>, EnvelopeId), EnvelopeError> {
     let (forwarded, id) = decrypt_forwarded(cipher, route, sealed)?;
     let request = forwarded.and_then(|forwarded| match forwarded {
-        Forwarded::Request(request) => Ok(*request),
+        Forwarded::Request(request) => Ok(request.request),
         Forwarded::AuditHeads(_) | Forwarded::History(_) => Err(unreadable()),
     });
     Ok((request, id))
@@ -116,7 +134,8 @@ pub(crate) fn decrypt_forwarded(
         .and_then(|mut message| match message.audit_heads.take() {
             Some(heads) => from_wire_heads(heads).map(Forwarded::AuditHeads),
             None if message.operation == HISTORY_OPERATION => Ok(Forwarded::History(message.body)),
-            None => from_wire(message).map(|request| Forwarded::Request(Box::new(request))),
+            None => from_wire(message)
+                .map(|request| Forwarded::Request(Box::new(packed::unpack_request(request)))),
         });
     Ok((forwarded, id))
 }
@@ -311,7 +330,7 @@ fn into_wire_reply(served: Result<Response, Error>) -> v1::ForwardedReply {
                 tracing::error!(detail, "a forwarded request failed");
             }
             v1::ForwardedReply {
-                error_code: wire_code(error.code) as u32,
+                error_code: conclave_proto::ErrorCode::from_engine(error.code) as u32,
                 error_message: error.message,
                 data: error.data,
                 ..v1::ForwardedReply::default()
@@ -339,7 +358,7 @@ fn from_wire_reply(reply: v1::ForwardedReply) -> Result<Response, Error> {
         });
     }
     let code = conclave_proto::ErrorCode::from_wire(reply.error_code)
-        .map_or(ErrorCode::Internal, from_wire_code);
+        .map_or(ErrorCode::Internal, conclave_proto::ErrorCode::to_engine);
     let mut error = Error::new(code, reply.error_message);
     error.data = reply.data;
     Err(error)

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
-use conclave_core::{Operation, PassCodes, ReadLevel, Request, Token};
+use conclave_core::{Client, ClientRequest, Operation, PassCodes, ReadLevel, Request, Token};
 use conclave_gateway::{Hangup, InitRequest};
 use serde_json::{Value, json};
 
@@ -165,8 +165,9 @@ impl Initializer {
             kv_mount: String::new(),
             time_limit: REQUEST_TIME_MAX,
         };
-        let response =
-            self.forwarder.dispatch(request, Hangup::default()).await.map_err(with_detail)?;
+        let request = ClientRequest::new(request, Client::default());
+        let served = self.forwarder.dispatch(request, Hangup::default()).await;
+        let response = served.map_err(|reply| with_detail(reply.error))?.response;
         for warning in &response.warnings {
             tracing::warn!("an `initialize` request returned a warning: {warning}");
         }

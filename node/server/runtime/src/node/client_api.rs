@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use conclave_core::{
-    Access, Error, ErrorCode, Pause, RateLimitStatus, Request, Response, Token, WatchStream,
+    Access, ClientRequest, Error, ErrorCode, HeaderSelection, Pause, RateLimitStatus, Request,
+    Response, Served, Token, WatchStream, packed,
 };
 use conclave_gateway::{
     Consistency, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Readiness, Service,
@@ -23,6 +24,28 @@ use crate::phase::Phase;
 use crate::promotion::Promoter;
 
 impl Service for Node {
+    fn respond(
+        &self,
+        request: ClientRequest,
+        hangup: Hangup,
+        consistency: Consistency,
+    ) -> BoxFuture<'_, Served> {
+        if let Err(error) = self.check_may_serve(&request) {
+            return Box::pin(async { Err(error.into()) });
+        }
+        if Promoter::serves(&request) {
+            return Box::pin(async move {
+                Ok(self.promoter.serve_client(request.request).await?.into())
+            });
+        }
+        match &self.local_reads {
+            Some(local) => {
+                Box::pin(self.forwarder.dispatch_with(local, request, hangup, consistency))
+            }
+            None => self.forwarder.dispatch(request, hangup),
+        }
+    }
+
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
         self.call_detached(request, Hangup::default())
     }
@@ -32,11 +55,7 @@ impl Service for Node {
         request: Request,
         hangup: Hangup,
     ) -> BoxFuture<'_, Result<Response, Error>> {
-        match self.check_may_serve(&request) {
-            Ok(()) if Promoter::serves(&request) => Box::pin(self.promoter.serve_client(request)),
-            Ok(()) => self.forwarder.dispatch(request, hangup),
-            Err(error) => Box::pin(async { Err(error) }),
-        }
+        self.call_with_consistency(request, hangup, Consistency::default())
     }
 
     fn reads_locally(&self) -> bool {
@@ -49,12 +68,8 @@ impl Service for Node {
         hangup: Hangup,
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<Response, Error>> {
-        match self.local_reads.as_ref().filter(|_| !Promoter::serves(&request)) {
-            Some(local) if self.check_may_serve(&request).is_ok() => {
-                Box::pin(self.forwarder.dispatch_with(local, request, hangup, consistency))
-            }
-            _ => self.call_detached(request, hangup),
-        }
+        let served = self.respond(packed::unpack_request(request), hangup, consistency);
+        Box::pin(async { packed::pack(served.await) })
     }
 
     fn leader_for(&self, request: &Request) -> Option<String> {
@@ -168,11 +183,15 @@ impl Service for Node {
         self.metrics.render()
     }
 
-    fn audited_headers(&self) -> Vec<String> {
+    fn header_selection(&self) -> HeaderSelection {
         match self.base.phase() {
-            Phase::Unsealed(_, core) => core.audited_headers(),
-            _ => Vec::new(),
+            Phase::Unsealed(_, core) => core.header_selection(),
+            _ => HeaderSelection::default(),
         }
+    }
+
+    fn audited_headers(&self) -> Vec<String> {
+        conclave_mount::packed::header_names(self.header_selection())
     }
 
     fn page(&self, path: &str, headers: &http::HeaderMap) -> Option<http::Response<&'static str>> {

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use conclave_core::{Core, Error, ErrorCode, LocalRead, Request, Response, check_namespace};
+use conclave_core::{ClientRequest, Core, Error, ErrorCode, LocalRead, Served, check_namespace};
 use conclave_gateway::Hangup;
 use conclave_ports::Clock;
 use futures::future::BoxFuture;
@@ -25,7 +25,7 @@ use super::pool::{Pool, Priority};
 use super::queue::group_of;
 use super::{REQUESTER, Requester, cores, tenant_share};
 
-type Work = BoxFuture<'static, Result<Response, Error>>;
+type Work = BoxFuture<'static, Served>;
 
 /// Runs every request that this node executes.
 pub(crate) struct Scheduler {
@@ -66,36 +66,21 @@ impl Scheduler {
         })
     }
 
-    /// Runs [`Core::handle`] within the limits of the request's namespace on CPU time, concurrent
+    /// Runs [`Core::serve`] within the limits of the request's namespace on CPU time, concurrent
     /// requests and body bytes.
     pub(crate) async fn handle(
         &self,
         core: &Arc<Core>,
-        request: &Arc<Request>,
-        hangup: &Hangup,
-    ) -> Result<Response, Error> {
-        self.handle_with(core, request, hangup, None).await
-    }
-
-    /// Like [`Self::handle`]. With `local`, it runs [`Core::handle_locally`] instead.
-    pub(crate) async fn handle_with(
-        &self,
-        core: &Arc<Core>,
-        request: &Arc<Request>,
+        request: &Arc<ClientRequest>,
         hangup: &Hangup,
         local: Option<LocalRead>,
-    ) -> Result<Response, Error> {
+    ) -> Served {
         let mut namespace = check_namespace(&request.namespace).unwrap_or_default();
         namespace += &request.path[..core.namespace_bytes(&request.namespace, &request.path)];
         let is_offloaded = (request.body.len() > INLINE_BODY_BYTES_MAX).into();
         let requester = Arc::new(Requester { namespace, hangup: hangup.clone(), is_offloaded });
         let (core, owned, namespace) = (core.clone(), request.clone(), &requester.namespace);
-        let work = async move {
-            match local {
-                Some(local) => core.handle_locally(&owned, local).await,
-                None => core.handle(&owned).await,
-            }
-        };
+        let work = async move { core.serve(&owned, local).await };
         let work = Box::pin(REQUESTER.scope(requester.clone(), work));
         if namespace.is_empty() {
             return self.root.run(group_of(&request.path), &requester, work).await;
@@ -141,12 +126,7 @@ impl Drop for Slot<'_> {
 }
 
 impl Lane {
-    async fn run(
-        &self,
-        owner: &str,
-        requester: &Requester,
-        mut work: Work,
-    ) -> Result<Response, Error> {
+    async fn run(&self, owner: &str, requester: &Requester, mut work: Work) -> Served {
         loop {
             let while_fast = poll_fn(|context| match self.meter.verdict(owner) {
                 _ if requester.is_offloaded.load(Relaxed) => Poll::Ready(None),
@@ -173,7 +153,7 @@ impl Lane {
         owner: &str,
         mut work: Work,
         waker: Waker,
-    ) -> oneshot::Receiver<(Poll<Result<Response, Error>>, Work)> {
+    ) -> oneshot::Receiver<(Poll<Served>, Work)> {
         metrics::counter!("conclave_offloaded_steps_total").increment(1);
         let (sender, stepped) = oneshot::channel();
         let (meter, name) = (self.meter.clone(), owner.to_owned());
@@ -226,6 +206,8 @@ mod tests {
 
     use super::super::WorkerThreads;
     use super::super::meter::cpu_time;
+    use conclave_core::Response;
+
     use super::*;
 
     fn scheduler() -> Scheduler {
@@ -243,9 +225,9 @@ mod tests {
                 warnings.extend(is_on_worker.then(|| step.to_string()));
                 crate::system::ports().clock.sleep(Duration::from_millis(5)).await;
             }
-            Ok(Response { warnings, ..Response::default() })
+            Ok(Response { warnings, ..Response::default() }.into())
         };
-        lane.run(owner, &Requester::default(), Box::pin(work)).await.unwrap().warnings
+        lane.run(owner, &Requester::default(), Box::pin(work)).await.unwrap().response.warnings
     }
 
     #[tokio::test]
@@ -256,7 +238,7 @@ mod tests {
         assert_eq!(steps_on_workers(&lane, "b/", Duration::ZERO).await, [""; 0]);
         let panicked = Box::pin(async { panic!("on purpose") });
         let panicked = lane.run("a/", &Requester::default(), panicked).await;
-        assert_eq!(panicked.unwrap_err().code, ErrorCode::Internal);
+        assert_eq!(panicked.unwrap_err().error.code, ErrorCode::Internal);
     }
 
     #[tokio::test]
@@ -266,7 +248,7 @@ mod tests {
             assert!(workers.offload() && !workers.offload());
             conclave_ports::yield_once().await;
             assert_eq!(std::thread::current().name(), Some("worker"));
-            Ok(Response::empty())
+            Ok(Response::empty().into())
         });
         scheduler().root.run("pki", &requester, Box::pin(work)).await.unwrap();
     }

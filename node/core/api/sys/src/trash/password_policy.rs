@@ -46,7 +46,7 @@ pub(super) fn restore(scope: &Scope<'_>, tx: &mut Transaction, entry: &Entry) ->
         ));
     }
     let DeletedPolicy { text, entropy_source } = index::object(tx, entry)?;
-    password_policy::put_with_source(tx, name, text, entropy_source)
+    password_policy::PasswordPolicyRecord::new(text, entropy_source).store(tx, name)
 }
 
 #[cfg(test)]

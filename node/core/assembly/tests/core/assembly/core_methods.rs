@@ -33,7 +33,7 @@ fn a_cluster_is_initialized_once() {
 fn a_node_that_has_served_nothing_knows_which_headers_are_audited() {
     let bench = Bench::new();
     let follower = bench.peer();
-    assert!(follower.audited_headers().is_empty());
+    assert!(follower.header_selection().names.is_empty());
     bench.write("sys/config/auditing/request-headers/x-team", &json!({})).unwrap();
-    assert_eq!(follower.audited_headers(), ["x-team"]);
+    assert_eq!(follower.header_selection().names, ["x-team"]);
 }

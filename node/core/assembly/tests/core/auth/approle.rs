@@ -37,7 +37,7 @@ fn two_nodes_that_race_for_a_single_use_secret_id_issue_one_token() {
     let (peer, mut first) = (bench.peer(), Some(login_request(&bench, &once)));
     bench.before_commit(move || {
         if let Some(first) = first.take() {
-            assert!(finish(peer.handle(&first)).unwrap().auth.is_some());
+            assert!(finish(peer.execute(&first)).unwrap().auth.is_some());
         }
     });
     let late = log_in(&bench, &once).unwrap_err();
@@ -55,7 +55,7 @@ fn logins_with_different_metadata_do_not_conflict() {
     let peer_logins = [&theirs, &others].map(|secret_id| login_request(&bench, secret_id));
     let (peer, mut round) = (bench.peer(), 0);
     bench.before_commit(move || {
-        finish(peer.handle(&peer_logins[round % 2])).unwrap();
+        finish(peer.execute(&peer_logins[round % 2])).unwrap();
         round += 1;
     });
     let before = bench.commits();

@@ -173,7 +173,7 @@ fn a_token_that_is_created_during_the_revocation_is_revoked_too() {
     let mut racing = Some(bench.request_as(Some(&token), Operation::Write, path, &json!({})));
     bench.before_commit(move || {
         if let Some(request) = racing.take() {
-            finish(core.handle(&request)).unwrap();
+            finish(core.execute(&request)).unwrap();
         }
     });
     assert_eq!(revoke(&bench, json!({"token": token}))["revoked"], 2);
@@ -242,7 +242,7 @@ fn orphan_batch_tokens_are_revoked_on_every_node_until_they_expire() {
     let tokens = [batch(&leaked, 1), batch(&leaked, 500), batch(&token(&bench), 1)];
     let can_read = |token: &String| {
         let request = bench.request_as(Some(token), Operation::Read, "secret/data/a", &json!({}));
-        finish(peer.handle(&request)).is_ok()
+        finish(peer.execute(&request)).is_ok()
     };
     let sweep = || {
         bench.post("auth/token/tidy", &json!({})).unwrap();

@@ -12,7 +12,7 @@ fn node(bench: &Bench) -> Arc<Core> {
 }
 
 fn read_on(bench: &Bench, core: &Core, path: &str) {
-    finish(core.handle(&bench.request(Operation::Read, path, b""))).unwrap();
+    finish(core.execute(&bench.request(Operation::Read, path, b""))).unwrap();
 }
 
 fn gaps(bench: &Bench) -> Vec<String> {
@@ -98,7 +98,7 @@ fn a_node_that_is_cut_off_drops_new_entries_and_keeps_counting_known_ones() {
         let token = token(&bench);
         for path in &paths {
             let request = bench.request_as(Some(&token), Operation::Read, path, &json!({}));
-            finish(peer.handle(&request)).unwrap();
+            finish(peer.execute(&request)).unwrap();
         }
     }
     bench.wait_ms(6 * 3_600_000);

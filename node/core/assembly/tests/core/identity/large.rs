@@ -66,7 +66,7 @@ fn race_third_commit(bench: &Bench, operation: Operation, path: &str, body: &Val
     bench.before_commit(move || {
         commits += 1;
         if commits == 3 {
-            finish(peer.handle(&request)).unwrap();
+            finish(peer.execute(&request)).unwrap();
         }
     });
 }

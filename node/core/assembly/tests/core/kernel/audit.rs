@@ -99,20 +99,21 @@ impl Node {
             configured: configured.collect(),
             opened: Mutex::default(),
         });
-        let core = Core::open(CoreParts {
+        let parts = CoreParts {
             barrier: bench.barrier.clone(),
             engines: EngineRegistry::new(vec![Arc::new(Kv::new()), Arc::new(Cubbyhole::new())]),
             operator: bench.node.clone(),
             audit_places: devices.clone(),
             ports: bench.ports.clone(),
             workers: Arc::new(Inline),
-        });
+        };
+        let core = Core::new(parts, conclave_core::CoreOptions::default());
         let core = core.unwrap_or_else(|error| panic!("{error}"));
         Self { core, devices, executor }
     }
 
     fn send(&self, request: &Request) -> Result<Value, Error> {
-        let response = self.executor.run(self.core.handle(request))?;
+        let response = self.executor.run(self.core.execute(request))?;
         Ok(parsed_or_null(response.data.or(response.auth)))
     }
 
@@ -364,7 +365,7 @@ fn a_request_that_is_rerun_after_a_conflict_is_logged_once() {
         if lost < 2 {
             lost += 1;
             // The hook is not called for the peer's own commit.
-            let _ = finish(peer.handle(&put));
+            let _ = finish(peer.execute(&put));
         }
     };
     bench.before_commit(race);
@@ -488,7 +489,7 @@ fn a_second_use_of_a_wrapping_token_raises_an_alarm() {
     node.new_records(&mut seen);
     let mut read = bench.request(Operation::Read, "secret/data/app", b"");
     read.wrap = Some(Wrap { ttl_ms: 60_000, format: WrapFormat::Token });
-    let wrapped = node.executor.run(node.core.handle(&read)).unwrap();
+    let wrapped = node.executor.run(node.core.execute(&read)).unwrap();
     let info = parsed(wrapped.wrap_info);
     let records = node.new_records(&mut seen);
     assert_eq!(records[0]["request"]["wrap_ttl"], 60);

@@ -57,7 +57,7 @@ fn writes_before_an_error_are_not_committed() {
     let tagged =
         bench.session_request(Operation::Write, "secret/data/half", &json!({}), &session, 1);
     for request in [plain, tagged] {
-        assert_invalid(finish(core.handle(&request)));
+        assert_invalid(finish(core.execute(&request)));
         let names = bench.list("secret/metadata");
         assert_eq!(code(names), ErrorCode::NotFound);
     }
@@ -68,7 +68,7 @@ fn a_read_that_writes_is_an_internal_error() {
     let bench = Bench::new();
     let core = bench.core_with(Arc::new(WritesAndFails));
     let request = bench.request(Operation::Read, "secret/data/half", b"");
-    let error = finish(core.handle(&request)).unwrap_err();
+    let error = finish(core.execute(&request)).unwrap_err();
     assert_eq!(error.code, ErrorCode::Internal);
     assert_eq!(error.internal, None, "the detail is only logged");
     assert_eq!(code(bench.list("secret/metadata")), ErrorCode::NotFound);

@@ -139,7 +139,7 @@ fn an_external_read_is_not_repeated_after_a_lost_race() {
     let mut spend = Some(spend);
     bench.before_commit(move || {
         if let Some(spend) = spend.take() {
-            assert_invalid(finish(peer.handle(&spend)));
+            assert_invalid(finish(peer.execute(&spend)));
         }
     });
     bench.write("e/key", &json!({"text": "mine"})).unwrap();

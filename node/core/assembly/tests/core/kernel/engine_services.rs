@@ -100,9 +100,9 @@ fn a_concurrent_route_takes_no_lock_when_it_restarts_as_a_write() {
     for (path, expected) in [("e/concurrent", Some(true)), ("e/serial", None)] {
         let request = bench.request(Operation::Write, path, b"");
         bench.ledger.faults.lock().unwrap().hang_commit = true;
-        let mut first = Box::pin(bench.core.handle(&request));
+        let mut first = Box::pin(bench.core.execute(&request));
         assert!(first.as_mut().now_or_never().is_none());
-        let second = bench.core.handle(&request).now_or_never();
+        let second = bench.core.execute(&request).now_or_never();
         assert_eq!(second.map(|result| result.is_ok()), expected, "{path}");
     }
 }
@@ -142,8 +142,10 @@ fn login_details_reach_templates_and_the_renewal_hook() {
     assert!(!auth.to_string().contains("blue"));
     let send = |operation, path, client: Client| {
         let token = Some(Token::new(client_token(&auth)));
-        let headers = client.add_to([].into());
-        bench.send(&Request { token, headers, ..bench.request(operation, path, b"{}") })
+        let request = Request { token, ..bench.request(operation, path, b"{}") };
+        let request = conclave_core::ClientRequest::new(request, client);
+        let served = conclave_kernel::testing::finish(bench.core.serve(&request, None));
+        served.map(|reply| reply.response).map_err(|reply| reply.error)
     };
     let head = Client { is_head: true, ..Client::default() };
     assert_eq!(

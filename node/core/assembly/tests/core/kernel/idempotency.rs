@@ -189,7 +189,7 @@ fn a_keyed_request_runs_once_across_nodes() {
     let bench = Bench::new();
     let request = put(&bench, &json!({"data": {"value": 1}}), "k-1");
     let first = bench.send(&request).unwrap();
-    for again in [bench.send(&request).unwrap(), finish(bench.peer().handle(&request)).unwrap()] {
+    for again in [bench.send(&request).unwrap(), finish(bench.peer().execute(&request)).unwrap()] {
         assert_eq!((again.revision, &again.data), (first.revision, &first.data));
     }
     assert_eq!(current_version(&bench), 1);

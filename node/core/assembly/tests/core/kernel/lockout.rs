@@ -324,7 +324,7 @@ fn a_login_that_races_with_the_last_failure_is_refused() {
     let mut once = Some(bench.request_as(None, Operation::Write, "auth/password/login/BOB", &body));
     bench.before_commit(move || {
         if let Some(wrong) = once.take() {
-            assert!(finish(peer.handle(&wrong)).is_err());
+            assert!(finish(peer.execute(&wrong)).is_err());
         }
     });
     assert_invalid(log_in(&bench, "bob", "right"));
@@ -340,7 +340,8 @@ fn concurrent_logins_wait_only_until_a_failure_of_their_user_is_counted() {
             let body = json!({"password": password});
             bench.request_as(None, Operation::Write, "auth/password/login/bob", &body)
         });
-        let [mut first, mut second] = requests.each_ref().map(|it| Box::pin(bench.core.handle(it)));
+        let [mut first, mut second] =
+            requests.each_ref().map(|it| Box::pin(bench.core.execute(it)));
         bench.ledger.faults.lock().unwrap().hang_commit = true;
         assert!(first.as_mut().now_or_never().is_none());
         assert_eq!(second.as_mut().now_or_never().is_none(), waits);

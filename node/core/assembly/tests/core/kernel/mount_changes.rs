@@ -27,7 +27,7 @@ fn keep_mounting(bench: &Bench, skipped: usize) -> Delayed {
         commits += 1;
         if commits > skipped && waiting.is_none() {
             let (core, request) = (core.clone(), requests.next().unwrap());
-            let mut change = async move { drop(core.handle(&request).await.unwrap()) }.boxed();
+            let mut change = async move { drop(core.execute(&request).await.unwrap()) }.boxed();
             if change.as_mut().now_or_never().is_none() {
                 *waiting = Some(change);
             }

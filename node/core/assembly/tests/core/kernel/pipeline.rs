@@ -330,7 +330,7 @@ fn a_deposed_leader_cannot_write_with_a_revoked_token() {
     let token = bench.create_token(&json!({}));
     let revoke =
         bench.json_request(Operation::Write, "auth/token/revoke", &json!({"token": token}));
-    bench.ledger.unseen(|| finish(bench.peer().handle(&revoke)).unwrap());
+    bench.ledger.unseen(|| finish(bench.peer().execute(&revoke)).unwrap());
     let rows = bench.ledger.row_count();
     let written = bench.post_as(&token, "secret/data/app", &value(2));
     assert_eq!(code(written), ErrorCode::PermissionDenied);
@@ -342,7 +342,7 @@ fn a_deposed_leader_cannot_write_with_a_revoked_token() {
 fn a_refusal_from_a_stale_view_is_evaluated_again() {
     let bench = leader();
     let elsewhere = bench.json_request(Operation::Write, "secret/data/app", &value(2));
-    bench.ledger.unseen(|| finish(bench.peer().handle(&elsewhere)).unwrap());
+    bench.ledger.unseen(|| finish(bench.peer().execute(&elsewhere)).unwrap());
     let body = json!({"data": {}, "options": {"cas": 2}});
     assert_eq!(bench.write("secret/data/app", &body).unwrap()["version"], 3);
 }
@@ -354,7 +354,7 @@ fn race(bench: &Bench, path: &'static str, mut times: usize) {
     bench.before_commit(move || {
         if let Some(left) = times.checked_sub(1) {
             times = left;
-            finish(core.handle(&request)).unwrap();
+            finish(core.execute(&request)).unwrap();
         }
     });
 }
@@ -381,9 +381,9 @@ fn writes_to_one_path_wait_for_its_lock() {
     let bench = Bench::new();
     let request = bench.json_request(Operation::Write, "secret/data/app", &value(1));
     bench.ledger.faults.lock().unwrap().hang_commit = true;
-    let mut first = Box::pin(bench.core.handle(&request));
+    let mut first = Box::pin(bench.core.execute(&request));
     assert!(first.as_mut().now_or_never().is_none());
-    let mut second = Box::pin(bench.core.handle(&request));
+    let mut second = Box::pin(bench.core.execute(&request));
     assert!(second.as_mut().now_or_never().is_none());
     bench.read("secret/metadata/app").unwrap_err();
     bench.write("secret/data/other", &value(1)).unwrap();
@@ -496,7 +496,7 @@ fn a_follower_routes_by_the_table_of_its_view() {
     let bench = Bench::new();
     let peer = bench.peer();
     let kv = bench.request(Operation::Delete, "sys/mounts/secret", b"");
-    finish(peer.handle(&kv)).unwrap();
+    finish(peer.execute(&kv)).unwrap();
     let stale = bench.kernel().mounts.current();
     assert_eq!(code(bench.read("secret/metadata/app")), ErrorCode::NotFound);
     assert!(!Arc::ptr_eq(&stale, &bench.kernel().mounts.current()));

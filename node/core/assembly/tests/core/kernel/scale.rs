@@ -132,7 +132,7 @@ fn a_nearly_full_lease_quota_over_many_namespaces_is_exact_and_cheap() {
     let mut rival = Some(bench.request(Operation::Read, "team-259/kv/keys/60", b""));
     bench.before_commit(move || {
         if let Some(rival) = rival.take() {
-            finish(core.handle(&rival)).unwrap();
+            finish(core.execute(&rival)).unwrap();
         }
     });
     refuse();

@@ -243,7 +243,7 @@ fn one_of_many_concurrent_unwraps_on_three_nodes_succeeds() {
     let info = wrap_read(&bench, "secret/data/app");
     let body = json!({"token": token(&info)});
     let request = bench.json_request(Operation::Write, "sys/wrapping/unwrap", &body);
-    let results = finish(join_all((0..64).map(|index| cores[index % 3].handle(&request))));
+    let results = finish(join_all((0..64).map(|index| cores[index % 3].execute(&request))));
     assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1);
     results.into_iter().filter(Result::is_err).for_each(refused);
 }

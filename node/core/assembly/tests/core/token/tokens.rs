@@ -75,7 +75,7 @@ fn a_cached_token_is_invalid_as_soon_as_it_or_an_ancestor_is_revoked() {
             Some(token) => {
                 let body = json!({"token": token});
                 let revoke = bench.json_request(Operation::Write, "auth/token/revoke", &body);
-                finish(peer.handle(&revoke)).unwrap();
+                finish(peer.execute(&revoke)).unwrap();
             }
             None => bench.advance_clock_s(3600),
         }

@@ -64,6 +64,24 @@ fn every_field_of_a_request_is_forwarded() {
 }
 
 #[test]
+fn transport_details_are_sent_as_older_members_expect_and_arrive_as_fields() {
+    let (follower, leader) = (cipher(1, 1), cipher(1, 2));
+    let mut sent = ClientRequest::new(request(), conclave_core::Client::default());
+    (sent.details.is_head, sent.details.certificates) = (true, vec![vec![1]]);
+    sent.awaits_commit = true;
+    let names = Vec::from_iter(packed::pack_headers(&sent).into_keys());
+    assert_eq!(names, [":awaits-commit", ":client-certificates", ":head", "x-team"]);
+
+    let (message, _) = encrypt_client_request(&follower, TO_LEADER, &sent).expect("it is small");
+    let (received, _) =
+        decrypt_forwarded(&leader, TO_LEADER, &message.sealed).expect("it decrypts");
+    let Ok(Forwarded::Request(received)) = received else { panic!("it is not a request") };
+    assert!(received.awaits_commit && received.details.is_head);
+    assert_eq!(received.details.certificates, sent.details.certificates);
+    assert_eq!(received.headers, sent.headers);
+}
+
+#[test]
 fn an_idempotency_key_is_forwarded_and_ignored_by_older_versions() {
     let keyed = Some(Idempotency::Keyed(IdempotencyKey::new("k-1").expect("it is a key")));
     let sent = Request { idempotency: keyed.clone(), ..request() };

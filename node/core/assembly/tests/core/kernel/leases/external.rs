@@ -70,7 +70,7 @@ fn a_crash_between_any_two_steps_leaves_nothing_behind() {
     let (bench, external) = external_bench();
     external.hangs.store(true, Ordering::Relaxed);
     let request = bench.request(Operation::Read, "secret/keys/600", b"");
-    assert!(bench.core.handle(&request).now_or_never().is_none());
+    assert!(bench.core.execute(&request).now_or_never().is_none());
     assert_eq!(external.count(), 1);
     bench.tend();
     assert_eq!(external.count(), 1, "the effect may still be running");
@@ -211,7 +211,7 @@ fn a_retried_request_issues_one_lease() {
     // The first run stops after committing its intent.
     external.hangs.store(true, Ordering::Relaxed);
     let next = bench.session_request(Operation::Read, "secret/keys/600", &Value::Null, &session, 2);
-    assert!(bench.core.handle(&next).now_or_never().is_none());
+    assert!(bench.core.execute(&next).now_or_never().is_none());
     assert_eq!(code(bench.send(&next)), ErrorCode::Busy);
     bench.wait_ms(60_000);
     assert_eq!(code(bench.send(&next)), ErrorCode::Busy);

@@ -522,7 +522,7 @@ fn concurrent_attempts_revoke_a_credential_once() {
     // The second attempt starts while the result of the first is being committed.
     bench.before_commit(move || {
         if let Some(rival) = rival.take_if(|_| users() == 0) {
-            drop(core.handle(&rival).now_or_never());
+            drop(core.execute(&rival).now_or_never());
         }
     });
     bench.write("sys/leases/revoke", &json!({"lease_id": lease, "sync": true})).unwrap();

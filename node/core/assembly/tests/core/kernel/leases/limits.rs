@@ -125,7 +125,7 @@ fn a_quota_holds_under_concurrent_requests() {
     bench.write("sys/quotas/lease-count/all", &json!({"max_leases": 1})).unwrap();
     let peer = bench.core.clone();
     let theirs = bench.request(Operation::Read, "secret/keys/60", b"");
-    bench.before_commit(move || drop(finish(peer.handle(&theirs))));
+    bench.before_commit(move || drop(finish(peer.execute(&theirs))));
     let refused = bench.get("secret/keys/600");
     bench.clear_before_commit();
     assert_eq!(code(refused), ErrorCode::Busy);

@@ -42,7 +42,7 @@ fn disabling_an_auth_method_revokes_its_tokens() {
         let is_valid = |token: &str| {
             let mut own = bench.request(Operation::Read, "auth/token/lookup-self", b"");
             own.token = Some(Token::new(token.to_owned()));
-            finish(core.handle(&own)).is_ok()
+            finish(core.execute(&own)).is_ok()
         };
         assert!(!is_valid(&anna) && !is_valid(&child) && is_valid(&other));
     }

@@ -15,7 +15,7 @@ fn create(bench: &Bench, numbers: std::ops::Range<usize>) {
 }
 
 fn scan(bench: &Bench, node: &Core) -> Value {
-    let response = finish(node.handle(&bench.request(Operation::Scan, "sys/namespaces", b"")));
+    let response = finish(node.execute(&bench.request(Operation::Scan, "sys/namespaces", b"")));
     parsed(response.unwrap().data)
 }
 
@@ -102,7 +102,7 @@ fn another_node_drops_the_names_of_a_namespace_below_a_sealed_one() {
     let list = tenant.request(Operation::List, "kv/", &Value::Null);
     let decrypts_names = || {
         bench.ledger.take_reads();
-        finish(other_node.handle(&list)).unwrap();
+        finish(other_node.execute(&list)).unwrap();
         bench.ledger.take_reads() >= 50
     };
     assert!(decrypts_names());
@@ -110,7 +110,7 @@ fn another_node_drops_the_names_of_a_namespace_below_a_sealed_one() {
     assert!(!decrypts_names());
     bench.write("sys/namespaces/a/seal", &json!({})).unwrap();
     other_node.forget_sealed_namespaces().unwrap();
-    assert_eq!(code(finish(other_node.handle(&list))), ErrorCode::Sealed);
+    assert_eq!(code(finish(other_node.execute(&list))), ErrorCode::Sealed);
     bench.write("sys/namespaces/a/unseal", &json!({"key": created["key_shares"][0]})).unwrap();
     assert!(decrypts_names());
 }

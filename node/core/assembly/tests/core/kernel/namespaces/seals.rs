@@ -20,13 +20,13 @@ fn a_sealed_namespace_is_unsealed_by_its_shares() {
     tenant.write("kv/x", &json!({"a": 1})).unwrap();
     let other_node = bench.peer();
     let read = tenant.request(Operation::Read, "kv/x", &Value::Null);
-    finish(other_node.handle(&read)).unwrap();
+    finish(other_node.execute(&read)).unwrap();
     other_node.forget_sealed_namespaces().unwrap();
-    finish(other_node.handle(&read)).unwrap();
+    finish(other_node.execute(&read)).unwrap();
     bench.write("sys/namespaces/t/seal", &json!({})).unwrap();
     other_node.forget_sealed_namespaces().unwrap();
     assert_eq!(code(tenant.read("kv/x")), ErrorCode::Sealed);
-    assert_eq!(code(finish(other_node.handle(&read))), ErrorCode::Sealed, "on every node");
+    assert_eq!(code(finish(other_node.execute(&read))), ErrorCode::Sealed, "on every node");
     assert_eq!(bench.read("sys/namespaces/t/seal-status").unwrap()["sealed"], true);
     let submit = |share: &str| bench.write("sys/namespaces/t/unseal", &json!({ "key": share }));
     assert_eq!(submit(&shares[0]).unwrap()["progress"], 1);

@@ -1,0 +1,57 @@
+//! Converts requests and outcomes to and from the [packed form](conclave_mount::packed) of version
+//! 0.2.0.
+
+use conclave_mount::{Headers, packed};
+
+use super::{ClientRequest, ErrorReply, Reply, Request, Response, Served};
+use crate::Error;
+
+/// A request's headers, with its details packed among them.
+pub fn pack_headers(request: &ClientRequest) -> Headers {
+    let mut headers = request.headers.clone();
+    packed::put_client(&request.details, &mut headers);
+    if request.awaits_commit {
+        headers.insert(AWAITS_COMMIT.into(), vec![String::new()]);
+    }
+    headers
+}
+
+/// Decodes a request that has the headers of [`pack_headers`].
+pub fn unpack_request(mut request: Request) -> ClientRequest {
+    let details = packed::client(&request.headers);
+    let awaits_commit = request.headers.contains_key(AWAITS_COMMIT);
+    request.headers.retain(|name, _| !name.starts_with(':'));
+    ClientRequest { request, details, awaits_commit }
+}
+
+/// Packs an outcome's head into its response or error.
+pub fn pack(served: Served) -> Result<Response, Error> {
+    let Reply { mut response, head } = served.map_err(pack_error)?;
+    if let Some(head) = head {
+        packed::put_head(&head, &mut response.mount_type);
+    }
+    Ok(response)
+}
+
+/// The inverse of [`pack`].
+pub fn unpack(result: Result<Response, Error>) -> Served {
+    let mut response = result.map_err(unpack_error)?;
+    let head = packed::take_head(&mut response.mount_type).map(Box::new);
+    Ok(Reply { response, head })
+}
+
+/// Packs an error's head into its data.
+pub fn pack_error(ErrorReply { mut error, head }: ErrorReply) -> Error {
+    if let Some(head) = head {
+        packed::put_error_head(&head, &mut error);
+    }
+    error
+}
+
+/// The inverse of [`pack_error`].
+pub(crate) fn unpack_error(mut error: Error) -> ErrorReply {
+    let head = packed::take_error_head(&mut error).map(Box::new);
+    ErrorReply { error, head }
+}
+
+const AWAITS_COMMIT: &str = ":awaits-commit";

@@ -41,7 +41,6 @@ pub(crate) fn start(cx: &mut Context<'_>, body: StartBody) -> Result<Response, E
     }
     let now_ms = cx.kernel.ports.clock.wall_ms();
     let key = pgp_key.map(|key| PgpKey::parse("pgp_key", &key, now_ms)).transpose()?;
-    reserve::set(Claim::Unlimited);
     let generated = given.is_none() && key.is_none();
     let otp = given.unwrap_or_else(|| generate_otp(&cx.kernel.ports));
     if otp.len() != TOKEN_BYTES {
@@ -75,6 +74,8 @@ pub(crate) async fn submit(cx: &mut Context<'_>, body: SubmitBody) -> Result<Res
     let Some(otp) = &progress.granted else {
         return secret_json(&View::of(&progress, &encryption));
     };
+    // The key holders must get a token even if every share of the reserve is used up.
+    reserve::set(Claim::Unlimited);
     let (barrier, ports) = (&cx.kernel.barrier, &cx.kernel.ports);
     let generated =
         update(barrier, |tx, now_ms| tokens::create_root(barrier, ports, tx, now_ms)).await?;

@@ -63,6 +63,7 @@ fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
             .public_if_configured()
             .body::<key_shares::CancelBody>(),
         post(update, "Submit a key share for root token generation.", generate_root::submit)
+            .logs_in()
             .public(),
     ];
     steps.map(Endpoint::cluster_action).into()

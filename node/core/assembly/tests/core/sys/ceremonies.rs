@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use conclave_barrier::ledger::LedgerError;
 use conclave_core::testing::{Bench, NONCE, assert_invalid, code, parsed_or_null};
+use conclave_kernel::reserve::Level;
 use conclave_kernel::{Error, ErrorCode, Operation};
 use conclave_mount::Access;
 use serde_json::{Value, json};
@@ -74,6 +75,23 @@ fn a_threshold_of_shares_generates_a_root_token() {
     let own = call_as(&bench, Some(&token), Operation::Read, "auth/token/lookup-self", &json!({}));
     assert_eq!(own.unwrap()["policies"], json!(["root"]));
     assert_eq!(bench.read(ATTEMPT).unwrap()["started"], false);
+}
+
+#[test]
+fn old_and_generated_root_tokens_delete_after_root_has_used_up_its_share_of_a_full_disk() {
+    let bench = Bench::new();
+    for name in ["a", "b"] {
+        bench.write_policy(name, r#"path "a" { capabilities = ["read"] }"#);
+    }
+    *bench.ledger.level.lock().unwrap() = Level::SecondHalf { reserve_bytes: 0 };
+    let refusal = (0..500).find_map(|_| bench.post("auth/token/create", &json!({})).err());
+    assert_eq!(refusal.unwrap().code, ErrorCode::DiskFull);
+    bench.call(Operation::Delete, "sys/policies/acl/a", &json!({})).unwrap();
+
+    let started = bench.write(ATTEMPT, &json!({})).unwrap();
+    let [_, _, done] = [1, 2, 3].map(|number| submit_share(&bench, number).unwrap());
+    let token = decode(done["encoded_token"].as_str().unwrap(), started["otp"].as_str().unwrap());
+    call_as(&bench, Some(&token), Operation::Delete, "sys/policies/acl/b", &json!({})).unwrap();
 }
 
 #[test]

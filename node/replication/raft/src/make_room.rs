@@ -35,7 +35,8 @@ pub(crate) async fn run<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts)
             index = applied.index,
             "no snapshot fits on the disk; purging the log first"
         );
-        parts.snapshots.danger_remove_all();
+        let snapshots = parts.snapshots.clone();
+        blocking::run::<R, _>(move || snapshots.danger_remove_all()).await??;
         if parts.log.state().purged.is_none_or(|purged| purged.index < applied.index) {
             LogStorage::<R>::new(parts.log.clone()).purge(decode::log_id(&applied)).await?;
         }

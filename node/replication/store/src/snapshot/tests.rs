@@ -275,6 +275,28 @@ fn a_full_disk_stores_nothing_until_space_is_freed() {
     receive(&store, &sent(2, &[100, 100])).unwrap();
 }
 
+proptest! {
+    #[test]
+    fn a_power_cut_brings_back_no_old_snapshot_when_all_are_removed(
+        good_syncs in 0..=3_u64,
+        choices in any::<[u64; 16]>(),
+    ) {
+        let disk = MemoryDisk::new();
+        let before = store(&disk);
+        for index in 1..=3 {
+            receive(&before, &sent(index, &[10])).unwrap();
+        }
+        disk.fail_syncs_after(good_syncs);
+        let is_removed = before.danger_remove_all().is_ok();
+        prop_assert_eq!(is_removed, good_syncs == 3);
+        disk.fail_syncs(false);
+        let mut choices = choices.into_iter().cycle();
+        disk.power_cut(|| choices.next().unwrap());
+        let left = latest(&store(&disk));
+        prop_assert!(left.is_none_or(|left| !is_removed && left == sent(3, &[10])));
+    }
+}
+
 #[test]
 fn a_renamed_snapshot_counts_as_corrupt() {
     let disk = MemoryDisk::new();

@@ -19,13 +19,32 @@ pub(crate) struct SnapshotBytes {
 impl SnapshotStore {
     /// Deletes the snapshots before the newest verified one.
     pub fn remove_older(&self) {
-        let verified = self.catalogue().verified.last().copied();
-        self.remove_if(|name| Some(name) < verified);
+        let mut catalogue = self.catalogue();
+        let Some(newest) = catalogue.verified.last().copied() else { return };
+        catalogue.verified.retain(|name| *name == newest);
+        for name in catalogue.names.extract_if(.., |name| *name < newest) {
+            self.remove(&name.path());
+        }
     }
 
-    /// Deletes every snapshot. **The state must be durable until another one is stored.**
-    pub fn danger_remove_all(&self) {
-        self.remove_if(|_| true);
+    /// Deletes every snapshot durably. **The state must be durable until another one is stored.**
+    ///
+    /// The log may not reach back to an older snapshot, so none outlasts the newest, even if the
+    /// power is cut.
+    ///
+    /// # Errors
+    /// Any I/O error. A snapshot may then remain, so the log must not be purged.
+    pub fn danger_remove_all(&self) -> io::Result<()> {
+        let mut catalogue = self.catalogue();
+        // Earlier removals were not synced, and the catalogue omits those that failed.
+        self.disk.sync_dir(DIRECTORY)?;
+        for name in self.disk.list(DIRECTORY)?.iter().filter_map(|file| Name::parse(file)) {
+            self.disk.remove(&name.path())?;
+            catalogue.names.remove(&name);
+            catalogue.verified.remove(&name);
+            self.disk.sync_dir(DIRECTORY)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn reserve_bytes(&self) -> u64 {
@@ -46,13 +65,5 @@ impl SnapshotStore {
             }
         }
         Ok(sizes)
-    }
-
-    fn remove_if(&self, is_obsolete: impl Fn(Name) -> bool) {
-        let mut catalogue = self.catalogue();
-        catalogue.verified.retain(|name| !is_obsolete(*name));
-        for name in catalogue.names.extract_if(.., |name| is_obsolete(*name)) {
-            self.remove(&name.path());
-        }
     }
 }

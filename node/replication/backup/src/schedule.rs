@@ -29,6 +29,8 @@ pub struct ScheduleStatus {
     consecutive_errors: u32,
     #[prost(string, tag = "8")]
     error: String,
+    #[prost(bool, tag = "9")]
+    is_abandoned: bool,
 }
 
 impl ScheduleStatus {
@@ -43,7 +45,17 @@ impl ScheduleStatus {
         if self.first_start_ms == 0 {
             self.first_start_ms = now_ms;
         }
-        (self.start_ms, self.end_ms) = (now_ms, 0);
+        (self.start_ms, self.end_ms, self.is_abandoned) = (now_ms, 0, false);
+    }
+
+    /// Whether the latest attempt has neither ended nor been abandoned.
+    pub fn is_in_progress(&self) -> bool {
+        self.start_ms > 0 && self.end_ms == 0 && !self.is_abandoned
+    }
+
+    /// Records that no node runs the latest attempt. It may have succeeded, so this is no error.
+    pub fn abandon(&mut self) {
+        self.is_abandoned = true;
     }
 
     /// Records a good backup. Deleting expired ones can still fail afterwards.
@@ -70,7 +82,7 @@ impl ScheduleStatus {
             "consecutive_errors": self.consecutive_errors,
             "last_snapshot_start": format_time(self.start_ms),
             "last_snapshot_end": format_time(self.end_ms),
-            "in_progress": self.start_ms > 0 && self.end_ms == 0,
+            "in_progress": self.is_in_progress(),
             "last_snapshot_error": self.error,
             "last_snapshot_url": self.url,
             "last_success": format_time(self.success_ms),
@@ -171,6 +183,17 @@ mod tests {
         status.record_backup("url".into(), 1);
         assert!(!status.is_due(hour, 5_599_999) && status.is_due(hour, 5_600_000));
         assert!(status.is_due(hour, 1), "the clock was corrected");
+    }
+
+    #[test]
+    fn an_abandoned_attempt_is_not_in_progress_and_is_retried() {
+        let mut status = ScheduleStatus::default();
+        status.start(1);
+        status.abandon();
+        assert_eq!(hex::encode(status.encode_to_vec()), "080110014801");
+        assert!(!status.is_in_progress() && status.is_due(Duration::from_secs(3600), 10_001));
+        status.start(10_001);
+        assert!(status.is_in_progress());
     }
 
     #[test]

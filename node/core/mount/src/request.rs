@@ -158,10 +158,16 @@ impl Request {
 
     /// Parses the body, or the query if there is no body.
     pub(crate) fn parameters<T: DeserializeOwned>(&self) -> Result<T, EngineError> {
-        if self.query.is_empty() || !self.body.is_empty() {
-            return self.parse::<Object<T>>().map(|Object(body)| body);
-        }
-        lenient::parse(&serde_json::to_vec(&self.query).unwrap_or_default())
+        let query;
+        let body: &[u8] = match (self.body.is_empty(), self.query.is_empty()) {
+            (false, _) => &self.body,
+            (true, true) => b"{}",
+            (true, false) => {
+                query = serde_json::to_vec(&self.query).unwrap_or_default();
+                &query
+            }
+        };
+        lenient::parse(body).map(|Object(parameters)| parameters)
     }
 
     /// The same request with another body.

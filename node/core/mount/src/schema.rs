@@ -12,11 +12,14 @@ use crate::fields::{
 
 /// The self-contained OpenAPI schema of `T`.
 pub(crate) fn of<T: JsonSchema>() -> Value {
-    let settings = SchemaSettings::openapi3().with(|settings| {
-        settings.inline_subschemas = true;
-        settings.meta_schema = None;
-    });
-    settings.into_generator().into_root_schema_for::<T>().to_value()
+    generator().into_root_schema_for::<T>().to_value()
+}
+
+fn generator() -> SchemaGenerator {
+    let mut settings = SchemaSettings::openapi3();
+    settings.inline_subschemas = true;
+    settings.meta_schema = None;
+    settings.into_generator()
 }
 
 impl<T: JsonSchema> JsonSchema for Object<T> {

@@ -23,18 +23,30 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, EngineE
         Ok(value) => return Ok(value),
         Err(error) => error,
     };
+    let mut parsed = None;
+    convert(body, &strict, &mut |object| {
+        parsed = Some(T::deserialize(object)?);
+        Ok(())
+    })?;
+    Ok(parsed.expect("`convert` succeeds only if the body was deserialized"))
+}
+
+/// Deserializes a body that the strict parser rejected, or finds the field at fault. It has no type
+/// parameter, so that it is compiled once and not for every route.
+fn convert<'a>(
+    body: &'a [u8],
+    strict: &Error,
+    deserialize: &mut dyn FnMut(Object<'a, '_>) -> Result<(), Error>,
+) -> Result<(), EngineError> {
     let Ok(Members(mut members)) = serde_json::from_slice(body) else {
-        return Err(EngineError::from_json(&strict));
+        return Err(EngineError::from_json(strict));
     };
-    let attempt = |members: &[Member<'a>]| {
+    let mut attempt = |members: &[Member<'a>]| {
         let failed = Cell::new(None);
-        let parsed = T::deserialize(Object { members, value: None, failed: &failed });
+        let parsed = deserialize(Object { members, value: None, failed: &failed });
         parsed.map_err(|error| (failed.get(), error))
     };
-    let (field, error) = match attempt(&members) {
-        Ok(value) => return Ok(value),
-        Err(failure) => failure,
-    };
+    let Err((field, error)) = attempt(&members) else { return Ok(()) };
     // Serde checks flattened fields only after the whole object, so find such a field by bisection.
     let field = field.or_else(|| {
         // Required fields move to the front, because a missing one would hide the error.
@@ -45,7 +57,7 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, EngineE
             members[required..=required + at].rotate_right(1);
             required += 1;
         }
-        let fails = |count: usize| {
+        let mut fails = |count: usize| {
             attempt(&members[..count])
                 .is_err_and(|(_, other)| other.to_string() == error.to_string())
         };

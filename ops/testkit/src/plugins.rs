@@ -51,6 +51,7 @@ pub fn published(plugin: Published) -> PathBuf {
 }
 
 fn install(name: &str, working_directory: &Path, packages: &str) -> PathBuf {
+    crate::programs::assert_is_marked("go");
     let directory = tools_directory().join(name);
     fs::create_dir_all(&directory).expect("the tools directory is writable");
     let lock = File::create(directory.join(".lock")).expect("the tools directory is writable");

@@ -47,6 +47,9 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["systemd-analyze"], Package::Debian("systemd")),
     (&["shellcheck"], Package::Debian("shellcheck")),
     (&["promtool"], Package::Debian("prometheus")),
+    (&["unshare", "nsenter", "prlimit", "setpriv"], Package::Debian("util-linux")),
+    (&["script"], Package::Debian("bsdutils")),
+    (&["mount"], Package::Debian("mount")),
     (&["curl"], Package::Debian("curl")),
     (&["actionlint"], Package::Conda("actionlint")),
     (&["kube-apiserver"], Package::Conda("kubernetes-server")),
@@ -82,6 +85,7 @@ const SOAK_PROGRAMS: &[(&[&str], Package)] = &[
 /// # Panics
 /// If the program is missing and cannot be installed: a test never skips.
 pub fn program(name: &str) -> PathBuf {
+    assert_is_marked(name);
     if let Some(path) = find(name) {
         return path;
     }
@@ -92,6 +96,12 @@ pub fn program(name: &str) -> PathBuf {
     );
     install(package).unwrap_or_else(|error| panic!("cannot install {name}: {error}"));
     find(name).unwrap_or_else(|| panic!("{package:?} does not provide {name}"))
+}
+
+/// CI sets this variable for plain `cargo test`, which must pass where nothing is installed.
+pub(crate) fn assert_is_marked(name: &str) {
+    let is_marked = std::env::var_os("CONCLAVE_TEST_UNMARKED").is_none();
+    assert!(is_marked, "mark this test with #[ignore = \"needs {name}\"]");
 }
 
 /// Returns the package that provides a program.

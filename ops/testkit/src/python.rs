@@ -12,6 +12,7 @@ use crate::{run, tools_directory};
 /// # Panics
 /// If the environment is missing and cannot be installed.
 pub fn python_environment(name: &str, packages: &[&str]) -> PathBuf {
+    crate::programs::assert_is_marked("python3");
     let environment = tools_directory().join(name);
     let marker = environment.join(".installed");
     fs::create_dir_all(&environment).expect("the tools directory is writable");

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use serde_json::Value;
 
+use crate::marked::TestProgram;
 use crate::report::Report;
-use crate::{needs, step, tidy};
+use crate::{step, tidy};
 
 /// `cargo xtask check`
 #[derive(clap::Args)]
@@ -30,7 +31,7 @@ const SHARED: [&str; 3] = ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml"];
 /// The crate with the core's integration tests. They need no server, so they run with unit tests.
 const CORE: &str = "node/core/assembly";
 
-/// Runs all tests of changed crates, and the unit tests of the crates that depend on them.
+/// Runs the unmarked tests of changed crates, and the unit tests of the crates that depend on them.
 /// If [`CORE`] is among those, its integration tests run too.
 ///
 /// # Errors
@@ -44,12 +45,12 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     format_and_tidy(&report);
     if report.command("lints", lints()) && !affected.is_empty() {
         let mut programs = Vec::new();
-        report.step("build", || test_programs().map(|built| programs = built));
-        for TestProgram { name, path, directory, is_unit } in programs {
-            let is_quick = is_unit || directory == step::root().join(CORE);
-            if changed.contains(&directory) || (is_quick && affected.contains(&directory)) {
-                let mut command = Command::new(path);
-                needs::permit(command.current_dir(directory).arg("--quiet"));
+        report.step("build", || TestProgram::all().map(|built| programs = built));
+        for program @ TestProgram { name, directory, is_unit, .. } in &programs {
+            let is_quick = *is_unit || *directory == step::root().join(CORE);
+            if changed.contains(directory) || (is_quick && affected.contains(directory)) {
+                let mut command = program.command();
+                command.arg("--quiet");
                 report.command(&format!("tests of {name}"), command);
             }
         }
@@ -123,31 +124,6 @@ fn with_dependants(crates: &[Crate], changed: &BTreeSet<PathBuf>) -> BTreeSet<Pa
     };
     let rebuilt = crates.iter().fold(changed.clone(), |set, _| grow(&set, |one| &one.dependencies));
     grow(&rebuilt, |one| &one.dev_dependencies)
-}
-
-struct TestProgram {
-    name: String,
-    path: PathBuf,
-    directory: PathBuf,
-    is_unit: bool,
-}
-
-fn test_programs() -> anyhow::Result<Vec<TestProgram>> {
-    let mut build = step::cargo(&["test", "--workspace", "--locked", "--no-run"]);
-    build.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
-    let output = build.output().context("cannot start cargo")?;
-    ensure!(output.status.success(), "the tests do not compile");
-    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
-    let tests = messages.flatten().filter(|message| message["profile"]["test"] == true);
-    let program = |test: Value| {
-        Some(TestProgram {
-            name: test["target"]["name"].as_str()?.to_owned(),
-            path: test["executable"].as_str()?.into(),
-            directory: directory_of(&test),
-            is_unit: test["target"]["kind"][0] != "test",
-        })
-    };
-    Ok(tests.filter_map(program).collect())
 }
 
 #[cfg(test)]

@@ -1,72 +1,115 @@
 //! `cargo xtask ci`: everything that a change must pass. No step has a wall-clock threshold.
 
+use std::path::Path;
+
 use crate::clients::Client;
-use crate::conformance::{self, Suite};
+use crate::jobs::{self, Job};
+use crate::marked::{Mark, TestProgram};
 use crate::report::Report;
-use crate::{check, docs, needs, outside, scripts, step};
+use crate::{check, docs, needs, scripts, step};
 
-const SIM_SEEDS: &str = "20";
-
-/// The fault workloads that every change runs. Those with failing disks are left to `soak`, which
-/// follows every change to the store.
-const FAULTS: &str = "kill-leader kill-all increments canary bad-input sealed-node ceremonies \
-                      membership lifecycle backup revocation clocks";
-
-/// The workloads and nemeses of the fault matrix that every change runs.
-const MATRIX_CELLS: [(&str, &str); 2] = [("register", "partition-leader"), ("single-use", "kill")];
+/// `cargo xtask ci`
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// Build, and run only the tests whose name in the report contains one of these.
+    patterns: Vec<String>,
+}
 
 /// Runs every step, even after one fails.
 ///
 /// # Errors
-/// A program cannot be installed, or a step fails.
-pub(crate) fn run() -> anyhow::Result<()> {
+/// A program is missing, or a step fails.
+pub(crate) fn run(Arguments { patterns }: &Arguments) -> anyhow::Result<()> {
     let report = Report::new();
     needs::install_for_ci()?;
-    check::format_and_tidy(&report);
-    scripts::lint(&report);
-    if report.step("build", step::build_programs) {
-        // Tests with real processes mostly wait, so the steps that only compute run beside them.
+    let is_built = std::thread::scope(|scope| {
+        if patterns.is_empty() {
+            scope.spawn(|| {
+                check::format_and_tidy(&report);
+                scripts::lint(&report);
+            });
+        }
+        report.step("build", step::build_programs)
+    });
+    if is_built {
+        let path = tempfile::tempdir()?;
+        let (mut tests, mut computing) = (tests(path.path())?, computing()?);
+        for jobs in [&mut tests, &mut computing] {
+            jobs.retain(|job| patterns.is_empty() || patterns.iter().any(|p| job.name.contains(p)));
+        }
+        anyhow::ensure!(tests.len() + computing.len() > 0, "no step matches {patterns:?}");
+        let run = |job: Job| _ = job.run(&report);
         std::thread::scope(|scope| {
-            scope.spawn(|| compute(&report));
-            test(&report);
+            scope.spawn(|| computing.into_iter().map(Job::at_low_priority).for_each(run));
+            jobs::side_by_side(tests, run);
         });
     }
     report.finish()
 }
 
-fn compute(report: &Report) {
-    let in_background = |name: &str, command: anyhow::Result<_>| {
-        report.step(name, || {
-            step::run_in_background(name, &command?).map(|output| print!("{output}"))
-        });
-    };
-    // First, because the lints hold cargo's lock, which the tests need in order to start.
-    in_background("simulation", step::built("conclave-sim", &["--seeds", SIM_SEEDS]));
-    in_background("lints", Ok(check::lints()));
+/// The jobs that never wait. The lints are last, because they hold the lock that `cargo test` needs
+/// in order to start.
+fn computing() -> anyhow::Result<Vec<Job>> {
+    let simulation = Job::program("simulation", "conclave-sim", "--seeds 100")?;
+    Ok(vec![simulation, Job::new("lints", check::lints())])
 }
 
-fn test(report: &Report) {
-    report.step("Python for the tests", needs::python);
-    // Cargo names each test program as it starts, and the program prints a dot for each test.
-    let tests =
-        step::cargo(&["test", "--workspace", "--locked", "--no-fail-fast", "--", "--quiet"]);
-    report.command("unit and integration tests", tests);
-    report.step("examples in the manual", || docs::run_pages(docs::PAGES, &step::built_folder()?));
+/// The jobs that start servers, roughly from the longest to the shortest.
+fn tests(path: &Path) -> anyhow::Result<Vec<Job>> {
+    let mut jobs = vec![cargo_test(path)?, xtask("hvac's tests", "conformance hvac")?];
     for fault in FAULTS.split_whitespace() {
-        report.program(&format!("fault test {fault}"), "conclave-jepsen", &[fault, "--short"]);
+        let name = format!("fault test {fault}");
+        jobs.push(Job::program(&name, "conclave-jepsen", &format!("{fault} --short"))?);
     }
-    report.program("security regression checks", "conclave-jepsen", &["security", "--short"]);
     for (workload, nemesis) in MATRIX_CELLS {
         let name = format!("linearizability: {workload} under {nemesis}");
-        let cell = ["run", "--workload", workload, "--nemesis", nemesis, "--seconds", "15"];
-        report.step(&name, || {
-            needs::programs(&["go"])?;
-            step::run(&name, step::built("conclave-jepsen", &cell)?)
-        });
+        let cell = format!("run --workload {workload} --nemesis {nemesis} --seconds 15");
+        jobs.push(Job::program(&name, "conclave-jepsen", &cell)?);
     }
-    for client in Client::ALL {
-        report.step(&format!("{} client", client.name()), || client.run(&step::built_folder()?));
+    // One job, because clients share their directories and Maven's cache.
+    let clients = Client::ALL.map(Client::name).join(" ");
+    jobs.push(xtask("client libraries", &format!("clients {clients}"))?);
+    for program in TestProgram::all()? {
+        jobs.extend(program.marked(Mark::Needs)?.iter().map(|test| program.job(test)));
     }
-    report.step("hvac's tests", || conformance::run_whole(Suite::Hvac, step::built_folder()?));
-    report.step("leases on Redis users", outside::run);
+    for page in docs::PAGES {
+        jobs.push(xtask(&format!("examples in {page}"), &format!("docs {page}"))?);
+    }
+    Ok(jobs)
 }
+
+/// The README's test command, as on a fresh machine: without privileges or third-party programs.
+/// The empty directory `path` becomes its `PATH`.
+fn cargo_test(path: &Path) -> anyhow::Result<Job> {
+    for name in BASIC_PROGRAMS.split_whitespace() {
+        if let Some(program) = conclave_testkit::find(name) {
+            std::os::unix::fs::symlink(program, path.join(name))?;
+        }
+    }
+    let mut command = step::cargo(&["test", "--no-fail-fast"]);
+    command.env("PATH", path).env("CONCLAVE_TEST_UNMARKED", "1");
+    conclave_testkit::drop_privileges(&mut command);
+    Ok(Job::new("cargo test", command))
+}
+
+/// Another task of this program, which uses the programs that are built.
+fn xtask(name: &str, arguments: &str) -> anyhow::Result<Job> {
+    let mut job = Job::program(name, "xtask", arguments)?;
+    needs::permit(job.command.arg("--programs").arg(step::built_folder()?));
+    Ok(job)
+}
+
+/// The fault workloads, longest first.
+const FAULTS: &str = "security slow-disk damage rollback backup disk-full revocation recover clocks \
+                      canary scrub membership ceremonies increments bad-input kill-leader kill-all \
+                      lifecycle sealed-node";
+
+/// The workloads and nemeses of the fault matrix that every change runs.
+const MATRIX_CELLS: [(&str, &str); 2] = [("register", "partition-leader"), ("single-use", "kill")];
+
+/// What an unmarked test may run: the compilers, and programs that every Linux system has.
+const BASIC_PROGRAMS: &str = "cargo rustc rustdoc cc as ld ar make \
+    sh bash awk find grep gzip sed tar xargs \
+    base64 basename cat chmod cp cut date dd df dirname du echo env false head id ln ls mkdir mkfifo \
+    mktemp mv nice nohup od printenv printf readlink rm seq sha256sum sleep sort stat stty tail tee \
+    test timeout touch tr true uname wc yes";

@@ -110,9 +110,14 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
     let home = tempfile::tempdir()?;
     let home = home.path();
     let conclaved = isolated(&programs.join("conclaved"), programs, home);
-    let cluster = Cluster::launch(conclaved, &[], home)?;
+    let mut cluster = step::cluster(conclaved, home)?;
 
     let mut script = format!("set -eo pipefail\n{}\n", exports(&cluster)?);
+    if examples.iter().any(|example| example.commands.contains("$LEADER_PID")) {
+        let is_leader = |pid| script.contains(&format!("LEADER_PID={pid}\n"));
+        let leader = cluster.nodes.iter().find(|node| is_leader(node.pid));
+        leader.context("no leader")?.watchdog().expect_exit();
+    }
     let postgres = page.ends_with(README).then(Postgres::start);
     if let Some(Postgres { port, .. }) = &postgres {
         let psql = conclave_testkit::program("psql");
@@ -140,6 +145,7 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
         ensure!(contains(output, expected), "{commands}expected:\n{expected}output:\n{output}");
     }
     ensure!(outputs.len() == examples.len(), "Bash exited early with {status}");
+    cluster.check()?;
     Ok(examples.len())
 }
 

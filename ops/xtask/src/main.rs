@@ -5,9 +5,13 @@ mod ci;
 mod clients;
 mod conformance;
 mod deploy_test;
+mod dev;
 mod dist;
 mod docs;
 mod fuzz;
+mod jobs;
+mod marked;
+mod mutants;
 mod needs;
 mod outside;
 mod pgo;
@@ -16,6 +20,7 @@ mod report;
 mod scripts;
 mod sim;
 mod soak;
+mod sources;
 mod step;
 mod tidy;
 
@@ -36,10 +41,12 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
+    /// Build the server and the CLI, and run a development cluster.
+    Dev(dev::Arguments),
     /// Lint and test what a change can affect.
     Check(check::Arguments),
     /// Run everything that a change must pass.
-    Ci,
+    Ci(ci::Arguments),
     /// Check the repository's own rules: imports, licences, file sizes, links.
     Tidy,
     /// Simulate whole clusters from a seed. A failure prints the command that replays it.
@@ -48,6 +55,8 @@ enum Task {
     Soak(soak::Arguments),
     /// Compile earlier releases' crates against today's public APIs.
     CheckApi,
+    /// Check that the tests catch a sample of mutants in security-critical code.
+    Mutants(mutants::Arguments),
     /// Fuzz the parsers.
     Fuzz(fuzz::Arguments),
     /// Run a third-party test suite against three-node clusters.
@@ -68,14 +77,17 @@ enum Task {
 
 fn main() -> ExitCode {
     let Arguments { task, install } = Arguments::parse();
-    needs::set_install(install || std::env::var("CI").is_ok_and(|value| value == "true"));
+    let is_ci = std::env::var("CI").is_ok_and(|value| value == "true");
+    needs::set_install(install || is_ci || std::env::var_os("CONCLAVE_TEST_INSTALL").is_some());
     let outcome = match task {
+        Task::Dev(arguments) => dev::run(&arguments),
         Task::Check(arguments) => check::run(&arguments),
-        Task::Ci => ci::run(),
+        Task::Ci(arguments) => ci::run(&arguments),
         Task::Tidy => tidy::run(),
         Task::Sim(arguments) => sim::run(&arguments),
         Task::Soak(arguments) => soak::run(&arguments),
         Task::CheckApi => released::check_api(),
+        Task::Mutants(arguments) => mutants::run(&arguments),
         Task::Fuzz(arguments) => fuzz::run(&arguments),
         Task::Conformance(arguments) => conformance::run(&arguments),
         Task::Docs(arguments) => docs::run(&arguments),

@@ -39,17 +39,21 @@ pub(crate) fn permit(command: &mut Command) {
     }
 }
 
-/// With `--install`, installs every missing program of `ci` at once, so that a missing package
-/// manager or a password prompt does not come half an hour later.
+/// Ensures every program of `ci` at once, so that a missing one or a password prompt does not come
+/// half an hour later.
 ///
 /// # Errors
-/// Installing fails.
+/// As [`ensure`].
 pub(crate) fn install_for_ci() -> anyhow::Result<()> {
-    if INSTALL.load(Ordering::Relaxed) {
-        conclave_testkit::install_all(&conclave_testkit::missing_packages())?;
-        python()?;
+    use conclave_testkit::Package::{Conda, Debian};
+    let missing = conclave_testkit::missing_packages();
+    if !missing.is_empty() {
+        let names = Vec::from_iter(missing.iter().map(|(Debian(name) | Conda(name))| *name));
+        anyhow::ensure!(INSTALL.load(Ordering::Relaxed), Missing(names.join(", ")));
+        conclave_testkit::install_all(&missing)?;
     }
-    Ok(())
+    python()?;
+    node_modules(&step::root().join("client/ui"))
 }
 
 /// Ensures that these programs of the test kit are installed.

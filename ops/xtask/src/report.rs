@@ -1,5 +1,6 @@
 //! Runs steps to the end, whatever fails, and prints their times and outcomes.
 
+use std::cmp::Reverse;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
@@ -10,6 +11,16 @@ use crate::step;
 pub(crate) struct Report {
     start: Instant,
     rows: Mutex<Vec<Row>>,
+    totals: Mutex<Totals>,
+}
+
+/// What the steps' output says about their tests.
+#[derive(Default)]
+struct Totals {
+    passed: u64,
+    failed: u64,
+    /// The lines that qualify a pass.
+    caveats: Vec<String>,
 }
 
 struct Row {
@@ -30,7 +41,7 @@ impl Row {
 
 impl Report {
     pub(crate) fn new() -> Self {
-        Self { start: step::now(), rows: Mutex::default() }
+        Self { start: step::now(), rows: Mutex::default(), totals: Mutex::default() }
     }
 
     /// Runs a step and returns whether it passed. A step whose software is [`Missing`] is skipped.
@@ -40,7 +51,7 @@ impl Report {
         let passed = outcome.is_ok();
         let row = Row { name: name.to_owned(), seconds: start.elapsed().as_secs(), outcome };
         let (minutes, state) = (self.start.elapsed().as_secs() / 60, row.verdict());
-        println!("[minute {minutes}] {name}: {state}");
+        println!("[minute {minutes}] {name}: {state}, {} s", row.seconds);
         self.rows.lock().unwrap_or_else(PoisonError::into_inner).push(row);
         passed
     }
@@ -50,21 +61,33 @@ impl Report {
         self.step(name, || step::run(name, command))
     }
 
-    /// Runs one of our programs as a step.
-    pub(crate) fn program(&self, name: &str, program: &str, arguments: &[&str]) -> bool {
-        self.step(name, || step::run(name, step::built(program, arguments)?))
+    /// Takes the test counts, repeats and omitted checks of a step's output into the summary.
+    pub(crate) fn read_output(&self, output: &str) {
+        let mut totals = self.totals.lock().unwrap_or_else(PoisonError::into_inner);
+        for line in output.lines() {
+            match Vec::from_iter(line.split(' '))[..] {
+                ["test", "result:", _, passed, "passed;", failed, ..] => {
+                    totals.passed += passed.parse().unwrap_or(0);
+                    totals.failed += failed.parse().unwrap_or(0);
+                }
+                ["repeated:", ..] | ["not", "run:", ..] => totals.caveats.push(line.to_owned()),
+                _ => {}
+            }
+        }
     }
 
-    /// Prints the summary.
+    /// Prints the summary: the failures, the slowest steps, and whatever was skipped or repeated.
     ///
     /// # Errors
     /// A step failed.
     pub(crate) fn finish(self) -> anyhow::Result<()> {
-        let rows = self.rows.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let mut rows = self.rows.into_inner().unwrap_or_else(PoisonError::into_inner);
+        rows.sort_by_key(|row| Reverse(row.seconds));
         let (mut failed, mut skipped) = (Vec::new(), Vec::new());
         let mut table = String::new();
-        for row @ Row { name, seconds, outcome } in &rows {
+        for (rank, row @ Row { name, seconds, outcome }) in rows.iter().enumerate() {
             match outcome {
+                Ok(()) if rank >= SLOWEST_SHOWN => continue,
                 Ok(()) => {}
                 Err(error) if error.is::<Missing>() => skipped.push(name.as_str()),
                 Err(error) => {
@@ -75,17 +98,35 @@ impl Report {
             table += &format!("{seconds:>6} s  {name}: {}\n", row.verdict());
         }
         let skipped = if skipped.is_empty() { "nothing".to_owned() } else { skipped.join(", ") };
-        println!("\n{table}{:>6} s  in total; skipped: {skipped}", self.start.elapsed().as_secs());
+        let (seconds, steps) = (self.start.elapsed().as_secs(), rows.len());
+        println!("\n{table}{seconds:>6} s  for all {steps} steps; skipped: {skipped}");
+        let totals = self.totals.into_inner().unwrap_or_else(PoisonError::into_inner);
+        totals.caveats.iter().for_each(|line| println!("{line}"));
+        if totals.passed + totals.failed > 0 {
+            println!("tests: {} passed, {} failed", totals.passed, totals.failed);
+        }
         anyhow::ensure!(failed.is_empty(), "failed: {}", failed.join(", "));
         Ok(())
     }
 }
+
+const SLOWEST_SHOWN: usize = 25;
 
 #[cfg(test)]
 mod tests {
     use anyhow::Context;
 
     use super::*;
+
+    #[test]
+    fn the_summary_counts_tests_and_keeps_repeats() {
+        let report = Report::new();
+        report.read_output("test result: ok. 3 passed; 0 failed; 1 ignored\nrepeated: backup\n");
+        report.read_output("running\ntest result: FAILED. 4 passed; 2 failed; 0 ignored\n");
+        let totals = report.totals.into_inner().unwrap();
+        assert_eq!((totals.passed, totals.failed), (7, 2));
+        assert_eq!(totals.caveats, ["repeated: backup"]);
+    }
 
     #[test]
     fn only_missing_software_skips_a_step() {

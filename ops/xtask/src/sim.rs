@@ -16,5 +16,6 @@ pub(crate) struct Arguments {
 /// A seed fails.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let rest: Vec<_> = arguments.rest.iter().map(String::as_str).collect();
-    step::run("simulation", step::program("conclave-sim", &rest))
+    step::build(&["conclave-sim"])?;
+    step::run("simulation", step::built("conclave-sim", &rest)?)
 }

@@ -5,6 +5,7 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use conclave_testkit::Cluster;
 
 use crate::needs;
 
@@ -40,13 +41,23 @@ pub(crate) fn built(name: &str, arguments: &[&str]) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// Builds every program together with the tests. With other targets, cargo would select other
-/// features and recompile everything.
+/// Builds every program, example and test.
 ///
 /// # Errors
 /// The build fails.
 pub(crate) fn build_programs() -> anyhow::Result<()> {
-    run("programs", cargo(&["build", "--workspace", "--all-targets", "--locked"]))
+    run("programs", cargo(&["build", "--workspace", "--bins", "--examples", "--tests", "--locked"]))
+}
+
+/// Builds some programs with the features that `cargo test` selects, so that nothing is compiled
+/// twice. Cargo does that for the whole workspace once any test is requested, here the smallest.
+///
+/// # Errors
+/// The build fails.
+pub(crate) fn build(programs: &[&str]) -> anyhow::Result<()> {
+    let mut build = cargo(&["build", "--workspace", "--locked", "--test", "contract"]);
+    build.args(programs.iter().flat_map(|program| ["--bin", program]));
+    run("build", build)
 }
 
 /// The directory with the programs: `given`, or else the target directory after a build.
@@ -57,7 +68,7 @@ pub(crate) fn programs(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     match given {
         Some(folder) => folder.canonicalize().with_context(|| folder.display().to_string()),
         None => {
-            build_programs()?;
+            build(&["conclaved", "conclave"])?;
             built_folder()
         }
     }
@@ -72,11 +83,14 @@ pub(crate) fn built_folder() -> anyhow::Result<PathBuf> {
     Ok(here.parent().context("xtask has a parent directory")?.to_owned())
 }
 
-/// A command that builds and runs one package.
-pub(crate) fn program(package: &str, arguments: &[&str]) -> Command {
-    let mut all = vec!["run", "--quiet", "--package", package, "--"];
-    all.extend_from_slice(arguments);
-    cargo(&all)
+/// Starts `conclaved dev` as a user does, but with election timeouts for a busy machine.
+///
+/// # Errors
+/// The cluster does not start.
+pub(crate) fn cluster(conclaved: Command, directory: &Path) -> anyhow::Result<Cluster> {
+    let config = directory.join("timeouts.hcl");
+    std::fs::write(&config, Cluster::STABLE_LEADER)?;
+    Ok(Cluster::launch(conclaved, &["--config", &config.to_string_lossy()], directory)?)
 }
 
 /// Runs `command` and prints how long it took.
@@ -93,31 +107,6 @@ pub(crate) fn run(name: &str, mut command: Command) -> anyhow::Result<()> {
     }
     println!("== {name}: ok, {seconds:.0} s");
     Ok(())
-}
-
-/// Runs `command` at the lowest CPU priority. Returns its output, so that it does not interleave
-/// with that of other steps.
-///
-/// # Errors
-/// It cannot be started, or fails. The error includes its output.
-pub(crate) fn run_in_background(name: &str, command: &Command) -> anyhow::Result<String> {
-    let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
-    for (name, value) in command.get_envs() {
-        match value {
-            Some(value) => nice.env(name, value),
-            None => nice.env_remove(name),
-        };
-    }
-    let start = now();
-    let output = nice.current_dir(root()).output();
-    let output = output.with_context(|| format!("{name} cannot be started"))?;
-    let text = [output.stdout, output.stderr].concat();
-    let (text, seconds) = (String::from_utf8_lossy(&text), start.elapsed().as_secs_f64());
-    if !output.status.success() {
-        bail!("{text}{name} failed ({}) after {seconds:.0} s", output.status);
-    }
-    Ok(format!("\n== {name}\n{text}== {name}: ok, {seconds:.0} s\n"))
 }
 
 /// Runs `command`, and kills it if it takes longer than `limit`.
@@ -156,14 +145,5 @@ mod tests {
         assert!(start.elapsed() < Duration::from_secs(60));
         let status = status_within(Duration::from_secs(60), Command::new("true"));
         assert!(status.expect("a status").success());
-    }
-
-    #[test]
-    fn a_background_step_returns_both_output_streams() {
-        let run = |script| run_in_background("a step", Command::new("sh").args(["-c", script]));
-        let text = run("echo one; echo two >&2").expect("it succeeds");
-        assert!(text.starts_with("\n== a step\none\ntwo\n== a step: ok"), "{text}");
-        let error = run("echo why; false").expect_err("it fails").to_string();
-        assert!(error.starts_with("why\na step failed"), "{error}");
     }
 }

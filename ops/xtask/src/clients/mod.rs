@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
-use conclave_testkit::Cluster;
 
 use crate::needs::{self, Need};
 use crate::step;
@@ -116,7 +115,7 @@ impl Client {
         let files = folder.join("cluster");
         let _ = std::fs::remove_dir_all(&files);
         std::fs::create_dir(&files).with_context(|| files.display().to_string())?;
-        let mut cluster = Cluster::launch(Command::new(programs.join("conclaved")), &[], &files)?;
+        let mut cluster = step::cluster(Command::new(programs.join("conclaved")), &files)?;
         let report = program::run(self.command(&folder), &mut cluster)?;
         println!("{report}");
         report.ensure_passed(&checks)?;

@@ -68,14 +68,6 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     run.compare(outcomes)
 }
 
-/// Runs a whole suite with programs that are built already.
-///
-/// # Errors
-/// As [`run`].
-pub(crate) fn run_whole(suite: Suite, programs: PathBuf) -> anyhow::Result<()> {
-    run(&Arguments { suite, programs: Some(programs), patterns: Vec::new() })
-}
-
 impl Run {
     fn new(arguments: &Arguments) -> anyhow::Result<Self> {
         let name = match arguments.suite {

@@ -1,0 +1,117 @@
+//! Runs commands side by side. Each writes to a log in `target/logs`, which is printed if it fails.
+
+use std::fs::{self, File};
+use std::num::NonZero;
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use crate::report::Report;
+use crate::step;
+
+/// A command that is one step of a report.
+pub(crate) struct Job {
+    pub(crate) name: String,
+    pub(crate) command: Command,
+}
+
+impl Job {
+    pub(crate) fn new(name: impl Into<String>, command: Command) -> Self {
+        Self { name: name.into(), command }
+    }
+
+    /// Runs one of our programs. `arguments` is split at spaces.
+    ///
+    /// # Errors
+    /// The program is not built.
+    pub(crate) fn program(name: &str, program: &str, arguments: &str) -> anyhow::Result<Self> {
+        Ok(Self::new(name, step::built(program, &Vec::from_iter(arguments.split_whitespace()))?))
+    }
+
+    /// Gives the job only the CPU time that the others leave.
+    pub(crate) fn at_low_priority(self) -> Self {
+        let Self { name, command } = self;
+        let mut nice = Command::new("nice");
+        nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+        for (name, value) in command.get_envs() {
+            match value {
+                Some(value) => nice.env(name, value),
+                None => nice.env_remove(name),
+            };
+        }
+        if let Some(directory) = command.get_current_dir() {
+            nice.current_dir(directory);
+        }
+        Self::new(name, nice)
+    }
+
+    /// Runs the job and returns whether it passed.
+    pub(crate) fn run(self, report: &Report) -> bool {
+        let Self { name, mut command } = self;
+        report.step(&name, || {
+            let logs = step::root().join("target/logs");
+            fs::create_dir_all(&logs)?;
+            let path = logs.join(name.replace(|c: char| !c.is_alphanumeric(), "-") + ".log");
+            let log = File::create(&path)?;
+            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+            let status = step::status_within(TIME_MAX, command);
+            let output = String::from_utf8_lossy(&fs::read(path)?).into_owned();
+            report.read_output(&output);
+            match status {
+                Ok(status) if status.success() => Ok(()),
+                Ok(status) => anyhow::bail!("{output}{status}"),
+                Err(error) => anyhow::bail!("{output}{error:#}"),
+            }
+        })
+    }
+}
+
+/// Calls `run` for each item, in order and on several threads. Put the longest first.
+///
+/// Tests with real processes wait about half of the time, so there are more threads than cores.
+pub(crate) fn side_by_side<T: Send>(items: Vec<T>, run: impl Fn(T) + Sync) {
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let queue = Mutex::new(items.into_iter());
+    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    std::thread::scope(|scope| {
+        for _ in 0..(cores + 2).min(THREADS_MAX) {
+            scope.spawn(|| std::iter::from_fn(next).for_each(&run));
+        }
+    });
+}
+
+/// Bounds the memory and the ports in use.
+const THREADS_MAX: usize = 12;
+
+/// A job that takes longer is taken to hang.
+const TIME_MAX: Duration = Duration::from_secs(2 * 3600);
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use super::*;
+
+    #[test]
+    fn items_run_together_and_once_each() {
+        let (together, done) = (Barrier::new(3), Mutex::new(Vec::new()));
+        side_by_side(Vec::from_iter(0..30), |item| {
+            together.wait();
+            done.lock().unwrap().push(item);
+        });
+        let mut done = done.into_inner().unwrap();
+        done.sort_unstable();
+        assert_eq!(done, Vec::from_iter(0..30));
+    }
+
+    #[test]
+    fn a_job_at_low_priority_keeps_its_environment_and_its_exit_status() {
+        let passes = |status| {
+            let mut shell = Command::new("sh");
+            shell.args(["-c", "exit $STATUS"]).env("STATUS", status);
+            Job::new("test of jobs", shell).at_low_priority().run(&Report::new())
+        };
+        assert!(passes("0"));
+        assert!(!passes("1"));
+    }
+}

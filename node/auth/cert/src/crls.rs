@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_mount::{Context, EngineError, Hint, Response, TlsOptions, format_time};
+use conclave_x509::path::describe;
 use conclave_x509::{Certificate, Crl, Serial, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -33,8 +34,8 @@ pub(crate) struct CrlRequest {
 /// The CRLs of a file: at least one.
 struct File {
     crls: Vec<Crl>,
-    /// Names the file's other PEM blocks.
-    warning: Option<String>,
+    /// Names the file's other PEM blocks, and the downloaded CRLs whose signatures are unchecked.
+    warnings: Vec<String>,
 }
 
 pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
@@ -58,7 +59,7 @@ pub(crate) async fn write(mut cx: Context<'_>, body: CrlRequest) -> Result<Respo
         _ => return Err(EngineError::invalid("set only one of 'crl' and 'url'")),
     };
     store(&mut cx, &CrlRecord::new(&file.crls, url)?)?;
-    Ok(Response { warnings: Vec::from_iter(file.warning), ..Response::empty() })
+    Ok(Response { warnings: file.warnings, ..Response::empty() })
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -80,15 +81,18 @@ pub(crate) async fn refresh(mut cx: Context<'_>) -> Result<(), EngineError> {
     store(&mut cx, &new)
 }
 
-/// Whether any CRL revokes a certificate of the chain.
-pub(crate) fn lists_any(cx: &mut Context<'_>, chain: &[&Certificate]) -> Result<bool, EngineError> {
+/// Returns a certificate of the chain that a CRL revokes, if there is one.
+pub(crate) fn first_listed<'a>(
+    cx: &mut Context<'_>,
+    chain: &[&'a Certificate],
+) -> Result<Option<&'a Certificate>, EngineError> {
     for name in names(cx, "crls")? {
         let revoked = cx.cached(&format!("crls/{name}"), |crl| Ok(Revocations::new(crl)))?;
-        if revoked.is_some_and(|revoked| chain.iter().any(|link| revoked.contain(link))) {
-            return Ok(true);
+        if let Some(listed) = revoked.and_then(|crl| chain.iter().find(|link| crl.contain(link))) {
+            return Ok(Some(listed));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 fn load(cx: &mut Context<'_>) -> Result<CrlRecord, EngineError> {
@@ -119,8 +123,16 @@ async fn download(cx: &mut Context<'_>, url: &str) -> Result<File, EngineError> 
     if !response.status().is_success() {
         return Err(download_failed(response.status()));
     }
-    let file = cx.blocking(move || File::parse("url", response.body())).await?;
+    let mut file = cx.blocking(move || File::parse("url", response.body())).await?;
     let issuers = trusted_issuers(cx, &file.crls)?;
+    let unchecked = file.crls.iter().zip(&issuers).filter(|(_, cas)| cas.is_empty());
+    file.warnings.extend(unchecked.map(|(crl, _)| {
+        format!(
+            "the signature of the CRL of {} is not checked, so anyone who can alter the download \
+             can undo its revocations; add that CA to a role's 'certificate'",
+            describe(&crl.issuer)
+        )
+    }));
     let verify = move || {
         let is_valid = |(crl, cas): (&Crl, &Vec<Certificate>)| {
             cas.is_empty() || cas.iter().any(|ca| crl.is_signed_by(ca))
@@ -175,7 +187,7 @@ impl File {
             true => Crl::parse(bytes).map(|crl| vec![crl]),
             false => blocks.iter().map(|block| Crl::parse(&block.der)).collect(),
         };
-        let warning = pem::unused(field, &text, LABEL, CRLS_MAX);
-        Ok(Self { crls: crls.map_err(invalid(&what))?, warning })
+        let warnings = Vec::from_iter(pem::unused(field, &text, LABEL, CRLS_MAX));
+        Ok(Self { crls: crls.map_err(invalid(&what))?, warnings })
     }
 }

@@ -16,7 +16,6 @@ mod chain;
 mod constraints;
 mod ocsp;
 mod revocations;
-mod validation;
 
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
 

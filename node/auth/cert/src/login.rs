@@ -6,21 +6,23 @@ use std::sync::Arc;
 use conclave_mount::{
     Context, EngineError, ErrorCode, IssuedLogin, Login, Renewal, Request, Storage,
 };
+use conclave_x509::path::{Budget, Link, describe};
 use conclave_x509::{Certificate, Hash};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::budget::Budget;
-use crate::chain::Paths;
+use crate::chain::{Paths, Verdict};
 use crate::roles::{self, METADATA_KEY, Role};
-use crate::{config, constraints, crls, invalid, names, ocsp, validation};
+use crate::{budget, config, constraints, invalid, names, ocsp};
 
 const INTERMEDIATES_MAX: usize = 8;
 /// The most causes that the log names for one refusal. Each role can have its own.
 const CAUSES_MAX: usize = 16;
 /// Clients such as Ansible match this text.
 const REFUSAL: &str = "failed to match all constraints for this login certificate";
+const NO_ROLE: &str = "no role accepts it; the server's log has the cause";
+const REVOKED: &str = "the client certificate or its issuer is revoked";
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct LoginRequest {
@@ -110,6 +112,9 @@ impl Presented {
         let (mut intermediates, mut faults) = (Vec::new(), BTreeSet::new());
         for der in rest.iter().take(INTERMEDIATES_MAX) {
             match Certificate::from_der(der) {
+                Ok(_) if Link::parse(der).is_err() => {
+                    _ = faults.insert("an intermediate is malformed".into())
+                }
                 Ok(certificate) => intermediates.push(certificate),
                 Err(error) => _ = faults.insert(format!("an intermediate is invalid: {error}")),
             }
@@ -140,48 +145,41 @@ impl Presented {
         candidates: Vec<String>,
     ) -> Result<(String, Arc<Role>), EngineError> {
         let now = cx.wall_time_ms() / 1000;
-        if !validation::is_current(&self.leaf, now) {
+        if !(self.leaf.not_before..=self.leaf.not_after).contains(&now) {
             let cause = "the client certificate has expired or is not yet valid";
             return Err(self.refuse(cx, cause, cause).await);
         }
-        let paths = Paths::new(&self.leaf, &self.intermediates);
+        let paths = match Paths::new(&self.leaf, &self.intermediates, now) {
+            Ok(paths) => paths,
+            Err(cause) => return Err(self.refuse(cx, NO_ROLE, &cause).await),
+        };
         let (mut budget, mut causes) = (Budget::default(), self.faults.clone());
         for name in candidates {
             let Some(role) = roles::load(cx, &name)? else { continue };
-            budget.add_role(&role.record, &self.leaf)?;
-            let chain = constraints::check(&role.record, &self.leaf)
-                .and_then(|()| paths.verify(&role.certificates, now, &mut budget));
-            budget.check()?;
-            match chain {
-                Ok(chain) => self.check_revocation(cx, &role, &chain).await?,
-                Err(cause) => {
+            budget::add_role(&mut budget, &role.record, &self.leaf)?;
+            let verdict = match constraints::check(&role.record, &self.leaf) {
+                Ok(()) => paths.verify(cx, &role, &mut budget)?,
+                Err(cause) => Verdict::Untrusted(cause),
+            };
+            budget::check(&budget)?;
+            let chain = match verdict {
+                Verdict::Trusted(chain) => chain,
+                Verdict::Revoked => return Err(self.refuse(cx, REVOKED, REVOKED).await),
+                Verdict::Untrusted(cause) => {
                     causes.extend((causes.len() < CAUSES_MAX).then_some(cause));
                     continue;
                 }
+            };
+            if role.record.ocsp_enabled
+                && let Err(error) = ocsp::check(cx, &role, &chain).await
+            {
+                return Err(self.refuse(cx, &error.message, &error.message).await);
             }
             return Ok((name, role));
         }
         let causes = Vec::from_iter(causes).join("; ");
         let cause = if causes.is_empty() { "no such role exists" } else { &causes };
-        Err(self.refuse(cx, "no role accepts it; the server's log has the cause", cause).await)
-    }
-
-    async fn check_revocation(
-        &self,
-        cx: &mut Context<'_>,
-        role: &Role,
-        chain: &[&Certificate],
-    ) -> Result<(), EngineError> {
-        let cause = if crls::lists_any(cx, chain)? {
-            "the client certificate or its issuer is revoked".into()
-        } else if role.record.ocsp_enabled
-            && let Err(error) = ocsp::check(cx, role, chain).await
-        {
-            error.message
-        } else {
-            return Ok(());
-        };
-        Err(self.refuse(cx, &cause, &cause).await)
+        Err(self.refuse(cx, NO_ROLE, cause).await)
     }
 
     /// Only the log gets `cause`, which would show an anonymous caller what the roles trust. It has
@@ -189,7 +187,7 @@ impl Presented {
     async fn refuse(&self, cx: &mut Context<'_>, message: &str, cause: &str) -> EngineError {
         let log = async {
             let serial_number = self.leaf.serial.to_string();
-            let subject = validation::describe(&self.leaf.subject);
+            let subject = describe(&self.leaf.subject);
             tracing::warn!(%subject, %serial_number, %cause, "a client certificate was refused");
             Ok(())
         };

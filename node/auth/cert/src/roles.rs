@@ -8,7 +8,8 @@ use conclave_mount::{
     AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Hint, Response, Storage,
     TokenFields, TokenFieldsBody,
 };
-use conclave_x509::{AnyOid, Certificate, pem};
+use conclave_x509::path::{Link, Options, describe};
+use conclave_x509::{AnyOid, Certificate, Name, pem};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,6 @@ use serde_json::{Value, json};
 
 use crate::constraints::RequiredExtension;
 use crate::ocsp::SERVERS_MAX;
-use crate::validation::{self, describe};
 use crate::{invalid, update};
 
 /// The metadata key that holds a login's role.
@@ -29,6 +29,9 @@ const WARNINGS_MAX: usize = 16;
 pub(crate) struct Role {
     pub(crate) record: RoleRecord,
     pub(crate) certificates: Vec<Certificate>,
+    /// The subject of a client among `certificates`. The role then trusts only exact copies, and its
+    /// CAs are just their chain, as in a `fullchain.pem`.
+    pub(crate) pinned: Option<Name>,
     pub(crate) ocsp_cas: Vec<Certificate>,
 }
 
@@ -241,7 +244,20 @@ impl Role {
             "" => Vec::new(),
             text => Certificate::all_from_pem(text).map_err(invalid("'ocsp_ca_certificates'"))?,
         };
-        Ok(Self { record, certificates, ocsp_cas })
+        Ok(Self { record, pinned: Self::find_pinned(&certificates), certificates, ocsp_cas })
+    }
+
+    /// Finds a certificate that is neither a CA nor a version 1 root, which many CA bundles have.
+    fn find_pinned(certificates: &[Certificate]) -> Option<Name> {
+        let (cas, others): (Vec<_>, Vec<_>) = certificates.iter().partition(|one| one.is_ca());
+        let ca_names = Vec::from_iter(cas.iter().map(|ca| ca.subject.canonical()));
+        // A client that has the same name as its CA only looks like a root.
+        let is_root = |one: &Certificate| {
+            one.issuer.matches(&one.subject)
+                && !ca_names.contains(&one.issuer.canonical())
+                && Link::parse(&one.der).is_ok_and(|link| link.is_version_1())
+        };
+        others.into_iter().find(|one| !is_root(one)).map(|one| one.subject.clone())
     }
 
     /// Names the PEM blocks that will never make a login succeed.
@@ -252,24 +268,32 @@ impl Role {
         ];
         let blocks =
             fields.map(|(field, text)| pem::unused(field, text, "CERTIFICATE", usize::MAX));
-        let pinned = self.certificates.iter().find(|certificate| !certificate.is_ca());
-        let cas = self.certificates.iter().filter(|certificate| certificate.is_ca());
-        let unusable = cas.filter_map(|ca| {
-            let fault = match pinned {
-                Some(pinned) => {
-                    format!("is beside {}, which is not a CA", describe(&pinned.subject))
+        let has_ca = self.certificates.iter().any(Certificate::is_ca);
+        let unusable = self.certificates.iter().filter_map(|one| {
+            let link = Link::parse(&one.der);
+            let (usage, fault) = match &self.pinned {
+                Some(pinned) if one.is_ca() => {
+                    ("an issuer", format!("is beside {}, which is not a CA", describe(pinned)))
                 }
-                None => validation::check_issuer(ca).and(validation::check_purposes(ca)).err()?,
+                None if has_ca => {
+                    let checked = link.and_then(|ca| ca.check_as_anchor(&Options::CLIENT));
+                    ("an issuer", checked.err()?.to_string())
+                }
+                _ => {
+                    let checked = link.and_then(|leaf| leaf.check_as_leaf(&Options::CLIENT));
+                    ("a client", checked.err()?.to_string())
+                }
             };
-            let ca = describe(&ca.subject);
-            Some(format!("the role does not trust {ca} as an issuer, because it {fault}"))
+            let name = describe(&one.subject);
+            Some(format!("the role does not trust {name} as {usage}, because it {fault}"))
         });
         blocks.into_iter().flatten().chain(unusable.take(WARNINGS_MAX)).collect()
     }
 
     fn check(&self) -> Result<(), String> {
         for pinned in self.certificates.iter().filter(|certificate| !certificate.is_ca()) {
-            if validation::check_purposes(pinned).is_err() {
+            let link = Link::parse(&pinned.der);
+            if link.is_ok_and(|link| link.check_purpose(&Options::CLIENT).is_err()) {
                 return Err(
                     "'certificate' is not a CA and does not allow client authentication".into()
                 );

@@ -11,7 +11,7 @@ use rustls::{
     SupportedProtocolVersion,
 };
 
-use crate::certificate::Certificate;
+use crate::certificate::{check_key_size, has_signed, parse};
 use crate::{Error, Identity, Trust, chain, names};
 
 /// A client's TLS settings. The default verifies the server fully, against the system's roots.
@@ -88,10 +88,9 @@ impl ServerCertVerifier for Verifier {
             Verification::Chain => None,
             Verification::Off => return Ok(ServerCertVerified::assertion()),
         };
-        let leaf = Certificate::parse(end_entity)?;
-        chain::verify(&leaf, intermediates, &self.trust, self.algorithms.all, now)?;
+        let verified = chain::verify(parse(end_entity)?, intermediates, &self.trust, now)?;
         if let Some(name) = name {
-            names::verify_host(&leaf, name)?;
+            names::verify_host(verified.leaf(), name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -102,14 +101,14 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let certificate = Certificate::parse(certificate)?;
+        let certificate = parse(certificate)?;
         // In TLS 1.2, a scheme does not specify the curve.
         let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         let mut algorithms = schemes.flat_map(|(_, algorithms)| algorithms.iter());
-        if algorithms.any(|algorithm| certificate.signed(*algorithm, message, signed.signature())) {
+        if algorithms.any(|one| has_signed(&certificate, *one, message, signed.signature())) {
             return Ok(HandshakeSignatureValid::assertion());
         }
-        certificate.check_key_size()?;
+        check_key_size(&certificate)?;
         Err(CertificateError::BadSignature.into())
     }
 
@@ -119,8 +118,8 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let certificate = Certificate::parse(certificate)?;
-        certificate.check_key_size()?;
+        let certificate = parse(certificate)?;
+        check_key_size(&certificate)?;
         let key = certificate.public_key().into();
         verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
     }

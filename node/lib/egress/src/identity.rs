@@ -7,8 +7,7 @@ use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use crate::Error;
-use crate::certificate::{self, Certificate};
+use crate::{Error, certificate};
 
 /// A client's certificate chain and key.
 #[derive(Debug, Clone)]
@@ -27,7 +26,7 @@ impl Identity {
         let key = signing_key(key)?;
         let public = key.public_key().ok_or(Error::UnsupportedKey)?;
         let has_key = |der: &CertificateDer<'_>| {
-            Certificate::parse(der).is_ok_and(|parsed| parsed.public_key() == &*public)
+            certificate::parse(der).is_ok_and(|parsed| parsed.public_key() == &*public)
         };
         let own = chain.iter().position(has_key).ok_or(Error::KeyMismatch)?;
         chain[..=own].rotate_right(1);

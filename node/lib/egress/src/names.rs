@@ -2,33 +2,28 @@
 
 use std::net::IpAddr;
 
+use conclave_x509::path::Link;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, Error};
-use x509_parser::extensions::GeneralName::{self, DNSName, IPAddress};
-
-use crate::certificate::Certificate;
 
 /// Checks that one of the certificate's subject alternative names matches `host`.
-pub(crate) fn verify_host(leaf: &Certificate<'_>, host: &ServerName<'_>) -> Result<(), Error> {
-    let names = leaf.alt_names()?;
-    let matches = |name: &GeneralName<'_>| match (name, host) {
-        (DNSName(pattern), ServerName::DnsName(host)) => {
-            covers(pattern, host.as_ref().trim_end_matches('.'))
+pub(crate) fn verify_host(leaf: &Link<'_>, host: &ServerName<'_>) -> Result<(), Error> {
+    let addresses = || leaf.ip_addresses().filter_map(address);
+    let matches = match host {
+        ServerName::DnsName(host) => {
+            leaf.dns_names().any(|pattern| covers(pattern, host.as_ref().trim_end_matches('.')))
         }
-        (IPAddress(bytes), ServerName::IpAddress(host)) => {
-            address(bytes) == Some(IpAddr::from(*host).to_canonical())
+        ServerName::IpAddress(host) => {
+            addresses().any(|one| one == IpAddr::from(*host).to_canonical())
         }
         _ => false,
     };
-    if names.iter().any(matches) {
+    if matches {
         return Ok(());
     }
-    let text = |name: &GeneralName<'_>| match name {
-        DNSName(name) => Some(name.escape_default().to_string()),
-        IPAddress(bytes) => Some(address(bytes)?.to_string()),
-        _ => None,
-    };
-    let presented = names.iter().filter_map(text).take(NAMES_SHOWN_MAX).collect();
+    let names = leaf.dns_names().map(|name| name.escape_default().to_string());
+    let presented =
+        names.chain(addresses().map(|one| one.to_string())).take(NAMES_SHOWN_MAX).collect();
     Err(CertificateError::NotValidForNameContext { expected: host.to_owned(), presented }.into())
 }
 

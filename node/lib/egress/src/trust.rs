@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, LazyLock};
 
+use conclave_x509::Name;
 use rustls::pki_types::CertificateDer;
 
-use crate::Error;
-use crate::certificate::{self, Certificate};
+use crate::{Error, certificate};
 
 /// Trusted CA certificates, or servers' own certificates. The default is the system's trust store.
 #[derive(Debug, Clone, Default)]
@@ -13,7 +13,7 @@ pub struct Trust(Option<Arc<[Root]>>);
 
 #[derive(Debug)]
 pub(crate) struct Root {
-    pub(crate) subject: Vec<u8>,
+    pub(crate) subject: Name,
     pub(crate) der: CertificateDer<'static>,
 }
 
@@ -34,7 +34,7 @@ impl Trust {
 
 fn roots(certificates: Vec<CertificateDer<'static>>) -> Arc<[Root]> {
     let root = |der: CertificateDer<'static>| {
-        let subject = Certificate::parse(&der).ok()?.subject().to_vec();
+        let subject = certificate::parse(&der).ok()?.subject().clone();
         Some(Root { subject, der })
     };
     certificates.into_iter().filter_map(root).collect()

@@ -83,6 +83,25 @@ impl Algorithm {
         }
     }
 
+    /// Whether `identifier`, which names this algorithm, has the prescribed parameters. A `NULL` may
+    /// be absent (RFC 4055, sections 2.1 and 5).
+    pub(crate) fn has_regular_parameters(self, identifier: &Identifier) -> bool {
+        let is_null =
+            |id: &Identifier| id.parameters.as_ref().is_none_or(|any| *any == Any::null());
+        let is_regular_pss = || {
+            let PssParameters { hash, mask, .. } =
+                identifier.parameters.as_ref()?.decode_as().ok()?;
+            let mask_hash: Identifier = mask.parameters?.decode_as().ok()?;
+            let is_mgf1 = mask.oid == oid::MGF1 && mask_hash.oid == hash.oid;
+            Some(is_mgf1 && is_null(&hash) && is_null(&mask_hash))
+        };
+        match self {
+            Self::Rsa(_) => is_null(identifier),
+            Self::RsaPss(_) => is_regular_pss() == Some(true),
+            Self::Ecdsa(_) | Self::Ed25519 => identifier.parameters.is_none(),
+        }
+    }
+
     pub(crate) fn identifier(self) -> Result<Identifier> {
         let (oid, parameters) = match self {
             Self::Rsa(hash) => (HASHES[hash as usize].rsa, Some(Any::null())),

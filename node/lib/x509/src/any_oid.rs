@@ -22,6 +22,10 @@ impl AnyOid {
         Oid::from_bytes(&self.0).ok()
     }
 
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     /// The base-128 numbers of X.690, section 8.19. The first one combines two arcs.
     fn numbers(&self) -> Option<Vec<u128>> {
         let number = |digits: &[u8]| {

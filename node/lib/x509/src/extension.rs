@@ -46,7 +46,7 @@ pub fn path_length(extensions: &[Extension]) -> Option<u64> {
 pub(crate) struct BasicConstraints {
     #[asn1(default = "Default::default")]
     pub(crate) ca: bool,
-    path_length: Option<u64>,
+    pub(crate) path_length: Option<u64>,
 }
 
 /// Key usage. `1 << n` is bit `n` of the ASN.1 definition.

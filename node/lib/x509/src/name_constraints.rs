@@ -10,6 +10,7 @@ use der::{Any, Decode, Tag, Tagged};
 
 use crate::alt_names::ip_address;
 use crate::canonical_name::elements;
+use crate::policies::Extensions;
 use crate::{CanonicalName, Certificate, Error, Name, Oid, Result, name, oid};
 
 pub use server::{ConstraintFault, ServerConstraints};
@@ -30,24 +31,36 @@ impl Certificate {
     }
 
     fn check_names_of(&self, subordinate: &Self, covers_subdomains: bool) -> Result<()> {
-        let Some(extension) = self.extension(oid::NAME_CONSTRAINTS) else { return Ok(()) };
-        let malformed = |what| Error::new(format!("{what} are malformed"));
-        let constraints = Constraints::parse(extension.extn_value.as_bytes())
-            .ok_or_else(|| malformed("the name constraints"))?;
-        let emails = subordinate.subject.values(oid::EMAIL_ADDRESS);
-        let names =
-            names(subordinate, &emails).ok_or_else(|| malformed("the alternative names"))?;
-        let subtrees = constraints.permitted.len() + constraints.excluded.len();
-        if names.len().saturating_mul(subtrees) > COMPARISONS_MAX {
-            return Err(Error::new("there are too many names and name constraints to compare"));
-        }
-        names.iter().try_for_each(|name| {
-            constraints.check(name, covers_subdomains).map_err(|problem| {
-                let ca = self.subject.to_string();
-                Error::new(format!("{} {problem} the name constraints of {ca:?}", name.describe()))
-            })
-        })
+        let Some(constraints) = self.value(oid::NAME_CONSTRAINTS) else { return Ok(()) };
+        let alt_names = subordinate.value(oid::SUBJECT_ALT_NAME);
+        check(&self.subject, constraints, &subordinate.subject, alt_names, covers_subdomains)
     }
+}
+
+/// Checks a subject and its encoded alternative names against the encoded constraints of `ca`.
+pub(crate) fn check(
+    ca: &Name,
+    constraints: &[u8],
+    subject: &Name,
+    alt_names: Option<&[u8]>,
+    covers_subdomains: bool,
+) -> Result<()> {
+    let malformed = |what| Error::new(format!("{what} are malformed"));
+    let constraints =
+        Constraints::parse(constraints).ok_or_else(|| malformed("the name constraints"))?;
+    let emails = subject.values(oid::EMAIL_ADDRESS);
+    let names =
+        names(subject, alt_names, &emails).ok_or_else(|| malformed("the alternative names"))?;
+    let subtrees = constraints.permitted.len() + constraints.excluded.len();
+    if names.len().saturating_mul(subtrees) > COMPARISONS_MAX {
+        return Err(Error::new("there are too many names and name constraints to compare"));
+    }
+    names.iter().try_for_each(|name| {
+        constraints.check(name, covers_subdomains).map_err(|problem| {
+            let ca = ca.to_string();
+            Error::new(format!("{} {problem} the name constraints of {ca:?}", name.describe()))
+        })
+    })
 }
 
 #[derive(Default)]
@@ -138,16 +151,20 @@ impl<'a> Constraints<'a> {
 }
 
 /// The subject and the alternative names. `emails`, from the subject, count only without the latter.
-fn names<'a>(certificate: &'a Certificate, emails: &'a [String]) -> Option<Vec<GeneralName<'a>>> {
-    let mut names = match certificate.extension(oid::SUBJECT_ALT_NAME) {
-        Some(extension) => {
-            let entries = Vec::<AnyRef<'_>>::from_der(extension.extn_value.as_bytes()).ok()?;
+fn names<'a>(
+    subject: &'a Name,
+    alt_names: Option<&'a [u8]>,
+    emails: &'a [String],
+) -> Option<Vec<GeneralName<'a>>> {
+    let mut names = match alt_names {
+        Some(encoded) => {
+            let entries = Vec::<AnyRef<'_>>::from_der(encoded).ok()?;
             entries.into_iter().map(GeneralName::parse).collect::<Option<Vec<_>>>()?
         }
         None => emails.iter().map(|text| GeneralName::new(Form::Email, text.as_bytes())).collect(),
     };
-    if !certificate.subject.as_bytes().is_empty() {
-        names.push(GeneralName::new(Form::Directory, certificate.subject.as_bytes()));
+    if !subject.as_bytes().is_empty() {
+        names.push(GeneralName::new(Form::Directory, subject.as_bytes()));
     }
     for name in &mut names {
         name.require_host();
@@ -311,6 +328,6 @@ fn is_in_network(address: &[u8], network: &[u8]) -> Option<bool> {
 
 const USER_PRINCIPAL_NAME: Oid = Oid::new_unwrap("1.3.6.1.4.1.311.20.2.3");
 const UTF8_MAILBOX: Oid = Oid::new_unwrap("1.3.6.1.5.5.7.8.9");
-const COMPARISONS_MAX: usize = 250_000;
+pub(crate) const COMPARISONS_MAX: usize = 250_000;
 /// Of a name in an error message.
 const NAME_CHARACTERS_MAX: usize = 256;

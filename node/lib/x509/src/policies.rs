@@ -132,7 +132,7 @@ impl<'a> Policies<'a> {
 }
 
 /// `requireExplicitPolicy` and `inhibitPolicyMapping`.
-fn constraints(certificate: &impl Extensions) -> Result<[usize; 2], String> {
+pub(crate) fn constraints(certificate: &impl Extensions) -> Result<[usize; 2], String> {
     let mut limits = [usize::MAX; 2];
     let fields = decode::<Vec<AnyRef<'_>>>(certificate, oid::POLICY_CONSTRAINTS)?;
     for field in fields.unwrap_or_default() {

@@ -1,11 +1,10 @@
-//! Whether verifiers will accept what an issuer signs (RFC 5280, section 6).
+//! Whether verifiers will accept what an issuer signs, by the path validator's [`rules`].
 //!
 //! Checking here reports the cause before a certificate is deployed. An issuer's *path* is the
 //! issuer and the CAs above it, as far as a verifier has no choice of parent.
 
-use std::collections::BTreeSet;
-
-use conclave_x509::{AltNames, AnyOid, Certificate, Extension, Name, Oid, extension, oid};
+use conclave_x509::path::{Fault, rules};
+use conclave_x509::{AltNames, AnyOid, Certificate, Extension, Name, extension, oid};
 
 use super::Issuer;
 use crate::error::{Cause, Result, invalid};
@@ -63,9 +62,8 @@ impl Issuer {
     pub(crate) fn usage_warnings(&self, extensions: &[Extension]) -> Vec<String> {
         let requested = extension::purposes(extensions);
         let by_purpose = self.path().filter(|_| !requested.is_empty()).find_map(|ca| {
-            let allowed = BTreeSet::from_iter(extension::purposes(&ca.extensions));
-            let is_limited = !allowed.is_empty() && !allowed.contains(&AnyOid::from(ANY_PURPOSE));
-            let denied = requested.iter().filter(|id| is_limited && !allowed.contains(id));
+            let allows = rules::allowed_purposes(ca).ok()?;
+            let denied = requested.iter().filter(|id| !allows(id));
             let (ids, name) = (enumerate(denied.map(AnyOid::to_string).collect())?, &ca.subject);
             Some(format!("most verifiers reject the extended key usage {ids}, which {name} lacks"))
         });
@@ -79,12 +77,8 @@ impl Issuer {
 
     /// The first CA whose path length is exceeded if `added` more CAs follow the issuer.
     pub(crate) fn exceeded_path_length(&self, added: u64) -> Option<&Certificate> {
-        let mut below = added;
-        self.path().filter(|_| !self.record.settings.disable_path_length_checks).find(|ca| {
-            let is_exceeded = ca.max_path_length().is_some_and(|length| length < below);
-            below += u64::from(!ca.subject.matches(&ca.issuer));
-            is_exceeded
-        })
+        let cas = self.path().filter(|_| !self.record.settings.disable_path_length_checks);
+        rules::exceeded_path_length(cas, added, |ca| !is_self_issued(ca)).map(|(ca, _)| ca)
     }
 
     fn defects(&self) -> &[Defect] {
@@ -111,7 +105,7 @@ impl Issuer {
             causes
                 .push(format!("it exceeds the path length of {name} (disable_path_length_checks)"));
         }
-        let above = self.constraining(1).filter(|_| !own.subject.matches(&own.issuer));
+        let above = self.constraining(1).filter(|_| !is_self_issued(own));
         let violations = above.filter_map(|ca| ca.check_name_constraints_as_go(own).err());
         causes.extend(violations.map(|error| format!("{error} (disable_name_constraint_checks)")));
         causes
@@ -154,7 +148,7 @@ impl Issuer {
 
 /// Only a warning, because the intended verifiers may know the extensions.
 pub(crate) fn unknown_critical_extensions(name: &Name, extensions: &[Extension]) -> Option<String> {
-    let unknown = extensions.iter().filter(|one| one.critical && !KNOWN.contains(&one.extn_id));
+    let unknown = extensions.iter().filter(|one| one.critical && !rules::is_processed(one.extn_id));
     let ids = enumerate(unknown.map(|one| one.extn_id.to_string()).collect())?;
     Some(format!(
         "most verifiers reject the critical extension {ids} of {name} \
@@ -163,33 +157,18 @@ pub(crate) fn unknown_critical_extensions(name: &Name, extensions: &[Extension])
 }
 
 fn may_sign(ca: &Certificate) -> bool {
-    ca.key_usage().is_none_or(|usage| usage & extension::CERT_SIGN != 0)
+    rules::check_key_usage(ca) != Err(Fault::KeyUsage)
 }
 
-/// Whether `requireExplicitPolicy` applies to a path with `below` certificates after `ca`. Verifiers
-/// ignore it in a root.
+/// Whether a path with `below` certificates after `ca` needs a policy. Verifiers ignore a root's
+/// policy constraints.
 fn requires_policy(ca: &Certificate, below: usize) -> bool {
-    let value = ca.extension(oid::POLICY_CONSTRAINTS).map(|one| one.extn_value.as_bytes());
-    // It is the first field of a sequence, with tag 0. No path is long enough for a second byte.
-    matches!(value, Some(&[0x30, _, 0x80, 1, skipped, ..]) if usize::from(skipped) <= below)
-        && !ca.subject.matches(&ca.issuer)
+    rules::requires_policy(ca, below) && !is_self_issued(ca)
 }
 
-const ANY_PURPOSE: Oid = Oid::new_unwrap("2.5.29.37.0");
+fn is_self_issued(ca: &Certificate) -> bool {
+    ca.subject.matches(&ca.issuer)
+}
 
 /// Bounds the comparisons for one certificate. Verifiers still enforce the constraints further up.
 const CONSTRAINING_MAX: usize = 10;
-
-/// The extensions that verifiers process if they are critical.
-const KNOWN: [Oid; 10] = [
-    oid::BASIC_CONSTRAINTS,
-    oid::KEY_USAGE,
-    oid::EXTENDED_KEY_USAGE,
-    oid::SUBJECT_ALT_NAME,
-    oid::NAME_CONSTRAINTS,
-    oid::CERTIFICATE_POLICIES,
-    oid::POLICY_MAPPINGS,
-    oid::POLICY_CONSTRAINTS,
-    oid::INHIBIT_ANY_POLICY,
-    oid::CRL_DISTRIBUTION_POINTS,
-];

@@ -32,10 +32,10 @@ pub(super) const ALL: &[Function] = &[
 ];
 
 pub(super) const BYTEWISE: &[Function] = &[
-    ("sprig_wrap", 2, |a| wrap(a, a.bytes(1)?, b"\n", false)),
+    ("sprig_wrap", 2, |a| wrap(a.bytes(1)?, size(a, 0)?, b"\n", false)),
     ("sprig_wrapWith", 3, |a| match a.bytes(1)? {
-        [] => wrap(a, a.bytes(2)?, b"\n", true),
-        line_break => wrap(a, a.bytes(2)?, line_break, true),
+        [] => wrap(a.bytes(2)?, size(a, 0)?, b"\n", true),
+        line_break => wrap(a.bytes(2)?, size(a, 0)?, line_break, true),
     }),
     ("sprig_abbrev", 2, |a| ok(abbreviate(a.bytes(1)?, 0, size(a, 0)?))),
     ("sprig_abbrevboth", 3, |a| ok(abbreviate(a.bytes(2)?, size(a, 0)?, size(a, 1)?))),
@@ -96,7 +96,7 @@ enum Word {
 }
 
 /// Lower case with `connector` between words. A number joins the lower-case word after it, as in
-/// `http_2xx`, or else the word before it.
+/// `ttl_90d`, or else the word before it.
 fn separate(text: &str, connector: &str) -> String {
     let (words, mut output, mut after_number) = (words(text), String::new(), false);
     let is_separator = |kind| matches!(kind, Word::Connector | Word::Punctuation);
@@ -136,40 +136,53 @@ fn is_connector(character: char) -> bool {
     character.is_whitespace() || matches!(character, '-' | '_')
 }
 
-/// Breaks lines at spaces. The width, the first argument, counts bytes.
-fn wrap(args: Args, mut rest: &[u8], line_break: &[u8], splits_words: bool) -> Outcome {
-    let (width, mut output) = (size(args, 0)?.max(1), Vec::new());
-    let is_space = |byte: &u8| *byte == b' ';
-    while rest.len() > width {
-        let (end, skipped) = match rest[..=width].iter().rposition(is_space) {
-            _ if is_space(&rest[0]) => {
-                rest = &rest[1..];
-                continue;
+/// Fills lines with words, up to `width` bytes each. Only a space separates words, and a line break
+/// replaces one space. A longer word gets a line of its own, or several if `splits_words` is set.
+fn wrap(text: &[u8], width: usize, line_break: &[u8], splits_words: bool) -> Outcome {
+    let width = width.max(1);
+    // The column is `None` until the line has a word.
+    let (mut output, mut column, mut unread) = (Vec::new(), None, text.len());
+    for word in text.split(|byte| *byte == b' ') {
+        let extended = column.map(|used| used + 1 + word.len()).filter(|end| *end <= width);
+        if column.is_some() {
+            output.extend_from_slice(if extended.is_some() { b" " } else { line_break });
+        }
+        let mut last_piece = 0;
+        for piece in word.chunks(if splits_words { width } else { usize::MAX }) {
+            if last_piece > 0 {
+                output.extend_from_slice(line_break);
             }
-            Some(space) => (space, 1),
-            None if splits_words => (width, 0),
-            None => match rest.iter().position(is_space) {
-                Some(space) => (space, 1),
-                None => break,
-            },
-        };
-        output.extend([&rest[..end], line_break].concat());
-        check_size(output.len())?;
-        rest = &rest[end + skipped..];
+            output.extend_from_slice(piece);
+            check_size(output.len())?;
+            last_piece = piece.len();
+        }
+        // Only the last line keeps its leading spaces, as far as they fit.
+        let starts_line = !word.is_empty() || unread <= width;
+        column = extended.or(starts_line.then_some(last_piece));
+        unread = unread.saturating_sub(word.len() + 1);
     }
-    ok([&output[..], rest].concat())
+    ok(output)
 }
 
-/// Shortens to `width` bytes, including the dots, and keeps the byte at `offset`.
+/// Cuts out a window of `width` bytes near `offset`, and overwrites each cut edge with dots. The
+/// text stays whole if the dots could cover the window.
 fn abbreviate(text: &[u8], offset: usize, width: usize) -> Vec<u8> {
-    if text.len() <= width || width < if offset > 0 { 7 } else { 4 } {
+    const DOTS: usize = 3;
+    let edges = if offset == 0 { 1 } else { 2 };
+    let excess = text.len().saturating_sub(width);
+    if excess == 0 || width <= edges * DOTS {
         return text.to_vec();
     }
-    let (kept, dots) = (width - 3, &b"..."[..]);
-    match offset.min(text.len() - kept) {
-        ..=4 => [&text[..kept], dots].concat(),
-        offset => [dots, &abbreviate(&text[offset..], 0, kept)].concat(),
+    // As in Vault, the window does not move by a single byte.
+    let shift = Some(offset.saturating_sub(DOTS).min(excess)).filter(|by| *by > 1).unwrap_or(0);
+    let mut window = text[shift..][..width].to_vec();
+    if shift > 0 {
+        window[..DOTS].fill(b'.');
     }
+    if shift < excess {
+        window[width - DOTS..].fill(b'.');
+    }
+    window
 }
 
 /// A negative size is zero.
@@ -177,7 +190,7 @@ fn size(args: Args, index: usize) -> Result<usize, String> {
     Ok(args.int(index)?.try_into().unwrap_or(0))
 }
 
-/// The last capital of a run starts the next word if lower case follows, as in `HTTPServer`.
+/// The last capital of a run starts the next word if lower case follows, as in `TLSListener`.
 static WORD: LazyLock<Regex> = LazyLock::new(|| {
     let lower = r"[\p{L}--\p{Lu}--\p{Han}]";
     let pattern = format!(

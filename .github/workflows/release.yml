@@ -1,4 +1,5 @@
 # A tag such as v0.3.0 pushes the image and drafts a release with the packages, an SBOM and checksums.
+# The tagged commit must first pass CI and the soak.
 name: Release
 
 on:
@@ -8,7 +9,18 @@ on:
 permissions: {}
 
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+    permissions:
+      contents: read
+
+  soak:
+    uses: ./.github/workflows/soak.yml
+    permissions:
+      contents: read
+
   release:
+    needs: [ci, soak]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:

@@ -5,5 +5,4 @@ mod comparison;
 mod golden;
 mod oracle;
 mod random;
-#[cfg(feature = "timing-tests")]
 mod speed;

@@ -13,8 +13,7 @@ use crate::parameters::ParameterRules;
 use crate::pattern::{Pattern, Precedence};
 use crate::{AccessRequest, Acl, Capabilities, Capability, Decision, PageLimit, Policy};
 
-/// The number of cases per run, and per set of policies. `cargo xtask soak` enables the feature.
-const CASES: u64 = if cfg!(feature = "timing-tests") { 1_000_000 } else { 100_000 };
+/// The number of cases for each set of policies.
 const CASES_PER_SET: u64 = 20;
 
 /// Each of these must decide at least 1 % of the cases.
@@ -76,10 +75,20 @@ fn case_set(seed: u64) -> (Vec<Stanza>, Vec<Case>) {
     (stanzas, cases)
 }
 
-/// Random cases agree, and together they exercise every documented rule.
 #[test]
 fn the_matcher_decides_like_the_model() {
-    let half = CASES / CASES_PER_SET / 2;
+    check_cases(100_000);
+}
+
+#[test]
+#[ignore = "soak: a million cases"]
+fn the_matcher_decides_a_million_cases_like_the_model() {
+    check_cases(1_000_000);
+}
+
+/// Checks that random cases agree, and that together they exercise every documented rule.
+fn check_cases(cases: u64) {
+    let half = cases / CASES_PER_SET / 2;
     let counts = std::thread::scope(|scope| {
         let one = scope.spawn(|| compare(0..half));
         let mut counts = compare(half..2 * half);
@@ -90,7 +99,7 @@ fn the_matcher_decides_like_the_model() {
     });
     for label in MUST_DECIDE {
         let count = counts.get(label).copied().unwrap_or_default();
-        assert!(count >= CASES / 100, "{label} decided {count} of {CASES}: {counts:#?}");
+        assert!(count >= cases / 100, "{label} decided {count} of {cases}: {counts:#?}");
     }
 }
 

@@ -12,7 +12,6 @@ mod rules;
 mod scrub;
 mod sessions;
 mod threads;
-#[cfg(feature = "timed-tests")]
 mod timed;
 
 use std::sync::Arc;

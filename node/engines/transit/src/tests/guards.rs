@@ -1,7 +1,7 @@
 //! What the engine must refuse or keep secret.
 
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use proptest::test_runner::{Config, TestRunner};
 use serde_json::{Value, json};
 
 use super::*;
@@ -147,8 +147,7 @@ fn a_damaged_backup_is_refused_or_restores_a_usable_key() {
     ];
     let damage = (0..backups.len(), any::<prop::sample::Index>(), 0..values.len());
     let config = Config { cases: 400, failure_persistence: None, ..Config::default() };
-    let mut runner =
-        TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+    let mut runner = TestRunner::new(config);
     let mount = std::cell::RefCell::new(mount);
     let outcome = runner.run(&damage, |(backup, field, value)| {
         let (backup, mut mount) = (&backups[backup], mount.borrow_mut());

@@ -13,22 +13,31 @@ pub(crate) const ALL: [&str; 3] = ["f2cf096", "7722b3db", PREVIOUS];
 /// The commit of the previous release, version 0.2.0.
 pub(crate) const PREVIOUS: &str = "8f75266e";
 
-/// Builds a release's `conclaved` and `conclave` once, and returns their directory.
+/// Builds a release's `conclaved` and `conclave` once, and returns their directory. The releases
+/// share a target directory, so their common dependencies are compiled once.
 ///
 /// # Errors
 /// The Git history lacks the commit, or the build fails.
 pub(crate) fn programs(commit: &str) -> anyhow::Result<PathBuf> {
+    std::fs::create_dir_all(step::root().join("target/released"))?;
+    // Every build writes its programs to the same paths.
+    let lock = std::fs::File::create(step::root().join("target/released/build.lock"))?;
+    lock.lock()?;
     let programs = step::root().join("target/released").join(commit).join("bin");
     if !programs.join("conclaved").exists() {
         let source = tempfile::tempdir_in(step::root().join("target"))?;
         export(commit, source.path())?;
-        let mut build = step::cargo(&["build", "--locked", "--target-dir", "target"]);
-        build.args(["-p", "conclave-server", "-p", "conclave-cli"]).current_dir(&source);
+        let target = step::root().join("target/released/build");
+        let mut build = step::cargo(&["build", "--quiet", "--locked", "--target-dir"]);
+        build
+            .arg(&target)
+            .args(["-p", "conclave-server", "-p", "conclave-cli"])
+            .current_dir(&source);
         build.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "0");
         step::run(&format!("build of release {commit}"), build)?;
         std::fs::create_dir_all(&programs)?;
         for name in ["conclave", "conclaved"] {
-            std::fs::rename(source.path().join("target/debug").join(name), programs.join(name))?;
+            std::fs::rename(target.join("debug").join(name), programs.join(name))?;
         }
     }
     Ok(programs)
@@ -117,10 +126,12 @@ fn redirect(
     Ok(redirected)
 }
 
+/// Extracts a commit. Its files get the current time, or cargo would take the build of another
+/// commit for theirs.
 fn export(commit: &str, directory: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(directory)?;
     let mut export = Command::new("bash");
-    export.args(["-o", "pipefail", "-c", r#"git archive "$0" | tar -x -C "$1""#, commit]);
+    export.args(["-o", "pipefail", "-c", r#"git archive "$0" | tar -xm -C "$1""#, commit]);
     export.arg(directory).current_dir(step::root());
     step::run(&format!("source of release {commit}"), export)
 }

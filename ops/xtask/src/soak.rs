@@ -1,177 +1,116 @@
 //! `cargo xtask soak`: long fault runs, searches for injected bugs, and every wall-clock threshold.
 //! It needs an otherwise idle machine.
+//!
+//! This file schedules a pass. [`steps`] lists its content, and [`progress`] lets it resume.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+mod progress;
+mod steps;
 
-use anyhow::Context;
+use std::path::PathBuf;
 
+use crate::jobs::{self, Job};
+use crate::marked::TestProgram;
 use crate::report::Report;
-use crate::{deploy_test, needs, released, step};
+use crate::step;
+use progress::Progress;
+use steps::{Pass, Schedule, Step};
 
 /// `cargo xtask soak`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Run one pass, with the fault workloads at their reduced size.
+    /// Run only the steps whose name contains one of these. Implies --once.
+    #[arg(conflicts_with = "rounds")]
+    patterns: Vec<String>,
+    /// Run one pass, with the fault workloads at their reduced size. The step `deployments` then
+    /// runs only by name.
     #[arg(long, conflicts_with = "rounds")]
     once: bool,
     /// The number of passes, with the fault workloads at full size [default: until stopped]
     #[arg(long, default_value_t = u64::MAX, hide_default_value = true)]
     rounds: u64,
+    /// The first seed [default: that of an unfinished pass, or else a new one]
+    #[arg(long)]
+    seed: Option<u32>,
+    /// Also run the steps that have already passed.
+    #[arg(long)]
+    restart: bool,
+    /// Print the names of the steps instead of running them. This builds the tests.
+    #[arg(long)]
+    list: bool,
     /// A released `conclaved` to upgrade from. Repeat it, oldest first [default: every release,
     /// built from Git]
     #[arg(long, value_name = "PATH")]
     released: Vec<PathBuf>,
 }
 
-/// Upgrades a cluster under every workload of the fault matrix, and checks each history.
-const UPGRADE_MATRIX: &str = "matrix --nemesis upgrade --nodes 3 --seconds 20 --old";
-
-/// The faults of regions, with linearizable and with local reads.
-const REGION_MATRIX: &str = "matrix --nemesis region-loss,slow-link,switchover,promotion \
-                             --workload register,revocation,bounded-staleness --seconds 20";
-
-/// The server without any optional engine must still compile.
-const MINIMAL_SERVER: &str = "check --locked -p conclave-server --no-default-features";
-
-/// Simulation seeds in one pass.
-const SEEDS: u64 = 300;
-
-/// Keeps the mutation seeds of one pass apart from those of the next.
-const MUTATIONS_PER_SEED: u64 = 1000;
-
-/// Bugs that the simulation must find within 1,000 seeds.
-const INJECTED_BUGS: [&str; 9] = [
-    "skipped-fsync",
-    "skipped-vote-fsync",
-    "skipped-snapshot-fsync",
-    "skipped-directory-fsync",
-    "forgotten-vote",
-    "clock-in-apply",
-    "unchecked-condition",
-    "reused-id",
-    "stale-follower-read",
-];
-
-/// Memory may grow by 128 MiB a step. Writes may pause for 250 ms, because a client also sees the
-/// machine's other load; a test of the state machine limits how long applies wait.
-const BIG_STATE: &str = "big-state --mib 96 --small-percent 1 --rate 100 --baseline-seconds 3 \
-                         --pause-ms 250 --growth-mib 128 --check";
-
-/// Tests that `ci` leaves out, as arguments of `cargo test`.
-const TESTS: [(&str, &str); 6] = [
-    ("timed store tests", "-p conclave-store --features timed-tests --lib timed"),
-    ("timed policy tests", "-p conclave-policy --features timing-tests --lib tests::speed"),
-    (
-        "a million policy cases",
-        "-p conclave-policy --features timing-tests --lib tests::comparison",
-    ),
-    ("MongoDB and Valkey", "--workspace --test soak"),
-    ("a replica on a slow link", "--workspace --test regions slow_links -- --ignored --nocapture"),
-    ("published plugins", "--workspace --test plugins -- --ignored"),
-];
-
-/// Runs passes until one fails. The next seed is kept in `target/soak-seed`, so a stopped soak resumes.
+/// Runs passes until one fails.
 ///
 /// # Errors
-/// A step fails.
+/// A pattern matches no step, or a step fails.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let file = step::root().join("target/soak-seed");
-    let mut from: u64 = match std::fs::read_to_string(&file) {
-        Ok(text) => text.trim().parse().context("target/soak-seed holds no number; delete it")?,
-        Err(_) => 0,
-    };
-    step::build_programs()?;
-    let mut servers = arguments.released.clone();
-    if servers.is_empty() {
-        for commit in released::ALL {
-            servers.push(released::programs(commit)?.join("conclaved"));
-        }
+    let Arguments { patterns, released, .. } = arguments;
+    let once = arguments.once || !patterns.is_empty();
+    let mut progress = Progress::open(&step::root(), arguments.seed.map(u64::from))?;
+    if arguments.restart {
+        progress.restart(progress.seed)?;
     }
-    let optimized = build_optimized()?;
-    let (rounds, faults) = if arguments.once { (1, "ci") } else { (arguments.rounds, "all") };
-    for round in 0..rounds {
-        let report = Report::new();
-        if round == 0 {
-            report.step("public APIs", released::check_api);
-            report.command("server without optional engines", step::cargo(&words(MINIMAL_SERVER)));
-            report.command("documentation", documentation());
-            report.step("instruction counts", || instruction_counts(&optimized));
-            deployments(&report);
+    step::build_programs()?;
+    let tests = TestProgram::all()?;
+    for round in 0..if once { 1 } else { arguments.rounds } {
+        let (seed, report) = (progress.seed, Report::new());
+        let pass = Pass { seed, is_first: round == 0, is_full: !once, released, tests: &tests };
+        let mut steps = select(pass.steps()?, patterns)?;
+        if arguments.list {
+            steps.iter().for_each(|step| println!("{}", step.name));
+            return Ok(());
         }
-        upgrades(&report, &servers);
-        report.program("fault tests", "conclave-jepsen", &[faults]);
-        report.program("faults of regions", "conclave-jepsen", &words(REGION_MATRIX));
-        report.program("big state", "conclave-benches", &words(BIG_STATE));
-        for (name, selection) in TESTS {
-            let mut tests = step::cargo(&["test", "--locked", "--quiet"]);
-            tests.args(words(selection));
-            report.command(name, tests);
+        if patterns.is_empty() && (once || !rustix::process::geteuid().is_root()) {
+            steps.retain(|step| step.name != steps::DEPLOYMENTS);
+            report.read_output("not run: deployments; run `cargo xtask soak deployments` as root");
         }
-        report.command("mutated replies", mutations(&optimized, from * MUTATIONS_PER_SEED));
-        let seeds = format!("--seeds {SEEDS} --from {from}");
-        report.program("simulation", "conclave-sim", &words(&seeds));
-        for bug in INJECTED_BUGS {
-            let search = ["--seeds", "1000", "--inject-bug", bug, "--expect-found"];
-            report.program(&format!("injected bug {bug}"), "conclave-sim", &search);
+        println!("\nseed {seed}");
+        let passed = Vec::from_iter(steps.extract_if(.., |step| progress.has_passed(&step.name)));
+        passed.iter().for_each(|step| println!("{}: passed earlier", step.name));
+        run_steps(steps, &report, &progress);
+        let outcome = report.finish();
+        println!("{} more steps had passed with the same source and seed", passed.len());
+        println!("to replay a step: cargo xtask soak --seed {seed} NAME");
+        outcome?;
+        if patterns.is_empty() {
+            progress.restart(seed + steps::SEEDS)?;
         }
-        report.finish()?;
-        from += SEEDS;
-        std::fs::write(&file, from.to_string()).context("target/soak-seed")?;
     }
     Ok(())
 }
 
-fn documentation() -> Command {
-    let mut docs =
-        step::cargo(&words("doc --workspace --no-deps --document-private-items --locked"));
-    // These pages are for developers, so links to private items are intended.
-    docs.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links");
-    docs
-}
-
-fn instruction_counts(server: &Path) -> anyhow::Result<()> {
-    needs::programs(&["valgrind"])?;
-    let mut count = step::built("conclave-benches", &["instructions", "--server"])?;
-    count.arg(server);
-    step::run("instruction counts", count)
-}
-
-fn deployments(report: &Report) {
-    if rustix::process::geteuid().is_root() {
-        report.step("deployments", || deploy_test::run(&deploy_test::Arguments::default()));
-    } else {
-        println!("Skipping `cargo xtask deploy-test`, which needs root.");
+fn select<'a>(mut steps: Vec<Step<'a>>, patterns: &[String]) -> anyhow::Result<Vec<Step<'a>>> {
+    for pattern in patterns {
+        let is_known = steps.iter().any(|step| step.name.contains(pattern));
+        anyhow::ensure!(is_known, "no step matches {pattern:?}; --list prints their names");
     }
+    steps.retain(|step| patterns.is_empty() || patterns.iter().any(|it| step.name.contains(it)));
+    Ok(steps)
 }
 
-fn upgrades(report: &Report, servers: &[PathBuf]) {
-    let servers: Vec<_> = servers.iter().map(|server| server.to_string_lossy()).collect();
-    for old in &servers {
-        let name = format!("rolling upgrade from {old}");
-        report.program(&name, "conclave-jepsen", &["rolling-upgrade", "--old", old]);
-    }
-    if let Some(previous) = servers.last() {
-        let matrix = [words(UPGRADE_MATRIX), vec![previous]].concat();
-        report.program("rolling upgrade under every workload", "conclave-jepsen", &matrix);
-    }
-}
-
-fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().collect()
-}
-
-fn mutations(server: &Path, first_seed: u64) -> Command {
-    let mut test = step::cargo(&words("test --locked --workspace --test mutations"));
-    test.args(["--", "--ignored", "--nocapture"]);
-    test.env("CONCLAVE_MUTATIONS_SERVER", server);
-    test.env("CONCLAVE_MUTATIONS_FROM", first_seed.to_string());
-    test
-}
-
-/// Builds this tree's server with the release profile.
-fn build_optimized() -> anyhow::Result<PathBuf> {
-    let build = step::cargo(&words("build --locked --release -p conclave-server"));
-    step::run("release-profile server", build)?;
-    Ok(step::built_folder()?.with_file_name("release").join("conclaved"))
+fn run_steps(mut steps: Vec<Step<'_>>, report: &Report, progress: &Progress) {
+    let run = |Step { name, schedule, prepare }: Step<'_>| {
+        let passed = match (prepare(), schedule) {
+            (Err(error), _) => report.step(&name, || Err(error)),
+            (Ok(command), Schedule::Alone) => report.command(&name, command),
+            (Ok(command), Schedule::SideBySide) => Job::new(&name, command).run(report),
+            (Ok(command), Schedule::Background) => {
+                Job::new(&name, command).at_low_priority().run(report)
+            }
+        };
+        if passed && let Err(error) = progress.record(&name) {
+            println!("{name} will run again next time: {error:#}");
+        }
+    };
+    let [background, side_by_side] = [Schedule::Background, Schedule::SideBySide]
+        .map(|schedule| Vec::from_iter(steps.extract_if(.., |step| step.schedule == schedule)));
+    std::thread::scope(|scope| {
+        scope.spawn(|| background.into_iter().for_each(run));
+        jobs::side_by_side(side_by_side, run);
+    });
+    steps.into_iter().for_each(run);
 }

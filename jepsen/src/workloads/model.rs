@@ -42,7 +42,7 @@ impl Model {
                     anyhow::Ok((path, value))
                 }
             })
-            .buffer_unordered(CONCURRENCY)
+            .buffer_unordered(concurrency())
             .try_collect()
             .await?;
         self.values.extend(written);
@@ -93,7 +93,7 @@ impl Model {
                     anyhow::Ok((0, u64::from(found.value()? != self.data(*value))))
                 }
             })
-            .buffer_unordered(CONCURRENCY)
+            .buffer_unordered(concurrency())
             .try_fold((unlisted, 0), |sum, one| async move { Ok((sum.0 + one.0, sum.1 + one.1)) })
             .await
     }
@@ -118,4 +118,7 @@ pub(super) async fn check_nodes(
     Ok(())
 }
 
-const CONCURRENCY: usize = 16;
+/// The number of requests in flight. On a busy machine, a long queue of large values times out.
+fn concurrency() -> usize {
+    if crate::time::has_thresholds() { 16 } else { 4 }
+}

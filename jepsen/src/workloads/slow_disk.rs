@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use conclave_sdk::Client;
+use serde_json::json;
 
 use super::Effort;
 use super::writers::Writers;
@@ -23,8 +24,9 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         hung = hung.max(round.hung);
         acknowledged += round.acknowledged;
     }
+    let delay = delay_ms();
     let summary = format!(
-        "{rounds} × 200 ms per fsync on a follower (no leader change), on the leader (one \
+        "{rounds} × {delay} ms per fsync on a follower (no leader change), on the leader (one \
          transfer, within {} ms), a hung fsync on the leader (new leader within {} ms), a failed \
          fsync on a follower and on the leader (the process exits, a restart loses nothing); \
          {acknowledged} acknowledged, 0 lost, 0 wrong",
@@ -32,8 +34,8 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         hung.as_millis()
     );
     Ok(Report::from(summary)
-        .with_fault("200 ms per fsync on a follower", FaultCounts::healed(rounds))
-        .with_fault("200 ms per fsync on the leader", FaultCounts::healed(rounds))
+        .with_fault(format!("{delay} ms per fsync on a follower"), FaultCounts::healed(rounds))
+        .with_fault(format!("{delay} ms per fsync on the leader"), FaultCounts::healed(rounds))
         .with_fault("hung sync on the leader", FaultCounts::healed(rounds))
         .with_fault("failed sync", FaultCounts::healed(2 * rounds)))
 }
@@ -77,6 +79,14 @@ impl Scenario {
         let shim_program = compile(&cluster).await?;
         let mut scenario = Self { cluster, client, shim_program };
         for node in 0..3 {
+            if !time::has_thresholds() {
+                // A node discards a measurement of its disk if it gets no CPU for a heartbeat.
+                scenario.cluster.node(node).configure(&json!({"raft": {
+                    "heartbeat_ms": 300,
+                    "election_timeout_ms_min": 800,
+                    "election_timeout_ms_max": 1100,
+                }}))?;
+            }
             scenario.cluster.kill(node).await?;
             scenario.set(node, "ok")?;
             scenario.restart(node).await?;
@@ -119,7 +129,7 @@ impl Scenario {
 
     async fn slow_follower(&self) -> anyhow::Result<()> {
         let leader = self.cluster.leader(&self.client).await?;
-        self.set((leader + 1) % 3, SLOW)?;
+        self.set((leader + 1) % 3, &format!("delay {}", delay_ms()))?;
         let seen = self.leaders(WATCH).await?;
         ensure!(
             seen == [leader] || !time::has_thresholds(),
@@ -132,7 +142,7 @@ impl Scenario {
     /// Slows the leader's disk, and returns the time until another node leads.
     async fn slow_leader(&self) -> anyhow::Result<Duration> {
         let leader = self.cluster.leader(&self.client).await?;
-        self.set(leader, SLOW)?;
+        self.set(leader, &format!("delay {}", delay_ms()))?;
         let took = self.wait_for_successor(leader, time::threshold(SLOW_TRANSFER_MAX)).await?;
         let after = self.cluster.leader(&self.client).await?;
         let seen = self.leaders(WATCH).await?;
@@ -188,6 +198,11 @@ impl Scenario {
     }
 }
 
+/// The duration of a slow sync: two heartbeat intervals.
+fn delay_ms() -> u64 {
+    if time::has_thresholds() { 200 } else { 600 }
+}
+
 /// Compiles the shim.
 async fn compile(cluster: &Cluster) -> anyhow::Result<PathBuf> {
     let source = include_str!("../../shim/slow_disk.c");
@@ -197,7 +212,6 @@ async fn compile(cluster: &Cluster) -> anyhow::Result<PathBuf> {
 const ROUNDS_ALL: u64 = 10;
 const WRITERS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(5);
-const SLOW: &str = "delay 200";
 const WATCH: Duration = Duration::from_secs(6);
 const SLOW_TRANSFER_MAX: Duration = Duration::from_secs(15);
 /// Twice the longest election timeout, plus the time to poll all nodes.

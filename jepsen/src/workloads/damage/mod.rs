@@ -114,7 +114,7 @@ enum Verdict {
 
 impl Scenario {
     async fn start(seed: Seed) -> anyhow::Result<Self> {
-        let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
+        let mut cluster = Cluster::start_stable(&["--nodes", "3", "--seal", "static"]).await?;
         let client = cluster.client().await?;
         cluster.node(2).configure(&json!({"storage": {"raft": {"state_engine": "sled"}}}))?;
         let raft = json!({"snapshot_entries": SNAPSHOT_ENTRIES, "trailing_logs": TRAILING_LOGS});

@@ -195,6 +195,15 @@ impl Cluster {
         (0..self.size()).map(|node| self.http(node)).collect()
     }
 
+    /// Seals a node, and waits until it has closed its connections. That happens shortly afterwards,
+    /// and could interrupt a later request.
+    pub(crate) async fn seal(&self, client: &Client, node: usize) -> anyhow::Result<()> {
+        let mut idle = self.http(node)?.session().await?;
+        client.operator().seal(&self.node(node).api.address).await?;
+        ensure!(idle.closes_within(STOP_MAX).await, "a sealed node keeps a connection open");
+        Ok(())
+    }
+
     /// A node's status; `None` if it is unreachable.
     pub(crate) async fn status(&self, client: &Client, node: usize) -> Option<NodeStatus> {
         client.operator().status(Some(&self.node(node).api.address)).await.ok()

@@ -63,7 +63,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     unseal(&cluster, down, &three[1..], true).await?;
 
     for node in 0..3 {
-        client.operator().seal(&cluster.node(node).api.address).await?;
+        cluster.seal(&client, node).await?;
     }
     for node in 0..3 {
         unseal(&cluster, node, &five, false).await?;

@@ -17,7 +17,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let leader = cluster.leader(&client).await?;
     let node = (leader + 1) % 3;
     let root = cluster.http(node)?;
-    client.operator().seal(&root.info.api.address).await?;
+    cluster.seal(&client, node).await?;
 
     root.get("secret/data/x").await?.check(&[503], "a read at a sealed node")?;
 

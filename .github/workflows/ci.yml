@@ -43,15 +43,15 @@ jobs:
           COMMAND: ${{ inputs.command || '.ci/run' }}
           # The runner's disk is small.
           CARGO_INCREMENTAL: 0
-          CARGO_PROFILE_DEV_DEBUG: 0
         run: sh -c "$COMMAND"
 
-      - name: Keep the logs of failed fault tests
+      - name: Keep the logs of failed tests
         if: failure()
         uses: actions/upload-artifact@v4
         with:
           name: logs-${{ job.container.id }}
           path: |
+            target/logs
             target/jepsen
             target/guest/logs
           if-no-files-found: ignore

@@ -82,6 +82,11 @@ pub(crate) struct RoleRecord {
     pub(crate) ocsp_this_update_max_age: u64,
     #[prost(uint64, tag = "21")]
     pub(crate) ocsp_max_retries: u64,
+    /// False if version 0.2.0 stored `certificate`. A version 1 root then disables the CAs beside
+    /// it, so that an upgrade trusts nobody new.
+    #[prost(bool, tag = "22")]
+    #[serde(skip)]
+    pub(crate) allows_version_1_roots: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -214,6 +219,7 @@ impl RoleRequest {
         ] {
             update(field, list.map(|list| list.0));
         }
+        role.allows_version_1_roots |= self.certificate.is_some();
         update(&mut role.certificate, self.certificate);
         update(&mut role.display_name, self.display_name);
         self.alias_metadata.apply(&mut role.alias_metadata)?;
@@ -244,16 +250,22 @@ impl Role {
             "" => Vec::new(),
             text => Certificate::all_from_pem(text).map_err(invalid("'ocsp_ca_certificates'"))?,
         };
-        Ok(Self { record, pinned: Self::find_pinned(&certificates), certificates, ocsp_cas })
+        Ok(Self {
+            pinned: Self::find_pinned(&record, &certificates),
+            record,
+            certificates,
+            ocsp_cas,
+        })
     }
 
     /// Finds a certificate that is neither a CA nor a version 1 root, which many CA bundles have.
-    fn find_pinned(certificates: &[Certificate]) -> Option<Name> {
+    fn find_pinned(record: &RoleRecord, certificates: &[Certificate]) -> Option<Name> {
         let (cas, others): (Vec<_>, Vec<_>) = certificates.iter().partition(|one| one.is_ca());
         let ca_names = Vec::from_iter(cas.iter().map(|ca| ca.subject.canonical()));
         // A client that has the same name as its CA only looks like a root.
         let is_root = |one: &Certificate| {
-            one.issuer.matches(&one.subject)
+            record.allows_version_1_roots
+                && one.issuer.matches(&one.subject)
                 && !ca_names.contains(&one.issuer.canonical())
                 && Link::parse(&one.der).is_ok_and(|link| link.is_version_1())
         };

@@ -62,6 +62,24 @@ fn a_role_limits_what_its_cas_admit() {
     }
 }
 
+#[test]
+fn an_upgrade_does_not_enable_the_cas_beside_a_version_1_root() {
+    use prost::Message as _;
+    let case = table::case("valid | old v1 basic=none > root unrelated trusted unsent > leaf", NOW);
+    let mut mount = mount_for(&case);
+    let row = mount.mount.rows.rows.get_mut("certs/web").unwrap();
+    let mut role = crate::roles::RoleRecord::decode(row.clone()).unwrap();
+    role.allows_version_1_roots = false;
+    *row = role.encode_to_vec().into();
+    for (update, is_trusted) in
+        [(json!({}), false), (json!({"certificate": role.certificate}), true)]
+    {
+        block_on(mount.write("certs/web", &update)).unwrap();
+        let login = block_on(mount.respond(Operation::Write, "login", &Value::Null));
+        assert_eq!(login.is_ok(), is_trusted);
+    }
+}
+
 /// A mount with a role that holds the trusted certificates, and a client that sends the others.
 fn mount_for(case: &Case) -> Harness<Router> {
     let mut mount = Harness::new(crate::auth());

@@ -24,7 +24,7 @@ impl<'a> Validator<'a> {
     /// `intermediates` may be in any order.
     ///
     /// # Errors
-    /// The leaf is invalid at `now`, whoever issued it.
+    /// The leaf is invalid at `now`, regardless of its issuer.
     pub fn new(
         leaf: Link<'a>,
         intermediates: Vec<Link<'a>>,

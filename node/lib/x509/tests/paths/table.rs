@@ -35,7 +35,9 @@ pub(crate) fn case(line: &'static str, now: u64) -> Case {
         let is_leaf = index == path.matches(" > ").count();
         let mut party = Party::new(text, above.as_ref(), is_leaf);
         let issuer = above.filter(|_| !party.has("unrelated"));
-        let mut versions = vec![party.certificate(issuer.as_ref(), 1, now)];
+        // A root and its child have the same issuer, so their serial numbers must differ.
+        let serial = if issuer.is_none() { 100 } else { 1 };
+        let mut versions = vec![party.certificate(issuer.as_ref(), serial, now)];
         party.words.remove("expired");
         for serial in 0..party.words.get("reissues").map_or(0, |count| count.parse().unwrap()) {
             versions.push(party.certificate(issuer.as_ref(), serial + 2, now));

@@ -13,7 +13,7 @@ use conclave_mount::{
 use futures::future::BoxFuture;
 
 use crate::mounts::MountRecord;
-use crate::request::{ErrorReply, Wrap};
+use crate::request::Wrap;
 use crate::tokens::TokenRecord;
 use crate::{Error, Request};
 
@@ -106,8 +106,6 @@ pub struct PluginResponse {
     pub wrap: Option<Wrap>,
     /// The headers of a response that is not raw.
     pub head: Option<HttpHead>,
-    /// The handler's error. If it is set, the other fields are ignored.
-    pub failure: Option<ErrorReply>,
 }
 
 /// The terms on which a plugin renews a lease or token. A duration of 0 selects the mount's.

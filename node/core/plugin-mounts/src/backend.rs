@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_kernel::plugins::{Backend, Pending, PluginRequest, PluginResponse, Renewed};
+use conclave_kernel::request::packed;
 use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::{Error, ErrorCode, ids};
 use conclave_mount::catalog::{Program, VERSION_OPTION};
@@ -176,7 +177,8 @@ impl Backend for Running {
             let is_public = self.is_public(&request.routed.path);
             let reply =
                 self.send(wire::Request { is_public, ..request::of_client(request) }).await?;
-            Ok(response::for_client(reply, request, is_public && request.mount.is_auth()))
+            response::for_client(reply, request, is_public && request.mount.is_auth())
+                .map_err(packed::pack_error)
         })
     }
 

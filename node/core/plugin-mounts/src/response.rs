@@ -81,18 +81,6 @@ pub(crate) fn for_client(
     reply: wire::Reply,
     request: &PluginRequest<'_>,
     may_log_in: bool,
-) -> PluginResponse {
-    convert(reply, request, may_log_in).unwrap_or_else(|failure| {
-        let mut failed = PluginResponse::default();
-        failed.failure = Some(failure);
-        failed
-    })
-}
-
-fn convert(
-    reply: wire::Reply,
-    request: &PluginRequest<'_>,
-    may_log_in: bool,
 ) -> Result<PluginResponse, ErrorReply> {
     let (allowed, operation) = (&request.mount.allowed_response_headers, request.sent.operation);
     let mut converted = PluginResponse::default();

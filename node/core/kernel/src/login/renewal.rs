@@ -106,7 +106,8 @@ async fn renew_in_plugin(
     token: &mut TokenRecord,
 ) -> Result<TokenFields, Error> {
     let path = token.path.get(token.mount_path_bytes as usize..).unwrap_or_default();
-    let mut request = PluginRequest::new(call.request, call.client, mount, path);
+    let sent = crate::request::packed::for_backend(call.request, call.client)?;
+    let mut request = PluginRequest::new(&sent, call.client, mount, path);
     request.routed.now_ms = call.now_ms;
     let backend = kernel.plugin_backend(tx.namespace(), mount).await?;
     let renewed = call.computed.act((), backend.renew_login(&request, token)).await?;

@@ -19,6 +19,7 @@ use crate::login::{self, LoginAttempt};
 use crate::mounts::{MountRecord, MountStorage};
 use crate::observer::Deferred;
 use crate::plugins::{self, Backend, PluginRequest, PluginResponse};
+use crate::request::packed;
 use crate::routing::{Location, Target};
 use crate::transaction::{self, ATTEMPTS_MAX};
 use crate::{
@@ -42,7 +43,8 @@ pub(super) async fn attempt(
         return Err(errors::unsupported_operation().into());
     };
     let (mount, view, path) = (&*mount.clone(), view.clone(), path.clone());
-    let mut call_to_plugin = PluginRequest::new(request, client, mount, &path);
+    let sent = packed::for_backend(request, client)?;
+    let mut call_to_plugin = PluginRequest::new(&sent, client, mount, &path);
     let (backend, found) = find_route(run, &location, &call_to_plugin, now_ms, &mut tx).await?;
     *route = Some(found);
 
@@ -71,9 +73,6 @@ pub(super) async fn attempt(
     run.progress.begin();
     computed.set_acted();
     let mut reply = backend.handle(&call_to_plugin).await?;
-    if let Some(failure) = reply.failure.take() {
-        return Err(run.with_head(failure.error, failure.head).into());
-    }
     let lease = reply.response.lease.as_ref().map(|lease| Lease {
         path,
         private: lease.private.clone(),

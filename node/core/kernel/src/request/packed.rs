@@ -1,9 +1,9 @@
 //! Converts requests and outcomes to and from the [packed form](conclave_mount::packed) of version
 //! 0.2.0.
 
-use conclave_mount::{Headers, packed};
+use conclave_mount::{Client, Headers, packed};
 
-use super::{ClientRequest, ErrorReply, Reply, Request, Response, Served};
+use super::{ClientRequest, ErrorReply, PassCodes, Reply, Request, Response, Served, Token};
 use crate::Error;
 
 /// A request's headers, with its details packed among them.
@@ -14,6 +14,27 @@ pub fn pack_headers(request: &ClientRequest) -> Headers {
         headers.insert(AWAITS_COMMIT.into(), vec![String::new()]);
     }
     headers
+}
+
+/// Copies a request for a [`Backend`](crate::plugins::Backend). Released ones read the client's
+/// details from its headers.
+pub(crate) fn for_backend(request: &Request, client: &Client) -> Result<Request, Error> {
+    let mut headers = request.headers.clone();
+    packed::put_client(client, &mut headers);
+    Ok(Request {
+        headers,
+        id: request.id.clone(),
+        path: request.path.clone(),
+        namespace: request.namespace.clone(),
+        token: request.token.as_ref().map(|token| Token::new(token.expose().to_owned())),
+        body: request.body.clone(),
+        query: request.query.clone(),
+        forwarded_from: request.forwarded_from.clone(),
+        idempotency: request.idempotency.clone(),
+        codes: PassCodes::new(request.codes.expose())?,
+        kv_mount: request.kv_mount.clone(),
+        ..*request
+    })
 }
 
 /// Decodes a request that has the headers of [`pack_headers`].

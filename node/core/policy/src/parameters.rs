@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, Flag, Whole};
+use conclave_mount::fields::{Boolean, DurationMs, Integer};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -164,8 +164,8 @@ fn may_parse_as(listed: &Value, value: &Value) -> bool {
         || integer(listed).is_some_and(|listed| integer(value) == Some(listed))
         || (is_empty_value(listed) && is_empty_value(value))
         || (value.is_null() && may_parse_as(listed, &"".into()))
-        || parse_equal::<Flag>(listed, value)
-        || parse_equal::<Whole>(listed, value)
+        || parse_equal::<Boolean>(listed, value)
+        || parse_equal::<Integer>(listed, value)
         || parse_equal::<DurationMs>(listed, value)
 }
 

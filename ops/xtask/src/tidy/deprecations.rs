@@ -39,7 +39,7 @@ fn code(text: &str) -> String {
 
 /// Whether an attribute allows the lint for anything but a re-export.
 fn silences_lint(code: &str) -> bool {
-    code.match_indices('#').any(|(start, _)| {
+    code.match_indices("#[").chain(code.match_indices("#![")).any(|(start, _)| {
         let Some((attribute, rest)) = code[start..].split_once(']') else { return false };
         let has = |names: [&str; 2]| words(attribute).any(|word| names.contains(&word));
         let item = rest.lines().find(|line| !line.is_empty() && !line.starts_with('#'));
@@ -78,6 +78,7 @@ mod tests {
             ("#[expect(deprecated)]\nfn f() {}", true),
             ("#[allow(\n    unused,\n    deprecated,\n)]\nuse a::B;", true),
             ("#[cfg_attr(test, allow(warnings))]\nmod a;", true),
+            ("parse(r#\"a\"#).expect(\"b\").warnings[0]", false),
             ("#![expect(deprecated)]\npub use a::B;", true),
             ("#[expect(deprecated)]\n#[doc(hidden)]\npub use deprecated::B;", false),
             ("#[expect(unused, reason = \"deprecated\")] // #[allow(deprecated)]\nmod a;", false),

@@ -40,8 +40,8 @@ const HARMLESS: &[(&str, &str, &str)] = &[
     ("node/keys/seal/src/attempts.rs", "attempt.nonce == nonce", "it has passed `check_nonce`"),
     ("node/keys/seal/src/attempts.rs", "attempt.nonce() == nonce", "both are the node's own"),
     (
-        "node/lib/egress/src/certificate.rs",
-        "signed.signature != self.0.signature_algorithm",
+        "node/lib/x509/src/path/signature.rs",
+        "self.parsed.tbs_certificate.signature == self.parsed.signature_algorithm",
         "both are algorithm identifiers",
     ),
 ];

@@ -9,6 +9,7 @@ use crate::matrix::history::{FAULT_START, Kind};
 type Operation = [Event; 2];
 
 #[test]
+#[ignore = "needs go"]
 fn register_rejects_stale_and_corrupt_reads() {
     let history = |last| [write(1, 10), write(2, 20), last];
     accepts(Workload::Register, history(read(2, 20)));
@@ -18,6 +19,7 @@ fn register_rejects_stale_and_corrupt_reads() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn register_rejects_a_wrong_cas_outcome() {
     let cas = |cas, out| ok("cas", json!({"accesses": [{"write": 20, "cas": cas}]}), out);
     let (applied, conflict) = (|| results(&[(2, 20)]), || json!({"conflict": true}));
@@ -27,6 +29,7 @@ fn register_rejects_a_wrong_cas_outcome() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn an_unknown_write_may_take_effect_but_a_failed_one_may_not() {
     let [unknown, failed] = [Kind::Info, Kind::Fail].map(|kind| move || ending(kind, write(1, 10)));
     accepts(Workload::Register, [unknown(), read(0, 0)]);
@@ -36,6 +39,7 @@ fn an_unknown_write_may_take_effect_but_a_failed_one_may_not() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn transactions_reject_a_partial_commit() {
     let writes = json!({"accesses": [{"register": 0, "write": 7}, {"register": 2, "write": 7}]});
     let reads = json!({"accesses": [{"register": 0}, {"register": 2}]});
@@ -51,6 +55,7 @@ fn transactions_reject_a_partial_commit() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn transactions_reject_write_skew() {
     let txn = |own: u8, seen| {
         let accesses = json!([{"register": own, "write": 7}, {"register": 1 - own}]);
@@ -61,6 +66,7 @@ fn transactions_reject_write_skew() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn watch_rejects_lost_repeated_invented_and_reordered_events() {
     let poll = |process, changes: &[(u8, u8, u8)]| {
         let events = changes.iter().map(|(revision, key, version)| {
@@ -100,6 +106,7 @@ fn watch_rejects_lost_repeated_invented_and_reordered_events() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn revocations_reject_revived_and_lost_credentials() {
     let history = |before, after| {
         [plain("issue"), valid("check", before), plain("revoke"), valid("check", after), users(&[])]
@@ -112,6 +119,7 @@ fn revocations_reject_revived_and_lost_credentials() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn single_use_rejects_two_winners_and_none() {
     let history = |first, second| {
         let [calls, ends] = concurrent(valid("use", first), valid("use", second));
@@ -123,12 +131,14 @@ fn single_use_rejects_two_winners_and_none() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn leases_reject_a_leaked_user() {
     rejects(Workload::Leases, [plain("issue"), users(&["v-orphan"])], "v-orphan");
     rejects(Workload::Leases, [plain("issue")], "missing");
 }
 
 #[test]
+#[ignore = "needs go"]
 fn transit_rejects_an_old_version_and_a_wrong_plaintext() {
     let version = |f, version| ok(f, Value::Null, json!({"version": version}));
     let decrypt = |text| ok("decrypt", json!({"plaintext": "a"}), json!({"plaintext": text}));
@@ -139,6 +149,7 @@ fn transit_rejects_an_old_version_and_a_wrong_plaintext() {
 }
 
 #[test]
+#[ignore = "needs go"]
 fn unexpected_responses_and_empty_histories_are_rejected() {
     let mut decrypt = ending(Kind::Info, plain("decrypt"));
     decrypt[1].error = Some(format!("{UNEXPECTED}: 400 invalid ciphertext"));

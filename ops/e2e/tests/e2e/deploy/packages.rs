@@ -62,7 +62,8 @@ fn the_install_command_sets_the_variables_of_other_builds() {
     let config = source(".cargo/config.toml");
     let (_, variables) = config.split_once("[env]").unwrap();
     let commands = manual::blocks("install", "sh").concat();
-    for line in variables.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
+    let is_for_builds = |line: &&str| !line.starts_with('#') && !line.starts_with("PROPTEST_");
+    for line in variables.lines().filter(is_for_builds) {
         assert!(commands.contains(&line.replace([' ', '"'], "")), "docs/install.md lacks {line}");
     }
 }

@@ -155,7 +155,8 @@ class Cluster:
                 "path": "data", "node_id": f"node-{place + 1}", "retry_join": founder,
             }},
             # A busy machine must not cause an election.
-            "raft": {"election_timeout_ms_min": 1500, "election_timeout_ms_max": 2200},
+            "raft": {"heartbeat_ms": 250,
+                     "election_timeout_ms_min": 1500, "election_timeout_ms_max": 2200},
             "join_secret_file": "join.secret",
             # The suite begins key ceremonies without a token.
             "compat": "vault",

@@ -68,13 +68,14 @@ impl Job {
 
 /// Calls `run` for each item, in order and on several threads. Put the longest first.
 ///
-/// Tests with real processes wait about half of the time, so there are more threads than cores.
+/// Tests often wait, so there is a thread more than there are cores. Further ones would only add
+/// idle nodes, which use the CPU too.
 pub(crate) fn side_by_side<T: Send>(items: Vec<T>, run: impl Fn(T) + Sync) {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let queue = Mutex::new(items.into_iter());
     let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
     std::thread::scope(|scope| {
-        for _ in 0..(cores + 2).min(THREADS_MAX) {
+        for _ in 0..(cores + 1).min(THREADS_MAX) {
             scope.spawn(|| std::iter::from_fn(next).for_each(&run));
         }
     });
@@ -94,7 +95,7 @@ mod tests {
 
     #[test]
     fn items_run_together_and_once_each() {
-        let (together, done) = (Barrier::new(3), Mutex::new(Vec::new()));
+        let (together, done) = (Barrier::new(2), Mutex::new(Vec::new()));
         side_by_side(Vec::from_iter(0..30), |item| {
             together.wait();
             done.lock().unwrap().push(item);

@@ -60,6 +60,8 @@ fn every_flow_works_in_chromium() {
     node.envs(std::env::vars().filter(|(name, _)| name.starts_with("CONSOLE_")));
     node.args(std::env::var("CONSOLE_ONLY").map(|only| format!("--test-name-pattern={only}")));
     node.current_dir(directory).env("CONSOLE_TEST", servers.to_string());
+    // As root, Chromium raises its CPU priority above that of other tests.
+    conclave_testkit::drop_privileges(&mut node);
     let status = node.args(["--test-reporter=spec", "e2e/main.js"]).status();
     assert!(status.expect("node starts").success());
     // The flows kill the eastern node, and whichever node leads the cluster.

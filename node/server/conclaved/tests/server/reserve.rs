@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 use crate::{grpc, nodes};
 
 /// A new route that writes must have a purpose, or be added to `reserve_refused.txt`. That file also
-/// has sessions and transactions, whose handlers claim the reserve themselves.
+/// has sessions and transactions, whose handlers claim the reserve themselves, and reads that only
+/// the leader serves.
 #[test]
 fn every_route_that_a_full_disk_refuses_is_listed_and_removes_nothing() {
     let mut refused = BTreeSet::new();

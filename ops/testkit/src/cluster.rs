@@ -36,8 +36,8 @@ impl Cluster {
 
     /// HCL for election timeouts that a loaded machine does not reach. Several nodes get it unless
     /// their `config` sets these, or they come from [`launch`](Self::launch).
-    pub const STABLE_LEADER: &str =
-        "raft { heartbeat_ms = 250 election_timeout_ms_min = 1500 election_timeout_ms_max = 2200 }\n";
+    pub const STABLE_LEADER: &str = "raft { heartbeat_ms = 250 \
+        election_timeout_ms_min = 1500 election_timeout_ms_max = 2200 }\n";
 
     /// Starts 1, 3 or 5 nodes that serve plain HTTP, in a temporary directory.
     pub fn start(nodes: u8) -> Self {

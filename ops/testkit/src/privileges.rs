@@ -52,8 +52,10 @@ fn create_namespace() -> io::Result<Arc<File>> {
         .and_then(|()| File::open(path("ns/user")));
     member.wait()?;
     let namespace = Arc::new(namespace?);
-    // Under `sudo`, the programs may be in a private directory of a third user.
-    programs::run(enter(Command::new("ls").arg(std::env::current_exe()?), namespace.clone()))?;
+    // Under `sudo`, the programs may be in a private directory of a third user. This one's own file
+    // is gone if a build has replaced it.
+    let directory = std::env::current_exe()?.with_file_name("");
+    programs::run(enter(Command::new("ls").arg(directory), namespace.clone()))?;
     Ok(namespace)
 }
 

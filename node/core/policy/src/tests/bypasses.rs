@@ -265,6 +265,39 @@ fn a_deny_prefix_ending_in_sigma_matches_both_lower_cases() {
     }
 }
 
+/// A factor's list replaces the group's. Without either, every capability needs approval.
+#[test]
+fn exactly_the_controlled_capabilities_need_approval() {
+    use Capability::{Create, Delete, Patch, Read, Update};
+    let all = [Create, Delete, Patch, Read, Update];
+    let only = |name: &str| format!("controlled_capabilities = [\"{name}\"]");
+    for (of_group, of_factor, controlled) in [
+        (String::new(), String::new(), &all[..]),
+        (only("read"), String::new(), &[Read]),
+        (String::new(), only("write"), &[Create, Patch, Update]),
+        (only("read"), only("delete"), &[Delete]),
+    ] {
+        let text = format!(
+            r#"path "kv/a" {{
+                 capabilities = ["create", "delete", "patch", "read", "update"]
+                 control_group = {{
+                   {of_group}
+                   factor "f" {{
+                     {of_factor}
+                     identity {{
+                       group_names = ["g"]
+                       approvals = 1
+                     }}
+                   }}
+                 }}
+               }}"#
+        );
+        let acl = acl(&text, None);
+        let held = Vec::from_iter(all.into_iter().filter(|one| !allows(&acl, *one, "kv/a")));
+        assert_eq!(held, controlled, "{text}");
+    }
+}
+
 #[test]
 fn a_restriction_whose_template_lacks_a_value_fails_closed() {
     let approval = r#"control_group = { factor "f" { identity { group_names = ["g"]

@@ -60,6 +60,26 @@ fn the_pagination_limit_applies_to_system_lists() {
 }
 
 #[test]
+fn a_requested_limit_must_be_within_the_pagination_limit() {
+    let bench = Bench::new();
+    for name in ["a", "b", "c"] {
+        bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
+    }
+    let token = token_with(
+        &bench,
+        "path \"secret/*\" {\n capabilities = [\"list\"]\n pagination_limit = 2\n}",
+    );
+    let limited = |limit| list(&bench, &token, "secret/metadata", &[("limit", limit)]);
+    for (limit, keys) in [("1", json!(["a"])), ("2", json!(["a", "b"])), ("max", json!(["a", "b"]))]
+    {
+        assert_eq!(limited(limit), Ok((json!({"keys": keys}), true)), "{limit}");
+    }
+    for limit in ["3", "0", "-1"] {
+        assert_eq!(limited(limit), Err(ErrorCode::PermissionDenied), "{limit}");
+    }
+}
+
+#[test]
 fn zero_or_negative_limits_list_everything_without_a_pagination_limit() {
     let bench = Bench::new();
     bench.write("secret/data/a", &json!({"data": {}})).unwrap();

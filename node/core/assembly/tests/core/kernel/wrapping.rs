@@ -2,6 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use conclave_core::testing::{Bench, assert_invalid, client_token, code, parsed};
 use conclave_kernel::request::{Wrap, WrapFormat};
 use conclave_kernel::testing::finish;
@@ -310,6 +313,28 @@ fn a_jwt_wrapping_token_has_the_address_and_unwraps_once() {
     request = wrapped_request(&bench, Operation::Write, "sys/wrapping/wrap", &json!({"a": 1}), 60);
     request.wrap = Some(Wrap { ttl_ms: 60_000, format: WrapFormat::Jwt });
     assert!(token(&info(&bench.send(&request).unwrap())).starts_with("hvs."));
+}
+
+#[test]
+fn an_es512_wrapping_token_unwraps_only_with_the_imported_key() {
+    let bench = bench_with_secret();
+    let wrapped = wrap_read(&bench, "secret/data/app");
+    let claims = json!({
+        "accessor": "", "addr": "", "exp": 0, "iat": 0, "jti": token(&wrapped), "type": "wrapping",
+    });
+    let parts = [r#"{"alg":"ES512","typ":"JWT"}"#.to_owned(), claims.to_string()];
+    let signed = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part)).join(".");
+    let jwt_of = |key: &EcdsaKeyPair| {
+        let signature = key.sign(&SystemRandom::new(), signed.as_bytes()).unwrap();
+        format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature))
+    };
+    let make_key = || EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap();
+    let (imported, other) = (make_key(), make_key());
+    refused(unwrap_token(&bench, &jwt_of(&imported)));
+    let point = imported.public_key().as_ref();
+    finish(update(&bench.barrier, |tx, _| tokens::import::wrapping_key(tx, point))).unwrap();
+    refused(unwrap_token(&bench, &jwt_of(&other)));
+    assert_eq!(data(&unwrap_token(&bench, &jwt_of(&imported)).unwrap())["data"]["x"], "canary");
 }
 
 /// Operators' alert rules match this name in logs and metrics.

@@ -1,5 +1,6 @@
 //! The handlers of `auth/token/`, tested through a whole core.
 
 mod inheritance;
+mod limits;
 mod tidy;
 mod tokens;

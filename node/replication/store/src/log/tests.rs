@@ -191,6 +191,30 @@ fn purged_segments_are_deleted_and_the_vote_survives() {
 }
 
 #[test]
+fn the_purge_index_keeps_the_newest_closed_segments_that_fit() {
+    let mut rig = Rig::new();
+    // The last index of each closed segment.
+    let mut ends = Vec::new();
+    for index in 0..30 {
+        rig.append(1, index..index + 1, 700);
+        if rig.segments().len() > ends.len() + 1 {
+            ends.push(index - 1);
+        }
+    }
+    assert!(ends.len() > 3, "{ends:?}");
+    let freed = |last| rig.log.bytes_freed_by_purge(last);
+    for (position, &last) in ends.iter().enumerate() {
+        assert_eq!(rig.log.purge_index_for(last, freed(last)), None);
+        for pair in ends[..=position].windows(2) {
+            let kept_bytes = freed(last) - freed(pair[0]);
+            assert_eq!(rig.log.purge_index_for(last, kept_bytes), Some(pair[0]));
+            assert_eq!(rig.log.purge_index_for(last, kept_bytes - 1), Some(pair[1]));
+        }
+    }
+    assert_eq!(rig.log.purge_index_for(u64::MAX, 0), ends.last().copied(), "the active one stays");
+}
+
+#[test]
 fn a_record_longer_than_a_segment_gets_one_of_its_own() {
     let mut rig = Rig::new();
     rig.append(1, 0..1, 3 * SEGMENT_BYTES_MIN as usize);
@@ -243,6 +267,13 @@ fn entry_sizes_survive_a_restart() {
     assert!((18_000..21_000).contains(&all), "{all}");
     assert_eq!((first + rest, none), (all, 0));
     assert_eq!(bytes(&rig.restart()), before);
+}
+
+#[test]
+fn cached_entries_count_with_their_size_on_disk() {
+    let mut rig = Rig::new();
+    rig.append(1, 0..5, 100);
+    assert_eq!(rig.log.metrics().cache_bytes, rig.log.bytes_of(0..5));
 }
 
 #[test]

@@ -415,6 +415,30 @@ fn a_missing_newest_segment_is_detected_after_a_power_cut() {
     }
 }
 
+/// Starting empty would forget the vote and the acknowledged entries.
+#[test]
+fn a_sync_mark_without_any_segment_is_refused() {
+    for (mut files, _) in history() {
+        files.retain(|(path, _)| path == sync_mark::PATH);
+        for boot in [1, 2] {
+            let message = open(&copy_of(&files), boot).err().expect("no segments").to_string();
+            assert!(message.contains("the log has no segments"), "{message}");
+        }
+    }
+}
+
+#[test]
+fn the_error_names_the_closed_segment_that_has_a_corrupt_batch() {
+    let rig = sample();
+    let (files, segments) = (rig.disk.contents(), rig.segments());
+    assert!(segments.len() > 2, "{segments:?}");
+    for name in &segments[..segments.len() - 1] {
+        let path = format!("{DIRECTORY}/{name}");
+        let error = open(&flipped(&files, &path, BATCHES_OFFSET + 30), 2).err().unwrap();
+        assert!(matches!(&error, LogError::Damaged { file, .. } if *file == path), "{error}");
+    }
+}
+
 #[test]
 fn an_unknown_record_kind_is_rejected() {
     let rig = Rig::new();

@@ -47,11 +47,13 @@ enum Area {
 /// Tests the sample of each area, even after one has survivors.
 ///
 /// # Errors
-/// cargo-mutants is missing, the tests fail without a mutant, or a mutant survives.
+/// cargo-mutants is missing, `--only` matches nothing, the tests fail without a mutant, or a mutant
+/// survives.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let install = vec![format!("cargo install --debug --locked --root {TOOL} {PACKAGE}")];
     needs::ensure(&[Need { what: "cargo-mutants", is_there: program().exists(), install }])?;
     let areas = if arguments.areas.is_empty() { Area::value_variants() } else { &arguments.areas };
+    arguments.check_filters(areas)?;
     if arguments.list {
         for area in areas {
             let all = area.list(&step::root())?;
@@ -73,6 +75,24 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
 }
 
 impl Arguments {
+    /// Rejects a filter that matches nothing, because an empty sample would pass.
+    fn check_filters(&self, areas: &[Area]) -> anyhow::Result<()> {
+        if self.only.is_empty() {
+            return Ok(());
+        }
+        let mut sample = Vec::new();
+        for area in areas {
+            sample.extend(self.sample(&area.list(&step::root())?));
+        }
+        for text in &self.only {
+            ensure!(
+                sample.iter().any(|name| name.contains(text)),
+                "no mutant of the sample matches {text:?}; use its run's --seed and --count"
+            );
+        }
+        Ok(())
+    }
+
     /// The mutants with the lowest hashes. Positions are not hashed, so an edit elsewhere in a file
     /// keeps the sample.
     fn sample(&self, all: &[String]) -> Vec<String> {
@@ -128,6 +148,7 @@ impl Area {
     fn command(self, source: &Path) -> Command {
         let mut command = Command::new(program());
         command.current_dir(source).args(["mutants", "--colors=never"]).args(EXCLUSIONS);
+        command.args(EQUIVALENT.map(|name| format!("--exclude-re={name}")));
         for (package, files) in self.files() {
             command.arg(format!("--package=conclave-{package}")).arg(format!("--file={files}"));
         }
@@ -210,6 +231,15 @@ const TOOL: &str = "target/tools/cargo-mutants";
 /// Test support, adapters and diagnostics; and default values, which few of these types have.
 const EXCLUSIONS: [&str; 2] =
     ["--exclude={testing,deprecated,metrics}.rs", r"--exclude-re=Debug for|Default::default\(\)"];
+/// Patterns for the mutants that cannot change the server's behavior.
+const EQUIVALENT: [&str; 3] = [
+    // The ID only helps to select a slot of the path cache.
+    "replace PathKey::id ->",
+    // The server's ledger overrides this default.
+    "replace Ledger::is_full ->",
+    // It repeats the last sync of a new segment. The column excludes the loop's own comparison.
+    ":19: replace < with <= in zeroed",
+];
 const TEST_FLAGS: &str = "--in-place --iterate --caught --unviable --cap-lints=true";
 /// A failure is all that counts, so property tests neither shrink nor record it.
 const TEST_ENVIRONMENT: [(&str, &str); 3] = [

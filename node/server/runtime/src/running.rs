@@ -7,8 +7,9 @@ use anyhow::Context;
 use conclave_barrier::SealRecord;
 use conclave_barrier::ledger::Ledger as _;
 use conclave_core::{Error, ErrorCode};
-use conclave_proto::v1;
+use conclave_proto::v1::{self, entry::Payload};
 use conclave_raft::{Raft, Target};
+use conclave_store::log::{Log, LogState};
 use conclave_store::state::State;
 
 use crate::data_dir::MemberStore;
@@ -23,17 +24,20 @@ pub(crate) struct Running {
     pub(crate) state: State,
     pub(crate) ledger: Arc<RaftLedger>,
     pub(crate) store: Arc<MemberStore>,
+    /// Whether the log had a command when Raft started, even if it is not applied yet.
+    had_commands: bool,
 }
 
 impl Running {
     pub(crate) async fn start(store: Arc<MemberStore>) -> anyhow::Result<Arc<Self>> {
         let (config, parts) = store.raft_arguments();
+        let had_commands = has_commands(&parts.log);
         let raft = conclave_raft::start(config, parts).await.context("cannot start Raft")?;
         let state = store.state.clone();
         let ledger =
             Arc::new(RaftLedger::new(raft.clone(), state.clone()).with_space(store.space.clone()));
         let (cluster_id, node_id) = (store.cluster_id, store.node_id);
-        Ok(Arc::new(Self { cluster_id, node_id, raft, state, ledger, store }))
+        Ok(Arc::new(Self { cluster_id, node_id, raft, state, ledger, store, had_commands }))
     }
 
     /// Stops Raft, and then closes the store.
@@ -78,11 +82,24 @@ impl Running {
 
     /// Whether this node began to create a cluster, but stopped before it committed the
     /// initializing log entry. No shares or tokens were issued, so initialization may start again.
+    ///
+    /// The state alone does not show this, because it may be empty until the log is replayed.
     pub(crate) fn is_half_initialized(&self) -> bool {
         self.node_id == FIRST_NODE_ID
+            && !self.had_commands
             && self.raft.status().members.len() <= 1
             && matches!(conclave_barrier::seal_record(self.ledger.view().as_ref()), Ok(None))
     }
+}
+
+/// Whether the log has a command, or may have one in an entry that cannot be read. A cluster's first
+/// command initializes it.
+fn has_commands(log: &Log) -> bool {
+    let LogState { purged, last } = log.state();
+    let after = |id: Option<v1::LogId>| id.map_or(0, |id| id.index + 1);
+    let is_command = |entry: &v1::Entry| matches!(entry.payload, Some(Payload::Command(_)));
+    (after(purged)..after(last))
+        .any(|index| log.read(index..index + 1, 0).map_or(true, |it| it.iter().any(is_command)))
 }
 
 /// The ID of the node that creates a cluster. Later IDs are log indexes, which are always higher.

@@ -80,11 +80,10 @@ fn a_node_whose_state_could_not_grow_reopens_its_files() {
         }
     }
     // The last values reach the engine a moment later.
-    node.api.retrying(&[429, 474, 501, 503]).wait_for("sys/health", |_| has_logged(FLUSH_FAILED));
+    node.api.retrying(&[429, 474, 503]).wait_for("sys/health", |_| has_logged(FLUSH_FAILED));
     assert!(written.len() > VALUES_BEFORE_LIMIT, "{} writes", written.len());
     limit_file_size(&node, None);
-    // A single node whose state is empty returns 501 until it has replayed its log.
-    node.api.retrying(&[429, 474, 501, 503]).wait_for("sys/health", |health| {
+    node.api.retrying(&[429, 474, 503]).wait_for("sys/health", |health| {
         has_logged("available again; resuming") && health["sealed"] == false
     });
     for number in written {

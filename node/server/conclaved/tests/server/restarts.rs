@@ -1,8 +1,8 @@
-//! `conclaved dev` on the directory of an earlier start.
+//! Nodes that start on the directory of an earlier start.
 
 use serde_json::{Value, json};
 
-use crate::nodes::dev;
+use crate::nodes::{self, dev};
 
 #[test]
 fn a_cluster_whose_states_were_deleted_comes_up_with_its_secrets() {
@@ -16,6 +16,30 @@ fn a_cluster_whose_states_were_deleted_comes_up_with_its_secrets() {
 
     let cluster = dev(directory.path());
     assert_eq!(cluster.api().get("secret/data/app")["data"]["data"]["kept"], "in the log");
+}
+
+/// A start-up script that saw `"initialized": false` would try to create another cluster.
+#[test]
+fn a_single_node_is_initialized_before_it_has_replayed_its_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = nodes::start(directory.path(), "node-1", &json!({}), &[], "");
+    let request = json!({"secret_shares": 1, "secret_threshold": 1});
+    let shares = node.init(request.clone());
+    node.stop().unwrap();
+    std::fs::remove_dir_all(node.directory().join("data/state")).unwrap();
+
+    // The node replays its log once it has elected itself.
+    let slow = json!({"election_timeout_ms_min": 1500, "election_timeout_ms_max": 2200});
+    node.configure(&json!({"raft": slow})).unwrap();
+    node.start().unwrap();
+    node.api.retrying(&[]).wait_for("sys/seal-status", |status| {
+        assert_eq!(status["initialized"], true, "{status}");
+        node.api.expect(503, "GET", "sys/health", Value::Null);
+        node.api.expect(400, "PUT", "sys/init", request.clone());
+        status["t"] == 1
+    });
+    node.unseal(&shares);
+    node.api.retrying(&[503]).wait_for("sys/mounts", Value::is_object);
 }
 
 #[test]

@@ -87,6 +87,12 @@ impl RealDisk {
         self.usage.used_bytes()
     }
 
+    /// Makes the next reading of the usage walk the directory. It otherwise misses up to a second of
+    /// the state's growth.
+    pub fn forget_usage(&self) {
+        self.usage.invalidate();
+    }
+
     /// The path of the data directory.
     #[must_use]
     pub fn path(&self) -> &Path {

@@ -3,6 +3,9 @@
 //! Zero-filling a segment on demand would stall all writes, so a background thread does it in
 //! advance. Without that thread, as in the simulator, the writer does the same work inline.
 //!
+//! Segments get smaller as the disk fills, so that a new one cannot take the space that is reserved
+//! for deletions and for the next snapshot.
+//!
 //! The thread also evicts old segments from the page cache, so that new segments do not displace
 //! the state machine's pages.
 
@@ -24,6 +27,10 @@ const JOBS_MAX: usize = 16;
 const ZEROS_BYTES: usize = 32 << 10;
 /// Zeros written between two syncs. This bounds how long they delay the log writer's own sync.
 const SYNC_BYTES: u64 = 2 << 20;
+/// A segment takes at most the free space divided by this.
+const FREE_SPACE_DIVISOR: u64 = 16;
+/// Lack of space does not shrink a segment below this size.
+const SHRUNK_BYTES_MIN: u64 = 1 << 20;
 /// Delay between two segment deletions. Discarding a gigabyte at once stalls the disk, and with it
 /// the log writer.
 const REMOVAL_INTERVAL: Duration = Duration::from_millis(50);
@@ -81,14 +88,15 @@ impl Preallocator {
         if let Some(worker) = self.worker.as_mut().filter(|worker| worker.pending) {
             worker.pending = false;
             match worker.prepared.recv().map_err(|_| worker_stopped())? {
-                Ok(file) if bytes <= self.segment_bytes => return Ok(file),
+                Ok(file) if bytes <= file.len()? => return Ok(file),
                 // The file is too small, or the disk was full and may have space by now.
                 Ok(_) => {}
                 Err(error) if is_full(&error) => {}
                 Err(error) => return Err(error),
             }
         }
-        prepare(self.disk.as_ref(), bytes.max(self.segment_bytes))
+        let disk = self.disk.as_ref();
+        prepare(disk, bytes.max(affordable_bytes(disk, self.segment_bytes)))
     }
 
     /// Requests the next file. Call it once the previous file has become the segment after
@@ -127,7 +135,7 @@ fn run_worker(
                     before.file.drop_cache();
                 }
                 // Sending fails only if the writer has stopped, which also closes the job queue.
-                drop(prepared.send(prepare(disk, segment_bytes)));
+                drop(prepared.send(prepare(disk, affordable_bytes(disk, segment_bytes))));
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return remove_all(disk, old.make_contiguous()),
@@ -139,6 +147,17 @@ fn run_worker(
 /// Whether an error means that the disk or the quota is full.
 pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// The size of the next segment. A file from before a restart keeps the space that it has.
+fn affordable_bytes(disk: &dyn Disk, segment_bytes: u64) -> u64 {
+    if segment_bytes <= SHRUNK_BYTES_MIN {
+        return segment_bytes;
+    }
+    let held_bytes = disk.open(NEXT_PATH, Open::Existing).and_then(|file| file.len()).unwrap_or(0);
+    let share_bytes = disk.free_bytes().unwrap_or(u64::MAX) / FREE_SPACE_DIVISOR;
+    let steps = share_bytes.max(held_bytes) / SHRUNK_BYTES_MIN;
+    (steps.max(1) * SHRUNK_BYTES_MIN).min(segment_bytes)
 }
 
 /// Creates or overwrites the zero-filled file at [`NEXT_PATH`]. Recovery ignores that path.

@@ -1,6 +1,7 @@
 //! A node on a small volume: only live data fills it, and it frees space by itself.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use conclave_testkit::{Node, Signal, wait_until};
 use serde_json::{Value, json};
@@ -23,6 +24,31 @@ fn rewrites_never_fill_the_disk_and_deletions_free_it() {
     wait_until("the space to return", || free_bytes(&node) > 64 * MIB);
     node.api.retrying(&[503, 507]).post("secret/1", value(1));
     assert_stored(&node, 0, 0);
+}
+
+/// These writers could fill the whole disk between two measurements of its free space.
+#[test]
+fn concurrent_writers_leave_the_space_that_deletions_need() {
+    for bytes_max in [32 * MIB, 64 * MIB, 65 * MIB] {
+        let directory = tempfile::tempdir().unwrap();
+        let node = start(directory.path(), bytes_max);
+        let (api, next) = (&node.api, AtomicU64::new(0));
+        let fill = || loop {
+            let path = format!("secret/{}", next.fetch_add(1, Ordering::Relaxed));
+            match api.request("PUT", &path, value(0)) {
+                (204, _) => {}
+                (507, _) => break,
+                other => panic!("{other:?}"),
+            }
+        };
+        std::thread::scope(|scope| (0..8).for_each(|_| _ = scope.spawn(fill)));
+        // That is the size of the next snapshot.
+        let live_bytes = gauge(&node, "conclave_state_live_bytes");
+        assert!(live_bytes < bytes_max / 2 && free_bytes(&node) > live_bytes, "{live_bytes} live");
+
+        node.api.ok("DELETE", "sys/mounts/secret", Value::Null);
+        node.api.retrying(&[503, 507]).post("sys/mounts/next", json!({"type": "kv"}));
+    }
 }
 
 /// Version 0.2.0 leaves its disk in this state, and so does another program that fills it.
@@ -68,8 +94,12 @@ fn limit(bytes_max: u64) -> Value {
 }
 
 fn free_bytes(node: &Node) -> u64 {
+    gauge(node, "conclave_disk_free_bytes")
+}
+
+fn gauge(node: &Node, name: &str) -> u64 {
     let metrics = node.api.metrics();
-    let value = metrics.lines().find_map(|line| line.strip_prefix("conclave_disk_free_bytes "));
+    let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.unwrap().parse().unwrap()
 }
 

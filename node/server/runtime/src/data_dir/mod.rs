@@ -1,5 +1,6 @@
 //! A node's data directory: its lock, identity, free space and replicated data.
 
+mod allowance;
 pub(crate) mod layout;
 mod member_store;
 mod returning;

@@ -14,6 +14,7 @@ use conclave_raft::RaftParts;
 use conclave_store::disk::{Disk as _, RealDisk};
 use conclave_store::space::SpaceBudget;
 
+use super::allowance::{Allowance, Write};
 use crate::config::SpaceLimits;
 
 /// The latest measurement of the free space.
@@ -27,6 +28,7 @@ pub(crate) struct Space {
     reclaiming_for: AtomicU32,
     /// Consecutive measurements in which the budget was deadlocked.
     deadlocked_for: AtomicU32,
+    allowance: Allowance,
 }
 
 impl Space {
@@ -38,6 +40,7 @@ impl Space {
             full: AtomicBool::new(false),
             reclaiming_for: AtomicU32::new(0),
             deadlocked_for: AtomicU32::new(0),
+            allowance: Allowance::default(),
         };
         space.set_limits(limits);
         space.measure();
@@ -69,6 +72,12 @@ impl Space {
     /// Whether writes that add data must be refused, as last measured.
     pub(crate) fn is_full(&self) -> bool {
         self.full.load(Ordering::Acquire)
+    }
+
+    /// Delays a write of `bytes` until [`Self::is_full`] reflects enough of the earlier ones. Keep the
+    /// result until the write is applied.
+    pub(crate) async fn start_write(&self, bytes: u64) -> Write<'_> {
+        self.allowance.start(bytes).await
     }
 
     /// Whether half of the reserve and the space for the next snapshot are free now.
@@ -104,11 +113,26 @@ impl Space {
     }
 
     fn measure(&self) {
+        self.allowance.renew(|| {
+            let unflushed_bytes = self.files().upgrade().map_or(0, |it| it.state.overlay_bytes());
+            self.disk.forget_usage();
+            // A full disk refuses writes, so none needs to wait.
+            let Some(spare_bytes) = self.update().filter(|_| !self.is_full()) else {
+                return u64::MAX;
+            };
+            let kept_bytes = self.reserve_bytes() / 4 * 3 + unflushed_bytes as u64;
+            spare_bytes.saturating_sub(kept_bytes) / SPACE_PER_WRITTEN_BYTE
+        });
+    }
+
+    /// Decides whether the disk is full. Returns the [spare space](SpaceBudget::spare_bytes), unless
+    /// it cannot be read.
+    fn update(&self) -> Option<u64> {
         let free_bytes = match self.disk.free_bytes() {
             Ok(free_bytes) => free_bytes,
             Err(error) => {
                 tracing::warn!(%error, "the free space of the disk cannot be read");
-                return;
+                return None;
             }
         };
         self.free_bytes.store(free_bytes, Ordering::Release);
@@ -129,6 +153,7 @@ impl Space {
             (true, false) => tracing::info!(free_bytes, "the disk has space again"),
             _ => {}
         }
+        Some(spare_bytes)
     }
 
     /// Counts a measurement, and returns whether compaction is freeing space.
@@ -184,6 +209,8 @@ fn derive_full(was_full: bool, free_bytes: u64, reserve_bytes: u64) -> bool {
 const MEASURE_INTERVAL: Duration = Duration::from_millis(250);
 /// Files are deleted in the background, so freed space can take this long to show.
 const SETTLING_MEASUREMENTS: u32 = 6;
+/// A write takes space in the log, the state and the next snapshot. The rest is for their padding.
+const SPACE_PER_WRITTEN_BYTE: u64 = 4;
 /// Flushing of the state machine stops when the free space is below the reserve divided by this.
 const FLUSH_RESERVE_DIVISOR: u64 = 4;
 

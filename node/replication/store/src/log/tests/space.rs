@@ -47,6 +47,24 @@ fn a_failed_preallocation_leaves_no_file() {
 }
 
 #[test]
+fn a_new_segment_takes_a_small_share_of_the_free_space() {
+    const MIB: u64 = 1 << 20;
+    let disk = MemoryDisk::new();
+    let config = LogConfig { segment_bytes: 4 * MIB, ..config(1) };
+    let (log, mut writer) = Log::open(Arc::new(disk.clone()), config).unwrap();
+    let mut indexes = 0..;
+    for (free_mib, segment_mib) in [(1024, 4), (40, 2), (3, 1)] {
+        let before = disk.used_bytes();
+        disk.set_space_bytes_max(Some(before + free_mib * MIB));
+        while disk.used_bytes() < before + MIB {
+            log.append(vec![entry(1, indexes.next().unwrap(), 100_000)], ignore());
+            assert!(writer.drain());
+        }
+        assert_eq!((disk.used_bytes() - before) / MIB, segment_mib, "{free_mib} MiB free");
+    }
+}
+
+#[test]
 fn a_rename_without_space_counts_as_a_full_disk() {
     let mut rig = Rig::new();
     rig.disk.fail_renames_for_space(true);

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Assembles the image's file system: the programs, the libraries that they were linked against,
-# the CA certificates and BusyBox.
+# the CA certificates, BusyBox, and the licences of all these.
 set -eu
 umask 022
 
@@ -22,6 +22,19 @@ ldd "$programs/conclave" "$programs/conclaved" "$busybox" | grep -o '/[^ ]* (0x'
     install -D "$library" "$root$library"
   done
 install -D -m 644 -t "$root/etc/ssl/certs" /etc/ssl/certs/ca-certificates.crt
+
+source=$(dirname "$0")/../..
+install -D -m 644 "$source/LICENSE" "$root/usr/share/doc/conclave/copyright"
+"$source/ops/packaging/notices.sh" >"$root/usr/share/doc/conclave/THIRD-PARTY-NOTICES"
+for file in /usr/share/doc/busybox/copyright /usr/share/doc/ca-certificates/copyright \
+  /usr/share/doc/libc6/copyright /usr/share/doc/libgcc-s1/copyright /usr/share/common-licenses/*GPL-[23]*; do
+  # Other distributions keep these elsewhere.
+  if [ -f "$file" ]; then
+    install -D -m 644 "$file" "$root$file"
+  else
+    echo "rootfs.sh: the image lacks the licence in $file" >&2
+  fi
+done
 
 printf '%s\n' root:x:0:0::/:/bin/sh conclave:x:100:1000::/home/vault:/bin/sh >"$root/etc/passwd"
 printf '%s\n' root:x:0: conclave:x:1000: >"$root/etc/group"

@@ -6,9 +6,7 @@ version=${1:?usage: sbom.sh VERSION}
 
 # Each line has a package URL's type, a name, a version and a licence.
 components() {
-  cargo tree --locked -p conclave-server -p conclave-cli --edges normal,no-proc-macro \
-    --prefix none --no-dedupe --format '{p} |{l}' |
-    grep -v ' (/' | sed -nE 's/^([^ ]+) v([^ ]+) .*\|(.*)/cargo|\1|\2|\3/p'
+  "$(dirname "$0")/crates.sh" | sed 's/^/cargo|/'
   dpkg-query --show --showformat 'deb/debian|${Package}|${Version}|\n' \
     busybox ca-certificates libc6 libgcc-s1
 }

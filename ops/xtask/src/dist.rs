@@ -75,6 +75,8 @@ fn stage(programs: &Path, prefix: &Path) -> anyhow::Result<()> {
     for (from, to) in FILES {
         write(&prefix.join(to), &source(from)?)?;
     }
+    let notices = capture(&mut Command::new(step::root().join("ops/packaging/notices.sh")))?;
+    write(&prefix.join("share/doc/conclave/THIRD-PARTY-NOTICES"), &notices)?;
     // `conclaved` creates files that only their owner can read.
     capture(Command::new("chmod").args(["-R", "a+rX"]).arg(prefix)).map(drop)
 }

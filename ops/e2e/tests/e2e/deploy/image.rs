@@ -31,6 +31,8 @@ fn the_image_runs_without_root_from_the_variables_of_vault() {
         command
     };
     assert_eq!(run(&mut container(&[], &json!(["sh", "-c", "id -u"]))), "100");
+    let notice = "grep -q '^---- tokio ' /usr/share/doc/conclave/THIRD-PARTY-NOTICES";
+    run(&mut container(&[], &json!(["sh", "-c", notice])));
 
     // Each server also takes the next port, for its peers.
     let port = free_ports(2).unwrap();

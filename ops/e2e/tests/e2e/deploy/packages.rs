@@ -30,6 +30,10 @@ fn the_packages_run_outside_the_checkout() {
     assert!(shell("zcat tar/share/man/man1/conclave-kv-put.1.gz").contains("\\-\\-cas"));
     assert!(shell("zcat tar/share/man/man1/conclaved-server.1.gz").contains("\\-\\-config"));
     shell("bash -ec '. tar/share/bash-completion/completions/conclave; complete -p conclave'");
+    let notices = shell("cat tar/share/doc/conclave/THIRD-PARTY-NOTICES");
+    for notice in ["==== openraft ", "aws-lc/LICENSE", "jemalloc/COPYING", "Tokio Contributors"] {
+        assert!(notices.contains(notice), "the notices lack {notice}");
+    }
     check_unit(&root.join("tar"));
 
     let port = reserved_port();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use conclave_ports::Ports;
-use conclave_supervisor::{Exit, panic_location};
+use conclave_supervisor::{Exit, SANDBOX_FAILURE, panic_location};
 use h2::client::ResponseFuture;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -131,7 +131,7 @@ impl Output {
         Exit::NotStarted(match text.trim() {
             "" => format!("it {exit} before its handshake"),
             text if text.contains("This binary is a plugin") => "it is of another type".into(),
-            text if text.starts_with("cannot set up the sandbox") => {
+            text if text.starts_with(SANDBOX_FAILURE) => {
                 format!("{text}; to run plugins without it, set plugin_require_sandbox = false")
             }
             text => conclave_mount::redact(text, secrets),

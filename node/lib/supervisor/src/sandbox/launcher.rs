@@ -46,10 +46,13 @@ pub(super) fn confine(sandbox: &Sandbox) -> io::Result<()> {
     if let Err(error) = files.and(system_calls).and(visible)
         && !sandbox.is_optional
     {
-        return Err(io::Error::other(format!("cannot set up the sandbox: {error}")));
+        return Err(io::Error::other(format!("{SANDBOX_FAILURE}: {error}")));
     }
     Ok(())
 }
+
+/// The start of a launcher's output if the kernel cannot enforce a required sandbox.
+pub const SANDBOX_FAILURE: &str = "cannot set up the sandbox";
 
 const OPEN_FILES_MAX: u64 = 8192;
 const FILE_BYTES_MAX: u64 = 1 << 30;

@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::process::{Child, ChildStderr, ChildStdout};
 
 use crate::{ARGUMENT, Exit, process};
+pub use launcher::SANDBOX_FAILURE;
 use meter::Meter;
 
 /// How a program runs, and what it can reach besides the network and the system's shared files.

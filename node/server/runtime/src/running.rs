@@ -80,6 +80,11 @@ impl Running {
         })
     }
 
+    /// Whether the seal record is still only in this node's log, because the state is being rebuilt.
+    pub(crate) fn is_replaying_seal_record(&self) -> bool {
+        self.had_commands && self.lacks_seal_record()
+    }
+
     /// Whether this node began to create a cluster, but stopped before it committed the
     /// initializing log entry. No shares or tokens were issued, so initialization may start again.
     ///
@@ -88,7 +93,11 @@ impl Running {
         self.node_id == FIRST_NODE_ID
             && !self.had_commands
             && self.raft.status().members.len() <= 1
-            && matches!(conclave_barrier::seal_record(self.ledger.view().as_ref()), Ok(None))
+            && self.lacks_seal_record()
+    }
+
+    fn lacks_seal_record(&self) -> bool {
+        matches!(conclave_barrier::seal_record(self.ledger.view().as_ref()), Ok(None))
     }
 }
 

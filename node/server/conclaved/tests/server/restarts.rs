@@ -34,11 +34,11 @@ fn a_single_node_is_initialized_before_it_has_replayed_its_log() {
     node.start().unwrap();
     node.api.retrying(&[]).wait_for("sys/seal-status", |status| {
         assert_eq!(status["initialized"], true, "{status}");
-        node.api.expect(503, "GET", "sys/health", Value::Null);
+        let health = node.api.expect(503, "GET", "sys/health", Value::Null);
         node.api.expect(400, "PUT", "sys/init", request.clone());
-        status["t"] == 1
+        !health["causes"].to_string().contains("starting")
     });
-    node.unseal(&shares);
+    assert_eq!(node.api.post("sys/unseal", json!({"key": shares[0]}))["sealed"], false);
     node.api.retrying(&[503]).wait_for("sys/mounts", Value::is_object);
 }
 

@@ -67,6 +67,13 @@ impl Unsealer {
     pub(crate) async fn wait_for_seal_record(&self) {
         self.base.wait_for_handshake().await;
         if let Phase::Sealed(running) = self.base.phase() {
+            let replayed = async {
+                while running.is_replaying_seal_record() {
+                    self.base.ports.clock.sleep(REPLAY_POLL).await;
+                }
+            };
+            // After a timeout, the share is refused with the reason.
+            let _ = self.base.ports.within(REPLAY_MAX, replayed).await;
             let caught_up = running.ledger.read_barrier();
             if self.base.ports.within(CATCH_UP_MAX, caught_up).await.is_err() {
                 tracing::info!(
@@ -220,3 +227,6 @@ impl Unsealer {
 
 /// The time limit for catching up before a share is accepted. It is ample if there is a leader.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+/// The log is replayed after an election.
+const REPLAY_MAX: Duration = Duration::from_secs(10);
+const REPLAY_POLL: Duration = Duration::from_millis(50);

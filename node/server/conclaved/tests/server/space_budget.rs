@@ -42,6 +42,7 @@ fn concurrent_writers_leave_the_space_that_deletions_need() {
             }
         };
         std::thread::scope(|scope| (0..8).for_each(|_| _ = scope.spawn(fill)));
+        assert!(node.api.get("sys/health")["reason"].to_string().contains(" MiB more"));
         // That is the size of the next snapshot.
         let live_bytes = gauge(&node, "conclave_state_live_bytes");
         assert!(live_bytes < bytes_max / 2 && free_bytes(&node) > live_bytes, "{live_bytes} live");

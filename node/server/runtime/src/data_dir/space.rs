@@ -24,6 +24,7 @@ pub(crate) struct Space {
     files: Mutex<Weak<RaftParts>>,
     free_bytes: AtomicU64,
     full: AtomicBool,
+    missing_bytes: AtomicU64,
     /// For how many more measurements a recent compaction may still be deleting files.
     reclaiming_for: AtomicU32,
     /// Consecutive measurements in which the budget was deadlocked.
@@ -38,6 +39,7 @@ impl Space {
             files: Mutex::default(),
             free_bytes: AtomicU64::new(0),
             full: AtomicBool::new(false),
+            missing_bytes: AtomicU64::new(0),
             reclaiming_for: AtomicU32::new(0),
             deadlocked_for: AtomicU32::new(0),
             allowance: Allowance::default(),
@@ -72,6 +74,11 @@ impl Space {
     /// Whether writes that add data must be refused, as last measured.
     pub(crate) fn is_full(&self) -> bool {
         self.full.load(Ordering::Acquire)
+    }
+
+    /// How much more space a full disk needs in order to accept writes again.
+    pub(crate) fn missing_bytes(&self) -> u64 {
+        self.missing_bytes.load(Ordering::Acquire)
     }
 
     /// Delays a write of `bytes` until [`Self::is_full`] reflects enough of the earlier ones. Keep the
@@ -143,11 +150,14 @@ impl Space {
         let is_reclaiming = self.observe(budget) && !was_full && free_bytes >= reserve_bytes / 2;
         let full = derive_full(was_full, spare_bytes, reserve_bytes) && !is_reclaiming;
         metrics::gauge!("conclave_disk_full").set(f64::from(u8::from(full)));
+        let missing_bytes = recovery_bytes(reserve_bytes).saturating_sub(spare_bytes);
+        self.missing_bytes.store(missing_bytes, Ordering::Release);
         self.full.store(full, Ordering::Release);
         match (was_full, full) {
             (false, true) => tracing::error!(
                 free_bytes,
                 reserve_bytes,
+                missing_bytes,
                 "the disk is full: it must have space for the reserve and the next snapshot, so this node rejects writes and avoids leadership; delete data, free space or raise storage.raft.data_bytes_max"
             ),
             (true, false) => tracing::info!(free_bytes, "the disk has space again"),
@@ -198,12 +208,14 @@ fn derive_reserve(configured_bytes: u64, size_bytes: u64) -> u64 {
     configured_bytes.min(size_bytes / 10)
 }
 
+fn derive_full(was_full: bool, free_bytes: u64, reserve_bytes: u64) -> bool {
+    free_bytes < if was_full { recovery_bytes(reserve_bytes) } else { reserve_bytes }
+}
+
 /// A full disk stays full until 1.25 times the reserve is free. Without this hysteresis, leadership
 /// could move whenever a file is deleted.
-fn derive_full(was_full: bool, free_bytes: u64, reserve_bytes: u64) -> bool {
-    let limit =
-        if was_full { reserve_bytes.saturating_add(reserve_bytes / 4) } else { reserve_bytes };
-    free_bytes < limit
+fn recovery_bytes(reserve_bytes: u64) -> u64 {
+    reserve_bytes.saturating_add(reserve_bytes / 4)
 }
 
 const MEASURE_INTERVAL: Duration = Duration::from_millis(250);

@@ -126,7 +126,7 @@ impl HealthCheck {
         if let Some(core) = core {
             problems.extend(self.refusals(core, &status, &faults));
         }
-        problems.extend(faults.into_iter().map(Problem::from));
+        problems.extend(faults.into_iter().map(|cause| self.describe_fault(cause)));
         let missing = self.topology.missing_plugins(running.node_id).count();
         if core.is_some() && missing > 0 {
             problems.push(Cause::MISSING_PLUGINS.with_message(format!(
@@ -134,6 +134,14 @@ impl HealthCheck {
             )));
         }
         problems
+    }
+
+    fn describe_fault(&self, cause: Cause) -> Problem {
+        if cause != Cause::DISK_FULL {
+            return cause.into();
+        }
+        let missing_mib = self.space.missing_bytes().div_ceil(1 << 20).max(1);
+        cause.with_message(format!("{} (it needs {missing_mib} MiB more)", cause.message))
     }
 
     fn replication_problem(&self, running: &Running) -> Option<Problem> {

@@ -19,7 +19,7 @@ while IFS='|' read -r name version licence; do
     -iregex '.*/(licen[cs]e|copying|copyright|notice|unlicense)[^/]*' ! -name '*.rs' \
     -exec sha256sum {} + | sort -k 2)
   if [ -z "$files" ]; then
-    echo "The crate has no licence file. Its manifest says:"
+    echo "The crate has no licence file; see the standard texts at the end. Its manifest says:"
     sed -n '/^authors = \[$/,/^]/p; /^authors = \[.*]/p; /^repository = /p' "$manifest"
     continue
   fi
@@ -34,3 +34,25 @@ while IFS='|' read -r name version licence; do
     fi
   done <<<"$files"
 done <<<"$crates"
+
+printf '\n==== The standard text of Apache-2.0\n\n'
+cat LICENSE
+printf '\n==== The standard text of MIT\n\n'
+cat <<'TEXT'
+Copyright (c) the authors of the crate
+
+Permission is hereby granted, free of charge, to any person obtaining a copy of this software and
+associated documentation files (the "Software"), to deal in the Software without restriction,
+including without limitation the rights to use, copy, modify, merge, publish, distribute,
+sublicense, and/or sell copies of the Software, and to permit persons to whom the Software is
+furnished to do so, subject to the following conditions:
+
+The above copyright notice and this permission notice shall be included in all copies or
+substantial portions of the Software.
+
+THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR IMPLIED, INCLUDING BUT
+NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY, FITNESS FOR A PARTICULAR PURPOSE AND
+NONINFRINGEMENT. IN NO EVENT SHALL THE AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM,
+DAMAGES OR OTHER LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM, OUT
+OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE SOFTWARE.
+TEXT

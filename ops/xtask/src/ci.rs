@@ -13,17 +13,22 @@ use crate::{check, docs, needs, scripts, step};
 pub(crate) struct Arguments {
     /// Build, and run only the tests whose name in the report contains one of these.
     patterns: Vec<String>,
+    /// Print the names of the tests instead of running them. This builds them.
+    #[arg(long, conflicts_with = "patterns")]
+    list: bool,
 }
 
 /// Runs every step, even after one fails.
 ///
 /// # Errors
 /// A program is missing, or a step fails.
-pub(crate) fn run(Arguments { patterns }: &Arguments) -> anyhow::Result<()> {
+pub(crate) fn run(Arguments { patterns, list }: &Arguments) -> anyhow::Result<()> {
     let report = Report::new();
-    needs::install_for_ci()?;
+    if !list {
+        needs::install_for_ci()?;
+    }
     let is_built = std::thread::scope(|scope| {
-        if patterns.is_empty() {
+        if patterns.is_empty() && !list {
             scope.spawn(|| {
                 check::format_and_tidy(&report);
                 scripts::lint(&report);
@@ -34,10 +39,15 @@ pub(crate) fn run(Arguments { patterns }: &Arguments) -> anyhow::Result<()> {
     if is_built {
         let path = tempfile::tempdir()?;
         let (mut tests, mut computing) = (tests(path.path())?, computing()?);
-        for jobs in [&mut tests, &mut computing] {
-            jobs.retain(|job| patterns.is_empty() || patterns.iter().any(|p| job.name.contains(p)));
+        let names = Vec::from_iter(tests.iter().chain(&computing).map(|job| job.name.as_str()));
+        if *list {
+            names.iter().for_each(|name| println!("{name}"));
+            return Ok(());
         }
-        anyhow::ensure!(tests.len() + computing.len() > 0, "no step matches {patterns:?}");
+        jobs::check_patterns(&names, patterns)?;
+        for jobs in [&mut tests, &mut computing] {
+            jobs.retain(|job| jobs::is_selected(&job.name, patterns));
+        }
         let run = |job: Job| _ = job.run(&report);
         std::thread::scope(|scope| {
             scope.spawn(|| computing.into_iter().map(Job::at_low_priority).for_each(run));

@@ -66,6 +66,23 @@ impl Job {
     }
 }
 
+/// Whether a step's name contains one of the patterns, or there are none.
+pub(crate) fn is_selected(name: &str, patterns: &[String]) -> bool {
+    patterns.is_empty() || patterns.iter().any(|pattern| name.contains(pattern))
+}
+
+/// Rejects a pattern that selects no step, because a run would pass without it.
+///
+/// # Errors
+/// There is such a pattern.
+pub(crate) fn check_patterns(names: &[&str], patterns: &[String]) -> anyhow::Result<()> {
+    for pattern in patterns {
+        let is_known = names.iter().any(|name| name.contains(pattern));
+        anyhow::ensure!(is_known, "no step matches {pattern:?}; --list prints their names");
+    }
+    Ok(())
+}
+
 /// Calls `run` for each item, in order and on several threads. Put the longest first.
 ///
 /// Tests often wait, so there is a thread more than there are cores. Further ones would only add
@@ -103,6 +120,14 @@ mod tests {
         let mut done = done.into_inner().unwrap();
         done.sort_unstable();
         assert_eq!(done, Vec::from_iter(0..30));
+    }
+
+    #[test]
+    fn every_pattern_must_match_a_step() {
+        let patterns = ["disk".to_owned(), "kil".to_owned()];
+        check_patterns(&["slow-disk", "kill-all"], &patterns).unwrap();
+        let error = check_patterns(&["slow-disk", "disk-full"], &patterns).unwrap_err();
+        assert!(error.to_string().contains("\"kil\""), "{error}");
     }
 
     #[test]

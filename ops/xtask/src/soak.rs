@@ -18,7 +18,7 @@ use steps::{Pass, Schedule, Step};
 /// `cargo xtask soak`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Run only the steps whose name contains one of these. Implies --once.
+    /// Run only the steps whose name contains one of these, even if they have passed. Implies --once.
     #[arg(conflicts_with = "rounds")]
     patterns: Vec<String>,
     /// Run one pass, with the fault workloads at their reduced size. The step `deployments` then
@@ -32,7 +32,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     seed: Option<u32>,
     /// Also run the steps that have already passed.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "patterns")]
     restart: bool,
     /// Print the names of the steps instead of running them. This builds the tests.
     #[arg(long)]
@@ -51,15 +51,14 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let Arguments { patterns, released, .. } = arguments;
     let once = arguments.once || !patterns.is_empty();
     let mut progress = Progress::open(&step::root(), arguments.seed.map(u64::from))?;
-    if arguments.restart {
-        progress.restart(progress.seed)?;
-    }
     step::build_programs()?;
     let tests = TestProgram::all()?;
     for round in 0..if once { 1 } else { arguments.rounds } {
         let (seed, report) = (progress.seed, Report::new());
         let pass = Pass { seed, is_first: round == 0, is_full: !once, released, tests: &tests };
-        let mut steps = select(pass.steps()?, patterns)?;
+        let mut steps = pass.steps()?;
+        jobs::check_patterns(&Vec::from_iter(steps.iter().map(|it| it.name.as_str())), patterns)?;
+        steps.retain(|step| jobs::is_selected(&step.name, patterns));
         if arguments.list {
             steps.iter().for_each(|step| println!("{}", step.name));
             return Ok(());
@@ -68,12 +67,22 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             steps.retain(|step| step.name != steps::DEPLOYMENTS);
             report.read_output("not run: deployments; run `cargo xtask soak deployments` as root");
         }
+        // A replay must not replace the seed of an unfinished pass.
+        if patterns.is_empty() || arguments.seed.is_none() {
+            progress.save_seed()?;
+        }
+        if arguments.restart && round == 0 {
+            progress.restart(seed)?;
+        }
         println!("\nseed {seed}");
-        let passed = Vec::from_iter(steps.extract_if(.., |step| progress.has_passed(&step.name)));
+        let skips = |step: &mut Step<'_>| patterns.is_empty() && progress.has_passed(&step.name);
+        let passed = Vec::from_iter(steps.extract_if(.., skips));
         passed.iter().for_each(|step| println!("{}: passed earlier", step.name));
         run_steps(steps, &report, &progress);
         let outcome = report.finish();
-        println!("{} more steps had passed with the same source and seed", passed.len());
+        if !passed.is_empty() {
+            println!("{} more steps had passed with the same source and seed", passed.len());
+        }
         println!("to replay a step: cargo xtask soak --seed {seed} NAME");
         outcome?;
         if patterns.is_empty() {
@@ -81,15 +90,6 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         }
     }
     Ok(())
-}
-
-fn select<'a>(mut steps: Vec<Step<'a>>, patterns: &[String]) -> anyhow::Result<Vec<Step<'a>>> {
-    for pattern in patterns {
-        let is_known = steps.iter().any(|step| step.name.contains(pattern));
-        anyhow::ensure!(is_known, "no step matches {pattern:?}; --list prints their names");
-    }
-    steps.retain(|step| patterns.is_empty() || patterns.iter().any(|it| step.name.contains(it)));
-    Ok(steps)
 }
 
 fn run_steps(mut steps: Vec<Step<'_>>, report: &Report, progress: &Progress) {

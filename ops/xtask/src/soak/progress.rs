@@ -23,14 +23,18 @@ impl Progress {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
         let seed = seed.or_else(stored).unwrap_or(now);
         fs::create_dir_all(root.join("target/soak"))?;
-        fs::write(root.join(SEED), seed.to_string())?;
         Ok(Self { seed, root: root.to_owned(), source_hash: sources::hash(root)? })
+    }
+
+    /// Makes later runs continue with this seed.
+    pub(super) fn save_seed(&self) -> std::io::Result<()> {
+        fs::write(self.root.join(SEED), self.seed.to_string())
     }
 
     /// Starts a pass in which no step has passed.
     pub(super) fn restart(&mut self, seed: u64) -> std::io::Result<()> {
         self.seed = seed;
-        fs::write(self.root.join(SEED), seed.to_string())?;
+        self.save_seed()?;
         fs::write(self.root.join(PASSED), "")
     }
 
@@ -67,9 +71,11 @@ mod tests {
         fs::write(root.join(".gitignore"), "target").unwrap();
         let open = |seed| Progress::open(root, seed).unwrap();
         let mut first = open(Some(7));
+        first.save_seed().unwrap();
         first.record("a step").unwrap();
         assert!(open(None).has_passed("a step") && !open(None).has_passed("a"));
         assert!(!open(Some(8)).has_passed("a step"));
+        assert_eq!(open(None).seed, 7);
 
         fs::write(root.join("untracked.rs"), "").unwrap();
         assert!(!open(Some(7)).has_passed("a step"));

@@ -29,16 +29,17 @@ fn a_single_node_is_initialized_before_it_has_replayed_its_log() {
     std::fs::remove_dir_all(node.directory().join("data/state")).unwrap();
 
     // The node replays its log once it has elected itself.
-    let slow = json!({"election_timeout_ms_min": 1500, "election_timeout_ms_max": 2200});
-    node.configure(&json!({"raft": slow})).unwrap();
     node.start().unwrap();
-    node.api.retrying(&[]).wait_for("sys/seal-status", |status| {
-        assert_eq!(status["initialized"], true, "{status}");
-        let health = node.api.expect(503, "GET", "sys/health", Value::Null);
-        node.api.expect(400, "PUT", "sys/init", request.clone());
-        !health["causes"].to_string().contains("starting")
+    let api = &node.api;
+    api.retrying(&[]).wait_for("sys/seal-status", Value::is_object);
+    std::thread::scope(|scope| {
+        let unseal = scope.spawn(|| api.post("sys/unseal", json!({"key": shares[0]})));
+        while !unseal.is_finished() {
+            assert_eq!(api.get("sys/seal-status")["initialized"], true);
+            api.expect(400, "PUT", "sys/init", request.clone());
+        }
+        assert_eq!(unseal.join().unwrap()["sealed"], false);
     });
-    assert_eq!(node.api.post("sys/unseal", json!({"key": shares[0]}))["sealed"], false);
     node.api.retrying(&[503]).wait_for("sys/mounts", Value::is_object);
 }
 

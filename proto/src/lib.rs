@@ -5,7 +5,7 @@
 
 mod error_code;
 
-pub use conclave_codes::Reason;
+pub use conclave_codes::{Notice, Reason};
 pub use error_code::{ErrorCode, Retry};
 
 /// The encoded `FileDescriptorSet` of the client API, for gRPC reflection.

@@ -54,7 +54,7 @@ mod watch;
 pub use address::Address;
 pub use auth::Auth;
 pub use client::Client;
-pub use conclave_proto::{ErrorCode, Reason};
+pub use conclave_proto::{ErrorCode, Notice, Reason};
 pub use config::{
     CertificateAuthority, ClientCertificate, Config, ReadLevel, ReadPreference, RetryLimits,
     Timeouts, Token,

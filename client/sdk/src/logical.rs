@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use bytes::Bytes;
-use conclave_proto::ErrorCode;
 use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::{self, LogicalRequest};
+use conclave_proto::{ErrorCode, Notice};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -267,7 +267,7 @@ impl Logical {
     /// warning tells the two apart.
     fn is_held(&self, path: &str, reply: &v1::LogicalResponse) -> bool {
         let is_expected = || self.wrap_ttl.is_some() || path.contains("sys/wrapping/");
-        let warns = || reply.warnings.iter().any(|text| text.contains("needs approval"));
+        let warns = || Notice::AwaitsApproval.is_in(&reply.warnings);
         !reply.wrap_info.is_empty() && (warns() || !is_expected())
     }
 }

@@ -6,7 +6,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::kv::or_absent;
 use crate::value::deserialize;
-use crate::{Error, Logical, LogicalResponse, Operation};
+use crate::{Error, Logical, LogicalResponse, Notice, Operation};
 
 impl Logical {
     /// Sends a [`List`](Operation::List) or [`Scan`](Operation::Scan), fetches every page and joins
@@ -37,7 +37,7 @@ impl Logical {
             if let Some(limit) = limit {
                 query.insert("limit".into(), (limit - joined.keys.len()).to_string());
             }
-            response.warnings.retain(|warning| !warning.starts_with(MORE));
+            response.warnings.retain(|warning| Notice::MoreNames.detail(warning).is_none());
             let page = or_absent(self.call_with_query(operation, path, &query, None).await)?;
             let Some(mut page) = page else { break };
             joined.append(&page.data)?;
@@ -52,7 +52,7 @@ impl Logical {
 impl LogicalResponse {
     /// Whether this is a page of a list, and more keys may follow its last one.
     pub fn has_more(&self) -> bool {
-        self.warnings.iter().any(|warning| warning.starts_with(MORE))
+        Notice::MoreNames.is_in(&self.warnings)
     }
 }
 
@@ -93,6 +93,3 @@ impl Joined {
 fn invalid(message: &str) -> Error {
     Error::Answer { message: message.into() }
 }
-
-/// The beginning of the warning on a page that is not the last.
-const MORE: &str = "more names follow";

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::{BodyFields, Operation, Page, Route, pattern};
+use crate::{BodyFields, Notice, Operation, Page, Route, pattern};
 
 /// The most names that a warning lists.
 const NAMES_MAX: usize = 16;
@@ -119,8 +119,7 @@ fn is_unset(value: &str) -> bool {
     matches!(value, "" | "0" | "false" | "False")
 }
 
-/// Vault's text, which clients match.
-const UNKNOWN: &str = "Endpoint ignored these unrecognized parameters";
+const UNKNOWN: &str = Notice::UnrecognizedParameters.phrase();
 
 #[cfg(test)]
 mod tests {

@@ -128,8 +128,8 @@ pub use cache::{MountKey, RowCache};
 pub use client::{Client, HeaderSelection, Headers};
 pub use computed::Computed;
 pub use conclave_base::{
-    EngineError, ErrorCode, Network, Offline, Reason, Reservation, TlsOptions, Validation, path,
-    redact,
+    EngineError, ErrorCode, Network, Notice, Offline, Reason, Reservation, TlsOptions, Validation,
+    path, redact,
 };
 pub use context::{Context, Host, JOB_TIME_MAX, Plan, Services};
 #[doc(hidden)]

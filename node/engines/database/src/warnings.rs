@@ -1,6 +1,6 @@
 //! Warnings about fields that are accepted, for compatibility with Vault, but have no effect.
 
-use conclave_mount::Response;
+use conclave_mount::{Notice, Response};
 
 use crate::driver::Action;
 use crate::plugin;
@@ -38,7 +38,7 @@ impl Warnings {
     pub(crate) fn unrecognized<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
         let names = names.take(NAMES_MAX).collect::<Vec<_>>().join(" ");
         if !names.is_empty() {
-            self.0.push(format!("Endpoint ignored these unrecognized parameters: [{names}]"));
+            self.0.push(format!("{}: [{names}]", Notice::UnrecognizedParameters));
         }
     }
 

@@ -9,7 +9,7 @@ mod network;
 pub mod path;
 mod redact;
 
-pub use conclave_codes::{ErrorCode, Reason};
+pub use conclave_codes::{ErrorCode, Notice, Reason};
 pub use error::EngineError;
 pub use network::{Network, Offline, Reservation, TlsOptions, Validation};
 pub use redact::redact;

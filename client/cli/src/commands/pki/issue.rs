@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use conclave_sdk::Notice::UnrecognizedParameters;
 use conclave_sdk::Operation;
 use serde_json::{Map, Value, json};
 
@@ -108,9 +109,9 @@ impl Child {
         // Each of the two routes reports the fields of the other as unrecognized.
         let mut unknown = unrecognized(&warnings);
         unknown.retain(|field| unrecognized(&signed.warnings).contains(field));
-        signed.warnings.retain(|warning| !warning.starts_with(UNRECOGNIZED));
+        signed.warnings.retain(|warning| UnrecognizedParameters.detail(warning).is_none());
         if !unknown.is_empty() {
-            signed.warnings.push(format!("{UNRECOGNIZED}[{}]", unknown.join(" ")));
+            signed.warnings.push(format!("{UnrecognizedParameters}: [{}]", unknown.join(" ")));
         }
         Ok(signed)
     }
@@ -118,8 +119,8 @@ impl Child {
 
 /// The fields that a route has reported as unrecognized.
 fn unrecognized(warnings: &[String]) -> Vec<&str> {
-    let lists = warnings.iter().filter_map(|warning| warning.strip_prefix(UNRECOGNIZED));
-    lists.flat_map(|list| list.trim_matches(['[', ']']).split(' ')).collect()
+    let lists = warnings.iter().filter_map(|warning| UnrecognizedParameters.detail(warning));
+    lists.flat_map(|list| list.trim_matches([':', ' ', '[', ']']).split(' ')).collect()
 }
 
 /// Fails before a CA is signed that could not get its name.
@@ -152,5 +153,3 @@ async fn rename(api: &Api, path: &str, name: &str) -> Result<(), Failure> {
     let (action, body) = (format!("naming {path}"), json!({ "issuer_name": name }));
     api.call(&action, Operation::Patch, path, &BTreeMap::new(), Some(&body)).await.map(drop)
 }
-
-const UNRECOGNIZED: &str = "Endpoint ignored these unrecognized parameters: ";

@@ -1,6 +1,7 @@
 //! `plugin reload`.
 
 use clap::Args;
+use conclave_sdk::Notice;
 use serde_json::json;
 
 use super::TYPES;
@@ -35,7 +36,7 @@ impl Reload {
         };
         let path = format!("sys/plugins/reload/{route}");
         let response = context.api().await?.write("reloading plugins", &path, &body).await?;
-        if response.warning_text().contains("no plugins were reloaded") {
+        if Notice::NothingReloaded.is_in(&response.warnings) {
             return Ok(Output::silent().with_notes(&response.warning_text()));
         }
         let done = format!("Success! Reloaded {subject}");

@@ -5,6 +5,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::ids::make_id;
 use conclave_kernel::mounts::AUTH_PREFIX;
 use conclave_kernel::{Error, Response, catalog};
+use conclave_mount::Notice;
 use conclave_mount::catalog::{PluginType, Program, disabled, not_registered};
 use conclave_mount::fields::StringList;
 use schemars::JsonSchema;
@@ -52,7 +53,7 @@ async fn by_name(
     }
     let mut response = reload(cx, &selected, scope).await?;
     if selected.is_empty() && !is_built_in {
-        response.warnings.push("no plugins were reloaded".to_owned());
+        response.warnings.push(Notice::NothingReloaded.to_string());
     }
     Ok(response)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_mount::Page;
+use conclave_mount::{Notice, Page};
 use conclave_policy::fold::fold_path;
 use conclave_policy::{AccessRequest, Acl, Capability, Decision, ListFilter};
 use serde_json::{Map, Value};
@@ -48,8 +48,7 @@ impl ListPage {
         }
         let mut response = self.cut_data(acl, path, response)?;
         if std::mem::take(&mut response.has_more) {
-            // Clients match on "more names follow".
-            response.warnings.push("more names follow; pass the last one as 'after'".into());
+            response.warnings.push(format!("{}; pass the last one as 'after'", Notice::MoreNames));
         }
         Ok(response)
     }

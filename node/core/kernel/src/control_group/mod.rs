@@ -8,6 +8,7 @@
 mod record;
 
 use conclave_barrier::Transaction;
+use conclave_mount::Notice;
 use conclave_policy::Factor;
 
 use crate::call::Call;
@@ -45,14 +46,14 @@ pub(crate) async fn hold(
     }
     let ttl_ms = factors.iter().map(|factor| factor.ttl_ms).min().unwrap_or_default();
     let mut response = wrapping::placeholder(kernel, call, ttl_ms, tx).await?;
-    response.warnings.push(HELD_WARNING.into());
+    response.warnings.push(Notice::AwaitsApproval.to_string());
     held.store(tx, &WrapInfo::read(&response.wrap_info.clone().unwrap_or_default()).accessor)?;
     Ok(response)
 }
 
 /// Whether [`hold`] produced this response, meaning that the request awaits approval.
 pub(crate) fn is_held(response: &Response) -> bool {
-    response.wrap_info.is_some() && response.warnings.iter().any(|warning| warning == HELD_WARNING)
+    response.wrap_info.is_some() && Notice::AwaitsApproval.is_in(&response.warnings)
 }
 
 /// A `PermissionDenied` error with a reason.
@@ -60,8 +61,6 @@ pub fn denied(reason: &str) -> Error {
     Error::new(ErrorCode::PermissionDenied, format!("permission denied: {reason}"))
 }
 
-/// The SDK and the web console match on "needs approval".
-const HELD_WARNING: &str = "the request has not run, because it needs approval";
 const PENDING_MAX: usize = 256;
 const PENDING_PER_ENTITY_MAX: usize = 16;
 const REQUEST_BYTES_MAX: usize = 128 << 10;

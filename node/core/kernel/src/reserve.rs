@@ -8,7 +8,9 @@ use std::hash::Hash;
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_mount::{Class, Purpose};
 use conclave_policy::{Acl, Capability};
-pub use conclave_records::reserve::{Claim, Level, Pool, Reserve, current, scope, set};
+pub use conclave_records::reserve::{
+    Claim, Level, Pool, Reserve, current, entry_bytes, scope, set,
+};
 
 use crate::authorization::Permit;
 use crate::identity::Identity;

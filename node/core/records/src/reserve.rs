@@ -172,7 +172,7 @@ fn stored_bytes(batch: &Batch) -> usize {
 }
 
 /// The approximate size of the batch's log entry.
-fn entry_bytes(batch: &Batch) -> u64 {
+pub fn entry_bytes(batch: &Batch) -> u64 {
     let written = batch.writes.iter().flat_map(|write| write.key.segments.iter());
     let read = batch.conditions.iter().flat_map(|condition| match condition {
         Condition::Key { key, .. } => key.segments.iter(),

@@ -91,10 +91,8 @@ impl Ledger for RaftLedger {
 
     fn commit(&self, batch: Batch) -> BoxFuture<'_, Result<Committed, LedgerError>> {
         critical_future(async move {
-            let value_bytes = batch.writes.iter().flat_map(|write| &write.value).map(Bytes::len);
-            let bytes = value_bytes.sum::<usize>() + batch.writes.len() * ROW_BYTES;
             let _write = match &self.space {
-                Some(space) => Some(space.start_write(bytes as u64).await),
+                Some(space) => Some(space.start_write(reserve::entry_bytes(&batch)).await),
                 None => None,
             };
             let proposal = match self.admit(&batch)? {
@@ -272,9 +270,6 @@ fn from_state_error(error: StateError) -> LedgerError {
         other => LedgerError::Damaged(other.to_string()),
     }
 }
-
-/// About the size of a row without its value.
-const ROW_BYTES: usize = 256;
 
 #[cfg(test)]
 mod tests {

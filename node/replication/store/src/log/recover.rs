@@ -313,7 +313,7 @@ fn torn_tail(
     same_boot: bool,
 ) -> Result<usize, LogError> {
     let tail = bytes.get(end..).unwrap_or_default();
-    let Some(last) = tail.iter().rposition(|byte| *byte != 0) else { return Ok(0) };
+    let Some(last) = last_nonzero(tail) else { return Ok(0) };
     if let Some(later) = find_later_batch(bytes, newest.sequence, end, replay.batch) {
         let what =
             format!("batch {} is valid, but the one after batch {} is not", later, replay.batch);
@@ -331,6 +331,15 @@ fn torn_tail(
         "discarded an incomplete, unacknowledged write at the end of the log"
     );
     Ok(last + 1)
+}
+
+/// The offset of the last byte that is not zero. Most of a segment is unused at first, so whole
+/// blocks are compared before single bytes.
+fn last_nonzero(mut bytes: &[u8]) -> Option<usize> {
+    while let Some(rest) = bytes.strip_suffix(&[0; 1024]) {
+        bytes = rest;
+    }
+    bytes.iter().rposition(|byte| *byte != 0)
 }
 
 /// Rewrites `range` and syncs. The range covers the zeroed torn tail, and the newest batch if that

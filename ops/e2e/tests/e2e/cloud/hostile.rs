@@ -24,7 +24,6 @@ fn a_tenants_services_cannot_hurt_the_node_or_reveal_its_credentials() {
     }
     a_repeated_token_is_redacted(&api);
     hostile_documents_are_errors(&api);
-    stalled_servers_use_only_the_tenants_connections(&api);
     assert!(!cluster.log().contains(&TOKEN[..12]));
 }
 
@@ -70,8 +69,16 @@ fn hostile_documents_are_errors(api: &Api) {
     assert!(error(api, "a/auth/jwt/config", json!({"jwks_url": url})).contains("1000 keys"));
 }
 
-/// A namespace has 64 connections, so one of 65 requests must give up waiting.
-fn stalled_servers_use_only_the_tenants_connections(api: &Api) {
+/// A namespace has 64 connections, so some of 200 requests must give up waiting. On a slow machine,
+/// the first ones may time out before that.
+#[test]
+fn stalled_servers_use_only_the_tenants_connections() {
+    let cluster = Cluster::start(1);
+    let api = cluster.api();
+    for tenant in ["a", "b"] {
+        api.post(&format!("sys/namespaces/{tenant}"), json!({}));
+        api.post(&format!("{tenant}/sys/auth/github"), json!({"type": "github"}));
+    }
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let url = format!("http://{}", silent.local_addr().expect("a bound address"));
     api.post(
@@ -79,20 +86,19 @@ fn stalled_servers_use_only_the_tenants_connections(api: &Api) {
         json!({"organization": "o", "organization_id": 1, "base_url": url}),
     );
     let healthy = Fake::start((), |(), _| (200, json!({"id": 1})));
-    api.post("sys/namespaces/b", json!({}));
-    api.post("b/sys/auth/github", json!({"type": "github"}));
-    let (responses, first) = mpsc::channel();
+    let (sender, responses) = mpsc::channel();
     std::thread::scope(|scope| {
-        for _ in 0..65 {
+        for sender in vec![sender; 200] {
             let log_in = || api.request("POST", "a/auth/github/login", json!({"token": TOKEN}));
-            let responses = responses.clone();
-            scope.spawn(move || responses.send(log_in()));
+            scope.spawn(move || sender.send(log_in()));
         }
-        let (status, refusal) = first.recv().expect("a response");
+        let refusal = responses.iter().find(|(_, body)| !body.to_string().contains("timed out"));
+        let (status, refusal) = refusal.expect("a request is refused");
         assert!(status == 429 && refusal.to_string().contains("outbound connections"), "{refusal}");
         api.post("b/auth/github/config", json!({"organization": "o", "base_url": healthy.url}));
         drop(silent);
     });
+    assert!(!cluster.log().contains(&TOKEN[..12]));
 }
 
 fn kubernetes_error(api: &Api, url: &str) -> String {

@@ -57,6 +57,7 @@ impl Job {
             let status = step::status_within(TIME_MAX, command);
             let output = String::from_utf8_lossy(&fs::read(path)?).into_owned();
             report.read_output(&output);
+            let output = without_passes(&output);
             match status {
                 Ok(status) if status.success() => Ok(()),
                 Ok(status) => anyhow::bail!("{output}{status}"),
@@ -64,6 +65,18 @@ impl Job {
             }
         })
     }
+}
+
+/// Removes what `cargo test` prints about tests that did not fail. Thousands of such lines would
+/// hide a failure, and CI services truncate long logs.
+fn without_passes(output: &str) -> String {
+    let is_routine = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
+        [] | ["test", .., "...", "ok"] | ["test", "result:", "ok.", ..] => true,
+        ["test", _, "...", "ignored,", ..] | ["running", _, "test" | "tests"] => true,
+        ["Running", .., program] => program.starts_with('('),
+        _ => false,
+    };
+    output.split_inclusive('\n').filter(|line| !is_routine(line)).collect()
 }
 
 /// Whether a step's name contains one of the patterns, or there are none.
@@ -120,6 +133,14 @@ mod tests {
         let mut done = done.into_inner().unwrap();
         done.sort_unstable();
         assert_eq!(done, Vec::from_iter(0..30));
+    }
+
+    #[test]
+    fn a_failed_job_shows_only_its_failures() {
+        let passes = "  Running tests/a.rs (target/a-1)\n\nrunning 2 tests\ntest a ... ok\n\
+                      test b ... ignored, needs go\ntest result: ok. 1 passed; 0 failed\n";
+        let failure = "test c ... FAILED\n---- c stdout ----\nnot ok\ntest result: FAILED.\n";
+        assert_eq!(without_passes(&[passes, failure, passes].concat()), failure);
     }
 
     #[test]

@@ -51,6 +51,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["script"], Package::Debian("bsdutils")),
     (&["mount"], Package::Debian("mount")),
     (&["curl"], Package::Debian("curl")),
+    (&["readelf"], Package::Debian("binutils")),
     (&["actionlint"], Package::Conda("actionlint")),
     (&["kube-apiserver"], Package::Conda("kubernetes-server")),
     (&["kubectl"], Package::Conda("kubernetes-client")),

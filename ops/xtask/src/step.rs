@@ -19,6 +19,8 @@ pub(crate) fn root() -> PathBuf {
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     needs::permit(command.current_dir(root()).args(arguments));
+    // Huge pages make rustc faster. The server's allocator reads another variable.
+    command.env("MALLOC_CONF", "thp:always,metadata_thp:always");
     // `cargo run` sets these for us. Inherited, they make ring's build script run again.
     let is_ours =
         |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");

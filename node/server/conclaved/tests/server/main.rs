@@ -24,6 +24,7 @@ mod import_vault;
 mod join_by_seal;
 mod join_targets;
 mod limits;
+mod linking;
 mod login_limits;
 mod no_space;
 mod oidc;

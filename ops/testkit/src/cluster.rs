@@ -244,6 +244,12 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.prepare_for_exit();
+        // Nodes that stop together wait five seconds for each other, to save data that nobody needs.
+        if self.temporary.is_some() && self.nodes.len() > 1 {
+            let is_member =
+                |node: &&Node| process::parent_of(node.pid) == Some(self.supervisor.id());
+            self.nodes.iter().filter(is_member).for_each(|node| _ = node.signal(Signal::KILL));
+        }
         // Before the nodes log their shutdown, which would push the cause out of view.
         if std::thread::panicking() {
             self.nodes.clear();

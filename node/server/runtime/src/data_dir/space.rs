@@ -115,6 +115,13 @@ impl Space {
         SpaceBudget::measure(&files.log, &files.state, &files.snapshots).ok()
     }
 
+    /// The space that the next snapshot and the next flush will take. A flush copies the pages that
+    /// it changes.
+    fn upcoming_bytes(&self) -> u64 {
+        let files = self.files().upgrade();
+        files.map_or(0, |it| it.state.live_bytes() + 2 * it.state.overlay_bytes() as u64)
+    }
+
     fn files(&self) -> MutexGuard<'_, Weak<RaftParts>> {
         self.files.lock().expect("no code panics while it holds this")
     }
@@ -150,7 +157,7 @@ impl Space {
         let is_reclaiming = self.observe(budget) && !was_full && free_bytes >= reserve_bytes / 2;
         let full = derive_full(was_full, spare_bytes, reserve_bytes) && !is_reclaiming;
         metrics::gauge!("conclave_disk_full").set(f64::from(u8::from(full)));
-        let missing_bytes = recovery_bytes(reserve_bytes).saturating_sub(spare_bytes);
+        let missing_bytes = derive_missing(free_bytes, self.upcoming_bytes(), reserve_bytes);
         self.missing_bytes.store(missing_bytes, Ordering::Release);
         self.full.store(full, Ordering::Release);
         match (was_full, full) {
@@ -212,6 +219,13 @@ fn derive_full(was_full: bool, free_bytes: u64, reserve_bytes: u64) -> bool {
     free_bytes < if was_full { recovery_bytes(reserve_bytes) } else { reserve_bytes }
 }
 
+/// How much more space ends the full condition. It errs upwards, because an eighth of any new
+/// capacity may go to the reserve, and a sixteenth to the next log segment.
+fn derive_missing(free_bytes: u64, upcoming_bytes: u64, reserve_bytes: u64) -> u64 {
+    let needed_bytes = upcoming_bytes + recovery_bytes(reserve_bytes) + GROWTH_STEP_BYTES;
+    needed_bytes.saturating_sub(free_bytes) / 4 * 5
+}
+
 /// A full disk stays full until 1.25 times the reserve is free. Without this hysteresis, leadership
 /// could move whenever a file is deleted.
 fn recovery_bytes(reserve_bytes: u64) -> u64 {
@@ -223,6 +237,8 @@ const MEASURE_INTERVAL: Duration = Duration::from_millis(250);
 const SETTLING_MEASUREMENTS: u32 = 6;
 /// A write takes space in the log, the state and the next snapshot. The rest is for their padding.
 const SPACE_PER_WRITTEN_BYTE: u64 = 4;
+/// The log grows by at least this much at a time.
+const GROWTH_STEP_BYTES: u64 = 1 << 20;
 /// Flushing of the state machine stops when the free space is below the reserve divided by this.
 const FLUSH_RESERVE_DIVISOR: u64 = 4;
 
@@ -235,6 +251,18 @@ mod tests {
         assert_eq!(derive_reserve(128 << 20, 1 << 40), 128 << 20);
         assert_eq!(derive_reserve(128 << 20, 100 << 20), 10 << 20);
         assert_eq!(derive_reserve(0, 100 << 20), 0);
+    }
+
+    #[test]
+    fn growing_a_full_disk_by_the_missing_space_makes_it_writable() {
+        let reserve = |size| derive_reserve(128 << 20, size);
+        for size in (25..40).map(|power| 1_u64 << power) {
+            for (free, live) in (0..400).map(|n| (size / 40 * (n % 20), size / 40 * (n / 20))) {
+                let added = derive_missing(free, live, reserve(size));
+                let spare = (free + added).saturating_sub(live);
+                assert!(!derive_full(true, spare, reserve(size + added)), "{size} {free} {live}");
+            }
+        }
     }
 
     #[test]

@@ -47,7 +47,7 @@ enum Task {
     Check(check::Arguments),
     /// Run everything that a change must pass.
     Ci(ci::Arguments),
-    /// Check the repository's own rules: imports, licences, file sizes, links.
+    /// Check the repository's own rules: imports, licenses, file sizes, links.
     Tidy,
     /// Simulate whole clusters from a seed. A failure prints the command that replays it.
     Sim(sim::Arguments),
@@ -65,13 +65,13 @@ enum Task {
     Docs(docs::Arguments),
     /// Test leases on users of a real Redis, killing the node at every step.
     Outside,
-    /// Test client libraries for Node, Java and Go against three-node clusters.
+    /// Test third-party client libraries against three-node clusters.
     Clients(clients::Arguments),
     /// Follow the deployment pages in a virtual machine. Needs root.
     DeployTest(deploy_test::Arguments),
     /// Build a tarball and a Debian package, with checksums.
     Dist(dist::Arguments),
-    /// Build `conclaved` with profile-guided optimisation.
+    /// Build `conclaved` with profile-guided optimization.
     Pgo,
 }
 

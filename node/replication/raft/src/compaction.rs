@@ -48,11 +48,12 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(200);
 /// Checks at every heartbeat interval whether to build a snapshot or purge the log.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     select(pin!(node.flags.stopped()), pin!(verify_snapshot(&node))).await;
+    let worker = blocking::Worker::start("space-budget", &*node.ports.spawn);
     let mut requested = None;
     while !node.flags.stopping() {
         node.pause(node.config.heartbeat.min(CHECK_INTERVAL_MAX)).await;
         // The disk's writers report its failures.
-        let budget = measure(&node).await.ok();
+        let budget = measure(&node, &worker).await.ok();
         node.backpressure.set(budget.is_some_and(|it| it.room_bytes() == 0 && it.can_reclaim()));
         if let Some(budget) = budget {
             build_if_due(&node, &budget).await;
@@ -62,16 +63,19 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
 }
 
 /// Measures the disk, and deletes the older snapshots if it has no room for them.
-async fn measure<R: AsyncRuntime>(node: &Node<R>) -> io::Result<SpaceBudget> {
+async fn measure<R: AsyncRuntime>(
+    node: &Node<R>,
+    worker: &blocking::Worker,
+) -> io::Result<SpaceBudget> {
     let (log, state, snapshots) = (node.log.clone(), node.state.clone(), node.snapshots.clone());
-    let measured = blocking::run::<R, _>(move || {
+    let measured = worker.run(move || {
         let budget = SpaceBudget::measure(&log, &state, &snapshots)?;
         if budget.has_excess_snapshots() {
             snapshots.remove_older();
         }
         Ok(budget)
     });
-    measured.await?
+    measured.await
 }
 
 /// Returns once a verified snapshot covers the one that openraft started with. Start-up does not

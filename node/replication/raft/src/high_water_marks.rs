@@ -25,6 +25,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Recording is frequent because a crashed follower can be back within a second.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     let clock = node.ports.clock.clone();
+    let worker = blocking::Worker::start("peer-progress", &*node.ports.spawn);
     let mut save_at = clock.monotonic() + SAVE_INTERVAL;
     while !node.flags.stopping() {
         node.pause(node.config.heartbeat).await;
@@ -35,13 +36,10 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
         }
         save_at = now + SAVE_INTERVAL;
         let seen = node.seen.clone();
-        match blocking::run::<R, _>(move || seen.save()).await {
-            Ok(Ok(())) => {}
-            // A failed save only weakens the peers' rollback detection. The log writer decides
-            // whether a disk error is fatal.
-            Ok(Err(error)) | Err(error) => {
-                tracing::warn!(%error, "failed to save the peer progress file");
-            }
+        // A failed save only weakens the peers' rollback detection. The log writer decides whether a
+        // disk error is fatal.
+        if let Err(error) = worker.run(move || seen.save()).await {
+            tracing::warn!(%error, "failed to save the peer progress file");
         }
     }
 }

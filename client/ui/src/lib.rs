@@ -119,6 +119,8 @@ const FILES: &[(&str, &str)] = files![
 
 #[cfg(test)]
 mod tests {
+    use conclave_codes::Notice;
+
     use super::*;
 
     #[test]
@@ -131,6 +133,13 @@ mod tests {
         assert!(page("/v1/secret/data/authorize", &headers).is_none());
         headers.insert("x-vault-token", "token".parse().unwrap());
         assert!(page(path, &headers).is_none());
+    }
+
+    #[test]
+    fn the_console_has_the_servers_phrases_for_warnings() {
+        for notice in [Notice::AwaitsApproval, Notice::MoreNames] {
+            assert!(include_str!("../web/lib/api.js").contains(&format!("\"{notice}\"")));
+        }
     }
 
     #[test]

@@ -25,6 +25,13 @@ const CONCURRENT_REQUESTS_MAX = 6;
 export const CAS_MISMATCH = 2;
 const SEALED = 11;
 
+// The opening phrases of the warnings that a client acts on: `Notice` in conclave-codes.
+const AWAITS_APPROVAL = "the request has not run, because it needs approval";
+const MORE_NAMES = "more names follow";
+
+/** @type {(response: {warnings?: string[] | null} | undefined, phrase: string) => boolean} */
+const hasNotice = (response, phrase) => (response?.warnings ?? []).some((text) => text.startsWith(phrase));
+
 export class ApiError extends Error {
   /** @param {number} status 0 without a response. @param {Json} body @param {string} method @param {string} path @param {number} code */
   constructor(status, body, method, path, code) {
@@ -154,7 +161,7 @@ export async function request(method, path, options = {}) {
   const source = (await response.text()) || "{}";
   if (response.headers.get("Content-Type")?.includes("json") === false) return { data: { content: source } };
   const body = options.exact ? parseExact(source) : JSON.parse(source);
-  const isHeld = body.wrap_info && (!options.wrap || body.warnings?.length);
+  const isHeld = body.wrap_info && (!options.wrap || hasNotice(body, AWAITS_APPROVAL));
   return isHeld ? prompts.approval?.(body.wrap_info) : body;
 }
 
@@ -175,8 +182,7 @@ export const remove = (path) => write(path, undefined, "DELETE");
 export async function list(path, method = "LIST", query = {}) {
   let response = await request(method, path, { query }).catch(ignore(404));
   const all = { ...response?.data, keys: response?.data?.keys ?? [] };
-  // Only a page with a warning can have a successor.
-  while (response?.warnings?.length && all.keys.length) {
+  while (hasNotice(response, MORE_NAMES) && all.keys.length) {
     const after = all.keys.at(-1);
     response = await request(method, path, { query: { ...query, after } }).catch(ignore(404));
     const { keys, key_info } = response?.data ?? {};

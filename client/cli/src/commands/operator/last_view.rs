@@ -67,8 +67,13 @@ fn table(members: &[Value]) -> String {
     };
     let header = ["ID", "Name", "Role", "Health", "API Address", "Region"];
     let (reachable, voters) = count_voters(members);
+    // A node may reach every voter although no leader reaches it.
+    let problem = match reachable > voters / 2 {
+        true => "This node is not in sync with a leader; `conclave status` shows the reason.\n",
+        false => "No quorum. ",
+    };
     format!(
-        "No quorum. This is the last view of {}, and may be out of date.\n\n{}\n\
+        "{problem}This is the last view of {}, and may be out of date.\n\n{}\n\
          Voters reachable: {reachable} of {voters}. A quorum needs {}.\n",
         own_name(members),
         output::table(&header, &Vec::from_iter(members.iter().map(row))),
@@ -91,3 +96,19 @@ fn count_voters(members: &[Value]) -> (usize, usize) {
 const WARNING_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Long enough for an election, or for the request to reach another node.
 const INTERVAL: Duration = Duration::from_secs(4);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_view_reports_no_quorum_only_if_it_lacks_one() {
+        for reachable in 0..=4 {
+            let members =
+                [0, 1, 2, 3].map(|id| json!({"voter": true, "reachable": id < reachable}));
+            let text = table(&members);
+            assert_eq!(text.contains("No quorum"), reachable < 3, "{text}");
+            assert_eq!(text.contains("not in sync"), reachable >= 3, "{text}");
+        }
+    }
+}

@@ -57,7 +57,10 @@ fn build_node(target: &Path, option: &str, path: &Path, into: &Path) -> anyhow::
     let host = rustc_print("host-tuple")?;
     let mut build = release(NODE);
     build.args(["--target", &host]);
-    build.env("CARGO_ENCODED_RUSTFLAGS", format!("-C{option}={}", path.display()));
+    // Cargo appends this to the flags in `.cargo/config.toml`. The variables would replace both.
+    let flags = serde_json::json!([format!("-C{option}={}", path.display())]);
+    build.arg("--config").arg(format!("target.{host}.rustflags={flags}"));
+    build.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
     step::run(&format!("{NODE}, {option}"), build)?;
     std::fs::copy(target.join(host).join("dist").join(NODE), into.join(NODE))?;
     Ok(())

@@ -2,6 +2,7 @@
 //! comparisons of secrets, deprecated items, terminology, and the paths and links in the manual.
 
 mod architecture;
+mod assertions;
 mod dependencies;
 mod deprecations;
 mod files;
@@ -28,6 +29,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
     imports::check(&metadata, &mut breaches);
     dependencies::check(&metadata, &mut breaches);
     targets::check(&metadata, &mut breaches)?;
+    let manifest = std::fs::read_to_string(step::root().join("Cargo.toml"))?;
+    assertions::check(&manifest, &metadata, &mut breaches)?;
     files::check(&step::root(), &mut breaches)?;
     deprecations::check(&step::root(), &mut breaches)?;
     layers::check(&step::root(), &mut breaches)?;

@@ -129,6 +129,7 @@ impl Callgrind {
             // Counting pauses inside these periodic tasks. None of them may call another.
             "--toggle-collect=conclave_runtime::base::Base::spawn_periodic::{{closure}}",
             "--toggle-collect=conclave_runtime::housekeeping::leases::spawn::{{closure}}",
+            "--toggle-collect=conclave_runtime::housekeeping::hygiene::spawn::{{closure}}",
             "--toggle-collect=conclave_store::state::State::flush",
             "--collect-atstart=yes",
             &format!("--vgdb-prefix={directory}/vgdb"),

@@ -27,13 +27,14 @@ pub(crate) fn programs(commit: &str) -> anyhow::Result<PathBuf> {
     if !programs.join("conclaved").exists() {
         let source = tempfile::tempdir_in(step::root().join("target"))?;
         export(commit, source.path())?;
+        use_current_profiles(&source.path().join("Cargo.toml"))?;
         let target = step::root().join("target/released/build");
         let mut build = step::cargo(&["build", "--quiet", "--locked", "--target-dir"]);
         build
             .arg(&target)
             .args(["-p", "conclave-server", "-p", "conclave-cli"])
             .current_dir(&source);
-        build.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "0");
+        build.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1");
         step::run(&format!("build of release {commit}"), build)?;
         std::fs::create_dir_all(&programs)?;
         for name in ["conclave", "conclaved"] {
@@ -41,6 +42,16 @@ pub(crate) fn programs(commit: &str) -> anyhow::Result<PathBuf> {
         }
     }
     Ok(programs)
+}
+
+/// Replaces a release's build profiles with today's. Builds share dependencies only if their
+/// profiles are equal, and the first releases optimized every dependency.
+fn use_current_profiles(manifest: &Path) -> anyhow::Result<()> {
+    let released = std::fs::read_to_string(manifest)?;
+    let current = std::fs::read_to_string(step::root().join("Cargo.toml"))?;
+    let start = |manifest: &str| manifest.find("\n[profile").context("a manifest has no profile");
+    let merged = [&released[..start(&released)?], &current[start(&current)?..]].concat();
+    Ok(std::fs::write(manifest, merged)?)
 }
 
 /// Compiles every crate of each release but the first against today's versions of the crates that

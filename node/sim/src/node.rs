@@ -505,8 +505,9 @@ impl Machine {
 
     fn record_open_failure(&self, reason: &str) {
         self.world.event(format_args!("{} does not start: {reason}", self.name()));
-        if (self.disk_faults.is_failing() || self.disk_faults.is_full()) && !self.is_corrupted() {
-            // The start is retried once the disk works again.
+        if self.disk_faults.is_full() || (self.disk_faults.is_failing() && !self.is_corrupted()) {
+            // The start is retried once the disk works again. A full disk says nothing about earlier
+            // damage, which the node may have repaired.
             return;
         }
         self.lock().start_status = StartStatus::OpenFailed;

@@ -48,6 +48,30 @@ fn an_old_majority_is_fenced_by_the_survivor() {
     });
 }
 
+/// After a power cut, a new member reports the epoch of its rewound state. Only its log shows that
+/// it joined after everything that the peer has applied.
+#[test]
+fn a_member_whose_join_is_not_applied_yet_is_not_fenced() {
+    simulate(856, async |mut cluster| {
+        cluster.form(1).await;
+        cluster.stop_all().await;
+        recover(&mut cluster, 1).await;
+        let opened = cluster.open(1);
+        let (handshake, state) = (opened.handshake.clone(), opened.parts.state.clone());
+        cluster.start_opened(opened).await.expect("the survivor starts");
+        cluster.write("a", "a new epoch").await;
+
+        let applied = state.applied_id().expect("the write is applied");
+        let is_fenced = |term| {
+            let last = v1::LogId { term, index: applied.index + 1, ..applied };
+            let own = v1::Seen { node_id: last.index, durable: Some(last), ..Default::default() };
+            handshake.respond(&v1::GreetRequest { own: Some(own), epoch: 1 }).removed
+        };
+        assert!(!is_fenced(applied.term));
+        assert!(is_fenced(1), "a longer log of the old cluster");
+    });
+}
+
 /// The old nodes keep running and are never fenced, so the survivor must reject their messages.
 #[test]
 fn an_old_majority_that_still_runs_does_not_depose_the_survivor() {

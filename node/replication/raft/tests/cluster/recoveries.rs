@@ -58,7 +58,8 @@ fn a_member_whose_join_is_not_applied_yet_is_not_fenced() {
         recover(&mut cluster, 1).await;
         let opened = cluster.open(1);
         let (handshake, state) = (opened.handshake.clone(), opened.parts.state.clone());
-        cluster.start_opened(opened).await.expect("the survivor starts");
+        let survivor = cluster.start_opened(opened).await.expect("the survivor starts");
+        survivor.set_readiness(Readiness::Ready);
         cluster.write("a", "a new epoch").await;
 
         let applied = state.applied_id().expect("the write is applied");

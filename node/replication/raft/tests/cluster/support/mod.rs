@@ -341,7 +341,7 @@ impl Cluster {
 
     /// Writes one key through the current leader, and retries after `NotLeader`.
     pub(crate) async fn write(&self, name: &str, value: &str) -> Proposed {
-        loop {
+        for _ in 0..1_000 {
             let leader = self.leader().await;
             match self.raft(leader).propose(put(name, value)).await {
                 Ok(proposed) => return proposed,
@@ -349,6 +349,7 @@ impl Cluster {
                 Err(error) => panic!("the write failed: {error}"),
             }
         }
+        panic!("no leader accepts the write");
     }
 
     /// Performs a linearizable read on one node.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use conclave_barrier::Transaction;
+use conclave_mount::effects::Detail;
 use conclave_mount::{Client, Computed, MountView};
 
 use crate::authorization::{self, ChildAccess, MountRights, Permit};
@@ -95,6 +96,11 @@ impl Call<'_> {
             .is_ok_and(|(_, _, permit)| permit.may_run().is_ok())
     }
 
+    /// Tells the access history what the route's declaration cannot.
+    pub fn note(&self, detail: Detail) {
+        self.deferred.lock().details.push(detail);
+    }
+
     /// Shows a handler's response to the kernel's observer.
     pub(crate) fn observe(
         &self,
@@ -113,7 +119,10 @@ impl Call<'_> {
                 (Some(mount), route.map_or("", |route| route.pattern), path)
             }
         };
+        let details = &std::mem::take(&mut self.deferred.lock().details);
         let observed = Observed {
+            effects: target.effects(self.request.operation),
+            details,
             request: self.request,
             namespace: self.location.namespace.id()?,
             caller: self.permit.caller.as_ref().map(|caller| (&caller.hash, &caller.record)),

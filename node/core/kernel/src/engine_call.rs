@@ -37,6 +37,7 @@ pub(crate) async fn serve(
     let request = call.engine_request(path, view);
     let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
     host.is_read = follow_up.is_read;
+    host.deferred = Some(call.deferred);
     host.deleter = call.permit.caller.as_ref().map(|caller| &*caller.record);
     if call.request.operation == Operation::Delete
         && engine.trash().is_none()

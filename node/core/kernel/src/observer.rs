@@ -1,9 +1,10 @@
 //! The hook through which the access history sees successful requests.
 
 use std::any::Any;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_mount::effects::{Detail, Effects};
 
 use crate::mounts::MountRecord;
 use crate::tokens::TokenRecord;
@@ -42,6 +43,10 @@ pub struct Observed<'a> {
     pub mount: Option<&'a Arc<MountRecord>>,
     /// The pattern of the route.
     pub pattern: &'static str,
+    /// The route's declaration, if it has one.
+    pub effects: Option<&'a Effects>,
+    /// What the handler has added to the declaration.
+    pub details: &'a [Detail],
     /// The canonical path, relative to `mount`.
     pub path: &'a str,
     /// The handler's response.
@@ -56,17 +61,28 @@ pub struct Observed<'a> {
 impl Observed<'_> {
     /// Runs `work` if the attempt takes effect.
     pub fn defer(&self, work: impl FnOnce() + Send + 'static) {
-        self.deferred.0.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(work));
+        self.deferred.lock().work.push(Box::new(work));
     }
 }
 
-/// The work that waits for the end of an attempt.
+/// What an attempt collects for the observer.
 #[derive(Default)]
-pub(crate) struct Deferred(Mutex<Vec<Box<dyn FnOnce() + Send>>>);
+pub(crate) struct Deferred(Mutex<Pending>);
+
+#[derive(Default)]
+pub(crate) struct Pending {
+    pub(crate) details: Vec<Detail>,
+    /// The work that waits for the end of the attempt.
+    work: Vec<Box<dyn FnOnce() + Send>>,
+}
 
 impl Deferred {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Pending> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn run(&self) {
-        let all = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let all = std::mem::take(&mut self.lock().work);
         for work in all {
             work();
         }

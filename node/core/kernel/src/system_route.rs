@@ -4,6 +4,7 @@
 use std::ops::Deref;
 
 use conclave_barrier::Transaction;
+use conclave_mount::effects::Effects;
 use conclave_mount::{Access, Purpose, Route, RouteTable, pattern};
 
 use crate::{Error, Operation};
@@ -14,6 +15,8 @@ use crate::{Error, Operation};
 pub struct SystemRoute {
     /// The route. It has one operation, and its pattern is a full path such as `sys/mounts/*path`.
     pub route: Route,
+    /// What it reads, changes and issues, if it declares that.
+    pub effects: Option<Effects>,
     /// What the route does, which decides the node that serves it.
     pub effect: Effect,
     /// Decides whether a node with a full disk serves the route.

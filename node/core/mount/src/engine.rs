@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use futures::future::{BoxFuture, FutureExt, ready};
 use schemars::JsonSchema;
 
+use crate::effects::Effects;
 use crate::{
     BodyFields, Context, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions, Operation,
     Purpose, Renewal, Request, Response, Router, Storage, TokenFields,
@@ -160,6 +161,17 @@ pub trait Engine: Send + Sync + 'static {
     /// What a request is for, if its route overrides [`Purpose::of`].
     fn purpose(&self, options: &MountOptions, operation: Operation, path: &str) -> Option<Purpose> {
         self.router(options)?.purpose(options, operation, path)
+    }
+
+    /// The declaration of the route with this operation and pattern. A route without one gets
+    /// [`Effects::unknown`].
+    fn effects(
+        &self,
+        options: &MountOptions,
+        operation: Operation,
+        pattern: &str,
+    ) -> Option<&Effects> {
+        self.router(options)?.effects(options, operation, pattern)
     }
 
     /// Whether the target of a write exists. If so, the write requires the `update` capability, and

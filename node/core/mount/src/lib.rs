@@ -67,6 +67,7 @@
 //! An engine may also implement [`Engine`] directly.
 
 // Routes and handlers.
+pub mod effects;
 mod engine;
 mod purpose;
 mod router;

@@ -1,5 +1,7 @@
 //! Route patterns: `config`, `keys/:name`, `data/*path`.
 
+use std::borrow::Cow;
+
 pub use conclave_glob::matches_glob;
 
 use crate::EngineError;
@@ -84,6 +86,29 @@ pub fn last_parameter<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     tail.try_fold(value.trim_end_matches('/'), |rest, _| Some(rest.rsplit_once('/')?.0))
 }
 
+/// Fills the pattern `to` with the parameters of `path`, which matches `from`. Parameters that
+/// `from` lacks are left as they are.
+pub fn translate<'a>(from: &str, path: &'a str, to: &str) -> Cow<'a, str> {
+    // The usual case, `data/*path` to `*path`, only removes a prefix.
+    if let Some(prefix) = from.strip_suffix(to)
+        && let Some(rest) = path.strip_prefix(prefix)
+    {
+        return rest.into();
+    }
+    let value = |part: &str| {
+        let index = from.split('/').position(|it| it == part && part.starts_with([':', '*']))?;
+        let after = from.split('/').count() - index - 1;
+        if part.starts_with('*') {
+            path.splitn(index + 1, '/').nth(index)?.rsplitn(after + 1, '/').nth(after)
+        } else if from.split('/').take(index).any(|it| it.starts_with('*')) {
+            path.rsplit('/').nth(after)
+        } else {
+            path.split('/').nth(index)
+        }
+    };
+    Vec::from_iter(to.split('/').map(|part| value(part).unwrap_or(part))).join("/").into()
+}
+
 fn fits(part: &str, segment: Option<&str>) -> bool {
     segment.is_some_and(|segment| match part.starts_with(':') {
         true => !segment.is_empty(),
@@ -106,6 +131,20 @@ mod tests {
         ];
         for (pattern, path, expected) in cases {
             assert_eq!(last_parameter(pattern, path), expected, "{pattern} {path}");
+        }
+    }
+
+    #[test]
+    fn parameters_carry_over_to_another_pattern() {
+        for (from, path, to, expected) in [
+            ("data/*path", "data/a/b", "*path", "a/b"),
+            ("*path", "a/b", "data/*path", "data/a/b"),
+            ("sign/:name/:hash", "sign/k/sha2-256", "keys/:name", "keys/k"),
+            ("keys/:name", "keys/k", "sign/:name/:hash", "sign/k/:hash"),
+            ("issuer/:id/roles/:name", "issuer/i/roles/r", "roles/:name", "roles/r"),
+            ("a/*path/:id/tune", "a/x/y/z/tune", ":id/*path", "z/x/y"),
+        ] {
+            assert_eq!(translate(from, path, to), expected);
         }
     }
 

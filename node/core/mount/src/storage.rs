@@ -5,6 +5,7 @@ use std::any::type_name;
 use bytes::Bytes;
 use prost::Message;
 
+use crate::effects::Detail;
 use crate::{EngineError, ErrorCode, Event};
 
 /// One row. It has no `Debug`: its value is secret.
@@ -110,6 +111,9 @@ pub trait Storage: Send {
     fn emit(&mut self, _event: Event<'_>) -> Result<(), StorageError> {
         Ok(())
     }
+
+    /// Tells the access history what the route's declaration cannot.
+    fn note(&mut self, _detail: Detail) {}
 
     /// Keeps the record of a deleted secret or key in the [trash](crate::trash). Returns `false` if
     /// the trash is off, in which case the engine erases the data itself.

@@ -6,6 +6,7 @@
 
 mod context;
 
+use conclave_mount::effects::Effects;
 use conclave_mount::{Api, Class, IntoResponse, Purpose, Route};
 use schemars::JsonSchema;
 
@@ -29,6 +30,11 @@ pub struct Endpoint {
 conclave_mount::endpoint_constructors!(SystemApi => Endpoint);
 
 impl Endpoint {
+    /// Declares the route's effects. Objects have full paths, such as `sys/policies/acl/*name`.
+    pub fn does(self, effects: Effects) -> Self {
+        Self { base: self.base.does(effects), ..self }
+    }
+
     /// Lets any node serve the route, because it writes nothing.
     pub fn read_only(self) -> Self {
         Self { effect: Effect::Read, ..self }
@@ -129,7 +135,8 @@ impl Endpoint {
         let Self { effect, purpose, token, is_uncounted, exists, .. } = *self;
         let route = *self.as_ref();
         let route = if effect == Effect::Stream { route } else { route.with_complete_fields() };
-        SystemRoute { route, effect, purpose, token, is_uncounted, exists }
+        let effects = self.base.effects().copied();
+        SystemRoute { route, effects, effect, purpose, token, is_uncounted, exists }
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_mount::catalog::{Launcher, Plugin, PluginType};
+use conclave_mount::effects::Detail;
 use conclave_mount::trash::Item;
 use conclave_mount::{
     Context, Entry, Host, JobFailure, ListPage, LoginDetails, MountKey, PendingIssue, Plan,
@@ -21,6 +22,7 @@ use zeroize::Zeroizing;
 
 use crate::expiration::index;
 use crate::mounts::{MountRecord, MountStorage};
+use crate::observer::Deferred;
 use crate::pause::{Pause, Trigger};
 use crate::tokens::TokenRecord;
 use crate::trash::{self, Actor};
@@ -65,6 +67,8 @@ pub(crate) struct MountHost<'a> {
     pub(crate) removed: Option<trash::Removed>,
     /// The warning if a deletion bypassed the trash, or frees no space on a full disk.
     pub(crate) trash_warning: Option<&'static str>,
+    /// Receives the details of a request's effects.
+    pub(crate) deferred: Option<&'a Deferred>,
     /// A job's name for logs and metrics, if the engine has set one.
     job_label: Option<String>,
     /// Set for requests only. It is a callback because `leases` depends on this module.
@@ -94,6 +98,7 @@ impl<'a> MountHost<'a> {
             deleter: None,
             removed: None,
             trash_warning: None,
+            deferred: None,
             job_label: None,
             release_connection: None,
         }
@@ -187,6 +192,12 @@ impl Storage for MountHost<'_> {
 
     fn emit(&mut self, event: conclave_mount::Event<'_>) -> Result<(), StorageError> {
         events::emit(self.kernel, self.tx, &self.mount.path, event)
+    }
+
+    fn note(&mut self, detail: Detail) {
+        if let Some(deferred) = self.deferred {
+            deferred.lock().details.push(detail);
+        }
     }
 
     fn keep_deleted(&mut self, kind: &str, name: &str, record: Bytes) -> Result<bool, Error> {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use conclave_mount::effects::Effects;
 use conclave_mount::{Access, Engine, MountView, Operation, Route, RouteTable, ignored};
 
 use crate::canonical::CanonicalPath;
@@ -71,6 +72,16 @@ impl Target {
         match self {
             Self::System { route, .. } => Some(route),
             Self::Mount { route, .. } => *route,
+        }
+    }
+
+    /// The route's declaration; `None` for a plugin, and for a route that has none.
+    pub fn effects(&self, operation: Operation) -> Option<&Effects> {
+        match self {
+            Self::System { route, serves, .. } => route.effects.as_ref().filter(|_| *serves),
+            Self::Mount { engine, mount, route, .. } => {
+                engine.effects(&mount.options, operation, (*route)?.pattern)
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::handler::{self, Argument, BoxedHandler, Handler, HandlerInput, Handling};
 use super::{Api, EngineApi, IntoResponse};
+use crate::effects::Effects;
 use crate::{Access, BodyFields, EngineError, Purpose, Request, Route, Storage, pattern};
 
 /// An operation on a path pattern, with its help text and handler.
@@ -12,6 +13,7 @@ use crate::{Access, BodyFields, EngineError, Purpose, Request, Route, Storage, p
 pub struct Endpoint<A: Api = EngineApi> {
     pub(crate) route: Route,
     handler: BoxedHandler<A>,
+    effects: Option<Effects>,
     // Only an engine's `Router` reads the remaining fields.
     pub(super) access: Access,
     pub(super) purpose: Option<Purpose>,
@@ -82,6 +84,7 @@ impl<A: Api> Endpoint<A> {
         Self {
             route: Route { bodies: I::BODIES, ..route },
             handler: handler::boxed(handler),
+            effects: None,
             access: if reads { Access::Read } else { Access::Write },
             purpose: None,
             lowercase: false,
@@ -95,6 +98,16 @@ impl<A: Api> Endpoint<A> {
     /// Parses the body, if the handler takes one, and runs the handler.
     pub fn call<'a>(&self, cx: A::Context<'a>) -> Handling<'a, A> {
         (self.handler)(Argument(cx))
+    }
+
+    /// Declares the route's effects. A route without them gets [`Effects::unknown`].
+    pub fn does(self, effects: Effects) -> Self {
+        Self { effects: Some(effects), ..self }
+    }
+
+    /// The route's declaration, if it has one.
+    pub fn effects(&self) -> Option<&Effects> {
+        self.effects.as_ref()
     }
 
     /// Serves the route without a token.

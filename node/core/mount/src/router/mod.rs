@@ -24,6 +24,7 @@ pub use handler::{Handler, HandlerInput, LeaseHandler, RenewalHandler};
 pub use reply::{IntoResponse, Json, Reply};
 pub use table::RouteTable;
 
+use crate::effects::Effects;
 use crate::trash::Trash;
 use crate::{
     Access, BodyFields, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin,
@@ -310,6 +311,10 @@ impl Engine for Router {
 
     fn purpose(&self, _: &MountOptions, operation: Operation, path: &str) -> Option<Purpose> {
         self.endpoints.find_route(operation, path)?.purpose
+    }
+
+    fn effects(&self, _: &MountOptions, operation: Operation, pattern: &str) -> Option<&Effects> {
+        self.endpoints.find_pattern(operation, pattern)?.effects()
     }
 
     fn is_storage_only(&self) -> bool {

@@ -17,6 +17,7 @@ mod constraints;
 mod ocsp;
 mod revocations;
 
+use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, LOGS_IN, SHOWS};
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
 
 /// The most roles or CRLs that a login reads.
@@ -27,18 +28,22 @@ pub fn auth() -> Router {
     Router::auth("cert")
         .serving([
             post("login", "Log in with the TLS client certificate.", login::login)
+                .does(LOGS_IN.on("certs/:cert_name").accepting(CredentialKind::Certificate))
                 .public()
                 .concurrent(),
-            get("config", "Read the configuration.", config::read),
-            post("config", "Update the configuration.", config::write),
-            list("certs/", "List the roles.", roles::list),
-            get("certs/:name", "Read a role.", roles::read).lowercase(),
-            post("certs/:name", "Create or update a role.", roles::write),
-            delete("certs/:name", "Delete a role.", roles::delete),
-            list("crls/", "List the CRLs.", crls::list),
-            get("crls/:name", "Read a CRL's serial numbers.", crls::read).lowercase(),
-            post("crls/:name", "Store CRLs, or follow them at a URL.", crls::write),
-            delete("crls/:name", "Delete a CRL.", crls::delete),
+            get("config", "Read the configuration.", config::read).does(SHOWS),
+            post("config", "Update the configuration.", config::write).does(CHANGES),
+            list("certs/", "List the roles.", roles::list).does(SHOWS),
+            get("certs/:name", "Read a role.", roles::read)
+                .does(SHOWS.user_data(&["alias_metadata"]))
+                .lowercase(),
+            post("certs/:name", "Create or update a role.", roles::write)
+                .does(CHANGES.user_data(&["alias_metadata"])),
+            delete("certs/:name", "Delete a role.", roles::delete).does(DELETES),
+            list("crls/", "List the CRLs.", crls::list).does(SHOWS),
+            get("crls/:name", "Read a CRL's serial numbers.", crls::read).does(SHOWS).lowercase(),
+            post("crls/:name", "Store CRLs, or follow them at a URL.", crls::write).does(CHANGES),
+            delete("crls/:name", "Delete a CRL.", crls::delete).does(DELETES),
         ])
         .local_job("crls/:name", crls::refresh)
         .on_renew_login(login::renew)

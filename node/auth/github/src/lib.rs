@@ -5,6 +5,7 @@ pub mod import;
 mod login;
 mod settings;
 
+use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::{decode, delete_row, list_rows, read_row};
 
@@ -14,18 +15,23 @@ use settings::{Config, read_mapping, write_config, write_mapping};
 pub fn auth() -> Router {
     let mappings = |[bare, folder, item]: [&'static str; 3]| {
         [
-            get(bare, "List the mappings.", list_rows),
-            list(folder, "List the mappings.", list_rows),
-            get(item, "Read a mapping.", read_mapping).lowercase(),
-            post(item, "Map a name to policies.", write_mapping).creates(item),
-            delete(item, "Delete a mapping.", delete_row),
+            get(bare, "List the mappings.", list_rows).does(SHOWS),
+            list(folder, "List the mappings.", list_rows).does(SHOWS),
+            get(item, "Read a mapping.", read_mapping).does(SHOWS).lowercase(),
+            post(item, "Map a name to policies.", write_mapping).does(CHANGES).creates(item),
+            delete(item, "Delete a mapping.", delete_row).does(DELETES),
         ]
     };
     Router::auth("github")
         .serving([
-            post("login", "Log in with a GitHub token.", login::login).public().concurrent(),
-            get("config", "Read the configuration.", read_row::<Config>),
-            post("config", "Configure the organization.", write_config),
+            post("login", "Log in with a GitHub token.", login::login)
+                .does(LOGS_IN.on("map/users/:username").secret(&["token"]))
+                .public()
+                .concurrent(),
+            get("config", "Read the configuration.", read_row::<Config>)
+                .does(SHOWS.user_data(&["alias_metadata"])),
+            post("config", "Configure the organization.", write_config)
+                .does(CHANGES.user_data(&["alias_metadata"])),
         ])
         .serving(mappings(["map/teams", "map/teams/", "map/teams/:name"]))
         .serving(mappings(["map/users", "map/users/", "map/users/:name"]))

@@ -18,6 +18,7 @@ mod key_source;
 mod provider;
 mod remote_keys;
 
+use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, ROUTINE, SHOWS};
 use conclave_mount::{Router, delete, get, list, post};
 
 pub use remote_keys::RemoteKeys;
@@ -42,19 +43,33 @@ pub fn oidc() -> Router {
 fn router(kind: &'static str) -> Router {
     Router::auth(kind)
         .serving([
-            post("login", "Log in with a JWT.", login::login).public().concurrent(),
-            get("config", "Read the configuration.", config::read),
-            post("config", "Configure the keys or the provider that verify tokens.", config::write),
-            list("role/", "List the roles.", role::list),
-            get("role/:name", "Read a role.", role::read).lowercase(),
-            post("role/:name", "Create or update a role.", role::write).creates("role/:name"),
-            delete("role/:name", "Delete a role.", role::delete),
-            post("oidc/auth_url", "Start a browser login.", oidc::auth_url).public().concurrent(),
+            post("login", "Log in with a JWT.", login::login)
+                .does(LOGS_IN.on("role/:role").secret(&["jwt", "distributed_claim_access_token"]))
+                .public()
+                .concurrent(),
+            get("config", "Read the configuration.", config::read)
+                .does(SHOWS.user_data(&["provider_config"])),
+            post("config", "Configure the keys or the provider that verify tokens.", config::write)
+                .does(CHANGES.secret(&["oidc_client_secret", "provider_config"])),
+            list("role/", "List the roles.", role::list).does(SHOWS),
+            get("role/:name", "Read a role.", role::read)
+                .does(SHOWS.user_data(ROLE_MAPS))
+                .lowercase(),
+            post("role/:name", "Create or update a role.", role::write)
+                .does(CHANGES.user_data(ROLE_MAPS))
+                .creates("role/:name"),
+            delete("role/:name", "Delete a role.", role::delete).does(DELETES),
+            post("oidc/auth_url", "Start a browser login.", oidc::auth_url)
+                .does(ROUTINE.secret(&["client_nonce", "auth_url"]))
+                .public()
+                .concurrent(),
             get("oidc/callback", "Complete a browser login.", oidc::callback)
+                .does(LOGS_IN.on("role/:role").secret(CALLBACK_SECRETS))
                 .writes()
                 .public()
                 .concurrent(),
             post("oidc/callback", "Receive a provider's form post.", oidc::form_post)
+                .does(ROUTINE.secret(CALLBACK_SECRETS))
                 .public()
                 .concurrent(),
         ])
@@ -65,3 +80,6 @@ fn router(kind: &'static str) -> Router {
 
 #[cfg(test)]
 mod tests;
+
+const ROLE_MAPS: &[&str] = &["alias_metadata", "bound_claims", "claim_mappings"];
+const CALLBACK_SECRETS: &[&str] = &["code", "id_token", "state", "client_nonce"];

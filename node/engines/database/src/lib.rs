@@ -41,6 +41,7 @@ mod sessions;
 mod sql;
 mod warnings;
 
+use conclave_mount::effects::{CHANGES, DELETES, READS, SHOWS, USES};
 use conclave_mount::{Router, delete, get, list, post};
 
 pub use driver_process::enable_driver_processes;
@@ -50,37 +51,54 @@ pub use plugin::BUILT_IN_PLUGINS;
 pub fn engine() -> Router {
     Router::secrets("database")
         .serving([
-            list("config/", "List connections.", connections::list),
-            get("config/:name", "Read a connection, without its secrets.", connections::read),
+            list("config/", "List connections.", connections::list).does(SHOWS),
+            get("config/:name", "Read a connection, without its secrets.", connections::read)
+                .does(SHOWS.user_data(&["connection_details"])),
             post("config/:name", "Create or update a connection.", connections::write)
+                .does(CHANGES.secret(CONNECTION_SECRETS))
                 .creates("config/:name"),
-            delete("config/:name", "Delete a connection.", connections::delete),
-            post("config/:name/verify", "Test settings without saving them.", connections::verify),
-            post("config/:name/ping", "Test a stored connection.", connections::ping),
-            post("reset/:name", "Close and reopen a connection's sessions.", connections::reset),
-            post("reload/:plugin_name", "Reset every connection of a plugin.", connections::reload),
+            delete("config/:name", "Delete a connection.", connections::delete).does(DELETES),
+            post("config/:name/verify", "Test settings without saving them.", connections::verify)
+                .does(USES.on("config/:name")),
+            post("config/:name/ping", "Test a stored connection.", connections::ping)
+                .does(USES.on("config/:name")),
+            post("reset/:name", "Close and reopen a connection's sessions.", connections::reset)
+                .does(CHANGES.on("config/:name")),
+            post("reload/:plugin_name", "Reset every connection of a plugin.", connections::reload)
+                .does(CHANGES),
             post("rotate-root/:name", "Rotate a connection's own password.", root_rotation::rotate)
+                .does(CHANGES.on("config/:name"))
                 .controls(),
         ])
         .serving([
-            list("roles/", "List dynamic roles.", roles::list),
-            get("roles/:name", "Read a dynamic role.", roles::read),
+            list("roles/", "List dynamic roles.", roles::list).does(SHOWS),
+            get("roles/:name", "Read a dynamic role.", roles::read).does(SHOWS),
             post("roles/:name", "Create or update a dynamic role.", roles::write)
+                .does(CHANGES.secret(&["credential_config"]))
                 .controls()
                 .creates("roles/:name"),
-            delete("roles/:name", "Delete a dynamic role.", roles::delete),
+            delete("roles/:name", "Delete a dynamic role.", roles::delete).does(DELETES),
             get("creds/:name", "Create a database user with a lease.", credentials::issue)
+                .does(USES.on("roles/:name").secret(&[
+                    "password",
+                    "rsa_private_key",
+                    "private_key",
+                ]))
                 .writes()
                 .concurrent(),
         ])
         .serving([
-            list("static-roles/", "List static roles.", static_roles::list),
-            get("static-roles/:name", "Read a static role.", static_roles::read),
+            list("static-roles/", "List static roles.", static_roles::list).does(SHOWS),
+            get("static-roles/:name", "Read a static role.", static_roles::read).does(SHOWS),
             post("static-roles/:name", "Create or update a static role.", static_roles::write)
+                .does(CHANGES.secret(&["password", "self_managed_password", "credential_config"]))
                 .creates("static-roles/:name"),
-            delete("static-roles/:name", "Delete a static role.", static_roles::delete),
-            get("static-creds/:name", "Read a static role's password.", static_roles::credentials),
+            delete("static-roles/:name", "Delete a static role.", static_roles::delete)
+                .does(DELETES),
+            get("static-creds/:name", "Read a static role's password.", static_roles::credentials)
+                .does(READS.using("static-roles/:name").secret(&["password", "rsa_private_key"])),
             post("rotate-role/:name", "Rotate a static role's password.", static_roles::rotate)
+                .does(CHANGES.on("static-roles/:name"))
                 .controls(),
         ])
         .job("rotate-root/:name", root_rotation::run)
@@ -92,3 +110,6 @@ pub fn engine() -> Router {
         .with_credential(credentials::describe)
         .repairable(&["config/:name", "roles/:name"])
 }
+
+const CONNECTION_SECRETS: &[&str] =
+    &["password", "connection_url", "private_key", "tls_certificate_key"];

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use conclave_mount::effects::{ALL, CHANGES, DELETES, Effects, READS, ROUTINE, SHOWS};
 use conclave_mount::{
     Context, EngineError, Event, MountOptions, Operation, Request, Response, Router, Storage,
     delete, get, list, post, scan,
@@ -24,6 +25,9 @@ struct UnversionedRecord {
 
 /// The differences between the two engines.
 pub(crate) trait Unversioned: 'static {
+    /// Whether only the token that wrote a secret can reach it.
+    const IS_PRIVATE: bool = false;
+
     /// Whether watchers are notified of changes.
     const EMITS_EVENTS: bool = false;
 
@@ -46,13 +50,15 @@ pub(crate) trait Unversioned: 'static {
 
 pub(crate) fn router<E: Unversioned>(kind: &'static str) -> Router {
     let help = "Read, write, delete or list secrets.";
+    let effects = |shared: Effects| if E::IS_PRIVATE { ROUTINE } else { shared }.secret(ALL);
     Router::secrets(kind).serving([
-        get("*path", help, read::<E>),
+        get("*path", help, read::<E>).does(effects(READS)),
         post("*path", help, write::<E>)
+            .does(effects(CHANGES))
             .creates_unless(|request, storage| Ok(storage.get(&E::row(request)?)?.is_some())),
-        delete("*path", help, remove::<E>),
-        list("*path", help, names::<E>),
-        scan("*path", help, names::<E>),
+        delete("*path", help, remove::<E>).does(effects(DELETES)),
+        list("*path", help, names::<E>).does(SHOWS),
+        scan("*path", help, names::<E>).does(SHOWS),
     ])
 }
 

@@ -17,6 +17,7 @@ mod fields;
 mod keys;
 mod options;
 
+use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
 use conclave_mount::fields::DurationMs;
 use conclave_mount::{Router, delete, get, list, post};
 
@@ -24,41 +25,62 @@ use conclave_mount::{Router, delete, get, list, post};
 pub fn engine() -> Router {
     Router::secrets("ssh")
         .serving([
-            get("config/ca", "Read the CA's public key.", ca::read),
-            post("config/ca", "Generate or import the CA key.", ca::write),
-            delete("config/ca", "Delete the CA key.", ca::delete),
-            get("public_key", "Read the CA's public key as text.", ca::public_key).public(),
-            list("roles/", "List the roles.", roles::list),
-            get("roles/:role", "Read a role.", roles::read),
-            post("roles/:role", "Create or replace a role.", roles::write).controls(),
-            delete("roles/:role", "Delete a role.", roles::delete),
-            post("sign/:role", "Sign a public key.", sign::sign).read_only(),
-            post("issue/:role", "Generate a key pair and sign it.", sign::issue).read_only(),
-            post("creds/:role", "Generate a one-time password.", otp::generate).concurrent(),
+            get("config/ca", "Read the CA's public key.", ca::read).does(SHOWS),
+            post("config/ca", "Generate or import the CA key.", ca::write)
+                .does(CHANGES.secret(&["private_key"])),
+            delete("config/ca", "Delete the CA key.", ca::delete).does(DELETES),
+            get("public_key", "Read the CA's public key as text.", ca::public_key)
+                .does(SHOWS)
+                .public(),
+            list("roles/", "List the roles.", roles::list).does(SHOWS),
+            get("roles/:role", "Read a role.", roles::read).does(SHOWS.user_data(ROLE_MAPS)),
+            post("roles/:role", "Create or replace a role.", roles::write)
+                .does(CHANGES.user_data(ROLE_MAPS))
+                .controls(),
+            delete("roles/:role", "Delete a role.", roles::delete).does(DELETES),
+            post("sign/:role", "Sign a public key.", sign::sign).does(SIGNS).read_only(),
+            post("issue/:role", "Generate a key pair and sign it.", sign::issue)
+                .does(SIGNS.secret(&["private_key"]))
+                .read_only(),
+            post("creds/:role", "Generate a one-time password.", otp::generate)
+                .does(USES.on("roles/:role").secret(&["key"]))
+                .concurrent(),
             post("verify", "Verify and spend a one-time password.", otp::verify)
+                .does(USES.secret(&["otp"]))
                 .public()
                 .concurrent(),
-            post("lookup", "List the OTP roles that allow an address.", otp::lookup).read_only(),
-            get("config/zeroaddress", "Read which roles allow any address.", otp::read_open_roles),
-            post("config/zeroaddress", "Set which roles allow any address.", otp::write_open_roles),
+            post("lookup", "List the OTP roles that allow an address.", otp::lookup)
+                .does(SHOWS)
+                .read_only(),
+            get("config/zeroaddress", "Read which roles allow any address.", otp::read_open_roles)
+                .does(SHOWS),
+            post("config/zeroaddress", "Set which roles allow any address.", otp::write_open_roles)
+                .does(CHANGES),
             delete(
                 "config/zeroaddress",
                 "Restrict all roles to their CIDR blocks.",
                 otp::delete_open_roles,
-            ),
-            delete("tidy/dynamic-keys", "Remove keys of Vault's former dynamic mode.", roles::tidy),
+            )
+            .does(DELETES),
+            delete("tidy/dynamic-keys", "Remove keys of Vault's former dynamic mode.", roles::tidy)
+                .does(DELETES),
         ])
         .serving([
-            list("issuers/", "List the issuers.", issuers::list),
-            post("issuers/import", "Generate or import a further CA key.", issuers::create),
-            post("issuers/import/:issuer_name", "Add a CA key with this name.", issuers::create),
-            get("issuer/:issuer_ref", "Read an issuer.", issuers::read),
-            post("issuer/:issuer_ref", "Rename an issuer.", issuers::rename),
-            delete("issuer/:issuer_ref", "Delete an issuer and its key.", issuers::delete),
+            list("issuers/", "List the issuers.", issuers::list).does(SHOWS),
+            post("issuers/import", "Generate or import a further CA key.", issuers::create)
+                .does(CHANGES.secret(&["private_key"])),
+            post("issuers/import/:issuer_name", "Add a CA key with this name.", issuers::create)
+                .does(CHANGES.on("issuer/:issuer_name").secret(&["private_key"])),
+            get("issuer/:issuer_ref", "Read an issuer.", issuers::read).does(SHOWS),
+            post("issuer/:issuer_ref", "Rename an issuer.", issuers::rename).does(CHANGES),
+            delete("issuer/:issuer_ref", "Delete an issuer and its key.", issuers::delete)
+                .does(DELETES),
             get("issuer/:issuer_ref/public_key", "Read a public key as text.", issuers::public_key)
+                .does(SHOWS.on("issuer/:issuer_ref"))
                 .public(),
-            get("config/issuers", "Read the default issuer's ID.", issuers::read_config),
-            post("config/issuers", "Set the default issuer.", issuers::write_config),
+            get("config/issuers", "Read the default issuer's ID.", issuers::read_config)
+                .does(SHOWS),
+            post("config/issuers", "Set the default issuer.", issuers::write_config).does(CHANGES),
         ])
         .with_trash(&trash::Deleted)
         .on_local_revoke(otp::revoke)
@@ -76,3 +98,10 @@ fn whole_seconds(DurationMs(ms): DurationMs) -> u64 {
 
 #[cfg(test)]
 mod tests;
+
+const SIGNS: Effects = USES
+    .on("roles/:role")
+    .issuing(CredentialKind::SshCertificate)
+    .user_data(&["critical_options", "extensions"]);
+
+const ROLE_MAPS: &[&str] = &["default_critical_options", "default_extensions"];

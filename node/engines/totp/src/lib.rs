@@ -7,17 +7,21 @@ mod codes;
 pub mod import;
 mod keys;
 
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `totp`.
 pub fn engine() -> Router {
     Router::secrets("totp").serving([
-        list("keys/", "List the keys.", keys::list),
-        get("keys/:name", "Read a key's settings.", keys::read),
-        post("keys/:name", "Generate or import a key.", keys::write),
-        delete("keys/:name", "Delete a key.", keys::delete),
-        get("code/:name", "Generate the current code.", codes::generate),
-        post("code/:name", "Validate a code.", codes::validate),
+        list("keys/", "List the keys.", keys::list).does(SHOWS),
+        get("keys/:name", "Read a key's settings.", keys::read).does(SHOWS),
+        post("keys/:name", "Generate or import a key.", keys::write)
+            .does(CHANGES.secret(&["key", "url", "barcode"])),
+        delete("keys/:name", "Delete a key.", keys::delete).does(DELETES),
+        get("code/:name", "Generate the current code.", codes::generate)
+            .does(USES.on("keys/:name").secret(&["code"])),
+        post("code/:name", "Validate a code.", codes::validate)
+            .does(USES.on("keys/:name").secret(&["code"])),
     ])
 }
 

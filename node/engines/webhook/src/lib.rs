@@ -7,6 +7,7 @@ mod dynamic;
 mod endpoint;
 mod static_roles;
 
+use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
 use conclave_provider::{Secret, delete_row, list_rows, read_row};
 
@@ -14,22 +15,35 @@ use conclave_provider::{Secret, delete_row, list_rows, read_row};
 pub fn engine() -> Router {
     Router::secrets("webhook")
         .serving([
-            get("config", "Read the endpoint's settings.", read_row::<endpoint::Config>),
-            post("config", "Configure the endpoint.", endpoint::configure).creates("config"),
-            list("roles/", "List the roles.", list_rows),
-            get("roles/:name", "Read a role.", read_row::<dynamic::Role>),
+            get("config", "Read the endpoint's settings.", read_row::<endpoint::Config>)
+                .does(SHOWS),
+            post("config", "Configure the endpoint.", endpoint::configure)
+                .does(CHANGES.secret(&["signing_secret"]))
+                .creates("config"),
+            list("roles/", "List the roles.", list_rows).does(SHOWS),
+            get("roles/:name", "Read a role.", read_row::<dynamic::Role>)
+                .does(SHOWS.user_data(&["parameters"])),
             post("roles/:name", "Create or update a role.", dynamic::write)
+                .does(CHANGES.user_data(&["parameters"]))
                 .controls()
                 .creates("roles/:name"),
-            delete("roles/:name", "Delete a role. Its leases stay.", delete_row),
-            get("creds/:name", "Create a leased credential.", dynamic::issue).writes().concurrent(),
-            list("static-roles/", "List the static roles.", list_rows),
-            get("static-roles/:name", "Read a static role.", static_roles::read),
+            delete("roles/:name", "Delete a role. Its leases stay.", delete_row).does(DELETES),
+            get("creds/:name", "Create a leased credential.", dynamic::issue)
+                .does(USES.on("roles/:name").secret(ALL))
+                .writes()
+                .concurrent(),
+            list("static-roles/", "List the static roles.", list_rows).does(SHOWS),
+            get("static-roles/:name", "Read a static role.", static_roles::read)
+                .does(SHOWS.user_data(&["parameters"])),
             post("static-roles/:name", "Manage an existing account.", static_roles::write)
+                .does(CHANGES.user_data(&["parameters"]))
                 .creates("static-roles/:name"),
-            delete("static-roles/:name", "Stop managing an account.", static_roles::delete),
-            get("static-creds/:name", "Read an account's credential.", static_roles::credential),
+            delete("static-roles/:name", "Stop managing an account.", static_roles::delete)
+                .does(DELETES),
+            get("static-creds/:name", "Read an account's credential.", static_roles::credential)
+                .does(READS.using("static-roles/:name").secret(&["password"]).user_data(ALL)),
             post("rotate-role/:name", "Rotate an account's credential.", static_roles::rotate)
+                .does(CHANGES.on("static-roles/:name"))
                 .controls(),
         ])
         .job("accounts/:name", static_roles::run)

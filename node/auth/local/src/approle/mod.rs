@@ -52,6 +52,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, LOGS_IN, SHOWS, USES};
 use conclave_mount::trash::Trash;
 use conclave_mount::{
     Class, Context, Engine, EngineError, MountOptions, Request, Response, Router, Storage,
@@ -69,50 +70,63 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     Router::auth("approle")
         .serving([
             post("login", "Log in with a role ID and a secret ID.", login::log_in)
+                .does(LOGIN)
                 .public()
                 .concurrent(),
-            list("role/", "List roles.", roles::list),
-            get("role/:role", role, roles::read),
-            post("role/:role", role, roles::write).creates("roles/:role"),
-            delete("role/:role", role, roles::delete),
-            get("role/:role/role-id", "Read or set a role's ID.", role_id::read),
-            post("role/:role/role-id", "Read or set a role's ID.", role_id::write),
+            list("role/", "List roles.", roles::list).does(SHOWS),
+            get("role/:role", role, roles::read).does(on_role(SHOWS)),
+            post("role/:role", role, roles::write).does(on_role(CHANGES)).creates("roles/:role"),
+            delete("role/:role", role, roles::delete).does(DELETES),
+            get("role/:role/role-id", "Read or set a role's ID.", role_id::read)
+                .does(on_role(SHOWS).issuing(CredentialKind::RoleId)),
+            post("role/:role/role-id", "Read or set a role's ID.", role_id::write)
+                .does(on_role(CHANGES)),
             list(
                 "role/:role/secret-id/",
                 "List the accessors of a role's secret IDs.",
                 secret_ids::list,
-            ),
+            )
+            .does(on_role(SHOWS)),
             post("role/:role/secret-id", "Generate a secret ID.", secret_ids::generate)
+                .does(on_role(USES).issuing(CredentialKind::SecretId))
                 .concurrent(),
             post(
                 "role/:role/custom-secret-id",
                 "Register a custom secret ID.",
                 secret_ids::register,
             )
+            .does(on_role(USES).issuing(CredentialKind::SecretId))
             .concurrent(),
             post(
                 "role/:role/secret-id/lookup",
                 "Read a secret ID's properties.",
                 look_up::<SecretIdBody>,
             )
+            .does(on_role(SHOWS))
             .read_only(),
             post("role/:role/secret-id/destroy", "Destroy a secret ID.", destroy::<SecretIdBody>)
+                .does(on_role(CHANGES))
                 .removes(),
-            delete("role/:role/secret-id/destroy", "Destroy a secret ID.", destroy::<SecretIdBody>),
+            delete("role/:role/secret-id/destroy", "Destroy a secret ID.", destroy::<SecretIdBody>)
+                .does(on_role(CHANGES)),
             post(
                 "role/:role/secret-id-accessor/lookup",
                 "Read a secret ID's properties by accessor.",
                 look_up::<AccessorBody>,
             )
+            .does(on_role(SHOWS))
             .read_only(),
             post("role/:role/secret-id-accessor/destroy", by_accessor, destroy::<AccessorBody>)
+                .does(on_role(CHANGES))
                 .removes(),
-            delete("role/:role/secret-id-accessor/destroy", by_accessor, destroy::<AccessorBody>),
+            delete("role/:role/secret-id-accessor/destroy", by_accessor, destroy::<AccessorBody>)
+                .does(on_role(CHANGES)),
         ])
         .serving(single::routes())
         .serving([
-            get("role/:role/local-secret-ids", local, single::read_local),
+            get("role/:role/local-secret-ids", local, single::read_local).does(on_role(SHOWS)),
             post("tidy/secret-id", "Remove expired secret IDs from storage.", sweep::tidy)
+                .does(CHANGES)
                 .removes(),
         ])
         .with_name_rule(conclave_mount::names::is_generic)
@@ -186,3 +200,12 @@ impl Engine for AppRole {
         sweep::sweep(now_ms, storage)
     }
 }
+
+/// Declares a route that reaches a role or its credentials.
+const fn on_role(effects: Effects) -> Effects {
+    effects.on("role/:role").secret(CREDENTIALS).user_data(&["metadata", "alias_metadata"])
+}
+
+const LOGIN: Effects =
+    LOGS_IN.on("role/:role_name").accepting(CredentialKind::SecretId).secret(CREDENTIALS);
+const CREDENTIALS: &[&str] = &["role_id", "secret_id"];

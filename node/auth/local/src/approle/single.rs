@@ -1,10 +1,12 @@
 //! Routes for single settings of a role, so that a policy can grant access to just one of them.
 
+use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_mount::fields::{Boolean, DurationMs, Integer, Object, StringList};
 use conclave_mount::{Context, Endpoint, EngineError, Request, Response, delete, get, post};
 use schemars::JsonSchema;
 use serde_json::{Map, Value, json};
 
+use super::on_role;
 use super::record::RoleRecord;
 use super::roles::check_name;
 use super::settings::{RoleView, Settings};
@@ -30,8 +32,12 @@ macro_rules! settings {
                     reset(cx, FIELDS[0])
                 }
                 let path = concat!("role/:role/", $path);
-                let post = post(path, $help, on_post).body::<Body>();
-                [get(path, $help, on_get), post, delete(path, $help, on_delete)]
+                let post = post(path, $help, on_post).does(on_role(CHANGES)).body::<Body>();
+                [
+                    get(path, $help, on_get).does(on_role(SHOWS)),
+                    post,
+                    delete(path, $help, on_delete).does(on_role(CHANGES)),
+                ]
             }),*].into_iter().flatten()
         }
     };

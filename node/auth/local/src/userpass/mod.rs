@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+use conclave_mount::effects::{CHANGES, DELETES, Effects, LOGS_IN, SHOWS};
 use conclave_mount::trash::Trash;
 use conclave_mount::{
     Class, Context, Engine, EngineError, MountOptions, Operation, Request, Response, Router,
@@ -39,14 +40,17 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     let user = "Create, update, read or delete a user. The password is never returned.";
     Router::auth("userpass").on_unknown_path(|path| crate::unknown_path(path == "users")).serving([
         post("login/:user", "Log in with a username and password.", login::log_in)
+            .does(LOGS_IN.on("users/:username").secret(&["password"]))
             .public()
             .concurrent(),
-        list("users/", "List users.", users::list),
-        get("users/:user", user, users::read),
-        post("users/:user", user, users::write).creates("users/:user"),
-        delete("users/:user", user, users::delete),
-        post("users/:user/password", "Update a user's password.", password::write),
-        post("users/:user/policies", "Update a user's token policies.", policies::write),
+        list("users/", "List users.", users::list).does(SHOWS),
+        get("users/:user", user, users::read).does(SHOWS.user_data(&["alias_metadata"])),
+        post("users/:user", user, users::write).does(CHANGES_USER).creates("users/:user"),
+        delete("users/:user", user, users::delete).does(DELETES),
+        post("users/:user/password", "Update a user's password.", password::write)
+            .does(CHANGES_USER),
+        post("users/:user/policies", "Update a user's token policies.", policies::write)
+            .does(CHANGES_USER),
     ])
 });
 
@@ -124,3 +128,6 @@ impl Engine for Userpass {
         ROUTER.serve(Context::storage_only(request, storage, Some(&*self.workers)))
     }
 }
+
+const CHANGES_USER: Effects =
+    CHANGES.on("users/:user").secret(&["password", "password_hash"]).user_data(&["alias_metadata"]);

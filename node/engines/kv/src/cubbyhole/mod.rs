@@ -41,6 +41,8 @@ impl Engine for Cubbyhole {
 }
 
 impl unversioned::Unversioned for Cubbyhole {
+    const IS_PRIVATE: bool = true;
+
     /// Only a stored token has a cubbyhole. An ID with a slash could reach another token's.
     fn row(request: &Request) -> Result<String, EngineError> {
         match request.caller.token_id.as_str() {

@@ -37,6 +37,7 @@ mod tests;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use conclave_mount::effects::{CHANGES, DELETES, Effects, READS, ROUTINE, SHOWS};
 use conclave_mount::{
     EngineError, ErrorCode, Request, Router, Storage, delete, get, list, patch, post, scan,
 };
@@ -50,39 +51,55 @@ pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     let metadata =
         "List secrets, read or update a secret's metadata, or delete it with all its versions.";
     Router::secrets("kv").on_unknown_path(wrong_path).serving([
-        get("config", "Read or update the mount's settings.", config::read),
-        post("config", "Read or update the mount's settings.", config::write),
-        get("data/*path", data, data::read).body::<query::Version>(),
+        get("config", "Read or update the mount's settings.", config::read).does(SHOWS),
+        post("config", "Read or update the mount's settings.", config::write).does(CHANGES),
+        get("data/*path", data, data::read)
+            .does(on_secret(READS).secret(&["data"]))
+            .body::<query::Version>(),
         post("data/*path", data, data::write)
+            .does(on_secret(CHANGES).secret(&["data"]))
             .body::<WriteRequest<'_>>()
             .keeps_null()
             .creates_unless(exists),
-        patch("data/*path", data, data::patch).body::<WriteRequest<'_>>(),
-        delete("data/*path", data, versions::delete_latest),
+        patch("data/*path", data, data::patch)
+            .does(on_secret(CHANGES).secret(&["data"]))
+            .body::<WriteRequest<'_>>(),
+        delete("data/*path", data, versions::delete_latest).does(on_secret(DELETES)),
         get("subkeys/*path", "Read a version's keys without their values.", subkeys::read)
+            .does(SHOWS.on("*path").user_data(&["subkeys", "custom_metadata"]))
             .bodies::<query::Version, query::Depth>(),
-        post("delete/*path", "Delete versions. They can be undeleted.", versions::delete).removes(),
-        post("undelete/*path", "Restore deleted versions.", versions::undelete),
-        post("destroy/*path", "Permanently destroy the data of versions.", versions::destroy)
+        post("delete/*path", "Delete versions. They can be undeleted.", versions::delete)
+            .does(on_secret(DELETES))
             .removes(),
-        get("metadata/*path", metadata, metadata::read),
-        post("metadata/*path", metadata, metadata::write).creates_unless(exists),
-        patch("metadata/*path", metadata, metadata::patch),
-        list("metadata/*path", metadata, metadata::list).body::<query::Filter>(),
-        scan("metadata/*path", metadata, metadata::list).body::<query::Filter>(),
-        delete("metadata/*path", metadata, metadata::delete),
-        list("detailed-metadata/*path", "List secrets with their metadata.", detailed::list),
-        scan("detailed-metadata/*path", "List secrets with their metadata.", detailed::list),
+        post("undelete/*path", "Restore deleted versions.", versions::undelete)
+            .does(on_secret(CHANGES)),
+        post("destroy/*path", "Permanently destroy the data of versions.", versions::destroy)
+            .does(on_secret(DELETES))
+            .removes(),
+        get("metadata/*path", metadata, metadata::read).does(on_secret(SHOWS)),
+        post("metadata/*path", metadata, metadata::write)
+            .does(on_secret(CHANGES))
+            .creates_unless(exists),
+        patch("metadata/*path", metadata, metadata::patch).does(on_secret(CHANGES)),
+        list("metadata/*path", metadata, metadata::list).does(SHOWS).body::<query::Filter>(),
+        scan("metadata/*path", metadata, metadata::list).does(SHOWS).body::<query::Filter>(),
+        delete("metadata/*path", metadata, metadata::delete).does(on_secret(DELETES)),
+        list("detailed-metadata/*path", "List secrets with their metadata.", detailed::list)
+            .does(SHOWS.user_data(&["key_info"])),
+        scan("detailed-metadata/*path", "List secrets with their metadata.", detailed::list)
+            .does(SHOWS.user_data(&["key_info"])),
         post(
             "move/*path",
             "Move a secret, or all secrets below a path, with their history.",
             transfer::move_secrets,
-        ),
+        )
+        .does(on_secret(DELETES)),
         post(
             "copy/*path",
             "Copy a secret, or all secrets below a path, with their history.",
             transfer::copy_secrets,
-        ),
+        )
+        .does(on_secret(ROUTINE)),
     ])
 });
 
@@ -99,4 +116,9 @@ fn wrong_path(_: &str) -> EngineError {
          mount and the name, or use the 'kv' commands, which add it.",
     )
     .with_data(Bytes::from_static(b"null"))
+}
+
+/// Every route names a secret by its path alone.
+const fn on_secret(effects: Effects) -> Effects {
+    effects.on("*path").user_data(&["custom_metadata"])
 }

@@ -4,6 +4,7 @@
 //! and destination against the caller's policies, on the routes that would do the same work by
 //! hand.
 
+use conclave_mount::effects::Detail;
 use conclave_mount::fields::{Boolean, Integer, present};
 use conclave_mount::{
     Context, EngineError, ErrorCode, Operation, Page, Response, Rights, Storage, path,
@@ -37,6 +38,21 @@ struct Step {
     record: SecretRecord,
 }
 
+impl Step {
+    /// Records the transfer as a read of the source, whose values the target's readers can now get.
+    fn note(&self, storage: &mut dyn Storage) -> Result<(), EngineError> {
+        let current = self.record.version(0).filter(|version| !version.destroyed);
+        let data = current.map(|version| self.record.data(storage, version)).transpose()?;
+        storage.note(Detail::Read {
+            name: self.source.clone(),
+            version: self.record.current_version,
+            data: data.unwrap_or_default(),
+        });
+        storage.note(Detail::Copy { from: self.source.clone(), to: self.target.clone() });
+        Ok(())
+    }
+}
+
 /// Moves a secret, and with `recursive` all secrets below it. Versions' rows stay in place.
 pub(super) async fn move_secrets(
     mut cx: Context<'_>,
@@ -48,6 +64,8 @@ pub(super) async fn move_secrets(
     for mut step in steps {
         budget.spend(&step.source, 0)?;
         budget.spend(&step.target, step.record.encoded_len())?;
+        step.note(cx.storage())?;
+        cx.storage().note(Detail::Object(step.source.clone()));
         SecretRecord::unlink(cx.storage(), &step.source)?;
         step.record.touch(&cx.request.caller, cx.request.now_ms);
         step.record.store(cx.storage(), &step.target)?;
@@ -66,6 +84,7 @@ pub(super) async fn copy_secrets(
     let mut budget = Budget::new();
     let count = steps.len();
     for (index, step) in (0_u16..).zip(steps) {
+        step.note(cx.storage())?;
         let Step { target, record, .. } = step;
         let mut copy = record.clone();
         copy.assign_object_id(&cx.request.unique, index);

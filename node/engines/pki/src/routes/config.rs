@@ -1,5 +1,6 @@
 //! The mount's defaults, URLs and CRL settings.
 
+use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_mount::{Context, Endpoint, Hint, Json, Reply, get, post};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,17 +13,18 @@ use crate::fields::{check_new_url, check_url, given};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        get("config/issuers", "Read the default issuer.", read_issuers),
-        post("config/issuers", "Set the default issuer.", write_issuers),
-        post("root/replace", "Make the issuer `next`, or another, the default.", replace_root),
-        get("config/keys", "Read the default key.", read_keys),
-        post("config/keys", "Set the default key.", write_keys),
-        get("config/urls", "Read the URLs that certificates point to.", read_urls),
-        post("config/urls", "Set the URLs that certificates point to.", write_urls),
-        get("config/cluster", "Read the mount's public URLs.", read_cluster),
-        post("config/cluster", "Set the mount's public URLs.", write_cluster),
-        get("config/crl", "Read the CRL and OCSP settings.", read_crl),
-        post("config/crl", "Change the CRL and OCSP settings.", write_crl),
+        get("config/issuers", "Read the default issuer.", read_issuers).does(SHOWS),
+        post("config/issuers", "Set the default issuer.", write_issuers).does(CHANGES),
+        post("root/replace", "Make the issuer `next`, or another, the default.", replace_root)
+            .does(CHANGES.on("config/issuers")),
+        get("config/keys", "Read the default key.", read_keys).does(SHOWS),
+        post("config/keys", "Set the default key.", write_keys).does(CHANGES),
+        get("config/urls", "Read the URLs that certificates point to.", read_urls).does(SHOWS),
+        post("config/urls", "Set the URLs that certificates point to.", write_urls).does(CHANGES),
+        get("config/cluster", "Read the mount's public URLs.", read_cluster).does(SHOWS),
+        post("config/cluster", "Set the mount's public URLs.", write_cluster).does(CHANGES),
+        get("config/crl", "Read the CRL and OCSP settings.", read_crl).does(SHOWS),
+        post("config/crl", "Change the CRL and OCSP settings.", write_crl).does(CHANGES),
     ]
 }
 

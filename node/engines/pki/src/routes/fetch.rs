@@ -4,6 +4,7 @@
 //! raw request for something missing with 204. Both follow Vault.
 
 use bytes::Bytes;
+use conclave_mount::effects::SHOWS;
 use conclave_mount::{Context, Endpoint, EngineError, Json, Raw, format_time, get};
 use conclave_x509::{Certificate, Serial, colon_hex, pem};
 use schemars::JsonSchema;
@@ -41,7 +42,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
         get("issuer/:issuer_ref/crl/delta/der", "Read an issuer's delta CRL as DER.", raw_crl),
         get("issuer/:issuer_ref/crl/delta/pem", "Read an issuer's delta CRL as PEM.", raw_crl),
     ]
-    .map(Endpoint::public)
+    .map(|endpoint| endpoint.does(SHOWS).public())
 }
 
 #[derive(Default, Serialize, JsonSchema)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_mount::effects::CHANGES;
 use conclave_mount::{Context, Endpoint, Reply, post};
 use conclave_x509::{CertificateRequest, PrivateKey, Signer, extension};
 use schemars::JsonSchema;
@@ -29,6 +30,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
         post("issuers/generate/intermediate/:exported", CSR, intermediate),
         post("intermediate/cross-sign", "Generate a CSR for an existing key.", intermediate),
     ]
+    .map(|endpoint| endpoint.does(CHANGES.secret(&["private_key"])))
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_mount::effects::CHANGES;
 use conclave_mount::{Context, Endpoint, Hint, Reply, post};
 use conclave_x509::{Algorithm, Certificate, Hash, PrivateKey, pem};
 use schemars::JsonSchema;
@@ -19,6 +20,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
         post("issuers/import/cert", "Import CA certificates.", without_keys),
         post("intermediate/set-signed", "Import a signed intermediate and its chain.", set_signed),
     ]
+    .map(|endpoint| endpoint.does(CHANGES.secret(&["pem_bundle", "certificate"])))
 }
 
 #[derive(Deserialize, JsonSchema, ZeroizeOnDrop)]

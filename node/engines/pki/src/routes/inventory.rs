@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_mount::effects::SHOWS;
 use conclave_mount::fields::DurationMs;
 use conclave_mount::{Context, Endpoint, EngineError, Json, Response, get, list};
 use conclave_x509::{Certificate, colon_hex};
@@ -20,9 +21,11 @@ const EXPIRING_PAGE_MAX: usize = 5000;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        list("certs/", "List the serial numbers of stored certificates.", stored),
-        list("certs/revoked/", "List the serial numbers of revoked certificates.", revoked),
-        get("certs/expiring", "List valid certificates and issuers by expiry time.", expiring),
+        list("certs/", "List the serial numbers of stored certificates.", stored).does(SHOWS),
+        list("certs/revoked/", "List the serial numbers of revoked certificates.", revoked)
+            .does(SHOWS),
+        get("certs/expiring", "List valid certificates and issuers by expiry time.", expiring)
+            .does(SHOWS),
     ]
 }
 

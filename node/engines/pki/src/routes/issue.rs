@@ -1,5 +1,6 @@
 //! Leaf certificates.
 
+use conclave_mount::effects::{CredentialKind, Effects, USES};
 use conclave_mount::fields::StringList;
 use conclave_mount::{Context, Endpoint, Hint, NewLease, Reply, post};
 use conclave_x509::{PrivateKey, oid};
@@ -15,18 +16,22 @@ use crate::role::Role;
 use crate::store::Stored;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
+    const SIGNS: Effects = USES.issuing(CredentialKind::Certificate);
+    const WITH_ROLE: Effects = SIGNS.on("roles/:role");
     const ISSUE: &str = "Generate a private key and a certificate.";
     const SIGN: &str = "Sign a CSR within a role's constraints.";
     const VERBATIM: &str = "Sign a CSR with whatever names and extensions it has.";
     [
-        post("issue/:role", ISSUE, issue),
-        post("issuer/:issuer_ref/issue/:role", ISSUE, issue),
-        post("sign/:role", SIGN, sign),
-        post("issuer/:issuer_ref/sign/:role", SIGN, sign),
-        post("sign-verbatim", VERBATIM, sign_verbatim),
-        post("sign-verbatim/:role", VERBATIM, sign_verbatim),
-        post("issuer/:issuer_ref/sign-verbatim", VERBATIM, sign_verbatim),
-        post("issuer/:issuer_ref/sign-verbatim/:role", VERBATIM, sign_verbatim),
+        post("issue/:role", ISSUE, issue).does(WITH_ROLE.secret(&["private_key"])),
+        post("issuer/:issuer_ref/issue/:role", ISSUE, issue)
+            .does(WITH_ROLE.secret(&["private_key"])),
+        post("sign/:role", SIGN, sign).does(WITH_ROLE),
+        post("issuer/:issuer_ref/sign/:role", SIGN, sign).does(WITH_ROLE),
+        post("sign-verbatim", VERBATIM, sign_verbatim).does(SIGNS),
+        post("sign-verbatim/:role", VERBATIM, sign_verbatim).does(WITH_ROLE),
+        post("issuer/:issuer_ref/sign-verbatim", VERBATIM, sign_verbatim)
+            .does(SIGNS.on("issuer/:issuer_ref")),
+        post("issuer/:issuer_ref/sign-verbatim/:role", VERBATIM, sign_verbatim).does(WITH_ROLE),
     ]
     // Only a request that stores its certificate goes to the leader.
     .map(|endpoint| endpoint.read_only().concurrent())

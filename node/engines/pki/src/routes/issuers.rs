@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::{Context, Endpoint, Operation, Response, format_time};
 use conclave_mount::{delete, get, list, patch, post};
 use conclave_x509::{Algorithm, KeyType, extension};
@@ -16,13 +17,15 @@ use crate::store::revocations;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        list("issuers/", "List issuers.", names).public(),
-        get("issuer/:issuer_ref", "Read an issuer and its settings.", read),
-        post("issuer/:issuer_ref", "Replace an issuer's settings.", write),
-        patch("issuer/:issuer_ref", "Change some of an issuer's settings.", write),
-        delete("issuer/:issuer_ref", "Delete an issuer, but not its key.", remove),
-        post("issuer/:issuer_ref/revoke", "Revoke an issuer.", revoke).removes(),
-        delete("root", "Delete all issuers and keys.", remove_all).sudo(),
+        list("issuers/", "List issuers.", names).does(SHOWS).public(),
+        get("issuer/:issuer_ref", "Read an issuer and its settings.", read).does(SHOWS),
+        post("issuer/:issuer_ref", "Replace an issuer's settings.", write).does(CHANGES),
+        patch("issuer/:issuer_ref", "Change some of an issuer's settings.", write).does(CHANGES),
+        delete("issuer/:issuer_ref", "Delete an issuer, but not its key.", remove).does(DELETES),
+        post("issuer/:issuer_ref/revoke", "Revoke an issuer.", revoke)
+            .does(DELETES.on("issuer/:issuer_ref"))
+            .removes(),
+        delete("root", "Delete all issuers and keys.", remove_all).does(DELETES).sudo(),
     ]
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::fields::Integer;
 use conclave_mount::{Context, Endpoint, Hint, Json, Reply, Response, delete, get, list, post};
 use conclave_x509::{KeyType, PrivateKey, colon_hex, pem};
@@ -18,12 +19,13 @@ use crate::issuance::{ExportedKey, Output, keys};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        list("keys/", "List keys.", names),
-        post("keys/generate/:exported", "Generate an internal or exported key.", generate),
-        post("keys/import", "Import a private key.", import),
-        get("key/:key_ref", "Read a key's name and type.", read),
-        post("key/:key_ref", "Rename a key.", rename),
-        delete("key/:key_ref", "Delete a key that no issuer uses.", remove),
+        list("keys/", "List keys.", names).does(SHOWS),
+        post("keys/generate/:exported", "Generate an internal or exported key.", generate)
+            .does(CHANGES.secret(&["private_key"])),
+        post("keys/import", "Import a private key.", import).does(CHANGES.secret(&["pem_bundle"])),
+        get("key/:key_ref", "Read a key's name and type.", read).does(SHOWS),
+        post("key/:key_ref", "Rename a key.", rename).does(CHANGES),
+        delete("key/:key_ref", "Delete a key that no issuer uses.", remove).does(DELETES),
     ]
 }
 

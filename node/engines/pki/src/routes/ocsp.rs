@@ -1,5 +1,6 @@
 //! The OCSP responder. It reads the revocations themselves, so it never lags behind one.
 
+use conclave_mount::effects::SHOWS;
 use conclave_mount::{Context, Endpoint, Raw, get, post};
 use conclave_x509::ocsp::{self, Answer, CertId, Status};
 
@@ -11,8 +12,8 @@ use crate::store::revocations;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        post("ocsp", "Answer a DER OCSP request.", from_body).read_only().public(),
-        get("ocsp/*request", "Answer a base64 OCSP request.", from_path).public(),
+        post("ocsp", "Answer a DER OCSP request.", from_body).does(SHOWS).read_only().public(),
+        get("ocsp/*request", "Answer a base64 OCSP request.", from_path).does(SHOWS).public(),
     ]
 }
 

@@ -1,5 +1,6 @@
 //! Revoking certificates and rotating CRLs.
 
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::{
     Context, Credential, Endpoint, Hint, Lease, Response, format_time, get, post,
 };
@@ -17,12 +18,13 @@ use crate::store::{Stored, revocations};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        post("revoke", "Revoke a certificate.", revoke).removes().concurrent(),
+        post("revoke", "Revoke a certificate.", revoke).does(DELETES).removes().concurrent(),
         post("revoke-with-key", "Revoke a certificate with its private key.", with_key)
+            .does(DELETES.on("revoke").secret(&["private_key"]))
             .removes()
             .concurrent(),
-        get("crl/rotate", "Reissue all CRLs.", rotate).removes().writes(),
-        get("crl/rotate-delta", "Do nothing: delta CRLs are always current.", rotated),
+        get("crl/rotate", "Reissue all CRLs.", rotate).does(CHANGES).removes().writes(),
+        get("crl/rotate-delta", "Do nothing: delta CRLs are always current.", rotated).does(SHOWS),
     ]
 }
 

@@ -1,5 +1,6 @@
 //! Reading and writing roles.
 
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::{Context, Endpoint, EngineError, Json, Operation, Reply, Response};
 use conclave_mount::{delete, get, list, patch, post};
 use conclave_x509::KeyType;
@@ -12,11 +13,11 @@ use crate::role::{Role, RoleUpdate, usage};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        list("roles/", "List roles.", names),
-        get("roles/:name", "Read a role.", read),
-        post("roles/:name", "Create or replace a role.", write).controls(),
-        patch("roles/:name", "Change some fields of a role.", write).controls(),
-        delete("roles/:name", "Delete a role.", remove),
+        list("roles/", "List roles.", names).does(SHOWS),
+        get("roles/:name", "Read a role.", read).does(SHOWS),
+        post("roles/:name", "Create or replace a role.", write).does(CHANGES).controls(),
+        patch("roles/:name", "Change some fields of a role.", write).does(CHANGES).controls(),
+        delete("roles/:name", "Delete a role.", remove).does(DELETES),
     ]
 }
 

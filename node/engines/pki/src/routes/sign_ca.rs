@@ -1,5 +1,6 @@
 //! Signing other CAs.
 
+use conclave_mount::effects::{CredentialKind, Effects, USES};
 use conclave_mount::{Context, Endpoint, Hint, Reply, post};
 use conclave_x509::{Certificate, CertificateTemplate, KeyType, extension, pem};
 use schemars::JsonSchema;
@@ -15,13 +16,17 @@ use crate::issuance::{Draft, Issued, Names, Overrun, SentCsr};
 use crate::store::Stored;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
+    const SIGNS: Effects = USES.issuing(CredentialKind::Certificate);
     const INTERMEDIATE: &str = "Sign an intermediate CA's CSR.";
     const SELF_ISSUED: &str = "Cross-sign a self-issued CA certificate.";
     [
-        post("root/sign-intermediate", INTERMEDIATE, intermediate),
-        post("issuer/:issuer_ref/sign-intermediate", INTERMEDIATE, intermediate),
-        post("root/sign-self-issued", SELF_ISSUED, self_issued).read_only().sudo(),
-        post("issuer/:issuer_ref/sign-self-issued", SELF_ISSUED, self_issued).read_only(),
+        post("root/sign-intermediate", INTERMEDIATE, intermediate).does(SIGNS),
+        post("issuer/:issuer_ref/sign-intermediate", INTERMEDIATE, intermediate)
+            .does(SIGNS.on("issuer/:issuer_ref")),
+        post("root/sign-self-issued", SELF_ISSUED, self_issued).does(SIGNS).read_only().sudo(),
+        post("issuer/:issuer_ref/sign-self-issued", SELF_ISSUED, self_issued)
+            .does(SIGNS.on("issuer/:issuer_ref"))
+            .read_only(),
     ]
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use conclave_mount::effects::CHANGES;
 use conclave_mount::{Context, Endpoint, Hint, Reply, post};
 use conclave_x509::{Crl, CrlEntry, CrlTemplate, Extension, Oid, Serial, extension, pem};
 use schemars::JsonSchema;
@@ -18,8 +19,10 @@ use crate::issuance::Format;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        post("issuer/:issuer_ref/resign-crls", "Merge CRLs that this issuer signed.", merge),
-        post("issuer/:issuer_ref/sign-revocation-list", "Sign a CRL with any entries.", sign),
+        post("issuer/:issuer_ref/resign-crls", "Merge CRLs that this issuer signed.", merge)
+            .does(CHANGES.on("issuer/:issuer_ref")),
+        post("issuer/:issuer_ref/sign-revocation-list", "Sign a CRL with any entries.", sign)
+            .does(CHANGES.on("issuer/:issuer_ref")),
     ]
     .map(Endpoint::read_only)
 }

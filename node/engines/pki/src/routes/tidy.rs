@@ -1,5 +1,6 @@
 //! Starting, scheduling and watching tidy.
 
+use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_mount::{Context, Endpoint, Json, Reply, Response, get, post};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -12,11 +13,15 @@ use crate::tidy::{AutoTidy, Options, OptionsUpdate, Phase, Run, ScheduleUpdate};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
-        post("tidy", "Start deleting expired certificates and other records.", start).removes(),
-        post("tidy-cancel", "Stop the running tidy operation.", cancel).removes(),
-        get("tidy-status", "Read the progress of the last tidy operation.", status),
-        get("config/auto-tidy", "Read the tidy schedule.", read_schedule),
-        post("config/auto-tidy", "Change the tidy schedule.", write_schedule).controls(),
+        post("tidy", "Start deleting expired certificates and other records.", start)
+            .does(CHANGES)
+            .removes(),
+        post("tidy-cancel", "Stop the running tidy operation.", cancel).does(CHANGES).removes(),
+        get("tidy-status", "Read the progress of the last tidy operation.", status).does(SHOWS),
+        get("config/auto-tidy", "Read the tidy schedule.", read_schedule).does(SHOWS),
+        post("config/auto-tidy", "Change the tidy schedule.", write_schedule)
+            .does(CHANGES)
+            .controls(),
     ]
 }
 

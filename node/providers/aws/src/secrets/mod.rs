@@ -8,6 +8,7 @@ mod sessions;
 pub(crate) mod static_roles;
 mod users;
 
+use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, READS, SHOWS, USES};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{delete_row, list_rows, read_row};
@@ -23,27 +24,36 @@ pub fn engine() -> Router {
         [get(path, help, credentials::issue).writes(), post(path, help, credentials::issue)]
     });
     Router::secrets("aws")
-        .serving(issuing.map(|endpoint| endpoint.concurrent()))
+        .serving(issuing.map(|endpoint| endpoint.does(ISSUES).concurrent()))
         .serving([
-            get("config/root", "Read the configuration.", read_row::<Config>),
-            post("config/root", "Configure access to AWS.", config::write).creates("config/root"),
+            get("config/root", "Read the configuration.", read_row::<Config>).does(SHOWS),
+            post("config/root", "Configure access to AWS.", config::write)
+                .does(CHANGES.secret(&["secret_key"]))
+                .creates("config/root"),
             post("config/rotate-root", "Rotate the mount's access key.", start::<RootKey<Config>>)
+                .does(CHANGES.on("config/root"))
                 .controls(),
-            get("config/lease", "Read the TTLs of IAM users.", config::read_lease),
-            post("config/lease", "Set the TTLs of IAM users.", config::write_lease),
-            list("roles/", "List the roles.", list_rows),
-            get("roles/:name", "Read a role.", roles::read),
-            post("roles/:name", "Create or update a role.", roles::write).controls(),
-            delete("roles/:name", "Delete a role.", delete_row),
-            list("static-roles/", "List the static roles.", list_rows),
-            get("static-roles/:name", "Read a static role.", static_roles::read),
-            post("static-roles/:name", "Manage an IAM user's access key.", static_roles::write),
+            get("config/lease", "Read the TTLs of IAM users.", config::read_lease).does(SHOWS),
+            post("config/lease", "Set the TTLs of IAM users.", config::write_lease).does(CHANGES),
+            list("roles/", "List the roles.", list_rows).does(SHOWS),
+            get("roles/:name", "Read a role.", roles::read)
+                .does(SHOWS.user_data(&["iam_tags", "session_tags"])),
+            post("roles/:name", "Create or update a role.", roles::write)
+                .does(CHANGES.user_data(&["iam_tags", "session_tags"]))
+                .controls(),
+            delete("roles/:name", "Delete a role.", delete_row).does(DELETES),
+            list("static-roles/", "List the static roles.", list_rows).does(SHOWS),
+            get("static-roles/:name", "Read a static role.", static_roles::read).does(SHOWS),
+            post("static-roles/:name", "Manage an IAM user's access key.", static_roles::write)
+                .does(CHANGES),
             delete(
                 "static-roles/:name",
                 "Delete a static role and its keys.",
                 static_roles::delete,
-            ),
-            get("static-creds/:name", "Read a static role's key.", static_roles::credentials),
+            )
+            .does(DELETES),
+            get("static-creds/:name", "Read a static role's key.", static_roles::credentials)
+                .does(READS.using("static-roles/:name").secret(&["secret_key"])),
         ])
         .job(ROOT, run::<RootKey<Config>>)
         .with_undone_changes(undone)
@@ -54,3 +64,11 @@ pub fn engine() -> Router {
         .with_credential(users::describe)
         .repairable(&["config/root"])
 }
+
+/// Either path can issue an STS session, which outlives the revocation of its lease.
+const ISSUES: Effects = USES.on("roles/:name").issuing(CredentialKind::External).secret(&[
+    "secret_key",
+    "session_token",
+    "security_token",
+    "mfa_code",
+]);

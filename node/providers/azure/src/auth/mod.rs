@@ -5,6 +5,7 @@ pub(crate) mod settings;
 mod login;
 mod resource;
 
+use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{delete_row, list_rows, login_role, read_row, role_of_token};
@@ -16,15 +17,25 @@ use settings::{AuthConfig, Role, read_config, write_config, write_role};
 pub fn auth() -> Router {
     Router::auth("azure")
         .serving([
-            post("login", "Log in with an Entra ID token.", login::login).public().concurrent(),
-            get("config", "Read the configuration.", read_config),
-            post("config", "Configure the tenant and its access.", write_config).creates("config"),
-            delete("config", "Delete the configuration.", delete_config),
-            post("rotate-root", "Rotate the client secret.", start::<RootSecret<AuthConfig>>),
-            list("role/", "List the roles.", list_rows),
-            get("role/:name", "Read a role.", read_row::<Role>).lowercase(),
-            post("role/:name", "Create or update a role.", write_role).creates("role/:name"),
-            delete("role/:name", "Delete a role.", delete_row),
+            post("login", "Log in with an Entra ID token.", login::login)
+                .does(LOGS_IN.on("role/:role").secret(&["jwt"]))
+                .public()
+                .concurrent(),
+            get("config", "Read the configuration.", read_config).does(SHOWS),
+            post("config", "Configure the tenant and its access.", write_config)
+                .does(CHANGES.secret(&["client_secret"]))
+                .creates("config"),
+            delete("config", "Delete the configuration.", delete_config).does(DELETES),
+            post("rotate-root", "Rotate the client secret.", start::<RootSecret<AuthConfig>>)
+                .does(CHANGES.on("config")),
+            list("role/", "List the roles.", list_rows).does(SHOWS),
+            get("role/:name", "Read a role.", read_row::<Role>)
+                .does(SHOWS.user_data(&["alias_metadata"]))
+                .lowercase(),
+            post("role/:name", "Create or update a role.", write_role)
+                .does(CHANGES.user_data(&["alias_metadata"]))
+                .creates("role/:name"),
+            delete("role/:name", "Delete a role.", delete_row).does(DELETES),
         ])
         .job(ROOT, run::<RootSecret<AuthConfig>>)
         .with_undone_changes(undone)

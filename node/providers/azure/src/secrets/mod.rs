@@ -7,6 +7,7 @@ pub(crate) mod grant;
 
 pub mod import;
 
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
 use conclave_mount::{Context, EngineError, Hint, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{Setting, list_rows, settings};
@@ -20,20 +21,28 @@ pub fn engine() -> Router {
     Router::secrets("azure")
         .serving([
             get("creds/:name", "Generate a client secret from a role.", credentials::issue)
+                .does(USES.on("roles/:name").secret(&["client_secret"]).user_data(&["metadata"]))
                 .writes()
                 .concurrent()
                 .lowercase(),
-            get("config", "Read the configuration.", read_config),
-            post("config", "Configure access to Azure.", write_config).creates("config"),
-            delete("config", "Delete the configuration.", delete_config),
+            get("config", "Read the configuration.", read_config).does(SHOWS),
+            post("config", "Configure access to Azure.", write_config)
+                .does(CHANGES.secret(&["client_secret"]))
+                .creates("config"),
+            delete("config", "Delete the configuration.", delete_config).does(DELETES),
             post("rotate-root", "Rotate the client secret.", start::<RootSecret<EngineConfig>>)
+                .does(CHANGES.on("config"))
                 .controls(),
-            list("roles/", "List the roles.", list_rows),
-            get("roles/:name", "Read a role.", roles::read).lowercase(),
+            list("roles/", "List the roles.", list_rows).does(SHOWS),
+            get("roles/:name", "Read a role.", roles::read)
+                .does(SHOWS.user_data(&["metadata"]))
+                .lowercase(),
             post("roles/:name", "Create or update a role.", roles::write)
+                .does(CHANGES.user_data(&["metadata"]))
                 .controls()
                 .creates("roles/:name"),
-            delete("roles/:name", "Delete a role and its persistent application.", roles::delete),
+            delete("roles/:name", "Delete a role and its persistent application.", roles::delete)
+                .does(DELETES),
         ])
         .job(ROOT, run::<RootSecret<EngineConfig>>)
         .with_undone_changes(undone)

@@ -7,6 +7,7 @@ pub(crate) mod instance;
 mod login;
 pub(crate) mod token;
 
+use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{delete_row, list_plural, list_rows, login_role, role_of_token};
@@ -20,18 +21,28 @@ pub fn auth() -> Router {
     Router::auth("gcp")
         .serving([
             post("login", "Log in as a service account or an instance.", login::login)
+                .does(LOGS_IN.on("role/:role").secret(&["jwt"]))
                 .public()
                 .concurrent(),
-            get("config", "Read the configuration.", config::read),
-            post("config", "Configure access to Google Cloud.", config::write),
-            post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<AuthConfig>>),
-            list("role/", "List the roles.", list_rows),
-            list("roles/", "List the roles.", list_plural),
-            get("role/:name", "Read a role.", role::read).lowercase(),
-            post("role/:name", "Create or update a role.", role::write).creates("role/:name"),
-            delete("role/:name", "Delete a role.", delete_row),
-            post("role/:name/labels", "Edit a role's labels.", role::edit_labels).lowercase(),
+            get("config", "Read the configuration.", config::read).does(SHOWS),
+            post("config", "Configure access to Google Cloud.", config::write)
+                .does(CHANGES.secret(&["credentials"])),
+            post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<AuthConfig>>)
+                .does(CHANGES.on("config")),
+            list("role/", "List the roles.", list_rows).does(SHOWS),
+            list("roles/", "List the roles.", list_plural).does(SHOWS),
+            get("role/:name", "Read a role.", role::read)
+                .does(SHOWS.user_data(&["alias_metadata", "bound_labels"]))
+                .lowercase(),
+            post("role/:name", "Create or update a role.", role::write)
+                .does(CHANGES.user_data(&["alias_metadata", "bound_labels"]))
+                .creates("role/:name"),
+            delete("role/:name", "Delete a role.", delete_row).does(DELETES),
+            post("role/:name/labels", "Edit a role's labels.", role::edit_labels)
+                .does(CHANGES.on("role/:name"))
+                .lowercase(),
             post("role/:name/service-accounts", "Edit a role's accounts.", role::edit_accounts)
+                .does(CHANGES.on("role/:name"))
                 .lowercase(),
         ])
         .job(ROOT, run::<RootKey<AuthConfig>>)

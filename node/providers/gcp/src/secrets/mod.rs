@@ -9,6 +9,7 @@ mod dataset;
 pub(crate) mod policy;
 pub(crate) mod rollout;
 
+use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
 use conclave_mount::{Context, EngineError, Json, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{
@@ -23,17 +24,21 @@ use impersonation::Impersonated;
 macro_rules! account_routes {
     ($kind:literal) => {
         [
-            list(concat!($kind, "/"), "List the accounts.", list_rows),
-            list(concat!($kind, "s/"), "List the accounts.", list_plural),
-            get(concat!($kind, "/:name"), "Read an account.", accounts::read),
+            list(concat!($kind, "/"), "List the accounts.", list_rows).does(SHOWS),
+            list(concat!($kind, "s/"), "List the accounts.", list_plural).does(SHOWS),
+            get(concat!($kind, "/:name"), "Read an account.", accounts::read)
+                .does(SHOWS.user_data(&["bindings"])),
             post(concat!($kind, "/:name"), "Create or update an account.", accounts::write)
+                .does(CHANGES.user_data(&["bindings"]))
                 .creates(concat!($kind, "/:name")),
-            delete(concat!($kind, "/:name"), "Delete an account's bindings.", accounts::delete),
+            delete(concat!($kind, "/:name"), "Delete an account's bindings.", accounts::delete)
+                .does(DELETES),
             post(
                 concat!($kind, "/:name/rotate-key"),
                 "Rotate the token key.",
                 accounts::rotate_key,
             )
+            .does(CHANGES.on(concat!($kind, "/:name")))
             .controls(),
         ]
     };
@@ -41,31 +46,47 @@ macro_rules! account_routes {
 
 /// The secrets engine of type `gcp`.
 pub fn engine() -> Router {
+    const ISSUES_TOKEN: Effects = USES.issuing(CredentialKind::External).secret(&["token"]);
+    let account = |path: &str| match path.starts_with("static-account/") {
+        true => "static-account/:name",
+        false => "roleset/:name",
+    };
     let tokens = ["roleset/:name/token", "static-account/:name/token", "token/:name"].map(|path| {
         [get(path, TOKEN, credentials::token), post(path, TOKEN, credentials::token).read_only()]
+            .map(|endpoint| endpoint.does(ISSUES_TOKEN.on(account(path))))
     });
-    let keys = ["roleset/:name/key", "static-account/:name/key", "key/:name"]
-        .map(|path| [get(path, KEY, credentials::key).writes(), post(path, KEY, credentials::key)]);
+    let keys = ["roleset/:name/key", "static-account/:name/key", "key/:name"].map(|path| {
+        [get(path, KEY, credentials::key).writes(), post(path, KEY, credentials::key)]
+            .map(|endpoint| endpoint.does(USES.on(account(path)).secret(&["private_key_data"])))
+    });
     Router::secrets("gcp")
         .serving(tokens.into_iter().flatten())
         .serving(keys.into_iter().flatten().map(|endpoint| endpoint.concurrent()))
         .serving(account_routes!("roleset"))
         .serving(account_routes!("static-account"))
         .serving([
-            get("config", "Read the configuration.", read_config),
-            post("config", "Configure access to Google Cloud.", write_config),
+            get("config", "Read the configuration.", read_config).does(SHOWS),
+            post("config", "Configure access to Google Cloud.", write_config)
+                .does(CHANGES.secret(&["credentials"])),
             post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<EngineConfig>>)
+                .does(CHANGES.on("config"))
                 .controls(),
             post("roleset/:name/rotate", "Replace the service account.", accounts::rotate)
+                .does(CHANGES.on("roleset/:name"))
                 .controls(),
-            list("impersonated-account/", "List the accounts.", list_rows),
-            list("impersonated-accounts/", "List the accounts.", list_plural),
-            get("impersonated-account/:name", "Read an account.", read_row::<Impersonated>),
+            list("impersonated-account/", "List the accounts.", list_rows).does(SHOWS),
+            list("impersonated-accounts/", "List the accounts.", list_plural).does(SHOWS),
+            get("impersonated-account/:name", "Read an account.", read_row::<Impersonated>)
+                .does(SHOWS),
             post("impersonated-account/:name", "Add or update an account.", impersonation::write)
+                .does(CHANGES)
                 .creates("impersonated-account/:name"),
-            delete("impersonated-account/:name", "Remove an account.", delete_row),
-            get("impersonated-account/:name/token", TOKEN, impersonation::token),
-            post("impersonated-account/:name/token", TOKEN, impersonation::token).read_only(),
+            delete("impersonated-account/:name", "Remove an account.", delete_row).does(DELETES),
+            get("impersonated-account/:name/token", TOKEN, impersonation::token)
+                .does(ISSUES_TOKEN.on("impersonated-account/:name")),
+            post("impersonated-account/:name/token", TOKEN, impersonation::token)
+                .does(ISSUES_TOKEN.on("impersonated-account/:name"))
+                .read_only(),
         ])
         .job(ROOT, run::<RootKey<EngineConfig>>)
         .with_undone_changes(undone)

@@ -5,6 +5,7 @@ mod role;
 
 mod login;
 
+use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The auth method of type `kubernetes`.
@@ -12,14 +13,20 @@ pub fn auth() -> Router {
     Router::auth("kubernetes")
         .serving([
             post("login", "Log in with a service account token.", login::login)
+                .does(LOGS_IN.on("role/:role").secret(&["jwt"]))
                 .public()
                 .concurrent(),
-            get("config", "Read the configuration.", config::read),
-            post("config", "Configure the API server that reviews tokens.", config::write),
-            list("role/", "List the roles.", role::list),
-            get("role/:name", "Read a role.", role::read).lowercase(),
-            post("role/:name", "Create or update a role.", role::write).creates("role/:name"),
-            delete("role/:name", "Delete a role.", role::delete),
+            get("config", "Read the configuration.", config::read).does(SHOWS),
+            post("config", "Configure the API server that reviews tokens.", config::write)
+                .does(CHANGES.secret(&["token_reviewer_jwt"])),
+            list("role/", "List the roles.", role::list).does(SHOWS),
+            get("role/:name", "Read a role.", role::read)
+                .does(SHOWS.user_data(&["alias_metadata"]))
+                .lowercase(),
+            post("role/:name", "Create or update a role.", role::write)
+                .does(CHANGES.user_data(&["alias_metadata"]))
+                .creates("role/:name"),
+            delete("role/:name", "Delete a role.", role::delete).does(DELETES),
         ])
         .with_login_role(login::role_name)
         .with_token_fields(role::token_fields)

@@ -8,23 +8,30 @@ mod objects;
 
 pub mod import;
 
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `kubernetes`.
 pub fn engine() -> Router {
     Router::secrets("kubernetes")
         .serving([
-            get("check", "Check that the node runs in a Kubernetes pod.", config::check),
-            get("config", "Read the configuration.", config::read),
-            post("config", "Configure the connection to the API server.", config::write),
-            delete("config", "Delete the configuration.", config::delete),
-            list("roles/", "List the roles.", role::list),
-            get("roles/:name", "Read a role.", role::read).lowercase(),
+            get("check", "Check that the node runs in a Kubernetes pod.", config::check)
+                .does(SHOWS),
+            get("config", "Read the configuration.", config::read).does(SHOWS),
+            post("config", "Configure the connection to the API server.", config::write)
+                .does(CHANGES.secret(&["service_account_jwt"])),
+            delete("config", "Delete the configuration.", config::delete).does(DELETES),
+            list("roles/", "List the roles.", role::list).does(SHOWS),
+            get("roles/:name", "Read a role.", role::read)
+                .does(SHOWS.user_data(&["extra_annotations", "extra_labels"]))
+                .lowercase(),
             post("roles/:name", "Create or update a role.", role::write)
+                .does(CHANGES.user_data(&["extra_annotations", "extra_labels"]))
                 .controls()
                 .creates("roles/:name"),
-            delete("roles/:name", "Delete a role.", role::delete),
+            delete("roles/:name", "Delete a role.", role::delete).does(DELETES),
             post("creds/:name", "Issue a service account token.", credentials::issue)
+                .does(USES.on("roles/:name").secret(&["service_account_token"]))
                 .lowercase()
                 .concurrent(),
         ])

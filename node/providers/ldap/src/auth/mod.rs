@@ -6,6 +6,7 @@ mod login;
 mod lookup;
 pub(crate) mod mappings;
 
+use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::{delete_row, list_rows, read_row, rotation};
 
@@ -18,18 +19,34 @@ pub fn auth() -> Router {
     let rotate_root = rotation::start::<Root<Config>>;
     Router::auth("ldap")
         .serving([
-            get("config", "Read the configuration.", config::read),
-            post("config", "Configure the directory and the tokens.", config::write),
-            post("config/rotate-root", "Rotate the bind account's password.", rotate_root),
-            list("groups/", "List the groups that have policies.", mappings::list_groups),
-            get("groups/*name", "Read a group's policies.", read_row::<Group>).lowercase(),
-            post("groups/*name", "Set a group's policies.", mappings::write_group),
-            delete("groups/*name", "Delete a group's policies.", delete_row),
-            list("users/", "List the users that have policies or extra groups.", list_rows),
-            get("users/:name", "Read a user's policies and groups.", read_row::<User>).lowercase(),
-            post("users/:name", "Set a user's policies and extra groups.", mappings::write_user),
-            delete("users/:name", "Delete a user's policies and extra groups.", delete_row),
-            post(LOGIN, "Log in with a password.", login::login).public().concurrent().lowercase(),
+            get("config", "Read the configuration.", config::read)
+                .does(SHOWS.user_data(&["alias_metadata"])),
+            post("config", "Configure the directory and the tokens.", config::write).does(
+                CHANGES.secret(&["bindpass", "client_tls_key"]).user_data(&["alias_metadata"]),
+            ),
+            post("config/rotate-root", "Rotate the bind account's password.", rotate_root)
+                .does(CHANGES.on("config")),
+            list("groups/", "List the groups that have policies.", mappings::list_groups)
+                .does(SHOWS),
+            get("groups/*name", "Read a group's policies.", read_row::<Group>)
+                .does(SHOWS)
+                .lowercase(),
+            post("groups/*name", "Set a group's policies.", mappings::write_group).does(CHANGES),
+            delete("groups/*name", "Delete a group's policies.", delete_row).does(DELETES),
+            list("users/", "List the users that have policies or extra groups.", list_rows)
+                .does(SHOWS),
+            get("users/:name", "Read a user's policies and groups.", read_row::<User>)
+                .does(SHOWS)
+                .lowercase(),
+            post("users/:name", "Set a user's policies and extra groups.", mappings::write_user)
+                .does(CHANGES),
+            delete("users/:name", "Delete a user's policies and extra groups.", delete_row)
+                .does(DELETES),
+            post(LOGIN, "Log in with a password.", login::login)
+                .does(LOGS_IN.on("users/:username").secret(&["password"]))
+                .public()
+                .concurrent()
+                .lowercase(),
         ])
         .job(rotation::ROOT, rotation::run::<Root<Config>>)
         .with_undone_changes(rotation::undone)

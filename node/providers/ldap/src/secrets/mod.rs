@@ -12,6 +12,7 @@ mod ldif;
 
 pub mod import;
 
+use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
 use conclave_mount::{Context, Credential, EngineError, Lease, Router, delete, get, list, post};
 use conclave_provider::{decode, delete_row, list_rows, read_row, rotation};
 
@@ -31,41 +32,58 @@ pub fn openldap() -> Router {
 fn router(kind: &'static str) -> Router {
     let rotate_root = rotation::start::<Root<Config>>;
     let named = [
-        list("static-role/*name", "List the static roles below a path.", list_rows),
-        get("static-role/*name", "Read a static role.", static_roles::read),
+        list("static-role/*name", "List the static roles below a path.", list_rows).does(SHOWS),
+        get("static-role/*name", "Read a static role.", static_roles::read).does(SHOWS),
         post("static-role/*name", "Create or update a static role.", static_roles::write)
+            .does(CHANGES)
             .creates("static-role/*name"),
-        delete("static-role/*name", "Delete a static role.", static_roles::delete),
-        get("static-cred/*name", "Read a static role's password.", static_roles::credentials),
+        delete("static-role/*name", "Delete a static role.", static_roles::delete).does(DELETES),
+        get("static-cred/*name", "Read a static role's password.", static_roles::credentials)
+            .does(READS.using("static-role/*name").secret(&["password", "last_password"])),
         post("rotate-role/*name", "Rotate a static role's password.", static_roles::rotate)
+            .does(CHANGES.on("static-role/*name"))
             .controls(),
-        list("role/*name", "List the dynamic roles below a path.", list_rows),
-        get("role/*name", "Read a dynamic role.", read_row::<dynamic::Role>),
+        list("role/*name", "List the dynamic roles below a path.", list_rows).does(SHOWS),
+        get("role/*name", "Read a dynamic role.", read_row::<dynamic::Role>).does(SHOWS),
         post("role/*name", "Create or update a dynamic role.", dynamic::write)
+            .does(CHANGES)
             .controls()
             .creates("role/*name"),
-        delete("role/*name", "Delete a dynamic role.", delete_row),
-        get("creds/*name", "Create a leased account.", dynamic::issue).writes().concurrent(),
+        delete("role/*name", "Delete a dynamic role.", delete_row).does(DELETES),
+        get("creds/*name", "Create a leased account.", dynamic::issue)
+            .does(USES.on("role/*name").secret(&["password"]))
+            .writes()
+            .concurrent(),
         post("library/manage/*name/check-in", "Check in anyone's accounts.", check_out::force)
+            .does(CHANGES.on("library/*name"))
             .removes(),
         post("library/*name/check-in", "Check in the caller's accounts.", check_out::check_in)
+            .does(CHANGES.on("library/*name"))
             .removes(),
-        post("library/*name/check-out", "Check out an account.", check_out::check_out),
-        get("library/*name/status", "Show which accounts are available.", check_out::status),
-        list("library/*name", "List the sets below a path.", list_rows),
-        get("library/*name", "Read a set of accounts.", read_row::<library::Set>),
-        post("library/*name", "Create or update a set.", library::write).creates("library/*name"),
-        delete("library/*name", "Delete a set.", library::delete),
+        post("library/*name/check-out", "Check out an account.", check_out::check_out)
+            .does(USES.on("library/*name").secret(&["password"])),
+        get("library/*name/status", "Show which accounts are available.", check_out::status)
+            .does(SHOWS.on("library/*name").user_data(ALL)),
+        list("library/*name", "List the sets below a path.", list_rows).does(SHOWS),
+        get("library/*name", "Read a set of accounts.", read_row::<library::Set>).does(SHOWS),
+        post("library/*name", "Create or update a set.", library::write)
+            .does(CHANGES)
+            .creates("library/*name"),
+        delete("library/*name", "Delete a set.", library::delete).does(DELETES),
     ];
     Router::secrets(kind)
         .serving([
-            get("config", "Read the configuration.", config::read),
-            post("config", "Configure the directory.", config::write).creates("config"),
-            delete("config", "Delete the configuration.", config::delete),
-            post("rotate-root", "Rotate the bind account's password.", rotate_root).controls(),
-            list("static-role/", "List the static roles.", list_rows),
-            list("role/", "List the dynamic roles.", list_rows),
-            list("library/", "List the sets of accounts.", list_rows),
+            get("config", "Read the configuration.", config::read).does(SHOWS),
+            post("config", "Configure the directory.", config::write)
+                .does(CHANGES.secret(&["bindpass", "client_tls_key"]))
+                .creates("config"),
+            delete("config", "Delete the configuration.", config::delete).does(DELETES),
+            post("rotate-root", "Rotate the bind account's password.", rotate_root)
+                .does(CHANGES.on("config"))
+                .controls(),
+            list("static-role/", "List the static roles.", list_rows).does(SHOWS),
+            list("role/", "List the dynamic roles.", list_rows).does(SHOWS),
+            list("library/", "List the sets of accounts.", list_rows).does(SHOWS),
         ])
         .serving(named.map(|endpoint| endpoint.lowercase()))
         .job(rotation::ROOT, rotation::run::<Root<Config>>)

@@ -37,6 +37,7 @@ mod reader;
 mod template;
 
 use conclave_kernel::endpoint::{Endpoint, post};
+use conclave_mount::effects::SHOWS;
 
 pub use hygiene::HygieneGauges;
 
@@ -47,22 +48,26 @@ pub fn routes() -> Vec<Endpoint> {
             who_can::ROUTE,
             "List who can use a path, or could gain access to it.",
             who_can::serve,
-        ),
+        )
+        .does(SHOWS.user_data(&["allowed_parameters", "denied_parameters"])),
         post(
             "sys/access/what-can",
             "List what an entity, group, role or token can do.",
             what_can::serve,
-        ),
+        )
+        .does(SHOWS.user_data(&["allowed_parameters", "denied_parameters"])),
         post(
             "sys/access/dry-run",
             "List who would gain or lose access if a policy were written.",
             dry_run::serve,
-        ),
+        )
+        .does(SHOWS.user_data(&["allowed_parameters", "denied_parameters"])),
         post(
             "sys/access/hygiene",
             "Report what is unused, too old or about to expire.",
             hygiene::serve,
-        ),
+        )
+        .does(SHOWS.user_data(&["allowed_parameters", "denied_parameters"])),
     ];
     routes.map(Endpoint::read_only).into()
 }

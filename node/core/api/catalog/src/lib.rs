@@ -22,26 +22,39 @@ mod target;
 mod version;
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 
 pub use built_in::VERSION as BUILT_IN_VERSION;
 
 /// The routes below `sys/plugins/`. The kernel serves them only in the root namespace.
 pub fn routes() -> Vec<Endpoint> {
     vec![
-        get("sys/plugins/catalog", "List all plugins and built-in types.", listing::all),
-        list("sys/plugins/catalog/:type", "List the plugins of a type.", listing::of_type).sudo(),
-        get(PLUGIN, "Read a version of a plugin.", listing::read).sudo(),
-        post(PLUGIN, "Register a version of a plugin.", register::register).sudo(),
-        delete(PLUGIN, "Deregister a version of a plugin.", deregister::deregister).sudo(),
-        get(UNTYPED, NEEDS_TYPE, target::needs_type).sudo(),
-        post(UNTYPED, "Register a plugin, and detect its type.", register::register).sudo(),
-        delete(UNTYPED, NEEDS_TYPE, target::needs_type).sudo(),
-        get("sys/plugins/pins", "List the pinned versions.", pins::all),
-        get(PIN, "Read a plugin's pinned version.", pins::read),
-        post(PIN, "Make all mounts and connections use one version.", pins::write).sudo(),
-        delete(PIN, "Remove a plugin's pin.", pins::delete).sudo(),
-        post("sys/plugins/reload/backend", "Restart plugins by name or mount.", reload::backends),
-        post("sys/plugins/reload/:type/:name", "Restart a plugin.", reload::plugin),
+        get("sys/plugins/catalog", "List all plugins and built-in types.", listing::all)
+            .does(SHOWS),
+        list("sys/plugins/catalog/:type", "List the plugins of a type.", listing::of_type)
+            .does(SHOWS)
+            .sudo(),
+        get(PLUGIN, "Read a version of a plugin.", listing::read).does(SHOWS).sudo(),
+        post(PLUGIN, "Register a version of a plugin.", register::register)
+            .does(CHANGES.secret(&["env"]))
+            .sudo(),
+        delete(PLUGIN, "Deregister a version of a plugin.", deregister::deregister)
+            .does(DELETES)
+            .sudo(),
+        get(UNTYPED, NEEDS_TYPE, target::needs_type).does(SHOWS).sudo(),
+        post(UNTYPED, "Register a plugin, and detect its type.", register::register)
+            .does(CHANGES.secret(&["env"]))
+            .sudo(),
+        delete(UNTYPED, NEEDS_TYPE, target::needs_type).does(SHOWS).sudo(),
+        get("sys/plugins/pins", "List the pinned versions.", pins::all).does(SHOWS),
+        get(PIN, "Read a plugin's pinned version.", pins::read).does(SHOWS),
+        post(PIN, "Make all mounts and connections use one version.", pins::write)
+            .does(CHANGES)
+            .sudo(),
+        delete(PIN, "Remove a plugin's pin.", pins::delete).does(DELETES).sudo(),
+        post("sys/plugins/reload/backend", "Restart plugins by name or mount.", reload::backends)
+            .does(CHANGES),
+        post("sys/plugins/reload/:type/:name", "Restart a plugin.", reload::plugin).does(CHANGES),
     ]
 }
 

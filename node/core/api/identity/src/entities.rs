@@ -12,7 +12,7 @@ use conclave_mount::fields::{Boolean, Pairs, StringList};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::views;
+use crate::{changed, views};
 
 /// A batch must fit in one log entry.
 const BATCH_MAX: usize = 500;
@@ -37,6 +37,10 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     let before = ENTITIES.select(cx.tx, body.id.as_deref(), body.name.as_deref())?;
     let mut entity = before.clone().unwrap_or_default();
     body.apply(&mut entity)?;
+    if let Some(before) = &before {
+        changed::entity(cx, before);
+        changed::entity(cx, &entity);
+    }
     if before.as_ref() == Some(&entity) {
         return Ok(Response::empty());
     }
@@ -59,6 +63,7 @@ pub(crate) fn add(cx: &mut Context<'_>, mut entity: EntityRecord) -> Result<Enti
     entity.created_ms = cx.call.now_ms;
     entity.updated_ms = cx.call.now_ms;
     ENTITIES.add(cx.tx, &entity)?;
+    changed::entity(cx, &entity);
     Ok(entity)
 }
 
@@ -106,6 +111,7 @@ pub(crate) fn delete_batch(
 /// Tokens of a deleted entity are rejected.
 fn delete(cx: &mut Context<'_>, entities: &[EntityRecord]) -> Result<Response, Error> {
     for entity in entities {
+        changed::entity(cx, entity);
         for id in &entity.alias_ids {
             if let Some(alias) = ENTITY_ALIASES.load(cx.tx, id)? {
                 alias_metadata::remove_alias(cx.tx, &alias)?;

@@ -13,7 +13,7 @@ use conclave_mount::{Hint, login_name};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::{entities, non_empty, views};
+use crate::{changed, entities, non_empty, views};
 
 pub(crate) fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
@@ -78,6 +78,7 @@ fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
             entities::add(cx, EntityRecord { id, alias_ids, ..EntityRecord::default() })?;
         }
     }
+    changed::entity_alias(cx, &alias)?;
     views::written_alias(&alias)
 }
 
@@ -91,6 +92,7 @@ fn change(cx: &mut Context<'_>, before: AliasRecord, body: Body) -> Result<Respo
     if let Some(Pairs(metadata)) = body.custom_metadata {
         alias.custom_metadata = metadata;
     }
+    changed::entity_alias(cx, &before)?;
     if alias == before {
         return Ok(Response::empty());
     }
@@ -116,6 +118,7 @@ fn change(cx: &mut Context<'_>, before: AliasRecord, body: Body) -> Result<Respo
         refresh_groups(cx.tx, &before.owner_id, &before.accessor, &[])?;
     }
     if moves {
+        changed::entity(cx, &owner);
         detach(cx.tx, &before)?;
         attach(cx, owner, &alias.id)?;
     }
@@ -164,6 +167,7 @@ pub(crate) fn read_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     if let Some(alias) = ENTITY_ALIASES.load(cx.tx, cx.name())? {
+        changed::entity_alias(cx, &alias)?;
         remove(cx.tx, &alias)?;
     }
     Ok(Response::empty())

@@ -11,7 +11,7 @@ use conclave_mount::Hint;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::{groups, non_empty, views};
+use crate::{changed, groups, non_empty, views};
 
 pub(crate) fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
@@ -34,6 +34,9 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     let mut alias = AliasRecord { name, accessor, ..before.clone().unwrap_or_default() };
     if let Some(id) = non_empty(body.canonical_id) {
         alias.owner_id = id;
+    }
+    if let Some(before) = &before {
+        changed::group_alias(cx, before)?;
     }
     if before.as_ref() == Some(&alias) {
         return views::written_alias(&alias);
@@ -87,6 +90,7 @@ fn put(
         Some(before) => GROUP_ALIASES.replace(cx.tx, &before, &alias)?,
         None => GROUP_ALIASES.add(cx.tx, &alias)?,
     }
+    changed::group_alias(cx, &alias)?;
     views::written_alias(&alias)
 }
 
@@ -111,6 +115,7 @@ pub(crate) fn read_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     if let Some(alias) = GROUP_ALIASES.load(cx.tx, cx.name())? {
+        changed::group_alias(cx, &alias)?;
         remove(cx.tx, &alias, cx.call.now_ms)?;
     }
     Ok(Response::empty())

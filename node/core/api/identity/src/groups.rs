@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::member_lists::{self, MemberLists, Replacement};
-use crate::views;
+use crate::{changed, views};
 
 pub(crate) async fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
@@ -50,6 +50,8 @@ pub(crate) async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, 
         let group = add(cx, group)?;
         return Response::json(&CreatedView { id: &group.id, name: &group.name });
     };
+    changed::group(cx, &before);
+    changed::group(cx, &group);
     if changed {
         replace(cx.tx, &before, group, cx.call.now_ms)?;
     }
@@ -65,6 +67,7 @@ pub(crate) fn add(cx: &mut Context<'_>, mut group: GroupRecord) -> Result<GroupR
     group.updated_ms = cx.call.now_ms;
     group.version = 1;
     GROUPS.add(cx.tx, &group)?;
+    changed::group(cx, &group);
     Ok(group)
 }
 
@@ -101,6 +104,7 @@ pub(crate) fn delete_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 fn delete(cx: &mut Context<'_>, group: Option<GroupRecord>) -> Result<Response, Error> {
     let Some(group) = group else { return Ok(Response::empty()) };
+    changed::group(cx, &group);
     if let Some(alias) = GROUP_ALIASES.load(cx.tx, &group.alias_id)? {
         GROUP_ALIASES.remove(cx.tx, &alias)?;
     }

@@ -15,6 +15,8 @@ use conclave_mount::fields::{Boolean, StringList};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::changed;
+
 /// A merge must fit in one log entry.
 const SOURCES_MAX: usize = 100;
 
@@ -51,8 +53,13 @@ pub(crate) fn merge(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
             )));
         }
         conclave_mfa::merge_keys(cx.tx, id, &into.id, force)?;
+        changed::entity(cx, &from);
+        for group in membership::direct(cx.tx, id)? {
+            changed::group(cx, &group);
+        }
         absorb(cx.tx, &mut into, from, &kept)?;
     }
+    changed::entity(cx, &into);
     into.updated_ms = cx.call.now_ms;
     ENTITIES.replace(cx.tx, &before, &into)?;
     policy_store::invalidate_acls(cx.tx)?;

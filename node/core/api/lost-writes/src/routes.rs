@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use conclave_barrier::{Path, Transaction};
 use conclave_kernel::endpoint::{Context, Endpoint, delete, get};
 use conclave_kernel::{Error, Response, errors, rows};
+use conclave_mount::effects::{DELETES, SHOWS};
 use serde_json::json;
 
 use crate::report::{LostWrite, Report, path};
@@ -12,8 +13,8 @@ use crate::report::{LostWrite, Report, path};
 /// The routes that read and delete the reports.
 pub fn routes() -> Vec<Endpoint> {
     vec![
-        get(PATH, "List the writes that forced promotions lost.", read).sudo(),
-        delete(PATH, "Delete the reports of lost writes.", clear).sudo(),
+        get(PATH, "List the writes that forced promotions lost.", read).does(SHOWS).sudo(),
+        delete(PATH, "Delete the reports of lost writes.", clear).does(DELETES).sudo(),
     ]
 }
 

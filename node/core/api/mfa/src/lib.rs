@@ -30,6 +30,7 @@ use conclave_kernel::identity::Identity;
 use conclave_kernel::login::LoginAttempt;
 use conclave_kernel::tokens::NewToken;
 use conclave_kernel::{Error, Response};
+use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 
 use requirement::Requirement;
 
@@ -40,53 +41,65 @@ pub use validate::login_private;
 pub fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/mfa/validate", "Complete a login that requires MFA.", validate::validate)
+            .does(LOGS_IN.secret(&["mfa_payload"]))
             .logs_in()
             .concurrent()
             .public(),
-        list("identity/mfa/method", "List MFA methods.", methods::list),
-        get("identity/mfa/method/:id", "Read an MFA method.", methods::read),
-        list("identity/mfa/method/totp", "List TOTP MFA methods.", methods::list),
+        list("identity/mfa/method", "List MFA methods.", methods::list).does(SHOWS),
+        get("identity/mfa/method/:id", "Read an MFA method.", methods::read)
+            .does(SHOWS.on("identity/mfa/method/totp/:id")),
+        list("identity/mfa/method/totp", "List TOTP MFA methods.", methods::list).does(SHOWS),
         post("identity/mfa/method/totp", "Create a TOTP MFA method.", methods::create)
+            .does(CHANGES)
             .stores_settings(),
         post(
             "identity/mfa/method/totp/generate",
             "Generate a TOTP secret for the caller's entity.",
             keys::generate,
-        ),
+        )
+        .does(CHANGES.secret(&["barcode", "url"])),
         post(
             "identity/mfa/method/totp/admin-generate",
             "Generate a TOTP secret for an entity.",
             keys::admin_generate,
         )
+        .does(CHANGES.secret(&["barcode", "url"]))
         .controls(),
         post(
             "identity/mfa/method/totp/admin-destroy",
             "Destroy an entity's TOTP secret.",
             keys::destroy,
         )
+        .does(DELETES)
         .removes(),
-        get("identity/mfa/method/totp/:id", "Read a TOTP MFA method.", methods::read),
+        get("identity/mfa/method/totp/:id", "Read a TOTP MFA method.", methods::read).does(SHOWS),
         post("identity/mfa/method/totp/:id", "Update a TOTP MFA method.", methods::change)
+            .does(CHANGES)
             .stores_settings(),
-        delete("identity/mfa/method/totp/:id", "Delete a TOTP MFA method.", methods::delete),
-        list("identity/mfa/login-enforcement", "List login enforcements.", enforcements::list),
+        delete("identity/mfa/method/totp/:id", "Delete a TOTP MFA method.", methods::delete)
+            .does(DELETES),
+        list("identity/mfa/login-enforcement", "List login enforcements.", enforcements::list)
+            .does(SHOWS),
         get(
             "identity/mfa/login-enforcement/:name",
             "Read a login enforcement.",
             enforcements::read,
-        ),
+        )
+        .does(SHOWS),
         post(
             "identity/mfa/login-enforcement/:name",
             "Create or update a login enforcement, which selects the logins that require MFA.",
             enforcements::write,
         )
+        .does(CHANGES)
         .controls()
         .stores_settings(),
         delete(
             "identity/mfa/login-enforcement/:name",
             "Delete a login enforcement.",
             enforcements::delete,
-        ),
+        )
+        .does(DELETES),
     ]
 }
 

@@ -8,6 +8,7 @@ use conclave_kernel::ids::make_id;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
 use conclave_kernel::{Error, Response};
 use conclave_mount::Hint;
+use conclave_mount::effects::Detail;
 use conclave_mount::fields::{DurationMs, Integer};
 use conclave_otp::Algorithm;
 use schemars::JsonSchema;
@@ -35,6 +36,7 @@ pub(crate) fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error
         ..MethodRecord::default()
     };
     let id = new.id.clone();
+    cx.call.note(Detail::Object(format!("identity/mfa/method/totp/{id}")));
     put(cx.tx, body.apply(new)?)?;
     Response::json(&json!({ "method_id": id }))
 }

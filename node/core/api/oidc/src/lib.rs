@@ -30,6 +30,7 @@ mod well_known;
 mod workload;
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
+use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, SHOWS, USES};
 
 pub use mount_keys::{mount_keys, set_mount_key};
 pub use rotation::{RotationSchedule, rotate_due_key};
@@ -38,55 +39,71 @@ pub use workload::workload_token;
 /// The routes of identity tokens and their keys.
 pub fn routes() -> Vec<Endpoint> {
     vec![
-        get("identity/oidc/config", "Read the identity token configuration.", config::read),
+        get("identity/oidc/config", "Read the identity token configuration.", config::read)
+            .does(SHOWS),
         post("identity/oidc/config", "Update the identity token configuration.", config::write)
+            .does(CHANGES)
             .stores_settings(),
-        list("identity/oidc/key", "List signing keys.", keys::list),
-        get("identity/oidc/key/:name", "Read a key's settings.", keys::read),
+        list("identity/oidc/key", "List signing keys.", keys::list).does(SHOWS),
+        get("identity/oidc/key/:name", "Read a key's settings.", keys::read).does(SHOWS),
         post("identity/oidc/key/:name", "Create or update a key.", keys::write)
+            .does(CHANGES)
             .controls()
             .stores_settings()
             .creates(store::exists::<signing_key::KeyRecord>)
             .body::<keys::Body>(),
-        delete("identity/oidc/key/:name", "Delete a key.", keys::delete),
-        post("identity/oidc/key/:name/rotate", "Rotate a signing key.", keys::rotate).controls(),
-        list("identity/oidc/role", "List roles.", roles::list),
-        get("identity/oidc/role/:name", "Read a role.", roles::read),
+        delete("identity/oidc/key/:name", "Delete a key.", keys::delete).does(DELETES),
+        post("identity/oidc/key/:name/rotate", "Rotate a signing key.", keys::rotate)
+            .does(CHANGES.on("identity/oidc/key/:name"))
+            .controls(),
+        list("identity/oidc/role", "List roles.", roles::list).does(SHOWS),
+        get("identity/oidc/role/:name", "Read a role.", roles::read).does(SHOWS),
         post("identity/oidc/role/:name", "Create or update a role.", roles::write)
+            .does(CHANGES)
             .stores_settings()
             .creates(store::exists::<roles::RoleRecord>)
             .body::<roles::Body>(),
-        delete("identity/oidc/role/:name", "Delete a role.", roles::delete),
+        delete("identity/oidc/role/:name", "Delete a role.", roles::delete).does(DELETES),
         get(
             "identity/oidc/token/:name",
             "Generate an identity token for the caller from a role.",
             token::generate,
+        )
+        .does(
+            USES.on("identity/oidc/role/:name")
+                .issuing(CredentialKind::External)
+                .secret(&["token"]),
         ),
         post("identity/oidc/introspect", "Verify an identity token.", introspect::introspect)
+            .does(SHOWS.secret(&["token"]))
             .read_only(),
         get(
             "identity/oidc/.well-known/openid-configuration",
             "Read the OpenID discovery document.",
             well_known::discovery,
         )
+        .does(SHOWS)
         .public(),
         get(
             "identity/oidc/.well-known/keys",
             "Read the public keys that verify identity tokens.",
             well_known::keys,
         )
+        .does(SHOWS)
         .public(),
         get(
             "identity/oidc/plugins/.well-known/openid-configuration",
             "Read the discovery document of workload identity tokens.",
             workload::discovery,
         )
+        .does(SHOWS)
         .public(),
         get(
             "identity/oidc/plugins/.well-known/keys",
             "Read the public keys that verify workload identity tokens.",
             workload::keys,
         )
+        .does(SHOWS)
         .public(),
     ]
 }

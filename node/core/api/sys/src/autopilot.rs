@@ -3,6 +3,7 @@
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::{Context, Endpoint, get, list, post};
 use conclave_kernel::{Error, Response, rows};
+use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_mount::fields::{Boolean, DurationMs, Integer};
 use conclave_mount::format_duration;
 use prost::Message;
@@ -12,15 +13,18 @@ use serde_json::json;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        get("sys/storage/raft/autopilot/state", "Read member health and failure tolerance.", state),
-        get(CONFIGURATION, "Read the autopilot configuration.", read),
-        post(CONFIGURATION, "Configure autopilot.", write).controls(),
-        list("sys/storage/raft/snapshot-auto/config", "List the backup schedules.", list_backups),
+        get("sys/storage/raft/autopilot/state", "Read member health and failure tolerance.", state)
+            .does(SHOWS),
+        get(CONFIGURATION, "Read the autopilot configuration.", read).does(SHOWS),
+        post(CONFIGURATION, "Configure autopilot.", write).does(CHANGES).controls(),
+        list("sys/storage/raft/snapshot-auto/config", "List the backup schedules.", list_backups)
+            .does(SHOWS),
         get(
             "sys/storage/raft/snapshot-auto/status/:name",
             "Read the status of a backup schedule.",
             backup_status,
-        ),
+        )
+        .does(SHOWS),
     ]
 }
 

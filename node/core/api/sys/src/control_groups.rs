@@ -3,6 +3,7 @@
 use conclave_kernel::control_group::{self, HeldRequest, denied};
 use conclave_kernel::endpoint::{Context, Endpoint, list, post};
 use conclave_kernel::{Error, Response, errors, rows};
+use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_policy::IdentityView;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -14,10 +15,14 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "sys/control-group/pending",
             "List the requests that you made or may approve.",
             pending,
-        ),
+        )
+        .does(SHOWS.user_data(&["request_data"])),
         post("sys/control-group/request", "Read a held request and its approvals.", request)
+            .does(SHOWS.user_data(&["request_data"]))
             .read_only(),
-        post("sys/control-group/authorize", "Approve a held request.", authorize).controls(),
+        post("sys/control-group/authorize", "Approve a held request.", authorize)
+            .does(CHANGES)
+            .controls(),
     ]
 }
 

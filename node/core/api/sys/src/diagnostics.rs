@@ -4,33 +4,44 @@
 use conclave_kernel::endpoint::{Context, Endpoint, delete, get, post};
 use conclave_kernel::operator::Diagnostics;
 use conclave_kernel::{Error, ErrorCode, Response, errors};
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        get("sys/monitor", "Stream this node's log.", not_streamed).streams(),
-        get("sys/loggers", "Read the level of every logger.", levels).node_read(),
-        post("sys/loggers", "Set the level of every logger.", set_level).node_action(),
+        get("sys/monitor", "Stream this node's log.", not_streamed).does(SHOWS).streams(),
+        get("sys/loggers", "Read the level of every logger.", levels).does(SHOWS).node_read(),
+        post("sys/loggers", "Set the level of every logger.", set_level)
+            .does(CHANGES)
+            .node_action(),
         delete("sys/loggers", "Reset every logger to the configured level.", reset_level)
+            .does(DELETES)
             .node_action(),
-        get("sys/loggers/:name", "Read the level of a logger.", levels).node_read(),
-        post("sys/loggers/:name", "Set the level of a logger.", set_level).node_action(),
+        get("sys/loggers/:name", "Read the level of a logger.", levels).does(SHOWS).node_read(),
+        post("sys/loggers/:name", "Set the level of a logger.", set_level)
+            .does(CHANGES)
+            .node_action(),
         delete("sys/loggers/:name", "Reset a logger to the configured level.", reset_level)
+            .does(DELETES)
             .node_action(),
-        get("sys/host-info", "Read this node's CPU, memory and disk use.", host).node_read(),
+        get("sys/host-info", "Read this node's CPU, memory and disk use.", host)
+            .does(SHOWS)
+            .node_read(),
         get(
             "sys/config/state/sanitized",
             "Read this node's configuration, without secrets.",
             configuration,
         )
+        .does(SHOWS)
         .node_read(),
         get(
             "sys/replication/status",
             "Read the status of replication between clusters, which is always disabled.",
             replication,
         )
+        .does(SHOWS)
         .public(),
     ]
 }

@@ -4,6 +4,7 @@
 //! unless ceremonies are public. Submitting a share needs only the nonce.
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, post};
+use conclave_mount::effects::{CHANGES, DELETES, EXPORTS, SHOWS};
 
 use crate::{generate_root, key_shares, name_rotation, rekey, rekey_backup, rotate};
 
@@ -36,6 +37,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "Rotate the root key of a cluster that has no key shares.",
             rekey::rotate_root_key,
         )
+        .does(CHANGES)
         .cluster_action()
         .sudo(),
         post(
@@ -43,11 +45,14 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "Re-encrypt stored names under a new key: all names, or those of a namespace or mount.",
             name_rotation::begin,
         )
+        .does(CHANGES)
         .cluster_action()
         .sudo(),
         get("sys/rotate/names", "Read the status of name re-encryption.", name_rotation::status)
+            .does(SHOWS)
             .sudo(),
-        get("sys/key-status", "Read the status of the current encryption key.", rotate::status),
+        get("sys/key-status", "Read the status of the current encryption key.", rotate::status)
+            .does(SHOWS),
     ];
     aliased.into_iter().flatten().chain(others).collect()
 }
@@ -55,14 +60,18 @@ pub(crate) fn routes() -> Vec<Endpoint> {
 fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
     let steps = [
         get(attempt, "Read the progress of root token generation.", generate_root::read_progress)
+            .does(SHOWS.on(ROOT_TOKEN))
             .token_optional(),
         post(attempt, "Start root token generation.", generate_root::start)
+            .does(CHANGES.on(ROOT_TOKEN).secret(&["otp"]))
             .logs_in()
             .public_if_configured(),
         delete(attempt, "Cancel root token generation.", generate_root::cancel)
+            .does(DELETES.on(ROOT_TOKEN))
             .public_if_configured()
             .body::<key_shares::CancelBody>(),
         post(update, "Submit a key share for root token generation.", generate_root::submit)
+            .does(CHANGES.on(ROOT_TOKEN).secret(&["key", "encoded_token", "encoded_root_token"]))
             .logs_in()
             .public(),
     ];
@@ -71,16 +80,25 @@ fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
 
 fn rekeying(init: &'static str, update: &'static str, verify: &'static str) -> Vec<Endpoint> {
     let steps = [
-        get(init, "Read the progress of a rekey.", rekey::read_progress).token_optional(),
-        post(init, "Start a rekey.", rekey::start).public_if_configured(),
+        get(init, "Read the progress of a rekey.", rekey::read_progress)
+            .does(SHOWS.on(REKEY))
+            .token_optional(),
+        post(init, "Start a rekey.", rekey::start).does(CHANGES.on(REKEY)).public_if_configured(),
         delete(init, "Cancel a rekey.", rekey::cancel)
+            .does(DELETES.on(REKEY))
             .public_if_configured()
             .body::<key_shares::CancelBody>(),
-        post(update, "Submit a key share for a rekey.", rekey::submit).public(),
+        post(update, "Submit a key share for a rekey.", rekey::submit)
+            .does(CHANGES.on(REKEY).secret(&["key", "keys", "keys_base64"]))
+            .public(),
         get(verify, "Read the progress of rekey verification.", rekey::verification_status)
+            .does(SHOWS.on(REKEY))
             .token_optional(),
-        post(verify, "Submit a new key share for verification.", rekey::verify).public(),
+        post(verify, "Submit a new key share for verification.", rekey::verify)
+            .does(CHANGES.on(REKEY).secret(&["key", "keys", "keys_base64"]))
+            .public(),
         delete(verify, "Restart rekey verification.", rekey::restart_verification)
+            .does(DELETES.on(REKEY))
             .public_if_configured(),
     ];
     steps.map(Endpoint::cluster_action).into()
@@ -88,15 +106,28 @@ fn rekeying(init: &'static str, update: &'static str, verify: &'static str) -> V
 
 fn backup(path: &'static str) -> Vec<Endpoint> {
     vec![
-        get(path, "Read the backup of the PGP-encrypted key shares.", rekey_backup::read),
-        delete(path, "Delete the backup of the PGP-encrypted key shares.", rekey_backup::delete),
+        get(path, "Read the backup of the PGP-encrypted key shares.", rekey_backup::read)
+            .does(EXPORTS.on(BACKUP).secret(&["keys", "keys_base64"])),
+        delete(path, "Delete the backup of the PGP-encrypted key shares.", rekey_backup::delete)
+            .does(DELETES.on(BACKUP)),
     ]
 }
 
 fn rotation(path: &'static str, config: &'static str) -> Vec<Endpoint> {
     vec![
-        post(path, "Rotate the encryption key.", rotate::rotate).cluster_action().sudo(),
-        get(config, "Read the automatic key rotation settings.", rotate::read_config).sudo(),
-        post(config, "Configure automatic key rotation.", rotate::write_config).sudo(),
+        post(path, "Rotate the encryption key.", rotate::rotate)
+            .does(CHANGES.on("sys/rotate"))
+            .cluster_action()
+            .sudo(),
+        get(config, "Read the automatic key rotation settings.", rotate::read_config)
+            .does(SHOWS.on("sys/rotate/config"))
+            .sudo(),
+        post(config, "Configure automatic key rotation.", rotate::write_config)
+            .does(CHANGES.on("sys/rotate/config"))
+            .sudo(),
     ]
 }
+
+const ROOT_TOKEN: &str = "sys/generate-root/attempt";
+const REKEY: &str = "sys/rekey/init";
+const BACKUP: &str = "sys/rekey/backup";

@@ -45,6 +45,7 @@ mod wrapping;
 use conclave_kernel::authorization::EXPLAIN_PATH;
 use conclave_kernel::endpoint::{Context, Endpoint, delete, get, list, patch, post};
 use conclave_kernel::{Error, Response, errors, help};
+use conclave_mount::effects::{ALL, CHANGES, CredentialKind, DELETES, EXPORTS, ROUTINE, SHOWS};
 
 pub use autopilot::{AutopilotConfig, autopilot_config};
 pub use cors::{CorsCache, CorsRules, ORIGINS_MAX, STANDARD_HEADERS};
@@ -101,8 +102,13 @@ pub fn routes() -> Vec<Endpoint> {
 
 fn cluster_routes() -> Vec<Endpoint> {
     vec![
-        post("sys/seal", "Seal this node.", node::seal).removes().node_action().sudo(),
+        post("sys/seal", "Seal this node.", node::seal)
+            .does(CHANGES)
+            .removes()
+            .node_action()
+            .sudo(),
         post("sys/step-down", "Transfer leadership to another voter.", node::step_down)
+            .does(CHANGES)
             .removes()
             .cluster_action()
             .sudo(),
@@ -110,47 +116,60 @@ fn cluster_routes() -> Vec<Endpoint> {
             "sys/storage/raft/configuration",
             "List the cluster's members.",
             raft_configuration::read,
-        ),
+        )
+        .does(SHOWS),
         post("sys/storage/raft/remove-peer", "Remove a member permanently.", members::remove)
+            .does(CHANGES)
             .removes()
             .cluster_action(),
         post("sys/storage/raft/promote", "Promote a non-voter to voter.", members::promote)
+            .does(CHANGES)
             .controls()
             .cluster_action(),
         post("sys/storage/raft/demote", "Demote a voter to non-voter.", members::demote)
+            .does(CHANGES)
             .removes()
             .cluster_action(),
-        get("sys/storage/raft/snapshot", "Download a signed backup.", not_a_stream).streams(),
+        get("sys/storage/raft/snapshot", "Download a signed backup.", not_a_stream)
+            .does(EXPORTS)
+            .streams(),
         post("sys/storage/raft/snapshot", "Restore a backup of this cluster.", not_a_stream)
+            .does(CHANGES)
             .streams(),
         post(
             "sys/storage/raft/snapshot-force",
             "Restore a backup without checking that it matches this cluster.",
             not_a_stream,
         )
+        .does(CHANGES.on("sys/storage/raft/snapshot"))
         .streams(),
         post(
             "sys/storage/raft/snapshot-preview",
             "Verify a backup and report what restoring it would undo.",
             not_a_stream,
         )
+        .does(SHOWS)
         .streams()
         .sudo(),
         post("sys/storage/raft/join-token", "Create a single-use join token.", join_token::create)
+            .does(CHANGES.issuing(CredentialKind::External).secret(&["join_token"]))
             .controls(),
-        get("sys/metrics", "Read this node's metrics.", node::metrics).node_read(),
+        get("sys/metrics", "Read this node's metrics.", node::metrics).does(SHOWS).node_read(),
     ]
 }
 
 fn client_routes() -> Vec<Endpoint> {
     vec![
         post("sys/sessions/open", "Open a session for idempotent requests.", sessions::open)
+            .does(ROUTINE)
             .uncounted(),
-        post("sys/sessions/close", "Close a session.", sessions::close).uncounted(),
+        post("sys/sessions/close", "Close a session.", sessions::close).does(ROUTINE).uncounted(),
         get("sys/internal/specs/openapi", "Read the OpenAPI document.", help::openapi)
+            .does(SHOWS)
             .public()
             .body::<help::OpenApiBody>(),
         post("sys/internal/specs/openapi", "Read the OpenAPI document.", help::openapi)
+            .does(SHOWS)
             .read_only()
             .public()
             .body::<help::OpenApiBody>(),
@@ -164,94 +183,131 @@ fn mount_routes() -> Vec<Endpoint> {
             "List the mounts that are visible to the caller.",
             mounts::ui_all,
         )
+        .does(SHOWS.user_data(OPTIONS))
         .public(),
         get("sys/internal/ui/mounts/*path", "Read the mount that serves a path.", mounts::ui_one)
+            .does(SHOWS.user_data(OPTIONS))
             .public(),
-        get("sys/mounts", "List enabled secrets engines.", mounts::all),
-        get("sys/mounts/*path/tune", "Read a mount's settings.", mounts::read_tuning),
+        get("sys/mounts", "List enabled secrets engines.", mounts::all)
+            .does(SHOWS.user_data(OPTIONS)),
+        get("sys/mounts/*path/tune", "Read a mount's settings.", mounts::read_tuning)
+            .does(SHOWS.on("sys/mounts/*path").user_data(OPTIONS)),
         post("sys/mounts/*path/tune", "Tune a mount's settings.", mounts::tune)
+            .does(CHANGES.on("sys/mounts/*path").user_data(OPTIONS))
             .stores_settings()
             .controls(),
-        get("sys/mounts/*path", "Read a secrets engine mount.", mounts::one),
+        get("sys/mounts/*path", "Read a secrets engine mount.", mounts::one)
+            .does(SHOWS.user_data(OPTIONS)),
         post("sys/mounts/*path", "Enable a secrets engine.", mounts::enable)
+            .does(CHANGES.user_data(OPTIONS))
             .body::<mounts::EnableBody>(),
         delete(
             "sys/mounts/*path",
             "Disable a secrets engine, revoke its leases and delete its data.",
             mounts::disable,
-        ),
-        get("sys/auth", "List enabled auth methods.", mounts::all_auth),
-        get("sys/auth/*path/tune", "Read an auth mount's settings.", mounts::read_tuning).sudo(),
+        )
+        .does(DELETES),
+        get("sys/auth", "List enabled auth methods.", mounts::all_auth)
+            .does(SHOWS.user_data(OPTIONS)),
+        get("sys/auth/*path/tune", "Read an auth mount's settings.", mounts::read_tuning)
+            .does(SHOWS.on("sys/auth/*path").user_data(OPTIONS))
+            .sudo(),
         post("sys/auth/*path/tune", "Tune an auth mount's settings.", mounts::tune)
+            .does(CHANGES.on("sys/auth/*path").user_data(OPTIONS))
             .stores_settings()
             .controls()
             .sudo(),
-        get("sys/auth/*path", "Read an auth mount.", mounts::one).sudo(),
+        get("sys/auth/*path", "Read an auth mount.", mounts::one)
+            .does(SHOWS.user_data(OPTIONS))
+            .sudo(),
         post("sys/auth/*path", "Enable an auth method.", mounts::enable)
+            .does(CHANGES.user_data(OPTIONS))
             .body::<mounts::EnableBody>()
             .sudo(),
         delete("sys/auth/*path", "Disable an auth method and revoke its tokens.", mounts::disable)
+            .does(DELETES)
             .sudo(),
-        post("sys/remount", "Move a mount to another path.", mounts::remount).sudo(),
-        get("sys/remount/status/:id", "Read the status of a mount move.", mounts::status),
+        post("sys/remount", "Move a mount to another path.", mounts::remount).does(CHANGES).sudo(),
+        get("sys/remount/status/:id", "Read the status of a mount move.", mounts::status)
+            .does(SHOWS),
     ]
 }
 
 fn policy_routes() -> Vec<Endpoint> {
     vec![
         post("sys/capabilities", "Read a token's capabilities on paths.", capabilities::of_token)
+            .does(SHOWS.user_data(ALL))
             .read_only(),
         post(
             "sys/capabilities-accessor",
             "Read a token's capabilities on paths, by accessor.",
             capabilities::of_accessor,
         )
+        .does(SHOWS.user_data(ALL))
         .read_only(),
         post(
             "sys/capabilities-self",
             "Read the caller's capabilities on paths.",
             capabilities::own,
         )
+        .does(SHOWS.user_data(ALL))
         .read_only(),
         post(EXPLAIN_PATH, "Explain why policies allow or deny a request.", explain::explain)
+            .does(SHOWS.secret(&["token"]).user_data(&["parameters"]))
             .read_only(),
         post("sys/policies/lint", "Check a policy for likely mistakes.", policies::lint)
+            .does(SHOWS)
             .read_only(),
-        list("sys/policies/acl", "List policies.", policies::list),
-        get("sys/policies/acl/*name", "Read a policy.", policies::read),
+        list("sys/policies/acl", "List policies.", policies::list).does(SHOWS),
+        get("sys/policies/acl/*name", "Read a policy.", policies::read).does(SHOWS),
         post("sys/policies/acl/*name", "Create or update a policy.", policies::write)
+            .does(CHANGES)
             .controls()
             .body::<policies::Body>(),
-        delete("sys/policies/acl/*name", "Delete a policy.", policies::delete),
+        delete("sys/policies/acl/*name", "Delete a policy.", policies::delete).does(DELETES),
         patch("sys/policies/acl/*name", "Update a policy.", policies::patch)
+            .does(CHANGES)
             .controls()
             .body::<policies::Body>(),
         list(
             "sys/policies/detailed/acl",
             "List policies with their text.",
             policies::list_detailed,
-        ),
-        get("sys/policy", "List policies.", policies::list_legacy),
-        list("sys/policy", "List policies.", policies::list_legacy),
-        get("sys/policy/*name", "Read a policy.", policies::read_legacy),
+        )
+        .does(SHOWS.on("sys/policies/acl")),
+        get("sys/policy", "List policies.", policies::list_legacy)
+            .does(SHOWS.on("sys/policies/acl")),
+        list("sys/policy", "List policies.", policies::list_legacy)
+            .does(SHOWS.on("sys/policies/acl")),
+        get("sys/policy/*name", "Read a policy.", policies::read_legacy)
+            .does(SHOWS.on("sys/policies/acl/*name")),
         post("sys/policy/*name", "Create or update a policy.", policies::write)
+            .does(CHANGES.on("sys/policies/acl/*name"))
             .controls()
             .body::<policies::Body>(),
-        delete("sys/policy/*name", "Delete a policy.", policies::delete),
+        delete("sys/policy/*name", "Delete a policy.", policies::delete)
+            .does(DELETES.on("sys/policies/acl/*name")),
     ]
 }
 
 fn audit_routes() -> Vec<Endpoint> {
     vec![
-        get("sys/audit", "List audit devices.", audit::list).node_read().sudo(),
-        post("sys/audit/*path", "Enable an audit device.", audit::enable).sudo(),
+        get("sys/audit", "List audit devices.", audit::list)
+            .does(SHOWS.user_data(OPTIONS))
+            .node_read()
+            .sudo(),
+        post("sys/audit/*path", "Enable an audit device.", audit::enable)
+            .does(CHANGES.user_data(OPTIONS))
+            .sudo(),
         delete(
             "sys/audit/*path",
             "Disable an audit device that was enabled through the API.",
             audit::disable,
         )
+        .does(DELETES)
         .sudo(),
         post("sys/audit-hash/*path", "Hash a value as an audit device would.", audit::hash)
+            .does(SHOWS.secret(&["input"]))
             .read_only()
             .sudo(),
         get(
@@ -259,33 +315,40 @@ fn audit_routes() -> Vec<Endpoint> {
             "Read the committed anchors of each audit log, for verification.",
             audit::anchors,
         )
+        .does(SHOWS)
         .sudo(),
         get(
             "sys/config/auditing/request-headers",
             "List the audited request headers.",
             audited_headers::list,
         )
+        .does(SHOWS)
         .sudo(),
         get(
             "sys/config/auditing/request-headers/:name",
             "Read an audited header's settings.",
             audited_headers::read,
         )
+        .does(SHOWS)
         .sudo(),
         post(
             "sys/config/auditing/request-headers/:name",
             "Add a request header to the audit log.",
             audited_headers::write,
         )
+        .does(CHANGES)
         .sudo(),
         delete(
             "sys/config/auditing/request-headers/:name",
             "Remove a request header from the audit log.",
             audited_headers::delete,
         )
+        .does(DELETES)
         .sudo(),
     ]
 }
+
+const OPTIONS: &[&str] = &["options"];
 
 /// Rejects a non-streaming request to a streaming route.
 fn not_a_stream(_: &mut Context<'_>) -> Result<Response, Error> {

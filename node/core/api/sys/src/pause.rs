@@ -3,14 +3,17 @@
 use conclave_kernel::endpoint::{Context, Endpoint, post};
 use conclave_kernel::pause::{FEATURE_LEVEL, Pause};
 use conclave_kernel::{Error, Response};
+use conclave_mount::effects::CHANGES;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/pause", "Stop revocations, rotations and scheduled backups.", pause)
+            .does(CHANGES)
             .removes()
             .cluster_action()
             .sudo(),
         post("sys/resume", "Resume revocations, rotations and scheduled backups.", resume)
+            .does(CHANGES)
             .controls()
             .cluster_action()
             .sudo(),

@@ -2,16 +2,26 @@
 
 use conclave_kernel::endpoint::{Context, Endpoint, delete, post};
 use conclave_kernel::{Error, Response};
+use conclave_mount::effects::{CHANGES, DELETES};
 use conclave_mount::fields::Boolean;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        post(SWITCH, "Start moving the voters to another region.", switch).cluster_action().sudo(),
-        delete(SWITCH, "Stop a switchover where it is.", cancel).cluster_action().sudo(),
-        post(PREFER, "Keep the leader in a region.", prefer).cluster_action().sudo(),
-        delete(PREFER, "Let the leader be in any region.", prefer_none).cluster_action().sudo(),
+        post(SWITCH, "Start moving the voters to another region.", switch)
+            .does(CHANGES)
+            .cluster_action()
+            .sudo(),
+        delete(SWITCH, "Stop a switchover where it is.", cancel)
+            .does(DELETES)
+            .cluster_action()
+            .sudo(),
+        post(PREFER, "Keep the leader in a region.", prefer).does(CHANGES).cluster_action().sudo(),
+        delete(PREFER, "Let the leader be in any region.", prefer_none)
+            .does(DELETES)
+            .cluster_action()
+            .sudo(),
     ]
 }
 

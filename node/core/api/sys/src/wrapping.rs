@@ -5,6 +5,7 @@ use conclave_kernel::control_group::HeldRequest;
 use conclave_kernel::endpoint::{Context, Endpoint, get, post};
 use conclave_kernel::wrapping::{self, WrappingToken};
 use conclave_kernel::{Error, Response, Token};
+use conclave_mount::effects::{ALL, ROUTINE, SHOWS};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -14,15 +15,21 @@ use crate::control_groups;
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/wrapping/wrap", "Wrap data in a single-use wrapping token.", wrap)
+            .does(ROUTINE.secret(ALL))
             .read_only()
             .body::<Map<String, Value>>(),
         get("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup_own)
+            .does(SHOWS)
             .public(),
         post("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup)
+            .does(SHOWS.secret(&["token"]))
             .read_only()
             .public(),
-        post("sys/wrapping/unwrap", "Unwrap a wrapped response.", unwrap).removes(),
-        post("sys/wrapping/rewrap", "Move a wrapped response to a new wrapping token.", rewrap),
+        post("sys/wrapping/unwrap", "Unwrap a wrapped response.", unwrap)
+            .does(ROUTINE.secret(ALL))
+            .removes(),
+        post("sys/wrapping/rewrap", "Move a wrapped response to a new wrapping token.", rewrap)
+            .does(ROUTINE.secret(ALL)),
     ]
 }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::Transaction;
+use conclave_mount::effects::{ALL, ROUTINE};
 use conclave_mount::{Purpose, Transactional};
 
 use crate::authorization::Permit;
@@ -30,6 +31,7 @@ use body::{Results, Step, StepResult};
 pub fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/txn", "Read, write and delete several secrets atomically.", commit)
+            .does(ROUTINE.secret(ALL))
             .concurrent()
             .body::<body::Body>(),
     ]

@@ -13,6 +13,8 @@ use std::sync::Arc;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 
+use conclave_mount::effects::SHOWS;
+
 use crate::endpoint::{Context, Endpoint, get};
 use crate::events::WatchEvent;
 use crate::quotas::Quotas;
@@ -42,7 +44,9 @@ pub struct WatchBatch {
 /// The route of `sys/events/subscribe`.
 pub fn routes() -> Vec<Endpoint> {
     vec![
-        get("sys/events/subscribe/*type", "Stream the changes to secrets.", refuse_unary).streams(),
+        get("sys/events/subscribe/*type", "Stream the changes to secrets.", refuse_unary)
+            .does(SHOWS)
+            .streams(),
     ]
 }
 

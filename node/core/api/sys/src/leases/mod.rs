@@ -14,6 +14,7 @@ mod tokens;
 
 use conclave_kernel::endpoint::{Context, Endpoint, get, list, post};
 use conclave_kernel::{Error, Response};
+use conclave_mount::effects::{ALL, CHANGES, DELETES, ROUTINE, SHOWS};
 use conclave_mount::fields::Object;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -21,9 +22,16 @@ use serde_json::{Map, Value};
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        post("sys/leases/lookup", "Read a lease.", lookup::read).read_only().body::<LeaseBody>(),
-        list("sys/leases/lookup", "List the top-level lease prefixes.", lookup::list).sudo(),
-        list("sys/leases/lookup/*prefix", "List the leases below a prefix.", lookup::list).sudo(),
+        post("sys/leases/lookup", "Read a lease.", lookup::read)
+            .does(SHOWS)
+            .read_only()
+            .body::<LeaseBody>(),
+        list("sys/leases/lookup", "List the top-level lease prefixes.", lookup::list)
+            .does(SHOWS)
+            .sudo(),
+        list("sys/leases/lookup/*prefix", "List the leases below a prefix.", lookup::list)
+            .does(SHOWS)
+            .sudo(),
         renewal("sys/leases/renew"),
         renewal("sys/leases/renew/*lease_id"),
         renewal("sys/renew"),
@@ -36,24 +44,30 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         revocation_below("sys/revoke-prefix/*prefix"),
         revocation_by_force("sys/leases/revoke-force/*prefix"),
         revocation_by_force("sys/revoke-force/*prefix"),
-        post("sys/leases/tidy", "Retry all failed revocations now.", irrevocable::tidy).removes(),
+        post("sys/leases/tidy", "Retry all failed revocations now.", irrevocable::tidy)
+            .does(CHANGES)
+            .removes(),
         get(
             "sys/leases/count",
             "Count leases; with `type=irrevocable`, those that cannot be revoked.",
             irrevocable::count,
         )
+        .does(SHOWS)
         .body::<query::Selection>(),
         get(
             "sys/leases",
             "With `type=irrevocable`, list the leases that cannot be revoked, and why.",
             irrevocable::list,
         )
+        .does(SHOWS)
         .bodies::<query::Selection, query::Paging>()
         .sudo(),
         get("sys/leases/failing", "List the leases that await revocation.", failing::list)
+            .does(SHOWS)
             .bodies::<query::Selection, query::Paging>()
             .sudo(),
         post("sys/leases/retry/:accessor", "Retry a mount's revocations now.", resolve::retry)
+            .does(CHANGES)
             .removes()
             .cluster_action(),
         post(
@@ -61,11 +75,15 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "Discard a mount's pending revocations.",
             resolve::force,
         )
+        .does(DELETES)
         .removes()
         .cluster_action()
         .sudo(),
-        get(REPAIR, "Read a removed mount's settings for revocation.", resolve::repair).sudo(),
+        get(REPAIR, "Read a removed mount's settings for revocation.", resolve::repair)
+            .does(SHOWS.secret(ALL))
+            .sudo(),
         post(REPAIR, "Correct a removed mount's settings for revocation.", resolve::repair)
+            .does(CHANGES.secret(ALL))
             .controls()
             .body::<Map<String, Value>>()
             .sudo(),
@@ -76,13 +94,17 @@ const REPAIR: &str = "sys/leases/repair/:accessor/*path";
 
 fn renewal(pattern: &'static str) -> Endpoint {
     post(pattern, "Renew a lease.", renew::renew)
+        .does(ROUTINE)
         .logs_in()
         .bodies::<LeaseBody, renew::Increment>()
         .concurrent()
 }
 
 fn revocation(pattern: &'static str) -> Endpoint {
+    let object =
+        if pattern.contains('*') { "sys/leases/revoke/*lease_id" } else { "sys/leases/revoke" };
     post(pattern, "Revoke a lease.", revoke::revoke)
+        .does(DELETES.on(object))
         .removes()
         .bodies::<LeaseBody, revoke::SyncBody>()
         .concurrent()
@@ -90,12 +112,20 @@ fn revocation(pattern: &'static str) -> Endpoint {
 
 fn revocation_below(pattern: &'static str) -> Endpoint {
     let help = "Revoke all leases below a prefix.";
-    post(pattern, help, prefix::revoke).removes().cluster_action().sudo()
+    post(pattern, help, prefix::revoke)
+        .does(DELETES.on("sys/leases/revoke-prefix/*prefix"))
+        .removes()
+        .cluster_action()
+        .sudo()
 }
 
 fn revocation_by_force(pattern: &'static str) -> Endpoint {
     let help = "Revoke all leases below a prefix, and discard those whose revocation fails.";
-    post(pattern, help, prefix::force).removes().cluster_action().sudo()
+    post(pattern, help, prefix::force)
+        .does(DELETES.on("sys/leases/revoke-force/*prefix"))
+        .removes()
+        .cluster_action()
+        .sudo()
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -17,6 +17,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::events::emit;
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, MountTable};
 use conclave_kernel::{Error, Kernel, Operation, Response, errors, rows};
+use conclave_mount::effects::Detail;
 use conclave_mount::{Event, StorageError};
 
 use extras::ExtrasTable;
@@ -149,4 +150,10 @@ fn emit_for_mount(cx: &mut Context<'_>, event_type: &str, mount: &str) -> Result
         return Ok(());
     }
     emit(cx.kernel, cx.tx, mount, Event { event_type, ..Event::default() })
+}
+
+/// Names a mount for the access history by the path that manages it.
+fn note_changed(cx: &Context<'_>, mount: &str) {
+    let table = if mount.starts_with(AUTH_PREFIX) { "sys/" } else { "sys/mounts/" };
+    cx.call.note(Detail::Object([table, mount.trim_end_matches('/')].concat()));
 }

@@ -32,6 +32,8 @@ pub(crate) fn remount(cx: &mut Context<'_>, body: Body) -> Result<Response, Erro
     quotas::follow_mount(cx.tx, &location.full_path(&from), Some(&location.full_path(&to)))?;
     super::emit_for_mount(cx, "mount/move", &from)?;
     super::emit_for_mount(cx, "mount/move", &to)?;
+    super::note_changed(cx, &from);
+    super::note_changed(cx, &to);
     table.rewrite(cx.tx, |mounts| {
         if let Some(mount) = mounts.iter_mut().find(|mount| mount.path == from) {
             mount.path = to;

@@ -16,6 +16,7 @@ use conclave_kernel::leases::{self, BulkRevocation};
 use conclave_kernel::namespaces::{self, NamespaceRecord, NamespaceTable};
 use conclave_kernel::routing::{self, UNLOCK_PATH};
 use conclave_kernel::{Error, Kernel, Response, authorization, errors, mounts, quotas, rows};
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::fields::StringMap;
 use conclave_policy::{AccessRequest, Capability};
 use schemars::JsonSchema;
@@ -28,16 +29,26 @@ use crate::trash;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        endpoint::list("sys/namespaces", "List child namespaces.", list),
-        endpoint::scan("sys/namespaces", "List all descendant namespaces.", scan),
+        endpoint::list("sys/namespaces", "List child namespaces.", list)
+            .does(SHOWS.user_data(&["custom_metadata"])),
+        endpoint::scan("sys/namespaces", "List all descendant namespaces.", scan)
+            .does(SHOWS.user_data(&["custom_metadata"])),
         post("sys/namespaces/api-lock/lock", "Lock this namespace and its descendants.", lock)
+            .does(CHANGES.secret(&["unlock_key"]))
             .removes(),
         post("sys/namespaces/api-lock/lock/*path", "Lock a namespace and its descendants.", lock)
+            .does(CHANGES.on(NAMESPACE).secret(&["unlock_key"]))
             .removes(),
-        post(UNLOCK_PATH, "Unlock this namespace.", unlock).controls(),
-        post("sys/namespaces/api-lock/unlock/*path", "Unlock a namespace.", unlock).controls(),
-        get("sys/namespaces/*path/seal-status", "Read a namespace's seal status.", seal::status),
+        post(UNLOCK_PATH, "Unlock this namespace.", unlock)
+            .does(CHANGES.secret(&["unlock_key"]))
+            .controls(),
+        post("sys/namespaces/api-lock/unlock/*path", "Unlock a namespace.", unlock)
+            .does(CHANGES.on(NAMESPACE).secret(&["unlock_key"]))
+            .controls(),
+        get("sys/namespaces/*path/seal-status", "Read a namespace's seal status.", seal::status)
+            .does(SHOWS),
         post("sys/namespaces/*path/seal", "Seal a namespace on every node.", seal::seal)
+            .does(CHANGES.on(NAMESPACE))
             .removes()
             .sudo(),
         post(
@@ -45,55 +56,69 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "Submit an unseal key share of a namespace.",
             seal::unseal,
         )
+        .does(CHANGES.on(NAMESPACE).secret(&["key"]))
         .controls(),
         get(
             "sys/namespaces/*path/rotate/root/init",
             "Read the progress of a namespace's rekey.",
             rekey::read_progress,
         )
+        .does(SHOWS)
         .writes(),
         post(
             "sys/namespaces/*path/rotate/root/init",
             "Start a rekey of a namespace.",
             rekey::start,
-        ),
+        )
+        .does(CHANGES.on(NAMESPACE)),
         endpoint::delete(
             "sys/namespaces/*path/rotate/root/init",
             "Cancel a namespace's rekey.",
             rekey::cancel,
-        ),
+        )
+        .does(CHANGES.on(NAMESPACE)),
         post(
             "sys/namespaces/*path/rotate/root/update",
             "Submit a key share for a namespace's rekey.",
             rekey::submit,
-        ),
+        )
+        .does(CHANGES.on(NAMESPACE).secret(&["key", "keys", "keys_base64"])),
         post(
             "sys/namespaces/*path/rotate/root/verify",
             "Submit a namespace's new key share for verification.",
             rekey::verify,
-        ),
+        )
+        .does(CHANGES.on(NAMESPACE).secret(&["key", "keys", "keys_base64"])),
         endpoint::delete(
             "sys/namespaces/*path/delete-sealed",
             "Delete a sealed namespace. Its leases are not revoked.",
             seal::delete,
         )
+        .does(DELETES.on(NAMESPACE))
         .sudo(),
-        get("sys/namespaces/*path", "Read a namespace.", read),
-        post("sys/namespaces/*path", "Create a namespace.", write),
-        endpoint::patch("sys/namespaces/*path", "Update a namespace's metadata.", patch),
+        get("sys/namespaces/*path", "Read a namespace.", read)
+            .does(SHOWS.user_data(&["custom_metadata"])),
+        post("sys/namespaces/*path", "Create a namespace.", write)
+            .does(CHANGES.secret(&["key_shares"]).user_data(&["custom_metadata"])),
+        endpoint::patch("sys/namespaces/*path", "Update a namespace's metadata.", patch)
+            .does(CHANGES.user_data(&["custom_metadata"])),
         endpoint::delete(
             "sys/namespaces/*path",
             "Delete a namespace and everything in it.",
             delete,
-        ),
+        )
+        .does(DELETES),
         get(
             "sys/internal/ui/namespaces",
             "List the child namespaces that are visible to the caller.",
             names,
         )
+        .does(SHOWS)
         .public(),
     ]
 }
+
+const NAMESPACE: &str = "sys/namespaces/*path";
 
 /// Names that would collide with API paths.
 const RESERVED: [&str; 6] = ["root", "sys", "audit", "auth", "cubbyhole", "identity"];

@@ -6,6 +6,7 @@ mod history;
 use conclave_kernel::endpoint::{Context, Endpoint, get};
 use conclave_kernel::policy_store::PolicyRecord;
 use conclave_kernel::{Error, Response, errors};
+use conclave_mount::effects::SHOWS;
 use conclave_mount::fields::Integer;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -18,8 +19,10 @@ use crate::actors::Viewer;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        get("sys/policies/versions/*name", "List a policy's versions, or read one.", versions),
-        get("sys/policies/diff/*name", "Compare two versions of a policy.", compare),
+        get("sys/policies/versions/*name", "List a policy's versions, or read one.", versions)
+            .does(SHOWS.on("sys/policies/acl/*name")),
+        get("sys/policies/diff/*name", "Compare two versions of a policy.", compare)
+            .does(SHOWS.on("sys/policies/acl/*name")),
     ]
 }
 

@@ -31,23 +31,30 @@ mod scope;
 pub(crate) mod usage;
 
 use conclave_kernel::endpoint::{Endpoint, get, post};
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 
 pub use purge::sweep;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        get("sys/trash", "List what was deleted and can be restored.", list::list),
+        get("sys/trash", "List what was deleted and can be restored.", list::list).does(SHOWS),
         get("sys/trash/usage", "Read how much each namespace has in the trash.", usage::read)
+            .does(SHOWS)
             .sudo(),
-        post("sys/trash/restore/*path", "Restore what was deleted at a path.", restore::restore),
+        post("sys/trash/restore/*path", "Restore what was deleted at a path.", restore::restore)
+            .does(CHANGES),
         post(
             "sys/trash/purge/*path",
             "Permanently erase what was deleted at a path.",
             purge::purge,
         )
+        .does(DELETES)
         .removes(),
-        get("sys/config/trash", "Read how long deleted data is kept.", config::read).sudo(),
+        get("sys/config/trash", "Read how long deleted data is kept.", config::read)
+            .does(SHOWS)
+            .sudo(),
         post("sys/config/trash", "Set how long deleted data is kept.", config::write)
+            .does(CHANGES)
             .removes()
             .sudo(),
     ]

@@ -2,7 +2,7 @@
 
 use conclave_core::testing::Bench;
 use conclave_kernel::system_route::{self, Effect, ROOT_ONLY_PREFIXES, SystemRoute};
-use conclave_mount::{Access, RouteTable};
+use conclave_mount::{Access, RouteTable, pattern};
 
 /// A second route with the same pattern and operation would be unreachable.
 #[test]
@@ -17,6 +17,19 @@ fn every_route_is_found_by_its_own_pattern() {
             "{}",
             route.pattern
         );
+    }
+}
+
+#[test]
+fn every_system_route_declares_its_effects() {
+    for route in all() {
+        let name = format!("{:?} {}", route.operations[0], route.pattern);
+        let effects = route.effects.unwrap_or_else(|| panic!("{name} needs `.does(..)`"));
+        for object in effects.object.into_iter().chain(effects.role) {
+            let is_known = |it| pattern::parameters(route.pattern).any(|known| known == it);
+            assert!(pattern::parameters(object).all(is_known), "{name} cannot fill {object}");
+            assert!(system_route::is_system_path(object), "{name} needs a full path");
+        }
     }
 }
 

@@ -8,10 +8,12 @@ use conclave_mount::effects::Detail;
 use conclave_mount::{Client, Computed, MountView};
 
 use crate::authorization::{self, ChildAccess, MountRights, Permit};
+use crate::control_group::Approval;
+use crate::namespaces::NamespaceRecord;
 use crate::observer::{Deferred, Observed};
 use crate::request::{PassCodes, without_caller};
 use crate::request_audit::AuditContext;
-use crate::routing::{Location, Target};
+use crate::routing::{self, Location, Target};
 use crate::tokens::token_id;
 use crate::{Error, ErrorCode, Kernel, Request, Response, Token, errors};
 
@@ -32,6 +34,7 @@ pub struct Call<'a> {
     pub(crate) client: &'a Client,
     pub(crate) audit: &'a AuditContext<'a>,
     pub(crate) deferred: &'a Deferred,
+    pub(crate) approved: &'a Approval,
 }
 
 impl Call<'_> {
@@ -75,10 +78,32 @@ impl Call<'_> {
         ChildAccess::new(kernel, caller.record.namespace()?, rights.acl, tx)
     }
 
-    /// Whether the caller could send the same request in the namespace with this full path.
+    /// Whether the caller could send the same request in the namespace with this full path. The
+    /// approvals that the request has received count there too.
     pub fn is_allowed_in(&self, kernel: &Kernel, namespace: &str) -> bool {
+        let (request, tx) = (self.request_in(namespace), &mut kernel.transaction());
+        let (path, approved) = (&*self.location.path, &self.approved.factors);
+        authorization::decide(kernel, &request, path, approved, self.now_ms, tx)
+            .is_ok_and(|(_, _, permit)| permit.may_run().is_ok())
+    }
+
+    /// Like [`Self::is_allowed_in`], but only the policies decide: the namespace may be locked or in
+    /// the trash.
+    pub fn is_granted_in(&self, kernel: &Kernel, namespace: &Arc<NamespaceRecord>) -> bool {
+        let (request, mut location) = (self.request_in(&namespace.path), self.location.clone());
+        location.namespace = namespace.clone();
+        let decide = |tx: &mut Transaction| {
+            kernel.enter(tx, namespace.id()?)?;
+            let target = routing::target_of(kernel, &location, request.operation, tx);
+            let (routed, approved) = ((location, target), &self.approved.factors);
+            authorization::decide_routed(kernel, &request, routed, approved, self.now_ms, tx)
+        };
+        decide(&mut kernel.transaction()).is_ok_and(|(_, _, permit)| permit.may_run().is_ok())
+    }
+
+    fn request_in(&self, namespace: &str) -> Request {
         let (sent, path) = (self.request, &*self.location.path);
-        let request = Request {
+        Request {
             id: sent.id.clone(),
             path: path.as_str().to_owned(),
             namespace: namespace.to_owned(),
@@ -91,9 +116,7 @@ impl Call<'_> {
             codes: PassCodes::default(),
             kv_mount: String::new(),
             ..*sent
-        };
-        authorization::decide(kernel, &request, path, &[], self.now_ms, &mut kernel.transaction())
-            .is_ok_and(|(_, _, permit)| permit.may_run().is_ok())
+        }
     }
 
     /// Tells the access history what the route's declaration cannot.
@@ -123,6 +146,7 @@ impl Call<'_> {
         let observed = Observed {
             effects: target.effects(self.request.operation),
             details,
+            holder: self.approved.holder.as_ref(),
             request: self.request,
             namespace: self.location.namespace.id()?,
             caller: self.permit.caller.as_ref().map(|caller| (&caller.hash, &caller.record)),

@@ -47,6 +47,7 @@ pub mod reserve;
 pub mod routing;
 
 // Single-use credentials.
+pub mod denials;
 pub mod join_tokens;
 pub mod spent_codes;
 

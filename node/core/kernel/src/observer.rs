@@ -26,6 +26,22 @@ pub trait Observer: Any + Send + Sync {
     ) -> Result<(), Error> {
         Ok(())
     }
+
+    /// Sees a caller unwrap a token other than its own.
+    fn observe_unwrapping(
+        &self,
+        _caller: HashedToken<'_>,
+        _wrapping: HashedToken<'_>,
+        _now_ms: u64,
+        _tx: &mut Transaction,
+    ) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Sees the last step of erasing a child of the transaction's namespace.
+    fn observe_erasure(&self, _now_ms: u64, _tx: &mut Transaction) -> Result<(), Error> {
+        Ok(())
+    }
 }
 
 /// The hash and record of a token.
@@ -39,6 +55,8 @@ pub struct Observed<'a> {
     pub namespace: NamespaceId,
     /// The hash and record of the caller's token; `None` on a public route.
     pub caller: Option<(&'a [u8; 32], &'a Arc<TokenRecord>)>,
+    /// The hash of the wrapping token that ran the request, if it was held for approval.
+    pub holder: Option<&'a [u8; 32]>,
     /// The engine's mount; `None` for a system route.
     pub mount: Option<&'a Arc<MountRecord>>,
     /// The pattern of the route.
@@ -63,7 +81,17 @@ impl Observed<'_> {
     pub fn defer(&self, work: impl FnOnce() + Send + 'static) {
         self.deferred.lock().work.push(Box::new(work));
     }
+
+    /// Runs `work` with the response's wrapping token, in the transaction that stores it.
+    pub fn if_wrapped(
+        &self,
+        work: impl Fn(HashedToken<'_>, &mut Transaction) -> Result<(), Error> + Send + 'static,
+    ) {
+        self.deferred.lock().if_wrapped.push(Box::new(work));
+    }
 }
+
+type WrappingWork = dyn Fn(HashedToken<'_>, &mut Transaction) -> Result<(), Error> + Send;
 
 /// What an attempt collects for the observer.
 #[derive(Default)]
@@ -72,6 +100,9 @@ pub(crate) struct Deferred(Mutex<Pending>);
 #[derive(Default)]
 pub(crate) struct Pending {
     pub(crate) details: Vec<Detail>,
+    pub(crate) if_wrapped: Vec<Box<WrappingWork>>,
+    /// The wrapping token that the request has consumed.
+    pub(crate) opened: Option<Box<([u8; 32], TokenRecord)>>,
     /// The work that waits for the end of the attempt.
     work: Vec<Box<dyn FnOnce() + Send>>,
 }

@@ -20,13 +20,12 @@ mod use_count;
 use std::sync::{Arc, OnceLock};
 
 use conclave_mount::{Client, Computed, HttpHead};
-use conclave_policy::Factor;
 use conclave_ports::Elapsed;
 use futures::future::BoxFuture;
 
 use crate::call::{Call, Progress};
 use crate::canonical::CanonicalPath;
-use crate::control_group::HeldRequest;
+use crate::control_group::{Approval, HeldRequest, NO_APPROVAL};
 use crate::endpoint::Endpoint;
 use crate::kernel::{CoreParts, WorkloadTokenSigner};
 use crate::login::SecondFactor;
@@ -62,7 +61,14 @@ async fn attempt<'a>(
         }
         Ok((_, Ok(target))) if !start.suits(request, &target) => return Err(Interrupt::Retry),
         routed => routed.and_then(|routed| {
-            authorization::decide_routed(kernel, request, routed, approved, now_ms, &mut tx)
+            authorization::decide_routed(
+                kernel,
+                request,
+                routed,
+                &approved.factors,
+                now_ms,
+                &mut tx,
+            )
         }),
     };
     let (location, target, permit) = start.check_decision(request, decision)?;
@@ -79,8 +85,18 @@ async fn attempt<'a>(
 
     // 4. Run the engine or the system handler.
     let (location, permit, deferred) = (&location, &permit, &Deferred::default());
-    let call =
-        Call { request, location, permit, now_ms, unique, computed, client, audit, deferred };
+    let call = Call {
+        request,
+        location,
+        permit,
+        now_ms,
+        unique,
+        computed,
+        client,
+        audit,
+        deferred,
+        approved,
+    };
     let (result, follow_up) = dispatch::dispatch(run, &call, &target, &mut tx).await?;
 
     // 5. Wrap the response and commit.
@@ -103,7 +119,7 @@ struct Execution<'a> {
     client: &'a Client,
     path: &'a CanonicalPath,
     /// The approvals that the request has received; empty unless a control group held it.
-    approved: &'a [Factor],
+    approved: &'a Approval,
     unique: [u8; 16],
     /// Results of expensive work, which a retry reuses.
     computed: &'a Computed,
@@ -167,13 +183,13 @@ impl Pipeline {
         request: &'a ClientRequest,
         local: Option<LocalRead>,
     ) -> BoxFuture<'a, Served> {
-        Box::pin(self.run(request, &request.details, &[], local))
+        Box::pin(self.run(request, &request.details, &NO_APPROVAL, local))
     }
 
     /// Serves a request that has no transport, such as an import's.
     pub fn execute<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Error>> {
         Box::pin(async move {
-            let served = self.run(request, &Client::default(), &[], None).await;
+            let served = self.run(request, &Client::default(), &NO_APPROVAL, None).await;
             served.map(|reply| reply.response).map_err(|reply| reply.error)
         })
     }
@@ -187,7 +203,7 @@ impl Pipeline {
         &self,
         request: &Request,
         client: &Client,
-        approved: &[Factor],
+        approved: &Approval,
         local: Option<LocalRead>,
     ) -> Served {
         let kernel = &*self.kernel;
@@ -217,7 +233,7 @@ impl Pipeline {
         &self,
         request: &Request,
         client: &Client,
-        approved: &[Factor],
+        approved: &Approval,
         progress: &Progress,
         head: &OnceLock<Box<HttpHead>>,
         audit: &AuditContext<'_>,
@@ -272,7 +288,9 @@ impl Pipeline {
         unwrap: &'a Request,
     ) -> BoxFuture<'a, Served> {
         Box::pin(async move {
-            self.run(&held.request(unwrap)?, &Client::default(), &held.factors, None).await
+            let holder = wrapping::hash_in(&self.kernel, unwrap)?;
+            let approval = Approval { factors: held.factors.clone(), holder };
+            self.run(&held.request(unwrap)?, &Client::default(), &approval, None).await
         })
     }
 }

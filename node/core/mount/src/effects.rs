@@ -77,7 +77,8 @@ pub enum CredentialKind {
     SshCertificate,
     /// A sign-in to an application through the OIDC provider.
     SignIn,
-    /// A credential that only other systems check, and that Conclave cannot revoke.
+    /// A credential that only other systems check, and that Conclave cannot revoke unless it has a
+    /// renewable lease.
     External,
 }
 
@@ -193,6 +194,8 @@ impl Effects {
 pub enum Detail {
     /// The name of an object, which replaces the declared one. A request can have several.
     Object(String),
+    /// How long the issued credential is valid, in milliseconds, if the response does not say.
+    Lifetime(u64),
     /// A secret's values got another name in the same mount. This is a write of `to`.
     Copy {
         /// The source's name.

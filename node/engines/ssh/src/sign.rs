@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_mount::effects::Detail;
 use conclave_mount::fields::{DurationMs, StringList};
 use conclave_mount::pattern::{check_comparisons, substitute};
 use conclave_mount::{Context, EngineError, Hint, Reply};
@@ -203,6 +204,8 @@ impl ClaimsRequest {
             warnings.push("OpenSSH rejects a host certificate that has critical options".into());
         }
         let now_s = cx.wall_time_ms() / 1000;
+        let ttl_s = ttl_s(cx, role, self.ttl.map_or(0, whole_seconds))?;
+        cx.storage().note(Detail::Lifetime(ttl_s.saturating_mul(1000)));
         Ok(Claims {
             nonce: cx.random(),
             serial: u64::from_be_bytes(cx.random()),
@@ -210,7 +213,7 @@ impl ClaimsRequest {
             key_id,
             principals: principals(cx, role, kind, self.valid_principals)?,
             valid_after: now_s.saturating_sub(role.not_before_duration),
-            valid_before: now_s + ttl_s(cx, role, self.ttl.map_or(0, whole_seconds))?,
+            valid_before: now_s + ttl_s,
             critical_options: critical_options.into(),
             extensions: extensions.into(),
         })

@@ -63,7 +63,7 @@ fn lookup_own(cx: &mut Context<'_>) -> Result<Response, Error> {
 async fn unwrap(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {
     let wrapped = find(cx, body)?;
     control_groups::release(cx, &wrapped.record.accessor)?;
-    wrapped.open(cx.kernel, cx.tx).await
+    wrapped.open_for(cx.kernel, cx.call, cx.tx).await
 }
 
 async fn rewrap(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {

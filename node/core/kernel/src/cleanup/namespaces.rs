@@ -14,7 +14,7 @@ const EXAMINED_MAX: usize = 32;
 /// Runs one step of removing a deleted namespace.
 pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
     let Some(id) = next_to_erase(kernel)? else { return Ok(()) };
-    update(&kernel.barrier, |tx, _| {
+    update(&kernel.barrier, |tx, now_ms| {
         let table = kernel.namespaces.at(tx)?;
         let Some(namespace) = table.by_id(id).filter(|one| one.removed) else { return Ok(()) };
         if trash::has_namespace(tx, &table, id)? {
@@ -28,6 +28,7 @@ pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
         tx.delete(&rows::namespace_secret(id)).map_err(errors::from_barrier)?;
         tx.delete(&rows::retained_namespace(&id.0)).map_err(errors::from_barrier)?;
         tx.delete(&rows::restored_namespace(&id.0)).map_err(errors::from_barrier)?;
+        kernel.observer.get().map_or(Ok(()), |it| it.observe_erasure(now_ms, tx))?;
         tidy::request(tx)?;
         kernel.namespaces.forget(&kernel.barrier, id);
         table.remove(tx, id)

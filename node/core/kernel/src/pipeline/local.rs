@@ -21,7 +21,7 @@ pub(super) async fn attempt(run: &Execution<'_>, local: LocalRead) -> Result<Out
 
     let routed = authorization::route(kernel, request, client.is_head, path, &mut tx)?;
     let (location, target, permit) =
-        authorization::decide_routed(kernel, request, routed, approved, now_ms, &mut tx)?;
+        authorization::decide_routed(kernel, request, routed, &approved.factors, now_ms, &mut tx)?;
     // The mounts may have changed since the node classified the request.
     let is_login = target.is_login() && request.codes.is_empty();
     if !(is_login || target.may_read_stale(request.operation))
@@ -36,8 +36,18 @@ pub(super) async fn attempt(run: &Execution<'_>, local: LocalRead) -> Result<Out
     idempotency::check_target(request, &target, &permit)?;
 
     let (location, permit, deferred) = (&location, &permit, &Deferred::default());
-    let call =
-        Call { request, location, permit, now_ms, unique, computed, client, audit, deferred };
+    let call = Call {
+        request,
+        location,
+        permit,
+        now_ms,
+        unique,
+        computed,
+        client,
+        audit,
+        deferred,
+        approved,
+    };
     let dispatched = finished(dispatch::dispatch(run, &call, &target, &mut tx).await)?;
     let (result, follow_up) = dispatched.ok_or_else(needs_leader)?;
     if (result.is_ok() || follow_up.commits_error) && !tx.is_empty() {

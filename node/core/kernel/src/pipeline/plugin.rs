@@ -52,13 +52,23 @@ pub(super) async fn attempt(
     let (mut tx, now_ms) = reopen(run, &location, mount, now_ms)?.ok_or(Interrupt::Retry)?;
     let routed = (location, Ok(target));
     let (location, target, permit) =
-        authorization::decide_routed(kernel, request, routed, approved, now_ms, &mut tx)?;
+        authorization::decide_routed(kernel, request, routed, &approved.factors, now_ms, &mut tx)?;
     reserve::claim_request(kernel, request, &target, &permit, &tx);
     audit.request(&location, &target, &permit, &mut tx).await?;
     idempotency::check_target(request, &target, &permit)?;
     let (location, permit, deferred) = (&location, &permit, &Deferred::default());
-    let call =
-        Call { request, location, permit, now_ms, unique, computed, client, audit, deferred };
+    let call = Call {
+        request,
+        location,
+        permit,
+        now_ms,
+        unique,
+        computed,
+        client,
+        audit,
+        deferred,
+        approved,
+    };
     if permit.may_run().is_err() {
         // A control group holds the request.
         let (held, follow_up) = dispatch::dispatch(run, &call, &target, &mut tx).await?;

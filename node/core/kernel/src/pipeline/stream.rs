@@ -6,6 +6,7 @@ use conclave_ports::Elapsed;
 use super::{limits, retry, use_count};
 use crate::call::{Call, Progress};
 use crate::canonical::CanonicalPath;
+use crate::control_group::NO_APPROVAL;
 use crate::observer::Deferred;
 use crate::request_audit::{AuditContext, PendingAudit};
 use crate::routing::Target;
@@ -93,8 +94,18 @@ async fn check_stream(
     paid.ok_or_else(errors::lost_too_many_races)?;
     let (location, permit, client) = (&location, &permit, &Client::default());
     let (unique, computed) = (kernel.ports.random(), &Computed::default());
-    let call =
-        Call { request, location, permit, now_ms, unique, computed, client, audit, deferred };
+    let call = Call {
+        request,
+        location,
+        permit,
+        now_ms,
+        unique,
+        computed,
+        client,
+        audit,
+        deferred,
+        approved: &NO_APPROVAL,
+    };
     call.observe(kernel, &target, &Response::default(), &[], &mut tx)?;
     // Even a part of a download reveals data. A restore would erase an earlier record of itself.
     if request.operation.reads() {

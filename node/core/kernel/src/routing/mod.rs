@@ -15,7 +15,7 @@ use conclave_mount::{Operation, path};
 use crate::canonical::CanonicalPath;
 use crate::mounts::MountTable;
 use crate::namespaces::{NamespaceRecord, NamespaceTable, not_found};
-use crate::{Error, ErrorCode, Kernel, Request, errors, system_route};
+use crate::{Error, ErrorCode, Kernel, Request, errors, system_route, tokens};
 
 pub use target::Target;
 
@@ -121,9 +121,29 @@ pub(crate) fn locate<'a>(
     let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
     let location = Location::find(&table, &named, &request.path, request.operation)?;
     table.require_unchanged(tx, location.namespace.id()?)?;
-    check_unlocked(&table, &location.namespace, location.path.as_str())?;
+    if let Err(locked) = check_unlocked(&table, &location.namespace, location.path.as_str())
+        && !answers_leak(kernel, request, &table, &location, tx)?
+    {
+        return Err(locked);
+    }
     kernel.enter(tx, location.namespace.id()?)?;
     Ok(location)
+}
+
+/// Whether a token from outside the lock traces or revokes a leak, which is often its reason.
+fn answers_leak(
+    kernel: &Kernel,
+    request: &Request,
+    table: &NamespaceTable,
+    location: &Location<'_>,
+    tx: &mut Transaction,
+) -> Result<bool, Error> {
+    let is_leak = location.path.as_str().starts_with("sys/access/leak/");
+    let Some(token) = request.token.as_ref().filter(|_| is_leak) else { return Ok(false) };
+    let Some((_, token)) = tokens::find(&kernel.barrier, tx, token.expose())? else {
+        return Ok(false);
+    };
+    Ok(table.by_id(token.namespace()?).is_none_or(|home| table.lock_on(home).is_none()))
 }
 
 /// The length of the namespace prefix of `path`, from cached tables. `named` is the namespace in

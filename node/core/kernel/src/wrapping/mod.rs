@@ -20,8 +20,8 @@ use crate::canonical::CanonicalPath;
 use crate::routing::Target;
 use crate::{Error, Kernel, Operation, mounts, request, rows};
 
-pub(crate) use unwrap::map_unwrap_error;
 pub use unwrap::{WrappingToken, not_valid};
+pub(crate) use unwrap::{hash_in, map_unwrap_error};
 pub(crate) use wrap::{check_target, placeholder, wrap_if_requested, wrap_with};
 pub use wrap::{rewrap, wrap_data};
 

@@ -5,6 +5,7 @@ use conclave_barrier::Transaction;
 use serde::Deserialize;
 
 use super::{cubbyhole, envelope};
+use crate::call::Call;
 use crate::tokens::{self, SECOND_USE, TokenRecord};
 use crate::{Error, ErrorCode, Kernel, Operation, Request, Response};
 
@@ -40,6 +41,28 @@ impl WrappingToken {
         envelope::read(&self.take(kernel, tx).await?)
     }
 
+    /// Like [`Self::open`], and tells the kernel's observer who received the response.
+    pub async fn open_for(
+        self,
+        kernel: &Kernel,
+        call: &Call<'_>,
+        tx: &mut Transaction,
+    ) -> Result<Response, Error> {
+        self.note(call);
+        if let (Some(observer), Some(caller)) = (kernel.observer.get(), &call.permit.caller)
+            && caller.hash != self.hash
+        {
+            let (caller, token) = ((&caller.hash, &*caller.record), (&self.hash, &self.record));
+            observer.observe_unwrapping(caller, token, call.now_ms, tx)?;
+        }
+        self.open(kernel, tx).await
+    }
+
+    /// Remembers the token, because the request may wrap its response again.
+    pub(super) fn note(&self, call: &Call<'_>) {
+        call.deferred.lock().opened = Some(Box::new((self.hash, self.record.clone())));
+    }
+
     /// Like [`Self::open`], but returns the stored envelope.
     pub(crate) async fn take(self, kernel: &Kernel, tx: &mut Transaction) -> Result<String, Error> {
         let kept = cubbyhole(kernel, &self.hash, Operation::Read, Bytes::new(), tx).await?;
@@ -67,6 +90,14 @@ pub(crate) fn map_unwrap_error(request: &Request, error: Error) -> Error {
         return error;
     }
     Error { alarm: error.alarm, ..not_valid() }
+}
+
+/// The hash of the token that `unwrap` has just consumed.
+pub(crate) fn hash_in(kernel: &Kernel, unwrap: &Request) -> Result<Option<[u8; 32]>, Error> {
+    let body: serde_json::Value = serde_json::from_slice(&unwrap.body).unwrap_or_default();
+    let own = unwrap.token.as_ref().map_or("", |token| token.expose());
+    let text = body["token"].as_str().filter(|text| !text.is_empty()).unwrap_or(own);
+    Ok(tokens::find(&kernel.barrier, &mut kernel.transaction(), text)?.map(|(hash, _)| hash))
 }
 
 /// Whether the body specifies the token to unwrap.

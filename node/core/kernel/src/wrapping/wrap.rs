@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use super::unwrap::WrappingToken;
 use super::{WRAP_PATH, cubbyhole, envelope};
-use crate::authorization::Permit;
 use crate::call::Call;
 use crate::observer::HashedToken;
 use crate::policy_store::WRAPPING_POLICY;
@@ -24,8 +23,6 @@ struct Wrapping<'a> {
     lease_id: &'a str,
     /// The serialized envelope.
     response: &'a str,
-    /// The token that is being rewrapped.
-    replaced: Option<HashedToken<'a>>,
 }
 
 /// Rejects wrapping for effects outside storage: if wrapping failed, the response would be lost and
@@ -86,11 +83,10 @@ pub(crate) async fn wrap_with(
         path,
         wrapped_accessor: &accessor_in(&response),
         lease_id: &response.lease_id,
-        replaced: None,
         response: &envelope::write(&call.request.id, &response)?,
     };
     // Boxed to keep the future of unwrapped requests small.
-    Box::pin(store(kernel, Some(call.permit), call.now_ms, wrapping, tx)).await
+    Box::pin(store(kernel, Some(call), call.now_ms, wrapping, tx)).await
 }
 
 /// Moves a response to a new wrapping token, with the original TTL or a shorter requested one.
@@ -100,7 +96,8 @@ pub async fn rewrap(
     token: WrappingToken,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let (ttl_ms, hash, record) = (token.record.ttl_ms, token.hash, token.record.clone());
+    let (ttl_ms, record) = (token.record.ttl_ms, token.record.clone());
+    token.note(call);
     let response = token.take(kernel, tx).await?;
     let wrap = call.request.wrap.unwrap_or(Wrap { ttl_ms, format: WrapFormat::Token });
     let inner = envelope::read(&response)?;
@@ -109,10 +106,9 @@ pub async fn rewrap(
         path: &record.path,
         wrapped_accessor: &accessor_in(&inner),
         lease_id: &inner.lease_id,
-        replaced: Some((&hash, &record)),
         response: &response,
     };
-    store(kernel, Some(call.permit), call.now_ms, wrapping, tx).await
+    store(kernel, Some(call), call.now_ms, wrapping, tx).await
 }
 
 /// A wrapping token for a response that does not exist yet.
@@ -127,10 +123,9 @@ pub(crate) async fn placeholder(
         path: call.location.path.as_str(),
         wrapped_accessor: "",
         lease_id: "",
-        replaced: None,
         response: &envelope::write(&call.request.id, &Response::empty())?,
     };
-    store(kernel, Some(call.permit), call.now_ms, wrapping, tx).await
+    store(kernel, Some(call), call.now_ms, wrapping, tx).await
 }
 
 /// Wraps a plugin's data outside any request, and returns the JSON of `wrap_info`.
@@ -146,7 +141,6 @@ pub async fn wrap_data(
         path: WRAP_PATH,
         wrapped_accessor: "",
         lease_id: "",
-        replaced: None,
         response: &envelope::write("", &Response { data: Some(data), ..Response::empty() })?,
     };
     Ok(store(kernel, None, now_ms, wrapping, tx).await?.wrap_info.unwrap_or_default())
@@ -154,12 +148,12 @@ pub async fn wrap_data(
 
 async fn store(
     kernel: &Kernel,
-    permit: Option<&Permit>,
+    call: Option<&Call<'_>>,
     now_ms: u64,
     wrapping: Wrapping<'_>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let Wrapping { wrap, path, wrapped_accessor, lease_id, response, replaced } = wrapping;
+    let Wrapping { wrap, path, wrapped_accessor, lease_id, response } = wrapping;
     let new = NewToken {
         policies: vec![WRAPPING_POLICY.into()],
         no_default_policy: true,
@@ -172,17 +166,12 @@ async fn store(
         ..NewToken::default()
     };
     let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, now_ms)?;
-    if permit.is_some_and(|permit| !permit.may_wrap(created.record.ttl_ms)) {
+    if call.is_some_and(|call| !call.permit.may_wrap(created.record.ttl_ms)) {
         return Err(errors::permission_denied());
     }
     let hash = tokens::hash(&kernel.barrier, &created.text)
         .ok_or_else(|| Error::internal("a wrapping token cannot be looked up"))?;
-    if let Some(observer) = kernel.observer.get() {
-        let caller = permit.and_then(|permit| permit.caller.as_ref());
-        for source in caller.map(|it| (&it.hash, &*it.record)).into_iter().chain(replaced) {
-            observer.observe_wrapping(source, (&hash, &created.record), tx)?;
-        }
-    }
+    call.map_or(Ok(()), |call| observe(kernel, call, (&hash, &created.record), tx))?;
     let body = json!({ "response": response }).to_string();
     cubbyhole(kernel, &hash, Operation::Write, body.into(), tx).await?;
     let wall = kernel.wall_time(now_ms);
@@ -217,6 +206,24 @@ async fn store(
         warnings: created.warnings,
         ..Response::default()
     })
+}
+
+/// Shows a new wrapping token to the kernel's observer.
+fn observe(
+    kernel: &Kernel,
+    call: &Call<'_>,
+    token: HashedToken<'_>,
+    tx: &mut Transaction,
+) -> Result<(), Error> {
+    let (Some(observer), pending) = (kernel.observer.get(), call.deferred.lock()) else {
+        return Ok(());
+    };
+    let replaced = pending.opened.as_deref().map(|(hash, record)| (hash, record));
+    let caller = call.permit.caller.as_ref().map(|it| (&it.hash, &*it.record));
+    for source in caller.into_iter().chain(replaced) {
+        observer.observe_wrapping(source, token, tx)?;
+    }
+    pending.if_wrapped.iter().try_for_each(|work| work(token, tx))
 }
 
 /// The leader's API address, which a wrapping JWT names as the address for unwrapping.

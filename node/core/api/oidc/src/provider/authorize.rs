@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, identity};
 use conclave_mount::Operation;
+use conclave_mount::effects::Detail;
 use conclave_mount::fields::{Integer, Object, present};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -52,6 +53,9 @@ pub(super) fn authorize(cx: &mut Context<'_>) -> Result<Response, Error> {
     if params.max_age.is_some_and(|Integer(max_s)| age_s > max_s) {
         return refuse("max_age_violation", "active re-authentication is required by max_age");
     }
+    let application = clients::name_of(cx.tx, &client.client_id)?.unwrap_or_default();
+    cx.call.note(Detail::Object(format!("identity/oidc/client/{application}")));
+    cx.call.note(Detail::Lifetime(CODE_TTL_MS.saturating_add(client.access_token_ttl_ms)));
     let code = Code {
         provider: name,
         client_id: client.client_id,

@@ -131,12 +131,15 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn find(tx: &mut Transaction, client_id: &str) -> Result<Option<ClientRecord>, Error> {
+    name_of(tx, client_id)?.map_or(Ok(None), |name| store::load(tx, &name))
+}
+
+pub(super) fn name_of(tx: &mut Transaction, client_id: &str) -> Result<Option<String>, Error> {
     if !is_client_id(client_id) {
         return Ok(None);
     }
     let row = tx.get(&id_row(client_id)).map_err(errors::from_barrier)?;
-    let Some(row) = row else { return Ok(None) };
-    store::load(tx, std::str::from_utf8(&row.value).unwrap_or_default())
+    Ok(row.map(|row| String::from_utf8_lossy(&row.value).into_owned()))
 }
 
 /// Replaces the ID and secret that were generated for a client.

@@ -1,7 +1,7 @@
 //! The token endpoint (OpenID Connect Core §3.1.3).
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Response, identity};
+use conclave_kernel::{Error, Response, denials, identity};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -58,6 +58,7 @@ fn redeem(
         scopes: code.scopes.clone(),
         expires_ms: now_ms.saturating_add(client.access_token_ttl_ms),
         issued_ms: now_ms,
+        sign_in: denials::digest(&cx.kernel.barrier, &body.code),
     };
     let access_token = access_token.encrypt(&cx.kernel.barrier, &cx.kernel.ports)?;
     let wall_ms = cx.kernel.wall_ms();

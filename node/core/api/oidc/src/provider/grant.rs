@@ -3,7 +3,7 @@
 use conclave_barrier::{Barrier, Transaction};
 use conclave_kernel::tokens::stateless;
 use conclave_kernel::transaction::update;
-use conclave_kernel::{Error, Kernel, spent_codes};
+use conclave_kernel::{Error, Kernel, denials, spent_codes};
 use conclave_ports::Ports;
 use prost::Message;
 use zeroize::Zeroizing;
@@ -78,6 +78,9 @@ pub(super) struct AccessToken {
     /// 0 if an older version issued it.
     #[prost(uint64, tag = "6")]
     pub(super) issued_ms: u64,
+    /// The digest of its code, under which a leak revocation denies both.
+    #[prost(bytes = "vec", tag = "7")]
+    pub(super) sign_in: Vec<u8>,
 }
 
 impl Code {
@@ -111,6 +114,7 @@ impl Presented {
             return Err(refused());
         }
         if spent_codes::is_spent(tx, &decrypted.salt)?
+            || denials::contains(tx, &denials::digest(barrier, text))?
             || code.expires_ms <= now_ms
             || code.epoch != tx.view().epoch()
         {
@@ -176,9 +180,11 @@ mod tests {
             entity_id: "e".into(),
             scopes: vec!["s".into()],
             expires_ms: 5,
+            sign_in: Vec::new(),
             issued_ms: 0,
         };
         assert_eq!(hex::encode(token.encode_to_vec()), "0a01701201631a01652201732805");
-        assert!(AccessToken { issued_ms: 6, ..token }.encode_to_vec().ends_with(&[0x30, 6]));
+        let token = AccessToken { issued_ms: 6, sign_in: vec![7], ..token };
+        assert!(token.encode_to_vec().ends_with(&[0x30, 6, 0x3a, 1, 7]));
     }
 }

@@ -2,7 +2,7 @@
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::tokens::predates_restore;
-use conclave_kernel::{Error, Response, identity};
+use conclave_kernel::{Error, Response, denials, identity};
 use serde_json::Value;
 
 use super::grant::AccessToken;
@@ -20,7 +20,9 @@ pub(super) fn userinfo(cx: &mut Context<'_>) -> Result<Response, Error> {
         .and_then(|token| AccessToken::decrypt(&cx.kernel.barrier, token.expose(), now_ms))
         .filter(|token| token.provider == cx.name())
         .ok_or_else(|| oauth_error(INVALID_TOKEN, "access token is missing, expired or invalid"))?;
-    if predates_restore(cx.tx, &cx.call.location.namespace.id, token.issued_ms)? {
+    if predates_restore(cx.tx, &cx.call.location.namespace.id, token.issued_ms)?
+        || denials::contains(cx.tx, &token.sign_in)?
+    {
         return Err(oauth_error(INVALID_TOKEN, "access token is revoked"));
     }
     let refuse = |description: &str| Err(oauth_error(ACCESS_DENIED, description));

@@ -6,6 +6,7 @@
 //! commits the handler's writes after it returns. `docs/writing-engines.md` is the guide.
 //!
 //! ```
+//! use conclave_mount::effects::{CHANGES, SHOWS};
 //! use conclave_mount::testing::{Harness, block_on};
 //! use conclave_mount::{Context, EngineError, Json, Response, Router, list, post};
 //! use serde_json::json;
@@ -14,8 +15,8 @@
 //! fn engine() -> Router {
 //!     Router::secrets("counters")
 //!         .serving([
-//!             post("counters/:name", "Add to a counter.", add).creates("counters/:name"),
-//!             list("counters/", "List counters.", names),
+//!             post("counters/:name", "Add to a counter.", add).does(CHANGES).creates("counters/:name"),
+//!             list("counters/", "List counters.", names).does(SHOWS),
 //!         ])
 //!         .job("reset/:name", reset)
 //! }

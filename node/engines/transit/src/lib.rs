@@ -15,7 +15,7 @@ mod text;
 mod tests;
 
 use conclave_mount::effects::{CHANGES, DELETES, EXPORTS, Effects, SHOWS, USES};
-use conclave_mount::{Router, delete, get, list, post};
+use conclave_mount::{Endpoint, Router, delete, get, list, post};
 
 use routes::{backup, certificate, config, encrypt, export, keys, reserved, sign, tools};
 
@@ -56,55 +56,9 @@ pub fn engine() -> Router {
                 post("keys/:name/csr", "Create a certificate signing request.", certificate::csr)
                     .does(USES_KEY),
             ]
-            .map(conclave_mount::Endpoint::read_only),
+            .map(Endpoint::read_only),
         )
-        .serving([
-            list("keys/", "List keys.", keys::list).does(SHOWS),
-            get("keys/:name", "Read a key's settings and public keys.", keys::read).does(SHOWS),
-            post("keys/:name", "Create a key.", keys::create).does(CHANGES),
-            delete("keys/:name", "Delete a key.", keys::delete).does(DELETES),
-            post("keys/:name/config", "Change a key's settings.", keys::configure)
-                .does(CHANGES_KEY)
-                .controls(),
-            post("keys/:name/rotate", "Generate a new key version.", keys::rotate)
-                .does(CHANGES_KEY)
-                .controls(),
-            post("keys/:name/trim", "Delete old key versions permanently.", keys::trim)
-                .does(CHANGES_KEY)
-                .removes(),
-            post("keys/:name/set-certificate", "Store a certificate chain.", certificate::set)
-                .does(CHANGES_KEY),
-            post("keys/:name/import", "Import a key.", routes::import::key)
-                .does(CHANGES_KEY.secret(&["ciphertext"])),
-            post("keys/:name/import_version", "Import a key version.", routes::import::version)
-                .does(CHANGES_KEY.secret(&["ciphertext"])),
-            get("wrapping_key", "Read the public key for imports.", routes::import::wrapping_key)
-                .does(SHOWS)
-                .writes(),
-            get("export/:type/:name", "Export a key.", export::plain).does(EXPORTS_KEY),
-            get("export/:type/:name/:version", "Export a key version.", export::plain)
-                .does(EXPORTS_KEY),
-            get("byok-export/:destination/:source", "Export a wrapped key.", export::wrapped)
-                .does(EXPORTS.on("keys/:source").secret(&["keys"])),
-            get(
-                "byok-export/:destination/:source/:version",
-                "Export a wrapped key version.",
-                export::wrapped,
-            )
-            .does(EXPORTS.on("keys/:source").secret(&["keys"])),
-            get("backup/:name", "Back up a key in plaintext.", backup::create)
-                .does(EXPORTS.on("keys/:name").secret(&["backup"]))
-                .writes(),
-            post("restore", "Restore a key under its own name.", backup::restore)
-                .does(CHANGES.secret(&["backup"])),
-            post("restore/:name", "Restore a key under this name.", backup::restore)
-                .does(CHANGES_KEY.secret(&["backup"])),
-            get("config/keys", "Read the mount's settings.", config::read_keys).does(SHOWS),
-            post("config/keys", "Change the mount's settings.", config::write_keys).does(CHANGES),
-            get("cache-config", "Read the cache size.", config::read_cache).does(SHOWS),
-            post("cache-config", "Store a cache size; it has no effect.", config::write_cache)
-                .does(CHANGES),
-        ])
+        .serving(key_routes())
         .serving([
             list("reserved-keys/", "List the reserved key names.", reserved::list).does(SHOWS),
             get("reserved-keys/:name", "Check whether a key name is reserved.", reserved::read)
@@ -117,6 +71,56 @@ pub fn engine() -> Router {
         .local_job("rotate/:name", keys::auto_rotate)
         .with_trash(&key::trash::DeletedKeys)
         .with_undone_changes(key::store::undone)
+}
+
+fn key_routes() -> impl IntoIterator<Item = Endpoint> {
+    [
+        list("keys/", "List keys.", keys::list).does(SHOWS),
+        get("keys/:name", "Read a key's settings and public keys.", keys::read).does(SHOWS),
+        post("keys/:name", "Create a key.", keys::create).does(CHANGES),
+        delete("keys/:name", "Delete a key.", keys::delete).does(DELETES),
+        post("keys/:name/config", "Change a key's settings.", keys::configure)
+            .does(CHANGES_KEY)
+            .controls(),
+        post("keys/:name/rotate", "Generate a new key version.", keys::rotate)
+            .does(CHANGES_KEY)
+            .controls(),
+        post("keys/:name/trim", "Delete old key versions permanently.", keys::trim)
+            .does(CHANGES_KEY)
+            .removes(),
+        post("keys/:name/set-certificate", "Store a certificate chain.", certificate::set)
+            .does(CHANGES_KEY),
+        post("keys/:name/import", "Import a key.", routes::import::key)
+            .does(CHANGES_KEY.secret(&["ciphertext"])),
+        post("keys/:name/import_version", "Import a key version.", routes::import::version)
+            .does(CHANGES_KEY.secret(&["ciphertext"])),
+        get("wrapping_key", "Read the public key for imports.", routes::import::wrapping_key)
+            .does(SHOWS)
+            .writes(),
+        get("export/:type/:name", "Export a key.", export::plain).does(EXPORTS_KEY),
+        get("export/:type/:name/:version", "Export a key version.", export::plain)
+            .does(EXPORTS_KEY),
+        get("byok-export/:destination/:source", "Export a wrapped key.", export::wrapped)
+            .does(EXPORTS.on("keys/:source").secret(&["keys"])),
+        get(
+            "byok-export/:destination/:source/:version",
+            "Export a wrapped key version.",
+            export::wrapped,
+        )
+        .does(EXPORTS.on("keys/:source").secret(&["keys"])),
+        get("backup/:name", "Back up a key in plaintext.", backup::create)
+            .does(EXPORTS.on("keys/:name").secret(&["backup"]))
+            .writes(),
+        post("restore", "Restore a key under its own name.", backup::restore)
+            .does(CHANGES.secret(&["backup"])),
+        post("restore/:name", "Restore a key under this name.", backup::restore)
+            .does(CHANGES_KEY.secret(&["backup"])),
+        get("config/keys", "Read the mount's settings.", config::read_keys).does(SHOWS),
+        post("config/keys", "Change the mount's settings.", config::write_keys).does(CHANGES),
+        get("cache-config", "Read the cache size.", config::read_cache).does(SHOWS),
+        post("cache-config", "Store a cache size; it has no effect.", config::write_cache)
+            .does(CHANGES),
+    ]
 }
 
 const USES_KEY: Effects = USES.on("keys/:name").secret(&[

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::{Parser, Subcommand};
+use conclave_mount::effects::{Effects, SHOWS, USES};
 use conclave_mount::{
     Engine, EngineError, Lease, MountOptions, NewLease, Operation, Request, Response, Route,
     Storage,
@@ -54,6 +55,10 @@ impl Engine for LeaseEngine {
             Route::new("returned", &[Operation::Read], "Count the revoked leases.").concurrent(),
         ];
         ROUTES
+    }
+
+    fn effects(&self, _: &MountOptions, _: Operation, pattern: &str) -> Option<&Effects> {
+        Some(if pattern == "returned" { &SHOWS } else { &USES })
     }
 
     fn handle<'a>(

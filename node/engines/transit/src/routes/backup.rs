@@ -1,5 +1,6 @@
 //! Plaintext backups of single keys.
 
+use conclave_mount::effects::Detail;
 use conclave_mount::{Context, EngineError, ErrorCode, Hint, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -57,6 +58,7 @@ pub(crate) async fn restore(mut cx: Context<'_>, body: RestoreRequest) -> Result
     let Restored { name, mut key, older } = reading.await?;
     let name = first_of([Some(cx.param("name"))]).unwrap_or(&name);
     store::check_name(name)?;
+    cx.storage().note(Detail::Object(format!("keys/{name}")));
     if let Some(replaced) = store::load(&mut cx, name)? {
         if body.force != Some(true) {
             return Err(refusal(format!("key \"{name}\" already exists")));

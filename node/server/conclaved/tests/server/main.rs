@@ -14,6 +14,7 @@ mod canary_sinks;
 mod cross_origin;
 mod database;
 mod driver_processes;
+mod effects;
 mod external_leases;
 mod format_1;
 mod formats;

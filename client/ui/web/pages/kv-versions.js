@@ -18,7 +18,10 @@ export async function versions(store, name) {
   const isLive = (number) =>
     !versions[number].destroyed && !(Date.parse(versions[number].deletion_time) <= Date.now());
   /** @type {(verb: string, number: string) => Promise<void>} */
-  const change = (verb, number) => write(store.path(verb, name), { versions: [+number] }).then(() => go());
+  const change = (verb, number) =>
+    write(store.path(verb, name), { versions: [+number] }).then((response) =>
+      response.warnings?.length ? deleted(response) : go(),
+    );
   /** @type {(number: string) => Promise<unknown>} */
   async function compare(number) {
     const previous = numbers.find((other) => +other < +number && isLive(other));

@@ -136,6 +136,20 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
+    /// When the oldest value in a secret was first written, which can precede the secret's last
+    /// write. It is 0 if that time is unknown, and `None` if the engine has no record. Must only read.
+    ///
+    /// # Errors
+    /// As a read.
+    fn oldest_value_ms(
+        &self,
+        _options: &MountOptions,
+        _name: &str,
+        _storage: &mut dyn Storage,
+    ) -> Result<Option<u64>, EngineError> {
+        Ok(None)
+    }
+
     /// Whether it is a secrets engine or an auth method.
     fn class(&self) -> Class {
         Class::Secret

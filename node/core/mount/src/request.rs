@@ -81,6 +81,11 @@ pub trait Rights: Send + Sync {
     /// Whether the policies constrain the parameters of `path`. The engine must then not perform
     /// that operation through another path, which would bypass the constraints.
     fn are_parameters_ruled(&self, path: &str) -> bool;
+
+    /// Whether the policies allow a purge request for the [trash](crate::trash) entries at `name`.
+    fn may_purge(&self, _name: &str) -> bool {
+        false
+    }
 }
 
 /// The authenticated caller. At a login, only the address is set.

@@ -112,6 +112,11 @@ pub trait Storage: Send {
         Ok(())
     }
 
+    /// Whether every member can read the formats of this feature level.
+    fn has_feature_level(&self, _level: u32) -> bool {
+        false
+    }
+
     /// Tells the access history what the route's declaration cannot.
     fn note(&mut self, _detail: Detail) {}
 

@@ -20,6 +20,21 @@ pub trait Transactional: Sync {
     /// The response is not that of a read.
     fn data(&self, response: &[u8]) -> serde_json::Result<Box<RawValue>>;
 
+    /// The response to an earlier read that returned `version` and `data`, or `None` if that value
+    /// is no longer stored. A retried transaction returns only values that are.
+    ///
+    /// # Errors
+    /// As a read.
+    fn reread(
+        &self,
+        _name: &str,
+        _version: Option<u64>,
+        _data: &RawValue,
+        _storage: &mut dyn Storage,
+    ) -> Result<Option<Bytes>, EngineError> {
+        Ok(None)
+    }
+
     /// A secret's current version: 0 if it does not exist, `None` if the mount has no versions.
     ///
     /// # Errors

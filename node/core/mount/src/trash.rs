@@ -94,6 +94,43 @@ pub fn directory(name: &str) -> String {
     format!("trash/{name}")
 }
 
+/// The rows of the deletions of `name`, newest first.
+///
+/// # Errors
+/// As a read.
+pub fn rows(storage: &mut dyn Storage, name: &str) -> Result<Vec<String>, EngineError> {
+    let directory = directory(name);
+    let ids = storage.list(&directory, None, usize::MAX)?.names.into_iter().rev();
+    Ok(ids.filter(|id| !id.ends_with('/')).map(|id| format!("{directory}/{id}")).collect())
+}
+
+/// Extends a permanent removal to the deletions of `name`, if the caller may purge them. Returns a
+/// warning if a copy may remain.
+///
+/// `erase` gets each row, and whether it may write. It returns whether the row is free of copies.
+///
+/// # Errors
+/// As `erase`.
+pub fn erase_copies(
+    cx: &mut Context<'_>,
+    name: &str,
+    mut erase: impl FnMut(&mut Context<'_>, &str, bool) -> Result<bool, EngineError>,
+) -> Result<Option<String>, EngineError> {
+    /// Each row that is read takes room in the log entry, as a condition.
+    const ROWS_MAX: usize = 32;
+    let may_purge = cx.request.caller.rights.as_ref().is_some_and(|it| it.may_purge(name));
+    let rows = rows(cx.storage(), name)?;
+    let mut is_complete = rows.len() <= ROWS_MAX;
+    for row in rows.iter().take(ROWS_MAX) {
+        is_complete &= erase(cx, row, may_purge)?;
+    }
+    let path = format!("{}{name}", cx.request.mount.path);
+    let permission = if may_purge { "" } else { ", which your policies do not allow" };
+    Ok((!is_complete).then(|| format!(
+            "the trash may still hold a copy; erase it with `conclave trash purge {path}`{permission}"
+    )))
+}
+
 /// What a caller does with an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use conclave_mount::trash::Trash;
 use conclave_mount::{Engine, EngineError, MountOptions, Router, Storage, Transactional};
 
+use crate::unversioned::UnversionedRecord;
 use crate::{v1, v2};
 
 /// The `kv` engine. One value serves all mounts of both versions.
@@ -35,6 +36,21 @@ impl Engine for Kv {
 
     fn serves_versioned_secrets(&self, options: &MountOptions) -> bool {
         options.get("version").is_some_and(|version| version == "2")
+    }
+
+    fn oldest_value_ms(
+        &self,
+        options: &MountOptions,
+        name: &str,
+        storage: &mut dyn Storage,
+    ) -> Result<Option<u64>, EngineError> {
+        if self.serves_versioned_secrets(options) {
+            return v2::ages::oldest_ms(options, name, storage);
+        }
+        let record = storage.load::<UnversionedRecord>(&format!("{}/{name}", v1::SECRETS))?;
+        Ok(record
+            .filter(|it| !it.value_ms.is_empty())
+            .and_then(|it| it.ages().oldest_ms(&[options])))
     }
 
     fn router(&self, options: &MountOptions) -> Option<&Router> {

@@ -16,6 +16,7 @@ mod v2;
 
 mod cubbyhole;
 
+mod age;
 mod listing;
 mod trash;
 mod unversioned;

@@ -2,9 +2,11 @@
 
 use conclave_mount::trash::{Action, Item, Permission, Trash};
 use conclave_mount::{Context, Engine, EngineError, Event, MountOptions, Storage};
+use prost::Message;
 
+use crate::unversioned::UnversionedRecord;
 use crate::v2::deleted::{self, SECRET, VERSION};
-use crate::{Kv, unversioned, v1};
+use crate::{Kv, v1};
 
 impl Trash for Kv {
     fn permissions(
@@ -57,8 +59,8 @@ impl Trash for Kv {
         if storage.contains(&row)? {
             return Err(deleted::name_in_use());
         }
-        let data = unversioned::load(storage, &item.row())?;
-        storage.put(&row, unversioned::encode(data))?;
+        let record: UnversionedRecord = item.load(storage)?;
+        storage.put(&row, record.encode_to_vec().into())?;
         Ok(storage.emit(Event { event_type: "kv-v1/write", name, ..Event::default() })?)
     }
 

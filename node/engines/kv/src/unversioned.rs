@@ -5,22 +5,33 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use conclave_mount::effects::{ALL, CHANGES, DELETES, Effects, READS, ROUTINE, SHOWS};
 use conclave_mount::{
-    Context, EngineError, Event, MountOptions, Operation, Request, Response, Router, Storage,
-    delete, get, list, post, scan,
+    Context, EngineError, Event, MountOptions, Operation, Request, Response, Router, delete, get,
+    list, post, scan,
 };
 use prost::Message;
 use serde_json::value::RawValue;
 
+use crate::age::{self, Ages};
 use crate::listing;
 use crate::value_limit;
 
-/// A stored secret. It has no `Debug`, to keep it out of logs. Tags are never reused.
+/// A stored secret. It has no `Debug`, to keep it out of logs. Tags are never reused, and
+/// differ from those of the version 2 records that share the trash with it after an upgrade.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
-struct UnversionedRecord {
+pub(crate) struct UnversionedRecord {
     /// A JSON object, byte for byte as the client sent it.
     #[prost(bytes = "bytes", tag = "1")]
-    data: Bytes,
+    pub(crate) data: Bytes,
+    /// When each value was first written, if that is tracked. See [`crate::age`].
+    #[prost(uint64, repeated, tag = "15")]
+    pub(crate) value_ms: Vec<u64>,
+}
+
+impl UnversionedRecord {
+    pub(crate) fn ages(&self) -> Ages {
+        Ages::new(&self.data, &self.value_ms, 0)
+    }
 }
 
 /// The differences between the two engines.
@@ -64,7 +75,8 @@ pub(crate) fn router<E: Unversioned>(kind: &'static str) -> Router {
 
 async fn read<E: Unversioned>(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let row = secret_row::<E>(cx.request)?;
-    let data = load(cx.storage(), &row)?;
+    // Protobuf's wrapper for bytes has the same tag as the data, and skips the rest of the record.
+    let data: Bytes = cx.storage().load(&row)?.ok_or_else(EngineError::not_found)?;
     Ok(Response { keep_ms: E::keep_ms(cx.request, &data), data: Some(data), ..Response::default() })
 }
 
@@ -74,9 +86,17 @@ async fn write<E: Unversioned>(mut cx: Context<'_>) -> Result<(), EngineError> {
     if fields.is_empty() {
         return Err(EngineError::invalid("missing data fields"));
     }
-    let record = UnversionedRecord { data: Bytes::copy_from_slice(cx.request.body.trim_ascii()) };
-    value_limit::check(&record.data)?;
-    cx.store(&row, &record)?;
+    let data = Bytes::copy_from_slice(cx.request.body.trim_ascii());
+    value_limit::check(&data)?;
+    let mut value_ms = Vec::new();
+    if age::is_tracked(&[&cx.request.mount.options], cx.storage()) {
+        let mut ages = Ages::new(&data, &[], cx.request.now_ms);
+        if let Some(before) = cx.load::<UnversionedRecord>(&row)? {
+            ages.inherit(&before.ages());
+        }
+        value_ms = ages.value_ms;
+    }
+    cx.store(&row, &UnversionedRecord { data, value_ms })?;
     emit::<E>(cx, "kv-v1/write")
 }
 
@@ -111,12 +131,7 @@ fn secret_row<E: Unversioned>(request: &Request) -> Result<String, EngineError> 
 
 /// The value of the row that stores `data`.
 pub(crate) fn encode(data: Bytes) -> Bytes {
-    UnversionedRecord { data }.encode_to_vec().into()
-}
-
-/// Reads the secret in a row.
-pub(crate) fn load(storage: &mut dyn Storage, row: &str) -> Result<Bytes, EngineError> {
-    storage.load(row)?.map(|UnversionedRecord { data }| data).ok_or_else(EngineError::not_found)
+    UnversionedRecord { data, value_ms: Vec::new() }.encode_to_vec().into()
 }
 
 /// Whether the mount's listings include only the names that the caller may read.
@@ -131,7 +146,9 @@ mod tests {
     /// Pins the stored encoding. A change makes existing secrets unreadable.
     #[test]
     fn golden_layout() {
-        let record = UnversionedRecord { data: Bytes::from_static(b"{}") };
+        let mut record = UnversionedRecord { data: Bytes::from_static(b"{}"), value_ms: vec![] };
         assert_eq!(record.encode_to_vec(), [0x0a, 2, b'{', b'}']);
+        record.value_ms = vec![7, 0];
+        assert_eq!(record.encode_to_vec()[4..], [0x7a, 2, 7, 0]);
     }
 }

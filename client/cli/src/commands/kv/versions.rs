@@ -46,7 +46,7 @@ impl Selection {
         let api = context.api().await?;
         let path = self.location.secret(&api).await?.versioned(kind)?;
         let body = json!({ "versions": self.versions });
-        api.write(&format!("writing data to {path}"), &path, &body).await?;
-        Ok(Output::written(format, &path))
+        let response = api.write(&format!("writing data to {path}"), &path, &body).await?;
+        Ok(Output::written(format, &path).with_notes(&response.warning_text()))
     }
 }

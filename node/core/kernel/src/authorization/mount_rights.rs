@@ -36,6 +36,13 @@ impl Rights for MountRights {
             .allowed
     }
 
+    fn may_purge(&self, name: &str) -> bool {
+        let path = format!("sys/trash/purge/{}{name}", self.mount);
+        let (usage, sent) = (self.usage.as_deref(), serde_json::Map::new());
+        let access = AccessRequest::new(&path, Capability::Update);
+        self.acl.decide(&AccessRequest { usage, parameters: Some(&sent), ..access }).allowed
+    }
+
     fn is_denied(&self, path: &str) -> bool {
         self.acl.denies(&[self.mount.as_str(), path].concat())
     }

@@ -11,7 +11,7 @@ use crate::engine_host::jobs;
 use crate::leases::{self, PendingLease};
 use crate::mounts::BuiltIn;
 use crate::routing::Target;
-use crate::{Error, ErrorCode, Response, errors, idempotency};
+use crate::{Error, ErrorCode, Response, errors, idempotency, txn};
 
 /// Ends an attempt. A read needs no log entry unless it is wrapped or counts a token use.
 pub(super) async fn commit_if_needed(
@@ -49,7 +49,7 @@ pub(super) async fn commit(
     let &Execution { kernel, progress, .. } = run;
     let is_incomplete =
         follow_up.effect.is_some() || follow_up.released.is_some() || follow_up.awaits_data();
-    let FollowUp { pending_lease, effect, released, commits_error, .. } = follow_up;
+    let FollowUp { pending_lease, effect, released, commits_error, is_read, .. } = follow_up;
     let tag = match is_incomplete && response.is_ok() {
         true => idempotency::tag(&kernel.barrier, call, &Err(effect_not_recorded())),
         false => idempotency::tag(&kernel.barrier, call, &response),
@@ -69,7 +69,11 @@ pub(super) async fn commit(
     progress.end();
     let outcome = outcome.map_err(|error| idempotency::commit_error(call, error))?;
     let is_replay = matches!(outcome, CommitOutcome::Replayed { .. });
-    let denial = is_replay.then(|| call.permit.replay_denial(&response)).flatten();
+    // A read that fails now, such as a decryption with a trimmed key, must not succeed as a replay.
+    let failed_read = || response.as_ref().err().filter(|_| is_read).cloned();
+    let denial =
+        is_replay.then(|| call.permit.replay_denial(&response).or_else(failed_read)).flatten();
+    let fresh = response.as_ref().ok().filter(|_| is_replay).and_then(|it| it.data.clone());
     let response = idempotency::conclude(outcome, call.request, response);
     if let Some(denial) = denial
         && !matches!(&response, Ok(Some(stored)) if reveals_nothing(stored))
@@ -80,7 +84,9 @@ pub(super) async fn commit(
     if is_replay {
         let namespace = call.location.namespace.id()?;
         Box::pin(leases::check_replay(kernel, namespace, &response)).await?;
-        return Ok(response.into());
+        let (quotas, second_factor) = (&run.pipeline.quotas, run.pipeline.second_factor);
+        let check = txn::check_replay(kernel, quotas, second_factor, call, response, fresh);
+        return Ok(Box::pin(check).await?.into());
     }
     if let Some(job) = effect {
         progress.begin();

@@ -30,13 +30,13 @@ pub(super) struct Step {
     pub(super) cas: Option<u64>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 pub(super) struct Results {
     pub(super) dry_run: bool,
     pub(super) results: Vec<StepResult>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 pub(super) struct StepResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) version: Option<u64>,

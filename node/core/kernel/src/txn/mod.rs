@@ -5,13 +5,14 @@
 //! the pipeline commits or retries as a whole.
 
 mod body;
+mod replay;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::Transaction;
-use conclave_mount::effects::{ALL, ROUTINE};
+use conclave_mount::effects::ROUTINE;
 use conclave_mount::{Purpose, Transactional};
 
 use crate::authorization::Permit;
@@ -26,12 +27,13 @@ use crate::request::PassCodes;
 use crate::routing::Target;
 use crate::{Error, ErrorCode, Kernel, Request, Response, Token, authorization, errors, reserve};
 use body::{Results, Step, StepResult};
+pub(crate) use replay::check_replay;
 
 /// The route of `sys/txn`.
 pub fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/txn", "Read, write and delete several secrets atomically.", commit)
-            .does(ROUTINE.secret(ALL))
+            .does(ROUTINE.secret(&["operations", "results"]))
             .concurrent()
             .body::<body::Body>(),
     ]

@@ -15,11 +15,11 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{EngineError, Operation, Request, Router, Storage, Transactional};
+use conclave_mount::{EngineError, Operation, Request, Router, Storage, Transactional, trash};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::unversioned;
+use crate::unversioned::{self, UnversionedRecord};
 
 pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| unversioned::router::<Kv1>("kv"));
 
@@ -66,6 +66,25 @@ impl Transactional for Kv1 {
 
     fn data(&self, response: &[u8]) -> serde_json::Result<Box<RawValue>> {
         serde_json::from_slice(response)
+    }
+
+    fn reread(
+        &self,
+        name: &str,
+        _: Option<u64>,
+        data: &RawValue,
+        storage: &mut dyn Storage,
+    ) -> Result<Option<Bytes>, EngineError> {
+        // The transaction itself may have deleted the secret after reading it.
+        let deleted = trash::rows(storage, name)?.into_iter().take(1);
+        for row in deleted.chain([format!("{SECRETS}/{name}")]) {
+            if let Some(stored) = storage.load::<UnversionedRecord>(&row)?
+                && stored.data.trim_ascii() == data.get().as_bytes()
+            {
+                return Ok(Some(stored.data));
+            }
+        }
+        Ok(None)
     }
 
     fn version(&self, _: &str, _: &mut dyn Storage) -> Result<Option<u64>, EngineError> {

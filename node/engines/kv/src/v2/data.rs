@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::ages;
 use super::events::EventType;
 use super::merge;
 use super::record::{ConfigRecord, SecretRecord, VersionMetadata};
@@ -57,6 +58,7 @@ pub(super) async fn write(mut cx: Context<'_>) -> Result<Response, EngineError> 
         .unwrap_or_else(|| SecretRecord::new(&request.unique, request.now_ms));
     check_cas(body.cas, &config, &record)?;
     let data = Bytes::copy_from_slice(body.data.get().trim().as_bytes());
+    record.value_ms = ages::of_next(&record, &data, request, storage)?;
     let version = record.add_version(storage, &config, data, &request.caller, request.now_ms)?;
     record.store(storage, name)?;
     EventType::DataWrite.emit(storage, name, record.current_version)?;
@@ -77,6 +79,7 @@ pub(super) async fn patch(mut cx: Context<'_>) -> Result<Response, EngineError> 
     }
     let before = record.data(storage, latest)?;
     let data = merge::apply(&before, body.data)?;
+    record.value_ms = ages::of_next(&record, &data, request, storage)?;
     let version = record.add_version(storage, &config, data, &request.caller, request.now_ms)?;
     record.store(storage, name)?;
     EventType::DataPatch.emit(storage, name, record.current_version)?;
@@ -101,7 +104,7 @@ fn check_cas(
 
 /// Builds `{"<field>": <data>, "metadata": {…}}`. The data was validated when it was written, so it
 /// is copied without being parsed.
-fn response_data(
+pub(super) fn response_data(
     field: &str,
     data: &[u8],
     record: &SecretRecord,

@@ -3,20 +3,28 @@
 //! Deleting a secret's metadata moves its record there; the rows of its versions stay in place.
 //! Deleting its current version only adds a marker, because that version can be undeleted anyway.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use conclave_mount::trash::{self, Item};
 use conclave_mount::{Caller, Context, EngineError, Storage};
 use prost::Message;
 
 use super::events::EventType;
-use super::record::{ConfigRecord, SecretRecord};
-use crate::unversioned;
+use super::record::{ConfigRecord, ROW_BYTES, SecretRecord};
+use crate::unversioned::UnversionedRecord;
 
 /// The kind of a secret with all its versions.
 pub(crate) const SECRET: &str = "kv-v2";
 
 /// The kind of a deleted current version.
 pub(crate) const VERSION: &str = "kv-v2-version";
+
+/// The most that a destroy request writes, so that the trash cannot make it exceed a log entry.
+const WRITTEN_BYTES_MAX: usize = 900 << 10;
+
+/// The most data that a destroy request reads to find copies.
+const COMPARED_BYTES_MAX: usize = 16 << 20;
 
 /// A row in the trash. Tag 1 is the data of a secret that was deleted before the mount's upgrade to
 /// version 2. Tags are never reused.
@@ -97,9 +105,10 @@ pub(crate) fn restore(
         (SECRET, None) => (secret_of(storage, item)?, EventType::DataWrite),
         // The mount was upgraded after the deletion.
         (_, None) => {
-            let data = unversioned::load(storage, &item.row())?;
+            let UnversionedRecord { data, value_ms } = item.load(storage)?;
             let mut record = SecretRecord::new(&request.unique, request.now_ms);
             record.add_version(storage, &config, data, &Caller::default(), request.now_ms)?;
+            record.value_ms = value_ms;
             (record, EventType::DataWrite)
         }
     };
@@ -122,19 +131,57 @@ pub(crate) fn purge_version(cx: &mut Context<'_>, item: &Item<'_>) -> Result<(),
     Ok(EventType::Destroy.emit(storage, item.name, record.current_version)?)
 }
 
-/// Destroys versions of the secret that was last deleted at `name`, so that no restore returns them.
+/// Destroys versions in the deletions of `name`, so that no restore returns them. Returns a warning
+/// if a copy may remain.
+///
+/// If a secret exists at `name`, the numbers refer to it. A deleted secret's version with other data
+/// is then no copy, and stays restorable.
 pub(super) fn destroy(
     cx: &mut Context<'_>,
     name: &str,
     numbers: &[u64],
-) -> Result<(), EngineError> {
-    let (request, storage) = (cx.request, cx.storage());
-    let ids = storage.list(&trash::directory(name), None, usize::MAX)?.names;
-    let Some(id) = ids.iter().rfind(|id| !id.ends_with('/')) else { return Ok(()) };
-    let item = Item::new(SECRET, name, id);
-    let Some(mut record) = item.load::<DeletedRecord>(storage)?.secret else { return Ok(()) };
-    record.destroy(storage, numbers, &request.caller)?;
-    Ok(storage.put(&item.row(), DeletedRecord::of_secret(record))?)
+) -> Result<Option<String>, EngineError> {
+    let live = SecretRecord::load(cx.storage(), name)?;
+    let numbers: BTreeSet<u64> = numbers.iter().copied().collect();
+    let selected = |record: &SecretRecord| {
+        let intact = record.versions.iter().filter(|version| !version.destroyed);
+        Vec::from_iter(intact.filter(|version| numbers.contains(&version.number)).cloned())
+    };
+    let cost = |record: &SecretRecord| record.encoded_len() + selected(record).len() * ROW_BYTES;
+    let (mut written, mut compared) = (live.as_ref().map_or(0, cost), 0);
+    trash::erase_copies(cx, name, |cx, row, may_write| {
+        let (request, storage) = (cx.request, cx.storage());
+        let deleted: DeletedRecord = storage.load(row)?.unwrap_or_default();
+        // A marker has no data. A secret from before the mount's upgrade can only be purged.
+        let Some(mut record) = deleted.secret else { return Ok(deleted.version > 0) };
+        let mut copies = Vec::new();
+        let may_write = may_write && written + cost(&record) <= WRITTEN_BYTES_MAX;
+        for version in selected(&record).iter().filter(|_| may_write) {
+            written += ROW_BYTES;
+            if let Some(live) = &live {
+                let original = live.version(version.number).filter(|it| !it.destroyed);
+                let Some(original) = original.filter(|_| compared < COMPARED_BYTES_MAX) else {
+                    continue;
+                };
+                let (original, data) =
+                    (live.data(storage, original)?, record.data(storage, version)?);
+                compared += original.len() + data.len();
+                if original != data {
+                    continue;
+                }
+            }
+            copies.push(version.number);
+        }
+        if !copies.is_empty() {
+            written += record.encoded_len();
+            record.destroy(storage, &copies, &request.caller)?;
+            storage.put(row, DeletedRecord::of_secret(record.clone()))?;
+        }
+        Ok(match live {
+            Some(_) => record.versions.iter().all(|version| version.destroyed),
+            None => selected(&record).is_empty(),
+        })
+    })
 }
 
 pub(crate) fn name_in_use() -> EngineError {

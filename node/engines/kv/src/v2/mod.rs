@@ -22,6 +22,7 @@ mod attribution;
 mod record;
 mod view;
 
+pub(crate) mod ages;
 pub(crate) mod deleted;
 mod events;
 pub mod import;
@@ -85,9 +86,9 @@ pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
         scan("metadata/*path", metadata, metadata::list).does(SHOWS).body::<query::Filter>(),
         delete("metadata/*path", metadata, metadata::delete).does(on_secret(DELETES)),
         list("detailed-metadata/*path", "List secrets with their metadata.", detailed::list)
-            .does(SHOWS.user_data(&["key_info"])),
+            .does(SHOWS.user_data(&["custom_metadata"])),
         scan("detailed-metadata/*path", "List secrets with their metadata.", detailed::list)
-            .does(SHOWS.user_data(&["key_info"])),
+            .does(SHOWS.user_data(&["custom_metadata"])),
         post(
             "move/*path",
             "Move a secret, or all secrets below a path, with their history.",

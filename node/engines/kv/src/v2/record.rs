@@ -33,6 +33,9 @@ pub(super) const VERSIONS_MAX: u64 = 2_000;
 /// storage engine keeps in one piece.
 pub(super) const INLINE_BYTES_MAX: usize = 3_500;
 
+/// A row's overhead in the log entry. Its storage key appears twice, once as a condition.
+pub(super) const ROW_BYTES: usize = 350;
+
 const OBJECT_ID_BYTES: usize = 15;
 
 /// The storage directory of the [`SecretRecord`]s.
@@ -107,6 +110,10 @@ pub(super) struct SecretRecord {
     /// Whether every change of metadata must carry `metadata_cas`.
     #[prost(bool, tag = "14")]
     pub(super) metadata_cas_required: bool,
+    /// When each value of the current version was first written, if that is tracked.
+    /// See [`crate::age`].
+    #[prost(uint64, repeated, tag = "15")]
+    pub(super) value_ms: Vec<u64>,
 }
 
 /// A version's metadata. It has no `Debug`, because it may contain secret data.
@@ -412,5 +419,5 @@ impl VersionMetadata {
 }
 
 pub(super) fn name_path(name: &str) -> String {
-    format!("{NAMES}/{name}")
+    [NAMES, "/", name].concat()
 }

@@ -463,6 +463,7 @@ fn golden_layouts() {
         updated_by: 1,
         metadata_version: 8,
         metadata_cas_required: true,
+        value_ms: Vec::new(),
     };
     let config = ConfigRecord {
         max_versions: 1,

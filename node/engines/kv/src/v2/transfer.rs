@@ -15,15 +15,13 @@ use serde::{Deserialize, Serialize};
 
 use super::data::CAS_MISMATCH;
 use super::events::EventType;
-use super::record::{NAMES, SecretRecord};
+use super::record::{NAMES, ROW_BYTES, SecretRecord};
 use crate::listing;
 
 /// The most secrets in one request.
 const NAMES_MAX: usize = 1_000;
 /// The most bytes that one request writes. The largest secret fits, and so does the log entry.
 const BYTES_MAX: usize = (1 << 20) + (128 << 10);
-/// A row's overhead in the log entry. Its storage key appears twice, once as a condition.
-const ROW_BYTES: usize = 350;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {

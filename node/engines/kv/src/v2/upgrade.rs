@@ -3,8 +3,8 @@
 use conclave_mount::{Caller, EngineError, Page, Storage};
 
 use super::record::{ConfigRecord, SecretRecord};
-use crate::listing;
-use crate::{unversioned, v1};
+use crate::unversioned::UnversionedRecord;
+use crate::{listing, v1};
 
 /// The most data that one step migrates. A larger secret gets a step of its own.
 const BYTES_MAX: usize = 512 << 10;
@@ -20,7 +20,8 @@ pub(crate) fn step(
     let (config, anonymous, mut bytes) = (ConfigRecord::default(), Caller::default(), 0);
     for (index, name) in (0..).zip(&found.keys) {
         let row = format!("{}/{name}", v1::SECRETS);
-        let data = unversioned::load(storage, &row)?;
+        let UnversionedRecord { data, value_ms } =
+            storage.load(&row)?.ok_or_else(EngineError::not_found)?;
         bytes += data.len();
         if index > 0 && bytes > BYTES_MAX {
             return Ok(false);
@@ -28,6 +29,7 @@ pub(crate) fn step(
         let mut record = SecretRecord::new(unique, now_ms);
         record.assign_object_id(unique, index);
         record.add_version(storage, &config, data, &anonymous, now_ms)?;
+        record.value_ms = value_ms;
         record.store(storage, name)?;
         storage.delete(&row)?;
     }

@@ -1,7 +1,7 @@
 //! Deletes, undeletes and destroys versions. A missing secret or version is not an error.
 
 use conclave_mount::fields::IntegerList;
-use conclave_mount::{Context, EngineError, Request, Storage};
+use conclave_mount::{Context, EngineError, Request, Response, Storage};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -63,14 +63,16 @@ pub(super) async fn undelete(cx: Context<'_>, body: VersionsRequest) -> Result<(
 }
 
 /// Permanently removes the data of versions, and keeps their metadata.
-pub(super) async fn destroy(mut cx: Context<'_>, body: VersionsRequest) -> Result<(), EngineError> {
+pub(super) async fn destroy(
+    mut cx: Context<'_>,
+    body: VersionsRequest,
+) -> Result<Response, EngineError> {
     let (name, numbers) = (cx.param("path"), body.numbers()?);
-    if !SecretRecord::exists(cx.storage(), name)? {
-        return deleted::destroy(&mut cx, name, &numbers);
-    }
+    let warnings = Vec::from_iter(deleted::destroy(&mut cx, name, &numbers)?);
     update(cx, EventType::Destroy, |record, request, storage| {
         record.destroy(storage, &numbers, &request.caller)
-    })
+    })?;
+    Ok(Response { warnings, ..Response::empty() })
 }
 
 /// Applies `change` to the request's secret. If a version changed, stores it and emits `event`.

@@ -48,6 +48,8 @@ async fn revoked(mut cx: Context<'_>) -> Result<Response> {
 struct ExpiringQuery {
     /// How far to look ahead. Defaults to `30d`.
     within: Option<DurationMs>,
+    /// Include the issuers that have already expired.
+    expired_issuers: Option<bool>,
     /// The `next` value of the previous page.
     after: Option<String>,
     /// The page size, up to and by default 5,000.
@@ -85,7 +87,9 @@ async fn expiring(mut cx: Context<'_>, query: ExpiringQuery) -> Result<Json<Expi
     let issuers: BTreeMap<_, _> =
         catalog.issuers.iter().map(|one| (Entry::of(&one.own.certificate), one)).collect();
     let wanted = |entry: &Entry| {
-        period.contains(&entry.not_after)
+        let is_expired_issuer = entry.not_after < start && issuers.contains_key(entry);
+        (period.contains(&entry.not_after)
+            || (is_expired_issuer && query.expired_issuers == Some(true)))
             && Some(entry) > after.as_ref()
             && !entry.is_revoked
             && issuers.get(entry).is_none_or(|issuer| issuer.record.revoked_ms == 0)

@@ -25,6 +25,9 @@ pub(crate) const RESERVED: &str = "reserved";
 /// The level that introduced reserved names, the counter derivation and convergent scheme 1.
 const FEATURE_LEVEL: u32 = 3;
 
+/// A row's overhead in the log entry.
+const ROW_BYTES: usize = 350;
+
 const VERSIONS_PER_PAGE: u64 = 16;
 const NAME_BYTES_MAX: usize = 512;
 
@@ -155,7 +158,7 @@ pub(crate) fn replace_version(
     })
 }
 
-/// Deletes the versions below `oldest` and saves the key.
+/// Deletes the older versions below `oldest`. The caller saves the key.
 pub(crate) fn trim(
     cx: &mut Context<'_>,
     name: &str,
@@ -169,7 +172,20 @@ pub(crate) fn trim(
         versions.retain(|version| version.number >= oldest);
     })?;
     key.settings.min_available_version = oldest;
-    save(cx, name, key)
+    Ok(())
+}
+
+/// An estimate of the bytes that [`trim`] adds to the log entry, with the key's own row.
+pub(super) fn trim_bytes(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &KeyRecord,
+    oldest: u64,
+) -> Result<usize, EngineError> {
+    let archive = key.settings.archive_of(name);
+    let pages = (page_of(key.settings.oldest())..=page_of(oldest)).count();
+    let rewritten = load_page(cx, archive, page_of(oldest))?.encoded_len() + key.encoded_len();
+    Ok(pages * (ROW_BYTES + 3 * archive.len()) + rewritten)
 }
 
 /// The stored versions from `first` to the latest, in ascending order.

@@ -1,9 +1,10 @@
 //! Restores and erases deleted keys. An item's name is the key's API path, `keys/NAME`.
 
-use conclave_mount::trash::{Action, Item, Permission, Trash};
-use conclave_mount::{Context, EngineError, MountOptions};
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use conclave_mount::trash::{self, Action, Item, Permission, Trash};
+use conclave_mount::{Context, EngineError, MountOptions, Storage};
 
-use super::{KeyRecord, store};
+use super::{KeyRecord, VersionRecord, store};
 
 /// What a caller could do with a key under a new name, and so must be allowed under the old one.
 const USES: [(&str, &str); 5] = [
@@ -33,6 +34,14 @@ impl Trash for DeletedKeys {
         }
     }
 
+    fn is_restorable(
+        &self,
+        storage: &mut dyn Storage,
+        item: &Item<'_>,
+    ) -> Result<bool, EngineError> {
+        Ok(has_versions(&item.load(storage)?))
+    }
+
     fn restore(
         &self,
         cx: &mut Context<'_>,
@@ -57,3 +66,77 @@ impl Trash for DeletedKeys {
         store::erase_archive(cx, &key)
     }
 }
+
+/// Trims the deleted keys at `name` of the versions below `oldest` that they share with `key`, as
+/// they do after a restore from a backup. Returns a warning if a copy may remain.
+pub(crate) fn trim_copies(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &KeyRecord,
+    oldest: u64,
+) -> Result<Option<String>, EngineError> {
+    let mut written = store::trim_bytes(cx, name, key, oldest)?;
+    trash::erase_copies(cx, &store::key_row(name), |cx, row, may_write| {
+        let mut copy: KeyRecord = cx.load(row)?.unwrap_or_default();
+        let is_trimmed = |copy: &KeyRecord| copy.settings.oldest() >= oldest || !has_versions(copy);
+        if is_trimmed(&copy) || !may_write {
+            return Ok(is_trimmed(&copy));
+        }
+        let Some(shared) = last_shared(cx, name, key, &copy)? else { return Ok(false) };
+        let first = oldest.min(shared + 1);
+        let is_emptied = first > copy.latest.number;
+        written += store::trim_bytes(cx, name, &copy, first)?;
+        if written > WRITTEN_BYTES_MAX
+            || (is_emptied && !cx.storage().has_feature_level(EMPTY_KEY_LEVEL))
+        {
+            return Ok(false);
+        }
+        store::trim(cx, name, &mut copy, first)?;
+        copy.settings.min_decryption_version = copy.settings.min_decryption_version.max(first);
+        copy.settings.min_encryption_version =
+            copy.settings.min_encryption_version.max(copy.settings.min_decryption_version);
+        if is_emptied {
+            copy.latest = VersionRecord::default();
+            copy.latest.number = first - 1;
+        }
+        cx.store(row, &copy)?;
+        Ok(is_trimmed(&copy))
+    })
+}
+
+/// The highest version that both keys store with the same material. Keys that have diverged stay
+/// different, so a binary search finds it.
+fn last_shared(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &KeyRecord,
+    copy: &KeyRecord,
+) -> Result<Option<u64>, EngineError> {
+    let mut low = key.settings.oldest().max(copy.settings.oldest());
+    let (mut high, mut shared) = (key.latest.number.min(copy.latest.number), None);
+    while low <= high {
+        let middle = low.midpoint(high);
+        let ours = store::version(cx, name, key, middle)?;
+        let theirs = store::version(cx, name, copy, middle)?;
+        // A backup can encode a private key differently, but not its public key.
+        if ours.public == theirs.public
+            && (!ours.public.is_empty()
+                || verify_slices_are_equal(&ours.secret, &theirs.secret).is_ok())
+        {
+            (shared, low) = (Some(middle), middle + 1);
+        } else {
+            high = middle - 1;
+        }
+    }
+    Ok(shared)
+}
+
+fn has_versions(key: &KeyRecord) -> bool {
+    key.settings.oldest() <= key.latest.number
+}
+
+/// The feature level from which a deleted key can have no versions left.
+const EMPTY_KEY_LEVEL: u32 = 6;
+
+/// The most that a trim request writes, so that the trash cannot make it exceed a log entry.
+const WRITTEN_BYTES_MAX: usize = 900 << 10;

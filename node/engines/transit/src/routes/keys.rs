@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::view::{KeyView, describe};
 use super::{existing, ignored, is_given, refuse_unsupported, set_fields};
-use crate::key::{KeyRecord, Kind, Settings, VersionRecord, material, store};
+use crate::key::{KeyRecord, Kind, Settings, VersionRecord, material, store, trash};
 use crate::text;
 
 #[derive(Deserialize, JsonSchema)]
@@ -259,6 +259,7 @@ pub(crate) async fn auto_rotate(mut cx: Context<'_>) -> Result<(), EngineError> 
     let name = cx.param("name");
     let Some(mut key) = store::load(&mut cx, name)? else { return Ok(()) };
     if store::time_to_rotation(&key, cx.wall_time_ms()) == Some(Duration::ZERO) {
+        cx.note_rotation(format!("keys/{name}"));
         return add_generated_version(&mut cx, &mut key).await;
     }
     store::schedule_rotation(&mut cx, name, &key)
@@ -283,7 +284,7 @@ pub(crate) struct TrimRequest {
 pub(crate) async fn trim(
     mut cx: Context<'_>,
     body: TrimRequest,
-) -> Result<Json<KeyView>, EngineError> {
+) -> Result<Reply<KeyView>, EngineError> {
     let mut key = existing(&mut cx, "invalid key name")?;
     let oldest = body.min_available_version;
     let oldest = oldest.ok_or_else(|| EngineError::invalid("missing min_available_version"))?;
@@ -300,8 +301,10 @@ pub(crate) async fn trim(
         "should be positive"
     } else {
         let name = cx.param("name");
+        let warning = trash::trim_copies(&mut cx, name, &key, oldest)?;
         store::trim(&mut cx, name, &mut key, oldest)?;
-        return describe(&mut cx, &key, &[]);
+        store::save(&mut cx, name, &key)?;
+        return Ok(Reply::new(&describe(&mut cx, &key, &[])?.0)?.with_warnings(warning));
     };
     Err(EngineError::invalid(format!("minimum available version {problem}")))
 }

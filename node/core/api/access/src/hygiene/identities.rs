@@ -86,7 +86,9 @@ impl Report {
             reader.step().await?;
             if let Some(policy) = policy_store::load(&mut reader.tx, &name, reader.now_ms)? {
                 let time = (policy.modified_ms > 0).then(|| self.wall.format(policy.modified_ms));
-                self.add(UNUSED_POLICY, &name, time, "no entity, group, role or token has it")?;
+                // Batch tokens are not stored.
+                let detail = "no entity, group, role or service token has it; a batch token may";
+                self.add(UNUSED_POLICY, &name, time, detail)?;
             }
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! The findings about a mount's secrets, roles and certificates.
 
 use conclave_history::LastUses;
-use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::{Error, Operation, errors, rows};
 use conclave_mount::parse_duration;
 use conclave_policy::weight;
@@ -40,7 +40,9 @@ impl Report {
             reader.kernel.engines.of(mount)?.serves_versioned_secrets(&mount.options);
         let mut names =
             Keys::of(reader, mount, Operation::Scan, if has_versions { "metadata/" } else { "" });
-        let max_age_ms = if has_versions { None } else { self.unversioned_max_age(mount) };
+        if !has_versions {
+            self.warn_of_unknown_ages(mount);
+        }
         while let Some(name) = names.next(reader).await? {
             let mut created_ms = None;
             if has_versions {
@@ -48,10 +50,13 @@ impl Report {
                 let Some(written_ms) = written_ms(&metadata, reader.now_ms) else { continue };
                 let earlier_ms = self.written_before_upgrade(mount, &name, &metadata);
                 let written_ms = earlier_ms.map_or(written_ms, |ms| ms.min(written_ms));
-                self.check_age(mount, &name, &metadata, written_ms)?;
+                self.check_age(reader, mount, &name, &metadata, Some(written_ms))?;
                 created_ms = time_ms(&metadata["created_time"]);
-            } else if let Some(max_age_ms) = max_age_ms {
-                self.check_unversioned_age(mount, &name, max_age_ms)?;
+            } else {
+                reader.step().await?;
+                let written_ms =
+                    self.uses.as_ref().and_then(|it| it.last_write(&mount.accessor, &name));
+                self.check_age(reader, mount, &name, &Value::Null, written_ms)?;
             }
             self.check_use(UNREAD_SECRET, mount, &name, created_ms)?;
         }
@@ -72,9 +77,11 @@ impl Report {
         Some(uses.last_write(&mount.accessor, name).unwrap_or(uses.writes_since_ms()))
     }
 
-    /// A version 1 secret stores no time, so this warns if the history is too short for the limit.
-    fn unversioned_max_age(&mut self, mount: &MountRecord) -> Option<u64> {
-        let max_ms = max_age_ms(mount).filter(|_| self.page.wants(OLD_SECRET))?;
+    /// A version 1 secret may store no time, so this warns if the history is too short for the limit.
+    fn warn_of_unknown_ages(&mut self, mount: &MountRecord) {
+        let Some(max_ms) = max_age_ms(mount).filter(|_| self.page.wants(OLD_SECRET)) else {
+            return;
+        };
         let (path, since_ms) = (&mount.path, self.uses.as_ref().map(LastUses::writes_since_ms));
         match since_ms {
             None => self.warn(format!("the max_age of {path} needs the access history")),
@@ -84,53 +91,41 @@ impl Report {
             )),
             Some(_) => {}
         }
-        Some(max_ms)
     }
 
-    fn check_unversioned_age(
-        &mut self,
-        mount: &MountRecord,
-        name: &str,
-        max_ms: u64,
-    ) -> Result<(), Error> {
-        let Some(uses) = &self.uses else { return Ok(()) };
-        if let Some(written_ms) = uses.last_write(&mount.accessor, name) {
-            return self.check_age(mount, name, &Value::Null, written_ms);
-        }
-        let since_ms = uses.writes_since_ms();
-        if self.wall.cluster_ms.saturating_sub(since_ms) <= max_ms {
-            return Ok(());
-        }
-        let detail = format!("no recorded write since {}", self.wall.format(since_ms));
-        self.add(OLD_SECRET, &format!("{}{name}", mount.path), None, &detail)
-    }
-
+    /// Checks the age of a secret's oldest value. `written_ms` is the secret's last write, if known.
     fn check_age(
         &mut self,
+        reader: &mut Reader<'_>,
         mount: &MountRecord,
         name: &str,
         metadata: &Value,
-        written_ms: u64,
+        written_ms: Option<u64>,
     ) -> Result<(), Error> {
-        let of_mount = mount.options.get(MAX_AGE).map(String::as_str);
-        let Some(max_age) = metadata["custom_metadata"][MAX_AGE].as_str().or(of_mount) else {
+        let of_mount = mount.options.get(MAX_AGE).map(String::as_str).filter(|it| !it.is_empty());
+        let max_age = metadata["custom_metadata"][MAX_AGE].as_str().or(of_mount);
+        let Some(max_age) =
+            max_age.filter(|text| self.page.wants(OLD_SECRET) && parse_duration(text) != Some(0))
+        else {
             return Ok(());
         };
+        let storage = &mut MountStorage::new(&mut reader.tx, mount);
+        let value_ms =
+            reader.kernel.engines.of(mount)?.oldest_value_ms(&mount.options, name, storage)?;
+        let known_ms = written_ms.into_iter().chain(value_ms).min().filter(|ms| *ms > 0);
+        let history_ms = self.uses.as_ref().map(LastUses::writes_since_ms);
+        let Some(since_ms) = known_ms.or(history_ms).or(value_ms) else { return Ok(()) };
         let detail = match parse_duration(max_age) {
             None => "its max_age is not a duration such as 90d".to_owned(),
-            Some(max_ms)
-                if max_ms == 0 || self.wall.cluster_ms.saturating_sub(written_ms) <= max_ms =>
-            {
+            Some(max_ms) if self.wall.cluster_ms.saturating_sub(since_ms) <= max_ms => {
                 return Ok(());
             }
-            Some(_) => format!("last written more than {max_age} ago"),
+            Some(_) if known_ms.is_some() => format!("has a value that is older than {max_age}"),
+            Some(_) if value_ms.is_some() => "has a value of unknown age".to_owned(),
+            Some(_) => format!("no recorded write since {}", self.wall.format(since_ms)),
         };
-        self.add(
-            OLD_SECRET,
-            &format!("{}{name}", mount.path),
-            Some(self.wall.format(written_ms)),
-            &detail,
-        )
+        let time = known_ms.map(|ms| self.wall.format(ms));
+        self.add(OLD_SECRET, &format!("{}{name}", mount.path), time, &detail)
     }
 
     async fn check_roles(
@@ -204,15 +199,23 @@ impl Report {
         let (within, mut after) =
             (self.expiring_within_ms.div_ceil(1000).to_string(), String::new());
         loop {
-            let query = [("within", within.as_str()), ("after", after.as_str()), ("limit", "256")];
+            let query = [
+                ("within", within.as_str()),
+                ("after", after.as_str()),
+                ("limit", "256"),
+                ("expired_issuers", "true"),
+            ];
             let page = reader.get(mount, "certs/expiring", &query).await?;
             for certificate in page["certificates"].as_array().into_iter().flatten() {
                 let [serial, subject, not_after] = ["serial_number", "common_name", "not_after"]
                     .map(|key| text(&certificate[key]));
                 let subject =
                     if subject.is_empty() { text(&certificate["dns_names"][0]) } else { subject };
+                let has_expired = time_ms(&certificate["not_after"])
+                    .is_some_and(|ms| ms < self.wall.of(self.wall.cluster_ms));
+                let kind = if certificate["is_ca"] == true { "CA " } else { "" };
                 let detail =
-                    [if certificate["is_ca"] == true { "CA " } else { "" }, subject].concat();
+                    [kind, subject, if has_expired { " has expired" } else { "" }].concat();
                 self.add(
                     EXPIRING_CERTIFICATE,
                     &format!("{}cert/{serial}", mount.path),

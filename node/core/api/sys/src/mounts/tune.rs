@@ -182,11 +182,12 @@ pub(super) fn unused_options(
     options: &BTreeMap<String, String>,
 ) -> Vec<String> {
     let is_unused = |(name, value): (&String, &String)| {
-        !value.is_empty() && !["version", "list_filter", "max_age"].contains(&name.as_str())
+        !value.is_empty()
+            && !["version", "list_filter", "max_age", "max_age_ignore"].contains(&name.as_str())
     };
     let has_unused = mount.kind == "kv" && options.iter().any(is_unused);
-    let warning = "KV reads only the options \"version\", \"list_filter\" and \"max_age\"; \
-                   the others have no effect";
+    let warning = "KV reads only the options \"version\", \"list_filter\", \"max_age\" and \
+                   \"max_age_ignore\"; the others have no effect";
     Vec::from_iter(has_unused.then(|| warning.to_owned()))
 }
 
@@ -313,6 +314,8 @@ pub(crate) async fn write(cx: &mut Context<'_>, tuning: Tuning) -> Result<Respon
     let table = cx.kernel.mounts.at(cx.tx)?;
     let mount = listed_at(&table, &path)?;
     let done = Response { warnings: tuning.warnings(cx.kernel, mount), ..Response::empty() };
+    // An auth method is also tuned through `sys/mounts/auth/`.
+    super::note_changed(cx, &path);
     let mut tuned = mount.clone();
     let mut extras = ExtrasTable::load(cx.tx)?.of(&mount.accessor);
     binding::tune(cx.tx, &mut tuned, tuning.plugin.version().unwrap_or_default())?;

@@ -1,5 +1,7 @@
 //! The hygiene report and its metrics.
 
+use std::sync::Arc;
+
 use conclave_core::HygieneGauges;
 use conclave_core::testing::{Bench, assert_invalid};
 use conclave_kernel::testing::finish;
@@ -75,8 +77,10 @@ fn a_secrets_maximum_age_overrides_that_of_its_mount() {
 fn a_version_1_secret_has_an_age_beyond_the_historys_retention() {
     let bench = bench();
     let mount = json!({"type": "kv", "options": {"max_age": "200d"}});
+    // Below this level, only the history has the times.
+    bench.set_feature_level(5);
     let mounted = bench.post("sys/mounts/old", &mount).unwrap();
-    let write = |path| bench.write(path, &json!({"a": 1})).unwrap();
+    let write = |path| bench.write(path, &json!({"a": bench.commits()})).unwrap();
     let warnings = || {
         bench.post("sys/access/hygiene", &json!({"kinds": "old_secret"})).unwrap().warnings.concat()
     };
@@ -103,6 +107,56 @@ fn a_version_1_secret_has_an_age_beyond_the_historys_retention() {
     assert_eq!(old_after(40), ["old/before"]);
     assert_eq!(old_after(20), ["old/before", "old/rotated"]);
     assert_eq!(warnings() + mounted.warnings.concat().as_str(), "");
+}
+
+#[test]
+fn a_value_keeps_its_age_when_it_is_written_again() {
+    for (version, path) in [("1", "kv/db"), ("2", "kv/data/db")] {
+        let bench = bench();
+        let options = json!({"version": version, "max_age": "30d", "max_age_ignore": "Team"});
+        let mounted = bench.post("sys/mounts/kv", &json!({"type": "kv", "options": options}));
+        assert_eq!(mounted.unwrap().warnings, [""; 0]);
+        let is_old = |mut data: serde_json::Value| {
+            (data["username"], data["team"]) = (json!("app"), json!("shop"));
+            bench.write(path, &json!({"data": data})).unwrap();
+            findings(&bench, "old_secret") == ["kv/db"]
+        };
+        assert!(!is_old(json!({"password": 1234})));
+        bench.advance_clock_s(31 * DAY_S);
+        // More writes than a secret has versions.
+        for extra in 0..12 {
+            assert!(is_old(json!({"password": 1234, "extra": extra})));
+        }
+        assert!(is_old(json!({"db": {"pin": "1234\n"}})));
+        assert!(!is_old(json!({"password": "new"})));
+    }
+}
+
+#[test]
+fn a_value_from_before_the_maximum_age_was_set_is_not_renewed_by_a_write() {
+    let bench = bench();
+    bench.write("sys/mounts/old", &json!({"type": "kv"})).unwrap();
+    for (mount, path) in [("old", "old/app"), ("secret", "secret/data/app")] {
+        let write = || bench.write(path, &json!({"data": {"password": "same"}})).unwrap();
+        write();
+        bench.advance_clock_s(2 * DAY_S);
+        let options = json!({"options": {"max_age": "1d"}});
+        bench.write(&format!("sys/mounts/{mount}/tune"), &options).unwrap();
+        write();
+        assert!(findings(&bench, "old_secret").contains(&format!("{mount}/app")));
+    }
+}
+
+#[test]
+fn an_expired_issuer_is_a_finding() {
+    let bench = Bench::new().with_engine(Arc::new(conclave_pki::engine()));
+    bench.write("sys/mounts/pki", &json!({"type": "pki"})).unwrap();
+    let root = json!({"common_name": "Root", "key_type": "ec", "ttl": "1h"});
+    bench.write("pki/root/generate/internal", &root).unwrap();
+    bench.wait_ms(DAY_S * 1000);
+    let report = review(&bench, "hygiene", &json!({"kinds": "expiring_certificate"}));
+    assert_eq!(column(&report["findings"], "detail"), ["CA Root has expired"]);
+    assert_eq!(bench.read("pki/certs/expiring").unwrap()["certificates"], json!([]));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The trash: retention, listing and authorization.
 
 mod containers;
+mod copies;
 mod engines;
 mod full_disk;
 mod items;

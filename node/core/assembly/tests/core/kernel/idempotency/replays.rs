@@ -1,6 +1,8 @@
 //! A retry gets its stored response only while its caller is authorized.
 
-use conclave_core::testing::{CONTROL_GROUP, LoginBench, assert_invalid, client_token, code};
+use conclave_core::testing::{
+    CONTROL_GROUP, LoginBench, assert_invalid, client_token, code, parsed,
+};
 use conclave_kernel::request::{Idempotency, IdempotencyKey};
 use conclave_kernel::{Error, ErrorCode, Operation, Response, Token};
 use serde_json::{Value, json};
@@ -89,4 +91,53 @@ fn a_replay_repeats_the_checks_of_its_handler() {
     assert_eq!(user.post("secret/copy/a", &body).unwrap().data, first);
     user.grant(&[all, ("secret/data/a", &["deny"], "")]);
     assert_eq!(code(user.post("secret/copy/a", &body)), ErrorCode::PermissionDenied);
+}
+
+#[test]
+fn a_replay_returns_and_counts_a_value_only_while_it_is_stored() {
+    let user = User::new();
+    user.bench.core.history().start();
+    user.grant(&[("*", &["read", "update"], "")]);
+    // A second run stops at the check, before it reads.
+    let body = json!({"operations": [
+        {"op": "check", "path": "secret/a", "cas": 1},
+        {"op": "read", "path": "secret/a"},
+        {"op": "write", "path": "secret/a", "data": {}},
+    ]});
+    let first = user.post("sys/txn", &body).unwrap().data;
+    assert_eq!(user.post("sys/txn", &body).unwrap().data, first);
+    let query =
+        user.bench.query_request(Operation::Read, "sys/access/history", &[("path", "secret/a")]);
+    let history = parsed(user.bench.send(&query).unwrap().data);
+    let reads = history["entries"].as_array().unwrap().iter().filter(|it| it["action"] == "read");
+    assert_eq!(reads.map(|it| it["count"].as_u64().unwrap()).sum::<u64>(), 2);
+    user.bench.write("secret/destroy/a", &json!({"versions": [1]})).unwrap();
+    assert_eq!(code(user.post("sys/txn", &body)), ErrorCode::Conflict);
+}
+
+#[test]
+fn a_transaction_that_only_read_a_destroyed_value_runs_again() {
+    let (user, body) = (User::new(), json!({"operations": [{"op": "read", "path": "secret/a"}]}));
+    user.grant(&[("*", &["read", "update"], "")]);
+    user.post("sys/txn", &body).unwrap();
+    user.bench.write("secret/destroy/a", &json!({"versions": [1]})).unwrap();
+    assert_eq!(
+        parsed(user.post("sys/txn", &body).unwrap().data)["results"],
+        json!([{"version": 1}])
+    );
+}
+
+#[test]
+fn an_unversioned_secret_is_replayed_until_it_is_purged() {
+    let user = User::new();
+    user.grant(&[("*", &["read", "update", "delete"], "")]);
+    user.bench.write("sys/config/trash", &json!({"retention": "7d"})).unwrap();
+    user.bench.write("sys/mounts/old", &json!({"type": "kv"})).unwrap();
+    user.bench.write("old/a", &json!({"v": 1})).unwrap();
+    let steps = ["read", "delete"].map(|op| json!({"op": op, "path": "old/a"}));
+    let body = json!({"operations": steps});
+    let first = user.post("sys/txn", &body).unwrap().data;
+    assert_eq!(user.post("sys/txn", &body).unwrap().data, first);
+    user.bench.write("sys/trash/purge/old/a", &json!({})).unwrap();
+    assert_eq!(code(user.post("sys/txn", &body)), ErrorCode::Conflict);
 }

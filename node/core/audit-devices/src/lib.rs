@@ -129,12 +129,8 @@ impl AuditDevices {
             ids.push(wanted.id);
         }
         self.places.retain(&ids);
-        Ok(OpenDevices {
-            at,
-            ids,
-            audit: Audit::new(devices, self.ports.clone()),
-            headers: table.header_rules(),
-        })
+        let headers = table.header_rules(!devices.is_empty());
+        Ok(OpenDevices { at, ids, audit: Audit::new(devices, self.ports.clone()), headers })
     }
 
     fn key(&self, salt: &[u8; 32]) -> HashKey {

@@ -96,8 +96,13 @@ impl DeviceRecord {
 }
 
 impl AuditTable {
-    pub(crate) fn header_rules(&self) -> HeaderRules {
+    /// As in Vault, `User-Agent` is logged by default. Without devices, the gateway need not
+    /// collect it.
+    pub(crate) fn header_rules(&self, has_devices: bool) -> HeaderRules {
         let mut rules = HeaderRules::default();
+        if has_devices {
+            rules.allow("user-agent", false);
+        }
         for header in &self.headers {
             rules.allow(&header.name, header.hmac);
         }

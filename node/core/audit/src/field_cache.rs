@@ -2,14 +2,20 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use conclave_mount::BodyFields;
+use conclave_mount::effects::Effects;
+
 use crate::chain::Hashing;
 use crate::object::Object;
+use crate::scope::RouteFields;
 
 /// Caches the shared fields per device, because hashing them is most of the cost of a line.
 #[derive(Default)]
 pub struct FieldCache {
     devices: Mutex<Vec<Fields>>,
     pub(crate) state_age_ms: u64,
+    pub(crate) route: Option<RouteFields>,
+    pub(crate) is_locked_out: bool,
 }
 
 struct Fields {
@@ -23,6 +29,19 @@ impl FieldCache {
     /// request. Zero omits the field.
     pub fn set_state_age_ms(&mut self, age_ms: u64) {
         self.state_age_ms = age_ms;
+    }
+
+    /// Sets the declaration and request schemas of the route. Without them, every name and value
+    /// of a body is hashed.
+    pub fn set_route(&mut self, effects: &Effects, bodies: &'static [BodyFields]) {
+        self.route = Some(RouteFields::new(effects, bodies));
+    }
+
+    /// An empty cache for the response line of a login, whose `auth` differs from the request
+    /// line's. `is_locked_out` adds `locked_out` to the line.
+    #[must_use]
+    pub fn for_login(&self, is_locked_out: bool) -> Self {
+        Self { devices: Mutex::default(), is_locked_out, ..*self }
     }
 
     /// Appends the device's cached fields, calling `write` on first use. Returns their hash.

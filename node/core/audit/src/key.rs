@@ -13,6 +13,8 @@ pub struct HashKey {
     key: Locked<hmac::Key>,
     /// Precomputed hashes of frequent values, at their [`common_index`].
     common: Vec<Hashed>,
+    /// Precomputed hashes of [`COMMON_NAMES`].
+    names: [Hashed; COMMON_NAMES.len()],
     /// Cached hashes by token hash. A custom token ID can be reused with a new accessor, so each
     /// entry also stores the accessor.
     tokens: Mutex<BTreeMap<[u8; 32], HashedToken>>,
@@ -46,7 +48,8 @@ impl HashKey {
         let numbers = (0..COMMON_INTEGERS).map(|number| number.to_string());
         let common = COMMON_STRINGS.into_iter().map(str::to_owned).chain(numbers);
         let common = common.map(|input| hash_to_json(key.expose(), input.as_bytes())).collect();
-        Self { key, common, tokens: Mutex::default() }
+        let names = COMMON_NAMES.map(|name| hash_to_json(key.expose(), name.as_bytes()));
+        Self { key, common, names, tokens: Mutex::default() }
     }
 
     /// `"hmac-sha256:" ‖ hex(HMAC-SHA-256(K, input))` (RFC 2104).
@@ -62,6 +65,14 @@ impl HashKey {
         match common_index(input) {
             Some(index) => out.extend_from_slice(&self.common[index]),
             None => out.extend_from_slice(&hash_to_json(self.key.expose(), input)),
+        }
+    }
+
+    /// [`Self::write`] for a field name.
+    pub(crate) fn write_name(&self, name: &str, out: &mut Vec<u8>) {
+        match COMMON_NAMES.iter().position(|common| *common == name) {
+            Some(index) => out.extend_from_slice(&self.names[index]),
+            None => self.write(name.as_bytes(), out),
         }
     }
 
@@ -105,6 +116,9 @@ const TOKENS_MAX: usize = 1024;
 /// These values and small integers are hashed once per key.
 const COMMON_STRINGS: [&str; 3] = ["", "true", "false"];
 const COMMON_INTEGERS: usize = 100;
+
+/// So are these frequent names within secrets.
+const COMMON_NAMES: [&str; 7] = ["key", "password", "secret", "token", "url", "username", "value"];
 
 const PREFIX: &str = "hmac-sha256:";
 /// With the quotation marks.

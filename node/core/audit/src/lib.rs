@@ -3,8 +3,8 @@
 //! Start with [`Audit`], which logs each request before it runs and again before its response.
 //!
 //! - It fails closed: if no device accepts a record, the request fails with [`Blocked`].
-//! - Every scalar of a body except `null` is hashed with the device's HMAC-SHA-256 key. Paths, API
-//!   field names and a mount's non-HMAC keys stay readable.
+//! - Strings, secrets and user data in a body are hashed with the device's HMAC-SHA-256 key. Paths,
+//!   the API's own names, numbers and booleans, and a mount's non-HMAC keys stay readable.
 //! - Each line contains the hash of the previous one. Sequence numbers continue across files and
 //!   restarts. A line torn by a crash is kept, and the next record describes it.
 //! - Every wait and every parser is bounded.
@@ -17,8 +17,9 @@ mod field_cache;
 mod record;
 
 mod line;
-pub mod names;
 mod object;
+mod query;
+mod scope;
 mod values;
 
 mod chain;
@@ -37,6 +38,7 @@ pub mod sinks;
 mod writer;
 
 mod deprecated;
+pub mod names;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -1,16 +1,15 @@
 //! Formats a record as a JSON line compatible with Vault's audit log.
 
-use std::collections::BTreeMap;
-
 use conclave_duration::rfc3339;
 
 use crate::chain::{CLOSING_BYTES_MAX, Hashing, OpenLine};
 use crate::device::DeviceOptions;
-use crate::filter;
 use crate::key::HashKey;
 use crate::object::{Object, truncate, write_string};
 use crate::record::{AuthPart, MountPart, Record, RequestPart, ResponsePart, TokenPart, WrapPart};
+use crate::scope::{RouteFields, Scope};
 use crate::values::{Form, Rules, write_body, write_single_hash};
+use crate::{filter, query};
 
 /// Longer errors, warnings and headers are truncated.
 const TEXT_BYTES_MAX: usize = 4096;
@@ -40,8 +39,10 @@ impl Format<'_> {
         response: Option<&ResponsePart<'_>>,
     ) -> Result<OpenLine, TooLong> {
         let bytes_max = self.line_bytes_max.saturating_sub(CLOSING_BYTES_MAX);
+        let route = record.told.and_then(|shared| shared.route.as_ref());
+        let route = route.unwrap_or(&RouteFields::UNDECLARED);
         for detail in [Detail::Values, Detail::Bodies, Detail::Brief] {
-            let (text, hashing) = Line { format: self, detail }.write(record, response);
+            let (text, hashing) = Line { format: self, route, detail }.write(record, response);
             if text.len() <= bytes_max {
                 return Ok(OpenLine::new(text, self.options.prefix.len(), hashing));
             }
@@ -64,6 +65,7 @@ pub(crate) fn subject<'a>(record: &Record<'a>) -> filter::Subject<'a> {
 #[derive(Clone, Copy)]
 struct Line<'a> {
     format: Format<'a>,
+    route: &'a RouteFields,
     detail: Detail,
 }
 
@@ -109,6 +111,7 @@ impl Line<'_> {
             line.string("error", &self.message(record.error));
         }
         line.string("alarm", record.alarm);
+        line.flag("locked_out", record.told.is_some_and(|shared| shared.is_locked_out));
         line.string("forwarded_from", record.forwarded_from);
         line.number("state_age_ms", record.told.map_or(0, |shared| shared.state_age_ms));
         line.flag("brief", self.detail == Detail::Brief);
@@ -188,7 +191,10 @@ impl Line<'_> {
     }
 
     fn request_data(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
-        let rules = self.rules(request.mount.readable_request_keys, false);
+        let rules = self.rules(request.mount.readable_request_keys, Scope::Request);
+        if self.detail == Detail::Values {
+            self.path("request_uri", &query::uri(request, rules), object);
+        }
         self.body(request.body, rules, object);
         let Some(query) = request.query.filter(|query| !query.is_empty()) else { return };
         let out = object.field(if request.body.is_empty() { "data" } else { "query" });
@@ -196,15 +202,7 @@ impl Line<'_> {
             let text = serde_json::to_vec(query).expect("a map of strings serializes");
             return write_single_hash(&text, rules.key, out);
         }
-        for (number, (name, value)) in query.iter().enumerate() {
-            out.push(if number == 0 { b'{' } else { b',' });
-            rules.write_name(name, out);
-            match rules.is_readable(name) {
-                true => write_string(value, out),
-                false => rules.key.write(value.as_bytes(), out),
-            }
-        }
-        out.push(b'}');
+        query::write_object(query, rules, out);
     }
 
     fn response(
@@ -222,8 +220,8 @@ impl Line<'_> {
         }
         let lists = matches!(request.operation, "list" | "scan");
         let count_lists = lists && self.format.options.elide_list_responses;
-        let rules = self.rules(request.mount.readable_response_keys, count_lists);
-        self.body(response.data, rules, object);
+        let rules = self.rules(request.mount.readable_response_keys, Scope::Response);
+        self.body(response.data, Rules { lists, count_lists, ..rules }, object);
         let warnings = self.unless_brief(response.warnings).iter().take(TEXTS_MAX);
         let warnings: Vec<_> = warnings.map(|warning| self.message(warning)).collect();
         object.strings("warnings", strings(&warnings));
@@ -253,10 +251,11 @@ impl Line<'_> {
         )
     }
 
-    fn rules<'r>(&'r self, readable: &'r [String], count_lists: bool) -> Rules<'r> {
+    fn rules<'r>(&'r self, readable: &'r [String], scope: Scope) -> Rules<'r> {
         let DeviceOptions { hmac_names: hashes_names, danger_log_raw: raw, .. } =
             *self.format.options;
-        Rules { key: self.format.key, readable, count_lists, hashes_names, raw }
+        let (key, route) = (self.format.key, self.route);
+        Rules { key, route, scope, readable, lists: false, count_lists: false, hashes_names, raw }
     }
 
     /// Hashes the quoted or bracketed parts of an error or warning, which are caller input. Paths
@@ -297,21 +296,21 @@ impl Line<'_> {
     }
 
     fn headers(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
-        let rules = request.header_rules.filter(|rules| rules.iter().next().is_some());
-        let (Some(headers), Some(rules)) = (self.unless_brief(request.headers), rules) else {
+        let (Some(headers), Some(rules)) =
+            (self.unless_brief(request.headers), request.header_rules)
+        else {
             return;
         };
-        let allowed: BTreeMap<_, _> = headers
-            .iter()
-            .filter_map(|(name, values)| {
-                Some((name.to_ascii_lowercase(), (values, rules.hmac(name)?)))
-            })
-            .collect();
-        if allowed.is_empty() {
+        let sent = |(name, hmac)| {
+            let (_, values) = headers.iter().find(|(sent, _)| sent.eq_ignore_ascii_case(name))?;
+            Some((name, values, hmac))
+        };
+        let mut allowed = rules.iter().filter_map(sent).peekable();
+        if allowed.peek().is_none() {
             return;
         }
         object.object("headers", |object| {
-            for (name, (values, hmac)) in &allowed {
+            for (name, values, hmac) in allowed {
                 let out = object.escaped_field(name);
                 out.push(b'[');
                 for (number, value) in values.iter().take(TEXTS_MAX).enumerate() {

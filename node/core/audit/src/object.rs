@@ -19,6 +19,7 @@ impl<'o> Object<'o> {
     }
 
     /// Writes a field name, **which must need no escaping**. The caller writes the value.
+    #[inline(always)] // A constant name is then copied without a call.
     pub(crate) fn field(&mut self, name: &'static str) -> &mut Vec<u8> {
         self.separate();
         self.out.push(b'"');

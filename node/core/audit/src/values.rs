@@ -1,7 +1,7 @@
 //! Hashes the values of a JSON body.
 //!
 //! ```text
-//! {"ttl": 1, "b": ["x", null]}  →  {"ttl": "hmac-sha256:…", "hmac-sha256:…": ["hmac-sha256:…", null]}
+//! {"ttl": 1, "b": ["x", null]}  →  {"ttl": 1, "hmac-sha256:…": ["hmac-sha256:…", null]}
 //! ```
 //!
 //! A number is hashed as its shortest decimal form, a boolean as `true` or `false`, and a string as
@@ -15,8 +15,9 @@ use std::fmt;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::{RawValue, to_raw_value};
 
+use crate::HashKey;
 use crate::object::write_string;
-use crate::{HashKey, names};
+use crate::scope::{RouteFields, Scope};
 
 /// The maximum nesting that is hashed value by value. The gateway rejects deeper bodies.
 const DEPTH_MAX: usize = 66;
@@ -32,8 +33,13 @@ const TOO_MANY_VALUES: &str = "too many values";
 #[derive(Clone, Copy)]
 pub(crate) struct Rules<'a> {
     pub(crate) key: &'a HashKey,
+    pub(crate) route: &'a RouteFields,
+    /// The scope of the whole body.
+    pub(crate) scope: Scope,
     /// Top-level fields whose scalars and arrays stay readable. Nested objects are still hashed.
     pub(crate) readable: &'a [String],
+    /// Whether the body is the response to a LIST.
+    pub(crate) lists: bool,
     /// Replaces `keys` and `key_info` by counts.
     pub(crate) count_lists: bool,
     /// Hashes field names that the API does not define.
@@ -44,9 +50,9 @@ pub(crate) struct Rules<'a> {
 
 impl Rules<'_> {
     /// Writes a field's name and its colon.
-    pub(crate) fn write_name(&self, name: &str, out: &mut Vec<u8>) {
-        match self.hashes_names && !names::is_api_field(name) && !self.is_readable(name) {
-            true => self.key.write(name.as_bytes(), out),
+    pub(crate) fn write_name(&self, name: &str, is_api_name: bool, out: &mut Vec<u8>) {
+        match self.hashes_names && !is_api_name && !self.is_readable(name) {
+            true => self.key.write_name(name, out),
             false => write_string(name, out),
         }
         out.push(b':');
@@ -85,7 +91,7 @@ fn write_values(body: &[u8], rules: Rules<'_>, out: &mut Vec<u8>) -> Result<(), 
     let start = out.len();
     let mut state = State { out, rules, values: 0, fault: None };
     let mut deserializer = serde_json::Deserializer::from_slice(body);
-    let outcome = Value { state: &mut state, depth: 0, readable: rules.raw }
+    let outcome = Value { state: &mut state, depth: 0, scope: rules.scope, readable: rules.raw }
         .deserialize(&mut deserializer)
         .and_then(|()| deserializer.end());
     let fault = state.fault.unwrap_or("not JSON");
@@ -149,10 +155,15 @@ impl State<'_> {
 struct Value<'v, 's> {
     state: &'v mut State<'s>,
     depth: usize,
+    scope: Scope,
     readable: bool,
 }
 
 impl Value<'_, '_> {
+    fn number<E: de::Error>(self, text: &[u8]) -> Result<(), E> {
+        self.state.scalar(text, self.readable || self.scope.shows_numbers())
+    }
+
     fn deeper<E: de::Error>(&mut self) -> Result<usize, E> {
         if self.depth >= DEPTH_MAX {
             return Err(self.state.fail("nested too deeply"));
@@ -178,20 +189,20 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
     }
 
     fn visit_bool<E: de::Error>(self, value: bool) -> Result<(), E> {
-        self.state.scalar(if value { b"true" } else { b"false" }, self.readable)
+        self.number(if value { b"true" } else { b"false" })
     }
 
     fn visit_i64<E: de::Error>(self, value: i64) -> Result<(), E> {
-        self.state.scalar(value.to_string().as_bytes(), self.readable)
+        self.number(value.to_string().as_bytes())
     }
 
     fn visit_u64<E: de::Error>(self, value: u64) -> Result<(), E> {
-        self.state.scalar(value.to_string().as_bytes(), self.readable)
+        self.number(value.to_string().as_bytes())
     }
 
     fn visit_f64<E: de::Error>(self, value: f64) -> Result<(), E> {
         let text = serde_json::Number::from_f64(value).map(|number| number.to_string());
-        self.state.scalar(text.unwrap_or_else(|| "null".into()).as_bytes(), self.readable)
+        self.number(text.unwrap_or_else(|| "null".into()).as_bytes())
     }
 
     fn visit_str<E: de::Error>(self, value: &str) -> Result<(), E> {
@@ -215,7 +226,12 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
             if !empty {
                 self.state.out.push(b',');
             }
-            let element = Value { state: &mut *self.state, depth, readable: self.readable };
+            let element = Value {
+                state: &mut *self.state,
+                depth,
+                scope: self.scope,
+                readable: self.readable,
+            };
             if access.next_element_seed(element)?.is_none() {
                 self.state.out.truncate(at);
                 break;
@@ -234,15 +250,20 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
             if !std::mem::take(&mut empty) {
                 self.state.out.push(b',');
             }
-            let rules = self.state.rules;
-            rules.write_name(&name, self.state.out);
+            let rules = &self.state.rules;
+            let (is_api_name, scope) = rules.route.field(self.scope, &name);
             let top = depth == 1;
+            rules.write_name(
+                &name,
+                is_api_name || top && rules.lists && LISTED.contains(&&*name),
+                self.state.out,
+            );
             if top && rules.count_lists && LISTED.contains(&&*name) {
                 access.next_value_seed(Counted(self.state))?;
                 continue;
             }
             let readable = rules.raw || (top && rules.is_readable(&name));
-            access.next_value_seed(Value { state: &mut *self.state, depth, readable })?;
+            access.next_value_seed(Value { state: &mut *self.state, depth, scope, readable })?;
         }
         self.state.out.push(b'}');
         Ok(())
@@ -321,10 +342,22 @@ mod tests {
     use super::*;
     use crate::testing::{hashed, key};
 
+    fn rules(key: &HashKey) -> Rules<'_> {
+        Rules {
+            key,
+            route: &RouteFields::UNDECLARED,
+            scope: Scope::Response,
+            readable: &[],
+            lists: false,
+            count_lists: false,
+            hashes_names: false,
+            raw: false,
+        }
+    }
+
     fn written(body: &str, change: impl FnOnce(&mut Rules<'_>)) -> (String, Form) {
         let key = key();
-        let mut rules =
-            Rules { key: &key, readable: &[], count_lists: false, hashes_names: false, raw: false };
+        let mut rules = rules(&key);
         change(&mut rules);
         let mut out = Vec::new();
         let form = write_body(body.as_bytes(), rules, &mut out);
@@ -356,8 +389,8 @@ mod tests {
     /// CVE-2025-62513.
     #[test]
     fn user_chosen_field_names_are_hashed() {
-        let body = r#"{"data":{"sk-live-1":null,"password":null}}"#;
-        let expected = format!(r#"{{"data":{{{}:null,"password":null}}}}"#, hashed("sk-live-1"));
+        let body = r#"{"data":{"sk-live-1":null}}"#;
+        let expected = format!("{{{}:{{{}:null}}}}", hashed("data"), hashed("sk-live-1"));
         assert_eq!(written(body, |rules| rules.hashes_names = true).0, expected);
     }
 
@@ -366,13 +399,7 @@ mod tests {
         let readable = ["a".to_owned()];
         let body = r#"{"a":["x",1,{"a":"y"}],"b":{"a":"z"}}"#;
         let key = key();
-        let rules = Rules {
-            key: &key,
-            readable: &readable,
-            count_lists: false,
-            hashes_names: false,
-            raw: false,
-        };
+        let rules = Rules { readable: &readable, ..rules(&key) };
         let mut out = Vec::new();
         write_body(body.as_bytes(), rules, &mut out);
         let expected =
@@ -425,7 +452,7 @@ mod tests {
             secret in "[a-z]{12}",
         ) {
             let key = key();
-            let rules = Rules { key: &key, readable: &[], count_lists: true, hashes_names: false, raw: false };
+            let rules = Rules { count_lists: true, ..rules(&key) };
             let mut bytes = body;
             bytes.extend_from_slice(secret.as_bytes());
             for body in [bytes, format!("{{\"keys\":\"{secret}\",\"a\":[\"{secret}\"]}}").into_bytes()] {

@@ -112,7 +112,7 @@ impl Pipeline {
     #[deprecated = "use `serve` or `execute`"]
     pub async fn handle(&self, request: &Request) -> Result<Response, Error> {
         let client = conclave_mount::packed::client(&request.headers);
-        packed::pack(self.run(request, &client, &crate::control_group::NO_APPROVAL, None).await)
+        packed::pack(self.run(request, &client, 0, &crate::control_group::NO_APPROVAL, None).await)
     }
 
     /// Serves a request in the packed form from this node's state.
@@ -124,7 +124,7 @@ impl Pipeline {
     ) -> Result<Response, Error> {
         let client = conclave_mount::packed::client(&request.headers);
         packed::pack(
-            self.run(request, &client, &crate::control_group::NO_APPROVAL, Some(local)).await,
+            self.run(request, &client, 0, &crate::control_group::NO_APPROVAL, Some(local)).await,
         )
     }
 }

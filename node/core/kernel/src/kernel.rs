@@ -22,6 +22,7 @@ use crate::namespaces::Namespaces;
 use crate::observer::Observer;
 use crate::operator::Operator;
 use crate::plugins::{Backend, PluginMounts};
+use crate::request_audit::ClientIds;
 use crate::system_route::SystemRoute;
 use crate::tokens::TokenCache;
 use crate::wall_time::WallTime;
@@ -92,6 +93,7 @@ pub struct Kernel {
     pub(crate) erase_cursor: AtomicUsize,
     /// Encoded lockout buckets with the logins that failed while this node was cut off.
     pub(crate) local_lockouts: Mutex<BTreeMap<u16, Vec<u8>>>,
+    pub(crate) client_ids: ClientIds,
     /// Rate-limits unauthenticated root token generation and rekey requests.
     pub ceremony_limiter: CeremonyLimiter,
     /// The PGP keys of the key ceremonies in progress.
@@ -148,6 +150,7 @@ impl Kernel {
             trim_cursor: Mutex::default(),
             erase_cursor: AtomicUsize::default(),
             local_lockouts: Mutex::default(),
+            client_ids: ClientIds::default(),
             ceremony_limiter: CeremonyLimiter::default(),
             recipients: Recipients::default(),
             events_epoch: AtomicU64::default(),

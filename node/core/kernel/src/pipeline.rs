@@ -183,13 +183,13 @@ impl Pipeline {
         request: &'a ClientRequest,
         local: Option<LocalRead>,
     ) -> BoxFuture<'a, Served> {
-        Box::pin(self.run(request, &request.details, &NO_APPROVAL, local))
+        Box::pin(self.run(request, &request.details, request.port, &NO_APPROVAL, local))
     }
 
     /// Serves a request that has no transport, such as an import's.
     pub fn execute<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Error>> {
         Box::pin(async move {
-            let served = self.run(request, &Client::default(), &NO_APPROVAL, None).await;
+            let served = self.run(request, &Client::default(), 0, &NO_APPROVAL, None).await;
             served.map(|reply| reply.response).map_err(|reply| reply.error)
         })
     }
@@ -203,14 +203,14 @@ impl Pipeline {
         &self,
         request: &Request,
         client: &Client,
+        port: u16,
         approved: &Approval,
         local: Option<LocalRead>,
     ) -> Served {
         let kernel = &*self.kernel;
         self.quotas.charge_role(kernel, request)?;
-        let (progress, audit) =
-            (Progress::default(), AuditContext::new(kernel, request).with_local(local));
-        let head = OnceLock::new();
+        let audit = AuditContext::new(kernel, request).with_local(local).with_port(port);
+        let (progress, head) = (Progress::default(), OnceLock::new());
         let serve = Box::pin(self.run_stages(request, client, approved, &progress, &head, &audit));
         let serve = errors::contain_panic(reserve::scope(Claim::Ordinary, serve));
         let result = kernel.ports.within(idempotency::time_limit(request), serve).await;
@@ -290,7 +290,7 @@ impl Pipeline {
         Box::pin(async move {
             let holder = wrapping::hash_in(&self.kernel, unwrap)?;
             let approval = Approval { factors: held.factors.clone(), holder };
-            self.run(&held.request(unwrap)?, &Client::default(), &approval, None).await
+            self.run(&held.request(unwrap)?, &Client::default(), 0, &approval, None).await
         })
     }
 }

@@ -141,6 +141,16 @@ impl BodyFields {
         }
     }
 
+    /// The type of the field `name`, if the type declares it.
+    #[must_use]
+    pub fn kind_of(&self, name: &str) -> Option<Kind> {
+        let find = |fields: &[Field]| Some(fields.iter().find(|field| field.name == name)?.kind);
+        match self.resolve().0 {
+            Source::Parsed { fields, .. } => find(fields),
+            _ => find(&self.fields()),
+        }
+    }
+
     /// The [`Hint`]s of a field, or with `None` of the whole body, as OpenAPI shows them.
     #[must_use]
     pub fn hints(&self, field: Option<&str>) -> Option<&'static Value> {
@@ -149,7 +159,8 @@ impl BodyFields {
     }
 
     /// The fields of the object, or of each object of the list, in the field `name`.
-    pub(crate) fn nested(&self, name: &str) -> Option<Self> {
+    #[must_use]
+    pub fn nested(&self, name: &str) -> Option<Self> {
         let Source::Parsed { nested, .. } = self.resolve().0 else { return None };
         nested.iter().find(|(field, _)| *field == name).map(|(_, fields)| *fields)
     }

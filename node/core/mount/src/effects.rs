@@ -11,6 +11,9 @@
 //!
 //! An *object* is named by the path that manages it, and a KV secret by its name. Routes that reach
 //! one object must give it the same name.
+//!
+//! **The audit log shows the names, numbers and booleans of a response**, except in the fields that
+//! [`Effects::secret`] and [`Effects::user_data`] declare.
 
 use std::borrow::Cow;
 
@@ -194,6 +197,9 @@ impl Effects {
 pub enum Detail {
     /// The name of an object, which replaces the declared one. A request can have several.
     Object(String),
+    /// A job replaced the password or key of this object. Unless a request waits for the job, the
+    /// rotation gets a log line and audit records.
+    Rotation(String),
     /// How long the issued credential is valid, in milliseconds, if the response does not say.
     Lifetime(u64),
     /// A secret's values got another name in the same mount. This is a write of `to`.

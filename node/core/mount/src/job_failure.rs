@@ -1,8 +1,9 @@
-//! The last error of a job, for responses that show it.
+//! How a job appears in responses and logs.
 
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::effects::Detail;
 use crate::{Context, EngineError, format_time};
 
 /// Why a job's last run failed. Flatten it into the response for the role that the job rotates.
@@ -29,6 +30,12 @@ impl Context<'_> {
     /// As a read.
     pub fn job_failure(&mut self, job: &str) -> Result<Option<JobFailure>, EngineError> {
         self.backend.host().job_failure(job)
+    }
+
+    /// Reports that the running job has replaced the password or key of `object`. See
+    /// [`Detail::Rotation`].
+    pub fn note_rotation(&mut self, object: impl Into<String>) {
+        self.backend.host().note(Detail::Rotation(object.into()));
     }
 
     /// Names the running job in logs and metrics, if its own name does not identify its role.

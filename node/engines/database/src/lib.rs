@@ -59,7 +59,7 @@ pub fn engine() -> Router {
                 .creates("config/:name"),
             delete("config/:name", "Delete a connection.", connections::delete).does(DELETES),
             post("config/:name/verify", "Test settings without saving them.", connections::verify)
-                .does(USES.on("config/:name")),
+                .does(USES.on("config/:name").secret(CONNECTION_SECRETS)),
             post("config/:name/ping", "Test a stored connection.", connections::ping)
                 .does(USES.on("config/:name")),
             post("reset/:name", "Close and reopen a connection's sessions.", connections::reset)
@@ -72,7 +72,8 @@ pub fn engine() -> Router {
         ])
         .serving([
             list("roles/", "List dynamic roles.", roles::list).does(SHOWS),
-            get("roles/:name", "Read a dynamic role.", roles::read).does(SHOWS),
+            get("roles/:name", "Read a dynamic role.", roles::read)
+                .does(SHOWS.user_data(&["credential_config"])),
             post("roles/:name", "Create or update a dynamic role.", roles::write)
                 .does(CHANGES.secret(&["credential_config"]))
                 .controls()
@@ -89,7 +90,8 @@ pub fn engine() -> Router {
         ])
         .serving([
             list("static-roles/", "List static roles.", static_roles::list).does(SHOWS),
-            get("static-roles/:name", "Read a static role.", static_roles::read).does(SHOWS),
+            get("static-roles/:name", "Read a static role.", static_roles::read)
+                .does(SHOWS.user_data(&["credential_config"])),
             post("static-roles/:name", "Create or update a static role.", static_roles::write)
                 .does(CHANGES.secret(&["password", "self_managed_password", "credential_config"]))
                 .creates("static-roles/:name"),

@@ -29,7 +29,10 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
         let refusal = set_password(&pool).await.map_err(|failure| pool.error(failure))?;
         let now_ms = cx.wall_time_ms();
         match refusal {
-            None => account.finish(now_ms),
+            None => {
+                account.finish(now_ms);
+                cx.note_rotation(format!("config/{name}"));
+            }
             Some(failure) => {
                 account.abandon(now_ms, (1..=now_ms).contains(&account.due_ms));
                 cx.commit_on_error();

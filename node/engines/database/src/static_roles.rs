@@ -174,6 +174,7 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
     let pool = Pool::of(&mut cx, &role.db_name)?;
     let Err(failure) = set_password(&pool, &role.account).await else {
         role.account.finish(cx.wall_time_ms());
+        cx.note_rotation(format!("static-roles/{}", cx.param("name")));
         return save(&mut cx, &role);
     };
     if failure.is_refusal() {

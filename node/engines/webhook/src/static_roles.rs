@@ -106,6 +106,7 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
         });
         let credential = Endpoint::load(&mut cx)?.call(&account.request_id, body).await?;
         (account.credential, account.rotated_ms) = (Response::json(&credential)?.data, now_ms);
+        cx.note_rotation(format!("static-roles/{}", cx.param("name")));
         cx.store(&row, &account)?;
     }
     match role.schedule.due_ms(account.rotated_ms, now_ms)? {

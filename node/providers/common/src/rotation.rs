@@ -139,6 +139,11 @@ pub async fn run<R: Rotate>(mut cx: Context<'_>) -> Result<(), EngineError> {
             })?;
             target.install(&mut cx, &key)?;
             rotation.last_ms = now_ms;
+            let object = match job.as_str() {
+                ROOT => "config".to_owned(),
+                _ => format!("static-roles/{}", cx.param("name")),
+            };
+            cx.note_rotation(object);
             Some(key.replaces).filter(|id| !id.is_empty()).map(Phase::Retiring)
         }
         Some(Phase::Retiring(id)) => target.delete(&id).await.map(|()| None)?,

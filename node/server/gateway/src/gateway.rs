@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
@@ -40,6 +40,8 @@ pub(crate) type ResponseBody = Either<Full<Bytes>, tonic::body::Body>;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
+    /// 0 if unknown.
+    pub(crate) port: u16,
     pub(crate) tls: bool,
 }
 
@@ -144,7 +146,21 @@ impl Gateway {
     where
         I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     {
-        let certificates = Certificates::of(chain, address, self.certificate_header.as_ref());
+        self.serve_socket(io, SocketAddr::new(address, 0), chain, shutdown).await
+    }
+
+    /// [`Gateway::serve_client`] with the client's port, for the audit log.
+    pub async fn serve_socket<I>(
+        &self,
+        io: I,
+        address: SocketAddr,
+        chain: Vec<Vec<u8>>,
+        shutdown: watch::Receiver<bool>,
+    ) -> Ending
+    where
+        I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
+    {
+        let certificates = Certificates::of(chain, address.ip(), self.certificate_header.as_ref());
         let subscriptions = Subscriptions::new(shutdown.clone());
         let ending =
             self.serve_requests(io, address, certificates, subscriptions.clone(), shutdown).await;
@@ -155,7 +171,7 @@ impl Gateway {
     async fn serve_requests<I>(
         &self,
         io: I,
-        address: IpAddr,
+        address: SocketAddr,
         certificates: Option<Certificates>,
         subscriptions: Subscriptions,
         mut shutdown: watch::Receiver<bool>,
@@ -163,7 +179,7 @@ impl Gateway {
     where
         I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     {
-        let peer = Peer { address, tls: self.inner.tls };
+        let peer = Peer { address: address.ip(), port: address.port(), tls: self.inner.tls };
         let inner = Arc::clone(&self.inner);
         let state = ConnectionState::new();
         let (io, hangup) = DisconnectProbe::new(io);
@@ -263,7 +279,8 @@ impl Inner {
             None => Ok(peer.address),
         };
         match client {
-            Ok(address) => peer.address = address,
+            Ok(address) if address == peer.address => {}
+            Ok(address) => (peer.address, peer.port) = (address, 0),
             Err(error) if is_grpc(&request) => {
                 return self.grpc.error_response(error).map(Either::Right);
             }

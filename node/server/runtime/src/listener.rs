@@ -10,7 +10,7 @@ mod lingering;
 mod proxy_protocol;
 
 use std::io;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,7 +76,8 @@ struct Accepted {
     socket: Box<dyn Socket>,
     /// The first bytes received, after any PROXY header. Never empty.
     first: Vec<u8>,
-    client: IpAddr,
+    /// Its port is 0 if a PROXY header supplied the address.
+    client: SocketAddr,
     /// Whether `client` is a configured proxy.
     is_proxy: bool,
 }
@@ -191,7 +192,7 @@ impl PublicListener {
     async fn serve_connection(
         &self,
         socket: Box<dyn Socket>,
-        peer: IpAddr,
+        peer: SocketAddr,
         activity: &Arc<Activity>,
         mut stop: watch::Receiver<bool>,
     ) {
@@ -206,7 +207,8 @@ impl PublicListener {
             Ok(Err(error)) => return tracing::debug!(%peer, %error, "closed a new connection"),
             Ok(Ok(None)) | Err(_) => return,
         };
-        let (clock, client, is_proxy) = (&self.ports.clock, accepted.client, accepted.is_proxy);
+        let (clock, client, is_proxy) =
+            (&self.ports.clock, accepted.client.ip(), accepted.is_proxy);
         let delay = if is_proxy {
             Duration::ZERO
         } else {
@@ -228,8 +230,9 @@ impl PublicListener {
     async fn open(
         &self,
         mut socket: Box<dyn Socket>,
-        peer: IpAddr,
+        peer: SocketAddr,
     ) -> io::Result<Option<Accepted>> {
+        let (peer, port) = (peer.ip(), peer.port());
         let is_trusted = match &self.proxy_protocol {
             None => false,
             Some(ProxyProtocol::UseAlways) => true,
@@ -260,6 +263,7 @@ impl PublicListener {
         let client = header_client.unwrap_or(peer).to_canonical();
         let is_listed = is_trusted && self.proxy_protocol != Some(ProxyProtocol::UseAlways);
         let is_proxy = self.proxies.contain(client) || (is_listed && client == peer.to_canonical());
+        let client = SocketAddr::new(client, if header_client.is_some() { 0 } else { port });
         Ok(Some(Accepted { socket, first, client, is_proxy }))
     }
 
@@ -279,13 +283,13 @@ impl PublicListener {
         }
         let (stream, mut reclaimed) = Reclaimable::new(socket, first, activity.clone());
         let ending = match &self.acceptor {
-            None => self.gateway.serve_connection(TokioIo::new(stream), client, stop).await,
+            None => self.gateway.serve_socket(TokioIo::new(stream), client, Vec::new(), stop).await,
             Some(acceptor) => match self.ports.within(HANDSHAKE_MAX, acceptor.accept(stream)).await
             {
                 Ok(Ok(tls)) => {
                     let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
                     let chain = chain.iter().map(|der| der.to_vec()).collect();
-                    self.gateway.serve_client(TokioIo::new(tls), client, chain, stop).await
+                    self.gateway.serve_socket(TokioIo::new(tls), client, chain, stop).await
                 }
                 Ok(Err(error)) => {
                     tracing::debug!(%client, %error, "TLS handshake failed");

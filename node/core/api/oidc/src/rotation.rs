@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::request_audit::log_rotation;
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::{Error, Kernel, errors};
 use conclave_mount::Computed;
@@ -91,13 +92,17 @@ async fn rotate(
     key: &KeyRecord,
 ) -> Result<(), Error> {
     let fresh = NewPair::generate(kernel, &Computed::default(), key.algorithm(), 0).await?;
-    update(&kernel.barrier, |tx, now_ms| {
+    let is_rotated = update(&kernel.barrier, |tx, now_ms| {
         kernel.enter(tx, namespace)?;
         let now: Option<KeyRecord> = store::load(tx, name)?;
         let is_same = |now: &KeyRecord| now.is_due(now_ms) && now.algorithm == key.algorithm;
-        let Some(mut now) = now.filter(is_same) else { return Ok(()) };
+        let Some(mut now) = now.filter(is_same) else { return Ok(false) };
         now.rotate(tx, &fresh, None, now_ms)?;
-        store::put(tx, name, &now)
+        store::put(tx, name, &now).map(|()| true)
     })
-    .await
+    .await?;
+    if is_rotated {
+        log_rotation(kernel, namespace, None, &format!("identity/oidc/key/{name}")).await;
+    }
+    Ok(())
 }

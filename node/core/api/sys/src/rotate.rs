@@ -2,6 +2,7 @@
 
 use conclave_barrier::{KeyStatus, Transaction};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::request_audit::log_rotation;
 use conclave_kernel::{Error, Kernel, Response, errors, rows};
 use conclave_mount::fields::{Boolean, DurationMs, Integer};
 use conclave_mount::{format_duration, format_time};
@@ -106,7 +107,9 @@ pub async fn rotate_if_due(kernel: &Kernel) -> Result<(), Error> {
         return Ok(());
     }
     drop(view);
-    kernel.barrier.rotate().await.map(drop).map_err(errors::from_barrier)
+    kernel.barrier.rotate().await.map_err(errors::from_barrier)?;
+    log_rotation(kernel, conclave_barrier::NamespaceId::ROOT, None, "sys/rotate").await;
+    Ok(())
 }
 
 fn load(tx: &mut Transaction) -> Result<Option<RotationRecord>, Error> {

@@ -46,7 +46,7 @@ fn create(
     let created = tokens::create(&kernel.barrier, &kernel.ports, cx.tx, new, now_ms)?;
     let mut warnings = created.warnings;
     warnings.extend(missing_policies(cx, &created.record)?);
-    login::token_response(&created.text, &created.record, identity.as_deref(), warnings, now_ms)
+    cx.call.token_response(&created.text, &created.record, identity.as_deref(), warnings)
 }
 
 /// A retry does not get a token that its caller could no longer create. These refusals have status

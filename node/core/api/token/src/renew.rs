@@ -62,7 +62,7 @@ async fn renew(
     record.renewed_ms = now_ms;
     tokens::put(cx.tx, hash, &record)?;
     let identity = identity::resolve_without_metadata(cx.tx, &record.entity_id)?;
-    login::token_response(text, &record, identity.as_ref(), warnings, now_ms)
+    cx.call.token_response(text, &record, identity.as_ref(), warnings)
 }
 
 /// Limits count from the token's creation, so renewal cannot exceed them.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::{CommitOutcome, NamespaceId, Transaction};
+use conclave_mount::effects::Detail;
 use conclave_mount::{JOB_TIME_MAX, MountKey, Plan, Request};
 
 use super::MountHost;
@@ -20,7 +21,9 @@ use super::job_report::{self, printable};
 use crate::expiration::index::{self, Entry, JobId};
 use crate::locks::shared;
 use crate::mounts::MountRecord;
+use crate::observer::Deferred;
 use crate::pause::{Pause, Trigger};
+use crate::request_audit::log_rotation;
 use crate::transaction::{self, ATTEMPTS_MAX, ROWS_MAX, update};
 use crate::{Error, ErrorCode, Kernel, errors, reserve, trash};
 
@@ -202,6 +205,8 @@ struct Run {
     job: Option<JobRecord>,
     label: Option<String>,
     reply: Option<Bytes>,
+    mount: Option<Arc<MountRecord>>,
+    details: Vec<Detail>,
 }
 
 async fn run_chain(
@@ -256,6 +261,12 @@ async fn run_one(
         if let CommitOutcome::Applied { .. } =
             tx.commit(None).await.map_err(errors::from_barrier)?
         {
+            drop(mount_hold);
+            for detail in run.details.iter().filter(|_| matches!(trigger, Trigger::Background)) {
+                if let Detail::Rotation(object) = detail {
+                    Box::pin(log_rotation(kernel, namespace, run.mount.as_ref(), object)).await;
+                }
+            }
             return outcome;
         }
         if earlier > 0 && mount_hold.is_none() {
@@ -282,8 +293,10 @@ async fn execute(
         return Ok(Ok(None));
     };
     let request = Request::internal(&job.name, now_ms, Arc::new(mount.view(&kernel.settings)));
+    let deferred = Deferred::default();
     let (engine, mut host) =
         (kernel.engines.of(&mount)?, MountHost::new(kernel, tx, &mount, now_ms));
+    host.deferred = Some(&deferred);
     let mut has_returned = false;
     let work = errors::contain_panic(async {
         let outcome = engine.run_job(host.context(&request)).await;
@@ -296,6 +309,8 @@ async fn execute(
     match outcome.map_err(timed_out)? {
         Ok(()) => {
             run.reply = host.reply;
+            run.details = std::mem::take(&mut deferred.lock().details);
+            run.mount = Some(mount.clone());
             Ok(Ok(host.effect))
         }
         Err(error) if host.commits_on_error && has_returned => Ok(Err(error)),

@@ -14,8 +14,9 @@ use crate::call::Call;
 use crate::identity::Identity;
 use crate::lockout::LoginName;
 use crate::mounts::MountRecord;
+use crate::request_audit::TokenOutcome;
 use crate::tokens::{self, Kind, NewToken};
-use crate::{Error, ErrorCode, Kernel, Response, errors, policy_store, reserve};
+use crate::{Error, ErrorCode, Kernel, Response, errors, policy_store, reserve, restorable};
 
 pub use entity::{refresh_groups, resolve_entity};
 pub use renewal::refresh_token;
@@ -76,7 +77,7 @@ pub(crate) async fn conclude(
     match engine_response {
         Ok(mut engine_response) => match engine_response.login.take() {
             None => Ok(engine_response.into()),
-            Some(_) if locked_out => Err(errors::invalid_credentials()),
+            Some(_) if locked_out => Err(refuse(attempt, true)),
             Some(login) => {
                 if let Some(login_name) = &login_name {
                     login_name.forget(tx, call.now_ms)?;
@@ -95,10 +96,21 @@ pub(crate) async fn conclude(
             if let Some(login_name) = login_name.filter(|_| !locked_out) {
                 Box::pin(login_name.count(&kernel.barrier)).await?;
             }
-            Err(errors::invalid_credentials())
+            Err(refuse(attempt, locked_out))
         }
         Err(error) => Err(error),
     }
+}
+
+/// Only the logs distinguish a lockout from wrong credentials.
+fn refuse(LoginAttempt { call, mount, .. }: LoginAttempt<'_>, locked_out: bool) -> Error {
+    if locked_out {
+        // The claimed name may be a role ID or a mistyped password, so it is left out.
+        let (request_id, mount) = (&call.request.id, call.location.full_path(&mount.path));
+        tracing::warn!(request_id, mount, "login attempts exceeded, user is locked out");
+    }
+    call.audit.note(if locked_out { TokenOutcome::LockedOut } else { TokenOutcome::Invalid });
+    errors::invalid_credentials()
 }
 
 /// Checks for a lockout in the request's view, which adds a commit condition, and in the newest
@@ -124,6 +136,7 @@ pub(crate) async fn grant(
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
     let LoginAttempt { kernel, call, mount } = attempt;
+    restorable::check_logins(tx, mount)?;
     // `login.metadata` goes to the alias, so swap in the alias's own metadata if there is any.
     let token_metadata =
         details.alias_metadata.map(|of_alias| std::mem::replace(&mut login.metadata, of_alias));
@@ -166,13 +179,7 @@ pub(crate) async fn grant(
     };
     let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
     warnings.extend(created.warnings);
-    response::token_response(
-        &created.text,
-        &created.record,
-        identity.as_ref(),
-        warnings,
-        call.now_ms,
-    )
+    call.token_response(&created.text, &created.record, identity.as_ref(), warnings)
 }
 
 /// The user's token type, unless the mount forces one or the user specifies none.

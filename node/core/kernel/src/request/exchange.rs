@@ -1,5 +1,5 @@
 //! What a node receives from a client and returns to it: a request or an outcome, with the details
-//! of its transport. Those details are not audited.
+//! of its transport. Of those, only the port is audited.
 
 use std::ops::Deref;
 
@@ -15,6 +15,8 @@ pub struct ClientRequest {
     pub request: Request,
     /// The HTTP method, conditional headers and certificates that engines can read.
     pub details: Client,
+    /// The client's TCP port; 0 if it is unknown, as behind a proxy.
+    pub port: u16,
     /// Whether the node that forwards the request responds only once it has applied its entry.
     pub awaits_commit: bool,
 }
@@ -45,7 +47,7 @@ pub struct ErrorReply {
 impl ClientRequest {
     /// A request that this node has received from a client.
     pub fn new(request: Request, details: Client) -> Self {
-        Self { request, details, awaits_commit: false }
+        Self { request, details, port: 0, awaits_commit: false }
     }
 }
 

@@ -10,6 +10,9 @@ use crate::Error;
 pub fn pack_headers(request: &ClientRequest) -> Headers {
     let mut headers = request.headers.clone();
     packed::put_client(&request.details, &mut headers);
+    if request.port != 0 {
+        headers.insert(PORT.into(), vec![request.port.to_string()]);
+    }
     if request.awaits_commit {
         headers.insert(AWAITS_COMMIT.into(), vec![String::new()]);
     }
@@ -41,8 +44,9 @@ pub(crate) fn for_backend(request: &Request, client: &Client) -> Result<Request,
 pub fn unpack_request(mut request: Request) -> ClientRequest {
     let details = packed::client(&request.headers);
     let awaits_commit = request.headers.contains_key(AWAITS_COMMIT);
+    let port = request.headers.get(PORT).and_then(|values| values.first()?.parse().ok());
     request.headers.retain(|name, _| !name.starts_with(':'));
-    ClientRequest { request, details, awaits_commit }
+    ClientRequest { request, details, port: port.unwrap_or(0), awaits_commit }
 }
 
 /// Packs an outcome's head into its response or error.
@@ -75,4 +79,5 @@ pub(crate) fn unpack_error(mut error: Error) -> ErrorReply {
     ErrorReply { error, head }
 }
 
+const PORT: &str = ":port";
 const AWAITS_COMMIT: &str = ":awaits-commit";

@@ -11,14 +11,15 @@ use conclave_audit::{
 };
 use serde::Deserialize;
 
+use super::{AuditContext, client};
 use crate::authorization::Permit;
 use crate::identity::Identity;
 use crate::mounts::{BuiltIn, MountRecord};
 use crate::namespaces::{self, NamespaceRecord};
-use crate::request::{LocalRead, WrapInfo};
+use crate::request::WrapInfo;
 use crate::routing::{Location, Target};
 use crate::tokens::{Caller, TokenRecord};
-use crate::{Error, Request, Response};
+use crate::{Error, ErrorCode, Request, Response, help};
 
 /// The fields that the request and response records share.
 pub(crate) struct Entry {
@@ -37,7 +38,12 @@ pub(crate) struct Entry {
     all_policies: Option<Vec<String>>,
     /// The result of the policy check, if it ran.
     decision: Option<Decision>,
+    /// Whether the caller's token authorized the request, unlike at a public route.
+    is_authenticated: bool,
+    /// Stands in for the entity ID of a caller that has none.
+    client_id: String,
     remote_address: String,
+    remote_port: u16,
     field_cache: FieldCache,
 }
 
@@ -46,7 +52,7 @@ struct Decision {
     granting: Vec<GrantingPolicy>,
 }
 
-enum Mounted {
+pub(super) enum Mounted {
     Nowhere,
     System(&'static BuiltIn),
     Mount(Arc<MountRecord>),
@@ -72,6 +78,7 @@ impl Entry {
             all_policies: with_entity
                 .map(|(caller, identity)| identity.with(&caller.record.policies).into_owned()),
             decision,
+            is_authenticated: caller.is_some(),
             ..Self::new(request, location, Some(target))
         }
     }
@@ -84,25 +91,63 @@ impl Entry {
         caller: Option<Caller>,
         denied: bool,
     ) -> Self {
-        let decision =
-            (denied && caller.is_some()).then(|| Decision { allowed: false, granting: Vec::new() });
-        Self { operation, decision, ..Self::new(request, location, target) }.by(caller)
+        let entry = Self { operation, ..Self::new(request, location, target) };
+        if help::is_requested(request) {
+            // The route's declaration does not describe its help.
+            let field_cache = FieldCache::default();
+            return Self { operation: "help", field_cache, ..entry }.by(caller, Some(!denied));
+        }
+        entry.by(caller, denied.then_some(false))
     }
 
     /// Sets the caller, for a request that authorization did not authenticate.
-    pub(crate) fn by(self, caller: Option<Caller>) -> Self {
+    pub(crate) fn by(self, caller: Option<Caller>, allowed: Option<bool>) -> Self {
         let token_hash = caller.as_ref().map(|caller| caller.sent_hash);
-        Self { caller: caller.map(|caller| caller.record), token_hash, ..self }
+        Self {
+            token_hash,
+            decision: allowed.map(|allowed| Decision { allowed, granting: Vec::new() }),
+            caller: caller.map(|caller| caller.record),
+            ..self
+        }
     }
 
-    /// Records the age of the state, if it may be stale.
-    pub(crate) fn aged(mut self, local: Option<LocalRead>) -> Self {
-        self.field_cache.set_state_age_ms(local.and_then(|local| local.age_ms).unwrap_or(0));
+    /// Adds the client's ID and port, and the age of the state if it may be stale.
+    pub(super) fn complete(mut self, audit: &AuditContext<'_>) -> Self {
+        self.field_cache.set_state_age_ms(audit.local.and_then(|local| local.age_ms).unwrap_or(0));
+        self.remote_port = audit.port;
+        if let Some(token) = self.caller.as_ref().filter(|token| token.entity_id.is_empty()) {
+            self.client_id = audit.kernel.client_ids.of(token);
+        }
         self
+    }
+
+    /// Whether `target` is still the route whose declaration decides what is hashed.
+    pub(crate) fn is_for(&self, target: &Target) -> bool {
+        match (&self.mount, target) {
+            (Mounted::Mount(before), Target::Mount { mount, .. }) => {
+                before.id == mount.id && before.options == mount.options
+            }
+            (before, _) => matches!((before, target), (Mounted::System(_), Target::System { .. })),
+        }
+    }
+
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.is_authenticated
+    }
+
+    pub(crate) fn field_cache(&self) -> &FieldCache {
+        &self.field_cache
     }
 
     fn new(request: &Request, location: &Location<'_>, target: Option<&Target>) -> Self {
         let path = location.path.as_str();
+        let mut field_cache = FieldCache::default();
+        if let Some(target) = target
+            && let (Some(effects), Some(route)) =
+                (target.effects(request.operation), target.route())
+        {
+            field_cache.set_route(effects, route.bodies);
+        }
         Self {
             namespace: location.namespace.clone(),
             namespace_id: namespaces::display_id(&location.namespace.id),
@@ -118,8 +163,11 @@ impl Entry {
             identity: None,
             all_policies: None,
             decision: None,
-            remote_address: request.client.map(|address| address.to_string()).unwrap_or_default(),
-            field_cache: FieldCache::default(),
+            is_authenticated: false,
+            client_id: String::new(),
+            remote_address: request.client.map(client::address).unwrap_or_default(),
+            remote_port: 0,
+            field_cache,
         }
     }
 
@@ -136,11 +184,14 @@ impl Entry {
             accessor: caller.map_or("", |caller| &caller.accessor),
             hash: self.token_hash,
         };
+        let auth = caller.map(|caller| self.auth(caller, token));
+        let entity_id = auth.as_ref().map(|auth| auth.entity_id).filter(|id| !id.is_empty());
         Record {
             time_ms,
-            auth: caller.map(|caller| self.auth(caller, token)),
+            auth,
             request: RequestPart {
                 id: &request.id,
+                client_id: entity_id.unwrap_or(&self.client_id),
                 operation: self.operation,
                 mount: self.mount.part(),
                 token,
@@ -149,6 +200,7 @@ impl Entry {
                 body: &request.body,
                 query: Some(&request.query),
                 remote_address: &self.remote_address,
+                remote_port: self.remote_port,
                 wrap_ttl_s: request.wrap.map_or(0, |wrap| wrap.ttl_ms / 1000),
                 headers: Some(&request.headers),
                 header_rules: Some(header_rules),
@@ -184,7 +236,7 @@ impl Entry {
 }
 
 impl Mounted {
-    fn part(&self) -> MountPart<'_> {
+    pub(super) fn part(&self) -> MountPart<'_> {
         match self {
             Self::Nowhere => MountPart::default(),
             Self::System(built_in) => MountPart::from(*built_in),
@@ -221,9 +273,14 @@ impl<'a> AuditedResponse<'a> {
         Self { result, auth: auth.map(Granted::read), wrap_info: wrap_info.map(WrapInfo::read) }
     }
 
-    pub(crate) fn refusal(&self) -> Refusal<'a> {
+    pub(crate) fn refusal(&self, request: &Request) -> Refusal<'a> {
         let Err(error) = self.result else { return Refusal::default() };
-        let text = if error.message.is_empty() { "not found" } else { &error.message };
+        let text = match error.message.as_str() {
+            // A read that finds nothing has not failed.
+            "" if error.code == ErrorCode::NotFound && request.operation.reads() => "",
+            "" => "not found",
+            message => message,
+        };
         Refusal { error: text, alarm: error.alarm.unwrap_or_default() }
     }
 
@@ -258,7 +315,7 @@ fn bytes(data: Option<&Bytes>) -> &[u8] {
 /// The `auth` object of a response.
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct Granted<'a> {
+pub(super) struct Granted<'a> {
     #[serde(borrow)]
     client_token: Cow<'a, str>,
     #[serde(borrow)]
@@ -277,11 +334,11 @@ struct Granted<'a> {
 
 impl<'a> Granted<'a> {
     /// Parses a response's `auth` object, which this crate serialized itself.
-    fn read(auth: &'a Bytes) -> Self {
+    pub(super) fn read(auth: &'a Bytes) -> Self {
         serde_json::from_slice(auth).unwrap_or_default()
     }
 
-    fn part(&self) -> AuthPart<'_> {
+    pub(super) fn part(&self) -> AuthPart<'_> {
         AuthPart {
             token: TokenPart { text: &self.client_token, accessor: &self.accessor, hash: None },
             policies: &self.policies,

@@ -1,8 +1,11 @@
 //! Audits a request before it runs, and its response before it is returned.
 
+mod client;
 mod entry;
+mod login;
 mod nested;
 mod rate_limited;
+mod rotation;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,7 +23,10 @@ use crate::tokens::{self, Caller};
 use crate::{Error, ErrorCode, Kernel, Operation, Request, Response, errors};
 use entry::{AuditedResponse, Entry, Refusal};
 
+pub(crate) use client::ClientIds;
+pub(crate) use login::TokenOutcome;
 pub(crate) use rate_limited::log_rate_limited;
+pub use rotation::log_rotation;
 
 /// The audit state of one request. Every path through the pipeline ends in [`Self::conclude`].
 pub(crate) struct AuditContext<'a> {
@@ -28,6 +34,8 @@ pub(crate) struct AuditContext<'a> {
     request: &'a Request,
     /// Set if the request is served without a read barrier.
     local: Option<LocalRead>,
+    /// The client's port; 0 if unknown.
+    port: u16,
     state: Mutex<State>,
     /// Whether a read-only route turned out to write.
     is_write: AtomicBool,
@@ -53,9 +61,15 @@ struct Logged {
     entry: Entry,
     /// A request record that is written together with the response record.
     held: Mutex<DeferredLines>,
+    /// Set by the newest attempt, if it requested a token.
+    token: Mutex<Option<TokenOutcome>>,
 }
 
 impl Logged {
+    fn replace_token(&self, outcome: Option<TokenOutcome>) -> Option<TokenOutcome> {
+        std::mem::replace(&mut *self.token.lock().unwrap_or_else(PoisonError::into_inner), outcome)
+    }
+
     fn take_held(&self) -> DeferredLines {
         std::mem::take(&mut *self.held.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -67,6 +81,7 @@ impl<'a> AuditContext<'a> {
             kernel,
             request,
             local: None,
+            port: 0,
             state: Mutex::default(),
             is_write: AtomicBool::new(false),
             nested: Mutex::default(),
@@ -75,6 +90,17 @@ impl<'a> AuditContext<'a> {
 
     pub(crate) fn with_local(self, local: Option<LocalRead>) -> Self {
         Self { local, ..self }
+    }
+
+    pub(crate) fn with_port(self, port: u16) -> Self {
+        Self { port, ..self }
+    }
+
+    /// Adds the outcome to the response record.
+    pub(crate) fn note(&self, outcome: TokenOutcome) {
+        if let State::Logged(logged) = self.state() {
+            logged.replace_token(Some(outcome));
+        }
     }
 
     pub(crate) fn local(&self) -> Option<LocalRead> {
@@ -101,7 +127,7 @@ impl<'a> AuditContext<'a> {
     }
 
     /// Logs the request before it runs. A pure read does not wait: its record is written with the
-    /// response's. A retry logs again only if devices were enabled meanwhile.
+    /// response's. A retry logs again only if the devices or the mount changed meanwhile.
     ///
     /// # Errors
     /// `Unavailable` if no device accepts the record. `NoLeader` if the leader must serve and log
@@ -122,15 +148,21 @@ impl<'a> AuditContext<'a> {
             self.set(State::Silent);
             return Ok(());
         }
-        if matches!(self.state(), State::Logged(before) if Arc::ptr_eq(&before.enabled, &enabled)) {
+        if let State::Logged(before) = self.state()
+            && Arc::ptr_eq(&before.enabled, &enabled)
+            && before.entry.is_for(target)
+        {
+            before.replace_token(None);
             return Ok(());
         }
-        let mut entry = Entry::permitted(self.request, location, target, permit).aged(self.local);
+        let mut entry = Entry::permitted(self.request, location, target, permit);
         // A public system route can use a token that authorization did not check.
         if permit.caller.is_none() && matches!(target, Target::System { .. }) {
             // A separate transaction, so that this lookup is not a condition of the commit.
-            entry = entry.by(self.caller(&mut self.kernel.barrier.transaction(tx.view().clone())));
+            let caller = self.caller(&mut self.kernel.barrier.transaction(tx.view().clone()));
+            entry = entry.by(caller, Some(true));
         }
+        let entry = entry.complete(self);
         if self.writes(target, permit) {
             return self.log(enabled, entry, Refusal::default()).await;
         }
@@ -222,8 +254,8 @@ impl<'a> AuditContext<'a> {
     }
 
     fn logged(&self, enabled: Arc<OpenDevices>, entry: Entry, held: DeferredLines) {
-        let held = Mutex::new(held);
-        self.set(State::Logged(Arc::new(Logged { enabled, entry, held })));
+        let (held, token) = (Mutex::new(held), Mutex::default());
+        self.set(State::Logged(Arc::new(Logged { enabled, entry, held, token })));
     }
 
     /// Logs a request that was rejected before it was audited, unless its path is invalid. The
@@ -257,8 +289,8 @@ impl<'a> AuditContext<'a> {
             _ => operation.name(),
         };
         let entry = Entry::refused(self.request, &location, target, operation, caller, denied)
-            .aged(self.local);
-        self.log(enabled, entry, AuditedResponse::new(response).refusal()).await
+            .complete(self);
+        self.log(enabled, entry, AuditedResponse::new(response).refusal(self.request)).await
     }
 
     /// The request's caller, if its token is valid.
@@ -296,9 +328,13 @@ impl PendingAudit {
         let Logged { enabled, entry, .. } = logged;
         let audited = AuditedResponse::new(&response);
         let time_ms = self.clock.wall_ms();
-        let record = entry.record(request, &enabled.headers, audited.refusal(), time_ms);
-        let held = logged.take_held();
-        let taken = enabled.audit.response_after(held, &record, &audited.part()).await;
+        let record = entry.record(request, &enabled.headers, audited.refusal(request), time_ms);
+        let taken = match logged.replace_token(None) {
+            Some(outcome) => Box::pin(outcome.log(logged, record, &audited)).await,
+            None => {
+                enabled.audit.response_after(logged.take_held(), &record, &audited.part()).await
+            }
+        };
         match taken {
             Ok(()) => response,
             Err(Blocked) => Err(withheld(request.operation, &response)),

@@ -18,7 +18,7 @@ pub(crate) struct Nested {
 impl<'a> AuditContext<'a> {
     /// The audit context of the operation at `index`, and whether an earlier attempt began it.
     pub(crate) fn operation(&self, index: usize, request: &'a Request) -> (Self, bool) {
-        let audit = Self::new(self.kernel, request);
+        let audit = Self::new(self.kernel, request).with_port(self.port);
         let earlier = self.nested().get(index).map(|nested| nested.audit.logged.clone());
         if let Some(Some(logged)) = &earlier {
             audit.set(State::Logged(logged.clone()));

@@ -46,7 +46,7 @@ pub(crate) fn log_rate_limited(kernel: &Kernel, path: &str, client: Option<IpAdd
     let write = async move {
         let response = Err(error);
         let response = AuditedResponse::new(&response);
-        let record = entry.record(&request, &enabled.headers, response.refusal(), time_ms);
+        let record = entry.record(&request, &enabled.headers, response.refusal(&request), time_ms);
         // The request is refused whether or not a device takes the record.
         let _ = enabled.audit.request(&record).await;
     };

@@ -68,7 +68,7 @@ impl Target {
         })
     }
 
-    fn route(&self) -> Option<&Route> {
+    pub(crate) fn route(&self) -> Option<&Route> {
         match self {
             Self::System { route, .. } => Some(route),
             Self::Mount { route, .. } => *route,

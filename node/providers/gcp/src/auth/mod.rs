@@ -24,9 +24,10 @@ pub fn auth() -> Router {
                 .does(LOGS_IN.on("role/:role").secret(&["jwt"]))
                 .public()
                 .concurrent(),
-            get("config", "Read the configuration.", config::read).does(SHOWS),
+            get("config", "Read the configuration.", config::read)
+                .does(SHOWS.user_data(&["custom_endpoint"])),
             post("config", "Configure access to Google Cloud.", config::write)
-                .does(CHANGES.secret(&["credentials"])),
+                .does(CHANGES.secret(&["credentials"]).user_data(&["custom_endpoint"])),
             post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<AuthConfig>>)
                 .does(CHANGES.on("config")),
             list("role/", "List the roles.", list_rows).does(SHOWS),

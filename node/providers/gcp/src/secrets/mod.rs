@@ -65,9 +65,10 @@ pub fn engine() -> Router {
         .serving(account_routes!("roleset"))
         .serving(account_routes!("static-account"))
         .serving([
-            get("config", "Read the configuration.", read_config).does(SHOWS),
+            get("config", "Read the configuration.", read_config)
+                .does(SHOWS.user_data(&["custom_endpoint"])),
             post("config", "Configure access to Google Cloud.", write_config)
-                .does(CHANGES.secret(&["credentials"])),
+                .does(CHANGES.secret(&["credentials"]).user_data(&["custom_endpoint"])),
             post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<EngineConfig>>)
                 .does(CHANGES.on("config"))
                 .controls(),

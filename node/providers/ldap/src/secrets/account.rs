@@ -209,6 +209,7 @@ pub(super) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
         }
         return Err(error);
     }
+    cx.note_rotation(&account.owner);
     account.finish(&mut cx, password)?;
     next_job.map_or(Ok(()), |job| cx.effect(&job))
 }

@@ -482,8 +482,7 @@ const PREFIX: &str = "KanarieZ7Q";
 const METHODS: [(&str, &str); 4] =
     [("get", "GET"), ("post", "POST"), ("patch", "PATCH"), ("delete", "DELETE")];
 /// The first two are audited as HMACs; the others are not configured for auditing.
-const HEADERS: [&str; 6] =
-    ["x-hidden", "x-token-like", "cookie", "x-unknown", "user-agent", "referer"];
+const HEADERS: [&str; 5] = ["x-hidden", "x-token-like", "cookie", "x-unknown", "referer"];
 /// Their responses never end.
 const STREAMS: [&str; 2] = ["sys/monitor", "sys/events/subscribe/x"];
 /// Routes that would revoke the root token or take the node out of service.

@@ -28,6 +28,7 @@ pub(super) struct Context {
     token: Option<Token>,
     namespace: String,
     client: Option<IpAddr>,
+    port: u16,
     headers: HeaderMap,
     certificates: Option<Certificates>,
     age: Option<StateAge>,
@@ -104,6 +105,7 @@ pub(super) fn split<T>(request: tonic::Request<T>) -> Result<(Context, T), Statu
         token: head::token(&headers)?,
         namespace: head::namespace(&headers)?.to_owned(),
         client: Some(state.peer.address),
+        port: state.peer.port,
         wrap: head::wrapping(&headers)?,
         codes: head::pass_codes(&headers)?,
         time_limit: headers.get("grpc-timeout").and_then(|value| parse_timeout(value.as_bytes())),
@@ -190,7 +192,9 @@ impl Handlers {
             time_limit: context.time_limit.map_or(limit, |timeout| timeout.min(limit)),
         };
         let details = core::Client { certificates, ..Default::default() };
-        Ok((core::ClientRequest::new(request, details), context.permit))
+        let mut request = core::ClientRequest::new(request, details);
+        request.port = context.port;
+        Ok((request, context.permit))
     }
 }
 

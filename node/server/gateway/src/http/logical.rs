@@ -119,7 +119,8 @@ impl HttpApi {
             time_limit: self.dispatcher.time_limit,
         };
         redirect_uri.map_or(Ok(()), |uri| self.redirect_to_leader(&request, &uri))?;
-        let request = core::ClientRequest::new(request, client);
+        let mut request = core::ClientRequest::new(request, client);
+        request.port = peer.port;
         let mut reply = self.dispatcher.call(request, consistency, permit, hangup).await?;
         reply.response.warnings.extend(warning);
         Ok(reply)

@@ -2,7 +2,7 @@
 
 use std::fs::Permissions;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::path::PathBuf;
@@ -48,15 +48,15 @@ impl Bound {
     }
 
     /// The next connection and its peer's address.
-    pub(super) async fn accept(&self) -> io::Result<(Box<dyn Socket>, IpAddr)> {
+    pub(super) async fn accept(&self) -> io::Result<(Box<dyn Socket>, SocketAddr)> {
         match self {
             Self::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
                 let _ = stream.set_nodelay(true);
-                Ok((Box::new(stream), peer.ip()))
+                Ok((Box::new(stream), peer))
             }
             Self::Unix(listener, _) => {
-                Ok((Box::new(listener.accept().await?.0), Ipv4Addr::LOCALHOST.into()))
+                Ok((Box::new(listener.accept().await?.0), (Ipv4Addr::LOCALHOST, 0).into()))
             }
         }
     }

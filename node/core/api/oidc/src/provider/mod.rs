@@ -17,7 +17,9 @@ mod scopes;
 mod userinfo;
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
-use conclave_mount::effects::{ALL, CHANGES, CredentialKind, DELETES, READS, ROUTINE, SHOWS, USES};
+use conclave_mount::effects::{
+    ALL, CHANGES, CredentialKind, DELETES, Effects, READS, ROUTINE, SHOWS, USES,
+};
 
 use crate::store::exists;
 
@@ -98,14 +100,14 @@ fn protocol_routes() -> Vec<Endpoint> {
             "Issue an authorization code for the caller's entity.",
             authorize::authorize,
         )
-        .does(USES.issuing(CredentialKind::SignIn).secret(&["code"]))
+        .does(SIGNS_IN)
         .body::<authorize::AuthorizeRequest>(),
         post(
             at!("provider/:name/authorize"),
             "Issue an authorization code for the caller's entity.",
             authorize::authorize,
         )
-        .does(USES.issuing(CredentialKind::SignIn).secret(&["code"]))
+        .does(SIGNS_IN)
         .read_only()
         .body::<authorize::AuthorizeRequest>(),
         post(
@@ -138,3 +140,6 @@ fn protocol_routes() -> Vec<Endpoint> {
         .public(),
     ]
 }
+
+const SIGNS_IN: Effects =
+    USES.issuing(CredentialKind::SignIn).secret(&["code"]).user_data(&["request", "request_uri"]);

@@ -149,8 +149,6 @@ fn system_routes_document_the_fields_that_they_parse() {
         let (operation, path) = (route.operations[0], sample_path(route.pattern));
         differ.extend(undocumented(&path, route.bodies));
         let fields = fields(route.bodies);
-        let hidden = fields.iter().filter(|field| !conclave_audit::names::is_api_field(field.name));
-        differ.extend(hidden.map(|field| format!("audit/names.txt lacks {}", field.name)));
         let refused = |name: &str| {
             let mut body = serde_json::Map::new();
             for field in fields.iter().filter(|field| field.required) {

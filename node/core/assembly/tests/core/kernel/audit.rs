@@ -2,8 +2,10 @@
 
 mod anchors;
 mod callers;
+mod canaries;
 mod canonical_paths;
 mod devices;
+mod vault_fields;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -22,6 +24,7 @@ use conclave_kernel::request::{Idempotency, IdempotencyKey, Wrap, WrapFormat};
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, Token};
 use conclave_mount::testing::Inline;
+use conclave_mount::{Context, Engine, Router};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
@@ -81,7 +84,7 @@ impl AuditSinks for MemoryDevices {
 
 /// A node of the bench's cluster that has audit devices.
 struct Node {
-    core: Core,
+    core: Arc<Core>,
     devices: Arc<MemoryDevices>,
     executor: Arc<Executor>,
 }
@@ -101,7 +104,7 @@ impl Node {
         });
         let parts = CoreParts {
             barrier: bench.barrier.clone(),
-            engines: EngineRegistry::new(vec![Arc::new(Kv::new()), Arc::new(Cubbyhole::new())]),
+            engines: EngineRegistry::new(local_engines()),
             operator: bench.node.clone(),
             audit_places: devices.clone(),
             ports: bench.ports.clone(),
@@ -109,7 +112,7 @@ impl Node {
         };
         let core = Core::new(parts, conclave_core::CoreOptions::default());
         let core = core.unwrap_or_else(|error| panic!("{error}"));
-        Self { core, devices, executor }
+        Self { core: Arc::new(core), devices, executor }
     }
 
     fn send(&self, request: &Request) -> Result<Value, Error> {
@@ -143,6 +146,10 @@ impl Node {
         lines.filter(|line| line["type"] != "device").collect()
     }
 
+    fn last_record(&self) -> Value {
+        self.records("file/").pop().unwrap()
+    }
+
     /// The records of `file/` after the first `seen`. Advances `seen`.
     fn new_records(&self, seen: &mut usize) -> Vec<Value> {
         let records = self.records("file/");
@@ -150,6 +157,23 @@ impl Node {
         *seen = records.len();
         new
     }
+}
+
+/// The engines that reach no other system, and one whose route has no declaration.
+fn local_engines() -> Vec<Arc<dyn Engine>> {
+    async fn echo(cx: Context<'_>) -> Result<conclave_mount::Response, Error> {
+        conclave_mount::Response::json(&cx.request.parse::<Value>()?)
+    }
+    vec![
+        Arc::new(Kv::new()),
+        Arc::new(Cubbyhole::new()),
+        Arc::new(conclave_auth::AppRole::new()),
+        Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))),
+        Arc::new(conclave_pki::engine()),
+        Arc::new(conclave_ssh::engine()),
+        Arc::new(conclave_transit::engine()),
+        Arc::new(Router::secrets("outside").serving([conclave_mount::post("echo", "Echo.", echo)])),
+    ]
 }
 
 fn wanted(path: &str, options: BTreeMap<String, String>) -> WantedDevice {
@@ -211,7 +235,7 @@ fn a_served_request_has_a_request_and_a_response_record() {
         assert_eq!(results["granting_policies"][0]["name"], "root");
         assert_eq!(record["error"], Value::Null);
     }
-    assert!(response["response"]["data"]["version"].as_str().unwrap().starts_with("hmac-sha256:"));
+    assert_eq!(response["response"]["data"]["version"], 1);
     node.read(&bench, "secret/data/app").unwrap();
     let text = node.devices.sink("file/").text();
     assert!(!text.contains("canary-1") && !text.contains(&bench.root_token));
@@ -232,7 +256,7 @@ fn golden_line_of_a_request() {
     let (masked, _) = masked.split_once(",\"seq\":").unwrap();
     assert_eq!(
         masked,
-        r#"{"time":"2018-03-22T02:24:26.945Z","type":"request","auth":{"client_token":"hmac-sha256:…","accessor":"hmac-sha256:…","display_name":"root","policies":["root"],"token_policies":["root"],"token_type":"service","token_issue_time":"2018-03-22T02:24:26.945Z","policy_results":{"allowed":true,"granting_policies":[{"name":"root","namespace_id":"root","type":"acl"}]}},"request":{"id":"test","operation":"read","mount_point":"secret/","mount_type":"kv","mount_accessor":"ACCESSOR","mount_class":"secret","client_token":"hmac-sha256:…","client_token_accessor":"hmac-sha256:…","namespace":{"id":"root"},"path":"secret/config"}"#
+        r#"{"time":"2018-03-22T02:24:26.945Z","type":"request","auth":{"client_token":"hmac-sha256:…","accessor":"hmac-sha256:…","display_name":"root","policies":["root"],"token_policies":["root"],"token_type":"service","token_issue_time":"2018-03-22T02:24:26.945Z","policy_results":{"allowed":true,"granting_policies":[{"name":"root","namespace_id":"root","type":"acl"}]}},"request":{"id":"test","client_id":"0DHqvq2D77kL2/JTPSZkTMJbkFVmUu0TzMi0jiXcFy8=","operation":"read","mount_point":"secret/","mount_type":"kv","mount_accessor":"ACCESSOR","mount_class":"secret","client_token":"hmac-sha256:…","client_token_accessor":"hmac-sha256:…","namespace":{"id":"root"},"path":"secret/config"}"#
             .replace("ACCESSOR", bench.read("sys/mounts/secret").unwrap()["accessor"].as_str().unwrap())
     );
 }
@@ -295,7 +319,8 @@ fn a_request_with_a_canonical_path_has_both_records_whatever_its_outcome() {
         let records = node.new_records(&mut seen);
         let kinds: Vec<_> = records.iter().map(|record| &record["type"]).collect();
         assert_eq!(kinds, ["request", "response"], "{what}");
-        assert_eq!(records[1]["error"].is_null(), result.is_ok(), "{what}");
+        let is_absent = result.as_ref().is_err_and(|error| error.message.is_empty());
+        assert_eq!(records[1]["error"].is_null(), result.is_ok() || is_absent, "{what}");
     }
     let unclean = bench.request(Operation::Read, "secret//data", b"");
     assert_invalid(node.send(&unclean));

@@ -18,7 +18,7 @@ fn a_public_route_that_uses_the_token_logs_its_caller() {
         assert_eq!(records.len(), 2);
         for record in records {
             assert_eq!(record["auth"]["display_name"], "token-anna", "{path}");
-            assert!(record["auth"]["policy_results"].is_null(), "no policy was evaluated");
+            assert_eq!(record["auth"]["policy_results"], json!({"allowed": true}));
         }
     }
 }

@@ -137,7 +137,7 @@ fn configured_headers_and_the_forwarding_node_are_logged() {
     node.write(&bench, &path_of("x-team"), &json!({})).unwrap();
     node.write(&bench, &path_of("x-secret"), &json!({"hmac": true})).unwrap();
     node.read(&bench, "secret/config").unwrap();
-    assert_eq!(node.core.header_selection().names, ["x-secret", "x-team"]);
+    assert_eq!(node.core.header_selection().names, ["user-agent", "x-secret", "x-team"]);
     let mut request = bench.request(Operation::Read, "secret/config", b"");
     request.forwarded_from = "node-2".into();
     for (name, value) in [("x-team", "blue"), ("x-secret", "canary-1"), ("x-other", "canary-1")] {

@@ -1,0 +1,66 @@
+//! What the response record of a login shows beyond the client's response.
+
+use bytes::Bytes;
+use conclave_audit::{AuthPart, Blocked, Record};
+
+use super::Logged;
+use super::entry::{AuditedResponse, Granted};
+use crate::call::Call;
+use crate::identity::Identity;
+use crate::tokens::TokenRecord;
+use crate::{Error, Response, login};
+
+/// The outcome of a request for a token.
+pub(crate) enum TokenOutcome {
+    /// A token was created or renewed. `auth` is kept because wrapping removes it from the response.
+    Granted { display_name: String, auth: Bytes },
+    /// The credentials are wrong.
+    Invalid,
+    /// The user is locked out. The client gets the error for wrong credentials.
+    LockedOut,
+}
+
+impl Call<'_> {
+    /// The response for a created or renewed token, which the audit log then describes.
+    pub fn token_response(
+        &self,
+        text: &str,
+        record: &TokenRecord,
+        identity: Option<&Identity>,
+        warnings: Vec<String>,
+    ) -> Result<Response, Error> {
+        let response = login::token_response(text, record, identity, warnings, self.now_ms)?;
+        self.audit.note(TokenOutcome::Granted {
+            display_name: record.display_name.clone(),
+            auth: response.auth.clone().unwrap_or_default(),
+        });
+        Ok(response)
+    }
+}
+
+impl TokenOutcome {
+    /// Logs the response with the `auth` and `error` that Vault's record has.
+    pub(super) async fn log(
+        &self,
+        logged: &Logged,
+        record: Record<'_>,
+        response: &AuditedResponse<'_>,
+    ) -> Result<(), Blocked> {
+        let cache = logged.entry.field_cache().for_login(matches!(self, Self::LockedOut));
+        let (mut record, mut part) = (Record { told: Some(&cache), ..record }, response.part());
+        let granted;
+        match self {
+            Self::Granted { display_name, auth } if record.error.is_empty() => {
+                granted = Granted::read(auth);
+                part.auth = part.auth.map(|auth| AuthPart { display_name, ..auth });
+                if !logged.entry.is_authenticated() {
+                    record.auth = part.auth.or(Some(AuthPart { display_name, ..granted.part() }));
+                }
+            }
+            Self::Invalid if !record.error.is_empty() => record.error = "invalid credentials",
+            Self::LockedOut if !record.error.is_empty() => record.error = "permission denied",
+            _ => {}
+        }
+        logged.enabled.audit.response_after(logged.take_held(), &record, &part).await
+    }
+}

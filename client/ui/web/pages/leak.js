@@ -26,7 +26,7 @@ const KINDS = {
   entity: "Entity",
 };
 /** @type {Record<string, string>} */
-const TONES = { active: "bad", irrevocable: "bad", unchanged: "bad", ended: "good" };
+const TONES = { active: "bad", irrevocable: "bad", unchanged: "bad", changed: "good", ended: "good" };
 
 /** @type {Page} */
 export async function leak({ query }) {
@@ -82,7 +82,13 @@ const section = (heading, items, columns, row) =>
 
 /** @type {(data: Json, revoke: HTMLElement) => Content} */
 function report(data, revoke) {
-  const { remaining, credentials, secrets, secrets_changed, manual, activity } = data;
+  const { remaining, irrevocable, complete, credentials, secrets, manual, activity } = data;
+  /** @type {Json[]} */
+  const unknown = data.unknown ?? [];
+  const verdict =
+    complete && !irrevocable
+      ? notice("info", "Nothing is left to revoke.")
+      : notice("bad", "Not all clear: the leak may still have access.");
   return [
     coverage(data),
     remaining
@@ -91,21 +97,20 @@ function report(data, revoke) {
           notice("bad", `${count(remaining, "credential is", "credentials are")} still active.`),
           revoke,
         )
-      : notice("info", "Nothing is left to revoke."),
+      : verdict,
+    [...new Set(unknown.map((one) => one.message))].map((message) => notice("warning", message)),
     section("Credentials", credentials, ["Type", "Credential", "Created", "Status"], (one) => [
       div("row", title(one.type), one.leaked && badge("leaked", "bad"), one.orphan && badge("orphan")),
       [one.path, muted(one.id)],
       one.created_time && time(one.created_time),
       [statusBadge(one.status), one.error && muted(one.error)],
     ]),
-    section("Secrets to rotate", secrets, ["Secret", "Exposed keys", "Last read", "Value"], (one) => [
+    section("Exposed secrets", secrets, ["Secret", "Exposed keys", "Last read", "Value"], (one) => [
       entry(one.path, href("secrets", one.path), "key"),
       one.keys.join(", "),
       time(one.last_time),
       statusBadge(one.status),
     ]),
-    secrets_changed > 0 &&
-      muted(`${count(secrets_changed, "other secret has", "other secrets have")} changed since the read.`),
     section("To do by hand", manual, ["Path", "Action"], (one) => [one.path, withCode(one.action)]),
     section("Other activity", activity, ["Path", "Action", "Times", "Last"], (one) => [
       one.path,

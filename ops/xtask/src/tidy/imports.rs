@@ -159,7 +159,17 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-history", &["barrier", "budget", "kernel", "mfa", "mount", "x509"]),
     (
         "conclave-access",
-        &["barrier", "budget", "history", "kernel", "mount", "policy", "sys-api", "token-api"],
+        &[
+            "barrier",
+            "budget",
+            "history",
+            "kernel",
+            "mount",
+            "policy",
+            "sys-api",
+            "token-api",
+            "x509",
+        ],
     ),
     ("conclave-catalog", &["barrier", "kernel", "mount"]),
     ("conclave-mfa", &["barrier", "kernel", "mount", "otp"]),

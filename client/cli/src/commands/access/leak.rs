@@ -11,6 +11,7 @@ use super::history::{show, table};
 use super::pages::{self, PAGE_ROWS_MAX};
 use crate::commands::confirmation::Confirmation;
 use crate::commands::monitor::sleep;
+use crate::commands::review::items;
 use crate::output::Format;
 use crate::{Context, Failure, Output, Response, exit, terminal};
 
@@ -19,6 +20,8 @@ const REVOKE: &str = "sys/access/leak/revoke";
 
 /// How often a revocation is resumed after the loss of a leader.
 const RETRIES_MAX: usize = 5;
+/// How often a revocation asks again while external systems have not confirmed it.
+const WAITS_MAX: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Subcommand)]
@@ -105,20 +108,22 @@ impl Revoke {
             // A duration would mean a later time in each request.
             body["since"] = report.data["since"].clone();
         }
-        let mut total = 0;
+        let (mut total, mut waits) = (0, 0);
         loop {
             let action = "revoking (repeat the command to resume)";
             let send = async |body: Value| api.write(action, REVOKE, &body).await;
             let response = resume(body.clone(), send).await?;
             let [revoked, remaining] = counts(&response);
-            if revoked == 0 || remaining == 0 {
+            let is_pending = items(&response.data["unknown"]).any(|it| it["reason"] == "pending");
+            if is_pending && remaining == 0 && waits < WAITS_MAX {
+                waits += 1;
+                sleep(RETRY_PAUSE).await;
+            } else if revoked == 0 || remaining == 0 {
                 let fetch = |after| resume(with_cursor(&body, after), send);
                 let mut response = pages::follow(response, self.query.limit, fetch).await?;
-                let [revoked, remaining] = counts(&response);
-                total += revoked;
-                response.data["revoked"] = total.into();
-                let summary = format!("\nRevoked: {total}. Still active: {remaining}.");
-                let code = if remaining == 0 { exit::SUCCESS } else { exit::SERVER_ERROR };
+                response.data["revoked"] = (total + counts(&response)[0]).into();
+                let (summary, is_done) = summary(&response.data);
+                let code = if is_done { exit::SUCCESS } else { exit::SERVER_ERROR };
                 return Ok(
                     show(format, &response, sections(&response.data) + &summary).with_code(code)
                 );
@@ -131,6 +136,23 @@ impl Revoke {
 
 fn counts(response: &Response) -> [u64; 2] {
     ["revoked", "remaining"].map(|name| response.data[name].as_u64().unwrap_or(0))
+}
+
+/// The last lines of a revocation, and whether every credential is known to have ended.
+fn summary(data: &Value) -> (String, bool) {
+    let [revoked, remaining, pending, irrevocable] =
+        ["revoked", "remaining", "pending", "irrevocable"].map(|it| data[it].as_u64().unwrap_or(0));
+    // A node of version 0.2.0 cannot tell, and sends no `complete`.
+    let is_done = data["complete"] == true && remaining + pending + irrevocable == 0;
+    let mut text =
+        format!("\nRevoked: {}. Still active: {remaining}.", revoked.saturating_sub(pending));
+    if !is_done {
+        text += &format!(
+            " Pending: {pending}. Irrevocable: {irrevocable}.\nNot all clear: the leak may still \
+             have access."
+        );
+    }
+    (text, is_done)
 }
 
 fn with_cursor(body: &Value, after: String) -> Value {
@@ -197,8 +219,15 @@ fn sections(data: &Value) -> String {
     let (path, status, last) = (("Path", "path"), ("Status", "status"), ("Last", "last_time"));
     let (action, created) = (("Action", "action"), ("Created", "created_time"));
     let secrets = [path, ("Version", "version"), status, ("Keys", "keys"), last];
+    let unknown = items(&data["unknown"]).next().map(|_| {
+        section(
+            "\nThis report is incomplete",
+            "unknown",
+            &[("Reason", "reason"), ("Details", "message")],
+        )
+    });
     [
-        section("Secrets that still have the value that was read", "secrets", &secrets),
+        section("Secrets that were read, and their copies", "secrets", &secrets),
         section(
             "Credentials",
             "credentials",
@@ -208,6 +237,7 @@ fn sections(data: &Value) -> String {
         section("To do by hand", "manual", &[path, action]),
     ]
     .join("\n")
+        + &unknown.unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -216,6 +246,15 @@ mod tests {
 
     use super::*;
     use crate::failure::ApiFailure;
+
+    #[test]
+    fn a_revocation_succeeds_only_if_it_is_complete_and_nothing_is_left() {
+        assert!(summary(&json!({"complete": true, "revoked": 1})).1);
+        assert!(!summary(&json!({"complete": false})).1);
+        for count in ["remaining", "pending", "irrevocable"] {
+            assert!(!summary(&json!({"complete": true, count: 1})).1);
+        }
+    }
 
     #[tokio::test]
     async fn only_an_unknown_outcome_is_resumed_and_keeps_its_start_time() {

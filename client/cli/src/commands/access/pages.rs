@@ -46,7 +46,13 @@ fn merge(all: &mut Value, mut page: Value) {
         }
     }
     if let (Some(earlier), Some(more)) = (all["revoked"].as_u64(), page["revoked"].as_u64()) {
-        (all["revoked"], all["remaining"]) = ((earlier + more).into(), page["remaining"].take());
+        all["revoked"] = (earlier + more).into();
+        for name in ["remaining", "pending", "irrevocable"] {
+            all[name] = page[name].take();
+        }
+    }
+    if all["complete"] == true && page["complete"] != true {
+        (all["complete"], all["unknown"]) = (false.into(), page["unknown"].take());
     }
     if all["window"]["complete"] == true && page["window"]["complete"] != true {
         all["window"] = page["window"].take();

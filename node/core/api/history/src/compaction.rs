@@ -14,8 +14,8 @@ use futures::lock::Mutex;
 use prost::Message;
 
 use crate::config::{Config, DAY_MS};
+use crate::declared;
 use crate::journal::{self, BASE, Evicted, Head, INBOX, JOURNAL, Segments, yield_now};
-use crate::meaning;
 use crate::record::{
     Access, Action, Actor, Credential, Entry, LastUse, Object, Packer, SEGMENT_BYTES, Segment, Span,
 };
@@ -43,7 +43,11 @@ impl Compaction<'_> {
     pub(crate) async fn run(&self, thorough: bool, now_ms: u64) -> Result<(), Error> {
         let inbox = self.begin()?.count(&journal::path(&[INBOX]), false);
         let (inbox, step) = (inbox.map_err(errors::from_barrier)?, ROWS_MAX as u64);
-        for _ in 0..if thorough { inbox.div_ceil(step) } else { inbox / step } {
+        for _ in 0..if thorough {
+            inbox.div_ceil(step)
+        } else {
+            inbox / step
+        } {
             self.commit(drain_inbox).await?;
         }
         let mut tx = self.begin()?;
@@ -68,7 +72,11 @@ impl Compaction<'_> {
         config: Config,
         now_ms: u64,
     ) -> Result<(), Error> {
-        let mut table = Table { kv_mounts: self.kv_mounts()?, ..Table::default() };
+        let mut table = Table {
+            kv_mounts: self.kv_mounts()?,
+            now_ms,
+            ..Table::default()
+        };
         let visit = segments.visit(|segment| {
             table.add(segment);
             Ok(())
@@ -79,17 +87,22 @@ impl Compaction<'_> {
             generation: u64::from_le_bytes(self.kernel.ports.random()),
             journal_start: old.journal_end,
             compacted_ms: now_ms,
-            expired_ms: old.expired_ms.max(now_ms.saturating_sub(config.retention_ms)),
+            expired_ms: old
+                .expired_ms
+                .max(now_ms.saturating_sub(config.retention_ms)),
             ..old
         };
         if self.kernel.operator.feature_level() >= LAST_WRITES_LEVEL {
             new.evicted.last_writes_ms = Some(old.lost_writes_ms());
         }
-        let base = table.pack(new.expired_ms, config.bytes_max, &mut new.evicted).await;
+        let base = table
+            .pack(new.expired_ms, config.bytes_max, &mut new.evicted)
+            .await;
         new.base_rows = base.len() as u64;
         new.base_bytes = base.iter().map(|segment| segment.len() as u64).sum();
         for (row, segment) in new.base().into_iter().zip(base) {
-            self.commit(|tx| tx.put(&row, segment.clone()).map_err(errors::from_barrier)).await?;
+            self.commit(|tx| tx.put(&row, segment.clone()).map_err(errors::from_barrier))
+                .await?;
         }
         self.commit(|tx| {
             let current = unchanged(tx, &old)?;
@@ -100,7 +113,12 @@ impl Compaction<'_> {
                 }
             }
             let journal_bytes = current.journal_bytes.saturating_sub(old.journal_bytes);
-            Head { journal_end: current.journal_end, journal_bytes, ..new }.store(tx)
+            Head {
+                journal_end: current.journal_end,
+                journal_bytes,
+                ..new
+            }
+            .store(tx)
         })
         .await
     }
@@ -112,8 +130,11 @@ impl Compaction<'_> {
         for id in disabled::ids(tx)? {
             mounts.extend(disabled::load(tx, &id)?);
         }
-        mounts.retain(meaning::is_kv);
-        Ok(mounts.iter().map(|it| (it.accessor.clone(), meaning::is_unversioned(it))).collect())
+        mounts.retain(declared::is_kv);
+        Ok(mounts
+            .iter()
+            .map(|it| (it.accessor.clone(), declared::is_unversioned(it)))
+            .collect())
     }
 
     /// Deletes the segments that are not current.
@@ -121,8 +142,10 @@ impl Compaction<'_> {
         let mut tx = self.begin()?;
         let head = Head::load(&mut tx)?;
         // Counting takes constant time, whereas a scan decrypts the name of every row.
-        let mut count =
-            |directory| tx.count(&journal::path(&[directory]), false).map_err(errors::from_barrier);
+        let mut count = |directory| {
+            tx.count(&journal::path(&[directory]), false)
+                .map_err(errors::from_barrier)
+        };
         if count(BASE)? + count(JOURNAL)? == head.row_count() {
             return Ok(());
         }
@@ -134,7 +157,9 @@ impl Compaction<'_> {
         for rows in rows.chunks(ROWS_MAX) {
             self.commit(|tx| {
                 unchanged(tx, &head)?;
-                rows.iter().try_for_each(|row| tx.delete(row)).map_err(errors::from_barrier)
+                rows.iter()
+                    .try_for_each(|row| tx.delete(row))
+                    .map_err(errors::from_barrier)
             })
             .await?;
         }
@@ -176,7 +201,10 @@ fn unchanged(tx: &mut Transaction, old: &Head) -> Result<Head, Error> {
 }
 
 fn interrupted() -> Error {
-    Error::new(ErrorCode::Busy, "a leader change or a restore interrupted the compaction")
+    Error::new(
+        ErrorCode::Busy,
+        "a leader change or a restore interrupted the compaction",
+    )
 }
 
 /// Moves inbox rows into one journal row. Concatenating protobuf messages merges them.
@@ -202,6 +230,38 @@ struct Table {
     last: [BTreeMap<Object, u64>; 2],
     /// Whether a KV mount has version 1, by accessor.
     kv_mounts: BTreeMap<String, bool>,
+    now_ms: u64,
+}
+
+/// The records that share one part of the size limit.
+#[derive(Clone, Copy)]
+enum Class {
+    Uses,
+    Changes,
+    Credentials,
+    Copies,
+    /// Credentials with a fixed expiry that is still to come.
+    Unexpired,
+}
+
+impl Class {
+    const COUNT: usize = 5;
+
+    fn of_access(access: &Access) -> Self {
+        match access.action().is_change() {
+            _ if access.is_copy() => Self::Copies,
+            true => Self::Changes,
+            false => Self::Uses,
+        }
+    }
+
+    fn of_credential(credential: &Credential, now_ms: u64) -> Self {
+        if credential.expires_ms > now_ms {
+            Self::Unexpired
+        } else {
+            Self::Credentials
+        }
+    }
 }
 
 impl Table {
@@ -217,7 +277,11 @@ impl Table {
             }
         }
         self.credentials.extend(segment.credentials);
-        for (times, list) in self.last.iter_mut().zip([segment.last_uses, segment.last_writes]) {
+        for (times, list) in self
+            .last
+            .iter_mut()
+            .zip([segment.last_uses, segment.last_writes])
+        {
             times.extend(list.into_iter().map(|it| (it.object, it.last_ms)));
         }
     }
@@ -228,22 +292,30 @@ impl Table {
         for (actor, number) in std::mem::take(&mut self.actors) {
             actors[number] = actor;
         }
-        let [uses_ms, changes_ms, credentials_ms] =
-            cutoffs(self.sizes(&actors).await, bytes_max / 4 * 3);
-        let is_kept = |ms: u64, cutoff_ms: u64| ms >= expired_ms && ms > cutoff_ms;
+        let cutoffs = cutoffs(self.sizes(&actors).await, bytes_max / 4 * 3);
+        let [uses_ms, changes_ms, credentials_ms, copies_ms, unexpired_ms] = cutoffs;
+        let is_kept = |ms: u64, class: Class| {
+            let outlasts = matches!(class, Class::Copies | Class::Unexpired);
+            (outlasts || ms >= expired_ms) && ms > cutoffs[class as usize]
+        };
         let mut packer = Packer::default();
         for (index, ((actor, access), span)) in self.entries.into_iter().enumerate() {
             let is_change = access.action().is_change();
-            if is_kept(span.last_ms, if is_change { changes_ms } else { uses_ms }) {
+            if is_kept(span.last_ms, Class::of_access(&access)) {
                 packer.entry(&actors[actor], Entry { access, span });
             } else if !is_change || access.is_unversioned_write {
-                let last_ms = self.last[usize::from(is_change)].entry(access.object).or_default();
+                let last_ms = self.last[usize::from(is_change)]
+                    .entry(access.object)
+                    .or_default();
                 *last_ms = span.last_ms.max(*last_ms);
             }
             step(index).await;
         }
         for (index, credential) in self.credentials.into_iter().enumerate() {
-            if is_kept(credential.created_ms, credentials_ms) {
+            if is_kept(
+                credential.latest_ms(),
+                Class::of_credential(&credential, self.now_ms),
+            ) {
                 packer.credential(credential);
             }
             step(index).await;
@@ -253,21 +325,22 @@ impl Table {
         let [last_uses_ms, last_writes_ms] = pack_last(self.last, bytes_max / 4, &mut packer);
         *evicted = Evicted {
             uses_ms: evicted.uses_ms.max(uses_ms),
-            changes_ms: evicted.changes_ms.max(changes_ms),
-            credentials_ms: evicted.credentials_ms.max(credentials_ms),
+            changes_ms: evicted.changes_ms.max(changes_ms).max(copies_ms),
+            credentials_ms: evicted.credentials_ms.max(credentials_ms).max(unexpired_ms),
+            copies_ms: evicted.copies_ms.max(copies_ms),
             last_uses_ms: evicted.last_uses_ms.max(last_uses_ms),
             last_writes_ms: evicted.last_writes_ms.map(|ms| ms.max(last_writes_ms)),
         };
         packer.finish()
     }
 
-    /// Returns the times and sizes of the uses, changes and credentials. An actor gets the time of
+    /// Returns the times and sizes of the records in each class. An actor gets the time of
     /// its newest entry, because it is stored for as long as that entry is.
-    async fn sizes(&self, actors: &[Actor]) -> [Sizes; 3] {
-        let mut sizes: [Sizes; 3] = Default::default();
-        let mut previous: [Option<(&usize, usize)>; 2] = [None; 2];
+    async fn sizes(&self, actors: &[Actor]) -> [Sizes; Class::COUNT] {
+        let mut sizes: [Sizes; Class::COUNT] = Default::default();
+        let mut previous: [Option<(&usize, usize)>; Class::COUNT] = [None; Class::COUNT];
         for (index, ((actor, access), span)) in self.entries.iter().enumerate() {
-            let class = usize::from(access.action().is_change());
+            let class = Class::of_access(access) as usize;
             let sizes = &mut sizes[class];
             match previous[class].filter(|(last, _)| *last == actor) {
                 Some((_, at)) => sizes[at].0 = sizes[at].0.max(span.last_ms),
@@ -279,7 +352,9 @@ impl Table {
             sizes.push((span.last_ms, size(access) + size(span)));
             step(index).await;
         }
-        sizes[2] = self.credentials.iter().map(|it| (it.created_ms, size(it))).collect();
+        for it in &self.credentials {
+            sizes[Class::of_credential(it, self.now_ms) as usize].push((it.latest_ms(), size(it)));
+        }
         sizes
     }
 }
@@ -288,7 +363,9 @@ impl Table {
 fn pack_last(last: [BTreeMap<Object, u64>; 2], bytes_max: u64, packer: &mut Packer) -> [u64; 2] {
     let record = |(object, last_ms)| LastUse { object, last_ms };
     let last = last.map(|times| Vec::from_iter(times.into_iter().map(record)));
-    let sizes = last.each_ref().map(|list| list.iter().map(|it| (it.last_ms, size(it))).collect());
+    let sizes = last
+        .each_ref()
+        .map(|list| list.iter().map(|it| (it.last_ms, size(it))).collect());
     let cutoffs = cutoffs(sizes, bytes_max);
     for (class, list) in last.into_iter().enumerate() {
         for record in list.into_iter().filter(|it| it.last_ms > cutoffs[class]) {
@@ -309,7 +386,9 @@ fn size(record: &impl Message) -> u64 {
 /// Records are always removed from the largest class, so that a flood of reads cannot evict the
 /// record of a new token.
 fn cutoffs<const N: usize>(mut classes: [Sizes; N], bytes_max: u64) -> [u64; N] {
-    let mut totals = classes.each_ref().map(|class| class.iter().map(|it| it.1).sum::<u64>());
+    let mut totals = classes
+        .each_ref()
+        .map(|class| class.iter().map(|it| it.1).sum::<u64>());
     for class in &mut classes {
         class.sort_unstable_by(|one, other| other.cmp(one));
     }

@@ -29,11 +29,19 @@ pub(crate) struct Config {
     /// When recording was last turned on again, or 0.
     #[prost(uint64, tag = "4")]
     pub(crate) resumed_ms: u64,
+    /// When recording was first turned off within the retention, or 0 if that is not known.
+    #[prost(uint64, tag = "5")]
+    pub(crate) stopped_ms: u64,
 }
 
 impl Config {
-    const INITIAL: Self =
-        Self { enabled: true, retention_ms: 90 * DAY_MS, bytes_max: 16 << 20, resumed_ms: 0 };
+    const INITIAL: Self = Self {
+        enabled: true,
+        retention_ms: 90 * DAY_MS,
+        bytes_max: 16 << 20,
+        resumed_ms: 0,
+        stopped_ms: 0,
+    };
 
     pub(crate) fn load(tx: &mut Transaction) -> Result<Self, Error> {
         Ok(rows::read(tx, &row())?.unwrap_or(Self::INITIAL))
@@ -44,11 +52,21 @@ impl Config {
 /// core revision is unchanged.
 fn row() -> Path {
     let segments = vec!["access-history".to_owned()];
-    Path { owner: Owner::Cluster, mount: MountId::CORE, segments, flat: false }
+    Path {
+        owner: Owner::Cluster,
+        mount: MountId::CORE,
+        segments,
+        flat: false,
+    }
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Config { enabled, retention_ms, bytes_max, .. } = Config::load(cx.tx)?;
+    let Config {
+        enabled,
+        retention_ms,
+        bytes_max,
+        ..
+    } = Config::load(cx.tx)?;
     let retention = retention_ms / 1000;
     Response::json(&json!({"enabled": enabled, "retention": retention, "max_bytes": bytes_max}))
 }
@@ -67,17 +85,32 @@ pub(crate) fn write(cx: &mut Context<'_>, body: ConfigBody) -> Result<Response, 
     cx.kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
     let old = Config::load(cx.tx)?;
     let enabled = body.enabled.map_or(old.enabled, |Boolean(enabled)| enabled);
+    let has_gap = old.resumed_ms > cx.call.now_ms.saturating_sub(old.retention_ms);
+    let stops = old.enabled && !enabled && !has_gap;
     let new = Config {
+        stopped_ms: if stops {
+            cx.call.now_ms
+        } else {
+            old.stopped_ms
+        },
         enabled,
         retention_ms: body.retention.map_or(old.retention_ms, |DurationMs(ms)| ms),
         bytes_max: body.max_bytes.map_or(old.bytes_max, |Integer(bytes)| bytes),
-        resumed_ms: if enabled && !old.enabled { cx.call.now_ms } else { old.resumed_ms },
+        resumed_ms: if enabled && !old.enabled {
+            cx.call.now_ms
+        } else {
+            old.resumed_ms
+        },
     };
     if !(HOUR_MS..=3653 * DAY_MS).contains(&new.retention_ms) {
-        return Err(Error::invalid("'retention' must be between 1 hour and 10 years"));
+        return Err(Error::invalid(
+            "'retention' must be between 1 hour and 10 years",
+        ));
     }
     if !((64 << 10)..=(256 << 20)).contains(&new.bytes_max) {
-        return Err(Error::invalid("'max_bytes' must be between 65536 and 268435456"));
+        return Err(Error::invalid(
+            "'max_bytes' must be between 65536 and 268435456",
+        ));
     }
     rows::write(cx.tx, &row(), &new)?;
     Ok(Response::empty())
@@ -89,7 +122,13 @@ mod tests {
 
     #[test]
     fn golden_layout() {
-        let config = Config { enabled: true, retention_ms: 2, bytes_max: 3, resumed_ms: 4 };
-        assert_eq!(hex::encode(config.encode_to_vec()), "0801100218032004");
+        let config = Config {
+            enabled: true,
+            retention_ms: 2,
+            bytes_max: 3,
+            resumed_ms: 4,
+            stopped_ms: 5,
+        };
+        assert_eq!(hex::encode(config.encode_to_vec()), "08011002180320042805");
     }
 }

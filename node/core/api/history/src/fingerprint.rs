@@ -1,39 +1,92 @@
-//! Recognizes a secret's value without storing it.
+//! Recognizes a secret's values without storing them.
 //!
-//! A version number is not enough: a new version may repeat all or some of the old one's fields.
-//! A fingerprint is 32 bits of a keyed hash of one field's value. A collision reports a changed
-//! field as unchanged, which errs on the safe side.
+//! A version number is not enough: a new version may repeat some of the old one's values, under any
+//! key. A fingerprint is 32 bits of a keyed hash of one value. A collision reports a changed value
+//! as unchanged, which errs on the safe side.
 
 use std::collections::BTreeMap;
 
 use conclave_barrier::{Barrier, HashPurpose};
+use conclave_mount::effects::{ALL, Effects};
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use zeroize::Zeroizing;
 
-/// The most fields of one read whose fingerprints are kept.
+/// The most fingerprints that are kept of one read.
 pub(crate) const FIELDS_MAX: usize = 1024;
+/// The depth below which a nested value counts as one.
+const DEPTH_MAX: usize = 64;
+/// Nested keys repeat those above them, so together they could be far larger than their secret.
+const NESTED_KEY_CHARACTERS_MAX: usize = 1024;
 const HASH_STACK_BYTES_MAX: usize = 16 << 10;
 
-/// The layout of a response that contains a secret.
+/// Where a response has its secret.
 #[derive(Clone, Copy)]
 pub(crate) enum Format {
-    /// KV version 1.
-    Plain,
-    /// KV version 2.
+    /// In every field. The number is its version.
+    Plain(u64),
+    /// In `data`, beside the `metadata` of KV version 2.
     Versioned,
-    /// A static role's credentials, beside its rotation schedule.
-    Rotated,
+    /// In the first of these fields that it has. The others may hold earlier values.
+    Field(&'static [&'static str]),
 }
 
-/// Parses a response, and returns the secret's version and each field's name and fingerprint.
-pub(crate) fn of(barrier: &Barrier, format: Format, data: &[u8]) -> (u64, Vec<(String, u32)>) {
+impl Format {
+    pub(crate) fn of(effects: &Effects) -> Self {
+        match effects.secret {
+            ["data"] => Self::Versioned,
+            names if names == ALL => Self::Plain(0),
+            names => Self::Field(names),
+        }
+    }
+}
+
+/// Parses a response, and returns the secret's version and the fingerprints of its values.
+pub(crate) fn of(barrier: &Barrier, format: Format, data: &[u8]) -> (u64, Vec<u32>) {
     let (version, fields) = parse(format, data).unwrap_or_default();
-    let hash = |(name, value): (String, &RawValue)| (name, fingerprint(barrier, value.get()));
-    let fingerprints = fields.into_iter().map(hash).collect();
+    let mut all = Vec::with_capacity(fields.len().min(FIELDS_MAX));
+    for value in fields.values() {
+        leaves(value.get(), &mut Vec::new(), &mut |_, leaf| {
+            forms(leaf, &mut |form| {
+                all.extend((all.len() < FIELDS_MAX).then(|| fingerprint(barrier, form)));
+            });
+        });
+    }
     // The hash leaves a value's last block on the stack, where it would outlive sealing.
     zeroize::zeroize_stack::<HASH_STACK_BYTES_MAX>();
-    (version, fingerprints)
+    (version, all)
+}
+
+/// What a secret still has of the values that were read.
+#[derive(Default)]
+pub(crate) struct Remains {
+    /// The keys that have or contain such a value. Periods join nested keys.
+    pub(crate) keys: Vec<String>,
+    /// Whether any key has another value.
+    pub(crate) has_others: bool,
+}
+
+/// Compares a response with the sorted fingerprints of earlier reads.
+pub(crate) fn compare(barrier: &Barrier, format: Format, data: &[u8], read: &[u32]) -> Remains {
+    let was_read = |json: &str| read.binary_search(&fingerprint(barrier, json)).is_ok();
+    let mut remains = Remains::default();
+    for (name, value) in parse(format, data).unwrap_or_default().1 {
+        // Version 0.2.0 took one fingerprint of each whole field.
+        let is_same = was_read(&canonical(value.get()));
+        leaves(value.get(), &mut Vec::new(), &mut |below, leaf| {
+            let mut found = Vec::new();
+            forms(leaf, &mut |form| found.push(is_same || was_read(form)));
+            remains.has_others |= found.contains(&false);
+            if found.contains(&true) && remains.keys.len() < FIELDS_MAX {
+                let length = if below.is_empty() { name.len() } else { NESTED_KEY_CHARACTERS_MAX };
+                let below = below.iter().flat_map(|key| ".".chars().chain(key.chars()));
+                remains.keys.push(name.chars().chain(below).take(length).collect());
+            }
+        });
+    }
+    zeroize::zeroize_stack::<HASH_STACK_BYTES_MAX>();
+    remains
 }
 
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
@@ -49,34 +102,99 @@ fn parse(format: Format, data: &[u8]) -> serde_json::Result<(u64, Fields<'_>)> {
     struct Metadata {
         version: u64,
     }
-    if let Format::Versioned = format {
-        let Versioned { data, metadata } = serde_json::from_slice(data)?;
-        return Ok((metadata.version, data));
-    }
-    let mut fields: Fields<'_> = serde_json::from_slice(data)?;
-    if let Format::Rotated = format {
-        match ["password", "secret_key"].into_iter().find(|name| fields.contains_key(*name)) {
-            Some(only) => fields.retain(|name, _| name == only),
-            None => fields.retain(|name, _| {
-                name != "ttl" && name != "username" && !name.contains("rotation")
-            }),
+    match format {
+        Format::Plain(version) => Ok((version, serde_json::from_slice(data)?)),
+        Format::Versioned => {
+            serde_json::from_slice(data).map(|it: Versioned<'_>| (it.metadata.version, it.data))
+        }
+        Format::Field(names) => {
+            let mut fields: Fields<'_> = serde_json::from_slice(data)?;
+            match names.iter().find(|name| fields.contains_key(**name)) {
+                Some(only) => fields.retain(|name, _| name == only),
+                // A webhook chooses its own fields, which follow those of its static role.
+                None => fields.retain(|name, _| {
+                    name != "ttl" && name != "username" && !name.contains("rotation")
+                }),
+            }
+            Ok((0, fields))
         }
     }
-    Ok((0, fields))
 }
 
-/// Computes the fingerprint of a JSON value, ignoring its escaping, spacing and key order. It is
-/// never inlined, so that the caller can wipe its stack frame.
-#[inline(never)]
-fn fingerprint(barrier: &Barrier, json: &str) -> u32 {
+/// Visits the scalars of a JSON value with their keys. A string that holds an object counts as one.
+fn leaves(json: &str, keys: &mut Vec<String>, visit: &mut dyn FnMut(&[String], &str)) {
+    let text;
+    let members: Fields<'_> = match json.as_bytes() {
+        _ if keys.len() == DEPTH_MAX => Fields::new(),
+        [b'{', ..] => serde_json::from_str(json).unwrap_or_default(),
+        [b'"', b'{', ..] => {
+            text = unquoted(json);
+            serde_json::from_str(&text).unwrap_or_default()
+        }
+        [b'[', ..] => {
+            let items: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();
+            items.into_iter().enumerate().map(|(index, item)| (index.to_string(), item)).collect()
+        }
+        _ => return visit(keys, json),
+    };
+    if members.is_empty() {
+        visit(keys, json);
+    }
+    for (key, value) in members {
+        keys.push(key);
+        leaves(value.get(), keys, visit);
+        keys.pop();
+    }
+}
+
+/// Visits a scalar's trimmed text, and each password within it, as JSON strings.
+fn forms(json: &str, visit: &mut dyn FnMut(&str)) {
+    let inner = json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    let is_plain = |text: &str| memchr::memchr3(b'\\', b'@', b'=', text.as_bytes()).is_none();
+    if inner.is_some_and(|it| it.trim().len() == it.len() && is_plain(it.trim_end_matches('='))) {
+        return visit(json);
+    }
+    let text = unquoted(json);
+    for form in std::iter::once(text.trim()).chain(passwords(&text)) {
+        visit(&Zeroizing::new(serde_json::to_string(form).unwrap_or_default()));
+    }
+}
+
+/// The passwords in URLs, connection strings and lines such as `API_KEY=value`.
+fn passwords(text: &str) -> impl Iterator<Item = &str> {
+    let in_urls = text.split_whitespace().filter_map(|word| {
+        let rest = word.split_once("://").map_or(word, |(_, rest)| rest);
+        Some(rest.rsplit_once('@')?.0.split_once(':')?.1)
+    });
+    let in_settings = text.split([';', '&', '?', ' ', '\n']).filter_map(|setting| {
+        let (name, value) = setting.split_once('=')?;
+        let name = Zeroizing::new(name.to_lowercase());
+        let is_secret =
+            ["pass", "pwd", "secret", "token", "key"].iter().any(|it| name.contains(it));
+        is_secret.then(|| value.trim().trim_matches(['"', '\'']))
+    });
+    in_urls.chain(in_settings).filter(|password| !password.trim_matches('=').is_empty())
+}
+
+fn unquoted(json: &str) -> Zeroizing<String> {
+    Zeroizing::new(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
+}
+
+/// A JSON value without its choice of escaping, spacing and key order.
+fn canonical(json: &str) -> Zeroizing<String> {
     let may_vary = json.starts_with(['{', '[']) || json.contains('\\');
     let parsed = may_vary.then(|| serde_json::from_str::<Value>(json).ok()).flatten();
-    let canonical = parsed.map(|mut value| {
+    let sorted = parsed.map(|mut value| {
         value.sort_all_objects();
         value.to_string()
     });
-    let text = canonical.as_deref().unwrap_or(json);
-    let [a, b, c, d, ..] = barrier.keyed_hash(HashPurpose::Fingerprint, text.as_bytes());
+    Zeroizing::new(sorted.unwrap_or_else(|| json.to_owned()))
+}
+
+/// It is never inlined, so that the caller can wipe its stack frame.
+#[inline(never)]
+fn fingerprint(barrier: &Barrier, json: &str) -> u32 {
+    let [a, b, c, d, ..] = barrier.keyed_hash(HashPurpose::Fingerprint, json.as_bytes());
     u32::from_le_bytes([a, b, c, d])
 }
 
@@ -88,10 +206,10 @@ mod tests {
     fn a_static_roles_schedule_and_username_are_not_its_secret() {
         for (data, secret) in [
             (r#"{"dn": "d", "password": "p", "last_password": "o", "ttl": 1}"#, "password"),
-            (r#"{"access_key": "a", "secret_key": "s"}"#, "secret_key"),
             (r#"{"username": "u", "api_key": "k", "rotation_period": 5, "ttl": 1}"#, "api_key"),
         ] {
-            let (_, fields) = parse(Format::Rotated, data.as_bytes()).unwrap();
+            let format = Format::Field(&["password", "last_password"]);
+            let (_, fields) = parse(format, data.as_bytes()).unwrap();
             assert_eq!(Vec::from_iter(fields.into_keys()), [secret]);
         }
     }

@@ -1,7 +1,7 @@
 //! A node's part of the history: it records and sends batches, and commits them as the leader.
 
 use std::any::Any;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::cleanup::Round;
 use conclave_kernel::observer::{HashedToken, Observed, Observer};
 use conclave_kernel::transaction::{self, update};
-use conclave_kernel::{Error, ErrorCode, Kernel, errors};
+use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows, trash};
 use futures::lock::Mutex;
 use prost::Message;
 
@@ -19,9 +19,10 @@ use crate::buffer::Buffer;
 use crate::compaction::{self, Compaction};
 use crate::config::{Config, FEATURE, FEATURE_LEVEL};
 use crate::coverage::{Gap, Reason, Runs};
-use crate::journal::{Head, add_to_inbox, yield_now};
-use crate::record::{Actor, Batch, Credential, Part, SEGMENT_BYTES, Span};
-use crate::recorder::Recorder;
+use crate::journal::{self, Head, PURGED, yield_now};
+use crate::leak::Sweep;
+use crate::record::{Batch, Part, SEGMENT_BYTES, Span};
+use crate::recorder::{Recorder, Sink};
 
 /// When [`History::flush`] sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +66,7 @@ struct Outbox {
 struct Schedule {
     /// The namespaces that have new inbox rows, or a journal that is due for compaction.
     grown: BTreeSet<NamespaceId>,
+    sweeps: BTreeMap<NamespaceId, Sweep>,
     /// When all namespaces were last visited, on the monotonic clock.
     visited: Option<Duration>,
 }
@@ -106,11 +108,17 @@ impl History {
         metrics::gauge!("conclave_access_history_pending_bytes").set(bytes as f64);
         let (epoch, stamped_ms, is_recording) = {
             let tx = kernel.transaction();
-            (tx.view().epoch(), tx.view().stamped_ms(), self.is_recording(&kernel, &tx)?)
+            (
+                tx.view().epoch(),
+                tx.view().stamped_ms(),
+                self.is_recording(&kernel, &tx)?,
+            )
         };
         let is_last = flush == Flush::Last;
         let announces = (is_recording && outbox.epoch != epoch) || (is_last && outbox.sequence > 0);
-        let is_early = outbox.tried.is_some_and(|tried| now < tried + self.buffer.interval());
+        let is_early = outbox
+            .tried
+            .is_some_and(|tried| now < tried + self.buffer.interval());
         let has_news = announces || bytes > 0;
         if (flush == Flush::IfDue && is_early) || (!has_news && outbox.batches.is_empty()) {
             return Ok(());
@@ -140,7 +148,7 @@ impl History {
         let batch = Batch::decode(batch).map_err(|_| malformed())?;
         let _guard = self.commits.lock().await;
         let due = update(&kernel.barrier, |tx, now_ms| {
-            let runs = Runs::load(tx)?;
+            let runs = Runs::load(tx)?.with_origins(&kernel, tx, now_ms)?;
             // Only before the first batch: a node that is sealing no longer knows the level.
             if runs.since_ms == 0 {
                 kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
@@ -170,30 +178,80 @@ impl History {
     pub async fn maintain(&self, members: &[String]) -> Result<(), Error> {
         let kernel = self.kernel()?;
         let mut probe = kernel.transaction();
-        Runs::load(&mut probe)?.retire(&mut probe, members, 0)?;
-        let (has_left, mut now_ms) = (!probe.is_empty(), probe.view().stamped_ms());
+        let update_runs = |tx: &mut Transaction, now_ms| {
+            Runs::load(tx)?
+                .with_origins(&kernel, tx, now_ms)?
+                .retire(tx, members, now_ms)
+        };
+        update_runs(&mut probe, 0)?;
+        let (are_outdated, mut now_ms) = (!probe.is_empty(), probe.view().stamped_ms());
         let (mut namespaces, thorough) = self.schedule().take(kernel.ports.clock.monotonic());
         if thorough {
             namespaces.insert(NamespaceId::ROOT);
-            namespaces.extend(kernel.namespaces.at(&mut probe)?.all().flat_map(|it| it.id()));
+            namespaces.extend(
+                kernel
+                    .namespaces
+                    .at(&mut probe)?
+                    .all()
+                    .flat_map(|it| it.id()),
+            );
             now_ms = transaction::begin(&kernel.barrier).await?.1;
         }
         drop(probe);
-        if has_left {
+        if are_outdated {
             let _guard = self.commits.lock().await;
-            update(&kernel.barrier, |tx, now_ms| Runs::load(tx)?.retire(tx, members, now_ms))
-                .await?;
+            update(&kernel.barrier, update_runs).await?;
         }
         let mut round = Round::default();
         for namespace in namespaces {
-            let compaction = Compaction { kernel: &kernel, namespace, commits: &self.commits };
-            match errors::contain_panic(compaction.run(thorough, now_ms)).await {
-                Err(Error { code: ErrorCode::NotFound | ErrorCode::Sealed, .. }) => {}
+            let compaction = Compaction {
+                kernel: &kernel,
+                namespace,
+                commits: &self.commits,
+            };
+            let work = async {
+                let compacted = compaction.run(thorough, now_ms).await;
+                compacted.and(self.sweep_origins(&kernel, namespace, now_ms).await)
+            };
+            match errors::contain_panic(work).await {
+                Err(Error {
+                    code: ErrorCode::NotFound | ErrorCode::Sealed,
+                    ..
+                }) => {}
                 done => round.after(done)?,
             }
             yield_now().await;
         }
         round.end()
+    }
+
+    async fn sweep_origins(
+        &self,
+        kernel: &Kernel,
+        namespace: NamespaceId,
+        now_ms: u64,
+    ) -> Result<(), Error> {
+        let mut sweep = self
+            .schedule()
+            .sweeps
+            .remove(&namespace)
+            .unwrap_or_default();
+        let continues = sweep.run(kernel, namespace, now_ms).await?;
+        let mut schedule = self.schedule();
+        schedule.grown.extend(continues.then_some(namespace));
+        schedule
+            .sweeps
+            .extend(sweep.is_under_way().then_some((namespace, sweep)));
+        Ok(())
+    }
+
+    fn sink(&self, tx: &Transaction) -> Result<Sink, Error> {
+        let kernel = self.kernel()?;
+        Ok(Sink {
+            is_on: self.is_recording(&kernel, tx)?,
+            kernel,
+            buffer: self.buffer.clone(),
+        })
     }
 
     /// The kernel's history, if it was started.
@@ -208,26 +266,32 @@ impl History {
         if let Some(names) = kernel.operator.flush_history().await {
             return Ok(names);
         }
-        self.flush(Flush::Now, |batch| self.append(ONLY_NODE, batch)).await?;
+        self.flush(Flush::Now, |batch| self.append(ONLY_NODE, batch))
+            .await?;
         Ok(vec![ONLY_NODE.to_owned()])
     }
 
     /// Whether recording is on in the view of `tx`. The settings are read in a separate
     /// transaction, so that they do not become a condition of its commit.
     fn is_recording(&self, kernel: &Kernel, tx: &Transaction) -> Result<bool, Error> {
-        let (revision, cached) =
-            (tx.view().core_revision(), self.recording.load(Ordering::Relaxed));
+        let (revision, cached) = (
+            tx.view().core_revision(),
+            self.recording.load(Ordering::Relaxed),
+        );
         if cached >> 1 == revision {
             return Ok(cached & 1 == 1);
         }
         let is_on = kernel.operator.feature_level() >= FEATURE_LEVEL
             && Config::load(&mut kernel.barrier.transaction(tx.view().clone()))?.enabled;
-        self.recording.store((revision << 1) | u64::from(is_on), Ordering::Relaxed);
+        self.recording
+            .store((revision << 1) | u64::from(is_on), Ordering::Relaxed);
         Ok(is_on)
     }
 
     fn kernel(&self) -> Result<Arc<Kernel>, Error> {
-        self.kernel.upgrade().ok_or_else(|| Error::new(ErrorCode::Sealed, "this node is sealed"))
+        self.kernel
+            .upgrade()
+            .ok_or_else(|| Error::new(ErrorCode::Sealed, "this node is sealed"))
     }
 
     fn schedule(&self) -> MutexGuard<'_, Schedule> {
@@ -237,9 +301,7 @@ impl History {
 
 impl Observer for History {
     fn observe(&self, seen: &Observed<'_>, tx: &mut Transaction) -> Result<(), Error> {
-        let kernel = &*self.kernel()?;
-        let recorder = Recorder { kernel, buffer: &self.buffer, seen };
-        if self.is_recording(kernel, tx)? && recorder.record(tx)? {
+        if Recorder::record(&self.sink(tx)?, seen, tx)? {
             self.schedule().grown.insert(seen.namespace);
         }
         Ok(())
@@ -248,23 +310,35 @@ impl Observer for History {
     fn observe_wrapping(
         &self,
         source: HashedToken<'_>,
-        (hash, token): HashedToken<'_>,
+        wrapping: HashedToken<'_>,
         tx: &mut Transaction,
     ) -> Result<(), Error> {
-        let kernel = &*self.kernel()?;
-        if self.is_recording(kernel, tx)? {
-            let creator = Some(Box::new(Actor::new(source.0, source.1)));
-            let credential = Credential { creator, ..Credential::of_token(hash, token) };
-            add_to_inbox(kernel, tx, vec![credential])?;
-            self.schedule().grown.insert(tx.namespace());
-        }
-        Ok(())
+        self.schedule().grown.insert(tx.namespace());
+        self.sink(tx)?.wrapped(source, wrapping, tx)
+    }
+
+    fn observe_unwrapping(
+        &self,
+        caller: HashedToken<'_>,
+        wrapping: HashedToken<'_>,
+        now_ms: u64,
+        tx: &mut Transaction,
+    ) -> Result<(), Error> {
+        self.schedule().grown.insert(tx.namespace());
+        self.sink(tx)?.unwrapped(caller, wrapping, now_ms, tx)
+    }
+
+    fn observe_erasure(&self, now_ms: u64, tx: &mut Transaction) -> Result<(), Error> {
+        rows::write(tx, &journal::path(&[PURGED]), &now_ms)
     }
 }
 
 impl Outbox {
     fn fill(&mut self, parts: Vec<Part>, stamped_ms: u64, is_last: bool) {
-        let complete_ms = parts.iter().map(|part| part.span.last_ms).fold(stamped_ms, u64::max);
+        let complete_ms = parts
+            .iter()
+            .map(|part| part.span.last_ms)
+            .fold(stamped_ms, u64::max);
         let mut batch = Batch::default();
         for part in parts {
             if batch.parts.len() == PARTS_MAX || batch.encoded_len() >= SEGMENT_BYTES {
@@ -272,12 +346,20 @@ impl Outbox {
             }
             batch.parts.push(part);
         }
-        self.push(Batch { complete_ms, is_last, ..batch });
+        self.push(Batch {
+            complete_ms,
+            is_last,
+            ..batch
+        });
     }
 
     fn push(&mut self, batch: Batch) {
         self.sequence += 1;
-        let batch = Batch { run: self.run, sequence: self.sequence, ..batch };
+        let batch = Batch {
+            run: self.run,
+            sequence: self.sequence,
+            ..batch
+        };
         self.batches.push_back(batch.encode_to_vec().into());
     }
 
@@ -306,7 +388,7 @@ impl Schedule {
 }
 
 /// Appends a part to its namespace's journal, or stores a gap. Returns the journal's head, unless
-/// the namespace is sealed or deleted.
+/// the namespace is sealed or purged.
 fn append_part(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -314,20 +396,36 @@ fn append_part(
     node: &str,
     part: &Part,
 ) -> Result<Option<Head>, Error> {
-    let namespace = NamespaceId(part.namespace.as_slice().try_into().map_err(|_| malformed())?);
-    let Span { first_ms, last_ms, .. } = part.span;
+    let namespace = NamespaceId(
+        part.namespace
+            .as_slice()
+            .try_into()
+            .map_err(|_| malformed())?,
+    );
+    let Span {
+        first_ms, last_ms, ..
+    } = part.span;
     let gap = |reason| Gap::new(reason, node, first_ms, last_ms).only_in(&part.namespace);
     match kernel.enter(tx, namespace) {
-        Err(Error { code: ErrorCode::NotFound, .. }) => return Ok(None),
-        Err(Error { code: ErrorCode::Sealed, .. }) => {
+        Err(Error {
+            code: ErrorCode::NotFound,
+            ..
+        }) => return Ok(None),
+        Err(Error {
+            code: ErrorCode::Sealed,
+            ..
+        }) => {
             return gap(Reason::Sealed).store(tx).map(|()| None);
         }
         entered => entered?,
     }
-    // A deleted namespace's rows are being erased, so it must get no new ones.
+    // A purged namespace's rows are being erased, so it must get no new ones.
     let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
     table.require_unchanged(tx, namespace)?;
-    if namespace != NamespaceId::ROOT && table.path_of(namespace).is_none() {
+    if namespace != NamespaceId::ROOT
+        && table.path_of(namespace).is_none()
+        && !trash::has_namespace(tx, &table, namespace)?
+    {
         return gap(Reason::Sealed).store(tx).map(|()| None);
     }
     let mut head = Head::load(tx)?;

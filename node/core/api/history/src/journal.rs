@@ -4,7 +4,9 @@
 //! head                       which segments are current
 //! base/<generation>.<index>  the result of the last compaction
 //! journal/<number>           the batches since then
-//! inbox/<random>             the credentials of one request
+//! inbox/<random>             a credential, or the copies of one request
+//! origins/…                  see `origins.rs`
+//! purged                     when a child namespace was last erased
 //! ```
 //!
 //! A batch is one row however many secrets it names, which keeps recording cheap. In return, a query
@@ -19,11 +21,12 @@ use conclave_kernel::transaction::read_each;
 use conclave_kernel::{Error, Kernel, errors, mounts, rows};
 use prost::Message;
 
-use crate::record::{Credential, ENTRY_BYTES, SEGMENT_BYTES, Segment};
+use crate::record::{ENTRY_BYTES, SEGMENT_BYTES, Segment};
 
 pub(crate) const BASE: &str = "base";
 pub(crate) const JOURNAL: &str = "journal";
 pub(crate) const INBOX: &str = "inbox";
+pub(crate) const PURGED: &str = "purged";
 
 /// Added to a journal row's size, so that many small rows also cause a compaction.
 const ROW_OVERHEAD_BYTES: u64 = 1024;
@@ -75,6 +78,8 @@ pub(crate) struct Evicted {
     /// The time for last writes; `None` until the feature level lets compactions keep them.
     #[prost(uint64, optional, tag = "5")]
     pub(crate) last_writes_ms: Option<u64>,
+    #[prost(uint64, tag = "6")]
+    pub(crate) copies_ms: u64,
 }
 
 impl Head {
@@ -91,14 +96,17 @@ impl Head {
             self.compacted_ms = tx.view().stamped_ms();
         }
         self.journal_bytes += segment.len() as u64 + ROW_OVERHEAD_BYTES;
-        tx.put(&journal_row(self.journal_end), segment).map_err(errors::from_barrier)?;
+        tx.put(&journal_row(self.journal_end), segment)
+            .map_err(errors::from_barrier)?;
         self.journal_end += 1;
         self.store(tx)
     }
 
     /// The time up to which a KV version 1 secret's last write may have been removed.
     pub(crate) fn lost_writes_ms(&self) -> u64 {
-        self.evicted.last_writes_ms.unwrap_or(self.expired_ms.max(self.evicted.changes_ms))
+        self.evicted
+            .last_writes_ms
+            .unwrap_or(self.expired_ms.max(self.evicted.changes_ms))
     }
 
     pub(crate) fn base(&self) -> Vec<Path> {
@@ -118,18 +126,26 @@ impl Head {
 }
 
 pub(crate) fn path(segments: &[&str]) -> Path {
-    let segments = segments.iter().map(|segment| (*segment).to_owned()).collect();
-    Path { owner: Owner::Namespace, mount: mounts::HISTORY_ID, segments, flat: false }
+    let segments = segments
+        .iter()
+        .map(|segment| (*segment).to_owned())
+        .collect();
+    Path {
+        owner: Owner::Namespace,
+        mount: mounts::HISTORY_ID,
+        segments,
+        flat: false,
+    }
 }
 
-/// Adds the credentials to a request's own log entry.
+/// Adds records to a request's own log entry.
 pub(crate) fn add_to_inbox(
     kernel: &Kernel,
     tx: &mut Transaction,
-    credentials: Vec<Credential>,
+    segment: &Segment,
 ) -> Result<(), Error> {
     let name = rows::encode(&kernel.ports.random::<16>());
-    rows::write(tx, &path(&[INBOX, &name]), &Segment { credentials, ..Segment::default() })
+    rows::write(tx, &path(&[INBOX, &name]), segment)
 }
 
 fn journal_row(number: u64) -> Path {
@@ -138,8 +154,14 @@ fn journal_row(number: u64) -> Path {
 
 /// Lists up to `limit` rows of a directory, without making them a condition of the commit.
 pub(crate) fn scan(tx: &Transaction, directory: &str, limit: usize) -> Result<Vec<Path>, Error> {
-    let page = tx.scan(&path(&[directory]), limit).map_err(errors::from_barrier)?;
-    Ok(page.names.iter().map(|name| path(&[directory, name])).collect())
+    let page = tx
+        .scan(&path(&[directory]), limit)
+        .map_err(errors::from_barrier)?;
+    Ok(page
+        .names
+        .iter()
+        .map(|name| path(&[directory, name]))
+        .collect())
 }
 
 /// Encoded segments, which take a fraction of the memory of decoded ones.
@@ -204,14 +226,20 @@ impl Segments {
 
 pub(crate) fn value(tx: &mut Transaction, row: &Path) -> Result<Bytes, Error> {
     let row = tx.get(row).map_err(errors::from_barrier)?;
-    Ok(row.ok_or_else(|| Error::internal("a segment of the access history is missing"))?.value)
+    Ok(row
+        .ok_or_else(|| Error::internal("a segment of the access history is missing"))?
+        .value)
 }
 
 pub(crate) async fn yield_now() {
     let mut is_first = true;
     let poll = |context: &mut std::task::Context<'_>| {
         context.waker().wake_by_ref();
-        if std::mem::take(&mut is_first) { Poll::Pending } else { Poll::Ready(()) }
+        if std::mem::take(&mut is_first) {
+            Poll::Pending
+        } else {
+            Poll::Ready(())
+        }
     };
     std::future::poll_fn(poll).await;
 }
@@ -237,14 +265,22 @@ mod tests {
                 credentials_ms: 3,
                 last_uses_ms: 4,
                 last_writes_ms: None,
+                copies_ms: 0,
             },
         };
         assert_eq!(
             hex::encode(head.encode_to_vec()),
             "090a0000000000000010011803200428053006380740084a080801100218032004"
         );
-        let evicted = Evicted { last_writes_ms: Some(0), ..Evicted::default() };
-        assert_eq!(hex::encode(evicted.encode_to_vec()), "2800");
-        assert_eq!(head.rows(), [path(&["base", "a.0"]), path(&["journal", "4"])]);
+        let evicted = Evicted {
+            last_writes_ms: Some(0),
+            copies_ms: 1,
+            ..Evicted::default()
+        };
+        assert_eq!(hex::encode(evicted.encode_to_vec()), "28003001");
+        assert_eq!(
+            head.rows(),
+            [path(&["base", "a.0"]), path(&["journal", "4"])]
+        );
     }
 }

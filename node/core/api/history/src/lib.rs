@@ -6,14 +6,17 @@
 //! ```
 //!
 //! - A read never waits for the history, and no request reads a row that a batch writes.
-//! - A stored credential and the record of its creator are committed together.
+//! - A stored credential and the record of its creator are committed together. Its *origin*
+//!   is kept apart from the history, for as long as the credential lives.
 //! - A batch is counted once, however often it is sent.
 //! - Whatever a crash or a limit loses is reported as a gap.
 //! - Each namespace has its own rows, keys and size limit.
 //!
-//! The crate depends on no engine. It knows their public routes, which `meaning.rs` lists.
+//! The crate depends on no engine. It records what their routes declare.
 
 // Queries.
+mod batch_tokens;
+mod copies;
 mod last_uses;
 mod leak;
 mod query;
@@ -24,8 +27,8 @@ mod history;
 
 // Recording.
 mod buffer;
+mod declared;
 mod fingerprint;
-mod meaning;
 mod recorder;
 
 // Storage.
@@ -33,10 +36,13 @@ mod compaction;
 mod config;
 mod coverage;
 mod journal;
+mod origins;
 mod record;
 
 use conclave_kernel::endpoint::{Endpoint, get, post};
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 
+pub use batch_tokens::BatchTokens;
 pub use coverage::Window;
 pub use history::{Flush, History};
 pub use last_uses::LastUses;
@@ -44,17 +50,47 @@ pub use last_uses::LastUses;
 /// The routes of the access history.
 pub fn routes() -> Vec<Endpoint> {
     const CONFIG: &str = "sys/config/access-history";
+    const LEAKED: &[&str] = &["token", "secret_id"];
     vec![
-        get("sys/access/history", "Show who read, used or changed a path.", query::history),
-        get("sys/access/last-use", "Show when secrets, roles and keys were used.", last_uses::list),
-        post("sys/access/leak/report", "Show what a credential read and created.", leak::report)
-            .read_only()
+        get(
+            "sys/access/history",
+            "Show who read, used or changed a path.",
+            query::history,
+        )
+        .does(SHOWS),
+        get(
+            "sys/access/last-use",
+            "Show when secrets, roles and keys were used.",
+            last_uses::list,
+        )
+        .does(SHOWS),
+        post(
+            "sys/access/leak/report",
+            "Show what a credential read and created.",
+            leak::report,
+        )
+        .does(SHOWS.secret(LEAKED))
+        .read_only()
+        .sudo(),
+        post(
+            "sys/access/leak/revoke",
+            "Revoke a credential and what it created.",
+            leak::revoke,
+        )
+        .does(DELETES.secret(LEAKED))
+        .removes()
+        .concurrent()
+        .sudo(),
+        get(CONFIG, "Read the access history's settings.", config::read)
+            .does(SHOWS)
             .sudo(),
-        post("sys/access/leak/revoke", "Revoke a credential and what it created.", leak::revoke)
-            .removes()
-            .concurrent()
-            .sudo(),
-        get(CONFIG, "Read the access history's settings.", config::read).sudo(),
-        post(CONFIG, "Change the access history's settings.", config::write).controls().sudo(),
+        post(
+            CONFIG,
+            "Change the access history's settings.",
+            config::write,
+        )
+        .does(CHANGES)
+        .controls()
+        .sudo(),
     ]
 }

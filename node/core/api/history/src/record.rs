@@ -1,7 +1,10 @@
 //! The records of the history, as they are stored and sent between nodes. Tags are never reused.
 //! All times are cluster time.
 
-use conclave_kernel::tokens::TokenRecord;
+use conclave_barrier::NamespaceId;
+use conclave_kernel::namespaces;
+use conclave_kernel::observer::HashedToken;
+use conclave_kernel::tokens::{self, TokenRecord};
 use prost::Message;
 use serde::Serialize;
 
@@ -51,6 +54,9 @@ pub(crate) struct Actor {
     /// The ID of the token's namespace; empty for the root.
     #[prost(bytes = "vec", tag = "5")]
     pub(crate) namespace: Vec<u8>,
+    /// Whether it is a wrapping token, which holds the response to another token's request.
+    #[prost(bool, tag = "6")]
+    pub(crate) wraps: bool,
 }
 
 impl Actor {
@@ -58,9 +64,14 @@ impl Actor {
         Self {
             digest: digest(hash),
             accessor: token.accessor.clone(),
-            display_name: token.display_name.chars().take(DISPLAY_NAME_CHARACTERS_MAX).collect(),
+            display_name: token
+                .display_name
+                .chars()
+                .take(DISPLAY_NAME_CHARACTERS_MAX)
+                .collect(),
             entity_id: token.entity_id.clone(),
             namespace: token.namespace.clone(),
+            wraps: token.wraps(),
         }
     }
 }
@@ -99,6 +110,15 @@ pub(crate) struct Access {
     /// Whether it is a write to KV version 1. The mount may have been upgraded since.
     #[prost(bool, tag = "5")]
     pub(crate) is_unversioned_write: bool,
+    /// The secret of the same mount that a write has copied, or empty.
+    #[prost(string, tag = "6")]
+    pub(crate) source: String,
+}
+
+impl Access {
+    pub(crate) fn is_copy(&self) -> bool {
+        !self.source.is_empty()
+    }
 }
 
 /// A path in a mount.
@@ -149,7 +169,11 @@ pub(crate) struct Span {
 
 impl Span {
     pub(crate) fn at(now_ms: u64) -> Self {
-        Self { first_ms: now_ms, last_ms: now_ms, count: 1 }
+        Self {
+            first_ms: now_ms,
+            last_ms: now_ms,
+            count: 1,
+        }
     }
 
     pub(crate) fn merge(&mut self, other: Self) {
@@ -169,7 +193,7 @@ pub(crate) struct Credential {
     /// An accessor, a serial number or a lease ID.
     #[prost(string, tag = "2")]
     pub(crate) id: String,
-    /// The [`digest`] of a token or secret ID.
+    /// The [`digest`] of a token, secret ID, role ID or sign-in.
     #[prost(bytes = "vec", tag = "3")]
     pub(crate) digest: Vec<u8>,
     /// The path of the request or, for a secret ID, of its role.
@@ -177,15 +201,15 @@ pub(crate) struct Credential {
     pub(crate) origin: Object,
     #[prost(uint64, tag = "5")]
     pub(crate) created_ms: u64,
-    /// The expiry of a batch token or, in wall time, of a certificate.
+    /// The expiry, if it is fixed. That of an X.509 certificate is in wall time.
     #[prost(uint64, tag = "6")]
     pub(crate) expires_ms: u64,
     /// The token that requested it; `None` for a login.
     #[prost(message, optional, boxed, tag = "7")]
     pub(crate) creator: Option<Box<Actor>>,
-    /// The secret ID that a login used.
+    /// The secret ID, role ID or certificate that a login presented.
     #[prost(message, optional, boxed, tag = "8")]
-    pub(crate) secret_id: Option<Box<Credential>>,
+    pub(crate) presented: Option<Box<Credential>>,
     /// A token's entity.
     #[prost(string, tag = "9")]
     pub(crate) entity_id: String,
@@ -197,26 +221,109 @@ pub(crate) struct Credential {
     /// The PEM of a certificate that its mount does not store. Revocation needs it.
     #[prost(string, tag = "12")]
     pub(crate) certificate: String,
+    /// When `creator` unwrapped or rewrapped it; 0 if it created it.
+    #[prost(uint64, tag = "13")]
+    pub(crate) obtained_ms: u64,
+    /// Whether it is a wrapping token.
+    #[prost(bool, tag = "14")]
+    pub(crate) wraps: bool,
+    /// Whether it is a CA's certificate.
+    #[prost(bool, tag = "15")]
+    pub(crate) is_authority: bool,
+    /// A batch token's policies.
+    #[prost(string, repeated, tag = "16")]
+    pub(crate) policies: Vec<String>,
+    /// A batch token's name.
+    #[prost(string, tag = "17")]
+    pub(crate) display_name: String,
 }
 
 impl Credential {
     pub(crate) fn new(kind: Kind, id: &str, origin: Object, created_ms: u64) -> Self {
-        Self { kind: kind as i32, id: id.to_owned(), origin, created_ms, ..Self::default() }
+        Self {
+            kind: kind as i32,
+            id: id.to_owned(),
+            origin,
+            created_ms,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn of_token(hash: &[u8; 32], token: &TokenRecord) -> Self {
-        let origin = Object { path: token.path.clone(), ..Object::default() };
+        let origin = Object {
+            path: token.path.clone(),
+            ..Object::default()
+        };
         let service = Self {
             digest: digest(hash),
             entity_id: token.entity_id.clone(),
             is_orphan: token.is_orphan(),
+            wraps: token.wraps(),
             ..Self::new(Kind::Token, &token.accessor, origin, token.created_ms)
         };
         if !token.is_batch() {
             return service;
         }
-        let (id, parent) = (hex::encode(&hash[..8]), token.parent.clone());
-        Self { kind: Kind::BatchToken as i32, id, parent, expires_ms: token.expires_ms, ..service }
+        Self {
+            kind: Kind::BatchToken as i32,
+            id: hex::encode(&hash[..8]),
+            parent: token.parent.clone(),
+            expires_ms: token.expires_ms,
+            policies: token.policies.clone(),
+            display_name: token
+                .display_name
+                .chars()
+                .take(DISPLAY_NAME_CHARACTERS_MAX)
+                .collect(),
+            ..service
+        }
+    }
+
+    /// Rebuilds what is known of a batch token's record.
+    pub(crate) fn batch_token(&self, namespace: NamespaceId) -> TokenRecord {
+        TokenRecord {
+            kind: tokens::Kind::Batch as i32,
+            namespace: namespaces::stored_id(namespace),
+            parent: self.parent.clone(),
+            path: self.origin.path.clone(),
+            entity_id: self.entity_id.clone(),
+            policies: self.policies.clone(),
+            display_name: self.display_name.clone(),
+            created_ms: self.created_ms,
+            expires_ms: self.expires_ms,
+            ..TokenRecord::default()
+        }
+    }
+
+    /// Sets the creator, if there is one.
+    pub(crate) fn by(self, creator: Option<HashedToken<'_>>) -> Self {
+        let creator = creator.map(|(hash, token)| Box::new(Actor::new(hash, token)));
+        Self {
+            creator: creator.or(self.creator),
+            ..self
+        }
+    }
+
+    /// What identifies it as the source of other credentials.
+    pub(crate) fn key(&self) -> &[u8] {
+        match self.kind() {
+            Kind::Token | Kind::BatchToken => &self.digest,
+            _ => self.id.as_bytes(),
+        }
+    }
+
+    /// The key of the credential with which it was obtained.
+    pub(crate) fn source(&self) -> Option<&[u8]> {
+        let creator = self
+            .creator
+            .as_ref()
+            .map(|creator| creator.digest.as_slice());
+        self.presented.as_deref().map(Self::key).or(creator)
+    }
+
+    /// When its source obtained it.
+    pub(crate) fn latest_ms(&self) -> u64 {
+        self.created_ms.max(self.obtained_ms)
     }
 }
 
@@ -231,6 +338,9 @@ pub(crate) enum Kind {
     Lease = 3,
     Certificate = 4,
     SshCertificate = 5,
+    RoleId = 6,
+    SignIn = 7,
+    External = 8,
 }
 
 /// The time of an object's last use or write, which is kept after its entries have expired.
@@ -254,11 +364,19 @@ impl Packer {
     /// Adds an entry. Consecutive entries of one actor share one copy of the actor.
     pub(crate) fn entry(&mut self, actor: &Actor, entry: Entry) {
         let mut bytes = entry.encoded_len();
-        match self.open.activities.last_mut().filter(|last| last.actor == *actor) {
+        match self
+            .open
+            .activities
+            .last_mut()
+            .filter(|last| last.actor == *actor)
+        {
             Some(last) => last.entries.push(entry),
             None => {
                 bytes += actor.encoded_len();
-                self.open.activities.push(Activity { actor: actor.clone(), entries: vec![entry] });
+                self.open.activities.push(Activity {
+                    actor: actor.clone(),
+                    entries: vec![entry],
+                });
             }
         }
         self.grow(bytes);
@@ -272,7 +390,11 @@ impl Packer {
 
     pub(crate) fn last_use(&mut self, last_use: LastUse, is_write: bool) {
         let bytes = last_use.encoded_len();
-        let list = if is_write { &mut self.open.last_writes } else { &mut self.open.last_uses };
+        let list = if is_write {
+            &mut self.open.last_writes
+        } else {
+            &mut self.open.last_uses
+        };
         list.push(last_use);
         self.grow(bytes);
     }
@@ -292,7 +414,8 @@ impl Packer {
     }
 
     fn close(&mut self) {
-        self.closed.push(std::mem::take(&mut self.open).encode_to_vec().into());
+        self.closed
+            .push(std::mem::take(&mut self.open).encode_to_vec().into());
         self.open_bytes = 0;
     }
 }
@@ -335,18 +458,35 @@ mod tests {
 
     #[test]
     fn golden_layouts() {
-        let object = Object { path: "p".into(), mount: "m".into(), mount_path: "q".into() };
+        let object = Object {
+            path: "p".into(),
+            mount: "m".into(),
+            mount_path: "q".into(),
+        };
         let actor = Actor {
             digest: vec![1],
             accessor: "a".into(),
             display_name: "d".into(),
             entity_id: "e".into(),
             namespace: vec![2],
+            wraps: false,
         };
-        let span = Span { first_ms: 1, last_ms: 2, count: 3 };
-        let access =
-            Access { object, action: 4, version: 5, fingerprints: vec![6], ..Access::default() };
-        let activity = Activity { actor, entries: vec![Entry { access, span }] };
+        let span = Span {
+            first_ms: 1,
+            last_ms: 2,
+            count: 3,
+        };
+        let access = Access {
+            object,
+            action: 4,
+            version: 5,
+            fingerprints: vec![6],
+            ..Access::default()
+        };
+        let activity = Activity {
+            actor,
+            entries: vec![Entry { access, span }],
+        };
         assert_eq!(
             hex::encode(activity.encode_to_vec()),
             "0a0f0a01011201611a01642201652a0102\
@@ -356,7 +496,7 @@ mod tests {
             digest: vec![1],
             expires_ms: 3,
             creator: Some(Box::default()),
-            secret_id: Some(Box::default()),
+            presented: Some(Box::default()),
             entity_id: "e".into(),
             is_orphan: true,
             parent: vec![4],
@@ -366,19 +506,51 @@ mod tests {
         let segment = Segment {
             activities: vec![Activity::default()],
             credentials: vec![credential],
-            last_uses: vec![LastUse { object: Object::default(), last_ms: 7 }],
+            last_uses: vec![LastUse {
+                object: Object::default(),
+                last_ms: 7,
+            }],
             last_writes: Vec::new(),
         };
         assert_eq!(
             hex::encode(segment.encode_to_vec()),
             "0a020a00121f08041201691a01012200280230033a00420222004a016550015a01046201631a040a001007"
         );
-        let segment = Segment { last_writes: segment.last_uses, ..Segment::default() };
+        let segment = Segment {
+            last_writes: segment.last_uses,
+            ..Segment::default()
+        };
         assert_eq!(hex::encode(segment.encode_to_vec()), "22040a001007");
-        let access = Access { is_unversioned_write: true, ..Access::default() };
+        let access = Access {
+            is_unversioned_write: true,
+            ..Access::default()
+        };
         assert_eq!(hex::encode(access.encode_to_vec()), "0a002801");
-        let parts = vec![Part { namespace: vec![1], segment: "s".into(), span: Span::default() }];
-        let batch = Batch { run: 1, sequence: 2, complete_ms: 3, is_last: true, parts };
+        let copy = Access {
+            source: "s".into(),
+            ..Access::default()
+        };
+        assert_eq!(hex::encode(copy.encode_to_vec()), "0a00320173");
+        assert_eq!(
+            Actor {
+                wraps: true,
+                ..Actor::default()
+            }
+            .encode_to_vec(),
+            [0x30, 1]
+        );
+        let parts = vec![Part {
+            namespace: vec![1],
+            segment: "s".into(),
+            span: Span::default(),
+        }];
+        let batch = Batch {
+            run: 1,
+            sequence: 2,
+            complete_ms: 3,
+            is_last: true,
+            parts,
+        };
         assert_eq!(
             hex::encode(batch.encode_to_vec()),
             "0901000000000000001002180320012a080a01011201731a00"

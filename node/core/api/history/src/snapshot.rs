@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use conclave_barrier::NamespaceId;
+use conclave_barrier::{NamespaceId, Transaction};
 use conclave_budget::Charge;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::wall_time::WallTime;
@@ -30,13 +30,21 @@ impl<'a> Reader<'a> {
             None => Vec::new(),
         };
         let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
-        Ok(Self { kernel, flushed, wall: kernel.wall_time(now_ms) })
+        Ok(Self {
+            kernel,
+            flushed,
+            wall: kernel.wall_time(now_ms),
+        })
     }
 
     /// Creates a reader that sees only what this node has applied, and contacts no other node.
     pub(crate) fn committed(kernel: &'a Kernel) -> Self {
         let now_ms = kernel.barrier.ledger().view().stamped_ms();
-        Self { kernel, flushed: Vec::new(), wall: kernel.wall_time(now_ms) }
+        Self {
+            kernel,
+            flushed: Vec::new(),
+            wall: kernel.wall_time(now_ms),
+        }
     }
 
     pub(crate) async fn load(
@@ -49,19 +57,24 @@ impl<'a> Reader<'a> {
         kernel.enter(tx, namespace)?;
         let (config, runs, head) = (Config::load(tx)?, Runs::load(tx)?, Head::load(tx)?);
         let is_recording = config.enabled && history_of(kernel).is_some() && runs.since_ms > 0;
-        let table = kernel.mounts.at(tx)?;
-        let mounts = table.listed().map(|it| (it.accessor.clone(), Arc::new(it.clone()))).collect();
         let mut memory = report.part(0)?;
         Ok(Snapshot {
             gaps: runs.gaps(tx, &self.flushed, wall.cluster_ms)?,
             segments: Segments::all(kernel, tx, &mut memory).await?,
             memory,
-            mounts: Mounts {
-                records: mounts,
-                _memory: Arc::new(report.part(table.listed().map(weight).sum())?),
+            mounts: Mounts::load(kernel, tx, report)?,
+            first_ms: runs.since_ms,
+            origins_ms: if runs.origins_ms > 0 {
+                runs.origins_ms
+            } else {
+                wall.cluster_ms
             },
+            disabled: (config.resumed_ms > 0)
+                .then(|| Gap::new(Reason::Disabled, "", config.stopped_ms, config.resumed_ms)),
             started_ms: is_recording.then(|| runs.since_ms.max(config.resumed_ms)),
-            expired_ms: head.expired_ms.max(wall.cluster_ms.saturating_sub(config.retention_ms)),
+            expired_ms: head
+                .expired_ms
+                .max(wall.cluster_ms.saturating_sub(config.retention_ms)),
             head,
             wall,
         })
@@ -92,6 +105,12 @@ pub(crate) struct Snapshot {
     pub(crate) memory: Charge,
     pub(crate) mounts: Mounts,
     pub(crate) head: Head,
+    /// When the cluster first recorded.
+    pub(crate) first_ms: u64,
+    /// The time before which credentials may have no stored origin.
+    pub(crate) origins_ms: u64,
+    /// The time in which the history was off.
+    pub(crate) disabled: Option<Gap>,
     /// Since when the cluster has been recording; `None` if it is not.
     pub(crate) started_ms: Option<u64>,
     /// The time before which records have expired, even if no compaction has removed them yet.
@@ -104,10 +123,19 @@ impl Snapshot {
     /// Returns the window of a query from `since_ms`. The time up to `evicted_ms` is a gap, because
     /// the size limit removed its records.
     pub(crate) fn window(&self, since_ms: u64, evicted_ms: u64) -> Window {
-        let start_ms = self.started_ms.unwrap_or(self.wall.cluster_ms).max(self.expired_ms);
+        let start_ms = self
+            .started_ms
+            .map_or(self.wall.cluster_ms, |_| self.first_ms)
+            .max(self.expired_ms);
         let mut gaps = self.gaps.clone();
+        gaps.extend(self.disabled.clone());
         gaps.push(Gap::new(Reason::SizeLimit, "", 0, evicted_ms));
-        Window::new(self.wall, self.started_ms.is_some(), (start_ms, since_ms), gaps)
+        Window::new(
+            self.wall,
+            self.started_ms.is_some(),
+            (start_ms, since_ms),
+            gaps,
+        )
     }
 }
 
@@ -119,18 +147,42 @@ pub(crate) struct Mounts {
 }
 
 impl Mounts {
+    pub(crate) fn load(
+        kernel: &Kernel,
+        tx: &mut Transaction,
+        report: &Charge,
+    ) -> Result<Self, Error> {
+        let table = kernel.mounts.at(tx)?;
+        let records = table
+            .listed()
+            .map(|it| (it.accessor.clone(), Arc::new(it.clone())))
+            .collect();
+        Ok(Self {
+            records,
+            _memory: Arc::new(report.part(table.listed().map(weight).sum())?),
+        })
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<MountRecord>> {
+        self.records.values()
+    }
+
     pub(crate) fn of(&self, object: &Object) -> Option<&Arc<MountRecord>> {
         self.records.get(&object.mount)
     }
 
     /// The mount that contains `path`, and the path within it.
     pub(crate) fn split<'p>(&self, path: &'p str) -> Option<(&Arc<MountRecord>, &'p str)> {
-        self.records.values().find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)))
+        self.records
+            .values()
+            .find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)))
     }
 
     /// An object's current path in the namespace.
     pub(crate) fn path(&self, object: &Object) -> String {
-        let mount = self.of(object).map_or(&object.mount_path, |mount| &mount.path);
+        let mount = self
+            .of(object)
+            .map_or(&object.mount_path, |mount| &mount.path);
         [mount.as_str(), &object.path].concat()
     }
 }

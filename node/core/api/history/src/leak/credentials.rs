@@ -1,17 +1,21 @@
 //! Checks and revokes each kind of credential.
 
-use std::collections::BTreeSet;
-
 use conclave_barrier::{CommitOutcome, Transaction};
 use conclave_kernel::expiration::LeaseId;
-use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::transaction::ATTEMPTS_MAX;
-use conclave_kernel::{Error, ErrorCode, errors, leases};
+use conclave_kernel::{Error, ErrorCode, denials, errors, leases, tokens};
 use serde::Serialize;
 use serde_json::json;
 
 use super::scope::{Scope, field};
+use super::trace::Sources;
+use crate::origins;
 use crate::record::{Credential, Kind, digest};
+use crate::recorder::role_id_digest;
+
+/// How long a certificate stays denied after its expiry, which each node tests with its own clock.
+const CLOCK_SKEW_MS: u64 = 3_600_000;
 
 /// A compromised credential.
 pub(super) struct Found {
@@ -35,11 +39,11 @@ pub(super) enum Status {
 }
 
 /// Looks up whether a credential is still valid, and whether it can be revoked. `compromised` has
-/// the digests of the tokens that the revocation covers.
+/// the credentials that the revocation covers.
 pub(super) async fn status(
     scope: &Scope<'_>,
     record: &Credential,
-    compromised: &BTreeSet<Vec<u8>>,
+    compromised: &Sources,
 ) -> Result<Status, Error> {
     let (tx, now_ms) = (&mut scope.begin()?, scope.wall.cluster_ms);
     let is_active = match (record.kind(), &scope.issuer(tx, &record.origin)?) {
@@ -51,50 +55,101 @@ pub(super) async fn status(
         }
         (Kind::BatchToken, _) => return batch_status(scope, tx, record, compromised),
         (Kind::Lease, _) => return lease_status(scope, tx, &record.id),
-        (Kind::SecretId, None) => false,
+        (Kind::RoleId, Some(mount)) if role_id_logs_in(scope, tx, mount, record).await? => {
+            return Ok(Status::Irrevocable);
+        }
+        (Kind::SecretId, None) | (Kind::RoleId, _) => false,
         (Kind::SecretId, Some(mount)) => {
-            let (role, body) = (&record.origin.path, json!({"secret_id_accessor": record.id}));
+            let (role, body) = (
+                &record.origin.path,
+                json!({"secret_id_accessor": record.id}),
+            );
             let lookup = format!("{role}/secret-id-accessor/lookup");
             scope.call(tx, mount, role, None).await?.is_some()
                 && scope.call(tx, mount, &lookup, Some(body)).await?.is_some()
         }
         (Kind::Certificate, _) if record.expires_ms < scope.kernel.wall_ms() => false,
+        (Kind::Certificate, _) if missing_denial(scope, tx, record)?.is_some() => true,
         (Kind::Certificate, Some(mount)) => {
-            let stored = scope.call(tx, mount, &format!("cert/{}", record.id), None).await?;
+            let stored = scope
+                .call(tx, mount, &format!("cert/{}", record.id), None)
+                .await?;
             field(stored, "revocation_time").as_u64().unwrap_or(0) == 0
         }
-        (Kind::Certificate, None) | (Kind::SshCertificate, _) => return Ok(Status::Irrevocable),
+        (Kind::SignIn, _) => now_ms < record.expires_ms && !denials::contains(tx, &record.digest)?,
+        (Kind::SshCertificate | Kind::External, _) if (1..=now_ms).contains(&record.expires_ms) => {
+            false
+        }
+        (Kind::Certificate, None) | (Kind::SshCertificate | Kind::External, _) => {
+            return Ok(Status::Irrevocable);
+        }
     };
-    Ok(if is_active { Status::Active } else { Status::Ended })
+    Ok(if is_active {
+        Status::Active
+    } else {
+        Status::Ended
+    })
 }
 
 fn batch_status(
     scope: &Scope<'_>,
     tx: &mut Transaction,
     record: &Credential,
-    compromised: &BTreeSet<Vec<u8>>,
+    compromised: &Sources,
 ) -> Result<Status, Error> {
     if tokens::is_batch_revoked(tx, &record.digest)?
-        || !tokens::is_valid(tx, &batch_token(record), scope.wall.cluster_ms)?
+        || !tokens::is_valid(
+            tx,
+            &record.batch_token(scope.namespace),
+            scope.wall.cluster_ms,
+        )?
     {
         return Ok(Status::Ended);
     }
     Ok(match record.parent.first_chunk() {
-        Some(parent) if compromised.contains(&digest(parent)) => Status::Active,
+        Some(parent) if compromised.contains_key(&digest(parent)) => Status::Active,
         _ if can_revoke_batch_tokens(scope) => Status::Active,
         _ => Status::Irrevocable,
     })
 }
 
-/// Rebuilds a batch token's record, with only the fields that decide its validity.
-fn batch_token(record: &Credential) -> TokenRecord {
-    TokenRecord {
-        kind: tokens::Kind::Batch as i32,
-        parent: record.parent.clone(),
-        created_ms: record.created_ms,
-        expires_ms: record.expires_ms,
-        ..TokenRecord::default()
+/// Whether the role still has this role ID, and needs nothing else for a login.
+async fn role_id_logs_in(
+    scope: &Scope<'_>,
+    tx: &mut Transaction,
+    mount: &MountRecord,
+    record: &Credential,
+) -> Result<bool, Error> {
+    let role = &record.origin;
+    if field(
+        scope.call(tx, mount, &role.path, None).await?,
+        "bind_secret_id",
+    ) != false
+    {
+        return Ok(false);
     }
+    let id = field(
+        scope
+            .call(tx, mount, &format!("{}/role-id", role.path), None)
+            .await?,
+        "role_id",
+    );
+    Ok(id
+        .as_str()
+        .is_some_and(|id| role_id_digest(&scope.kernel.barrier, role, id) == record.digest))
+}
+
+/// The digest under which a certificate's logins are still to be denied. A role may trust its
+/// issuer without reading the CRL. A CA's serial number may be the intruder's choice, so denying it
+/// could lock out someone else.
+fn missing_denial(
+    scope: &Scope<'_>,
+    tx: &mut Transaction,
+    record: &Credential,
+) -> Result<Option<Vec<u8>>, Error> {
+    let digest = denials::digest(&scope.kernel.barrier, &record.id);
+    let applies = !record.is_authority && origins::are_stored(scope.kernel);
+    Ok((applies && !denials::contains(tx, &digest)?).then_some(digest))
 }
 
 fn can_revoke_batch_tokens(scope: &Scope<'_>) -> bool {
@@ -102,13 +157,29 @@ fn can_revoke_batch_tokens(scope: &Scope<'_>) -> bool {
 }
 
 fn lease_status(scope: &Scope<'_>, tx: &mut Transaction, id: &str) -> Result<Status, Error> {
-    let Some(id) = LeaseId::named(scope.namespace, id) else { return Ok(Status::Ended) };
+    let Some(id) = LeaseId::named(scope.namespace, id) else {
+        return Ok(Status::Ended);
+    };
     if leases::load(tx, &id)?.is_some() {
         return Ok(Status::Active);
     }
     let is_queued =
         leases::load_ended(scope.kernel, tx, &id)?.is_some_and(|it| it.is_outstanding());
-    Ok(if is_queued { Status::Revoking } else { Status::Ended })
+    Ok(if is_queued {
+        Status::Revoking
+    } else {
+        Status::Ended
+    })
+}
+
+/// Why the last attempt to revoke a lease at its external system failed; empty if none did.
+pub(super) fn lease_error(scope: &Scope<'_>, id: &str) -> Result<String, Error> {
+    let Some(id) = LeaseId::named(scope.namespace, id) else {
+        return Ok(String::new());
+    };
+    Ok(leases::load_ended(scope.kernel, &mut scope.begin()?, &id)?
+        .unwrap_or_default()
+        .error)
 }
 
 /// Revokes the credentials in one log entry.
@@ -126,7 +197,10 @@ pub(super) async fn revoke(scope: &Scope<'_>, batch: &[&Found]) -> Result<(), Er
             return Ok(());
         }
     }
-    Err(Error::new(ErrorCode::Busy, "it kept changing during its revocation; try again"))
+    Err(Error::new(
+        ErrorCode::Busy,
+        "it kept changing during its revocation; try again",
+    ))
 }
 
 async fn revoke_one(
@@ -134,7 +208,15 @@ async fn revoke_one(
     tx: &mut Transaction,
     record: &Credential,
 ) -> Result<(), Error> {
-    let (barrier, Credential { id, origin, certificate, .. }) = (&scope.kernel.barrier, record);
+    let (
+        barrier,
+        Credential {
+            id,
+            origin,
+            certificate,
+            ..
+        },
+    ) = (&scope.kernel.barrier, record);
     match (record.kind(), &scope.issuer(tx, origin)?) {
         (Kind::Token, _) => {
             if let Some((hash, token)) = tokens::find_by_accessor(barrier, tx, id)? {
@@ -142,7 +224,7 @@ async fn revoke_one(
             }
         }
         (Kind::BatchToken, _) if can_revoke_batch_tokens(scope) => {
-            let token = batch_token(record);
+            let token = record.batch_token(scope.namespace);
             // One that has ended with its parent needs no tombstone, which a full disk would refuse.
             if tokens::is_valid(tx, &token, scope.wall.cluster_ms)? {
                 tokens::revoke_batch(tx, &record.digest, &token)?;
@@ -157,9 +239,21 @@ async fn revoke_one(
         }
         (Kind::SecretId, Some(mount)) => {
             let path = format!("{}/secret-id-accessor/destroy", origin.path);
-            scope.call(tx, mount, &path, Some(json!({"secret_id_accessor": id}))).await?;
+            scope
+                .call(tx, mount, &path, Some(json!({"secret_id_accessor": id})))
+                .await?;
         }
-        (Kind::Certificate, Some(mount)) => {
+        (Kind::SignIn, _) => {
+            denials::add(tx, &record.digest, record.created_ms, record.expires_ms)?
+        }
+        (Kind::Certificate, mount) => {
+            if let Some(digest) = missing_denial(scope, tx, record)? {
+                let expires_ms = scope
+                    .wall
+                    .cluster_ms_of(record.expires_ms.saturating_add(CLOCK_SKEW_MS));
+                denials::add(tx, &digest, record.created_ms, expires_ms)?;
+            }
+            let Some(mount) = mount else { return Ok(()) };
             let body = match certificate.is_empty() {
                 true => json!({"serial_number": id}),
                 false => json!({"certificate": certificate}),

@@ -1,22 +1,30 @@
-//! The response: compares the secrets that were read with their current values, and lists what an
-//! operator must do by hand.
+//! The response: what was read and obtained, what is unknown, and what an operator must do by hand.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
 
 use conclave_budget::{Charge, Page};
-use conclave_kernel::{Error, Response};
+use conclave_kernel::pause::Pause;
+use conclave_kernel::{Error, Response, namespaces, tokens};
+use conclave_mount::effects::CredentialKind;
 use serde::Serialize;
 
-use super::credentials::{Found, Status};
+use super::credentials::{self, Found, Status};
 use super::scope::Scope;
+use super::secrets::{Exposure, Reads, Values};
 use super::subject::{Cursor, Subject};
 use super::trace::{Part, Trace};
+use super::unknown::{Unknown, UnknownView};
+use crate::copies::{Copies, Name};
 use crate::coverage::Window;
-use crate::fingerprint::{self, FIELDS_MAX};
+use crate::declared;
 use crate::journal::yield_now;
-use crate::meaning;
 use crate::query::{SpanView, cursor};
-use crate::record::{Action, ENTRY_BYTES, Kind, Object, Span};
+use crate::record::{Action, Credential, ENTRY_BYTES, Kind, Object, Span, digest};
+
+/// How long a report searches all tokens for those of unknown origin.
+const TOKEN_SEARCH_MAX: Duration = Duration::from_secs(5);
 
 /// What a revocation has done.
 #[derive(Default)]
@@ -28,24 +36,18 @@ pub(super) struct Outcome {
 
 /// Runs the trace, and builds a response with one page of each list. The counts and the window
 /// always cover the whole leak.
-pub(super) async fn respond(
-    mut trace: Trace<'_, '_>,
-    mut outcome: Outcome,
-) -> Result<Response, Error> {
-    let (since_ms, mut report) =
-        (trace.subject.since_ms, Report::new(trace.subject, &trace.memory)?);
-    if let Some(name) = &trace.subject.enabled_entity {
-        let path = format!("identity/entity/name/{name}");
-        let action = "Change the entity's passwords and keys, or disable it: it can log in again.";
-        report.by_hand(Section::Entity.key("", &[]), &path, action)?;
+pub(super) async fn respond(mut trace: Trace<'_, '_>, outcome: Outcome) -> Result<Response, Error> {
+    let (since_ms, mut report) = (trace.subject.since_ms, Report::run(&mut trace, &outcome).await?);
+    while trace.rewind() {
+        drop(report);
+        report = Report::run(&mut trace, &outcome).await?;
     }
-    while let Some(mut part) = trace.next().await? {
-        for mut found in std::mem::take(&mut part.credentials) {
-            found.error = outcome.failures.remove(&found.record.id).unwrap_or_default();
-            report.add_credential(&part.scope, found)?;
-            yield_now().await;
-        }
-        report.add_accesses(&trace, part).await?;
+    if report.pending > 0 {
+        let is_paused = Pause::at(&trace.kernel.transaction())?.is_paused();
+        trace.unknown.insert(if is_paused { Unknown::Paused } else { Unknown::Pending });
+    }
+    if let Some(window) = &mut trace.window {
+        window.complete &= !trace.unknown.contains(&Unknown::NamespacePurged);
     }
     let lists = [&report.secrets, &report.credentials, &report.activity, &report.manual];
     let after = lists.map(|list| list.next().map(String::from));
@@ -54,13 +56,17 @@ pub(super) async fn respond(
     let view = View {
         since: trace.reader.wall.format(since_ms),
         window: trace.window,
+        complete: trace.unknown.is_empty(),
+        unknown: trace.unknown.iter().map(|reason| reason.view()).collect(),
         truncated,
         next: cursor::encode(truncated.then_some(next)),
         revoked: outcome.revoked,
         report,
     };
-    let skipped = "child namespaces that are sealed, locked or closed to you were not searched";
-    let warnings = Vec::from_iter(trace.has_skipped.then(|| skipped.to_owned()));
+    let skipped = "child namespaces that are sealed or closed to you were not searched";
+    let warnings = Vec::from_iter(
+        trace.unknown.contains(&Unknown::NamespaceSkipped).then(|| skipped.to_owned()),
+    );
     Ok(Response { warnings, ..Response::json(&view)? })
 }
 
@@ -68,6 +74,8 @@ pub(super) async fn respond(
 struct View {
     since: String,
     window: Option<Window>,
+    complete: bool,
+    unknown: Vec<UnknownView>,
     truncated: bool,
     next: String,
     revoked: usize,
@@ -80,6 +88,8 @@ struct Report {
     #[serde(skip)]
     is_first_page: bool,
     remaining: usize,
+    pending: usize,
+    irrevocable: usize,
     secrets_changed: usize,
     secrets: Page,
     credentials: Page,
@@ -95,6 +105,7 @@ enum Section {
     Secret,
     Credential,
     Activity,
+    UnknownOrigin,
 }
 
 impl Section {
@@ -107,17 +118,6 @@ impl Section {
 /// The cursor of a finished list. It sorts after every key, as keys begin with a slash or a digit.
 const END: &str = "~";
 
-/// All reads of one secret.
-#[derive(Default)]
-struct Reads {
-    object: Object,
-    version: u64,
-    fingerprints: Vec<u32>,
-    /// Whether some fields have no fingerprint.
-    is_partial: bool,
-    span: Span,
-}
-
 impl Report {
     fn new(subject: &Subject, memory: &Charge) -> Result<Self, Error> {
         let cursor = subject.cursor.as_ref();
@@ -128,6 +128,8 @@ impl Report {
         Ok(Self {
             is_first_page: cursor.is_none(),
             remaining: 0,
+            pending: 0,
+            irrevocable: 0,
             secrets_changed: cursor.map_or(0, |it| it.secrets_changed),
             secrets: page(0)?,
             credentials: page(1)?,
@@ -136,10 +138,98 @@ impl Report {
         })
     }
 
-    async fn add_accesses(&mut self, trace: &Trace<'_, '_>, part: Part<'_>) -> Result<(), Error> {
-        let Part { scope, history, mut memory, .. } = part;
+    async fn run(trace: &mut Trace<'_, '_>, outcome: &Outcome) -> Result<Self, Error> {
+        let (mut report, mut untraced) =
+            (Self::new(trace.subject, &trace.memory)?, BTreeMap::new());
+        if let Some(name) = &trace.subject.enabled_entity {
+            let path = format!("identity/entity/name/{name}");
+            let action =
+                "Change the entity's passwords and keys, or disable it: it can log in again.";
+            report.by_hand(Section::Entity.key("", &[]), &path, action)?;
+        }
+        while let Some(mut part) = trace.next().await? {
+            for mut found in std::mem::take(&mut part.credentials) {
+                found.error = match found.status {
+                    Status::Revoking => credentials::lease_error(&part.scope, &found.record.id)?,
+                    _ => outcome.failures.get(&found.record.id).cloned().unwrap_or_default(),
+                };
+                trace.unknown.extend(found.record.is_authority.then_some(Unknown::Authority));
+                report.add_credential(&part.scope, found)?;
+                yield_now().await;
+            }
+            if !part.untraced.is_empty() {
+                report.add_untraced_mounts(&part.scope, part.untraced.end)?;
+                let id = namespaces::stored_id(part.scope.namespace);
+                untraced.insert(id, (part.scope.prefix.clone(), part.untraced.clone()));
+            }
+            report.add_accesses(trace, part).await?;
+        }
+        if !untraced.is_empty() {
+            report.add_untraced_tokens(trace, &untraced).await?;
+        }
+        Ok(report)
+    }
+
+    /// Names the mounts whose secret IDs or certificates from before `end_ms` have no origin.
+    fn add_untraced_mounts(&mut self, scope: &Scope<'_>, end_ms: u64) -> Result<(), Error> {
+        for mount in scope.mounts.all() {
+            let issued =
+                declared::routes(scope.kernel, mount).find_map(|(_, it)| match it.issues? {
+                    CredentialKind::SecretId => Some("secret IDs"),
+                    CredentialKind::Certificate => Some("certificates"),
+                    _ => None,
+                });
+            let (Some(issued), end) = (issued, scope.wall.format(end_ms)) else {
+                continue;
+            };
+            let action =
+                format!("Review any {issued} from before {end}: they are of unknown origin.");
+            let path = format!("{}{}", scope.prefix, mount.path);
+            self.by_hand(Section::UnknownOrigin.key(&scope.prefix, &[&path]), &path, &action)?;
+        }
+        Ok(())
+    }
+
+    /// Names the orphans of unknown origin. `untraced` has each namespace's prefix and time by ID.
+    async fn add_untraced_tokens(
+        &mut self,
+        trace: &Trace<'_, '_>,
+        untraced: &BTreeMap<Vec<u8>, (String, Range<u64>)>,
+    ) -> Result<(), Error> {
+        let (kernel, now_ms, mut added) = (trace.kernel, trace.reader.wall.cluster_ms, Ok(()));
+        let tx = &mut kernel.transaction();
+        let search = tokens::visit_all(&kernel.barrier, tx, now_ms, |_, hash, token| {
+            if let Some((prefix, time)) = untraced.get(&token.namespace)
+                && time.contains(&token.created_ms)
+                && token.is_orphan()
+                && !trace.sources.contains_key(&digest(hash))
+                && added.is_ok()
+            {
+                let (path, accessor) = (format!("{prefix}{}", token.path), &token.accessor);
+                let action =
+                    format!("Review the token with accessor {accessor}: it is of unknown origin.");
+                added = self.by_hand(
+                    Section::UnknownOrigin.key(prefix, &[&path, accessor]),
+                    &path,
+                    &action,
+                );
+            }
+        });
+        let searched = kernel.ports.within(TOKEN_SEARCH_MAX, search).await;
+        let action = "There are too many tokens to list all of unknown origin.";
+        let key = Section::UnknownOrigin.key("", &[]);
+        added.and(searched.unwrap_or_else(|_| self.by_hand(key, "auth/token/", action)))
+    }
+
+    async fn add_accesses(
+        &mut self,
+        trace: &mut Trace<'_, '_>,
+        part: Part<'_>,
+    ) -> Result<(), Error> {
+        let Part { scope, history, mut memory, has_lost_copies, .. } = part;
         let accesses = trace.accesses(&history, &mut memory).await?;
         for (role, entity) in trace.logins(&history, &accesses, &mut memory).await? {
+            trace.unknown.insert(Unknown::ChangedLogin);
             let path = scope.path(&role);
             let action =
                 format!("Run a report for entity {entity}: it logged in after the change.");
@@ -153,16 +243,12 @@ impl Report {
                 others.entry((path, access.action())).or_default().merge(span);
                 continue;
             }
-            let reads = secrets.entry((path, access.object.mount.clone())).or_default();
-            reads.object = access.object;
-            reads.version = reads.version.max(access.version);
-            reads.is_partial |= matches!(access.fingerprints.len(), 0 | FIELDS_MAX);
-            reads.fingerprints.extend(access.fingerprints);
-            reads.span.merge(span);
+            let name = (access.object.mount.clone(), access.object.path.clone());
+            secrets.entry(name).or_default().add(access, span);
         }
-        for ((path, _), reads) in secrets {
-            self.add_secret(&scope, path, reads).await?;
-            yield_now().await;
+        if !secrets.is_empty() {
+            trace.unknown.extend(has_lost_copies.then_some(Unknown::CopiesEvicted));
+            self.add_secrets(&scope, secrets, &Copies::load(&history, &mut memory).await?).await?;
         }
         for ((path, action), span) in others {
             self.add_activity(&scope, path, action, span)?;
@@ -179,11 +265,11 @@ impl Report {
         span: Span,
     ) -> Result<(), Error> {
         let task = match action {
-            Action::Export if path == meaning::SNAPSHOT => {
+            Action::Export if path == declared::SNAPSHOT => {
                 Some("A backup was downloaded: rotate every secret if its unseal keys leaked too.")
             }
             Action::Export => Some("Rotate the key: it was exported."),
-            Action::Write if meaning::RESTORES.contains(&path.as_str()) => {
+            Action::Write if declared::RESTORES.contains(&path.as_str()) => {
                 Some("A backup was restored: search the audit log for what that has undone.")
             }
             Action::Write => Some("Review the change."),
@@ -198,74 +284,53 @@ impl Report {
             .add(key, || Ok(ActivityView { path, action, span: SpanView::new(scope.wall, span) }))
     }
 
-    async fn add_secret(
+    /// Adds each secret that was read, under all of its names.
+    async fn add_secrets(
         &mut self,
         scope: &Scope<'_>,
-        path: String,
-        mut reads: Reads,
+        mut secrets: BTreeMap<Name, Reads>,
+        copies: &Copies,
     ) -> Result<(), Error> {
-        let key = Section::Secret.key(&scope.prefix, &[&path, &reads.object.mount]);
-        if !(self.is_first_page || self.secrets.wants(&key) || self.manual.wants(&key)) {
-            return Ok(());
+        while let Some((name, first)) = secrets.first_key_value() {
+            let (names, first, span) = (copies.related(name), first.object.clone(), first.span);
+            let values = Values::of(names.iter().filter_map(|name| secrets.get(name)));
+            for name in names {
+                let reads = secrets.remove(&name);
+                let secret = Object { path: name.1, ..first.clone() };
+                let path = scope.path(&secret);
+                let key = Section::Secret.key(&scope.prefix, &[&path, &secret.mount]);
+                if !(self.is_first_page || self.secrets.wants(&key) || self.manual.wants(&key)) {
+                    continue;
+                }
+                let (status, keys) = values.find_in(scope, &secret).await;
+                self.secrets_changed +=
+                    usize::from(self.is_first_page && status == Exposure::Changed);
+                if let Some(task) = status.task(reads.is_some()) {
+                    self.by_hand(key.clone(), &path, task)?;
+                }
+                let read_as = if reads.is_some() { String::new() } else { scope.path(&first) };
+                let (version, span) = reads.map_or((0, span), |it| (it.version, it.span));
+                let span = SpanView::new(scope.wall, span);
+                self.secrets
+                    .add(key, || Ok(SecretView { path, version, status, keys, read_as, span }))?;
+                yield_now().await;
+            }
         }
-        reads.fingerprints.sort_unstable();
-        let (status, keys) = match current_fields(scope, &reads.object).await {
-            Ok(Some(mut fields)) => {
-                let all = fields.len();
-                fields.retain(|(_, fingerprint)| {
-                    reads.fingerprints.binary_search(fingerprint).is_ok()
-                });
-                let status = match fields.len() {
-                    same if same == all => "unchanged",
-                    _ if reads.is_partial => "unknown",
-                    0 => {
-                        self.secrets_changed += usize::from(self.is_first_page);
-                        return Ok(());
-                    }
-                    _ => "partly_changed",
-                };
-                (status, fields.into_iter().take(FIELDS_MAX).map(|(name, _)| name).collect())
-            }
-            Ok(None) => {
-                let action =
-                    "Rotate the value if it is still in use: the secret was deleted or moved.";
-                return self.by_hand(key, &path, action);
-            }
-            Err(_) => ("unknown", Vec::new()),
-        };
-        let action = match status {
-            "partly_changed" => "Rotate the unchanged keys if they are secret.",
-            _ => "Rotate the secret.",
-        };
-        self.by_hand(key.clone(), &path, action)?;
-        let span = SpanView::new(scope.wall, reads.span);
-        self.secrets
-            .add(key, || Ok(SecretView { path, version: reads.version, status, keys, span }))
+        Ok(())
     }
 
     fn add_credential(&mut self, scope: &Scope<'_>, found: Found) -> Result<(), Error> {
         let Found { record, is_leaked, status, error } = found;
         let (path, id) = (scope.path(&record.origin), &record.id);
-        let action = match (status, record.kind()) {
-            (Status::Irrevocable, Kind::BatchToken) => Some(format!(
-                "Batch token {id} is valid until {}: finish the cluster's upgrade and revoke again, \
-                 or disable its entity or change its policies.",
-                scope.wall.format(record.expires_ms)
-            )),
-            (Status::Irrevocable, Kind::SshCertificate) => {
-                Some(format!("Add serial {id} to the hosts' RevokedKeys, unless it has expired."))
-            }
-            (Status::Irrevocable, _) => {
-                Some(format!("Stop trusting the issuer of {id}: its mount was erased."))
-            }
-            _ => (!error.is_empty()).then(|| format!("Revoke {id}: {error}")),
-        };
+        let action = task(scope, &record, status, &error);
         let rank = format!("{}{}{:016x}", u8::from(!is_leaked), record.kind, record.created_ms);
         let key = Section::Credential.key(&scope.prefix, &[&rank, id]);
         if let Some(action) = action {
             self.by_hand(key.clone(), &path, &action)?;
         }
         self.remaining += usize::from(status == Status::Active);
+        self.pending += usize::from(status == Status::Revoking);
+        self.irrevocable += usize::from(status == Status::Irrevocable);
         // A credential that ends moves to a later page, so paging misses none.
         self.credentials.add(format!("{}{key}", u8::from(status == Status::Ended)), || {
             Ok(CredentialView {
@@ -286,19 +351,40 @@ impl Report {
     }
 }
 
-/// Reads a secret, and returns the fingerprints of its fields, or `None` if it no longer exists.
-async fn current_fields(
-    scope: &Scope<'_>,
-    object: &Object,
-) -> Result<Option<Vec<(String, u32)>>, Error> {
-    let Some(mount) = scope.mounts.of(object) else { return Ok(None) };
-    if mount.plugin().is_some() {
-        return Err(Error::invalid("a read from a plugin may have external effects"));
-    }
-    let path = meaning::read_path(mount, &object.path);
-    let data = scope.call(&mut scope.begin()?, mount, &path, None).await?;
-    let secret = data.zip(meaning::secret(mount, &path));
-    Ok(secret.map(|(data, (_, format))| fingerprint::of(&scope.kernel.barrier, format, &data).1))
+/// What an operator must do about a credential.
+fn task(scope: &Scope<'_>, record: &Credential, status: Status, error: &str) -> Option<String> {
+    let (id, expiry) = (&record.id, || scope.wall.format(record.expires_ms));
+    Some(match (status, record.kind()) {
+        _ if !error.is_empty() => format!("Revoke {id}: {error}"),
+        (Status::Revoking, _) => {
+            format!("Check that {id} ends: its external system has not confirmed that.")
+        }
+        (Status::Irrevocable, Kind::BatchToken) => format!(
+            "Batch token {id} is valid until {}: finish the cluster's upgrade and revoke again, or \
+             disable its entity or change its policies.",
+            expiry()
+        ),
+        (Status::Irrevocable, Kind::SshCertificate) => {
+            format!("Add serial {id} to the hosts' RevokedKeys, unless it has expired.")
+        }
+        (Status::Irrevocable, Kind::RoleId) => {
+            "Change the role ID: it was read, and logs in without a secret ID.".into()
+        }
+        (Status::Irrevocable, Kind::External) => {
+            format!(
+                "Block the credential where it is accepted: it may be valid until {}.",
+                expiry()
+            )
+        }
+        (Status::Irrevocable, _) => {
+            format!("Stop trusting the issuer of {id}: its mount was erased.")
+        }
+        (_, Kind::SignIn) => "End the session in the application: the leak signed in to it.".into(),
+        _ if record.is_authority => {
+            format!("Replace the issuer unless all its users check revocation: {id} is a CA.")
+        }
+        _ => return None,
+    })
 }
 
 #[derive(Serialize)]
@@ -306,9 +392,11 @@ struct SecretView {
     path: String,
     /// The newest version that was read.
     version: u64,
-    status: &'static str,
+    status: Exposure,
     /// The keys that still have a value that was read.
     keys: Vec<String>,
+    /// The name under which it was read, if that is another.
+    read_as: String,
     #[serde(flatten)]
     span: SpanView,
 }

@@ -6,6 +6,7 @@ use conclave_barrier::HashPurpose;
 use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, ENTITIES};
+use conclave_kernel::transaction::READ_BATCH;
 use conclave_kernel::{Error, ids, namespaces, tokens};
 use conclave_mount::fields::Integer;
 use schemars::JsonSchema;
@@ -14,9 +15,10 @@ use serde_json::{Value, json};
 
 use super::scope::{Scope, field};
 use crate::config::{FEATURE, FEATURE_LEVEL};
-use crate::journal::Segments;
+use crate::journal::{Segments, yield_now};
+use crate::origins::Walk;
 use crate::query::{self, cursor};
-use crate::record::{Actor, Credential, Kind, Object, digest, weight};
+use crate::record::{Actor, Credential, Kind, Object, Segment, digest, weight};
 use crate::recorder::{object, secret_id_digest};
 
 #[derive(Deserialize, JsonSchema)]
@@ -67,6 +69,10 @@ pub(super) struct Subject {
     pub(super) enabled_entity: Option<String>,
     /// The stored ID of the request's namespace.
     pub(super) home: Vec<u8>,
+    /// The keys of the certificates that were found so far, which can log in to any namespace.
+    pub(super) certificates: BTreeSet<Vec<u8>>,
+    /// When the entity was created; 0 if that is unknown, or others were merged into it.
+    entity_ms: u64,
     /// The request field that names the subject.
     field: &'static str,
     accessor: Option<String>,
@@ -108,9 +114,11 @@ impl Subject {
         let mut live = None;
         match field {
             "token" => {
-                subject.digest =
-                    Some(digest(&barrier.keyed_hash(HashPurpose::Token, text.as_bytes())));
                 live = tokens::find(barrier, tx, text)?;
+                let plain = || barrier.keyed_hash(HashPurpose::Token, text.as_bytes());
+                subject.digest = Some(digest(&live.as_ref().map_or_else(plain, |(hash, _)| *hash)));
+                // Only a tombstone is left of a used wrapping token.
+                live = live.filter(|(_, token)| token.has_accessor() || token.is_batch());
             }
             "accessor" => live = tokens::find_by_accessor(barrier, tx, text)?,
             "secret_id" => subject.digest = Some(secret_id_digest(barrier, text)),
@@ -152,15 +160,25 @@ impl Subject {
         tx: &mut conclave_barrier::Transaction,
         text: &str,
     ) -> Result<(), Error> {
-        let by_id = if ids::is_uuid(text) { identity::entity(tx, text)? } else { None };
+        let by_id = if ids::is_uuid(text) {
+            identity::entity(tx, text)?
+        } else {
+            None
+        };
         let Some(entity) = by_id.map_or_else(|| ENTITIES.by_name(tx, text), |it| Ok(Some(it)))?
         else {
             self.entity_ids.insert(text.to_owned());
             return Ok(());
         };
         self.is_known = true;
+        self.entity_ms = if entity.merged_ids.is_empty() {
+            entity.created_ms
+        } else {
+            0
+        };
         self.enabled_entity = (!entity.disabled).then_some(entity.name);
-        self.entity_ids.extend(entity.merged_ids.into_iter().chain([entity.id]));
+        self.entity_ids
+            .extend(entity.merged_ids.into_iter().chain([entity.id]));
         Ok(())
     }
 
@@ -170,43 +188,91 @@ impl Subject {
         scope: &Scope<'_>,
         history: &Segments,
     ) -> Result<(), Error> {
-        let (mut created, mut mentioned) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
         if let Some((role, body)) = self.lookup.take() {
-            mentioned.extend(self.look_up(scope, &role, body).await?);
+            found.extend(self.look_up(scope, &role, body).await?);
         }
         let visit = history.visit(|segment| {
-            let mut actors = Vec::from_iter(segment.activities.into_iter().map(|it| it.actor));
-            for mut credential in segment.credentials {
-                actors.extend(credential.creator.take().map(|creator| *creator));
-                mentioned
-                    .extend(credential.secret_id.take().map(|it| *it).filter(|it| self.is(it)));
-                created.extend(self.is(&credential).then_some(credential));
-            }
-            for actor in actors.into_iter().filter(|actor| actor.namespace == self.home) {
-                self.is_known |= self.entity_ids.contains(&actor.entity_id);
-                mentioned.extend(token_of(actor).filter(|token| self.is(token)));
-            }
-            mentioned.dedup();
+            self.search(segment, &mut found);
             Ok(())
         });
         visit.await?;
-        self.credentials.extend(created.into_iter().chain(mentioned));
+        // Without its history, an ended credential is known only from the origins of others.
+        let mut walk = Some(Walk::default());
+        while !self.is_known
+            && self.credentials.is_empty()
+            && found.is_empty()
+            && let Some(position) = walk
+        {
+            let rows;
+            (rows, walk) = position.step(&scope.begin()?, READ_BATCH)?;
+            let credentials = rows
+                .into_iter()
+                .map(|(_, origin)| origin.credential)
+                .collect();
+            self.search(
+                Segment {
+                    credentials,
+                    ..Segment::default()
+                },
+                &mut found,
+            );
+            yield_now().await;
+        }
+        found.sort_by_key(|record| record.created_ms == 0);
+        self.credentials.extend(found);
         if self.is_known || !self.credentials.is_empty() {
             return Ok(());
         }
-        let hint = if self.is_secret_id() { "; for an unused secret ID, add 'role'" } else { "" };
+        let hint = if self.is_secret_id() {
+            "; for an unused secret ID, add 'role'"
+        } else {
+            ""
+        };
         let field = self.field;
         Err(Error::invalid(format!(
             "'{field}' matches nothing in this namespace or its history{hint}"
         )))
     }
 
+    /// Adds the records of the subject, and the mentions of it, to `found`.
+    fn search(&mut self, segment: Segment, found: &mut Vec<Credential>) {
+        let mut actors = Vec::from_iter(segment.activities.into_iter().map(|it| it.actor));
+        for mut credential in segment.credentials {
+            actors.extend(credential.creator.take().map(|creator| *creator));
+            found.extend(
+                credential
+                    .presented
+                    .take()
+                    .map(|it| *it)
+                    .filter(|it| self.is(it)),
+            );
+            found.extend(self.is(&credential).then_some(credential));
+        }
+        for actor in actors
+            .into_iter()
+            .filter(|actor| actor.namespace == self.home)
+        {
+            self.is_known |= self.entity_ids.contains(&actor.entity_id);
+            found.extend(token_of(actor).filter(|token| self.is(token)));
+        }
+        found.dedup();
+    }
+
     /// Returns the time from which a complete report needs a history without gaps: the start of the
-    /// leak, or the leaked credential's creation if that is later.
-    pub(super) fn needed_ms(&self) -> u64 {
-        let own = self.credentials.iter().filter(|_| self.entity_ids.is_empty());
-        let created_ms = own.map(|it| it.created_ms).filter(|&ms| ms > 0).min();
-        self.since_ms.max(created_ms.unwrap_or(0))
+    /// leak, or the subject's creation if that is later. `first_ms` is when recording began.
+    pub(super) fn needed_ms(&self, first_ms: u64) -> u64 {
+        let created_ms = self
+            .credentials
+            .iter()
+            .map(|it| it.created_ms)
+            .filter(|&ms| ms > 0)
+            .min();
+        self.since_ms.max(match self.entity_ms {
+            _ if self.entity_ids.is_empty() => created_ms.unwrap_or(1),
+            0 => created_ms.unwrap_or(first_ms).min(first_ms),
+            entity_ms => entity_ms,
+        })
     }
 
     fn is(&self, credential: &Credential) -> bool {
@@ -237,9 +303,13 @@ impl Subject {
             Error::invalid("'role' must be the path of an AppRole, such as auth/approle/role/ci")
         })?;
         let path = format!("{role}/{}/lookup", self.field.replace('_', "-"));
-        let data = scope.call(&mut scope.begin()?, mount, &path, Some(body)).await?;
+        let data = scope
+            .call(&mut scope.begin()?, mount, &path, Some(body))
+            .await?;
         let accessor = field(data, "secret_id_accessor");
-        Ok(accessor.as_str().map(|id| Credential::new(Kind::SecretId, id, object(mount, role), 0)))
+        Ok(accessor
+            .as_str()
+            .map(|id| Credential::new(Kind::SecretId, id, object(mount, role), 0)))
     }
 }
 
@@ -252,7 +322,9 @@ impl LeakBody {
             ("secret_id_accessor", &self.secret_id_accessor),
             ("entity", &self.entity),
         ];
-        let mut sent = fields.into_iter().filter_map(|(name, value)| Some((name, given(value)?)));
+        let mut sent = fields
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, given(value)?)));
         sent.next().filter(|_| sent.next().is_none()).ok_or_else(|| {
             Error::invalid(
                 "specify exactly one of 'token', 'accessor', 'secret_id', 'secret_id_accessor' and \
@@ -279,12 +351,19 @@ fn refuse_descendant(cx: &Context<'_>, token: &tokens::TokenRecord) -> Result<()
 }
 
 fn given(value: &Option<String>) -> Option<&str> {
-    value.as_deref().map(str::trim).filter(|text| !text.is_empty())
+    value
+        .as_deref()
+        .map(str::trim)
+        .filter(|text| !text.is_empty())
 }
 
 /// Builds a partial credential from an actor, for a service token whose creation is not in the
 /// history. Returns `None` if the actor has no accessor.
 fn token_of(actor: Actor) -> Option<Credential> {
     let token = Credential::new(Kind::Token, &actor.accessor, Object::default(), 0);
-    (!token.id.is_empty()).then_some(Credential { digest: actor.digest, ..token })
+    (!token.id.is_empty()).then_some(Credential {
+        digest: actor.digest,
+        wraps: actor.wraps,
+        ..token
+    })
 }

@@ -1,39 +1,50 @@
-//! Follows a leak through the history: from a credential to those that it created, and so on.
+//! Follows a leak through the history and the stored origins: from a credential to those that it
+//! obtained, and so on.
 //!
-//! One namespace is in memory at a time. Only the digests of the compromised tokens carry over.
+//! One namespace is in memory at a time. Only the keys of the compromised credentials carry over.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use conclave_budget::Charge;
 use conclave_kernel::call::Call;
 use conclave_kernel::namespaces::NamespaceRecord;
-use conclave_kernel::{Error, Kernel};
+use conclave_kernel::transaction::READ_BATCH;
+use conclave_kernel::{Error, Kernel, rows, trash};
 
 use super::credentials::{self, Found, Status};
 use super::scope::Scope;
 use super::subject::Subject;
+use super::unknown::Unknown;
 use crate::coverage::Window;
-use crate::journal::{Segments, yield_now};
+use crate::journal::{self, PURGED, Segments, yield_now};
+use crate::origins;
 use crate::record::{
     Access, Action, Activity, Actor, Credential, ENTRY_BYTES, Entry, Kind, Object, Span, weight,
 };
 use crate::snapshot::{Reader, charged_entry};
 
-/// A search of the request's namespace and its descendants.
+/// The [keys](Credential::key) of the compromised credentials, each with the time from which its
+/// acts count.
+pub(super) type Sources = BTreeMap<Vec<u8>, u64>;
+
+/// A search of the request's namespace and its descendants, including locked and deleted ones.
 pub(super) struct Trace<'a, 'b> {
     /// The combined window of the namespaces that were searched so far.
     pub(super) window: Option<Window>,
-    /// Whether a descendant is sealed, locked or closed to the caller.
-    pub(super) has_skipped: bool,
+    pub(super) unknown: BTreeSet<Unknown>,
     pub(super) subject: &'b mut Subject,
     pub(super) reader: &'b Reader<'a>,
     pub(super) memory: Charge,
-    kernel: &'a Kernel,
+    pub(super) sources: Sources,
+    pub(super) kernel: &'a Kernel,
     call: &'a Call<'a>,
-    namespaces: std::vec::IntoIter<Arc<NamespaceRecord>>,
-    /// The digests of the compromised tokens so far.
-    tokens: BTreeSet<Vec<u8>>,
+    namespaces: Vec<Arc<NamespaceRecord>>,
+    /// The number of namespaces that were searched or skipped.
+    done: usize,
+    /// Whether a certificate was found that may have logged in to a namespace before its own.
+    is_outdated: bool,
 }
 
 /// The effects of a leak in one namespace.
@@ -41,6 +52,9 @@ pub(super) struct Part<'a> {
     pub(super) scope: Scope<'a>,
     /// The compromised credentials, in the order of their revocation.
     pub(super) credentials: Vec<Found>,
+    /// The time in which the leak may have obtained credentials that have no record or origin.
+    pub(super) untraced: Range<u64>,
+    pub(super) has_lost_copies: bool,
     pub(super) history: Segments,
     pub(super) memory: Charge,
 }
@@ -55,30 +69,54 @@ impl<'a, 'b> Trace<'a, 'b> {
         subject: &'b mut Subject,
         report: &Charge,
     ) -> Result<Self, Error> {
-        let (home, table) =
-            (&call.location.namespace, kernel.namespaces.at(&mut kernel.transaction())?);
+        let (home, tx) = (&call.location.namespace, &mut kernel.transaction());
+        let (table, mut unknown) = (kernel.namespaces.at(tx)?, BTreeSet::new());
         let mut namespaces = vec![home.clone()];
         namespaces.extend(table.below(&home.path).cloned());
+        // A deleted namespace may share its path with another, so only its parent's ID places it.
+        let mut ids = BTreeSet::from_iter(namespaces.iter().map(|it| it.id.clone()));
+        let mut removed = Vec::from_iter(table.removed());
+        removed.sort_by_key(|namespace| &namespace.path);
+        for namespace in removed {
+            if !ids.contains(&namespace.parent) {
+                continue;
+            }
+            if trash::has_namespace(tx, &table, namespace.id()?)? {
+                ids.insert(namespace.id.clone());
+                namespaces.push(namespace.clone());
+            } else {
+                unknown.insert(Unknown::NamespacePurged);
+            }
+        }
+        let entities = subject
+            .entity_ids
+            .iter()
+            .map(|id| origins::entity_key(&subject.home, id));
+        let keys = entities.chain(subject.certificates.iter().cloned());
         Ok(Self {
             window: None,
-            has_skipped: false,
+            unknown,
+            sources: keys.map(|key| (key, subject.since_ms)).collect(),
             subject,
             reader,
             memory: report.part(0)?,
             kernel,
             call,
-            namespaces: namespaces.into_iter(),
-            tokens: BTreeSet::new(),
+            namespaces,
+            done: 0,
+            is_outdated: false,
         })
     }
 
     /// Searches the next namespace that is open to the caller.
     pub(super) async fn next(&mut self) -> Result<Option<Part<'a>>, Error> {
-        while let Some(namespace) = self.namespaces.next() {
+        while let Some(namespace) = self.namespaces.get(self.done).cloned() {
+            self.done += 1;
             yield_now().await;
             match &mut self.window {
-                Some(window) if !self.call.is_allowed_in(self.kernel, &namespace.path) => {
-                    (self.has_skipped, window.complete) = (true, false);
+                Some(window) if !self.call.is_granted_in(self.kernel, &namespace) => {
+                    window.complete = false;
+                    self.unknown.insert(Unknown::NamespaceSkipped);
                 }
                 _ => return self.search(&namespace).await.map(Some),
             }
@@ -86,92 +124,190 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(None)
     }
 
+    /// Starts again if that could find more, and returns whether it did.
+    pub(super) fn rewind(&mut self) -> bool {
+        if self.is_outdated {
+            (self.done, self.window) = (0, None);
+        }
+        std::mem::take(&mut self.is_outdated)
+    }
+
     async fn search(&mut self, namespace: &NamespaceRecord) -> Result<Part<'a>, Error> {
-        let prefix = namespace.below(&self.call.location.namespace.path).unwrap_or_default();
+        let prefix = namespace
+            .below(&self.call.location.namespace.path)
+            .unwrap_or_default();
         let (kernel, wall, is_home) = (self.kernel, self.reader.wall, prefix.is_empty());
         let namespace = namespace.id()?;
         let mut snapshot = self.reader.load(namespace, &self.memory).await?;
         let (history, mounts) = (&snapshot.segments, snapshot.mounts.clone());
-        let scope = Scope { kernel, namespace, prefix: prefix.to_owned(), mounts, wall };
+        let scope = Scope {
+            kernel,
+            namespace,
+            prefix: prefix.to_owned(),
+            mounts,
+            wall,
+        };
         if is_home {
             self.subject.find_in(&scope, history).await?;
         }
-        let mut credentials = self.credentials(history, is_home, &mut snapshot.memory).await?;
-        self.memory.set(self.tokens.len() * ENTRY_BYTES)?;
-        for found in &mut credentials {
-            found.status = credentials::status(&scope, &found.record, &self.tokens).await?;
+        let mut credentials = self
+            .credentials(&scope, history, &mut snapshot.memory)
+            .await?;
+        self.memory
+            .set((self.sources.len() + self.subject.certificates.len()) * ENTRY_BYTES)?;
+        let mut needed_ms = self.subject.needed_ms(snapshot.first_ms);
+        for Found { record, status, .. } in &mut credentials {
+            *status = credentials::status(&scope, record, &self.sources).await?;
+            if record.wraps {
+                needed_ms = needed_ms.min(record.created_ms.max(1));
+            } else if record.kind() == Kind::Certificate {
+                let is_new = self.subject.certificates.insert(record.key().to_vec());
+                self.is_outdated |= is_new && !is_home;
+            }
             yield_now().await;
         }
+        credentials.retain(|it| it.record.kind() != Kind::RoleId || it.status != Status::Ended);
         let evicted = snapshot.head.evicted;
-        let evicted_ms = evicted.uses_ms.max(evicted.changes_ms).max(evicted.credentials_ms);
-        let window = snapshot.window(self.subject.needed_ms(), evicted_ms);
+        let evicted_ms = evicted
+            .uses_ms
+            .max(evicted.changes_ms)
+            .max(evicted.credentials_ms);
+        let window = snapshot.window(needed_ms, evicted_ms);
+        let untraced = if window.complete {
+            0..0
+        } else {
+            needed_ms..snapshot.origins_ms
+        };
+        let purged_ms: Option<u64> = rows::read(&mut scope.begin()?, &journal::path(&[PURGED]))?;
+        let reasons = [
+            (!window.complete).then_some(Unknown::HistoryGap),
+            (!untraced.is_empty()).then_some(Unknown::UnknownOrigin),
+            (purged_ms >= Some(needed_ms)).then_some(Unknown::NamespacePurged),
+        ];
+        self.unknown.extend(reasons.into_iter().flatten());
         match &mut self.window {
             Some(earlier) => earlier.include(window),
             None => self.window = Some(window),
         }
-        Ok(Part { scope, credentials, history: snapshot.segments, memory: snapshot.memory })
+        let (history, memory) = (snapshot.segments, snapshot.memory);
+        Ok(Part {
+            scope,
+            credentials,
+            untraced,
+            has_lost_copies: evicted.copies_ms > 0,
+            history,
+            memory,
+        })
     }
 
-    /// Finds a namespace's compromised credentials, including those created indirectly, in the
-    /// order of their revocation. It remembers the tokens for the search of child namespaces.
+    /// Finds a namespace's compromised credentials, including those obtained indirectly, in the
+    /// order of their revocation. It remembers their keys for the search of other namespaces.
     async fn credentials(
         &mut self,
+        scope: &Scope<'_>,
         history: &Segments,
-        is_home: bool,
         memory: &mut Charge,
     ) -> Result<Vec<Found>, Error> {
-        let Subject { since_ms, entity_ids, credentials: own, .. } = &*self.subject;
-        let now_ms = self.reader.wall.cluster_ms;
-        // The other credentials, by the digest of the token or the secret ID that created them.
-        let mut children = BTreeMap::<Vec<u8>, Vec<Credential>>::new();
-        let mut rest = Vec::new();
-        let visit = history.visit(|segment| {
-            for record in segment.credentials {
-                let is_recent = record.created_ms >= *since_ms;
-                let is_entitys = is_home && entity_ids.contains(&record.entity_id);
-                // Revoking a service token ends its older leases, but a batch token owns none.
-                let is_batch_lease = record.kind() == Kind::Lease
-                    && record.creator.as_ref().is_some_and(|it| it.accessor.is_empty());
-                let source = match (&record.creator, &record.secret_id) {
-                    _ if is_entitys && (is_recent || record.expires_ms > now_ms) => None,
-                    _ if !is_recent && !is_batch_lease => continue,
-                    (Some(creator), _) if self.is_compromised(creator) => None,
-                    (_, Some(secret_id)) => Some(secret_id.id.clone().into_bytes()),
-                    (Some(creator), _) => Some(creator.digest.clone()),
-                    (None, None) => continue,
-                };
-                memory.add(weight(&record) + 2 * ENTRY_BYTES)?;
-                match source {
-                    Some(source) => {
-                        children.entry(source).or_insert_with(|| Vec::with_capacity(1)).push(record)
-                    }
-                    None => rest.push(record),
-                }
-            }
-            Ok(())
-        });
-        visit.await?;
-        let own = if is_home { own.as_slice() } else { &[] };
+        let (mut rest, children) = self.recorded(scope, history, memory).await?;
+        let Subject {
+            since_ms,
+            credentials: own,
+            ..
+        } = &*self.subject;
+        let own = if scope.prefix.is_empty() {
+            own.as_slice()
+        } else {
+            &[]
+        };
         memory.add(own.iter().map(weight).sum())?;
         let leaked = BTreeSet::from_iter(own.iter().map(|record| &record.id));
         rest.extend(own.iter().rev().cloned());
-        let mut all = BTreeMap::new();
-        while let Some(record) = rest.pop() {
-            let source = match record.kind() {
-                Kind::Token | Kind::BatchToken => {
-                    self.tokens.insert(record.digest.clone());
-                    record.digest.as_slice()
+        let (mut all, tx) = (BTreeMap::new(), &mut scope.begin()?);
+        // Most namespaces have few sources, and then no others need to be looked up.
+        let (stored, more) = origins::sources(tx, None, READ_BATCH)?;
+        let mut unvisited = Vec::from_iter(self.sources.clone());
+        loop {
+            while let Some(record) = rest.pop() {
+                if let Some(ms) = source_ms(&record, *since_ms)
+                    && self
+                        .sources
+                        .get(record.key())
+                        .is_none_or(|known_ms| ms < *known_ms)
+                {
+                    self.sources.insert(record.key().to_vec(), ms);
+                    unvisited.push((record.key().to_vec(), ms));
                 }
-                _ => record.id.as_bytes(),
+                let (key, is_leaked) = (
+                    (record.kind, record.id.clone()),
+                    leaked.contains(&record.id),
+                );
+                all.entry(key).or_insert(Found {
+                    record,
+                    is_leaked,
+                    status: Status::Active,
+                    error: String::new(),
+                });
+            }
+            let Some((key, ms)) = unvisited.pop() else {
+                break;
             };
-            rest.extend(children.remove(source).unwrap_or_default());
-            let (key, is_leaked) = ((record.kind, record.id.clone()), leaked.contains(&record.id));
-            let found = Found { record, is_leaked, status: Status::Active, error: String::new() };
-            all.entry(key).or_insert(found);
+            rest.extend(
+                children
+                    .get(&key)
+                    .into_iter()
+                    .flatten()
+                    .filter(|it| counts(it, ms))
+                    .cloned(),
+            );
+            let name = origins::name(self.kernel, &key);
+            if more.is_some() || stored.contains(&name) {
+                let visit = origins::visit(tx, &name, |origin| {
+                    if origin.namespace.is_empty() && counts(&origin.credential, ms) {
+                        memory.add(weight(&origin.credential))?;
+                        rest.push(origin.credential);
+                    }
+                    Ok(())
+                });
+                visit.await?;
+            }
         }
         let mut all = Vec::from_iter(all.into_values());
         all.sort_by_key(|found| (!found.is_leaked, found.record.kind, found.record.created_ms));
         Ok(all)
+    }
+
+    /// Returns the history's credentials: those of a compromised entity, and the others by source.
+    async fn recorded(
+        &self,
+        scope: &Scope<'_>,
+        history: &Segments,
+        memory: &mut Charge,
+    ) -> Result<(Vec<Credential>, BTreeMap<Vec<u8>, Vec<Credential>>), Error> {
+        let (mut of_entity, mut children) = (Vec::new(), BTreeMap::new());
+        let visit = history.visit(|segment| {
+            for record in segment.credentials {
+                let (creator, counts) = (
+                    record.creator.as_deref(),
+                    counts(&record, self.subject.since_ms),
+                );
+                let is_entitys =
+                    scope.prefix.is_empty() && self.subject.entity_ids.contains(&record.entity_id);
+                let list = match record.source() {
+                    _ if is_entitys && (counts || record.expires_ms > scope.wall.cluster_ms) => {
+                        &mut of_entity
+                    }
+                    _ if counts && creator.is_some_and(|it| self.is_entity(it)) => &mut of_entity,
+                    Some(source) if counts || creator.is_some_and(|it| it.wraps) => children
+                        .entry(source.to_vec())
+                        .or_insert_with(|| Vec::with_capacity(1)),
+                    _ => continue,
+                };
+                memory.add(weight(&record) + 2 * ENTRY_BYTES)?;
+                list.push(record);
+            }
+            Ok(())
+        });
+        visit.await.map(|()| (of_entity, children))
     }
 
     /// Collects the accesses of the compromised tokens and entities since the leak began.
@@ -182,14 +318,20 @@ impl<'a, 'b> Trace<'a, 'b> {
     ) -> Result<BTreeMap<Access, Span>, Error> {
         let mut accesses = BTreeMap::<Access, Span>::new();
         let visit = history.visit(|segment| {
-            let own = segment.activities.into_iter().filter(|it| self.is_compromised(&it.actor));
-            for Entry { access, span } in own.flat_map(|activity| activity.entries) {
-                charged_entry(&mut accesses, access, memory)?.merge(span);
+            let own = segment
+                .activities
+                .into_iter()
+                .filter(|it| self.is_compromised(&it.actor));
+            for Activity { actor, entries } in own {
+                for Entry { access, span } in entries {
+                    if actor.wraps || span.last_ms >= self.subject.since_ms {
+                        charged_entry(&mut accesses, access, memory)?.merge(span);
+                    }
+                }
             }
             Ok(())
         });
         visit.await?;
-        accesses.retain(|_, span| span.last_ms >= self.subject.since_ms);
         Ok(accesses)
     }
 
@@ -201,12 +343,7 @@ impl<'a, 'b> Trace<'a, 'b> {
         accesses: &BTreeMap<Access, Span>,
         memory: &mut Charge,
     ) -> Result<BTreeSet<(Object, String)>, Error> {
-        // A setting such as `users/ada/password` belongs to its user.
-        let role = |object: &Object| {
-            let segments = if object.path.starts_with("map/") { 3 } else { 2 };
-            let path = Vec::from_iter(object.path.split('/').take(segments)).join("/");
-            (object.mount.clone(), path.to_lowercase())
-        };
+        let role = |object: &Object| (object.mount.clone(), object.path.to_lowercase());
         let (mut changed, mut logins) = (BTreeMap::new(), BTreeSet::new());
         for (access, span) in accesses {
             if access.action() == Action::Write && access.object.mount_path.starts_with("auth/") {
@@ -234,7 +371,10 @@ impl<'a, 'b> Trace<'a, 'b> {
                     {
                         memory.add(weight(&access.object))?;
                         logins.insert((
-                            Object { path: key.1, ..access.object },
+                            Object {
+                                path: key.1,
+                                ..access.object
+                            },
                             actor.entity_id.clone(),
                         ));
                     }
@@ -247,8 +387,27 @@ impl<'a, 'b> Trace<'a, 'b> {
     }
 
     fn is_compromised(&self, actor: &Actor) -> bool {
-        let Subject { home, entity_ids, .. } = &*self.subject;
-        self.tokens.contains(&actor.digest)
-            || (actor.namespace == *home && entity_ids.contains(&actor.entity_id))
+        self.sources.contains_key(&actor.digest) || self.is_entity(actor)
     }
+
+    fn is_entity(&self, actor: &Actor) -> bool {
+        actor.namespace == self.subject.home && self.subject.entity_ids.contains(&actor.entity_id)
+    }
+}
+
+/// The time from which a compromised credential's acts count; `None` if it obtains no others.
+fn source_ms(record: &Credential, since_ms: u64) -> Option<u64> {
+    match record.kind() {
+        // What it holds has leaked with it, however old that is.
+        Kind::Token if record.wraps => Some(0),
+        Kind::Token | Kind::BatchToken | Kind::SecretId | Kind::Certificate => Some(since_ms),
+        Kind::RoleId => Some(record.created_ms),
+        Kind::Lease | Kind::SshCertificate | Kind::SignIn | Kind::External => None,
+    }
+}
+
+/// Whether a credential is compromised with a source whose acts count from `since_ms`. A lease
+/// always is, because it ends with its token.
+fn counts(record: &Credential, since_ms: u64) -> bool {
+    record.latest_ms() >= since_ms || record.kind() == Kind::Lease
 }

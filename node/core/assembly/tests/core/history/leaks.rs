@@ -2,11 +2,11 @@
 
 use super::*;
 
-fn report(bench: &Bench, subject: Value) -> Value {
+pub(super) fn report(bench: &Bench, subject: Value) -> Value {
     bench.write(REPORT, &subject).unwrap()
 }
 
-fn revoke(bench: &Bench, subject: Value) -> Value {
+pub(super) fn revoke(bench: &Bench, subject: Value) -> Value {
     let report = bench.write(REVOKE, &subject).unwrap();
     assert_eq!(report["remaining"], 0, "{report:#}");
     report
@@ -36,9 +36,12 @@ fn a_secret_is_exposed_until_its_values_change() {
     assert_eq!(
         rows(&report["secrets"], "path status keys"),
         [
-            "kv/same unchanged [v]",
+            "kv/new changed []",
+            "kv/same unchanged [v.a,v.b]",
+            "secret/a changed []",
             "secret/b partly_changed [password]",
-            "secret/c unchanged [renamed,user]"
+            "secret/c unchanged [renamed,user]",
+            "secret/gone deleted []"
         ]
     );
     assert_eq!(report["secrets_changed"], 2);
@@ -208,7 +211,9 @@ fn a_login_with_a_password_that_the_intruder_set_is_reported() {
     let login = parsed(bench.post("auth/userpass/login/ada", &body).unwrap().auth);
     let is_reported = || {
         let report = bench.write(REPORT, &json!({"token": leaked})).unwrap();
-        report["manual"].to_string().contains(login["entity_id"].as_str().unwrap())
+        let is_named = report["manual"].to_string().contains(login["entity_id"].as_str().unwrap());
+        assert_eq!(report["complete"], !is_named);
+        is_named
     };
     bench.wait_ms(1000);
     bench.post_as(&leaked, "auth/userpass/users/Ada/password", &body).unwrap();

@@ -2,6 +2,7 @@
 
 mod leaks;
 mod namespaces;
+mod origins;
 mod paging;
 mod recording;
 mod storage;
@@ -26,6 +27,7 @@ fn bench() -> Bench {
     let bench = Bench::new()
         .with_engine(Arc::new(conclave_auth::AppRole::new()))
         .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))))
+        .with_engine(Arc::new(conclave_cert::auth()))
         .with_engine(Arc::new(conclave_pki::engine()))
         .with_engine(Arc::new(conclave_transit::engine()))
         .with_engine(Arc::new(LeasingEngine { kind: "leasing", outside: None }));

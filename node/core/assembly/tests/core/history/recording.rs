@@ -90,7 +90,7 @@ fn nothing_is_recorded_while_it_is_off_or_a_member_is_older() {
     bench.write(CONFIG, &json!({"enabled": true})).unwrap();
     let found = history(&bench, "secret");
     assert_eq!(found["entries"], json!([]));
-    assert_eq!(found["window"]["from"], format_time(bench.now_ms()));
+    assert_eq!(found["window"]["gaps"][0]["to"], format_time(bench.now_ms()));
 
     let older = Bench::new();
     older.set_feature_level(3);

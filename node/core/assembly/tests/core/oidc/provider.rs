@@ -71,6 +71,20 @@ fn redeem(bench: &Bench, exchange: &Value) -> Result<Value, String> {
 }
 
 #[test]
+fn a_leak_revocation_ends_codes_and_access_tokens_and_names_the_application() {
+    let bench = Bench::new();
+    bench.core.history().start();
+    let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
+    let [used, unused] = [(); 2].map(|()| app.exchange(&app.code(&bench, &caller)));
+    let token = redeem(&bench, &used).unwrap()["access_token"].take();
+    let userinfo = || bench.get_as(token.as_str().unwrap(), "identity/oidc/provider/p/userinfo");
+    userinfo().unwrap();
+    let report = bench.write("sys/access/leak/revoke", &json!({"token": caller.token})).unwrap();
+    assert!(userinfo().is_err() && redeem(&bench, &unused).is_err());
+    assert_eq!(report["manual"][0]["path"], "identity/oidc/client/app");
+}
+
+#[test]
 fn a_scope_that_would_render_megabytes_is_refused() {
     let bench = Bench::new();
     let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));

@@ -25,6 +25,27 @@ fn assert_clean(bench: &Bench, external: &FakeSystem) {
 }
 
 #[test]
+fn a_leak_revocation_is_pending_until_the_external_system_confirms() {
+    let (bench, external) = external_bench();
+    bench.core.history().start();
+    bench.get("sys/access/last-use").unwrap();
+    let leaked = bench.create_token(&json!({}));
+    bench.issue_lease_as(&leaked, "secret/keys/600");
+    let revoke = || bench.write("sys/access/leak/revoke", &json!({"token": leaked})).unwrap();
+    bench.write("sys/pause", &json!({})).unwrap();
+    assert_eq!(revoke()["unknown"][0]["reason"], "paused");
+    external.is_down.store(true, Ordering::Relaxed);
+    bench.write("sys/resume", &json!({})).unwrap();
+    bench.tend();
+    let report = revoke();
+    assert!(report["pending"] == 1 && report["complete"] == false);
+    assert!(report["manual"].to_string().contains("is down"), "{report}");
+    external.is_down.store(false, Ordering::Relaxed);
+    bench.tend_after(3600);
+    assert!(revoke()["complete"] == true && external.count() == 0);
+}
+
+#[test]
 fn an_external_key_exists_as_long_as_its_lease() {
     let (bench, external) = external_bench();
     let id = issue(&bench).unwrap();

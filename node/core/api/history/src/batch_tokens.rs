@@ -1,0 +1,74 @@
+//! The valid batch tokens of a namespace, which only the history knows.
+
+use std::collections::BTreeMap;
+
+use conclave_barrier::NamespaceId;
+use conclave_budget::Charge;
+use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::{Error, Kernel, transaction};
+
+use crate::record::{Kind, weight};
+use crate::snapshot::Reader;
+
+/// The valid batch tokens of one namespace.
+pub struct BatchTokens {
+    /// The tokens by the ID that leak reports show. A record lacks the token's metadata and its
+    /// restrictions, so it may allow more than the token does.
+    pub tokens: BTreeMap<String, TokenRecord>,
+    /// Whether the history can have missed none.
+    pub is_complete: bool,
+    _memory: Charge,
+}
+
+impl BatchTokens {
+    /// Loads the tokens, and charges their memory to `report`. With `collects`, it first commits
+    /// the history that members have pending.
+    ///
+    /// # Errors
+    /// The history cannot be read, or [`Charge::add`] refuses the memory.
+    pub async fn load(
+        kernel: &Kernel,
+        namespace: NamespaceId,
+        collects: bool,
+        report: &Charge,
+    ) -> Result<Self, Error> {
+        let reader = if collects {
+            Reader::open(kernel).await?
+        } else {
+            Reader::committed(kernel)
+        };
+        let (snapshot, now_ms) = (
+            reader.load(namespace, report).await?,
+            reader.wall.cluster_ms,
+        );
+        let mut is_complete = snapshot
+            .window(0, snapshot.head.evicted.credentials_ms)
+            .complete;
+        let (mut tokens, mut memory, mut tx) =
+            (BTreeMap::new(), report.part(0)?, kernel.transaction());
+        let visit = snapshot.segments.visit(|segment| {
+            let tx = &mut transaction::aside(&kernel.barrier, &mut tx);
+            for record in segment.credentials {
+                if record.kind() != Kind::BatchToken || record.expires_ms <= now_ms {
+                    continue;
+                }
+                let token = record.batch_token(namespace);
+                if tokens::is_valid(tx, &token, now_ms)?
+                    && !tokens::is_batch_revoked(tx, &record.digest)?
+                {
+                    // Version 0.2.0 recorded neither the name nor the policies.
+                    is_complete &= !token.display_name.is_empty();
+                    memory.add(weight(&token))?;
+                    tokens.insert(record.id, token);
+                }
+            }
+            Ok(())
+        });
+        visit.await?;
+        Ok(Self {
+            tokens,
+            is_complete,
+            _memory: memory,
+        })
+    }
+}

@@ -1,0 +1,65 @@
+//! The other names that copies, moves and restores have given to a secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_budget::Charge;
+use conclave_kernel::Error;
+
+use crate::journal::Segments;
+use crate::record::{Entry, weight};
+
+/// A mount's accessor and a secret's name.
+pub(crate) type Name = (String, String);
+
+type Links = BTreeMap<Name, Vec<Name>>;
+
+#[derive(Default)]
+pub(crate) struct Copies {
+    sources: Links,
+    targets: Links,
+}
+
+impl Copies {
+    pub(crate) async fn load(history: &Segments, memory: &mut Charge) -> Result<Self, Error> {
+        let mut copies = Self::default();
+        let visit = history.visit(|segment| {
+            let entries = segment
+                .activities
+                .into_iter()
+                .flat_map(|activity| activity.entries);
+            for Entry { access, .. } in entries.filter(|entry| entry.access.is_copy()) {
+                memory.add(weight(&access))?;
+                let source = (access.object.mount.clone(), access.source);
+                let target = (access.object.mount, access.object.path);
+                copies
+                    .sources
+                    .entry(target.clone())
+                    .or_default()
+                    .push(source.clone());
+                copies.targets.entry(source).or_default().push(target);
+            }
+            Ok(())
+        });
+        visit.await.map(|()| copies)
+    }
+
+    /// A name with those that it came from and those that came from it.
+    pub(crate) fn lineage(&self, name: &Name) -> BTreeSet<Name> {
+        &reach(name, &[&self.sources]) | &reach(name, &[&self.targets])
+    }
+
+    /// A name with all that may share its values, including other copies of its sources.
+    pub(crate) fn related(&self, name: &Name) -> BTreeSet<Name> {
+        reach(name, &[&self.sources, &self.targets])
+    }
+}
+
+fn reach(start: &Name, links: &[&Links]) -> BTreeSet<Name> {
+    let (mut found, mut rest) = (BTreeSet::new(), vec![start]);
+    while let Some(name) = rest.pop() {
+        if found.insert(name.clone()) {
+            rest.extend(links.iter().filter_map(|links| links.get(name)).flatten());
+        }
+    }
+    found
+}

@@ -1,0 +1,105 @@
+//! Looks up what the routes of a mount declare.
+
+use std::sync::{Arc, LazyLock};
+
+use conclave_kernel::mounts::{BuiltIn, MountRecord};
+use conclave_kernel::{Kernel, Operation};
+use conclave_mount::effects::{Action, Effects};
+use conclave_mount::{Class, Route, pattern};
+
+/// A GET of this path downloads a backup.
+pub(crate) const SNAPSHOT: &str = "sys/storage/raft/snapshot";
+
+/// A POST to one of these paths restores a backup.
+pub(crate) const RESTORES: [&str; 2] = [SNAPSHOT, "sys/storage/raft/snapshot-force"];
+
+pub(crate) fn is_kv(mount: &MountRecord) -> bool {
+    mount.kind == "kv"
+}
+
+pub(crate) fn is_unversioned(mount: &MountRecord) -> bool {
+    is_kv(mount) && !has_version_2(mount)
+}
+
+fn has_version_2(mount: &MountRecord) -> bool {
+    mount
+        .options
+        .get("version")
+        .is_some_and(|version| version == "2")
+}
+
+/// The declared routes of a mount, in the order in which they are matched.
+pub(crate) fn routes<'a>(
+    kernel: &'a Kernel,
+    mount: &'a MountRecord,
+) -> impl Iterator<Item = (&'static Route, &'a Effects)> {
+    // A plugin with this option promises the API of KV version 2.
+    let engine = match mount.plugin().is_some() && has_version_2(mount) {
+        true => kernel.engines.get(Class::Secret, "kv"),
+        false => kernel.engines.of(mount).ok(),
+    };
+    engine.into_iter().flat_map(|engine| {
+        engine.routes(&mount.options).iter().filter_map(|route| {
+            let operation = *route.operations.first()?;
+            Some((
+                route,
+                engine.effects(&mount.options, operation, route.pattern)?,
+            ))
+        })
+    })
+}
+
+/// The pattern and declaration for a request to a mount, or else the most cautious ones.
+pub(crate) fn of_request(
+    kernel: &Kernel,
+    mount: &MountRecord,
+    operation: Operation,
+    path: &str,
+) -> (&'static str, Effects) {
+    let found = routes(kernel, mount).find(|(route, _)| {
+        route.operations.contains(&operation) && pattern::matches(route.pattern, path)
+    });
+    found.map_or(("", Effects::unknown(operation)), |(route, effects)| {
+        (route.pattern, *effects)
+    })
+}
+
+/// The path in the mount whose GET returns a secret, with that route's declaration.
+pub(crate) fn reader_of(
+    kernel: &Kernel,
+    mount: &MountRecord,
+    secret: &str,
+) -> Option<(String, Effects)> {
+    routes(kernel, mount)
+        .filter(|(route, it)| it.action == Action::Read && route.operations == [Operation::Read])
+        .find_map(|(route, it)| Some((it.path_to(route.pattern, secret)?.into_owned(), *it)))
+}
+
+/// The objects that the routes of `path` reach. `path` and the results include the mount's path.
+pub(crate) fn objects_at(kernel: &Kernel, mount: &MountRecord, path: &str) -> Vec<String> {
+    let object = |route: &Route, effects: &Effects, path: &str| {
+        pattern::matches(route.pattern, path)
+            .then(|| effects.object_at(route.pattern, path).into_owned())
+    };
+    let rest = path.strip_prefix(&mount.path).unwrap_or(path);
+    let of_engine = routes(kernel, mount).filter_map(|(route, it)| object(route, it, rest));
+    let of_system = kernel
+        .routes
+        .iter()
+        .filter_map(|it| object(it, it.effects.as_ref()?, path));
+    of_engine
+        .map(|name| format!("{}{name}", mount.path))
+        .chain(of_system)
+        .collect()
+}
+
+/// The mount of a system path, and the path within it.
+pub(crate) fn built_in(path: &str) -> (&'static Arc<MountRecord>, &str) {
+    static MOUNTS: LazyLock<[Arc<MountRecord>; 3]> = LazyLock::new(|| {
+        ["sys/", "identity/", "auth/token/"].map(|path| Arc::new(BuiltIn::at(path).record()))
+    });
+    let found = MOUNTS
+        .iter()
+        .find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)));
+    found.unwrap_or((&MOUNTS[0], path))
+}

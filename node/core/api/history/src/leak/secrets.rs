@@ -1,0 +1,108 @@
+//! Compares the secrets that were read, and their copies, with their current values.
+
+use conclave_kernel::Error;
+use serde::Serialize;
+
+use super::scope::Scope;
+use crate::declared;
+use crate::fingerprint::{self, FIELDS_MAX, Format, Remains};
+use crate::record::{Access, Object, Span};
+
+/// All reads of a secret under one name.
+#[derive(Default)]
+pub(super) struct Reads {
+    pub(super) object: Object,
+    /// The newest version that was read.
+    pub(super) version: u64,
+    pub(super) span: Span,
+    values: Values,
+}
+
+impl Reads {
+    pub(super) fn add(&mut self, access: Access, span: Span) {
+        self.object = access.object;
+        self.version = self.version.max(access.version);
+        self.values.is_partial |= matches!(access.fingerprints.len(), 0 | FIELDS_MAX);
+        self.values.fingerprints.extend(access.fingerprints);
+        self.span.merge(span);
+    }
+}
+
+/// The values that were read under any of a secret's names.
+#[derive(Default)]
+pub(super) struct Values {
+    fingerprints: Vec<u32>,
+    /// Whether some values have no fingerprint.
+    is_partial: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Exposure {
+    Unchanged,
+    PartlyChanged,
+    Changed,
+    Deleted,
+    Unknown,
+}
+
+impl Values {
+    pub(super) fn of<'a>(reads: impl Iterator<Item = &'a Reads>) -> Self {
+        let mut all = Self::default();
+        for Reads { values, .. } in reads {
+            all.fingerprints.extend(&values.fingerprints);
+            all.is_partial |= values.is_partial;
+        }
+        all.fingerprints.sort_unstable();
+        all
+    }
+
+    /// A secret's status, with the keys that still have one of these values.
+    pub(super) async fn find_in(
+        &self,
+        scope: &Scope<'_>,
+        secret: &Object,
+    ) -> (Exposure, Vec<String>) {
+        match self.compare(scope, secret).await {
+            Ok(Some(Remains { keys, has_others })) => {
+                let status = match (keys.is_empty(), has_others) {
+                    (false, false) => Exposure::Unchanged,
+                    _ if self.is_partial => Exposure::Unknown,
+                    (false, true) => Exposure::PartlyChanged,
+                    (true, _) => Exposure::Changed,
+                };
+                (status, keys)
+            }
+            Ok(None) => (Exposure::Deleted, Vec::new()),
+            Err(_) => (Exposure::Unknown, Vec::new()),
+        }
+    }
+
+    /// `None` if the secret no longer exists.
+    async fn compare(&self, scope: &Scope<'_>, secret: &Object) -> Result<Option<Remains>, Error> {
+        let Some(mount) = scope.mounts.of(secret) else {
+            return Ok(None);
+        };
+        // A read from a plugin may have external effects.
+        let reader = declared::reader_of(scope.kernel, mount, &secret.path)
+            .filter(|_| mount.plugin().is_none());
+        let (path, effects) = reader.ok_or_else(|| Error::invalid("it cannot be read again"))?;
+        let data = scope.call(&mut scope.begin()?, mount, &path, None).await?;
+        let (barrier, format) = (&scope.kernel.barrier, Format::of(&effects));
+        Ok(data.map(|data| fingerprint::compare(barrier, format, &data, &self.fingerprints)))
+    }
+}
+
+impl Exposure {
+    /// What an operator must do. `was_read` is false for a copy.
+    pub(super) fn task(self, was_read: bool) -> Option<&'static str> {
+        match self {
+            Self::Unchanged | Self::Unknown => Some("Rotate the secret."),
+            Self::PartlyChanged => Some("Rotate the unchanged keys if they are secret."),
+            Self::Deleted if was_read => {
+                Some("Rotate the value if it is still in use: the secret was deleted or moved.")
+            }
+            Self::Deleted | Self::Changed => None,
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! Finds the credentials in a response, and the one with which a login obtained its token.
+
+use std::sync::Arc;
+
+use conclave_barrier::{Barrier, HashPurpose, Transaction};
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::observer::Observed;
+use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::{Error, Operation, denials, identity};
+use conclave_mount::effects::{CredentialKind, Detail};
+use conclave_x509::{Certificate, Serial};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Recorder, object};
+use crate::record::{Action, Credential, Kind, Object};
+use crate::{declared, origins};
+
+/// The largest certificate that the history stores for a mount that does not. A larger one must be
+/// revoked by hand.
+const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
+
+impl Recorder<'_> {
+    /// Returns the response's lease, and the credential that its route declares.
+    pub(super) fn issued(&self, tx: &mut Transaction) -> Result<Vec<Credential>, Error> {
+        let &Observed {
+            mount,
+            caller,
+            response,
+            path,
+            now_ms,
+            ..
+        } = self.seen;
+        let mut all = Vec::from_iter(match self.effects.issues {
+            Some(CredentialKind::Token) => self.token(tx)?,
+            Some(kind) if caller.is_some() => self.declared(kind, tx)?,
+            _ => None,
+        });
+        // A system route's lease is not new, but renewed or unwrapped.
+        if let Some(mount) = mount.filter(|_| caller.is_some()) {
+            all.push(Credential::new(
+                Kind::Lease,
+                &response.lease_id,
+                object(mount, path),
+                now_ms,
+            ));
+        }
+        all.retain(|credential| !credential.id.is_empty() && self.is_known(credential));
+        Ok(all)
+    }
+
+    /// Whether every member knows the credential's kind.
+    fn is_known(&self, credential: &Credential) -> bool {
+        credential.kind() <= Kind::SshCertificate || origins::are_stored(&self.sink.kernel)
+    }
+
+    fn declared(
+        &self,
+        kind: CredentialKind,
+        tx: &mut Transaction,
+    ) -> Result<Option<Credential>, Error> {
+        let &Observed {
+            request,
+            response,
+            path,
+            details,
+            now_ms,
+            ..
+        } = self.seen;
+        let (kernel, fields) = (&self.sink.kernel, Fields::parse(response.data.as_deref()));
+        let mut name = match kind {
+            CredentialKind::SecretId | CredentialKind::RoleId => {
+                self.effects.object_at(self.pattern, path)
+            }
+            _ => path.into(),
+        };
+        let ttl_s = fields.ttl.as_u64().unwrap_or(response.lease_duration_s);
+        let mut ttl_ms = if ttl_s > 0 {
+            ttl_s.saturating_mul(1000)
+        } else {
+            kernel.settings.max_ttl_ms()
+        };
+        for detail in details {
+            match detail {
+                Detail::Object(object) => name = object.into(),
+                Detail::Lifetime(ms) => ttl_ms = *ms,
+                _ => {}
+            }
+        }
+        let (mount, name) = self.locate(tx, &name)?;
+        let (origin, expires_ms) = (object(&mount, &name), now_ms.saturating_add(ttl_ms));
+        let new = |kind, id: &str| Credential::new(kind, id, origin.clone(), now_ms);
+        let expiring = |kind, id: &str| Credential {
+            expires_ms,
+            ..new(kind, id)
+        };
+        Ok(Some(match kind {
+            CredentialKind::SecretId => Credential {
+                digest: secret_id_digest(&kernel.barrier, &fields.secret_id),
+                ..new(Kind::SecretId, &fields.secret_id_accessor)
+            },
+            CredentialKind::RoleId => role_id(&kernel.barrier, origin, &fields.role_id, now_ms),
+            CredentialKind::Certificate => {
+                let unparsed = expiring(Kind::Certificate, &fields.serial_number);
+                certificate(unparsed, leaf(&fields.certificate), !tx.is_empty())
+            }
+            CredentialKind::SshCertificate => expiring(Kind::SshCertificate, &fields.serial_number),
+            CredentialKind::SignIn => {
+                let digest = denials::digest(&kernel.barrier, &fields.code);
+                let sign_in = expiring(Kind::SignIn, &hex::encode(&digest[..8]));
+                Credential { digest, ..sign_in }
+            }
+            _ if response.renewable => return Ok(None),
+            _ => expiring(Kind::External, &request.id),
+        }))
+    }
+
+    fn token(&self, tx: &mut Transaction) -> Result<Option<Credential>, Error> {
+        let (kernel, Some(auth)) = (&self.sink.kernel, &self.seen.response.auth) else {
+            return Ok(None);
+        };
+        let text = Fields::parse(Some(auth)).client_token;
+        let Some((hash, token)) = tokens::find(&kernel.barrier, tx, &text)? else {
+            return Ok(None);
+        };
+        let mut credential = Credential::of_token(&hash, &token);
+        if token.mount_path_bytes > 0
+            && let Some(mount) = kernel.mounts.at(tx)?.find(&token.path)
+        {
+            let presented = self.login(tx, mount, &token)?;
+            credential.presented = presented.filter(|it| self.is_known(it)).map(Box::new);
+        }
+        Ok(Some(credential))
+    }
+
+    /// Counts the use of a login's role and secret ID, and returns the credential that it
+    /// presented. Fails if a leak revocation has denied that credential.
+    fn login(
+        &self,
+        tx: &mut Transaction,
+        mount: &Arc<MountRecord>,
+        token: &TokenRecord,
+    ) -> Result<Option<Credential>, Error> {
+        let (kernel, barrier) = (&self.sink.kernel, &self.sink.kernel.barrier);
+        // The second step of an MFA login has another route than the first.
+        let path = token.path.strip_prefix(&mount.path).unwrap_or_default();
+        let of_first_step = || declared::of_request(kernel, mount, Operation::Write, path).1;
+        let effects = self
+            .seen
+            .mount
+            .map_or_else(of_first_step, |_| *self.effects);
+        let parts = effects
+            .object
+            .unwrap_or("role/:role")
+            .split('/')
+            .map(|part| {
+                part.strip_prefix([':', '*'])
+                    .map_or(Some(part), |key| Some(token.metadata.get(key)?))
+            });
+        let Some(role) = parts
+            .collect::<Option<Vec<_>>>()
+            .map(|parts| parts.join("/"))
+        else {
+            return Ok(None);
+        };
+        let (origin, count) = (object(mount, &role), self.login_counter(mount, token));
+        count(role.clone());
+        match effects.accepts {
+            Some(CredentialKind::Certificate) => {
+                let serial = token
+                    .metadata
+                    .get("serial_number")
+                    .and_then(|it| Serial::from_decimal(it));
+                let Some(serial) = serial.map(|it| it.to_string()) else {
+                    return Ok(None);
+                };
+                if denials::contains(tx, &denials::digest(barrier, &serial))? {
+                    return Err(Error::invalid(
+                        "the client certificate was revoked after a leak",
+                    ));
+                }
+                Ok(Some(Credential::new(Kind::Certificate, &serial, origin, 0)))
+            }
+            Some(CredentialKind::SecretId) => {
+                let private = match self.seen.mount {
+                    Some(_) => self.seen.login_private.to_vec(),
+                    None => {
+                        conclave_mfa::login_private(kernel, self.seen.request).unwrap_or_default()
+                    }
+                };
+                let Some(accessor) = str::from_utf8(&private).ok().filter(|it| !it.is_empty())
+                else {
+                    return Ok(alias(tx, mount, token)?.map(|id| role_id(barrier, origin, &id, 0)));
+                };
+                count(format!("{role}/secret-id/{accessor}"));
+                let body: Value =
+                    serde_json::from_slice(&self.seen.request.body).unwrap_or_default();
+                let digest = body["secret_id"]
+                    .as_str()
+                    .map(|text| secret_id_digest(barrier, text));
+                let secret_id = Credential::new(Kind::SecretId, accessor, origin, 0);
+                Ok(Some(Credential {
+                    digest: digest.unwrap_or_default(),
+                    ..secret_id
+                }))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Logins are counted by entity, because each login has a different token.
+    fn login_counter(&self, mount: &Arc<MountRecord>, token: &TokenRecord) -> impl Fn(String) {
+        let entity = Arc::new(TokenRecord {
+            display_name: token.display_name.clone(),
+            entity_id: token.entity_id.clone(),
+            namespace: token.namespace.clone(),
+            ..TokenRecord::default()
+        });
+        let barrier = &self.sink.kernel.barrier;
+        let hash = barrier.keyed_hash(HashPurpose::Fingerprint, token.entity_id.as_bytes());
+        move |path| {
+            if self.sink.is_on {
+                self.count((&hash, &entity), (mount.clone(), path), Action::Use, None);
+            }
+        }
+    }
+}
+
+/// The name of a token's alias at its mount, which for AppRole is the role ID.
+fn alias(
+    tx: &mut Transaction,
+    mount: &MountRecord,
+    token: &TokenRecord,
+) -> Result<Option<String>, Error> {
+    let selector = format!("identity.entity.aliases.{}.name", mount.accessor);
+    let entity = identity::resolve(tx, &token.entity_id)?;
+    Ok(entity.and_then(|entity| entity.view.value(&selector).map(str::to_owned)))
+}
+
+/// The fields of responses that identify a credential.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    client_token: String,
+    role_id: String,
+    secret_id: String,
+    secret_id_accessor: String,
+    serial_number: String,
+    certificate: String,
+    code: String,
+    #[serde(alias = "token_ttl")]
+    ttl: Value,
+}
+
+impl Fields {
+    fn parse(json: Option<&[u8]>) -> Self {
+        serde_json::from_slice(json.unwrap_or_default()).unwrap_or_default()
+    }
+}
+
+pub(crate) fn secret_id_digest(barrier: &Barrier, secret_id: &str) -> Vec<u8> {
+    denials::digest(barrier, secret_id.trim())
+}
+
+/// Ignores letter case, as the name of an alias does.
+pub(crate) fn role_id_digest(barrier: &Barrier, role: &Object, role_id: &str) -> Vec<u8> {
+    denials::digest(
+        barrier,
+        &format!("{} {}", role.mount, role_id.to_lowercase()),
+    )
+}
+
+fn role_id(barrier: &Barrier, role: Object, role_id: &str, now_ms: u64) -> Credential {
+    let digest = role_id_digest(barrier, &role, role_id);
+    let credential = Credential::new(Kind::RoleId, &hex::encode(&digest[..8]), role, now_ms);
+    Credential {
+        digest,
+        ..credential
+    }
+}
+
+/// Completes a record from the certificate itself, because not every response describes it.
+fn certificate(mut record: Credential, pem: String, is_stored: bool) -> Credential {
+    if let Ok(parsed) = Certificate::from_pem(&pem) {
+        record.id = parsed.serial.to_string();
+        record.expires_ms = parsed.not_after.saturating_mul(1000);
+        record.is_authority = parsed.is_ca();
+    }
+    if !is_stored && pem.len() <= CERTIFICATE_BYTES_MAX {
+        record.certificate = pem;
+    }
+    record
+}
+
+/// Extracts the first certificate from base64 DER or a PEM bundle, and returns it as PEM.
+fn leaf(text: &str) -> String {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    const END: &str = "-----END CERTIFICATE-----";
+    let block = text
+        .split_once(BEGIN)
+        .and_then(|(_, rest)| rest.split_once(END));
+    format!(
+        "{BEGIN}\n{}\n{END}",
+        block.map_or(text, |(base64, _)| base64).trim()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_the_certificate_of_a_bundle_is_kept() {
+        let pem =
+            |label, base64| format!("-----BEGIN {label}-----\n{base64}\n-----END {label}-----");
+        let own = pem("CERTIFICATE", "own");
+        let bundle = [
+            pem("PRIVATE KEY", "key"),
+            own.clone(),
+            pem("CERTIFICATE", "ca"),
+        ]
+        .join("\n");
+        assert_eq!(
+            [super::leaf(&bundle), super::leaf("own")],
+            [own.clone(), own]
+        );
+    }
+}

@@ -1,0 +1,297 @@
+//! Turns a successful request into records, as its route declares.
+
+mod issued;
+mod wrapping;
+
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use conclave_barrier::{Barrier, NamespaceId, Transaction};
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::observer::{HashedToken, Observed};
+use conclave_kernel::system_route::is_system_path;
+use conclave_kernel::tokens::TokenRecord;
+use conclave_kernel::{Error, Kernel, transaction};
+use conclave_mount::effects::{self, CredentialKind, Detail, Effects};
+use conclave_mount::pattern;
+use prost::Message;
+
+use crate::buffer::{Buffer, Key};
+use crate::fingerprint::{self, Format};
+use crate::record::{Access, Action, Activity, Actor, Credential, Entry, Object, Segment, Span};
+use crate::{declared, journal, origins};
+
+pub(crate) use issued::{role_id_digest, secret_id_digest};
+
+/// The most bytes that the record of a request's copies adds to its log entry.
+const COPIES_BYTES_MAX: usize = 32 << 10;
+
+/// The hash and record of a token.
+type Caller<'a> = (&'a [u8; 32], &'a Arc<TokenRecord>);
+
+/// An object, as its mount and its name there.
+type Located = (Arc<MountRecord>, String);
+
+/// Where records go.
+#[derive(Clone)]
+pub(crate) struct Sink {
+    pub(crate) kernel: Arc<Kernel>,
+    pub(crate) buffer: Buffer,
+    /// Whether the history is on. Origins and copies are recorded even if it is not.
+    pub(crate) is_on: bool,
+}
+
+impl Sink {
+    /// Adds a credential's record and origin to the log entry of `tx`.
+    fn commit(
+        &self,
+        tx: &mut Transaction,
+        credential: Credential,
+        creator: Option<HashedToken<'_>>,
+    ) -> Result<(), Error> {
+        let credential = credential.by(creator);
+        origins::store(&self.kernel, tx, &credential, creator.map(|(_, token)| token))?;
+        self.commit_to_history(tx, credential)
+    }
+
+    fn commit_to_history(&self, tx: &mut Transaction, credential: Credential) -> Result<(), Error> {
+        let segment = Segment { credentials: vec![credential], ..Segment::default() };
+        if self.is_on { journal::add_to_inbox(&self.kernel, tx, &segment) } else { Ok(()) }
+    }
+}
+
+/// One access, which is described only if the buffer has none like it.
+#[derive(Clone)]
+struct Count {
+    object: Located,
+    action: Action,
+    /// The response that contains the secret.
+    secret: Option<(Format, Bytes)>,
+    namespace: NamespaceId,
+    now_ms: u64,
+}
+
+impl Count {
+    fn add_to(self, buffer: &Buffer, barrier: &Barrier, (hash, token): HashedToken<'_>) {
+        self.add_as(buffer, barrier, hash, || Actor::new(hash, token));
+    }
+
+    fn add_as(
+        self,
+        buffer: &Buffer,
+        barrier: &Barrier,
+        hash: &[u8],
+        actor: impl FnOnce() -> Actor,
+    ) {
+        let Self { object: (mount, path), action, secret, namespace, now_ms } = self;
+        let is_unversioned_write = action == Action::Write && declared::is_unversioned(&mount);
+        // Writes before and after a mount's upgrade are different entries.
+        let checksum =
+            secret.as_ref().map_or(is_unversioned_write.into(), |(_, data)| crc32fast::hash(data));
+        let key = Key { token: number(hash), checksum, mount: number(&mount.id), path, action };
+        buffer.count(namespace, key, now_ms, actor, |key| {
+            let read = secret.map(|(format, data)| fingerprint::of(barrier, format, &data));
+            let (version, fingerprints) = read.unwrap_or_default();
+            let (object, action, source) =
+                (object(&mount, &key.path), action as i32, String::new());
+            Access { object, action, version, fingerprints, is_unversioned_write, source }
+        });
+    }
+}
+
+pub(crate) struct Recorder<'a> {
+    sink: &'a Sink,
+    seen: &'a Observed<'a>,
+    pattern: &'static str,
+    effects: &'a Effects,
+}
+
+impl Recorder<'_> {
+    /// Records a request. Returns whether it may have written to the inbox.
+    pub(crate) fn record(
+        sink: &Sink,
+        seen: &Observed<'_>,
+        tx: &mut Transaction,
+    ) -> Result<bool, Error> {
+        let assumed;
+        let (pattern, effects) = match seen.effects {
+            Some(effects) => (seen.pattern, effects),
+            None => {
+                let mount = seen.mount.unwrap_or_else(|| declared::built_in(seen.path).0);
+                assumed =
+                    declared::of_request(&sink.kernel, mount, seen.request.operation, seen.path);
+                (assumed.0, &assumed.1)
+            }
+        };
+        let recorder = Recorder { sink, seen, pattern, effects };
+        if sink.is_on {
+            recorder.count_accesses(tx)?;
+        }
+        if effects.issues.is_none() && seen.response.lease_id.is_empty() && seen.details.is_empty()
+        {
+            return Ok(false);
+        }
+        let credentials = recorder.issued(tx)?;
+        recorder.store(credentials, tx)?;
+        recorder.store_copies(tx)?;
+        Ok(!tx.is_empty())
+    }
+
+    /// What the history calls the route's action, unless it leaves such requests out.
+    fn action(&self) -> Option<Action> {
+        let &Observed { request, response, caller, path, .. } = self.seen;
+        Some(match self.effects.action_at(path) {
+            effects::Action::Show | effects::Action::Routine | effects::Action::Login => {
+                return None;
+            }
+            // A role is used by its logins, however many secret IDs it has.
+            _ if self.effects.issues == Some(CredentialKind::SecretId) => return None,
+            effects::Action::Use => Action::Use,
+            _ if caller.is_none() => return None,
+            // Revoking the lease takes back what an undeclared route has returned.
+            effects::Action::Read if !response.lease_id.is_empty() => Action::Use,
+            effects::Action::Read => Action::Read,
+            effects::Action::Export => Action::Export,
+            effects::Action::Delete => Action::Delete,
+            // A follower and the leader both admit an upload, but only the first counts it.
+            _ if !request.forwarded_from.is_empty() && declared::RESTORES.contains(&path) => {
+                return None;
+            }
+            _ => Action::Write,
+        })
+    }
+
+    fn count_accesses(&self, tx: &mut Transaction) -> Result<(), Error> {
+        let (seen, action, caller) = (self.seen, self.action(), self.caller());
+        let mut is_named = false;
+        for detail in seen.details {
+            match (detail, action) {
+                (Detail::Object(name), Some(action)) => {
+                    is_named = true;
+                    self.count(caller, self.locate(tx, name)?, action, None);
+                }
+                (Detail::Read { name, version, data }, _) => {
+                    let secret = (Format::Plain(*version), data.clone());
+                    self.count(caller, self.locate(tx, name)?, Action::Read, Some(secret));
+                }
+                _ => {}
+            }
+        }
+        if let Some(action) = action.filter(|_| !is_named) {
+            let data = seen.response.data.as_ref().filter(|_| action == Action::Read);
+            let secret = data.map(|data| (Format::of(self.effects), data.clone()));
+            let object = self.locate(tx, &self.effects.object_at(self.pattern, seen.path))?;
+            self.count(caller, object, action, secret);
+        }
+        if let Some(role) = self.effects.role {
+            let role = self.locate(tx, &pattern::translate(self.pattern, seen.path, role))?;
+            self.count(caller, role, Action::Use, None);
+        }
+        Ok(())
+    }
+
+    fn caller(&self) -> Caller<'_> {
+        static ANONYMOUS: LazyLock<Arc<TokenRecord>> = LazyLock::new(Arc::default);
+        self.seen.caller.unwrap_or_else(|| (&[0; 32], &*ANONYMOUS))
+    }
+
+    /// Finds the mount of an object. A system route can name an object of any mount.
+    fn locate(&self, tx: &mut Transaction, name: &str) -> Result<Located, Error> {
+        let kernel = &self.sink.kernel;
+        if let Some(mount) = self.seen.mount {
+            return Ok((mount.clone(), name.to_owned()));
+        }
+        if is_system_path(name) {
+            let (mount, name) = declared::built_in(name);
+            return Ok((mount.clone(), name.to_owned()));
+        }
+        let mounts = kernel.mounts.at(&mut transaction::aside(&kernel.barrier, tx))?;
+        let mount = mounts.find(name).cloned().unwrap_or_default();
+        let name = name.strip_prefix(&mount.path).unwrap_or(name).to_owned();
+        Ok((mount, name))
+    }
+
+    fn count(
+        &self,
+        (hash, token): Caller<'_>,
+        object: Located,
+        action: Action,
+        secret: Option<(Format, Bytes)>,
+    ) {
+        let &Observed { namespace, now_ms, .. } = self.seen;
+        let count = Count { object, action, secret, namespace, now_ms };
+        if matches!(action, Action::Read | Action::Export) && self.may_be_wrapped() {
+            self.count_for_holder(&count);
+        }
+        let (buffer, barrier) = (self.sink.buffer.clone(), self.sink.kernel.barrier.clone());
+        let (hash, token) = (*hash, token.clone());
+        self.seen.defer(move || count.add_to(&buffer, &barrier, (&hash, &token)));
+    }
+
+    /// Adds the credentials to the request's log entry if it has one, and otherwise to the buffer.
+    ///
+    /// An orphan batch token that another token creates is always committed, even if the request
+    /// writes nothing else. Only this record links the two tokens, so losing it in a crash would
+    /// let the orphan survive a leak revocation.
+    fn store(&self, credentials: Vec<Credential>, tx: &mut Transaction) -> Result<(), Error> {
+        let caller = self.seen.caller.map(|(hash, token)| (hash, &**token));
+        let commits =
+            !tx.is_empty() || credentials.iter().any(|it| it.is_orphan && caller.is_some());
+        for credential in credentials {
+            let held = self.may_be_wrapped().then(|| self.store_for_holder(&credential)).flatten();
+            for (credential, creator) in
+                [(credential, caller)].into_iter().chain(held.zip(Some(None)))
+            {
+                if commits {
+                    self.sink.commit(tx, credential, creator)?;
+                } else if self.sink.is_on {
+                    let (buffer, namespace) = (self.sink.buffer.clone(), self.seen.namespace);
+                    let credential = credential.by(creator);
+                    self.seen.defer(move || buffer.add(namespace, credential));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Records each copy as a write that names its source.
+    fn store_copies(&self, tx: &mut Transaction) -> Result<(), Error> {
+        let mut entries = Vec::new();
+        for detail in self.seen.details {
+            if let Detail::Copy { from, to } = detail {
+                let ((mount, to), (_, source)) = (self.locate(tx, to)?, self.locate(tx, from)?);
+                let (object, action) = (object(&mount, &to), Action::Write as i32);
+                let access = Access { object, action, source, ..Access::default() };
+                entries.push(Entry { access, span: Span::at(self.seen.now_ms) });
+            }
+        }
+        if entries.is_empty() || !(self.sink.is_on || origins::are_stored(&self.sink.kernel)) {
+            return Ok(());
+        }
+        let (hash, token) = self.caller();
+        let activity = Activity { actor: Actor::new(hash, token), entries };
+        if !tx.is_empty() && activity.encoded_len() <= COPIES_BYTES_MAX {
+            let segment = Segment { activities: vec![activity], ..Segment::default() };
+            return journal::add_to_inbox(&self.sink.kernel, tx, &segment);
+        }
+        let (buffer, namespace, token) =
+            (self.sink.buffer.clone(), self.seen.namespace, number(hash));
+        self.seen.defer(move || {
+            for Entry { access, span } in activity.entries {
+                let (checksum, path) =
+                    (crc32fast::hash(&access.encode_to_vec()), access.object.path.clone());
+                let key = Key { token, checksum, mount: 0, path, action: Action::Write };
+                buffer.count(namespace, key, span.last_ms, || activity.actor.clone(), |_| access);
+            }
+        });
+        Ok(())
+    }
+}
+
+pub(crate) fn object(mount: &MountRecord, path: &str) -> Object {
+    Object { path: path.to_owned(), mount: mount.accessor.clone(), mount_path: mount.path.clone() }
+}
+
+fn number(id: &[u8]) -> u128 {
+    id.first_chunk().map_or(0, |bytes| u128::from_le_bytes(*bytes))
+}

@@ -1,0 +1,117 @@
+//! Wrapped responses. A wrapping token counts as having read and created what it holds, and
+//! whoever unwraps it counts as another of its creators.
+
+use conclave_barrier::Transaction;
+use conclave_kernel::observer::HashedToken;
+use conclave_kernel::{Error, namespaces};
+
+use super::{Count, Recorder, Sink};
+use crate::origins;
+use crate::record::{Actor, Credential, digest};
+
+/// The most credentials in one response: a token, a lease and one more, with room to spare.
+const HELD_MAX: usize = 8;
+
+impl Sink {
+    /// Records a new wrapping token. If `source` is one too, the new token takes over its contents.
+    pub(crate) fn wrapped(
+        &self,
+        source: HashedToken<'_>,
+        new: HashedToken<'_>,
+        tx: &mut Transaction,
+    ) -> Result<(), Error> {
+        if source.1.wraps() && origins::are_stored(&self.kernel) {
+            let directory = origins::name(&self.kernel, &digest(source.0));
+            for held in origins::page(tx, &directory, None, HELD_MAX)?.0 {
+                self.commit(tx, held.credential, Some(new))?;
+            }
+            // As an origin, this would close a cycle that no sweep could remove.
+            self.commit_to_history(tx, obtained(source, new.1.created_ms).by(Some(new)))?;
+        }
+        self.commit(tx, Credential::of_token(new.0, new.1), Some(source))
+    }
+
+    pub(crate) fn unwrapped(
+        &self,
+        caller: HashedToken<'_>,
+        wrapping: HashedToken<'_>,
+        now_ms: u64,
+        tx: &mut Transaction,
+    ) -> Result<(), Error> {
+        self.commit(tx, obtained(wrapping, now_ms), Some(caller))
+    }
+}
+
+fn obtained((hash, token): HashedToken<'_>, obtained_ms: u64) -> Credential {
+    Credential {
+        obtained_ms,
+        ..Credential::of_token(hash, token)
+    }
+}
+
+impl Recorder<'_> {
+    /// Whether a wrapping token may get the response. A plugin can wrap one unasked.
+    pub(super) fn may_be_wrapped(&self) -> bool {
+        let seen = self.seen;
+        (seen.request.wrap.is_some() || seen.holder.is_some() || seen.effects.is_none())
+            && origins::are_stored(&self.sink.kernel)
+    }
+
+    /// Counts a read for the wrapping token too. No query shows it unless that token has leaked, so
+    /// it need not wait for the commit.
+    pub(super) fn count_for_holder(&self, count: &Count) {
+        let (Sink { buffer, kernel, .. }, count) = (self.sink.clone(), count.clone());
+        if let Some(holder) = self.holder() {
+            count
+                .clone()
+                .add_as(&buffer, &kernel.barrier, &holder.digest, || holder.clone());
+        }
+        self.seen.if_wrapped(move |token, _| {
+            count.clone().add_to(&buffer, &kernel.barrier, token);
+            Ok(())
+        });
+    }
+
+    /// Records a credential for the token that will wrap it. For an approved request, whose
+    /// wrapping token exists already, it returns that record.
+    pub(super) fn store_for_holder(&self, credential: &Credential) -> Option<Credential> {
+        let held = Credential {
+            presented: None,
+            ..credential.clone()
+        };
+        let approved = self.holder().map(|it| Credential {
+            creator: Some(it.into()),
+            ..held.clone()
+        });
+        let (sink, is_login) = (self.sink.clone(), self.seen.caller.is_none());
+        let presented = credential.presented.clone();
+        self.seen.if_wrapped(move |token, tx| {
+            if is_login {
+                let own = Credential::of_token(token.0, token.1);
+                sink.commit(
+                    tx,
+                    Credential {
+                        presented: presented.clone(),
+                        ..own
+                    },
+                    None,
+                )?;
+            }
+            sink.commit(tx, held.clone(), Some(token))
+        });
+        approved
+    }
+
+    fn holder(&self) -> Option<Actor> {
+        let (digest, namespace) = (
+            digest(self.seen.holder?),
+            namespaces::stored_id(self.seen.namespace),
+        );
+        Some(Actor {
+            digest,
+            namespace,
+            wraps: true,
+            ..Actor::default()
+        })
+    }
+}

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
 use crate::acl_cache::AclCache;
+use crate::audit_devices::client::ClientIds;
 use crate::audit_devices::{AuditDevices, AuditSinks};
 use crate::ceremony_state::{CeremonyLimiter, Recipients};
 use crate::locks::{JobLocks, MountHolds, PathLocks};
@@ -22,7 +23,6 @@ use crate::namespaces::Namespaces;
 use crate::observer::Observer;
 use crate::operator::Operator;
 use crate::plugins::{Backend, PluginMounts};
-use crate::request_audit::ClientIds;
 use crate::system_route::SystemRoute;
 use crate::tokens::TokenCache;
 use crate::wall_time::WallTime;

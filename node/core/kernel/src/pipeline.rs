@@ -241,7 +241,7 @@ impl Pipeline {
         let (pipeline, kernel) = (self, &*self.kernel);
         let path = &CanonicalPath::new(&request.path, request.operation)?;
         limits::check(request)?;
-        if help::is_requested(request) {
+        if request.is_help() {
             return Box::pin(help::respond(kernel, request, path, audit.local())).await;
         }
         let (unique, computed) = (kernel.ports.random(), &Computed::default());

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use conclave_mount::Access;
 
 use crate::routing::{self, Location, Target};
-use crate::{Error, Kernel, Operation, Request, help, system_route};
+use crate::{Error, Kernel, Operation, Request, system_route};
 
 /// Whether a request must run on the leader. Any node can refuse an invalid path.
 pub fn access(kernel: &Kernel, request: &Request) -> Access {
@@ -19,7 +19,7 @@ pub fn access(kernel: &Kernel, request: &Request) -> Access {
 
 /// Whether the response is wrapped, which writes to storage.
 fn wraps(kernel: &Kernel, request: &Request) -> bool {
-    request.wrap.is_some() && !help::is_requested(request) && !is_for_this_node(kernel, request)
+    request.wrap.is_some() && !request.is_help() && !is_for_this_node(kernel, request)
 }
 
 /// Whether a request is a read with the same result on every node.
@@ -41,7 +41,7 @@ pub fn may_read_stale(kernel: &Kernel, request: &Request) -> bool {
         return false;
     };
     request.wrap.is_none()
-        && (help::is_requested(request)
+        && (request.is_help()
             || target.map_or(operation.reads(), |target| target.may_read_stale(*operation)))
 }
 

@@ -28,11 +28,6 @@ use openapi::{Described, MOUNT_PATH};
 pub use crate::deprecated::OPENAPI_BODY;
 pub use node_routes::NODE_ROUTES;
 
-pub(crate) fn is_requested(request: &Request) -> bool {
-    let value = request.query.get("help");
-    request.operation == Operation::Read && value.is_some_and(|value| !value.is_empty())
-}
-
 /// Serves path help to any valid token.
 pub(crate) async fn respond(
     kernel: &Kernel,

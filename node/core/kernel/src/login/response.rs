@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::Serialize;
 
+use crate::call::Call;
 use crate::identity::Identity;
+use crate::request_audit::TokenOutcome;
 use crate::tokens::TokenRecord;
 use crate::{Error, Response};
 
@@ -42,6 +44,24 @@ struct AuthView<'a> {
     orphan: bool,
     mfa_requirement: Option<()>,
     num_uses: u64,
+}
+
+impl Call<'_> {
+    /// The response for a created or renewed token, which the audit log then describes.
+    pub fn token_response(
+        &self,
+        text: &str,
+        record: &TokenRecord,
+        identity: Option<&Identity>,
+        warnings: Vec<String>,
+    ) -> Result<Response, Error> {
+        let response = token_response(text, record, identity, warnings, self.now_ms)?;
+        self.audit.note(TokenOutcome::Granted {
+            display_name: record.display_name.clone(),
+            auth: response.auth.clone().unwrap_or_default(),
+        });
+        Ok(response)
+    }
 }
 
 /// The response for a created or renewed token.

@@ -162,6 +162,7 @@ fn a_million_addresses_do_not_grow_the_table() {
 
 fn routes() -> [SystemRoute; 2] {
     ["sys/generate-root/attempt", "sys/generate-root/update"].map(|pattern| SystemRoute {
+        effects: None,
         route: Route::new(pattern, &[Operation::Write], ""),
         effect: Effect::ClusterAction,
         purpose: conclave_mount::Purpose::Login,

@@ -105,6 +105,11 @@ impl Request {
         }
     }
 
+    pub(crate) fn is_help(&self) -> bool {
+        let value = self.query.get("help");
+        self.operation == Operation::Read && value.is_some_and(|value| !value.is_empty())
+    }
+
     pub(crate) fn has_parameters_in_body(&self) -> bool {
         match self.operation {
             Operation::Write | Operation::Patch => true,

@@ -11,7 +11,8 @@ use conclave_audit::{
 };
 use serde::Deserialize;
 
-use super::{AuditContext, client};
+use super::AuditContext;
+use crate::audit_devices::client;
 use crate::authorization::Permit;
 use crate::identity::Identity;
 use crate::mounts::{BuiltIn, MountRecord};
@@ -19,7 +20,7 @@ use crate::namespaces::{self, NamespaceRecord};
 use crate::request::WrapInfo;
 use crate::routing::{Location, Target};
 use crate::tokens::{Caller, TokenRecord};
-use crate::{Error, ErrorCode, Request, Response, help};
+use crate::{Error, ErrorCode, Request, Response};
 
 /// The fields that the request and response records share.
 pub(crate) struct Entry {
@@ -92,7 +93,7 @@ impl Entry {
         denied: bool,
     ) -> Self {
         let entry = Self { operation, ..Self::new(request, location, target) };
-        if help::is_requested(request) {
+        if request.is_help() {
             // The route's declaration does not describe its help.
             let field_cache = FieldCache::default();
             return Self { operation: "help", field_cache, ..entry }.by(caller, Some(!denied));

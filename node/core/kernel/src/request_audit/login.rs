@@ -5,10 +5,6 @@ use conclave_audit::{AuthPart, Blocked, Record};
 
 use super::Logged;
 use super::entry::{AuditedResponse, Granted};
-use crate::call::Call;
-use crate::identity::Identity;
-use crate::tokens::TokenRecord;
-use crate::{Error, Response, login};
 
 /// The outcome of a request for a token.
 pub(crate) enum TokenOutcome {
@@ -18,24 +14,6 @@ pub(crate) enum TokenOutcome {
     Invalid,
     /// The user is locked out. The client gets the error for wrong credentials.
     LockedOut,
-}
-
-impl Call<'_> {
-    /// The response for a created or renewed token, which the audit log then describes.
-    pub fn token_response(
-        &self,
-        text: &str,
-        record: &TokenRecord,
-        identity: Option<&Identity>,
-        warnings: Vec<String>,
-    ) -> Result<Response, Error> {
-        let response = login::token_response(text, record, identity, warnings, self.now_ms)?;
-        self.audit.note(TokenOutcome::Granted {
-            display_name: record.display_name.clone(),
-            auth: response.auth.clone().unwrap_or_default(),
-        });
-        Ok(response)
-    }
 }
 
 impl TokenOutcome {

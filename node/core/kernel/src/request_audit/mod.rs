@@ -1,6 +1,5 @@
 //! Audits a request before it runs, and its response before it is returned.
 
-mod client;
 mod entry;
 mod login;
 mod nested;
@@ -23,7 +22,6 @@ use crate::tokens::{self, Caller};
 use crate::{Error, ErrorCode, Kernel, Operation, Request, Response, errors};
 use entry::{AuditedResponse, Entry, Refusal};
 
-pub(crate) use client::ClientIds;
 pub(crate) use login::TokenOutcome;
 pub(crate) use rate_limited::log_rate_limited;
 pub use rotation::log_rotation;

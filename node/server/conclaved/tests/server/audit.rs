@@ -53,6 +53,7 @@ async fn requests_are_audited_across_rotation_and_restart() -> anyhow::Result<()
     let response = lines.iter().find(of_app).context("a response")?;
     ensure!(response["auth"]["display_name"] == "root", "{response}");
     ensure!(response["request"]["remote_address"] == "127.0.0.1", "{response}");
+    ensure!(response["request"]["remote_port"].is_u64(), "{response}");
     let (is_intact, report) = verify(&[], &[&moved, &log])?;
     ensure!(is_intact, "{report}");
     let edited = std::fs::read_to_string(&log)?.replacen("secret/data/app", "secret/data/abc", 1);

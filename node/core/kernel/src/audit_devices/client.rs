@@ -16,7 +16,7 @@ pub(crate) struct ClientIds(Mutex<BTreeMap<String, String>>);
 
 impl ClientIds {
     /// As in Vault, such tokens are one client if their namespace and policies are equal.
-    pub(super) fn of(&self, token: &TokenRecord) -> String {
+    pub(crate) fn of(&self, token: &TokenRecord) -> String {
         let text =
             [token.policies.join("\x7f"), namespaces::display_id(&token.namespace)].join("\0");
         let hash = |text: &String| BASE64_STANDARD.encode(digest(&SHA256, text.as_bytes()));
@@ -32,7 +32,7 @@ impl ClientIds {
 }
 
 /// Formats an address. `Display` takes 1,300 instructions for an IPv4 one.
-pub(super) fn address(address: IpAddr) -> String {
+pub(crate) fn address(address: IpAddr) -> String {
     let IpAddr::V4(address) = address else { return address.to_string() };
     let mut text = String::with_capacity(16);
     for octet in address.octets() {

@@ -37,6 +37,14 @@ pub(super) fn table_or(empty: &str, header: &[&str], rows: &[Vec<String>]) -> St
     if rows.is_empty() { format!("{empty}\n") } else { output::table(header, rows) }
 }
 
+/// `text`, with a note if the server marked the report as incomplete.
+pub(super) fn with_gaps(data: &Value, text: String) -> String {
+    match data["complete"] == false {
+        true => text + "\nIncomplete: subjects may be missing. See the warnings.\n",
+        false => text,
+    }
+}
+
 /// One row for each item in each subject's `field`: the subject's kind and name, then `cells`.
 pub(super) fn subject_rows(
     data: &Value,
@@ -47,7 +55,11 @@ pub(super) fn subject_rows(
     for subject in items(&data["subjects"]) {
         let [kind, namespace, name, id] =
             ["kind", "namespace", "name", "id"].map(|key| output::plain(&subject[key]));
-        let detail = if kind == "token" { id } else { joined(&subject["aliases"], ", ") };
+        let detail = match kind.as_str() {
+            _ if subject["token_type"] == "batch" => format!("batch {id}"),
+            "token" => id,
+            _ => joined(&subject["aliases"], ", "),
+        };
         let name = if detail.is_empty() {
             [namespace, name].concat()
         } else {

@@ -42,8 +42,8 @@ export async function whoCan({ query }) {
 
 /** @type {(name: string, policy: string) => Promise<HTMLElement>} */
 export const dryRun = (name, policy) =>
-  subjects("dry-run", { name, policy }, "Change", "Nobody's access changes", ({ changes }) =>
-    changes.map((/** @type {Json} */ { path, gains, loses, conditions_change }) =>
+  subjects("dry-run", { name, policy }, "Change", "Nobody's access changes", ({ changes, truncated }) => [
+    ...changes.map((/** @type {Json} */ { path, gains, loses, conditions_change }) =>
       div(
         "row",
         h("code", {}, path),
@@ -53,7 +53,8 @@ export const dryRun = (name, policy) =>
           badge(`other conditions for ${conditions_change.join(", ")}`, "warning long"),
       ),
     ),
-  );
+    truncated && muted("There are more changes than can be listed."),
+  ]);
 
 /** @type {(question: string, body: Json, column: string, none: string, cell: (subject: Json) => Content) => Promise<HTMLElement>} */
 async function subjects(question, body, column, none, cell) {
@@ -61,7 +62,7 @@ async function subjects(question, body, column, none, cell) {
   return paged(
     (after) => request("POST", `sys/access/${question}`, { body: { ...body, after } }),
     "subjects",
-    (all, { counts }) =>
+    (all, { counts, complete }) =>
       all.length
         ? [
             muted(
@@ -69,6 +70,7 @@ async function subjects(question, body, column, none, cell) {
                 .filter(([, number]) => number)
                 .map(([kind, number]) => count(number, kind, `${kind.replace(/y$/, "ie")}s`))
                 .join(", "),
+              complete === false && ". Others may be missing: see the warnings.",
             ),
             filtered(
               all,
@@ -78,20 +80,23 @@ async function subjects(question, body, column, none, cell) {
               (one) => `${people?.get(one.id)} ${text(one)}`,
             ),
           ]
-        : empty(none, "This covers entities, groups, roles and live tokens."),
+        : complete === false
+          ? empty("None found", "The result is incomplete: see the warnings.")
+          : empty(none, "This covers entities, groups, roles and live tokens."),
   );
 }
 
 /** @type {(subject: Json, people: Names) => HTMLElement} */
-function subjectView({ kind, name, id, namespace: home }, people) {
+function subjectView({ kind, name, id, token_type, namespace: home }, people) {
   const label = (kind === "role" ? id : people?.get(id)) || name || id;
   const isHere = trimSlashes(home) === trimSlashes(namespace());
   return div(
     "row subject",
-    isHere && id
+    isHere && id && token_type !== "batch"
       ? entry(label, href("access", "what-can", { kind: kind === "token" ? "accessor" : kind, id }))
       : label,
     badge(isHere ? kind : `${kind} in ${home || "root"}`),
+    token_type && badge(token_type),
   );
 }
 

@@ -24,6 +24,7 @@ impl WhoCan {
     pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let body =
             json!({"path": self.path.trim(), "capabilities": self.capability, "kinds": self.kind});
+        let table = |data: &Value| review::with_gaps(data, table(data));
         review::run(context, "who-can", body, "subjects", table).await
     }
 }
@@ -31,7 +32,7 @@ impl WhoCan {
 fn table(data: &Value) -> String {
     let header = |rest: &[&'static str]| [&["Kind", "Name"][..], rest].concat();
     let grants = review::table_or(
-        "Nobody has access.",
+        if data["complete"] == false { "No access was found." } else { "Nobody has access." },
         &header(&grant::HEADER),
         &subject_rows(data, "grants", grant::cells),
     );

@@ -63,7 +63,11 @@ fn changes(data: &Value) -> String {
         std::iter::once(output::plain(&change["path"])).chain(lists).collect()
     });
     let header = ["Kind", "Name", "Path", "Gains", "Loses", "Conditions Change"];
-    let mut text = review::table_or("Nobody would gain or lose access.", &header, &rows);
+    let empty = match data["complete"] == false {
+        true => "No change of access was found.",
+        false => "Nobody would gain or lose access.",
+    };
+    let mut text = review::with_gaps(data, review::table_or(empty, &header, &rows));
     if items(&data["subjects"]).any(|subject| subject["truncated"] == true) {
         text += "\nSome subjects have more changes than can be listed.\n";
     }

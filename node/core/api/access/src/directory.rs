@@ -1,7 +1,9 @@
 //! Finds the groups, entities and tokens that have one of some policies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use conclave_history::BatchTokens;
 use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{self, ENTITIES, EntityRecord};
 use conclave_kernel::policy_store::DEFAULT_POLICY;
@@ -10,7 +12,9 @@ use conclave_kernel::{Error, rows};
 use conclave_policy::{IdentityView, weight};
 
 use crate::groups::Groups;
+use crate::page::Page;
 use crate::reader::{Reader, Records};
+use crate::roles::weight_of;
 use crate::subject::{Kind, Subject, assignable};
 
 /// The groups of a namespace, and the memberships that matter to a review.
@@ -96,6 +100,33 @@ impl Directory {
         })
     }
 
+    /// A login with the role, as the entity that its alias leads to. `None` if that is disabled.
+    pub(crate) fn role(
+        &self,
+        reader: &mut Reader<'_>,
+        role: Subject,
+    ) -> Result<Option<Subject>, Error> {
+        let entity = role.owner_id().map(|id| identity::entity(&mut reader.tx, id)).transpose()?;
+        let Some(entity) = entity.flatten() else { return Ok(Some(role)) };
+        let (before, role) = (weight_of(&role), self.with_entity(role, entity));
+        reader.charge(role.as_ref().map_or(0, |role| weight_of(role) - before))?;
+        Ok(role)
+    }
+
+    /// Applies [`Self::role`] to each.
+    pub(crate) async fn roles(
+        &self,
+        reader: &mut Reader<'_>,
+        roles: Vec<Subject>,
+    ) -> Result<Vec<Arc<Subject>>, Error> {
+        let mut usable = Vec::new();
+        for role in roles {
+            reader.step().await?;
+            usable.extend(self.role(reader, role)?.map(Arc::new));
+        }
+        Ok(usable)
+    }
+
     fn with_entity(&self, mut subject: Subject, entity: EntityRecord) -> Option<Subject> {
         let EntityRecord { id, name, metadata, policies, disabled: false, .. } = entity else {
             return None;
@@ -119,10 +150,11 @@ impl Directory {
 pub(crate) struct Holders<'d> {
     directory: &'d Directory,
     policies: BTreeSet<String>,
-    roles: Vec<Subject>,
+    roles: Vec<Arc<Subject>>,
     groups: std::ops::Range<usize>,
     entities: Records,
     tokens: Records,
+    batch_tokens: Option<BatchTokens>,
     /// The entities found so far, also under their IDs from before a merge.
     entity_ids: BTreeSet<String>,
 }
@@ -131,7 +163,7 @@ impl<'d> Holders<'d> {
     pub(crate) fn new(
         directory: &'d Directory,
         policies: BTreeSet<String>,
-        mut roles: Vec<Subject>,
+        mut roles: Vec<Arc<Subject>>,
     ) -> Self {
         roles.retain(|role| !role.policies.is_disjoint(&policies));
         Self {
@@ -141,13 +173,31 @@ impl<'d> Holders<'d> {
             groups: 0..directory.groups.records.len(),
             entities: Records::of(ENTITIES.directory()),
             tokens: Records::of(rows::tokens()),
+            batch_tokens: None,
             entity_ids: BTreeSet::new(),
         }
     }
 
+    /// Includes the batch tokens that the history has, if the page lists tokens.
+    pub(crate) async fn add_batch_tokens(
+        &mut self,
+        reader: &mut Reader<'_>,
+
+        page: &mut Page,
+    ) -> Result<(), Error> {
+        if page.wants(Kind::Token.name()) {
+            let load =
+                BatchTokens::load(reader.kernel, reader.tx.namespace(), true, &reader.memory);
+            if !self.batch_tokens.insert(Box::pin(load).await?).is_complete {
+                page.warn_of_gap(BATCH_TOKENS_UNKNOWN.into());
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) async fn next(&mut self, reader: &mut Reader<'_>) -> Result<Option<Subject>, Error> {
         if let Some(role) = self.roles.pop() {
-            return Ok(Some(role));
+            return Ok(Some(Arc::unwrap_or_clone(role)));
         }
         for index in &mut self.groups {
             reader.step().await?;
@@ -195,6 +245,17 @@ impl<'d> Holders<'d> {
                 return Ok(Some(token));
             }
         }
+        while let Some((id, token)) =
+            self.batch_tokens.as_mut().and_then(|it| it.tokens.pop_first())
+        {
+            reader.step().await?;
+            if self.concerns(&token)?
+                && let Some(mut token) = self.directory.token(reader, token)?
+            {
+                (token.id, token.kind) = (id, Kind::BatchToken);
+                return Ok(Some(token));
+            }
+        }
         Ok(None)
     }
 
@@ -211,3 +272,6 @@ impl<'d> Holders<'d> {
 pub(crate) fn is_live(reader: &mut Reader<'_>, token: &TokenRecord) -> Result<bool, Error> {
     Ok(token.has_accessor() && tokens::is_valid(&mut reader.tx, token, reader.now_ms)?)
 }
+
+const BATCH_TOKENS_UNKNOWN: &str =
+    "batch tokens may be missing, because the access history is off or has gaps";

@@ -54,8 +54,11 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     let after = before.with_draft(reader, &name, text, new, &area)?;
     let directory = Directory::load(reader, &(&before.relevant() | &after.relevant())).await?;
     let roles = roles::load(reader, Some(&name)).await?;
+    let roles = directory.roles(reader, roles).await?;
+    roles::warn_of_unknown(reader, &home.path, &mut page).await?;
 
     let mut holders = Holders::new(&directory, BTreeSet::from([name.clone()]), roles);
+    holders.add_batch_tokens(reader, &mut page).await?;
     let mut comparison =
         Comparison { name, before, after, removed, added, known: Cache::new(reader)? };
     while let Some(mut subject) = holders.next(reader).await? {
@@ -70,7 +73,8 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
             Ok(row)
         })?;
     }
-    page.into_response("subjects", json!({"name": comparison.name}))
+    let summary = json!({"name": comparison.name, "complete": page.is_complete});
+    page.into_response("subjects", summary)
 }
 
 /// The effects of a write that its text does not show.

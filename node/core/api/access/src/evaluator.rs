@@ -181,6 +181,10 @@ impl Evaluator {
             .collect()
     }
 
+    pub(crate) fn grants(&self, policy: &str) -> bool {
+        self.policies.get(policy).is_some_and(|policy| policy.grants)
+    }
+
     pub(crate) fn expiry_ms(&self, source: &Source) -> Option<u64> {
         self.policies.get(&*source.policy)?.expiry_ms.get(&source.position).copied()
     }
@@ -216,7 +220,7 @@ impl Evaluator {
             for (_, reduced) in self.among(&policies).filter(|_| subject.is_collective()) {
                 for text in &reduced.templates {
                     for mut assumed in paths.iter().filter_map(|path| template::solve(text, path)) {
-                        assumed.retain(|selector, _| !subject.known.contains_key(selector));
+                        assumed.retain(|selector, _| !subject.knows(selector));
                         add(assumed)?;
                     }
                 }
@@ -224,7 +228,7 @@ impl Evaluator {
                     .selectors
                     .iter()
                     .filter(|one| paths.is_empty() && template::group_of(one).is_some());
-                for one in of_groups {
+                for one in of_groups.filter(|one| !subject.knows(one)) {
                     add(Assumed::from([(one.clone(), "*".to_owned())]))?;
                 }
             }
@@ -345,7 +349,8 @@ pub(crate) fn withheld(acl: &Acl) -> BTreeSet<String> {
     layers(acl).flat_map(Acl::withheld_prefixes).map(|prefix| [prefix, "*"].concat()).collect()
 }
 
-/// An identity with the assumed values, and placeholders for the rest. Groups keep their real values.
+/// An identity with the assumed values, and placeholders for the rest. Groups and a role's entity keep
+/// their real values.
 fn assume(
     groups: &Groups,
     subject: &Subject,
@@ -354,8 +359,9 @@ fn assume(
 ) -> IdentityView {
     let named = assumed.keys().filter_map(|selector| groups.find(template::group_of(selector)?));
     let direct: Vec<_> = named.chain(subject.groups.iter().copied()).collect();
-    let mut view = IdentityView { groups: groups.views(&direct), ..IdentityView::default() };
-    for &selector in selectors {
+    let new = || IdentityView { groups: groups.views(&direct), ..IdentityView::default() };
+    let mut view = subject.entity.clone().unwrap_or_else(new);
+    for &selector in selectors.iter().filter(|it| subject.entity.is_none() || !subject.knows(it)) {
         if let Some(field) = template::field(&mut view, selector) {
             let value = subject.known.get(selector).or_else(|| assumed.get(selector));
             *field = value.cloned().unwrap_or_else(|| template::placeholder(selector));

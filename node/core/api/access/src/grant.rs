@@ -1,5 +1,7 @@
 //! A subject's access to a path, with the reasons for it.
 
+use std::collections::BTreeMap;
+
 use conclave_budget::Charge;
 use conclave_kernel::Error;
 use conclave_kernel::wall_time::WallTime;
@@ -11,6 +13,7 @@ use crate::groups::Groups;
 use crate::subject::Subject;
 
 /// Capabilities on one path that have the same rule and conditions.
+#[derive(Clone)]
 pub(crate) struct Grant {
     pub(crate) path: String,
     pub(crate) capabilities: Vec<Capability>,
@@ -18,6 +21,8 @@ pub(crate) struct Grant {
     rule: Option<String>,
     sources: Vec<Source>,
     conditions: Vec<Value>,
+    /// The role that an escalation uses after this request.
+    pub(crate) role: Option<String>,
 }
 
 impl Grant {
@@ -38,6 +43,7 @@ impl Grant {
             rule: rule.map(|rule| rule.pattern.text()),
             sources,
             conditions,
+            role: None,
         }
     }
 
@@ -50,14 +56,68 @@ impl Grant {
             capabilities: vec![Capability::Deny],
             sources,
             conditions: Vec::new(),
+            role: None,
         }
+    }
+
+    /// Adds the step in which `next` provides the credentials of `role`.
+    pub(crate) fn followed_by(mut self, next: &Self, role: String) -> Self {
+        if self.conditions != next.conditions {
+            self.conditions.extend_from_slice(&next.conditions);
+        }
+        Self { role: Some(role), ..self }
+    }
+
+    pub(crate) fn is_unconditional(&self) -> bool {
+        self.conditions.is_empty()
+    }
+
+    /// Its policies, if it is a denial or has conditions.
+    pub(crate) fn restricting_policies(&self) -> impl Iterator<Item = &str> {
+        let restricts =
+            |it: &&Source| it.capabilities.contains(Capability::Deny) || !self.is_unconditional();
+        self.sources.iter().filter(restricts).map(|source| &*source.policy)
+    }
+
+    /// Fewer approvals come first, because they need other people, and then fewer conditions.
+    pub(crate) fn is_less_restricted_than(&self, other: &Self) -> bool {
+        let rank = |grant: &Self| {
+            let all = grant.conditions.iter();
+            let approvals = all.clone().filter_map(|it| it["control_group"]["approvals"].as_u64());
+            (
+                approvals.fold(0, u64::saturating_add),
+                all.filter_map(Value::as_object).flatten().count(),
+            )
+        };
+        rank(self) < rank(other)
+    }
+
+    /// Replaces `best` if it is less restricted. Returns whether no grant can be better.
+    pub(crate) fn settles(self, best: &mut Option<Self>) -> bool {
+        best.take_if(|best| self.is_less_restricted_than(best));
+        best.get_or_insert(self).is_unconditional()
+    }
+
+    /// Inserts it, unless the grant that has this key is no more restricted.
+    pub(crate) fn keep_if_best<K: Ord>(
+        self,
+        grants: &mut BTreeMap<K, Self>,
+        key: K,
+        memory: &mut Charge,
+    ) -> Result<(), Error> {
+        let old = grants.get(&key);
+        if old.is_none_or(|old| self.is_less_restricted_than(old)) {
+            memory.set(memory.bytes() + self.weight() - old.map_or(0, Self::weight))?;
+            grants.insert(key, self);
+        }
+        Ok(())
     }
 
     /// The approximate size in bytes, including that of one [`Self::view`].
     pub(crate) fn weight(&self) -> usize {
         let sources = self.sources.iter().map(|source| VIEW_BYTES + source.policy.len());
         VIEW_BYTES
-            + 4 * self.path.len()
+            + 4 * (self.path.len() + self.role.as_ref().map_or(0, String::len))
             + sources.sum::<usize>()
             + weight::of_values(&self.conditions)
     }
@@ -74,6 +134,7 @@ impl Grant {
                     .eq(self.sources.iter().map(|one| &one.policy))
         };
         match grants.iter_mut().find(is_alike) {
+            Some(other) if other.capabilities.contains(&self.capabilities[0]) => {}
             Some(other) => other.capabilities.extend(self.capabilities),
             None => {
                 memory.add(self.weight())?;
@@ -111,6 +172,9 @@ impl Grant {
         let mut view = json!({"path": self.path, "capabilities": capabilities, "rule": self.rule.as_deref().unwrap_or("*")});
         view["sources"] = sources.chain(root).collect();
         view["conditions"] = self.conditions.iter().cloned().chain(networks).collect();
+        if let Some(role) = &self.role {
+            view["role"] = role.as_str().into();
+        }
         view
     }
 }

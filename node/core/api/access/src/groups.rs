@@ -56,7 +56,7 @@ impl Groups {
 
     /// The policies of these groups and their ancestors.
     pub(crate) fn policies(&self, direct: &[usize]) -> impl Iterator<Item = &String> {
-        self.walk(direct).into_iter().flat_map(|(group, _)| &self.records[group].policies)
+        self.walk(direct, |_| true).into_iter().flat_map(|(group, _)| &self.records[group].policies)
     }
 
     /// These groups and their ancestors, as templates see them.
@@ -65,12 +65,12 @@ impl Groups {
             let GroupRecord { id, name, metadata, .. } = self.records[group].clone();
             GroupView { id, name, metadata }
         };
-        self.walk(direct).into_iter().map(view).collect()
+        self.walk(direct, |_| true).into_iter().map(view).collect()
     }
 
     /// The names on a shortest chain from one of these groups to a group with the policy.
     pub(crate) fn chain(&self, direct: &[usize], policy: &str) -> Vec<&str> {
-        let walk = self.walk(direct);
+        let walk = self.walk(direct, |_| true);
         let has_policy =
             |group: usize| self.records[group].policies.iter().any(|name| name == policy);
         let last = walk.iter().position(|(group, _)| has_policy(*group));
@@ -81,13 +81,22 @@ impl Groups {
         names
     }
 
+    /// These groups and their ancestors, if only those that pass `exists` remained.
+    pub(crate) fn reachable(&self, direct: &[usize], exists: impl Fn(usize) -> bool) -> Vec<usize> {
+        self.walk(direct, exists).into_iter().map(|(group, _)| group).collect()
+    }
+
     /// A breadth-first walk upwards. Each step has its group, and the step that led to it.
-    fn walk(&self, direct: &[usize]) -> Vec<(usize, Option<usize>)> {
-        let mut seen: BTreeSet<usize> = direct.iter().copied().collect();
+    fn walk(
+        &self,
+        direct: &[usize],
+        exists: impl Fn(usize) -> bool,
+    ) -> Vec<(usize, Option<usize>)> {
+        let mut seen: BTreeSet<usize> = direct.iter().copied().filter(|it| exists(*it)).collect();
         let mut steps: Vec<_> = seen.iter().map(|&group| (group, None)).collect();
         let mut at = 0;
         while let Some(&(group, _)) = steps.get(at) {
-            let unseen = self.parents[group].iter().filter(|parent| seen.insert(**parent));
+            let unseen = self.parents[group].iter().filter(|it| exists(**it) && seen.insert(**it));
             steps.extend(unseen.map(|&parent| (parent, Some(at))));
             at += 1;
         }

@@ -21,7 +21,9 @@ mod who_can;
 mod escalation;
 mod evaluator;
 mod grant;
+mod object;
 mod probe;
+mod search;
 
 // Subjects.
 mod directory;
@@ -31,6 +33,7 @@ mod subject;
 
 // Building blocks.
 mod cache;
+mod declared;
 mod page;
 mod pattern;
 mod reader;

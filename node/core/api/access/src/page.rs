@@ -13,6 +13,8 @@ pub(crate) struct Page {
     /// Has an entry for each requested kind.
     pub(crate) counts: BTreeMap<&'static str, u64>,
     pub(crate) warnings: Vec<String>,
+    /// False if rows may be missing.
+    pub(crate) is_complete: bool,
 }
 
 impl Page {
@@ -29,7 +31,15 @@ impl Page {
         let (after, counts) =
             (after.unwrap_or_default(), kinds.iter().map(|kind| (*kind, 0)).collect());
         let rows = conclave_budget::Page::new(after, limit, Charge::for_report());
-        Ok(Self { rows, counts, warnings: Vec::new() })
+        Ok(Self { rows, counts, warnings: Vec::new(), is_complete: true })
+    }
+
+    /// Marks the report as incomplete, for this reason.
+    pub(crate) fn warn_of_gap(&mut self, warning: String) {
+        self.is_complete = false;
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
     }
 
     /// The memory of the report that fills this page.

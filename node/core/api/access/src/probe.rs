@@ -1,6 +1,7 @@
 //! The requests that a review evaluates without sending them.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use conclave_barrier::NamespaceId;
 use conclave_kernel::authorization::letter_case;
@@ -12,7 +13,9 @@ use conclave_kernel::{Error, Kernel};
 use conclave_mount::Route;
 use conclave_policy::{AccessRequest, Acl, Capability, Permission};
 
+use crate::declared::Declared;
 use crate::evaluator::layers;
+use crate::pattern::{self, OTHER_NAME};
 use crate::reader::Reader;
 
 /// One capability on one path, routed as its request would be.
@@ -20,6 +23,8 @@ pub(crate) struct Probe {
     pub(crate) path: CanonicalPath,
     pub(crate) capability: Capability,
     pub(crate) needs_sudo: bool,
+    /// The pattern of which `path` is an example, if a parameter can have any value.
+    pattern: Option<String>,
     target: Option<Target>,
     ignores_case: bool,
 }
@@ -36,7 +41,47 @@ impl Probe {
         let target = Target::find(kernel, mounts, &path, operation).ok();
         let needs_sudo = target.as_ref().is_some_and(Target::needs_sudo);
         let ignores_case = matches!(&target, Some(Target::Mount { engine, path, .. }) if engine.fold_case(path).is_some());
-        Ok(Self { path, capability, needs_sudo, target, ignores_case })
+        Ok(Self { path, capability, needs_sudo, pattern: None, target, ignores_case })
+    }
+
+    /// A probe for the paths of a pattern that no rule singles out.
+    pub(crate) fn for_pattern(
+        kernel: &Kernel,
+        mounts: &MountTable,
+        pattern: &str,
+        capability: Capability,
+    ) -> Result<Self, Error> {
+        let probe = Self::new(kernel, mounts, &pattern::examples(pattern, 1)[0], capability)?;
+        Ok(Self { pattern: Some(pattern.into()), ..probe })
+    }
+
+    /// The paths that it stands for.
+    pub(crate) fn pattern(&self) -> &str {
+        self.pattern.as_deref().unwrap_or(self.path.as_str())
+    }
+
+    /// The other paths of its pattern that the ACL's rules single out.
+    pub(crate) fn special_cases(&self, acl: &Acl, base: &str) -> Vec<String> {
+        let Some(pattern) = &self.pattern else { return Vec::new() };
+        examples(layers(acl), base, pattern).split_off(1)
+    }
+
+    /// The probe for one of its [`Self::special_cases`], if the same route serves that.
+    pub(crate) fn narrowed(
+        &self,
+        kernel: &Kernel,
+        mounts: &MountTable,
+        path: &str,
+    ) -> Option<Self> {
+        let probe = Self::new(kernel, mounts, path, self.capability).ok()?;
+        let segments = path.split('/').map(|it| if it == OTHER_NAME { "+" } else { it });
+        let pattern = Some(Vec::from_iter(segments).join("/"));
+        (probe.route()?.pattern == self.route()?.pattern).then_some(Self { pattern, ..probe })
+    }
+
+    pub(crate) fn is_served_by(&self, it: &Declared) -> bool {
+        conclave_sys_api::operation_of(self.capability) == it.operation
+            && self.route().is_some_and(|route| route.pattern == it.route.pattern)
     }
 
     /// The route that would serve the request; `None` if the capability is of no use on this path.
@@ -77,64 +122,21 @@ impl Probe {
     }
 }
 
-/// The requests that use `path`. A KV version 2 secret's name stands for all paths that read or
-/// change it. If no route serves the path, all capabilities are returned.
-pub(crate) fn for_path(
-    kernel: &Kernel,
-    mounts: &MountTable,
-    path: &str,
-    capabilities: &[Capability],
-) -> Result<Vec<Probe>, Error> {
-    let mut probes = Vec::new();
-    let expanded =
-        kv_paths(kernel, mounts, path).unwrap_or_else(|| vec![(path.to_owned(), &OPERATIONS[..])]);
-    for (path, useful) in expanded {
-        for &capability in useful {
-            if capabilities.contains(&capability) && (capability.lists() || !path.ends_with('/')) {
-                probes.push(Probe::new(kernel, mounts, &path, capability)?);
-            }
-        }
-    }
-    if probes.iter().any(|probe| probe.route().is_some()) {
-        probes.retain(|probe| probe.route().is_some());
-    }
-    Ok(probes)
-}
-
-fn kv_paths(
-    kernel: &Kernel,
-    mounts: &MountTable,
-    path: &str,
-) -> Option<Vec<(String, &'static [Capability])>> {
-    use Capability::{Delete, List, Patch, Scan, Update};
-    let mount = mounts.find(path)?;
-    let engine = kernel.engines.of(mount).ok()?;
-    let name = path.strip_prefix(&mount.path)?;
-    let is_route = |route: &Route| match route.pattern.split_once('*') {
-        Some((prefix, _)) => name.starts_with(prefix),
-        None => name == route.pattern,
-    };
-    if !engine.serves_versioned_secrets(&mount.options)
-        || engine.routes(&mount.options).iter().any(is_route)
-    {
-        return None;
-    }
-    let prefixes: &[(&str, &'static [Capability])] = match path.ends_with('/') {
-        true => &[("metadata", &[List, Scan]), ("detailed-metadata", &[List, Scan])],
-        false => &[
-            ("data", &OPERATIONS),
-            ("metadata", &[Update, Patch, Delete]),
-            ("delete", &[Update]),
-            ("undelete", &[Update]),
-            ("destroy", &[Update]),
-        ],
-    };
-    Some(
-        prefixes
-            .iter()
-            .map(|&(prefix, useful)| (format!("{}{prefix}/{name}", mount.path), useful))
-            .collect(),
-    )
+/// An example of `pattern`, and then one of its overlap with each rule. `base` is the path of its
+/// namespace from that of the rules.
+pub(crate) fn examples<'a>(
+    acls: impl Iterator<Item = &'a Acl>,
+    base: &str,
+    pattern: &str,
+) -> Vec<String> {
+    let (whole, mut examples) = ([base, pattern].concat(), pattern::examples(pattern, 1));
+    let rules = acls.flat_map(Acl::rules).filter(|rule| rule.grant.capabilities.grants_any());
+    let parts = rules.filter_map(|rule| pattern::intersect(&rule.pattern.text(), &whole));
+    let mut others =
+        BTreeSet::from_iter(parts.flat_map(|it| pattern::examples(&it[base.len()..], 1)));
+    others.remove(&examples[0]);
+    examples.extend(others);
+    examples
 }
 
 /// Evaluates a capability on an example of a pattern, without routing it.

@@ -109,6 +109,11 @@ impl<'k> Reader<'k> {
         Ok(self.send(mount, &request).await?.0)
     }
 
+    /// The data of a short LIST; `null` if it is empty.
+    pub(crate) async fn list(&mut self, mount: &MountRecord, path: &str) -> Result<Value, Error> {
+        Ok(self.send(mount, &self.request(mount, Operation::List, path)).await?.0)
+    }
+
     fn request(&self, mount: &MountRecord, operation: Operation, path: &str) -> Request {
         let mut view = mount.view(&self.kernel.settings);
         // The filter would hide every name from a request without a caller.

@@ -1,13 +1,16 @@
 //! The entities, groups, roles and tokens whose access is reviewed.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use conclave_barrier::Transaction;
 use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::{Error, identity};
 use conclave_policy::IdentityView;
+use conclave_x509::Certificate;
 use serde_json::{Value, json};
 
+use crate::roles::Role;
 use crate::template::Assumed;
 
 /// The names of the kinds in requests and responses.
@@ -22,6 +25,7 @@ pub(crate) enum Kind {
     /// A role from whose policies the token's creator chooses.
     TokenRole,
     Token,
+    BatchToken,
 }
 
 impl Kind {
@@ -30,7 +34,7 @@ impl Kind {
             Self::Entity => "entity",
             Self::Group => "group",
             Self::Role | Self::TokenRole => "role",
-            Self::Token => "token",
+            Self::Token | Self::BatchToken => "token",
         }
     }
 }
@@ -39,7 +43,7 @@ impl Kind {
 pub(crate) struct Subject {
     pub(crate) kind: Kind,
     pub(crate) name: String,
-    /// An entity's or group's ID, a role's path or a token's accessor.
+    /// A role's path, a service token's accessor, or else an ID.
     pub(crate) id: String,
     /// The policies that do not come from a group.
     pub(crate) direct_policies: Vec<String>,
@@ -54,8 +58,8 @@ pub(crate) struct Subject {
     /// Set for a token that inherits restrictions from its creators.
     pub(crate) inheriting: Option<Box<TokenRecord>>,
     pub(crate) bound_cidrs: Vec<String>,
-    /// Whether it is a token role whose tokens can be given an entity.
-    pub(crate) assigns_entities: bool,
+    /// Set for both kinds of role.
+    pub(crate) role: Option<Arc<Role>>,
     /// The identity values that every login with this role has.
     pub(crate) known: Assumed,
     is_resolved: bool,
@@ -74,7 +78,7 @@ impl Subject {
             alias_ids: Vec::new(),
             inheriting: None,
             bound_cidrs: Vec::new(),
-            assigns_entities: false,
+            role: None,
             known: Assumed::new(),
             is_resolved: false,
         }
@@ -82,7 +86,46 @@ impl Subject {
 
     /// Whether it stands for callers whose identities are unknown.
     pub(crate) fn is_collective(&self) -> bool {
-        !matches!(self.kind, Kind::Entity | Kind::Token)
+        !matches!(self.kind, Kind::Entity | Kind::Token | Kind::BatchToken)
+    }
+
+    /// Whether every caller that it stands for has the same value for this selector. A login
+    /// replaces the metadata of its own alias.
+    pub(crate) fn knows(&self, selector: &str) -> bool {
+        let of_login = self.role.as_ref().and_then(|role| {
+            let rest = selector.strip_prefix("identity.entity.aliases.")?;
+            rest.strip_prefix(&role.accessor)?.strip_prefix(".metadata.")
+        });
+        self.known.contains_key(selector) || (self.entity.is_some() && of_login.is_none())
+    }
+
+    /// Whether it is a token role whose tokens can be given an entity.
+    pub(crate) fn assigns_entities(&self) -> bool {
+        let record = self.role.as_ref().and_then(|role| role.record.as_ref());
+        record.is_some_and(|record| !record.allowed_entity_aliases.is_empty())
+    }
+
+    /// The accessor of its mount, if it is a role whose logins can have any alias.
+    pub(crate) fn any_alias_of(&self) -> Option<&str> {
+        self.role.as_ref().filter(|role| role.has_any_alias).map(|role| role.accessor.as_str())
+    }
+
+    /// The entity that all logins with this role have.
+    pub(crate) fn owner_id(&self) -> Option<&str> {
+        Some(&self.role.as_ref()?.alias.as_ref()?.owner_id)
+    }
+
+    /// The CAs whose certificates log in with it.
+    pub(crate) fn authorities(&self) -> &[Certificate] {
+        self.role.as_ref().map_or(&[], |role| &role.authorities)
+    }
+
+    /// A role as it is before its first login.
+    pub(crate) fn without_entity(&self) -> Self {
+        let own = self.role.as_ref().map_or(0, |role| role.policy_count);
+        let policies = self.direct_policies[..own].to_vec();
+        let role = Self::new(self.kind, self.name.clone(), self.id.clone(), policies);
+        Self { known: self.known.clone(), ..role }
     }
 
     /// Loads its entity's whole identity, which costs several reads.
@@ -108,6 +151,9 @@ impl Subject {
 
     pub(crate) fn view(&self, namespace: &str, aliases: &[String]) -> Value {
         let mut view = json!({"kind": self.kind.name(), "namespace": namespace, "name": self.name, "id": self.id});
+        if self.kind == Kind::BatchToken {
+            view["token_type"] = "batch".into();
+        }
         if !aliases.is_empty() {
             view["aliases"] = aliases.into();
         }

@@ -22,7 +22,9 @@ pub(crate) fn solve(template: &str, path: &str) -> Option<Assumed> {
     for part in shape.split('/') {
         let mut rest = segments.next()?;
         let mut texts = part.split(VALUE);
-        if part != "+" {
+        if rest == "+" {
+            values.extend(texts.skip(1).map(|_| crate::pattern::OTHER_NAME.to_owned()));
+        } else if part != "+" {
             rest = rest.strip_prefix(texts.next()?)?;
             let texts: Vec<_> = texts.collect();
             for (index, text) in texts.iter().enumerate() {
@@ -84,6 +86,7 @@ pub(crate) fn cannot_match(value: &str, paths: &str) -> bool {
     value.len() <= PLAIN_BYTES_MAX
         && !value.starts_with('.')
         && value.bytes().all(is_plain)
+        && !paths.contains(['+', '*'])
         && !paths.contains(&value.to_ascii_lowercase())
 }
 

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::directory::Directory;
-use crate::escalation::{AdminPaths, Escalations};
+use crate::escalation::{Actor, AdminPaths, Deletions, Escalations};
 use crate::evaluator::{Caller, Evaluator};
 use crate::grant::Grant;
 use crate::page::Page;
@@ -43,24 +43,17 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     let reader = &mut Reader::for_request(cx, page.memory()).await?;
     let home = cx.call.location.namespace.clone();
     let mut directory = Directory::load(reader, &BTreeSet::new()).await?;
-    let mut roles = roles::load(reader, None).await?;
+    let roles = roles::load(reader, None).await?;
     let mut subject = find(cx, reader, &mut directory, &roles, &body)?;
-    let mut admin = AdminPaths::load(reader, home.clone())?;
-    roles.retain(|role| role.assigns_entities || !role.policies.is_subset(&subject.policies));
-    admin.add_roles(reader, &roles).await?;
-    if subject.kind == Kind::Entity {
-        page.warnings.push(
-            "an entity's tokens also have the policies of the role or user that it logs in with"
-                .into(),
-        );
-    }
+    page.warnings.extend(caveat(&subject).map(String::from));
 
     let names = subject.policies.iter().cloned().collect();
     let mut evaluator = Evaluator::load(reader, home.clone(), names, &Area::everything()).await?;
     let (groups, wall) = (&directory.groups, cx.kernel.wall_time(reader.now_ms));
-    let (mut escalations, mut seen) = (Escalations::new(reader)?, BTreeSet::new());
-    for caller in evaluator.callers(&subject, &[], &mut reader.memory)? {
-        let acl = evaluator.acl(reader, groups, &mut subject, &caller, &home)?.acl;
+    let (mut restricting, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    let callers = evaluator.callers(&subject, &[], &mut reader.memory)?;
+    for caller in &callers {
+        let acl = evaluator.acl(reader, groups, &mut subject, caller, &home)?.acl;
         // Each policy of a token role is listed by itself.
         let policy = caller.policies.first().cloned().unwrap_or_default();
         for pattern in patterns(reader, &acl).await? {
@@ -70,12 +63,27 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
             }
             reader.charge(weight::of_strings(&[&pattern, &policy]))?;
             let memory = &mut reader.memory.part(0)?;
-            for grant in grants(&acl, &pattern, &caller, memory)? {
+            for grant in grants(&acl, &pattern, caller, memory)? {
+                restricting.extend(grant.restricting_policies().map(String::from));
                 let key = [pattern.as_str(), &policy, grant.capabilities[0].name()];
                 page.add(GRANT, &key, || grant.view(&subject, &evaluator, groups, wall))?;
             }
         }
-        admin.find(reader, &mut subject, &caller, &acl, "", &mut escalations).await?;
+    }
+
+    let mut admin = AdminPaths::load(reader, home.clone(), roles.iter().collect()).await?;
+    let mut roles = directory.roles(reader, roles).await?;
+    admin.add_roles(&roles);
+    roles.retain(|role| may_have_more(role, &subject) || !restricting.is_subset(&role.policies));
+    admin.mark_roles(roles);
+    let mut escalations = Escalations::new(reader)?;
+    for caller in &callers {
+        let acl = &evaluator.acl(reader, groups, &mut subject, caller, &home)?.acl;
+        let actor = Actor { caller, acl, base: "" };
+        admin.find(reader, &mut subject, actor, &mut escalations).await?;
+        if let Some(deletions) = Deletions::find(reader, &admin, groups, &subject, actor).await? {
+            deletions.report(reader, "", &restricting, &mut escalations).await?;
+        }
     }
     let escalations: Value = escalations
         .grants
@@ -85,6 +93,28 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     let aliases = subject.aliases(&mut reader.tx)?;
     let summary = json!({"subject": subject.view(&home.path, &aliases), "policies": subject.policies, "escalations": escalations});
     page.into_response("grants", summary)
+}
+
+fn caveat(subject: &Subject) -> Option<&'static str> {
+    if subject.kind == Kind::Entity {
+        Some("an entity's tokens also have the policies of the role or user that it logs in with")
+    } else if subject.kind == Kind::TokenRole || subject.any_alias_of().is_some() {
+        Some(
+            "this role's tokens also have the policies of their entity, which depends on who uses it",
+        )
+    } else {
+        None
+    }
+}
+
+/// Whether a role's tokens can have a policy, an identity or a network that the subject lacks.
+fn may_have_more(role: &Subject, subject: &Subject) -> bool {
+    let own_id = subject.entity.as_ref().map(|entity| entity.id.as_str());
+    role.assigns_entities()
+        || role.any_alias_of().is_some()
+        || role.owner_id().is_some_and(|id| Some(id) != own_id)
+        || !role.policies.is_subset(&subject.policies)
+        || (!subject.bound_cidrs.is_empty() && role.bound_cidrs != subject.bound_cidrs)
 }
 
 fn find(
@@ -115,9 +145,11 @@ fn find(
             let any_case =
                 || roles.iter().find(|role| role.id.to_lowercase() == path.to_lowercase());
             let role = roles.iter().find(|role| role.id == path).or_else(any_case);
-            role.cloned().ok_or_else(|| {
+            let role = role.cloned().ok_or_else(|| {
                 Error::invalid("'role' was not found; give its path, such as auth/approle/role/web")
-            })
+            })?;
+            directory.include(reader, role.owner_id().unwrap_or_default())?;
+            directory.role(reader, role)?.ok_or_else(disabled)
         }
         [None, None, None, Some(accessor)] => {
             let (_, token) = conclave_token_api::find_accessor(cx, accessor)?;

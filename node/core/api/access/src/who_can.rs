@@ -1,30 +1,30 @@
 //! `sys/access/who-can`: the subjects that can use a path, or could give themselves access.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::mounts::MountTable;
 use conclave_kernel::namespaces::{NamespaceRecord, NamespaceTable};
-use conclave_kernel::{Error, Response, authorization, errors, policy_store, routing};
+use conclave_kernel::{Error, Response, authorization, errors, routing};
 use conclave_mount::fields::{Integer, StringList};
-use conclave_policy::{AccessRequest, Acl, Capability};
+use conclave_policy::{AccessRequest, Capability};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::cache::Cache;
 use crate::directory::{Directory, Holders};
-use crate::escalation::{AdminPaths, Escalations, Method};
-use crate::evaluator::{Caller, Evaluator};
+use crate::escalation::AdminPaths;
+use crate::evaluator::Evaluator;
 use crate::grant::Grant;
-use crate::groups::Groups;
 use crate::page::{Page, select};
 use crate::pattern::Area;
-use crate::probe::{self, OPERATIONS, Probe};
+use crate::probe::{OPERATIONS, Probe};
 use crate::reader::Reader;
-use crate::roles;
+use crate::search::{Access, Search};
 use crate::subject::{KINDS, Subject};
+use crate::{object, roles};
 
 pub(crate) const ROUTE: &str = "sys/access/who-can";
 
@@ -51,23 +51,30 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     let (namespace, path) = cx.call.location.follow(&table, body.path.trim_start_matches('/'));
     let homes = visible_namespaces(cx, &table, &namespace, path)?;
     if homes.len() <= namespace.path.matches('/').count() {
-        page.warnings.push(format!(
+        page.warn_of_gap(format!(
             "subjects of parent namespaces are omitted unless you may use {ROUTE} there"
         ));
     }
-    let mounts = kernel.in_namespace(cx.tx, namespace.id()?, |tx| kernel.mounts.at(tx))?;
-    let probes = probe::for_path(kernel, &mounts, path, &capabilities)?;
+    let mut reader = Reader::for_request(cx, page.memory()).await?;
+    kernel.enter(&mut reader.tx, namespace.id()?)?;
+    let mounts = kernel.mounts.at(&mut reader.tx)?;
+    let probes =
+        Box::pin(object::probes(&mut reader, &mounts, path, &capabilities, &mut page)).await?;
     if probes.is_empty() {
         return Err(Error::invalid("a 'path' that ends in a slash supports only list and scan"));
     }
     page.warnings.extend(caveat(path, &probes).map(String::from));
 
-    let mut reader = Reader::for_request(cx, page.memory()).await?;
-    let mut query = Query { namespace, probes, admin_paths: Vec::new() };
+    let mut query = Query { namespace, mounts, probes, admin_paths: Vec::new() };
     for home in homes {
         Box::pin(query.search(&mut reader, home, &mut page)).await?;
     }
-    page.into_response("subjects", json!({"paths": query.paths(&cx.call.location.namespace)}))
+    let mut roles = query.admin_paths.iter().flat_map(AdminPaths::marked_roles);
+    page.warnings
+        .extend(roles.any(|it| !it.authorities().is_empty()).then(|| OTHER_ISSUERS.into()));
+    let paths = query.paths(&cx.call.location.namespace);
+    let summary = json!({"paths": paths, "complete": page.is_complete});
+    page.into_response("subjects", summary)
 }
 
 /// The path's namespace and then its ancestors, as far as the caller may send this request there.
@@ -120,21 +127,34 @@ fn caveat(path: &str, probes: &[Probe]) -> Option<&'static str> {
     }
 }
 
-struct Query {
-    namespace: Arc<NamespaceRecord>,
-    probes: Vec<Probe>,
+pub(crate) struct Query {
+    pub(crate) namespace: Arc<NamespaceRecord>,
+    pub(crate) mounts: Arc<MountTable>,
+    pub(crate) probes: Vec<Probe>,
     /// Of each namespace that was searched. Subjects of its ancestors can escalate through it too.
-    admin_paths: Vec<AdminPaths>,
+    pub(crate) admin_paths: Vec<AdminPaths>,
 }
 
 impl Query {
     /// The probed paths, relative to `home`.
     fn paths(&self, home: &NamespaceRecord) -> Vec<String> {
         let base = self.namespace.below(&home.path).unwrap_or_default();
-        let mut paths: Vec<_> =
-            self.probes.iter().map(|probe| [base, probe.path.as_str()].concat()).collect();
-        paths.dedup();
-        paths
+        let mut seen = BTreeSet::new();
+        let paths = self.probes.iter().map(Probe::pattern).filter(|path| seen.insert(*path));
+        paths.map(|path| [base, path].concat()).collect()
+    }
+
+    /// The certificate roles that lead to access so far, with their paths from `home`.
+    fn certificate_roles(&self, home: &NamespaceRecord) -> Vec<Subject> {
+        let Some(admin) = self.admin_paths.first() else { return Vec::new() };
+        let base = admin.namespace.below(&home.path).unwrap_or_default();
+        let roles = admin.marked_roles().filter(|role| !role.authorities().is_empty());
+        let rebased = |role: &Subject| {
+            let mut new = Subject::new(role.kind, String::new(), [base, &role.id].concat(), vec![]);
+            new.role.clone_from(&role.role);
+            new
+        };
+        roles.map(rebased).collect()
     }
 
     /// The patterns of the paths that control access, relative to `home`.
@@ -155,7 +175,13 @@ impl Query {
         page: &mut Page,
     ) -> Result<(), Error> {
         reader.kernel.enter(&mut reader.tx, home.id()?)?;
-        self.admin_paths.insert(0, AdminPaths::load(reader, home.clone())?);
+        roles::warn_of_unknown(reader, &home.path, page).await?;
+        let (roles, below) = (roles::load(reader, None).await?, self.certificate_roles(&home));
+        reader.charge(below.iter().map(roles::weight_of).sum())?;
+        let mut admin =
+            AdminPaths::load(reader, home.clone(), roles.iter().chain(&below).collect()).await?;
+        admin.mark_roles(below.into_iter().map(Arc::new).collect());
+        self.admin_paths.insert(0, admin);
         let names = reader.policy_names()?;
         let (paths, admin_patterns) = (self.paths(&home), self.admin_patterns(&home));
         let area = Area::new([&paths[..], &admin_patterns[..]].concat());
@@ -163,16 +189,20 @@ impl Query {
         evaluator.focus(reader, &paths, &Area::new(admin_patterns)).await?;
         let directory = Directory::load(reader, &evaluator.relevant()).await?;
         let (granting, groups) = (evaluator.granting(), &directory.groups);
-        let mut search =
-            Search { paths, query: self, evaluator, groups, known: Cache::new(reader)? };
+        let mut search = Search {
+            paths,
+            query: self,
+            evaluator,
+            directory: &directory,
+            known: Cache::new(reader)?,
+        };
 
-        let mut roles = roles::load(reader, None).await?;
-        roles.retain(|role| role.assigns_entities || !role.policies.is_disjoint(&granting));
-        reader.charge(roles.iter().map(roles::weight_of).sum())?;
+        let roles = directory.roles(reader, roles).await?;
         search.mark_roles(reader, roles.clone()).await?;
 
         let wall = reader.kernel.wall_time(reader.now_ms);
         let mut holders = Holders::new(&directory, granting, roles);
+        holders.add_batch_tokens(reader, page).await?;
         while let Some(mut subject) = holders.next(reader).await? {
             let memory = &mut reader.memory.part(0)?;
             if page.wants(subject.kind.name())
@@ -200,177 +230,5 @@ impl Query {
     }
 }
 
-/// A query in one namespace, which is the first of its `admin_paths`.
-struct Search<'a> {
-    query: &'a mut Query,
-    paths: Vec<String>,
-    evaluator: Evaluator,
-    groups: &'a Groups,
-    /// Recent results that depend only on the ACL, by its ID.
-    known: Cache<u64, Option<Arc<Access>>>,
-}
-
-struct Access {
-    grants: Vec<Grant>,
-    escalations: BTreeMap<Method, Grant>,
-}
-
-impl Search<'_> {
-    /// Finds the roles whose credentials lead to access, through any number of other roles.
-    async fn mark_roles(
-        &mut self,
-        reader: &mut Reader<'_>,
-        mut roles: Vec<Subject>,
-    ) -> Result<(), Error> {
-        loop {
-            let mut reached = Vec::new();
-            for mut role in std::mem::take(&mut roles) {
-                let memory = &mut reader.memory.part(0)?;
-                match role.assigns_entities
-                    || self.assess(reader, &mut role, memory).await?.is_some()
-                {
-                    true => reached.push(role),
-                    false => roles.push(role),
-                }
-            }
-            if reached.is_empty() {
-                return Ok(());
-            }
-            self.query.admin_paths[0].add_roles(reader, &reached).await?;
-        }
-    }
-
-    /// A subject's access and, if that is not all, its ways to get more. `None` if it has neither.
-    /// A result that is not cached is charged to `memory`.
-    async fn assess(
-        &mut self,
-        reader: &mut Reader<'_>,
-        subject: &mut Subject,
-        memory: &mut Charge,
-    ) -> Result<Option<Arc<Access>>, Error> {
-        reader.step().await?;
-        let callers = self.evaluator.callers(subject, &self.paths, memory)?;
-        if callers.len() != 1 || !self.evaluator.is_focused(&callers[0]) {
-            return self.evaluate(reader, subject, callers, memory).await;
-        }
-        let id = self
-            .evaluator
-            .acl(reader, self.groups, subject, &callers[0], &self.query.namespace)?
-            .id;
-        if let Some(known) = self.known.get(&id)? {
-            return Ok(known);
-        }
-        let mut memory = memory.part(0)?;
-        let access = self.evaluate(reader, subject, callers, &mut memory).await?;
-        self.known.insert(id, access, memory.into_bytes())
-    }
-
-    async fn evaluate(
-        &mut self,
-        reader: &mut Reader<'_>,
-        subject: &mut Subject,
-        callers: Vec<Caller>,
-        memory: &mut Charge,
-    ) -> Result<Option<Arc<Access>>, Error> {
-        let (query, groups) = (&*self.query, self.groups);
-        let (base, namespace) = (self.evaluator.base(&query.namespace), query.namespace.id()?);
-        let (mut grants, mut escalations) = (Vec::new(), Escalations::new(reader)?);
-        let mut denied: Vec<&Probe> = query.probes.iter().collect();
-        for caller in callers {
-            reader.step().await?;
-            let acl = self.evaluator.acl(reader, groups, subject, &caller, &query.namespace)?.acl;
-            for probe in std::mem::take(&mut denied) {
-                match probe.check(reader, namespace, &acl)? {
-                    Some(permission) => Grant::new(
-                        [base, probe.path.as_str()].concat(),
-                        probe.capability,
-                        permission,
-                        &caller,
-                    )
-                    .add_to(&mut grants, memory)?,
-                    None => denied.push(probe),
-                }
-            }
-            if denied.is_empty() {
-                break;
-            } else if self.evaluator.is_focused(&caller) {
-                continue;
-            }
-            for admin in &query.admin_paths {
-                let acl =
-                    self.evaluator.acl(reader, groups, subject, &caller, &admin.namespace)?.acl;
-                let base = self.evaluator.base(&admin.namespace);
-                admin.find(reader, subject, &caller, &acl, base, &mut escalations).await?;
-            }
-            for policy in deletable(&acl, &denied) {
-                reader.step().await?;
-                let deletion = Deletion { query, groups, policy: &policy, denied: &denied };
-                let grant = deletion.check(reader, &mut self.evaluator, subject, &caller)?;
-                if let Some(grant) = grant {
-                    escalations.insert(Method::DeletePolicy, grant)?;
-                }
-            }
-        }
-        memory.add(escalations.memory.into_bytes())?;
-        let escalations = escalations.grants;
-        Ok((!grants.is_empty() || !escalations.is_empty())
-            .then(|| Arc::new(Access { grants, escalations })))
-    }
-}
-
-/// The policies whose rules decide the denied requests, if the ACL might delete a policy.
-fn deletable(acl: &Acl, denied: &[&Probe]) -> BTreeSet<Arc<str>> {
-    let deletes = acl.rules().iter().any(|rule| {
-        rule.grant.capabilities.contains(Capability::Delete)
-            && crate::pattern::intersect(&rule.pattern.text(), "sys/polic*").is_some()
-    });
-    let rules = denied
-        .iter()
-        .filter(|_| deletes)
-        .filter_map(|probe| acl.deciding_rule(probe.path.as_str(), probe.capability));
-    let policies = rules.flat_map(|rule| &rule.sources).map(|source| source.policy.clone());
-    policies.filter(|policy| &**policy != policy_store::DEFAULT_POLICY).collect()
-}
-
-/// The deletion of a policy that overrides a subject's other rules.
-struct Deletion<'a> {
-    query: &'a Query,
-    groups: &'a Groups,
-    policy: &'a str,
-    denied: &'a [&'a Probe],
-}
-
-impl Deletion<'_> {
-    /// The grant that allows the deletion, if a denied request would then be allowed.
-    fn check(
-        &self,
-        reader: &mut Reader<'_>,
-        evaluator: &mut Evaluator,
-        subject: &mut Subject,
-        caller: &Caller,
-    ) -> Result<Option<Grant>, Error> {
-        let &Self { query, groups, policy, denied } = self;
-        let home = &query.admin_paths[0];
-        let acl = evaluator.acl(reader, groups, subject, caller, &home.namespace)?.acl;
-        let mut grant = None;
-        for directory in ["sys/policies/acl/", "sys/policy/"] {
-            grant = grant.or(home.check(
-                reader,
-                caller,
-                &acl,
-                &[directory, policy].concat(),
-                Method::DeletePolicy,
-            )?);
-        }
-        let policies = caller.policies.iter().filter(|name| *name != policy).cloned().collect();
-        let (mut subject, caller) = (subject.clone(), Caller { policies, ..caller.clone() });
-        subject.inheriting = None;
-        let without = evaluator.acl(reader, groups, &mut subject, &caller, &query.namespace)?.acl;
-        for probe in denied {
-            if probe.check(reader, query.namespace.id()?, &without)?.is_some() {
-                return Ok(grant);
-            }
-        }
-        Ok(None)
-    }
-}
+const OTHER_ISSUERS: &str = "a certificate role leads to access; those who get its certificates through \
+    ACME, or from a CA outside its namespace and that namespace's parents, are not listed";

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_barrier::NamespaceId;
+use conclave_history::BatchTokens;
 use conclave_kernel::identity::{ENTITIES, EntityRecord, GROUPS, GroupRecord};
 use conclave_kernel::policy_store::{self, DEFAULT_POLICY, ROOT_POLICY};
 use conclave_kernel::tokens::{self, TokenRecord};
@@ -82,12 +83,24 @@ impl Report {
         while let Some(group) = groups.next::<GroupRecord>(reader).await? {
             mark(assignable(group.policies));
         }
+        if unused.is_empty() {
+            return Ok(());
+        }
+        let (namespace, collects) = (reader.tx.namespace(), !reader.is_background);
+        let batch = BatchTokens::load(reader.kernel, namespace, collects, &reader.memory).await?;
+        batch
+            .tokens
+            .values()
+            .flat_map(|token| &token.policies)
+            .for_each(|it| _ = unused.remove(it));
+        let detail = match batch.is_complete {
+            true => "no entity, group, role or token has it",
+            false => "no entity, group, role or service token has it; a batch token may",
+        };
         for name in unused {
             reader.step().await?;
             if let Some(policy) = policy_store::load(&mut reader.tx, &name, reader.now_ms)? {
                 let time = (policy.modified_ms > 0).then(|| self.wall.format(policy.modified_ms));
-                // Batch tokens are not stored.
-                let detail = "no entity, group, role or service token has it; a batch token may";
                 self.add(UNUSED_POLICY, &name, time, detail)?;
             }
         }

@@ -1,9 +1,12 @@
 //! Who could grant access to themselves.
 
-use conclave_core::testing::client_token;
+use std::sync::Arc;
+
+use conclave_core::testing::{Bench, client_token};
+use conclave_mount::Engine;
 use serde_json::json;
 
-use super::{bench, column, readers, review, role, rule, subject};
+use super::{bench, column, holder, readers, review, role, rule, subject, ways};
 
 #[test]
 fn only_writes_that_lead_to_access_are_escalations() {
@@ -28,6 +31,12 @@ fn only_writes_that_lead_to_access_are_escalations() {
         ("auth/approle/role/+/secret-id", "update", "assume_role"),
         ("auth/approle/role/WEB/secret-id", "update", "assume_role"),
         ("auth/approle/role/idle/secret-id", "update", ""),
+        ("auth/approle/role/web/bind-secret-id", "update", "assume_role"),
+        ("auth/approle/role/web/secret-id/*", "update delete", ""),
+        ("auth/approle/role/web/token-ttl", "update", ""),
+        ("auth/approle/role/idle/policies", "update", "write_role"),
+        ("auth/userpass/users/+/policies", "update", "write_role"),
+        ("sys/auth/approle/tune", "update sudo", ""),
         ("auth/+/users/team-*", "create", "write_role"),
         ("identity/entity/id/{{identity.entity.id}}", "update", "write_entity"),
         ("identity/entity/name/bob", "update", ""),
@@ -112,4 +121,28 @@ fn self_service_rules_give_a_user_nothing_of_another() {
     assert_eq!(user("ann")["escalations"], json!([]));
     assert!(user("bob").is_null());
     assert_eq!(column(&user("support")["escalations"], "method"), ["assume_role"]);
+}
+
+#[test]
+fn the_roles_and_configuration_of_each_auth_method_control_access() {
+    for (engine, role, config) in [
+        (conclave_aws::auth(), "role/a", "config/client"),
+        (conclave_aws::auth(), "role/a", "config/certificate/a"),
+        (conclave_azure::auth(), "role/a", "config"),
+        (conclave_cert::auth(), "certs/a", "config"),
+        (conclave_gcp::auth(), "role/a", "config"),
+        (conclave_jwt::jwt(), "role/a", "config"),
+        (conclave_kubernetes::auth(), "role/a", "config"),
+        (conclave_ldap::auth(), "groups/a/b", "config"),
+        (conclave_ldap::auth(), "users/a", "config"),
+    ] {
+        let (kind, bench) = (engine.kind(), Bench::new().with_engine(Arc::new(engine)));
+        bench.write("sys/auth/m", &json!({"type": kind})).unwrap();
+        for (method, path) in [("write_role", role), ("configure_auth", config)] {
+            let auth = holder(&bench, &rule(&format!("auth/m/{path}"), "update sudo"));
+            assert_eq!(ways(&bench, &auth), format!("{method} auth/m/{path}"), "{kind}");
+        }
+        let response = bench.post("sys/access/who-can", &json!({"path": "secret/app"})).unwrap();
+        assert!(!response.warnings.concat().contains("auth/"), "{kind}");
+    }
 }

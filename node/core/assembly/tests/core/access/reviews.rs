@@ -228,7 +228,7 @@ fn lint_suggests_the_api_path_of_a_versioned_secret() {
 #[test]
 fn a_route_of_the_node_is_open_to_anyone() {
     let response = bench().post("sys/access/who-can", &json!({"path": "sys/health"})).unwrap();
-    assert_eq!(response.warnings, ["this path is served without a token, so anyone can use it"]);
+    assert_eq!(response.warnings[0], "this path is served without a token, so anyone can use it");
 }
 
 #[test]

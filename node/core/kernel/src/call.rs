@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use conclave_barrier::Transaction;
 use conclave_mount::effects::Detail;
 use conclave_mount::{Client, Computed, MountView};
+use conclave_policy::Factor;
 
 use crate::authorization::{self, ChildAccess, MountRights, Permit};
-use crate::control_group::Approval;
 use crate::namespaces::NamespaceRecord;
 use crate::observer::{Deferred, Observed};
 use crate::request::{PassCodes, without_caller};
@@ -197,6 +197,16 @@ impl Call<'_> {
         }
     }
 }
+
+/// What a held request runs with.
+pub(crate) struct Approval {
+    pub(crate) factors: Vec<Factor>,
+    /// The hash of the wrapping token whose holder receives the response.
+    pub(crate) holder: Option<[u8; 32]>,
+}
+
+/// The approval of a request that was not held.
+pub(crate) static NO_APPROVAL: Approval = Approval { factors: Vec::new(), holder: None };
 
 /// Whether the request may have taken effect, which decides the error after a timeout.
 #[derive(Default)]

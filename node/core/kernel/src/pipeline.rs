@@ -23,9 +23,9 @@ use conclave_mount::{Client, Computed, HttpHead};
 use conclave_ports::Elapsed;
 use futures::future::BoxFuture;
 
-use crate::call::{Call, Progress};
+use crate::call::{Approval, Call, NO_APPROVAL, Progress};
 use crate::canonical::CanonicalPath;
-use crate::control_group::{Approval, HeldRequest, NO_APPROVAL};
+use crate::control_group::HeldRequest;
 use crate::endpoint::Endpoint;
 use crate::kernel::{CoreParts, WorkloadTokenSigner};
 use crate::login::SecondFactor;

@@ -17,16 +17,6 @@ use crate::{Error, ErrorCode, Kernel, Response, errors, rows, wrapping};
 
 pub use record::{HeldRequest, accessors};
 
-/// What a held request runs with.
-pub(crate) struct Approval {
-    pub(crate) factors: Vec<Factor>,
-    /// The hash of the wrapping token whose holder receives the response.
-    pub(crate) holder: Option<[u8; 32]>,
-}
-
-/// The approval of a request that was not held.
-pub(crate) static NO_APPROVAL: Approval = Approval { factors: Vec::new(), holder: None };
-
 /// Stores the request, and responds with the token that will run it.
 pub(crate) async fn hold(
     kernel: &Kernel,

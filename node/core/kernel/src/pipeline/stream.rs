@@ -6,7 +6,6 @@ use conclave_ports::Elapsed;
 use super::{limits, retry, use_count};
 use crate::call::{Call, Progress};
 use crate::canonical::CanonicalPath;
-use crate::control_group::NO_APPROVAL;
 use crate::observer::Deferred;
 use crate::request_audit::{AuditContext, PendingAudit};
 use crate::routing::Target;

@@ -5,6 +5,7 @@
 //! identity/members/<group id>/<roster>/entities/<id>       a roster, with one row per member
 //! identity/members/<group id>/<roster>/groups/<id>
 //! identity/old-rosters/<group id>.<roster>                 an obsolete roster that is being swept
+//! identity/kept-rosters/<group id>.<roster>                a roster that a restore may bring back
 //! ```
 //!
 //! A membership is valid only while its group exists and its roster is current. Writing one row
@@ -179,6 +180,38 @@ pub fn leave_all(tx: &mut Transaction, kind: Member, id: &str) -> Result<(), Err
 pub fn abandon(tx: &mut Transaction, group: &GroupRecord) -> Result<(), Error> {
     let name = format!("{}.{}", group.id, group.roster);
     tx.put(&rows::identity(&[OLD_ROSTERS, &name]), Bytes::new()).map_err(errors::from_barrier)
+}
+
+/// Marks a group's member list as being in the trash, or removes the mark.
+pub fn set_kept(tx: &mut Transaction, group: &GroupRecord, is_kept: bool) -> Result<(), Error> {
+    let row = kept_row(&group.id, group.roster);
+    if is_kept { tx.put(&row, Bytes::new()) } else { tx.delete(&row) }.map_err(errors::from_barrier)
+}
+
+/// A member's rosters that are current or in the trash. Only `id` and `roster` are set.
+pub fn rosters(tx: &mut Transaction, member_id: &str) -> Result<Vec<GroupRecord>, Error> {
+    let mut found = Vec::new();
+    for Membership { group_id: id, roster } in memberships(tx, member_id)? {
+        let group = GroupRecord { id, roster, ..GroupRecord::default() };
+        if is_current(tx, &group)? || is_kept(tx, &group)? {
+            found.push(group);
+        }
+    }
+    Ok(found)
+}
+
+/// Whether the group exists and has this member list.
+pub fn is_current(tx: &mut Transaction, group: &GroupRecord) -> Result<bool, Error> {
+    Ok(GROUPS.load(tx, &group.id)?.is_some_and(|now| now.roster == group.roster))
+}
+
+/// Whether [`set_kept`] has marked this member list.
+pub fn is_kept(tx: &mut Transaction, group: &GroupRecord) -> Result<bool, Error> {
+    Ok(rows::read::<()>(tx, &kept_row(&group.id, group.roster))?.is_some())
+}
+
+fn kept_row(group_id: &str, roster: u64) -> Path {
+    rows::identity(&["kept-rosters", &format!("{group_id}.{roster}")])
 }
 
 /// Deletes up to `count` members of an obsolete member list. Returns whether such a list exists.

@@ -10,7 +10,7 @@ use crate::expiration::index::JobId;
 use crate::leases::{self, PendingLease};
 use crate::login::{self, LoginAttempt, SecondFactor};
 use crate::routing::Target;
-use crate::{Error, Kernel, Operation, Response, errors, trash};
+use crate::{Error, Kernel, Operation, Response, errors, restorable, trash};
 
 /// Runs the engine, then turns the login or lease that it returns into a token or a stored lease.
 pub(crate) async fn serve(
@@ -38,11 +38,11 @@ pub(crate) async fn serve(
     let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
     host.is_read = follow_up.is_read;
     host.deferred = Some(call.deferred);
-    host.deleter = call.permit.caller.as_ref().map(|caller| &*caller.record);
-    if call.request.operation == Operation::Delete
+    host.deleter = call.permit.caller.as_ref();
+    let deletes_object = call.request.operation == Operation::Delete
         && engine.trash().is_none()
-        && !mount.is_built_in()
-    {
+        && !mount.is_built_in();
+    if deletes_object {
         host.removed = Some(trash::Removed::default());
     }
     host.release_connection = Some(|kernel, tx, mount, name| {
@@ -54,13 +54,16 @@ pub(crate) async fn serve(
         host.keep_removed(path)?;
         response.warnings.extend(host.trash_warning.map(str::to_owned));
     }
-    let (details, issue) = (host.login, host.issue);
+    let (details, issue, kept) = (host.login, host.issue, host.kept);
     follow_up.login_private = details.private.clone();
     follow_up.effect = host.effect.filter(|_| response.is_ok());
     follow_up.commits_error = host.commits_on_error && response.is_err();
     let keeps_writes = response.is_ok() || follow_up.commits_error;
     follow_up.has_written =
         host.wants_write || (keeps_writes && !tx.is_empty() && !engine.is_storage_only());
+    if deletes_object && response.is_ok() && !tx.is_empty() {
+        restorable::note_in_mount(kernel, call, tx, mount, kept.map(|entry| *entry))?;
+    }
     let lease = response.as_mut().ok().and_then(|response| response.lease.take());
     let name = engine.login_name(&request);
     let attempt = LoginAttempt { kernel, call, mount };

@@ -13,15 +13,15 @@
 //! The crate knows no specific engine, and nothing of Raft, the disk or HTTP. Engines and the
 //! system API are passed in by `conclave-core`, which is the interface for the rest of the node.
 
-// Transactions and watches, which reuse the stages of the pipeline.
-pub mod txn;
+// Watches, which reuse the stages of the pipeline.
 pub mod watch;
 
-// The pipeline and its route table.
+// The pipeline, its route table, and transactions, whose replays it checks.
 pub mod endpoint;
 pub mod help;
 pub mod pipeline;
 pub mod placement;
+pub mod txn;
 
 // Stages that run after authorization.
 pub mod control_group;
@@ -37,6 +37,7 @@ pub mod cleanup;
 mod engine_host;
 pub mod events;
 pub mod leases;
+pub mod restorable;
 pub mod restore_effects;
 
 // From a request to an authorized call.

@@ -11,6 +11,7 @@
 //! authority                     rewritten by every change to the rights of existing tokens
 //! removed-mounts/<id>           a disabled mount whose rows are being swept
 //! retained-mounts/<id>          a disabled mount that is in the trash
+//! closed-mounts/<id>            a restored auth mount that refuses logins
 //! trash/…                       what was deleted and can be restored; see the kernel's `trash`
 //! policy-history/…              earlier versions of policies; see `conclave-sys-api`
 //! password-policies/<name>      a password policy
@@ -26,6 +27,7 @@
 //! namespace-shards/<number>     its records
 //! retained-namespaces/<id>      marks a deleted namespace that is in the trash
 //! restored-namespaces/<id>      when a namespace last left the trash; older tokens are invalid
+//! closed-logins/<id>            a restored namespace that refuses logins
 //! cluster-secrets/<name>        a secret of the cluster itself
 //! tokens/<hash>       flat      a token, under the keyed hash of its text
 //! accessors/<hash>    flat      the hash of an accessor's token
@@ -35,6 +37,7 @@
 //! lock-outs/<bucket>  flat      failed login counts and lockouts
 //! quotas                        rate quotas, and how they are applied
 //! quota-options                 further settings of rate quotas
+//! quota-changes                 when an operator last wrote or deleted each quota
 //! versions                      the version history
 //! rekey-backups/<kind>          PGP-encrypted shares of the last rekey that requested a backup
 //! autopilot                     the autopilot configuration
@@ -213,6 +216,16 @@ pub fn restored_namespace(id: &[u8]) -> Path {
     cluster(&["restored-namespaces", &hex::encode(id)], false)
 }
 
+/// The row that exists while a restored namespace refuses logins.
+pub fn closed_namespace(id: &[u8]) -> Path {
+    cluster(&["closed-logins", &hex::encode(id)], false)
+}
+
+/// The row that exists while a restored auth mount refuses logins.
+pub fn closed_mount(id: &[u8]) -> Path {
+    path(&["closed-mounts", &hex::encode(id)], false)
+}
+
 /// A slash-separated path below `trash/`.
 pub fn trash(below: &str) -> Path {
     let segments: Vec<_> = std::iter::once("trash").chain(below.split('/')).collect();
@@ -293,6 +306,11 @@ pub fn quotas() -> Path {
 /// The further settings of rate quotas.
 pub fn quota_options() -> Path {
     cluster(&["quota-options"], false)
+}
+
+/// When an operator last wrote or deleted each quota.
+pub fn quota_changes() -> Path {
+    cluster(&["quota-changes"], false)
 }
 
 /// A password policy.

@@ -21,6 +21,10 @@ use crate::{Error, cluster_secrets, errors, rows};
 /// The feature level that introduced the trash and policy versions.
 pub const LEVEL: u32 = 4;
 
+/// The feature level that introduced guards, closed logins, and the trash for identity objects,
+/// MFA, token roles and quotas.
+pub const GUARDS_LEVEL: u32 = 6;
+
 /// The warning of a deletion that bypasses the trash in order to free space.
 pub const DISK_FULL_WARNING: &str = "the disk is full, so this deletion is permanent";
 
@@ -57,6 +61,30 @@ pub struct Entry {
     /// How many entries inside it a restore in progress has brought back.
     #[prost(uint64, tag = "7")]
     pub contents_restored: u64,
+    /// The start of the hash of the token that deleted it. Empty below [`GUARDS_LEVEL`].
+    #[prost(bytes = "vec", tag = "8")]
+    pub deleter_id: Vec<u8>,
+    /// The first entries that a restore in progress has brought back.
+    #[prost(message, repeated, tag = "9")]
+    pub contents: Vec<Content>,
+    /// How long before this entry the earliest of all those was deleted.
+    #[prost(uint64, tag = "10")]
+    pub contents_lead_ms: u64,
+}
+
+/// An entry that was restored with its mount or namespace. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Content {
+    /// See [`Entry::kind`].
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    /// Its path in its namespace.
+    #[prost(string, tag = "2")]
+    pub path: String,
+    /// The warnings of its restore.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: Vec<String>,
 }
 
 /// What a DELETE removed from an engine that has no trash hooks. Tags are never reused.
@@ -105,6 +133,14 @@ impl Entry {
         let (order, random) = (tx.view().revision() & 0xffff, hex::encode(ports.random::<5>()));
         let id = format!("{}{order:04x}{random}", id_prefix(now_ms));
         Self { id, deleted_ms: now_ms, actor, ..Self::default() }
+    }
+
+    /// Whether one token is known to have deleted both entries.
+    pub fn has_deleter_of(&self, other: &Self) -> bool {
+        if !self.deleter_id.is_empty() && !other.deleter_id.is_empty() {
+            return self.deleter_id == other.deleter_id;
+        }
+        self.actor == other.actor && !self.actor.accessor.is_empty()
     }
 
     /// Writes the entry.
@@ -183,12 +219,20 @@ mod tests {
                 namespace: vec![4],
             },
             contents_restored: 7,
+            ..Entry::default()
         };
         let encoded = hex::encode(entry.encode_to_vec());
         assert_eq!(encoded, "0a016912016b1a010322016e2805320c0a01611201621a01632201043807");
         assert_eq!(
             entry_row("123456789").segments.join("/"),
             "trash/entries/12345/1234567/123456789"
+        );
+        let contents =
+            vec![Content { kind: "k".into(), path: "p".into(), warnings: vec!["w".into()] }];
+        let entry = Entry { deleter_id: vec![8], contents, contents_lead_ms: 10, ..entry };
+        assert_eq!(
+            hex::encode(entry.encode_to_vec()),
+            encoded + "4201084a090a016b1201701a0177500a"
         );
         let removed =
             Removed { rows: [("r".into(), "v".into())].into(), jobs: [("j".into(), 2)].into() };

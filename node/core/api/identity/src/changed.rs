@@ -33,7 +33,7 @@ pub(crate) fn group_alias(cx: &mut Context<'_>, alias: &AliasRecord) -> Result<(
     Ok(())
 }
 
-fn id(cx: &Context<'_>, kind: &str, id: &str) {
+pub(crate) fn id(cx: &Context<'_>, kind: &str, id: &str) {
     cx.call.note(Detail::Object(format!("identity/{kind}/id/{id}")));
 }
 

@@ -6,7 +6,7 @@ use conclave_kernel::identity::{ENTITY_ALIASES, GROUP_ALIASES, membership, stage
 use conclave_kernel::transaction::{aside, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
 
-use crate::{entity_aliases, group_aliases};
+use crate::{entity_aliases, group_aliases, trash};
 
 /// Obsolete memberships deleted per log entry.
 const MEMBERS_MAX: usize = 256;
@@ -84,7 +84,7 @@ fn empty_groups(
     aliases.sort_by(|a, b| a.id.cmp(&b.id));
     aliases.truncate(count);
     for alias in &aliases {
-        group_aliases::empty_group(tx, alias, now_ms)?;
+        group_aliases::empty_group(kernel, tx, alias, now_ms)?;
     }
     match aliases.last() {
         Some(last) => rows::write(tx, &row, &last.id),
@@ -103,6 +103,7 @@ fn sweep_aliases(tx: &mut Transaction, count: usize, now_ms: u64) -> Result<(), 
         group_aliases::remove(tx, alias, now_ms)?;
     }
     if of_entities.len() + of_groups.len() < count {
+        trash::suspended::erase(tx, &accessor)?;
         tx.delete(&rows::identity(&[DISABLED, &accessor])).map_err(errors::from_barrier)?;
     }
     Ok(())

@@ -1,21 +1,24 @@
 //! `identity/entity`: entities.
 
+use conclave_barrier::Transaction;
+use conclave_kernel::call::Call;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::identity::membership::{self, Member};
-use conclave_kernel::identity::{
-    ENTITIES, ENTITY_ALIASES, EntityRecord, MERGED, alias_metadata, validate,
-};
+use conclave_kernel::identity::{ENTITIES, EntityRecord, validate};
 use conclave_kernel::ids::make_id;
-use conclave_kernel::{Error, Response, errors, policy_store, rows};
+use conclave_kernel::transaction::{aside, update};
+use conclave_kernel::{Error, ErrorCode, Kernel, Response, policy_store, restorable};
 use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, Pairs, StringList};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{changed, views};
+use crate::trash::entity::DeletedEntity;
+use crate::{changed, trash, views};
 
-/// A batch must fit in one log entry.
 const BATCH_MAX: usize = 500;
+
+/// A larger batch takes several log entries, because the trash gets a copy of each entity.
+const ENTRY_ENTITIES_MAX: usize = 24;
 
 pub(crate) fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
@@ -46,6 +49,9 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     }
     entity.updated_ms = cx.call.now_ms;
     if let Some(before) = before {
+        if before.policies.iter().any(|policy| !entity.policies.contains(policy)) {
+            trash::note_edit(cx, "entity", &entity.id, &entity.name)?;
+        }
         ENTITIES.replace(cx.tx, &before, &entity)?;
         policy_store::invalidate_acls(cx.tx)?;
         return Ok(Response::empty());
@@ -88,7 +94,7 @@ pub(crate) fn delete_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Ignores unknown IDs.
-pub(crate) fn delete_batch(
+pub(crate) async fn delete_batch(
     cx: &mut Context<'_>,
     Batch { entity_ids }: Batch,
 ) -> Result<Response, Error> {
@@ -101,33 +107,66 @@ pub(crate) fn delete_batch(
     }
     ids.sort_unstable();
     ids.dedup();
-    let mut entities = Vec::with_capacity(ids.len());
-    for id in &ids {
-        entities.extend(ENTITIES.load(cx.tx, id)?);
+    let (kernel, call, namespace) = (cx.kernel, cx.call, cx.tx.namespace());
+    // The caller's own entity goes last, so that the restarted request is still authorized.
+    ids.sort_by_key(|id| call.permit.identity().is_none_or(|own| own.id() != id));
+    let found = load_all(&mut aside(&kernel.barrier, cx.tx), &ids)?;
+    let existing: Vec<_> = found.into_iter().map(|entity| entity.id).collect();
+    if existing.len() <= ENTRY_ENTITIES_MAX {
+        let entities = load_all(cx.tx, &existing)?;
+        if ids.len() > ENTRY_ENTITIES_MAX {
+            // An earlier attempt may have deleted the others.
+            for id in ids.iter().filter(|id| validate::is_id(id)) {
+                changed::id(cx, "entity", id);
+            }
+        }
+        return delete(cx, &entities);
     }
-    delete(cx, &entities)
+    cx.progress.begin();
+    let (mut rest, mut count) = (&existing[1..], ENTRY_ENTITIES_MAX);
+    while !rest.is_empty() {
+        let (batch, later) = rest.split_at(count.min(rest.len()));
+        let step = |tx: &mut Transaction, _| {
+            kernel.enter(tx, namespace)?;
+            let entities = load_all(tx, batch)?;
+            discard(kernel, call, tx, &entities)
+        };
+        match update(&kernel.barrier, step).await {
+            Err(error) if error.code == ErrorCode::TooLarge && count > 1 => count /= 2,
+            done => rest = done.map(|_| later)?,
+        }
+    }
+    cx.restart()
+}
+
+fn load_all(tx: &mut Transaction, ids: &[String]) -> Result<Vec<EntityRecord>, Error> {
+    ids.iter().filter_map(|id| ENTITIES.load(tx, id).transpose()).collect()
 }
 
 /// Tokens of a deleted entity are rejected.
 fn delete(cx: &mut Context<'_>, entities: &[EntityRecord]) -> Result<Response, Error> {
     for entity in entities {
         changed::entity(cx, entity);
-        for id in &entity.alias_ids {
-            if let Some(alias) = ENTITY_ALIASES.load(cx.tx, id)? {
-                alias_metadata::remove_alias(cx.tx, &alias)?;
-            }
-        }
-        for id in &entity.merged_ids {
-            cx.tx.delete(&rows::identity(&[MERGED, id])).map_err(errors::from_barrier)?;
-        }
-        membership::leave_all(cx.tx, Member::Entity, &entity.id)?;
-        conclave_mfa::forget_keys(cx.tx, &entity.id)?;
-        ENTITIES.remove(cx.tx, entity)?;
     }
-    if !entities.is_empty() {
-        policy_store::invalidate_acls(cx.tx)?;
+    Ok(Response { warnings: discard(cx.kernel, cx.call, cx.tx, entities)?, ..Response::empty() })
+}
+
+/// Moves entities to the trash, and returns warnings.
+fn discard(
+    kernel: &Kernel,
+    call: &Call<'_>,
+    tx: &mut Transaction,
+    entities: &[EntityRecord],
+) -> Result<Vec<String>, Error> {
+    let mut warnings = Vec::new();
+    for entity in entities {
+        let deleted = DeletedEntity::take(tx, entity.clone())?;
+        let path = trash::path("entity", &entity.id, &entity.name);
+        warnings.extend(restorable::discard(kernel, call, tx, &path, deleted)?);
+        policy_store::invalidate_acls(tx)?;
     }
-    Ok(Response::empty())
+    warnings.dedup();
+    Ok(warnings)
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -3,7 +3,8 @@
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{
-    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, Indexed, alias_metadata, validate,
+    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, Indexed, alias_metadata, membership,
+    validate,
 };
 use conclave_kernel::ids::make_id;
 use conclave_kernel::login::refresh_groups;
@@ -13,7 +14,8 @@ use conclave_mount::{Hint, login_name};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::{changed, entities, non_empty, views};
+use crate::trash::entity::DeletedAlias;
+use crate::{changed, entities, non_empty, trash, views};
 
 pub(crate) fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
@@ -168,7 +170,12 @@ pub(crate) fn read_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     if let Some(alias) = ENTITY_ALIASES.load(cx.tx, cx.name())? {
         changed::entity_alias(cx, &alias)?;
+        let mut deleted = DeletedAlias::of(cx.tx, &alias)?;
+        deleted.rosters = membership::rosters(cx.tx, &alias.owner_id)?;
         remove(cx.tx, &alias)?;
+        let remaining = membership::rosters(cx.tx, &alias.owner_id)?;
+        deleted.rosters.retain(|roster| !remaining.contains(roster));
+        return cx.discard(&trash::id_path("entity-alias", &alias.id), deleted);
     }
     Ok(Response::empty())
 }

@@ -6,11 +6,13 @@ use conclave_kernel::identity::{
     AliasRecord, GROUP_ALIASES, GROUPS, GroupRecord, Indexed, membership, validate,
 };
 use conclave_kernel::ids::make_id;
-use conclave_kernel::{Error, Response, policy_store};
+use conclave_kernel::{Error, Kernel, Response, policy_store};
 use conclave_mount::Hint;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::trash::group::DeletedAlias;
+use crate::trash::{id_path, suspended};
 use crate::{changed, groups, non_empty, views};
 
 pub(crate) fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
@@ -102,8 +104,11 @@ fn set_alias(
     now_ms: u64,
 ) -> Result<(), Error> {
     membership::abandon(tx, group)?;
-    let updated =
-        GroupRecord { alias_id: alias_id.into(), roster: group.roster + 1, ..group.clone() };
+    let updated = GroupRecord {
+        alias_id: alias_id.into(),
+        roster: suspended::next_roster(group),
+        ..group.clone()
+    };
     groups::replace(tx, group, updated, now_ms)?;
     policy_store::invalidate_acls(tx)
 }
@@ -116,19 +121,25 @@ pub(crate) fn read_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     if let Some(alias) = GROUP_ALIASES.load(cx.tx, cx.name())? {
         changed::group_alias(cx, &alias)?;
-        remove(cx.tx, &alias, cx.call.now_ms)?;
+        let path = id_path("group-alias", &alias.id);
+        let deleted = DeletedAlias::take(cx.tx, alias, cx.call.now_ms)?;
+        return cx.discard(&path, deleted);
     }
     Ok(Response::empty())
 }
 
-/// Empties an alias's group. Later logins fill it again.
+/// Empties an alias's group until its auth mount is restored.
 pub(crate) fn empty_group(
+    kernel: &Kernel,
     tx: &mut Transaction,
     alias: &AliasRecord,
     now_ms: u64,
 ) -> Result<(), Error> {
     let Some(group) = GROUPS.load(tx, &alias.owner_id)? else { return Ok(()) };
-    set_alias(tx, &group, &group.alias_id, now_ms)
+    let mut emptied = GroupRecord { updated_ms: now_ms, ..group.clone() };
+    suspended::empty(kernel, tx, &alias.accessor, &mut emptied)?;
+    GROUPS.replace(tx, &group, &emptied)?;
+    policy_store::invalidate_acls(tx)
 }
 
 /// Deletes an alias and empties its group.

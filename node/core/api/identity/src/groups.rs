@@ -3,7 +3,7 @@
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::membership::{self, Member};
-use conclave_kernel::identity::{GROUP_ALIASES, GROUPS, GroupRecord, validate};
+use conclave_kernel::identity::{GROUPS, GroupRecord, validate};
 use conclave_kernel::ids::make_id;
 use conclave_kernel::{Error, Response, policy_store};
 use conclave_mount::Hint;
@@ -12,7 +12,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::member_lists::{self, MemberLists, Replacement};
-use crate::{changed, views};
+use crate::trash::group::DeletedGroup;
+use crate::{changed, trash, views};
 
 pub(crate) async fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
@@ -37,6 +38,11 @@ pub(crate) async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     let is_same = before.as_ref() == Some(&group);
     if before.is_none() {
         group.id = member_lists::staged_group_id(cx)?.unwrap_or_else(|| make_id(&cx.kernel.ports));
+    }
+    if let Some(before) = &before
+        && removes_any(cx.tx, before, &group.policies, &members)?
+    {
+        trash::note_edit(cx, "group", &group.id, &group.name)?;
     }
     let changed = match Box::pin(member_lists::replace(cx, &mut group, members)).await? {
         Replacement::Unchanged => before.is_some() && !is_same,
@@ -105,14 +111,25 @@ pub(crate) fn delete_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
 fn delete(cx: &mut Context<'_>, group: Option<GroupRecord>) -> Result<Response, Error> {
     let Some(group) = group else { return Ok(Response::empty()) };
     changed::group(cx, &group);
-    if let Some(alias) = GROUP_ALIASES.load(cx.tx, &group.alias_id)? {
-        GROUP_ALIASES.remove(cx.tx, &alias)?;
-    }
-    membership::leave_all(cx.tx, Member::Group, &group.id)?;
-    membership::abandon(cx.tx, &group)?;
-    GROUPS.remove(cx.tx, &group)?;
+    let path = trash::path("group", &group.id, &group.name);
+    let deleted = DeletedGroup::take(cx.tx, group)?;
     policy_store::invalidate_acls(cx.tx)?;
-    Ok(Response::empty())
+    cx.discard(&path, deleted)
+}
+
+/// Whether a write takes a policy or a member from the group.
+fn removes_any(
+    tx: &mut Transaction,
+    before: &GroupRecord,
+    policies: &[String],
+    members: &MemberLists,
+) -> Result<bool, Error> {
+    for (kind, wanted) in members {
+        if membership::members(tx, before, *kind)?.iter().any(|id| !wanted.contains(id)) {
+            return Ok(true);
+        }
+    }
+    Ok(before.policies.iter().any(|policy| !policies.contains(policy)))
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -10,6 +10,7 @@ mod lists;
 mod lookup;
 mod member_lists;
 mod merge;
+mod trash;
 mod views;
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
@@ -17,6 +18,7 @@ use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 
 pub use cleanup::{note_disabled, note_restored, note_suspended, sweep};
 pub use lists::count_entities;
+pub use trash::{TRASH_KINDS, refill_groups};
 
 /// The routes of entities, groups and aliases.
 pub fn routes() -> Vec<Endpoint> {

@@ -77,7 +77,7 @@ fn absorb(
             move_alias(tx, into, alias, kept)?;
         }
     }
-    let groups = membership::direct(tx, &from.id)?;
+    let groups = membership::rosters(tx, &from.id)?;
     membership::leave_all(tx, Member::Entity, &from.id)?;
     for group in &groups {
         membership::join(tx, group, Member::Entity, &into.id)?;

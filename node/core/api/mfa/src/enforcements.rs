@@ -116,13 +116,12 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut settings = settings::load(cx.tx)?;
-    let is_stored = settings.enforcement(cx.name()).is_some();
-    names::check(cx.name(), is_stored)?;
-    if is_stored {
-        settings.enforcements.retain(|other| other.name != cx.name());
-        settings::store(cx.tx, &settings)?;
-    }
-    Ok(Response::empty())
+    let deleted = settings.enforcement(cx.name()).cloned();
+    names::check(cx.name(), deleted.is_some())?;
+    let Some(deleted) = deleted else { return Ok(Response::empty()) };
+    settings.enforcements.retain(|other| other.name != cx.name());
+    settings::store(cx.tx, &settings)?;
+    cx.discard(&cx.request.path, deleted)
 }
 
 #[derive(Serialize)]

@@ -1,11 +1,11 @@
 //! Generates, destroys and verifies the TOTP keys of entities.
 
-use conclave_barrier::{NamespaceId, Transaction};
+use conclave_barrier::{NamespaceId, Path, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
 use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::transaction::update;
-use conclave_kernel::{Error, Kernel, Response, errors, rows};
+use conclave_kernel::{Error, Kernel, Response, errors, rows, trash};
 use conclave_mount::Hint;
 use conclave_otp::{Totp, barcode};
 use schemars::JsonSchema;
@@ -61,7 +61,10 @@ fn add(cx: &mut Context<'_>, method_id: &str, entity_id: &str) -> Result<Respons
         })?,
         _ => Zeroizing::default(),
     };
-    keys.keys.retain(|key| settings.method(&key.method_id).is_some());
+    // A deleted method can return from the trash.
+    if keys.keys.len() >= settings::METHODS_MAX || trash::retention_ms(cx.tx)? == 0 {
+        keys.keys.retain(|key| settings.method(&key.method_id).is_some());
+    }
     keys.keys.push(KeyRecord {
         method_id: method_id.to_owned(),
         key: std::mem::take(&mut *key),
@@ -93,9 +96,14 @@ fn no_entity() -> Error {
     Error::invalid("entity not found; list 'identity/entity/id'")
 }
 
+/// The row with an entity's keys.
+pub fn keys_row(entity_id: &str) -> Path {
+    rows::identity(&[KEYS, entity_id])
+}
+
 /// Deletes an entity's keys.
 pub fn forget_keys(tx: &mut Transaction, entity_id: &str) -> Result<(), Error> {
-    let row = rows::identity(&[KEYS, entity_id]);
+    let row = keys_row(entity_id);
     match tx.get(&row).map_err(errors::from_barrier)? {
         Some(_) => tx.delete(&row).map_err(errors::from_barrier),
         None => Ok(()),
@@ -203,11 +211,11 @@ impl KeyRecord {
 }
 
 pub(crate) fn load(tx: &mut Transaction, entity_id: &str) -> Result<KeysRecord, Error> {
-    Ok(rows::read(tx, &rows::identity(&[KEYS, entity_id]))?.unwrap_or_default())
+    Ok(rows::read(tx, &keys_row(entity_id))?.unwrap_or_default())
 }
 
 pub(crate) fn store(tx: &mut Transaction, entity_id: &str, keys: &KeysRecord) -> Result<(), Error> {
-    let row = rows::identity(&[KEYS, entity_id]);
+    let row = keys_row(entity_id);
     rows::write(tx, &row, keys)
 }
 

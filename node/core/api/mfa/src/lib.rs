@@ -20,6 +20,7 @@ mod pending;
 mod record;
 mod requirement;
 mod settings;
+mod trash;
 mod validate;
 
 use std::ops::ControlFlow;
@@ -34,7 +35,8 @@ use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 
 use requirement::Requirement;
 
-pub use keys::{forget_keys, merge_keys};
+pub use keys::{forget_keys, keys_row, merge_keys};
+pub use trash::{DELETED_ENFORCEMENTS, DELETED_METHODS};
 pub use validate::login_private;
 
 /// The routes of `identity/mfa/` and `sys/mfa/validate`.

@@ -86,9 +86,10 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
             user.name
         )));
     }
-    if settings.method(&id).is_some() {
+    if let Some(deleted) = settings.method(&id).cloned() {
         settings.methods.retain(|method| method.id != id);
         settings::store(cx.tx, &settings)?;
+        return cx.discard(&cx.request.path, deleted);
     }
     Ok(Response::empty())
 }

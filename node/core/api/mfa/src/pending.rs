@@ -5,7 +5,9 @@ use conclave_kernel::authorization::token_issuer;
 use conclave_kernel::call::Call;
 use conclave_kernel::identity::{Identity, resolve_without_metadata};
 use conclave_kernel::mounts::MountRecord;
-use conclave_kernel::tokens::{NewToken, STATELESS_BYTES_MAX, TokenRecord, stateless};
+use conclave_kernel::tokens::{
+    NewToken, STATELESS_BYTES_MAX, TokenRecord, predates_restore, stateless,
+};
 use conclave_kernel::{Error, Kernel, Response, errors, policy_store, spent_codes};
 use prost::Message;
 use serde_json::json;
@@ -103,7 +105,13 @@ impl Pending {
         };
         let record = PendingRecord::decode(decrypted.record.as_slice())
             .map_err(|_| Error::internal("cannot decode a pending MFA login"))?;
-        let is_expired = now_ms >= record.expires_ms || record.epoch != tx.view().epoch();
+        let is_expired = now_ms >= record.expires_ms
+            || record.epoch != tx.view().epoch()
+            || predates_restore(
+                tx,
+                &record.token.namespace,
+                record.expires_ms.saturating_sub(TTL_MS),
+            )?;
         if is_expired || !record.token.is_of(tx) || spent_codes::is_spent(tx, &decrypted.salt)? {
             return Ok(None);
         }

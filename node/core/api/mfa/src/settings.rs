@@ -6,7 +6,7 @@ use conclave_kernel::{Error, Kernel, namespaces, rows};
 use crate::record::{EnforcementRecord, MethodRecord, SettingsRecord};
 
 /// Every login reads all of them.
-const METHODS_MAX: usize = 128;
+pub(crate) const METHODS_MAX: usize = 128;
 const ENFORCEMENTS_MAX: usize = 128;
 
 pub(crate) fn load(tx: &mut Transaction) -> Result<SettingsRecord, Error> {

@@ -2,6 +2,7 @@
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
+use conclave_kernel::tokens::predates_restore;
 use conclave_kernel::{Error, Response};
 use conclave_mount::Hint;
 use schemars::JsonSchema;
@@ -46,6 +47,11 @@ fn rejection_reason(
     }
     if is_expired(&claims, cx.kernel.wall_ms()) {
         return Ok(Some("error validating claims: token is expired"));
+    }
+    let issued_s = claims.get("iat").and_then(Value::as_u64).unwrap_or(0);
+    let issued_ms = cx.kernel.wall_time(now_ms).cluster_ms_of(issued_s.saturating_mul(1000));
+    if predates_restore(cx.tx, &cx.call.location.namespace.id, issued_ms)? {
+        return Ok(Some("the token was issued before its namespace was restored"));
     }
     Ok(match entity(cx.tx, text("sub"))? {
         None => Some("entity was not found"),

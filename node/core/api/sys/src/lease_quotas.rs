@@ -3,7 +3,7 @@
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::leases::{LeaseQuota, LeaseQuotas};
 use conclave_kernel::mounts::AUTH_PREFIX;
-use conclave_kernel::quotas::{QUOTAS_MAX, TEXT_BYTES_MAX};
+use conclave_kernel::quotas::{QUOTAS_MAX, QuotaChanges, TEXT_BYTES_MAX};
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Boolean, Integer};
 use conclave_mount::names;
@@ -12,7 +12,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::quotas;
+use crate::trash::quotas::SavedQuotas;
+use crate::{quota_path, quotas};
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = LeaseQuotas::load(cx.tx)?;
@@ -29,7 +30,9 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let quota = quota.ok_or_else(Error::not_found)?;
     let with_slash = [quota.path.as_str(), "/"].concat();
     // A namespace or a mount is shown with its slash.
-    let canonical = quotas::path(cx, &quota.path, "").ok().filter(|path| *path == with_slash);
+    let canonical = quota_path::canonical(cx.kernel, cx.tx, &quota.path, "")
+        .ok()
+        .filter(|path| *path == with_slash);
     Response::json(&json!({
         "counter": quota.count(cx.kernel, cx.tx, false)?,
         "inheritable": quota.path.is_empty() || quotas::is_namespace(cx, &with_slash)?,
@@ -55,7 +58,8 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
             "'role' is not supported: leases are counted by path, and tokens are not counted",
         ));
     }
-    let path = quotas::path(cx, body.path.as_deref().unwrap_or_default(), "")?;
+    let path =
+        quota_path::canonical(cx.kernel, cx.tx, body.path.as_deref().unwrap_or_default(), "")?;
     if path.ends_with('*') {
         return Err(Error::invalid("omit the '*': a lease quota covers everything below its path"));
     }
@@ -82,6 +86,7 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     }
     let at = table.quotas.partition_point(|other| other.name < quota.name);
     table.quotas.insert(at, quota);
+    QuotaChanges::note(cx.kernel, cx.tx, &cx.request.path)?;
     table.store(cx.tx)?;
     let warning = "this quota counts the leases of secrets engines; tokens are not counted";
     let warnings = if covers_namespace { vec![warning.to_owned()] } else { Vec::new() };
@@ -91,13 +96,12 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
 /// Succeeds even if it does not exist.
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut table = LeaseQuotas::load(cx.tx)?;
-    let before = table.quotas.len();
-    table.quotas.retain(|quota| quota.name != cx.name());
-    names::check(cx.name(), table.quotas.len() < before)?;
-    if table.quotas.len() < before {
+    let deleted: Vec<_> = table.quotas.extract_if(.., |quota| quota.name == cx.name()).collect();
+    names::check(cx.name(), !deleted.is_empty())?;
+    if !deleted.is_empty() {
         table.store(cx.tx)?;
     }
-    Ok(Response::empty())
+    SavedQuotas::new(Vec::new(), deleted).discard(cx)
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -29,6 +29,7 @@ mod password_policies;
 mod pause;
 mod policies;
 mod policy_versions;
+mod quota_path;
 mod quotas;
 mod raft_configuration;
 mod regions;

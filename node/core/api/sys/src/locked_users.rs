@@ -44,12 +44,16 @@ struct Tenant {
 /// The request's namespace and its descendants, except sealed, locked and denied ones. The current
 /// ACL suffices, because a deny also covers namespaces newer than its policy.
 fn tenants(cx: &mut Context<'_>) -> Result<Vec<Tenant>, Error> {
-    let (kernel, acl, here) = (cx.kernel, cx.acl(), &cx.call.location.namespace);
+    let (kernel, here) = (cx.kernel, &cx.call.location.namespace);
     let (table, mut tenants) = (kernel.namespaces.at(cx.tx)?, Vec::new());
-    let is_denied = |path: &str| acl.denies(&format!("{path}sys/locked-users"));
-    let below = table.below(&here.path).filter(|namespace| {
-        table.lock_on(namespace).is_none() && !namespace.below(&here.path).is_some_and(is_denied)
-    });
+    let is_denied = |path: &str| cx.hides(&format!("{path}sys/locked-users"));
+    let below: Vec<_> = table
+        .below(&here.path)
+        .filter(|namespace| {
+            table.lock_on(namespace).is_none()
+                && !namespace.below(&here.path).is_some_and(is_denied)
+        })
+        .collect();
     for namespace in once(here).chain(below) {
         match kernel.enter(cx.tx, namespace.id()?) {
             Err(error) if error.code == ErrorCode::Sealed => continue,

@@ -55,9 +55,8 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name();
-    crate::trash::password_policy::keep(cx, name)?;
-    password_policy::delete(cx.tx, name)?;
-    Ok(Response::empty())
+    let response = crate::trash::password_policy::keep(cx, name)?;
+    password_policy::delete(cx.tx, name).map(|()| response)
 }
 
 /// The password is not stored.

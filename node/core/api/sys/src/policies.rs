@@ -157,9 +157,8 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     if name == DEFAULT_POLICY {
         return Err(Error::invalid("cannot delete \"default\" policy"));
     }
-    trash::policy::keep(cx, &name)?;
-    policy_store::delete(cx.tx, &name)?;
-    Ok(Response::empty())
+    let response = trash::policy::keep(cx, &name)?;
+    policy_store::delete(cx.tx, &name).map(|()| response)
 }
 
 /// The policy name in the path, unless it is invalid or immutable.

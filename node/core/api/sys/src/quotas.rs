@@ -1,11 +1,10 @@
 //! `sys/quotas`: rate limit quotas.
 
-use conclave_barrier::NamespaceId;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::quotas::{
-    self, EXEMPT_PATHS_MAX, Fallback, QUOTAS_MAX, RateQuota, RateQuotas, TEXT_BYTES_MAX,
+    EXEMPT_PATHS_MAX, Fallback, QUOTAS_MAX, QuotaChanges, RateQuota, RateQuotas, TEXT_BYTES_MAX,
 };
-use conclave_kernel::{Error, Response, system_route};
+use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Boolean, DurationMs, StringList, present};
 use conclave_mount::names;
 use conclave_mount::path::is_plain;
@@ -13,6 +12,9 @@ use conclave_policy::fold::fold_name;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
+
+use crate::quota_path;
+use crate::trash::quotas::SavedQuotas;
 
 /// Requests in an interval.
 const RATE_MAX: f64 = 1e9;
@@ -77,6 +79,7 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     }
     let at = table.quotas.partition_point(|other| other.name < quota.name);
     table.quotas.insert(at, quota);
+    QuotaChanges::note(cx.kernel, cx.tx, &cx.request.path)?;
     table.store(cx.tx)?;
     Ok(Response::empty())
 }
@@ -84,13 +87,12 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
 /// Succeeds even if it does not exist.
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut table = RateQuotas::load(cx.tx)?;
-    let before = table.quotas.len();
-    table.quotas.retain(|quota| quota.name != cx.name());
-    names::check(cx.name(), table.quotas.len() < before)?;
-    if table.quotas.len() < before {
+    let deleted: Vec<_> = table.quotas.extract_if(.., |quota| quota.name == cx.name()).collect();
+    names::check(cx.name(), !deleted.is_empty())?;
+    if !deleted.is_empty() {
         table.store(cx.tx)?;
     }
-    Ok(Response::empty())
+    SavedQuotas::new(deleted, Vec::new()).discard(cx)
 }
 
 pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -188,7 +190,12 @@ impl Body {
             return Err(Error::invalid("an interval may be at most 30 days"));
         }
         let role = self.role.unwrap_or_default();
-        let path = path(cx, self.path.as_deref().unwrap_or_default(), &role)?;
+        let path = quota_path::canonical(
+            cx.kernel,
+            cx.tx,
+            self.path.as_deref().unwrap_or_default(),
+            &role,
+        )?;
         if [&name, &role].iter().any(|text| text.len() > TEXT_BYTES_MAX || !is_plain(text)) {
             return Err(Error::invalid(format!(
                 "a name may have at most {TEXT_BYTES_MAX} printable bytes"
@@ -249,50 +256,6 @@ pub(crate) fn is_namespace(cx: &mut Context<'_>, path: &str) -> Result<bool, Err
     Ok(path.is_empty() || cx.kernel.namespaces.at(cx.tx)?.get(path).is_some())
 }
 
-/// Canonicalizes a quota's path. It must be a namespace or within a mount, because a quota that
-/// matches nothing would go unnoticed.
-pub(crate) fn path(cx: &mut Context<'_>, requested: &str, role: &str) -> Result<String, Error> {
-    let invalid = || {
-        Error::invalid(
-            "invalid mount path; expected a mount or a path below one, optionally ending in '*'",
-        )
-    };
-    let (stem, star) = match requested.strip_suffix('*') {
-        Some(stem) => (stem, "*"),
-        None => (requested.trim_end_matches('/'), ""),
-    };
-    if requested.is_empty() && role.is_empty() {
-        return Ok(String::new());
-    }
-    let segments = stem.strip_suffix('/').unwrap_or(stem);
-    if stem.len() > TEXT_BYTES_MAX || conclave_mount::path::check(segments).is_err() {
-        return Err(invalid());
-    }
-    let (kernel, with_slash) = (cx.kernel, [stem, "/"].concat());
-    let namespaces = kernel.namespaces.at(cx.tx)?;
-    let (namespace, inside) = namespaces.split(&with_slash);
-    if let Some(namespace) = namespace {
-        kernel.enter(cx.tx, namespace.id()?)?;
-    }
-    let table = kernel.mounts.at(cx.tx)?;
-    kernel.enter(cx.tx, NamespaceId::ROOT)?;
-    let is_mount_path =
-        inside.is_empty() || table.get(inside).is_some() || BUILT_IN.contains(&inside);
-    let is_mount = star.is_empty() && is_mount_path;
-    let is_auth = is_mount && table.get(inside).is_some_and(|mount| mount.is_auth());
-    if !role.is_empty() && !is_auth {
-        return Err(Error::invalid("a quota with a 'role' requires the path of an auth mount"));
-    }
-    if is_mount {
-        return Ok(with_slash);
-    }
-    let inside = inside.strip_suffix('/').unwrap_or(inside);
-    if table.find(inside).is_none() && !system_route::is_system_path(inside) {
-        return Err(invalid());
-    }
-    Ok([&quotas::fold_whole_path(kernel, stem), star].concat())
-}
-
 /// `5`, `0.5` or either as a string.
 fn number(value: &Value) -> Option<f64> {
     match value {
@@ -301,6 +264,3 @@ fn number(value: &Value) -> Option<f64> {
         _ => None,
     }
 }
-
-/// System paths that count as mounts.
-const BUILT_IN: [&str; 3] = ["sys/", "auth/token/", "identity/"];

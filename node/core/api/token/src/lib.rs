@@ -7,15 +7,21 @@ mod renew;
 mod revoke;
 mod roles;
 mod tidy;
+mod trash;
 mod view;
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, ROUTINE, SHOWS, USES};
 
 pub use lookup::{find, find_accessor};
+pub use trash::TRASH_KINDS;
 
 /// The routes of `auth/token/`.
 pub fn routes() -> Vec<Endpoint> {
+    creation_and_lookup().into_iter().chain(management()).collect()
+}
+
+fn creation_and_lookup() -> Vec<Endpoint> {
     vec![
         post("auth/token/create", "Create a child of the caller's token.", create::child)
             .does(ROUTINE.issuing(CredentialKind::Token).secret(&["id"]).user_data(&["meta"]))
@@ -62,6 +68,11 @@ pub fn routes() -> Vec<Endpoint> {
         )
         .does(LOOKS_UP)
         .read_only(),
+    ]
+}
+
+fn management() -> Vec<Endpoint> {
+    vec![
         post("auth/token/renew", "Renew a token.", renew::any)
             .does(ROUTINE.secret(&["token"]))
             .logs_in()

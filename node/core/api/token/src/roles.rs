@@ -13,6 +13,8 @@ use conclave_mount::{Hint, Networks, check_policy_name, names};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::trash::DeletedRole;
+
 const ROLES_MAX: usize = 100_000;
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -51,9 +53,11 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
-    names::check(cx.name(), exists(cx.tx, cx.name())?)?;
+    let role = tokens::load_role(cx.tx, cx.name())?;
+    names::check(cx.name(), role.is_some())?;
+    let Some(role) = role else { return Ok(Response::empty()) };
     tokens::delete_role(cx.tx, cx.name())?;
-    Ok(Response::empty())
+    cx.discard(&cx.request.path, DeletedRole { role })
 }
 
 /// The token's policies under a role that lists policies. `held` are the caller's.

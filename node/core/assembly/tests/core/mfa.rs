@@ -553,3 +553,26 @@ fn a_full_disk_accepts_codes_and_counts_wrong_ones() {
     }
     denied(mfa.log_in_with_code(&mfa.code(0)));
 }
+
+#[test]
+fn a_key_returns_from_the_trash_and_its_used_code_stays_used() {
+    let mfa = Mfa::at_gate();
+    let bench = &mfa.bench;
+    bench.write("sys/config/trash", &json!({"retention": "1h"})).unwrap();
+    mfa.log_in_with_code(&mfa.code(0)).unwrap();
+    let paths = [
+        "identity/mfa/login-enforcement/all".to_owned(),
+        format!("identity/mfa/method/totp/{}", mfa.method_id),
+        format!("identity/entity/name/entity_{}", mfa.anna),
+    ];
+    for path in &paths {
+        bench.delete(path).unwrap();
+    }
+    let restore = |path: &String| bench.write(&format!("sys/trash/restore/{path}"), &json!({}));
+    assert_invalid(restore(&paths[0]));
+    for path in paths.iter().rev() {
+        restore(path).unwrap();
+    }
+    assert_eq!(code(mfa.log_in_with_code(&mfa.code(0))), ErrorCode::PermissionDenied);
+    assert_eq!(entity_id(&mfa.log_in_with_code(&mfa.code(1)).unwrap()), mfa.anna);
+}

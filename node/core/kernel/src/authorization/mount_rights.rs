@@ -45,6 +45,7 @@ impl Rights for MountRights {
 
     fn is_denied(&self, path: &str) -> bool {
         self.acl.denies(&[self.mount.as_str(), path].concat())
+            && !self.allows(Capability::Read, path)
     }
 
     fn are_parameters_ruled(&self, path: &str) -> bool {

@@ -125,6 +125,7 @@ pub async fn sweep_disabled_mounts(kernel: &Kernel, namespace: NamespaceId) -> R
             tx.delete(row).map_err(errors::from_barrier)?;
         }
         if found.len() < ROWS_MAX {
+            tx.delete(&rows::closed_mount(&id)).map_err(errors::from_barrier)?;
             tx.delete(&rows::removed_mount(&id)).map_err(errors::from_barrier)?;
         }
         Ok(())

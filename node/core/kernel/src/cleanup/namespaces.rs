@@ -29,6 +29,7 @@ pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
         tx.delete(&rows::retained_namespace(&id.0)).map_err(errors::from_barrier)?;
         tx.delete(&rows::restored_namespace(&id.0)).map_err(errors::from_barrier)?;
         kernel.observer.get().map_or(Ok(()), |it| it.observe_erasure(now_ms, tx))?;
+        tx.delete(&rows::closed_namespace(&id.0)).map_err(errors::from_barrier)?;
         tidy::request(tx)?;
         kernel.namespaces.forget(&kernel.barrier, id);
         table.remove(tx, id)

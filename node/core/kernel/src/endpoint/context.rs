@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use conclave_barrier::Transaction;
 use conclave_mount::{Route, pattern};
-use conclave_policy::Acl;
+use conclave_policy::{AccessRequest, Acl, Capability, Factor};
 
 use crate::call::{Call, Progress};
 use crate::control_group::HeldRequest;
 use crate::login::SecondFactor;
 use crate::namespaces::NamespaceRecord;
 use crate::quotas::Quotas;
+use crate::restorable::{self, Restorable};
 use crate::tokens::Caller;
 use crate::{Error, Kernel, Response, Token, authorization, errors};
 
@@ -85,6 +86,26 @@ impl<'a> Context<'a> {
     /// The authenticated caller's ACL. It allows nothing on a public route.
     pub fn acl(&self) -> &'a Arc<Acl> {
         self.call.permit.acl()
+    }
+
+    /// The approvals that the request has received.
+    pub fn approvals(&self) -> &'a [Factor] {
+        &self.call.approved.factors
+    }
+
+    /// Whether a rule denies `path` to the caller, or has conditions that keep this request from
+    /// reading it.
+    pub fn hides(&self, path: &str) -> bool {
+        let (usage, approved) = (self.call.permit.usage.as_deref(), self.approvals());
+        let access =
+            AccessRequest { usage, approved, ..AccessRequest::new(path, Capability::Read) };
+        self.acl().denies(path) && !self.acl().decide(&access).allowed
+    }
+
+    /// Puts a deleted object into the trash, and returns the response to its deletion.
+    pub fn discard(&mut self, path: &str, object: impl Restorable) -> Result<Response, Error> {
+        let warnings = restorable::discard(self.kernel, self.call, self.tx, path, object)?;
+        Ok(Response { warnings, ..Response::empty() })
     }
 
     /// For public routes: checks the token, if one was sent, and returns its ACL in `namespace`.

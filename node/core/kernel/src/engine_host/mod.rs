@@ -24,9 +24,8 @@ use crate::expiration::index;
 use crate::mounts::{MountRecord, MountStorage};
 use crate::observer::Deferred;
 use crate::pause::{Pause, Trigger};
-use crate::tokens::TokenRecord;
-use crate::trash::{self, Actor};
-use crate::{Error, Kernel, events, identity, password_policy};
+use crate::tokens::Caller;
+use crate::{Error, Kernel, events, identity, password_policy, restorable, trash};
 
 pub(crate) use job_report::printable;
 
@@ -61,7 +60,9 @@ pub(crate) struct MountHost<'a> {
     /// Whether the engine requested that this read be restarted as a write.
     pub(crate) wants_write: bool,
     /// The request's token, if its deletions may go to the trash.
-    pub(crate) deleter: Option<&'a TokenRecord>,
+    pub(crate) deleter: Option<&'a Caller>,
+    /// The entry of the last deletion that went to the trash.
+    pub(crate) kept: Option<Box<trash::Entry>>,
     /// What a DELETE has removed so far. Writing a row or planning a job discards it, because putting
     /// the rows back would not undo that. Deletions at an external service are such jobs.
     pub(crate) removed: Option<trash::Removed>,
@@ -96,6 +97,7 @@ impl<'a> MountHost<'a> {
             is_read: false,
             wants_write: false,
             deleter: None,
+            kept: None,
             removed: None,
             trash_warning: None,
             deferred: None,
@@ -194,6 +196,10 @@ impl Storage for MountHost<'_> {
         events::emit(self.kernel, self.tx, &self.mount.path, event)
     }
 
+    fn has_feature_level(&self, level: u32) -> bool {
+        self.kernel.operator.feature_level() >= level
+    }
+
     fn note(&mut self, detail: Detail) {
         if let Some(deferred) = self.deferred {
             deferred.lock().details.push(detail);
@@ -213,19 +219,17 @@ impl Storage for MountHost<'_> {
             self.trash_warning =
                 Some("the disk is full, and this frees no space until you purge it");
         }
-        let mut entry =
-            trash::Entry::make(&self.kernel.ports, self.tx, Actor::of(token), self.now_ms);
+        let mut entry = restorable::make_entry_of(self.kernel, token, self.tx, self.now_ms);
         (entry.kind, entry.name, entry.mount) = (kind.into(), name.into(), self.mount.id.clone());
         match self.put(&Item::new(kind, name, &entry.id).row(), record) {
             // What exceeds one row must still be deletable.
             Err(StorageError::TooLarge { .. }) => {
-                self.trash_warning =
-                    Some("the object is too large for the trash, so this deletion is permanent");
+                self.trash_warning = Some(restorable::TOO_LARGE_WARNING);
                 return Ok(false);
             }
             stored => stored?,
         }
-        entry.store(self.tx).map(|()| true)
+        self.kept.insert(Box::new(entry)).store(self.tx).map(|()| true)
     }
 
     fn list(

@@ -171,6 +171,7 @@ async fn conclude(
         let (mut tx, now_ms) = reopen(run, call.location, mount, call.now_ms)?.ok_or_else(gone)?;
         let call = &Call { now_ms, deferred: &Deferred::default(), ..*call };
         let mut response = plain.clone();
+        crate::restorable::note_in_mount(kernel, call, &mut tx, mount, None)?;
         if let Some(login) = login.clone() {
             let attempt = LoginAttempt { kernel, call, mount };
             let (details, mfa) = (details.clone(), run.pipeline.second_factor);

@@ -7,6 +7,7 @@
 //!   quota of the path.
 //! - Only the most specific quota applies: role, path, longest prefix, mount, then global.
 
+mod changes;
 mod config;
 mod limiter;
 mod refusals;
@@ -27,6 +28,7 @@ use crate::{Error, Kernel, Operation, Request, Token, errors, leases, request, r
 use limiter::Limiter;
 use rules::Rules;
 
+pub use changes::QuotaChanges;
 pub use config::{RateQuota, RateQuotas};
 pub use stored::{Fallback, PathList, QuotaOptions, QuotaRecord, QuotaTable};
 
@@ -183,9 +185,11 @@ impl Quotas {
         if revision.as_ref().is_ok_and(|at| *at == known.revision) {
             return self.keep_rules(changed, known);
         }
-        match revision.and_then(|revision| Ok((revision, RateQuotas::load(&mut tx)?))) {
-            Ok((revision, table)) => {
-                let rules = Rules::new(&table, revision, &known, &kernel.routes);
+        let load = |at| Ok((at, RateQuotas::load(&mut tx)?, QuotaChanges::load(&mut tx)?));
+        match revision.and_then(load) {
+            Ok((revision, table, changes)) => {
+                let mut rules = Rules::new(&table, revision, &known, &kernel.routes);
+                rules.keep_counters(&known, &changes);
                 self.keep_rules(changed, Arc::new(rules))
             }
             Err(error) => {

@@ -7,7 +7,7 @@ use conclave_mount::RouteTable;
 use conclave_policy::fold::{fold_name, fold_path};
 
 use super::limiter::{Rate, Subject};
-use super::{Fallback, RateQuota, RateQuotas};
+use super::{Fallback, QUOTAS_MAX, QuotaChanges, RateQuota, RateQuotas};
 use crate::system_route::{self, SystemRoute};
 
 /// The compiled quota table.
@@ -18,9 +18,12 @@ pub(super) struct Rules {
     pub(super) shows_headers: bool,
     pub(super) audits_refusals: bool,
     rules: Vec<Rule>,
+    /// The rules that left with their mount, newest first, each with the last revision that had it.
+    retired: Vec<(u64, Rule)>,
     exempt: Vec<Scope>,
 }
 
+#[derive(Clone)]
 pub(super) struct Rule {
     /// The key of its counters. Changing a quota changes its ID, which resets only its own
     /// counters.
@@ -126,7 +129,27 @@ impl Rules {
             shows_headers: table.shows_headers,
             audits_refusals: table.audits_refusals,
             rules: numbered.map(rule).collect(),
+            retired: Vec::new(),
             exempt: exempt.filter(|scope| !scope.is_unserved(routes)).collect(),
+        }
+    }
+
+    /// Keeps the counters of quotas that only followed their mount, so that a tenant cannot end a
+    /// block by moving it, or by deleting and restoring it.
+    pub(super) fn keep_counters(&mut self, before: &Self, changes: &QuotaChanges) {
+        let live = before.rules.iter().map(|rule| (before.revision, rule));
+        for (seen, old) in live.chain(before.retired.iter().map(|(seen, rule)| (*seen, rule))) {
+            if changes.has_changed(QuotaChanges::RATE, &old.record.name, seen) {
+                continue;
+            }
+            if let Some(rule) = self.rules.iter_mut().find(|it| it.record.name == old.record.name) {
+                let path = rule.record.path.clone();
+                if rule.record == (RateQuota { path, ..old.record.clone() }) {
+                    rule.id = old.id;
+                }
+            } else if self.retired.len() < QUOTAS_MAX {
+                self.retired.push((seen, old.clone()));
+            }
         }
     }
 

@@ -120,7 +120,10 @@ impl Expected {
         });
         // What is in the trash can be read only after a restore.
         for entry in root.get("sys/trash")["data"]["entries"].as_array().unwrap() {
-            root.post(&format!("sys/trash/restore/{}", entry["path"].as_str().unwrap()), json!({}));
+            root.post(
+                &format!("sys/trash/restore/{}", entry["path"].as_str().unwrap()),
+                json!({"allow_logins": true}),
+            );
         }
         self.plugins.iter().for_each(|entry| allow_plugin(&root, entry));
         for token in &self.revoked_tokens {

@@ -1,7 +1,7 @@
 //! Authorization codes and access tokens.
 
 use conclave_barrier::{Barrier, Transaction};
-use conclave_kernel::tokens::stateless;
+use conclave_kernel::tokens::{predates_restore, stateless};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, denials, spent_codes};
 use conclave_ports::Ports;
@@ -116,6 +116,7 @@ impl Presented {
         if spent_codes::is_spent(tx, &decrypted.salt)?
             || denials::contains(tx, &denials::digest(barrier, text))?
             || code.expires_ms <= now_ms
+            || predates_restore(tx, namespace, code.expires_ms.saturating_sub(CODE_TTL_MS))?
             || code.epoch != tx.view().epoch()
         {
             return Err(refused());

@@ -28,6 +28,11 @@ use crate::key_shares::PgpKeys;
 use crate::trash;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
+    specific_routes().into_iter().chain(record_routes()).collect()
+}
+
+/// They come first, because `sys/namespaces/*path` matches most of their paths too.
+fn specific_routes() -> Vec<Endpoint> {
     vec![
         endpoint::list("sys/namespaces", "List child namespaces.", list)
             .does(SHOWS.user_data(&["custom_metadata"])),
@@ -96,6 +101,11 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         )
         .does(DELETES.on(NAMESPACE))
         .sudo(),
+    ]
+}
+
+fn record_routes() -> Vec<Endpoint> {
+    vec![
         get("sys/namespaces/*path", "Read a namespace.", read)
             .does(SHOWS.user_data(&["custom_metadata"])),
         post("sys/namespaces/*path", "Create a namespace.", write)
@@ -127,24 +137,26 @@ const METADATA_KEYS_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 4096;
 
 fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
-    listed(cx, |below| below.matches('/').count() == 1)
+    listed(cx, |_, below| below.matches('/').count() == 1)
 }
 
 /// Omits descendants whose own management path is denied; see [`managed_path`]. The current ACL
 /// suffices, because a deny also covers namespaces newer than its policy.
 fn scan(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let acl = cx.acl();
-    listed(cx, |below| match below.trim_end_matches('/').rsplit_once('/') {
-        Some((above, name)) => !acl.denies(&format!("{above}/sys/namespaces/{name}")),
+    listed(cx, |cx, below| match below.trim_end_matches('/').rsplit_once('/') {
+        Some((above, name)) => !cx.hides(&format!("{above}/sys/namespaces/{name}")),
         None => true,
     })
 }
 
-fn listed(cx: &mut Context<'_>, is_shown: impl Fn(&str) -> bool) -> Result<Response, Error> {
+fn listed(
+    cx: &mut Context<'_>,
+    is_shown: impl Fn(&Context<'_>, &str) -> bool,
+) -> Result<Response, Error> {
     let here = &cx.call.location.namespace.path;
     let table = cx.kernel.namespaces.at(cx.tx)?;
     let below = table.listed_below(here).filter_map(|one| Some((one.below(here)?, one)));
-    let shown = below.filter(|(path, _)| is_shown(path));
+    let shown = below.filter(|(path, _)| is_shown(cx, path));
     let key_info: BTreeMap<_, _> = shown.map(|(path, one)| (path, View::new(one))).collect();
     if key_info.is_empty() {
         return Err(Error::not_found());

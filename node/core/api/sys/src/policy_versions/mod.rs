@@ -88,7 +88,7 @@ fn compare(cx: &mut Context<'_>, DiffQuery { from, to }: DiffQuery) -> Result<Re
 /// A rule that denies a policy also denies its versions.
 fn load(cx: &mut Context<'_>) -> Result<(PolicyRecord, History), Error> {
     let name = cx.name();
-    if cx.acl().denies(&format!("sys/policies/acl/{name}")) {
+    if cx.hides(&format!("sys/policies/acl/{name}")) {
         return Err(errors::permission_denied());
     }
     History::load(cx.tx, name)?.ok_or_else(Error::not_found)

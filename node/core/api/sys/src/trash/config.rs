@@ -11,8 +11,11 @@ use serde_json::json;
 use super::index;
 
 const RETENTION_DAYS_MAX: u64 = 3650;
-const PAUSED: &str = "the cluster is paused, so expired entries are hidden but keep their space \
-                      until it resumes; to purge them now, raise the retention again";
+const PAUSED: &str = "the cluster is paused, so expired entries are only hidden until it resumes, \
+                      and a longer retention makes them restorable again; to erase them now, \
+                      raise the retention and purge them";
+const REVIVED: &str =
+    "the cluster is paused, so expired entries that were not erased yet may be restorable again";
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
@@ -47,6 +50,9 @@ pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     let mut response = Response::empty();
     if is_paused && retention_ms < trash::retention_ms(cx.tx)? {
         response.warnings.push(PAUSED.into());
+    }
+    if is_paused && retention_ms > trash::retention_ms(cx.tx)? {
+        response.warnings.push(REVIVED.into());
     }
     trash::set_retention_ms(cx.tx, retention_ms)?;
     Ok(response)

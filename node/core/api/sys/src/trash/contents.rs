@@ -4,98 +4,228 @@
 //! *contents* are restored in batches while their container is still in the trash, so clients never
 //! see a part of them, and repeating an interrupted request continues it.
 
+use std::collections::BTreeSet;
+
 use conclave_barrier::Transaction;
+use conclave_kernel::mounts::MountStorage;
 use conclave_kernel::transaction::{read_each, update};
-use conclave_kernel::trash::{Entry, id_prefix};
-use conclave_kernel::{Error, ErrorCode, errors};
+use conclave_kernel::trash::{Content, Entry, GUARDS_LEVEL, id_prefix};
+use conclave_kernel::{Error, ErrorCode, errors, restorable, rows};
+use conclave_mount::Storage;
+use conclave_policy::Capability;
+use prost::Message;
 
-use super::index::{self, Order};
-use super::scope::{Scope, not_in_trash};
-use super::{namespace, restore};
-
-/// How long before their container the contents may have been deleted.
-const LEAD_MS_MAX: u64 = 3_600_000;
+use super::apply::apply;
+use super::index::{self, LEAD_MS_MAX, Order};
+use super::report::{HIDDEN, NAMED_MAX, Omitted};
+use super::scope::{EXAMINED_MAX, Found, Scope, item_of, not_in_trash};
+use super::{mount, namespace};
 
 /// The most entries that one log entry restores.
 const BATCH_ENTRIES: usize = 128;
 
+/// Each batch rewrites the names in the container's entry, beside a secret of any size.
+const NAMES_BYTES_MAX: usize = 64 << 10;
+
+/// A dry run keeps all its writes in memory.
+const DRY_RUN_BYTES_MAX: usize = 32 << 20;
+
+/// The result of one pass over a container's contents.
 #[derive(Default)]
-pub(super) struct Counts {
-    pub(super) restored: u64,
-    /// Child namespaces, and entries whose path is in use or denied to the caller.
-    pub(super) skipped: u64,
+pub(super) struct Contents {
+    /// Whether it has committed any.
+    pub(super) has_restored: bool,
+    /// The IDs of those that a dry run would restore.
+    pub(super) simulated: BTreeSet<String>,
+    /// How many a dry run has not examined.
+    pub(super) unexamined: u64,
+    /// The first child namespaces, and entries whose path is in use or denied to the caller.
+    pub(super) skipped: Vec<Omitted>,
+    pub(super) skipped_count: u64,
+    /// Whether a version that records no guards deleted anything during that hour.
+    pub(super) has_older_deletions: bool,
 }
 
-pub(super) async fn restore(scope: &Scope<'_>, container: &Entry) -> Result<Counts, Error> {
-    use ErrorCode::{InvalidRequest, PermissionDenied, TooLarge};
-    let (ids, mut counts) = (find(scope, container).await?, Counts::default());
-    let mut pending: Vec<_> = ids.chunks(BATCH_ENTRIES).rev().collect();
-    while let Some(batch) = pending.pop() {
-        match update(&scope.kernel.barrier, |tx, _| restore_batch(scope, tx, container, batch))
-            .await
-        {
-            Ok(restored) => counts.restored += restored,
-            Err(error) if !matches!(error.code, InvalidRequest | PermissionDenied | TooLarge) => {
-                return Err(error);
-            }
-            Err(_) if batch.len() == 1 => counts.skipped += 1,
-            Err(_) => {
-                let (first, second) = batch.split_at(batch.len() / 2);
-                pending.extend([second, first]);
+impl Contents {
+    pub(super) async fn restore(
+        &mut self,
+        scope: &Scope<'_>,
+        container: &Entry,
+    ) -> Result<(), Error> {
+        let tx = &mut scope.kernel.transaction();
+        let ids = self.find(scope, tx, container).await?;
+        let mut pending: Vec<_> = ids.chunks(BATCH_ENTRIES).rev().collect();
+        while let Some(batch) = pending.pop() {
+            let step = |tx: &mut _, _| restore_batch(scope, tx, &container.id, batch);
+            match update(&scope.kernel.barrier, step).await {
+                Ok(has_restored) => self.has_restored |= has_restored,
+                Err(error) if !is_refusal(&error) => return Err(error),
+                Err(error) if batch.len() == 1 => {
+                    if let Some(found) = scope.load(tx, &batch[0])? {
+                        self.skip(scope, &found, &error);
+                    }
+                }
+                Err(_) => {
+                    let (first, second) = batch.split_at(batch.len() / 2);
+                    pending.extend([second, first]);
+                }
             }
         }
-    }
-    Ok(counts)
-}
-
-/// The contents' IDs. They are newest first, so a mount precedes its secrets.
-async fn find(scope: &Scope<'_>, container: &Entry) -> Result<Vec<String>, Error> {
-    let (tx, mut found) = (&mut scope.kernel.transaction(), Vec::new());
-    match scope.kernel.enter(tx, scope.namespace.id()?) {
-        Err(error) if error.code == ErrorCode::Sealed => return Ok(found),
-        entered => entered?,
-    }
-    let start = id_prefix(container.deleted_ms.saturating_sub(LEAD_MS_MAX));
-    let end = id_prefix(container.deleted_ms + 1);
-    let ids = index::ids(tx, start.as_str()..end.as_str(), Order::NewestFirst, usize::MAX)?;
-    let belongs = |entry: &Entry| {
-        entry.actor == container.actor
-            && scope.pending_mount.as_ref().is_none_or(|mount| mount.id == entry.mount)
-    };
-    read_each(&scope.kernel.barrier, tx, &ids, |tx, id| {
-        found.extend(index::load(tx, id)?.filter(belongs).map(|entry| entry.id));
         Ok(())
-    })
-    .await?;
-    Ok(found)
+    }
+
+    /// Restores them in a transaction that is never committed.
+    pub(super) async fn simulate(
+        &mut self,
+        scope: &Scope<'_>,
+        container: &mut Entry,
+    ) -> Result<(), Error> {
+        let (tx, mut bytes) = (&mut scope.kernel.transaction(), 0);
+        let ids = self.find(scope, tx, container).await?;
+        read_each(&scope.kernel.barrier, &mut scope.kernel.transaction(), &ids, |_, id| {
+            if bytes > DRY_RUN_BYTES_MAX || self.simulated.len() == EXAMINED_MAX {
+                self.unexamined += 1;
+            } else if let Some(found) = scope.load(tx, id)? {
+                bytes += record_bytes(tx, &found)?;
+                match restore_one(scope, tx, container, &found) {
+                    Ok(()) => self.simulated.extend([found.entry.id]),
+                    Err(error) if is_refusal(&error) => self.skip(scope, &found, &error),
+                    Err(error) => return Err(error),
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Enters their namespace, and returns their IDs. They are newest first, so a mount precedes
+    /// its secrets.
+    async fn find(
+        &mut self,
+        scope: &Scope<'_>,
+        tx: &mut Transaction,
+        container: &Entry,
+    ) -> Result<Vec<String>, Error> {
+        let mut found = Vec::new();
+        match scope.kernel.enter(tx, scope.namespace.id()?) {
+            Err(error) if error.code == ErrorCode::Sealed => return Ok(found),
+            entered => entered?,
+        }
+        let start = id_prefix(container.deleted_ms.saturating_sub(LEAD_MS_MAX));
+        let end = id_prefix(container.deleted_ms + 1);
+        let ids = index::ids(
+            tx,
+            index::ENTRIES,
+            start.as_str()..end.as_str(),
+            Order::NewestFirst,
+            usize::MAX,
+        )?;
+        read_each(&scope.kernel.barrier, tx, &ids, |tx, id| {
+            let Some(entry) = index::load(tx, id)? else { return Ok(()) };
+            self.has_older_deletions |= entry.deleter_id.is_empty();
+            if entry.has_deleter_of(container)
+                && scope.pending_mount.as_ref().is_none_or(|mount| mount.id == entry.mount)
+            {
+                found.push(entry.id);
+            }
+            Ok(())
+        })
+        .await?;
+        Ok(found)
+    }
+
+    fn skip(&mut self, scope: &Scope<'_>, found: &Found, error: &Error) {
+        self.skipped_count += 1;
+        if self.skipped.len() < NAMED_MAX {
+            self.skipped.push(match (scope.namespace.is_locked(), scope.hides(found)) {
+                (true, _) => Omitted::new(HIDDEN, "", "the namespace is locked"),
+                (_, true) => Omitted::new(HIDDEN, "", "permission denied"),
+                _ => Omitted::new(&found.path, &found.entry.kind, &error.message),
+            });
+        }
+    }
 }
 
+fn is_refusal(error: &Error) -> bool {
+    matches!(
+        error.code,
+        ErrorCode::InvalidRequest | ErrorCode::PermissionDenied | ErrorCode::TooLarge
+    )
+}
+
+/// Returns whether it restored any.
 fn restore_batch(
     scope: &Scope<'_>,
     tx: &mut Transaction,
-    container: &Entry,
+    container_id: &str,
     ids: &[String],
-) -> Result<u64, Error> {
-    scope.kernel.enter(tx, scope.namespace.id()?)?;
-    let mut restored = 0;
-    for id in ids {
-        let Some(found) = scope.load(tx, id)? else { continue };
-        if found.entry.kind == namespace::KIND {
-            return Err(Error::invalid("a namespace cannot be restored before its parent"));
-        }
-        if scope.namespace.is_locked()
-            || scope.acl.denies(&format!("sys/trash/restore/{}", found.path))
-        {
-            return Err(errors::permission_denied());
-        }
-        restore::apply(scope, tx, &found, &found.path)?;
-        restored += 1;
-    }
+) -> Result<bool, Error> {
     scope.kernel.enter(tx, scope.call.location.namespace.id()?)?;
-    let mut container = index::load(tx, &container.id)?.ok_or_else(not_in_trash)?;
-    if restored > 0 {
-        container.contents_restored += restored;
-        container.store(tx)?;
+    let mut container = index::load(tx, container_id)?.ok_or_else(not_in_trash)?;
+    scope.kernel.in_namespace(tx, scope.namespace.id()?, |tx| {
+        for id in ids {
+            if let Some(found) = scope.load(tx, id)? {
+                restore_one(scope, tx, &mut container, &found)?;
+            }
+        }
+        Ok(())
+    })?;
+    if scope.kernel.operator.feature_level() < GUARDS_LEVEL {
+        (container.contents, container.contents_lead_ms) = (Vec::new(), 0);
     }
-    Ok(restored)
+    if tx.is_empty() { Ok(false) } else { container.store(tx).map(|()| true) }
+}
+
+/// Restores an entry, and records that in `container`.
+fn restore_one(
+    scope: &Scope<'_>,
+    tx: &mut Transaction,
+    container: &mut Entry,
+    found: &Found,
+) -> Result<(), Error> {
+    let Found { entry, path, owner } = found;
+    if scope.namespace.is_locked()
+        || scope.denies(Capability::Update, &format!("sys/trash/restore/{path}"))
+    {
+        return Err(errors::permission_denied());
+    }
+    if entry.kind == namespace::KIND {
+        return Err(Error::invalid("a namespace cannot be restored before its parent"));
+    }
+    let is_auth = owner.is_none() && entry.kind == mount::AUTH_KIND;
+    let auth = is_auth.then(|| mount::record(tx, entry)).transpose()?;
+    let mut outcome = apply(scope, tx, found, path)?;
+    if let Some(auth) = auth.filter(|_| !outcome.lost_groups.is_empty()) {
+        rows::write(tx, &rows::closed_mount(&auth.id), &())?;
+        outcome
+            .warnings
+            .push("its logins are closed, because external groups have lost members".into());
+    }
+    if entry.deleter_id.is_empty() {
+        // The next attempt must still see that the guards are unknown.
+        container.deleter_id.clear();
+    }
+    container.contents_restored += 1;
+    let lead_ms = container.deleted_ms.saturating_sub(entry.deleted_ms);
+    container.contents_lead_ms = container.contents_lead_ms.max(lead_ms);
+    if container.contents.len() < NAMED_MAX && container.encoded_len() < NAMES_BYTES_MAX {
+        let mut content = Content::default();
+        content.path = if scope.hides(found) { HIDDEN.into() } else { path.clone() };
+        (content.kind, content.warnings) = (entry.kind.clone(), outcome.warnings);
+        container.contents.push(content);
+    }
+    Ok(())
+}
+
+fn record_bytes(tx: &mut Transaction, Found { entry, owner, .. }: &Found) -> Result<usize, Error> {
+    let value = match owner {
+        Some(owner) => {
+            MountStorage::new(tx, &owner.mount).get(&item_of(entry).row())?.map(|row| row.value)
+        }
+        None => tx
+            .get(&restorable::record_row(entry))
+            .map_err(errors::from_barrier)?
+            .map(|row| row.value),
+    };
+    Ok(value.map_or(0, |value| value.len()))
 }

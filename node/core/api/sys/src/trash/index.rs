@@ -1,12 +1,17 @@
-//! Adds entries to a namespace's trash, and finds them by time.
+//! Finds the entries and guards of a namespace's trash by time.
 
 use std::ops::Range;
 
-use conclave_barrier::{Path, Transaction};
-use conclave_kernel::endpoint::Context;
-use conclave_kernel::trash::{self, Actor, Entry};
-use conclave_kernel::{Error, cluster_secrets, errors, rows};
-use prost::Message;
+use conclave_barrier::Transaction;
+use conclave_kernel::trash::{self, Entry};
+use conclave_kernel::{Error, cluster_secrets, errors, restorable, rows};
+
+/// The directories that are ordered by time.
+pub(super) const ENTRIES: &str = "entries";
+pub(super) const GUARDS: &str = "guards";
+
+/// How long before their container its contents and guards may have been deleted.
+pub(super) const LEAD_MS_MAX: u64 = 3_600_000;
 
 /// Sorts after every ID.
 pub(super) const END: &str = "~";
@@ -23,38 +28,13 @@ pub(super) enum Order {
     NewestFirst,
 }
 
-/// Adds a mount, namespace or policy. Returns `false` if the trash is off.
-pub(super) fn add(
-    cx: &mut Context<'_>,
-    kind: &str,
-    path: &str,
-    record: &impl Message,
-) -> Result<bool, Error> {
-    if trash::retention_ms(cx.tx)? == 0 {
-        return Ok(false);
-    }
-    let actor = Actor::of(&cx.caller()?.record);
-    let mut entry = Entry::make(&cx.kernel.ports, cx.tx, actor, cx.call.now_ms);
-    (entry.kind, entry.name) = (kind.into(), path.trim_end_matches('/').into());
-    rows::write(cx.tx, &object_row(&entry), record)?;
-    entry.store(cx.tx).map(|()| true)
-}
-
 pub(super) fn load(tx: &mut Transaction, id: &str) -> Result<Option<Entry>, Error> {
     rows::read(tx, &trash::entry_row(id))
 }
 
-/// The record that [`add`] stored.
-pub(super) fn object<M: Message + Default>(
-    tx: &mut Transaction,
-    entry: &Entry,
-) -> Result<M, Error> {
-    rows::read(tx, &object_row(entry))?.ok_or_else(|| Error::internal("a trash record is missing"))
-}
-
 pub(super) fn remove(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
     if entry.mount.is_empty() {
-        tx.delete(&object_row(entry)).map_err(errors::from_barrier)?;
+        tx.delete(&restorable::record_row(entry)).map_err(errors::from_barrier)?;
     }
     tx.delete(&trash::entry_row(&entry.id)).map_err(errors::from_barrier)
 }
@@ -83,11 +63,12 @@ fn expired_ms(tx: &mut Transaction) -> Result<u64, Error> {
 /// Up to `limit` of the IDs in `range`.
 pub(super) fn ids(
     tx: &mut Transaction,
+    directory: &str,
     range: Range<&str>,
     order: Order,
     limit: usize,
 ) -> Result<Vec<String>, Error> {
-    let (mut found, mut pending) = (Vec::new(), vec![("entries".to_owned(), 0)]);
+    let (mut found, mut pending) = (Vec::new(), vec![(directory.to_owned(), 0)]);
     while let Some((directory, depth)) = pending.pop().filter(|_| found.len() < limit) {
         let mut names = children(tx, &directory)?;
         // A directory's name is a prefix of the IDs in it.
@@ -112,8 +93,4 @@ pub(super) fn ids(
 /// The names in a directory below `trash/`.
 pub(super) fn children(tx: &mut Transaction, directory: &str) -> Result<Vec<String>, Error> {
     Ok(tx.list(&rows::trash(directory), None, usize::MAX).map_err(errors::from_barrier)?.names)
-}
-
-fn object_row(entry: &Entry) -> Path {
-    rows::trash(&format!("objects/{}/{}", entry.name, entry.id))
 }

@@ -3,14 +3,13 @@
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, transaction, trash};
 use conclave_mount::fields::Integer;
-use conclave_mount::trash::Action;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::index::{self, Order};
-use super::purge::api_path;
-use super::scope::{EXAMINED_MAX, Found, Owner, Scope, item_of};
+use super::logins;
+use super::scope::{EXAMINED_MAX, Found, Scope};
 use crate::actors::Viewer;
 
 const PAGE_ENTRIES_MAX: usize = 1000;
@@ -41,6 +40,7 @@ pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response,
     let barrier = &cx.kernel.barrier;
     let ids = index::ids(
         &mut transaction::aside(barrier, cx.tx),
+        index::ENTRIES,
         range,
         Order::NewestFirst,
         EXAMINED_MAX,
@@ -49,7 +49,7 @@ pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response,
     let is_listed = |found: &Found| {
         [&found.path, "/"].concat().starts_with(&prefix)
             && (kind.is_empty() || kind == found.entry.kind)
-            && !is_denied(&scope, found)
+            && !scope.hides(found)
     };
     let (mut entries, mut examined) = (Vec::new(), 0);
     transaction::read_each(barrier, cx.tx, &ids, |tx, id| {
@@ -74,16 +74,12 @@ pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response,
     .await?;
     let has_more = examined < ids.len() || examined == EXAMINED_MAX;
     let next = if has_more { ids[examined - 1].as_str() } else { "" };
-    let page = json!({"retention": retention_ms / 1000, "entries": entries, "next": next});
+    let page = json!({
+        "retention": retention_ms / 1000,
+        "entries": entries,
+        "next": next,
+        "logins_closed": logins::closed_paths(&scope, cx.tx)?,
+    });
     let warnings = Vec::from_iter(scope.child_hint(cx.tx, &prefix)?);
     Ok(Response { warnings, ..Response::json(&page)? })
-}
-
-/// Whether a `deny` rule covers the entry, which must then not be revealed here either.
-fn is_denied(scope: &Scope<'_>, Found { entry, owner, .. }: &Found) -> bool {
-    let Some(Owner { mount, hooks }) = owner else { return scope.acl.denies(&api_path(entry)) };
-    let uses = hooks.permissions(&mount.options, &item_of(entry), Action::Rename);
-    // Engines list the paths that show the item itself first.
-    let mut reads = uses.iter().take_while(|permission| permission.capability == "read");
-    reads.any(|read| scope.acl.denies(&[mount.path.as_str(), &read.path].concat()))
 }

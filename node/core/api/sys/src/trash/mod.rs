@@ -2,31 +2,38 @@
 //!
 //! ```text
 //! trash/entries/…             the index by time; see the kernel's `trash`
-//! trash/objects/<path>/<id>   the record of a mount, namespace or policy
+//! trash/objects/<path>/<id>   the record of a mount, namespace or object of a system route
+//! trash/guards/…              the deletions that may have lifted a restriction
 //! trash/<name>/<id>           in a mount: the record of a secret or key
 //! ```
 //!
 //! - Each namespace has its own trash, under its own keys. A namespace is in that of its parent.
 //! - The rows of a mount or namespace are not copied. A marker keeps the cleanup from erasing them.
 //! - A restore or purge also needs the permissions of the ordinary request with the same effect.
+//! - A restore that leaves a restriction missing closes logins until an operator allows them.
 
 // Routes and background work.
 mod config;
 mod contents;
+mod guards;
 mod list;
+mod logins;
 mod purge;
 mod restore;
 
 // The kinds of entries.
+mod apply;
 mod item;
+mod kinds;
 pub(crate) mod mount;
 pub(crate) mod namespace;
 mod object;
 pub(crate) mod password_policy;
 pub(crate) mod policy;
+pub(crate) mod quotas;
 
 mod index;
-mod quotas;
+mod report;
 mod scope;
 pub(crate) mod usage;
 
@@ -50,6 +57,21 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         )
         .does(DELETES)
         .removes(),
+        get("sys/trash/restore/*path", "Preview the restore of a path.", restore::restore)
+            .does(SHOWS),
+        post("sys/trash/restore", "Restore an entry by its ID.", restore::restore).does(CHANGES),
+        get("sys/trash/restore", "Preview the restore of an entry by its ID.", restore::restore)
+            .does(SHOWS),
+        post("sys/trash/purge", "Permanently erase an entry by its ID.", purge::purge)
+            .does(DELETES)
+            .removes(),
+        post(
+            "sys/trash/allow-logins/*path",
+            "Open the logins that a restore has closed.",
+            logins::allow,
+        )
+        .does(CHANGES)
+        .controls(),
         get("sys/config/trash", "Read how long deleted data is kept.", config::read)
             .does(SHOWS)
             .sudo(),

@@ -2,7 +2,9 @@
 
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::identity::GROUP_ALIASES;
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, disabled};
+use conclave_kernel::restorable::{self, Guard, Outcome};
 use conclave_kernel::tokens::auth_mount;
 use conclave_kernel::trash::{self, Entry};
 use conclave_kernel::{Error, ErrorCode, errors, events, rows};
@@ -10,11 +12,13 @@ use conclave_mount::Event;
 use conclave_policy::Capability;
 use prost::Message;
 
-use super::index;
+use super::kinds::api_path;
 use super::quotas::SavedQuotas;
 use super::scope::Scope;
 use crate::mounts::extras::{Extras, ExtrasTable};
 use crate::mounts::{check_addressable, check_free_in, check_path};
+
+pub(super) const AUTH_KIND: &str = "auth";
 
 /// What disabling a mount removes besides its record. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
@@ -33,38 +37,43 @@ pub(crate) fn keep(
     mount: &MountRecord,
     warnings: &mut Vec<String>,
 ) -> Result<bool, Error> {
-    if cx.kernel.is_disk_full() && trash::retention_ms(cx.tx)? > 0 {
+    let kind = if mount.is_auth() { AUTH_KIND } else { "mount" };
+    let entry = restorable::make_entry(cx.kernel, cx.call, cx.tx, kind, &mount.path)?;
+    // Its external groups also applied to their members' logins at other mounts.
+    if mount.is_auth() && !GROUP_ALIASES.of_mount(cx.tx, &mount.accessor, 1)?.is_empty() {
+        Guard::default().store(cx.tx, &entry)?;
+    }
+    if trash::retention_ms(cx.tx)? == 0 {
+        return Ok(false);
+    }
+    if cx.kernel.is_disk_full() {
         warnings.push(trash::DISK_FULL_WARNING.into());
         return Ok(false);
     }
     let deleted = DeletedMount {
         id: mount.id.clone(),
         extras: ExtrasTable::load(cx.tx)?.of(&mount.accessor),
-        quotas: SavedQuotas::below(cx.tx, &cx.call.location.full_path(&mount.path))?,
+        quotas: SavedQuotas::below(cx.kernel, cx.tx, &cx.call.location.full_path(&mount.path))?,
     };
-    let is_kept =
-        index::add(cx, if mount.is_auth() { "auth" } else { "mount" }, &mount.path, &deleted)?;
-    if is_kept {
-        rows::write(cx.tx, &rows::retained_mount(&mount.id), &())?;
-    }
-    Ok(is_kept)
+    restorable::keep(cx.tx, &entry, &deleted)?;
+    rows::write(cx.tx, &rows::retained_mount(&mount.id), &()).map(|()| true)
 }
 
 pub(super) fn record(tx: &mut Transaction, entry: &Entry) -> Result<MountRecord, Error> {
-    let DeletedMount { id, .. } = index::object(tx, entry)?;
+    let DeletedMount { id, .. } = restorable::record(tx, entry)?;
     disabled::load(tx, &id)?.ok_or_else(|| Error::internal("a mount in the trash has no record"))
 }
 
-/// Enables the mount again with its ID and accessor, and returns warnings.
+/// Enables the mount again with its ID and accessor.
 pub(super) fn restore(
     scope: &Scope<'_>,
     tx: &mut Transaction,
     entry: &Entry,
     to: &str,
-) -> Result<Vec<String>, Error> {
+) -> Result<Outcome, Error> {
     let (kernel, path) = (scope.kernel, format!("{to}/"));
     let mut mount = record(tx, entry)?;
-    scope.require(Capability::Update, &api_path(&entry.name))?;
+    scope.require(Capability::Update, &api_path(&entry.kind, &entry.name))?;
     if path != mount.path {
         scope.require(Capability::Update, "sys/remount")?;
         check_path(&path)?;
@@ -74,8 +83,9 @@ pub(super) fn restore(
         }
     }
     check_free_in(kernel, tx, &scope.namespace.path, &path)?;
-    let DeletedMount { extras, quotas, .. } = index::object(tx, entry)?;
-    let mut warnings = quotas.restore(tx, &[scope.namespace.path.as_str(), &path].concat())?;
+    let DeletedMount { extras, quotas, .. } = restorable::record(tx, entry)?;
+    let mut warnings =
+        quotas.restore_below(tx, &[scope.namespace.path.as_str(), &path].concat())?;
     match extras.clone().store(tx, &mount.accessor) {
         Err(error) if error.code == ErrorCode::InvalidRequest => {
             Extras { identity_token_key: String::new(), ..extras }.store(tx, &mount.accessor)?;
@@ -84,10 +94,12 @@ pub(super) fn restore(
         stored => stored?,
     }
     mount.path = path;
+    let mut outcome = Outcome::default();
     if mount.is_auth() {
         // The tokens of earlier logins have the old parent, so they stay revoked.
         mount = auth_mount::create_parent(&kernel.ports, tx, mount)?;
         conclave_identity_api::note_restored(tx, &mount.accessor)?;
+        outcome.lost_groups = conclave_identity_api::refill_groups(tx, &mount.accessor)?;
         warnings.push("its login credentials work again; revoke any that have leaked".into());
     } else {
         let event = Event { event_type: "mount/restore", ..Event::default() };
@@ -96,7 +108,8 @@ pub(super) fn restore(
     tx.delete(&rows::retained_mount(&mount.id)).map_err(errors::from_barrier)?;
     tx.delete(&rows::removed_mount(&mount.id().0)).map_err(errors::from_barrier)?;
     kernel.mounts.at(tx)?.rewrite(tx, |mounts| mounts.push(mount))?;
-    Ok(warnings)
+    outcome.warnings = warnings;
+    Ok(outcome)
 }
 
 /// Releases the mount's rows and aliases to the cleanup.
@@ -106,11 +119,6 @@ pub(super) fn erase(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
         conclave_identity_api::note_disabled(tx, &mount.accessor)?;
     }
     tx.delete(&rows::retained_mount(&mount.id)).map_err(errors::from_barrier)
-}
-
-/// The path that enables and disables a mount.
-pub(super) fn api_path(path: &str) -> String {
-    [if path.starts_with(AUTH_PREFIX) { "sys/" } else { "sys/mounts/" }, path].concat()
 }
 
 #[cfg(test)]

@@ -4,13 +4,14 @@ use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::trash::{self, Entry};
-use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
+use conclave_kernel::{Error, ErrorCode, Kernel, errors, restorable, rows};
 use conclave_policy::Capability;
 use prost::Message;
 
+use super::kinds::api_path;
 use super::quotas::SavedQuotas;
 use super::scope::Scope;
-use super::{index, usage};
+use super::usage;
 use crate::mounts::check_free_in;
 
 pub(super) const KIND: &str = "namespace";
@@ -46,9 +47,14 @@ pub(crate) fn keep(
         }
         entered => {
             entered?;
-            let quotas = SavedQuotas::below(cx.tx, &namespace.path)?;
+            let quotas = SavedQuotas::below(cx.kernel, cx.tx, &namespace.path)?;
             let name = namespace.path.rsplit_terminator('/').next().unwrap_or_default();
-            index::add(cx, KIND, name, &DeletedNamespace { id: namespace.id.clone(), quotas })?;
+            let entry = restorable::make_entry(cx.kernel, cx.call, cx.tx, KIND, name)?;
+            restorable::keep(
+                cx.tx,
+                &entry,
+                &DeletedNamespace { id: namespace.id.clone(), quotas },
+            )?;
             rows::write(cx.tx, &rows::retained_namespace(&namespace.id), &())?;
         }
     }
@@ -60,7 +66,7 @@ pub(super) fn record(
     tx: &mut Transaction,
     entry: &Entry,
 ) -> Result<NamespaceRecord, Error> {
-    let DeletedNamespace { id, .. } = index::object(tx, entry)?;
+    let DeletedNamespace { id, .. } = restorable::record(tx, entry)?;
     let table = kernel.namespaces.at(tx)?;
     let found = id.try_into().ok().and_then(|id| table.by_id(NamespaceId(id)));
     let found = found.ok_or_else(|| Error::internal("a namespace in the trash has no record"))?;
@@ -74,24 +80,19 @@ pub(super) fn restore(
     entry: &Entry,
 ) -> Result<Vec<String>, Error> {
     let (kernel, name) = (scope.kernel, format!("{}/", entry.name));
-    scope.require(Capability::Update, &api_path(&entry.name))?;
+    scope.require(Capability::Update, &api_path(&entry.kind, &entry.name))?;
     check_free_in(kernel, tx, &scope.namespace.path, &name)?;
-    let DeletedNamespace { id, quotas } = index::object(tx, entry)?;
+    let DeletedNamespace { id, quotas } = restorable::record(tx, entry)?;
     tx.delete(&rows::retained_namespace(&id)).map_err(errors::from_barrier)?;
     rows::write(tx, &rows::restored_namespace(&id), &scope.call.now_ms)?;
     kernel.namespaces.at(tx)?.change(tx, &id, |namespace| namespace.removed = false)?;
-    quotas.restore(tx, &[scope.namespace.path.as_str(), &name].concat())
+    quotas.restore_below(tx, &[scope.namespace.path.as_str(), &name].concat())
 }
 
 /// Releases the namespace to the cleanup.
 pub(super) fn erase(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
-    let DeletedNamespace { id, .. } = index::object(tx, entry)?;
+    let DeletedNamespace { id, .. } = restorable::record(tx, entry)?;
     tx.delete(&rows::retained_namespace(&id)).map_err(errors::from_barrier)
-}
-
-/// The path that creates and deletes a namespace.
-pub(super) fn api_path(name: &str) -> String {
-    format!("sys/namespaces/{name}")
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::index::{self, Order};
 use super::scope::{Found, Scope};
-use super::{item, mount, namespace, password_policy, policy};
+use super::{guards, item, kinds, mount, namespace};
 
 /// The most entries that one log entry erases.
 const BATCH_ENTRIES: usize = 64;
@@ -36,7 +36,7 @@ pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response,
         if let Some(owner) = owner {
             item::purge(&scope, cx.tx, &owner, &entry)?;
         } else {
-            scope.require(Capability::Delete, &api_path(&entry))?;
+            scope.require(Capability::Delete, &kinds::api_path(&entry.kind, &entry.name))?;
             erase(cx.kernel, cx.tx, &entry, cx.call.now_ms)?;
         }
         index::remove(cx.tx, &entry)?;
@@ -45,18 +45,10 @@ pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response,
     Response::json(&json!({"purged": purged, "more": ids.len() > BATCH_ENTRIES}))
 }
 
-/// The path that creates and deletes a mount, namespace or policy.
-pub(super) fn api_path(entry: &Entry) -> String {
-    match entry.kind.as_str() {
-        policy::KIND | password_policy::KIND => entry.name.clone(),
-        namespace::KIND => namespace::api_path(&entry.name),
-        _ => mount::api_path(&entry.name),
-    }
-}
-
 /// Erases a namespace's expired entries. A paused cluster keeps them, so that an operator who has
 /// restored an old backup can extend the retention first.
 pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error> {
+    guards::sweep(kernel, namespace).await?;
     let ids = expired(kernel, namespace).await?;
     if ids.len() == ROUND_ENTRIES {
         kernel.namespaces.revisit(namespace);
@@ -89,21 +81,20 @@ pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error>
 async fn expired(kernel: &Kernel, namespace: NamespaceId) -> Result<Vec<String>, Error> {
     let mut tx = kernel.transaction();
     kernel.enter(&mut tx, namespace)?;
-    if index::children(&mut tx, "entries")?.is_empty() || Pause::at(&tx)?.is_paused() {
+    if index::children(&mut tx, index::ENTRIES)?.is_empty() || Pause::at(&tx)?.is_paused() {
         return Ok(Vec::new());
     }
     // On an idle cluster, only a read barrier has the current time.
     let (_, now_ms) = begin(&kernel.barrier).await?;
     let end = index::first_unexpired(&mut tx, now_ms)?;
-    index::ids(&mut tx, ""..end.as_str(), Order::OldestFirst, ROUND_ENTRIES)
+    index::ids(&mut tx, index::ENTRIES, ""..end.as_str(), Order::OldestFirst, ROUND_ENTRIES)
 }
 
 fn erase(kernel: &Kernel, tx: &mut Transaction, entry: &Entry, now_ms: u64) -> Result<(), Error> {
-    match entry.kind.as_str() {
-        _ if !entry.mount.is_empty() => item::expire(kernel, tx, entry, now_ms),
-        policy::KIND => policy::erase(tx, entry),
-        password_policy::KIND => Ok(()),
-        namespace::KIND => namespace::erase(tx, entry),
-        _ => mount::erase(tx, entry),
+    match kinds::of(entry) {
+        Some(kind) => (kind.erase)(tx, entry),
+        None if !entry.mount.is_empty() => item::expire(kernel, tx, entry, now_ms),
+        None if entry.kind == namespace::KIND => namespace::erase(tx, entry),
+        None => mount::erase(tx, entry),
     }
 }

@@ -1,31 +1,41 @@
-//! The quotas of a deleted mount or namespace. They return with it, so that a tenant cannot shed
-//! its limits by deleting and restoring a mount.
+//! Deleted quotas. Those of a mount or namespace return with it, so that a tenant cannot shed its
+//! limits, unless that would undo what an operator has done since.
 
 use std::collections::BTreeMap;
 
 use conclave_barrier::Transaction;
-use conclave_kernel::Error;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::expiration::is_below;
 use conclave_kernel::leases::{LeaseQuota, LeaseQuotas};
 use conclave_kernel::quotas::{
-    Fallback, QUOTAS_MAX, QuotaOptions, QuotaRecord, QuotaTable, RateQuota, RateQuotas,
+    Fallback, QUOTAS_MAX, QuotaChanges, QuotaOptions, QuotaRecord, QuotaTable, RateQuota,
+    RateQuotas,
 };
+use conclave_kernel::restorable::{Guard, Restorable, Restoring};
+use conclave_kernel::trash::GUARDS_LEVEL;
+use conclave_kernel::{Error, ErrorCode, Kernel, Response};
+use conclave_policy::fold::fold_name;
 use prost::Message;
 
-/// Quotas whose paths are relative to the deleted path. Tags are never reused.
+use crate::quota_path;
+
+/// The paths are relative to the deleted mount or namespace, if there is one. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct SavedQuotas {
+pub(crate) struct SavedQuotas {
     #[prost(message, repeated, tag = "1")]
     rates: Vec<QuotaRecord>,
     #[prost(btree_map = "string, message", tag = "2")]
     fallbacks: BTreeMap<String, Fallback>,
     #[prost(message, repeated, tag = "3")]
     leases: Vec<LeaseQuota>,
+    /// The revision that the mount's or namespace's deletion saw; 0 below [`GUARDS_LEVEL`].
+    #[prost(uint64, tag = "4")]
+    revision: u64,
 }
 
 impl SavedQuotas {
     /// The quotas below `path`, which starts at the root namespace and ends in a slash.
-    pub(super) fn below(tx: &mut Transaction, path: &str) -> Result<Self, Error> {
+    pub(super) fn below(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result<Self, Error> {
         let bare = path.trim_end_matches('/');
         let (mut rates, mut leases) = (RateQuotas::load(tx)?, LeaseQuotas::load(tx)?.quotas);
         rates.quotas.retain(|quota| quota.path.starts_with(path));
@@ -34,47 +44,160 @@ impl SavedQuotas {
         for path in paths.chain(leases.iter_mut().map(|quota| &mut quota.path)) {
             path.replace_range(..bare.len(), "");
         }
-        let (table, options) = rates.into_stored();
-        Ok(Self { rates: table.quotas, fallbacks: options.fallbacks, leases })
+        let is_known = kernel.operator.feature_level() >= GUARDS_LEVEL;
+        let revision = if is_known { tx.view().revision() } else { 0 };
+        Ok(Self { revision, ..Self::new(rates.quotas, leases) })
     }
 
-    /// Adds the quotas below `path`, and returns warnings. Existing quotas take precedence.
-    pub(super) fn restore(self, tx: &mut Transaction, path: &str) -> Result<Vec<String>, Error> {
-        if self == Self::default() {
+    pub(crate) fn new(rates: Vec<RateQuota>, leases: Vec<LeaseQuota>) -> Self {
+        let mut all = RateQuotas::default();
+        all.quotas = rates;
+        let (table, options) = all.into_stored();
+        Self { rates: table.quotas, fallbacks: options.fallbacks, leases, revision: 0 }
+    }
+
+    /// Completes a request that deletes a quota. If there was none, a mount in the trash may have it.
+    pub(crate) fn discard(self, cx: &mut Context<'_>) -> Result<Response, Error> {
+        QuotaChanges::note(cx.kernel, cx.tx, &cx.request.path)?;
+        match self.first_path() {
+            Some(_) => cx.discard(&cx.request.path, self),
+            None => Ok(Response::empty()),
+        }
+    }
+
+    /// Adds the quotas below `path`, and returns a warning for each that stays deleted.
+    pub(super) fn restore_below(
+        self,
+        tx: &mut Transaction,
+        path: &str,
+    ) -> Result<Vec<String>, Error> {
+        let changes = QuotaChanges::load(tx)?;
+        self.add(tx, path.trim_end_matches('/'), Some(&changes))
+    }
+
+    fn add(
+        self,
+        tx: &mut Transaction,
+        prefix: &str,
+        changes: Option<&QuotaChanges>,
+    ) -> Result<Vec<String>, Error> {
+        if self.first_path().is_none() {
             return Ok(Vec::new());
         }
-        let (bare, mut missing) =
-            (path.trim_end_matches('/'), self.rates.len() + self.leases.len());
         let (mut table, mut options) = (QuotaTable::default(), QuotaOptions::default());
         (table.quotas, options.fallbacks) = (self.rates, self.fallbacks);
-        let mut rates = RateQuotas::load(tx)?;
-        for mut quota in RateQuotas::from_stored(table, options).quotas {
-            quota.path.insert_str(0, bare);
-            let conflicts = |other: &RateQuota| {
-                other.name == quota.name || (other.path == quota.path && other.role == quota.role)
-            };
-            if rates.quotas.len() < QUOTAS_MAX && !rates.quotas.iter().any(conflicts) {
-                rates.quotas.push(quota);
-                missing -= 1;
-            }
+        let mut saved = (RateQuotas::from_stored(table, options).quotas, self.leases);
+        for path in saved
+            .0
+            .iter_mut()
+            .map(|it| &mut it.path)
+            .chain(saved.1.iter_mut().map(|it| &mut it.path))
+        {
+            path.insert_str(0, prefix);
         }
-        let mut leases = LeaseQuotas::load(tx)?;
-        for mut quota in self.leases {
-            quota.path.insert_str(0, bare);
-            let conflicts =
-                |other: &LeaseQuota| other.name == quota.name || other.path == quota.path;
-            if leases.quotas.len() < QUOTAS_MAX && !leases.quotas.iter().any(conflicts) {
-                leases.quotas.push(quota);
-                missing -= 1;
-            }
-        }
-        rates.quotas.sort_by(|a, b| a.name.cmp(&b.name));
-        leases.quotas.sort_by(|a, b| a.name.cmp(&b.name));
+        let (mut rates, mut leases) = (RateQuotas::load(tx)?, LeaseQuotas::load(tx)?);
+        let mut warnings =
+            merge(&mut rates.quotas, saved.0, Limit::of_rate, changes, self.revision);
+        warnings.extend(merge(
+            &mut leases.quotas,
+            saved.1,
+            Limit::of_leases,
+            changes,
+            self.revision,
+        ));
         rates.store(tx)?;
-        leases.store(tx)?;
-        let warning = format!("quotas that conflict with newer ones were not restored: {missing}");
-        Ok(Vec::from_iter((missing > 0).then_some(warning)))
+        leases.store(tx).map(|()| warnings)
     }
+
+    fn first_path(&self) -> Option<&String> {
+        self.rates.first().map(|it| &it.path).or(self.leases.first().map(|it| &it.path))
+    }
+}
+
+/// As an entry of its own, it has one quota.
+impl Restorable for SavedQuotas {
+    const KIND: &str = "quota";
+
+    fn guard(&self) -> Option<Guard> {
+        self.first_path().filter(|path| !path.is_empty()).map(|path| Guard::covering(path))
+    }
+
+    fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
+        let path = self.first_path().map_or("", String::as_str);
+        quota_path::canonical(cx.kernel, cx.tx, path, "").map_err(|error| match error.code {
+            ErrorCode::InvalidRequest => {
+                Error::invalid("the quota's mount or namespace does not exist; restore it first")
+            }
+            _ => error,
+        })?;
+        match self.add(cx.tx, "", None)?.pop() {
+            Some(refusal) => Err(Error::invalid(refusal)),
+            None => QuotaChanges::note(cx.kernel, cx.tx, cx.path),
+        }
+    }
+}
+
+/// What rate and lease count quotas have in common.
+struct Limit<'a> {
+    route: &'static str,
+    name: &'a str,
+    path: &'a str,
+    role: &'a str,
+    /// Leases, or requests per millisecond.
+    amount: f64,
+}
+
+impl Limit<'_> {
+    fn of_rate(quota: &RateQuota) -> Limit<'_> {
+        let RateQuota { name, path, role, .. } = quota;
+        let amount = quota.rate / quota.interval_ms as f64;
+        Limit { route: QuotaChanges::RATE, name, path, role, amount }
+    }
+
+    fn of_leases(LeaseQuota { name, path, leases_max }: &LeaseQuota) -> Limit<'_> {
+        Limit { route: QuotaChanges::LEASE_COUNT, name, path, role: "", amount: *leases_max as f64 }
+    }
+}
+
+/// Adds the saved quotas to the live ones, and returns a warning for each that it omits.
+fn merge<T>(
+    live: &mut Vec<T>,
+    saved: Vec<T>,
+    limit: fn(&T) -> Limit<'_>,
+    changes: Option<&QuotaChanges>,
+    revision: u64,
+) -> Vec<String> {
+    let has_changed =
+        |it: &Limit<'_>| changes.is_some_and(|all| all.has_changed(it.route, it.name, revision));
+    let is_undated = changes.is_some() && revision == 0;
+    let (mut warnings, known) = (Vec::new(), live.len());
+    for quota in saved {
+        let (own, others) = (limit(&quota), || live[..known].iter().map(limit));
+        let conflicts = |it: Limit<'_>| {
+            it.name == own.name
+                || (it.path == own.path && fold_name(it.role) == fold_name(own.role))
+        };
+        let is_stricter = |it: Limit<'_>| {
+            is_below(own.path, it.path.trim_end_matches('/'))
+                && it.amount < own.amount
+                && (is_undated || has_changed(&it))
+        };
+        let reason = if others().any(conflicts) {
+            "another quota has its name or path"
+        } else if has_changed(&own) {
+            "an operator has deleted it since"
+        } else if others().any(is_stricter) {
+            "it would override a lower limit"
+        } else if live.len() >= QUOTAS_MAX {
+            "there are too many quotas"
+        } else {
+            live.push(quota);
+            continue;
+        };
+        warnings.push(format!("the quota {:?} cannot be restored: {reason}", own.name));
+    }
+    live.sort_by(|a, b| limit(a).name.cmp(limit(b).name));
+    warnings
 }
 
 #[cfg(test)]
@@ -87,7 +210,8 @@ mod tests {
             rates: vec![QuotaRecord::default()],
             fallbacks: [("a".into(), Fallback::default())].into(),
             leases: vec![LeaseQuota::default()],
+            revision: 4,
         };
-        assert_eq!(hex::encode(saved.encode_to_vec()), "0a0012030a01611a00");
+        assert_eq!(hex::encode(saved.encode_to_vec()), "0a0012030a01611a002004");
     }
 }

@@ -7,18 +7,20 @@ use conclave_kernel::call::Call;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::namespaces::NamespaceRecord;
+use conclave_kernel::system_route::is_system_path;
 use conclave_kernel::trash::Entry;
-use conclave_kernel::{Error, ErrorCode, Kernel, authorization, transaction};
+use conclave_kernel::{Error, ErrorCode, Kernel, authorization, errors, transaction};
 use conclave_mount::Storage;
-use conclave_mount::trash::{Item, Trash, directory};
-use conclave_policy::{AccessRequest, Acl, Capability, Usage};
+use conclave_mount::trash::{Action, Item, Trash, directory};
+use conclave_policy::{AccessRequest, Acl, Capability, Factor, Usage};
 
-use super::index;
 use super::object::Objects;
+use super::{index, kinds};
 
 /// The most entries that one listing or look-up reads.
 pub(super) const EXAMINED_MAX: usize = 10_000;
 
+#[derive(Clone)]
 pub(super) struct Scope<'a> {
     pub(super) kernel: &'a Kernel,
     pub(super) call: &'a Call<'a>,
@@ -27,7 +29,9 @@ pub(super) struct Scope<'a> {
     /// A mount that is being restored. Its secrets and keys are visible already.
     pub(super) pending_mount: Option<Arc<MountRecord>>,
     pub(super) first_unexpired: String,
-    usage: Usage,
+    usage: Arc<Usage>,
+    /// The approvals that the request has received, or that a previewed restore would need.
+    approved: Vec<Factor>,
 }
 
 /// An entry that can be restored.
@@ -60,14 +64,24 @@ impl<'a> Scope<'a> {
     /// The trash of the request's namespace.
     pub(super) fn of(cx: &mut Context<'a>) -> Result<Self, Error> {
         let (kernel, call) = (cx.kernel, cx.call);
+        let mut approved = cx.approvals().to_vec();
+        let usage = authorization::usage(kernel, call.request, &cx.caller()?.record, cx.tx)?;
+        let own = AccessRequest {
+            usage: Some(&usage),
+            ..AccessRequest::new(call.location.path.as_str(), Capability::Update)
+        };
+        if call.request.operation.reads() && cx.route.pattern != "sys/trash" {
+            approved.extend(cx.acl().required_factors(&own, &[]).unwrap_or_default());
+        }
         Ok(Self {
+            approved,
             kernel,
             call,
             namespace: NamespaceRecord::clone(&call.location.namespace),
             acl: cx.acl().clone(),
             pending_mount: None,
             first_unexpired: index::first_unexpired(cx.tx, call.now_ms)?,
-            usage: authorization::usage(kernel, call.request, &cx.caller()?.record, cx.tx)?,
+            usage: Arc::new(usage),
         })
     }
 
@@ -100,6 +114,9 @@ impl<'a> Scope<'a> {
         limit: usize,
     ) -> Result<Vec<String>, Error> {
         let tx = &mut transaction::aside(&self.kernel.barrier, tx);
+        if path.is_empty() {
+            return self.find_by_id(tx, id);
+        }
         let mut names = index::children(tx, &format!("objects/{path}"))?;
         let (table, mut hint) = (self.kernel.mounts.at(tx)?, None);
         if let Some(Owner { mount, .. }) =
@@ -122,6 +139,49 @@ impl<'a> Scope<'a> {
         }
         let below = self.child_hint(tx, path)?.map(|text| Error::new(ErrorCode::NotFound, text));
         Err(hint.or(below).unwrap_or_else(not_in_trash))
+    }
+
+    /// Selects an entry without its path, which may be too long for a request. The rules for that
+    /// path still apply.
+    fn find_by_id(&self, tx: &mut Transaction, id: Option<&str>) -> Result<Vec<String>, Error> {
+        let id = id.filter(|id| {
+            (1..=64).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_hexdigit())
+        });
+        let id = id.ok_or_else(|| Error::invalid("specify a path, or an 'id' from 'sys/trash'"))?;
+        let found = self.load(tx, id)?.ok_or_else(not_in_trash)?;
+        let path = format!("{}/{}", self.call.location.path.as_str(), found.path);
+        let capability = Capability::of(self.call.request.operation, true);
+        self.require(capability, &path).map_err(|_| errors::permission_denied())?;
+        Ok(vec![found.entry.id])
+    }
+
+    /// Whether a rule denies `path`, or has conditions that this request does not meet.
+    pub(super) fn denies(&self, capability: Capability, path: &str) -> bool {
+        self.acl.denies(path) && !self.acl.decide(&self.access(capability, path)).allowed
+    }
+
+    /// Whether [`Self::denies`] holds for every capability, so that `path` must not be revealed.
+    pub(super) fn hides_path(&self, path: &str) -> bool {
+        Capability::ALL.into_iter().all(|capability| self.denies(capability, path))
+    }
+
+    /// Whether the entry's name must not be revealed.
+    pub(super) fn hides(&self, Found { entry, owner, path }: &Found) -> bool {
+        let Some(Owner { mount, hooks }) = owner else {
+            return self.hides_path(&kinds::api_path(&entry.kind, path));
+        };
+        let uses = hooks.permissions(&mount.options, &item_of(entry), Action::Rename);
+        // Engines list the paths that show the item itself first.
+        let mut reads = uses.iter().take_while(|permission| permission.capability == "read");
+        reads.any(|read| self.hides_path(&[mount.path.as_str(), &read.path].concat()))
+    }
+
+    fn access<'s>(&'s self, capability: Capability, path: &'s str) -> AccessRequest<'s> {
+        AccessRequest {
+            usage: Some(&self.usage),
+            approved: &self.approved,
+            ..AccessRequest::new(path, capability)
+        }
     }
 
     /// Advice for a path inside a child namespace in which the caller may send this request.
@@ -159,8 +219,7 @@ impl<'a> Scope<'a> {
     /// has none that a rule's constraints could be checked against.
     pub(super) fn require(&self, capability: Capability, path: &str) -> Result<(), Error> {
         let needs_sudo = path.starts_with("sys/auth/") || path == "sys/remount";
-        let usage = Some(&self.usage);
-        let access = AccessRequest { needs_sudo, usage, ..AccessRequest::new(path, capability) };
+        let access = AccessRequest { needs_sudo, ..self.access(capability, path) };
         let decision = self.acl.decide(&access);
         let is_constrained = capability != Capability::Delete
             && decision.rule.is_some_and(|rule| self.acl.rule(rule).grant.reads_parameters());
@@ -168,7 +227,7 @@ impl<'a> Scope<'a> {
             return Ok(());
         }
         let sudo = if needs_sudo { " and sudo" } else { "" };
-        let route = match path.starts_with("sys/") {
+        let route = match is_system_path(path) {
             true => format!("{path:?}"),
             false => "the secret or key itself".to_owned(),
         };

@@ -130,6 +130,8 @@ fn a_replaced_roster_keeps_subgroups_and_leaves_no_rows() {
     assert_eq!(groups(&ids[0]), json!([]));
     assert_eq!(groups(&ids[900]), json!([bench.read(GROUP).unwrap()["id"]]));
     bench.delete(GROUP).unwrap();
+    // The record of the deletion stays for two hours.
+    bench.advance_clock_s(7201);
     assert_eq!(rows_after_sweep(&bench), rows);
 }
 

@@ -70,7 +70,7 @@ fn maintain_on_new_node(bench: &Bench) {
     finish(bench.peer().maintain()).unwrap();
 }
 
-fn data(response: Response) -> Value {
+pub(crate) fn data(response: Response) -> Value {
     parsed(response.data)
 }
 

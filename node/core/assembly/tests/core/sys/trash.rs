@@ -4,7 +4,11 @@ mod containers;
 mod copies;
 mod engines;
 mod full_disk;
+mod guards;
+mod identity;
 mod items;
+mod permissions;
+mod quotas;
 mod usage;
 
 use std::sync::Arc;
@@ -37,7 +41,16 @@ fn restore(bench: &Bench, path: &str) -> Result<Value, Error> {
 }
 
 fn paths(page: &Value) -> Vec<&str> {
-    page["entries"].as_array().unwrap().iter().map(|one| one["path"].as_str().unwrap()).collect()
+    column(&page["entries"], "path")
+}
+
+/// One field of each item of a list.
+fn column<'a>(list: &'a Value, field: &str) -> Vec<&'a str> {
+    list.as_array().unwrap().iter().map(|one| one[field].as_str().unwrap()).collect()
+}
+
+fn delete_as(bench: &Bench, token: &str, path: &str) {
+    bench.send(&bench.request_as(Some(token), Operation::Delete, path, &json!({}))).unwrap();
 }
 
 fn token_with(bench: &Bench, rules: &[(&str, &str)]) -> String {
@@ -132,6 +145,8 @@ fn expiry_leaves_as_few_rows_as_deleting_without_a_trash() {
     for (path, _) in KINDS {
         assert_eq!(code(restore(&bench, path)), ErrorCode::NotFound, "{path}");
     }
+    // Guards stay for two more hours.
+    bench.advance_clock_s(7201);
     bench.maintain(10);
     assert_eq!(bench.ledger.row_count(), without.ledger.row_count());
     post(&bench, "secret/undelete/b", json!({"versions": [1]}));
@@ -323,4 +338,14 @@ fn a_password_policy_is_restorable_from_level_5() {
     bench.set_feature_level(4);
     bench.delete(path).unwrap();
     assert_eq!(code(restore(&bench, path)), ErrorCode::NotFound);
+}
+
+#[test]
+fn a_paused_cluster_warns_that_a_longer_retention_revives_entries() {
+    let bench = bench();
+    post(&bench, "sys/pause", json!({}));
+    for retention in ["0", "7d"] {
+        let response = bench.post("sys/config/trash", &json!({"retention": retention})).unwrap();
+        assert!(response.warnings[0].contains("restorable again"));
+    }
 }

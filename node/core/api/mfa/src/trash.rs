@@ -1,0 +1,55 @@
+//! MFA methods and login enforcements in the trash. A method's keys stay with their entities.
+
+use conclave_kernel::Error;
+use conclave_kernel::restorable::{Guard, Kind, Restorable, Restoring, name_in_use};
+
+use crate::record::{EnforcementRecord, MethodRecord};
+use crate::{methods, settings};
+
+/// The trash's kind for MFA methods.
+pub const DELETED_METHODS: Kind = Kind::of::<MethodRecord>();
+
+/// The trash's kind for login enforcements.
+pub const DELETED_ENFORCEMENTS: Kind = Kind::of::<EnforcementRecord>();
+
+impl Restorable for MethodRecord {
+    const KIND: &str = "mfa-method";
+
+    fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
+        let is_like = |it: &Self| it.id == self.id || (!it.name.is_empty() && it.name == self.name);
+        if settings::load(cx.tx)?.methods.iter().any(is_like) {
+            return Err(name_in_use("an MFA method"));
+        }
+        methods::put(cx.tx, self)
+    }
+}
+
+impl Restorable for EnforcementRecord {
+    const KIND: &str = "mfa-enforcement";
+
+    fn guard(&self) -> Option<Guard> {
+        Some(if !self.mount_types.is_empty() {
+            Guard::covering("")
+        } else if self.group_ids.is_empty() && self.entity_ids.is_empty() {
+            Guard::of_mounts(self.accessors.clone())
+        } else {
+            Guard::default()
+        })
+    }
+
+    fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
+        let mut settings = settings::load(cx.tx)?;
+        if settings.enforcement(&self.name).is_some() {
+            return Err(name_in_use("a login enforcement"));
+        }
+        let known = settings::effective(cx.kernel, cx.tx)?;
+        if let Some(id) = self.method_ids.iter().find(|id| known.method(id).is_none()) {
+            return Err(Error::invalid(format!(
+                "its method was deleted; restore identity/mfa/method/totp/{id} first"
+            )));
+        }
+        let at = settings.enforcements.partition_point(|other| other.name < self.name);
+        settings.enforcements.insert(at, self);
+        settings::store(cx.tx, &settings)
+    }
+}

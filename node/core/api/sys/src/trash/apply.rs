@@ -1,0 +1,38 @@
+//! Authorizes and writes the restore of one entry.
+
+use conclave_barrier::Transaction;
+use conclave_kernel::restorable::{Guard, Outcome, Restoring};
+use conclave_kernel::{Error, errors};
+use conclave_mount::{Operation, RouteTable};
+use conclave_policy::Capability;
+
+use super::scope::{Found, Scope};
+use super::{index, item, kinds, mount, namespace};
+
+pub(super) fn apply(
+    scope: &Scope<'_>,
+    tx: &mut Transaction,
+    found: &Found,
+    to: &str,
+) -> Result<Outcome, Error> {
+    let Found { entry, path, owner } = found;
+    let (kind, mut outcome) = (kinds::of(entry), Outcome::default());
+    if let Some(owner) = owner {
+        item::restore(scope, tx, owner, entry, to)?;
+    } else if kind.is_none() && entry.kind != namespace::KIND {
+        outcome = mount::restore(scope, tx, entry, to)?;
+    } else if to != path {
+        return Err(Error::invalid(format!("this {} cannot be renamed; omit 'to'", entry.kind)));
+    } else if let Some(kind) = kind {
+        let route = scope.kernel.routes.find_route(Operation::Write, path);
+        let creates = route.is_some_and(|route| route.creates);
+        scope.require(Capability::of(Operation::Write, !creates), path)?;
+        let mut cx = Restoring::new(scope.kernel, tx, path, scope.call.now_ms);
+        (kind.restore)(&mut cx, entry)?;
+        outcome = cx.outcome;
+    } else {
+        outcome.warnings = namespace::restore(scope, tx, entry)?;
+    }
+    tx.delete(&Guard::row(&entry.id)).map_err(errors::from_barrier)?;
+    index::remove(tx, entry).map(|()| outcome)
+}

@@ -1,0 +1,65 @@
+//! `sys/trash/allow-logins`: opens the logins that a restore has closed.
+
+use conclave_barrier::{Path, Transaction};
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, ErrorCode, Response, errors, rows};
+use conclave_mount::effects::Detail;
+use conclave_policy::Capability;
+
+use super::kinds::api_path;
+use super::scope::Scope;
+use super::{mount, namespace};
+
+/// An auth mount or child namespace whose logins are closed.
+struct Closed {
+    path: String,
+    api_path: String,
+    row: Path,
+}
+
+pub(super) fn allow(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let scope = Scope::of(cx)?;
+    let Some(closed) = closed(&scope, cx.tx)?.into_iter().find(|one| one.path == cx.name()) else {
+        return Err(Error::new(
+            ErrorCode::NotFound,
+            "no auth method or child namespace at this path has closed logins; see 'sys/trash'",
+        ));
+    };
+    scope.require(Capability::Update, &closed.api_path)?;
+    cx.tx.delete(&closed.row).map_err(errors::from_barrier)?;
+    cx.call.note(Detail::Object(closed.api_path));
+    Ok(Response::empty())
+}
+
+/// The paths that [`allow`] accepts, except those that the caller's policies hide.
+pub(super) fn closed_paths(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Vec<String>, Error> {
+    let shown = closed(scope, tx)?.into_iter().filter(|one| !scope.hides_path(&one.api_path));
+    Ok(shown.map(|one| one.path).collect())
+}
+
+fn closed(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Vec<Closed>, Error> {
+    let (mounts, namespaces) = (scope.kernel.mounts.at(tx)?, scope.kernel.namespaces.at(tx)?);
+    let (here, mut found) = (&scope.namespace.path, Vec::new());
+    let mut add = |kind, path: &str, row| {
+        let path = path.trim_end_matches('/');
+        found.push(Closed { path: path.into(), api_path: api_path(kind, path), row });
+    };
+    for mount in ids(tx, rows::closed_mount)?.iter().filter_map(|id| mounts.by_id(id)) {
+        add(mount::AUTH_KIND, &mount.path, rows::closed_mount(&mount.id));
+    }
+    let ids = ids(tx, rows::closed_namespace)?;
+    for child in namespaces.below(here).filter(|child| ids.binary_search(&child.id).is_ok()) {
+        if let Some(name) = child.below(here).filter(|name| name.matches('/').count() == 1) {
+            add(namespace::KIND, name, rows::closed_namespace(&child.id));
+        }
+    }
+    Ok(found)
+}
+
+/// The sorted IDs for which `row` exists.
+fn ids(tx: &mut Transaction, row: fn(&[u8]) -> Path) -> Result<Vec<Vec<u8>>, Error> {
+    let mut directory = row(&[]);
+    directory.segments.pop();
+    let names = tx.list(&directory, None, usize::MAX).map_err(errors::from_barrier)?.names;
+    Ok(names.iter().filter_map(|name| hex::decode(name).ok()).collect())
+}

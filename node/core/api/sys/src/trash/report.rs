@@ -1,0 +1,36 @@
+//! Names what a restore leaves out.
+
+use serde::Serialize;
+
+/// The most entries that each list of a response names.
+pub(super) const NAMED_MAX: usize = 1000;
+
+/// Replaces a path that the caller's policies hide.
+pub(super) const HIDDEN: &str = "(hidden)";
+
+/// An object that does not return.
+#[derive(Serialize)]
+pub(super) struct Omitted {
+    pub(super) path: String,
+    kind: String,
+    pub(super) reason: String,
+}
+
+impl Omitted {
+    pub(super) fn new(path: &str, kind: &str, reason: &str) -> Self {
+        Self { path: path.into(), kind: kind.into(), reason: reason.into() }
+    }
+
+    /// Stands for guards that cannot be named.
+    pub(super) fn unknown(reason: &str) -> Self {
+        Self::new("(unknown)", "", reason)
+    }
+}
+
+/// Names the first few objects, for a warning or error.
+pub(super) fn summary(all: &[Omitted]) -> String {
+    const SHOWN: usize = 5;
+    let named = all.iter().take(SHOWN).map(|one| format!("{} ({})", one.path, one.reason));
+    let more = (all.len() > SHOWN).then(|| "and more".to_owned());
+    named.chain(more).collect::<Vec<_>>().join(", ")
+}

@@ -100,3 +100,26 @@ flow("the trash offers no other name for a policy", async (tab) => {
   await tab.press("Restore");
   await tab.page.getByText("Restored", { exact: true }).waitFor();
 });
+
+flow("preview a restore, and allow its logins", async (tab) => {
+  await api("sys/policies/acl/lifted", { policy: rule("deny") });
+  await api("sys/auth/retired", { type: "userpass" });
+  await tab.signIn("policies/lifted");
+  await tab.confirm("Delete");
+  await tab.see("New policy");
+  await tab.open("auth/retired/?tab=Settings");
+  await tab.confirm("Disable");
+  await tab.page.getByRole("button", { name: "Disable" }).first().waitFor({ state: "detached" });
+  await tab.follow("Trash");
+  await tab.press("Restore", tab.row("auth/retired"));
+  await tab.press("Preview");
+  await tab.see("Would return");
+  await tab.see("restrictions that are missing");
+  await tab.audit("trash-preview");
+  await tab.press("Restore");
+  await tab.page.getByRole("dialog", { name: "Restored" }).getByRole("button", { name: "Close" }).click();
+  await tab.see("Logins to auth/retired are closed");
+  await tab.confirm("Allow logins");
+  await tab.page.getByText("Logins allowed").waitFor();
+  assert.deepEqual((await api("sys/trash")).logins_closed, []);
+});

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use conclave_sdk::Operation;
 use serde_json::{Value, json};
 
 use super::confirmation::Confirmation;
@@ -19,6 +20,8 @@ pub(crate) enum Trash {
   conclave trash restore sys/policies/acl/dev
   conclave trash restore -to=transit/keys/orders-old transit/keys/orders")]
     Restore(Restore),
+    /// Open the logins of an auth method or namespace that a restore has closed
+    AllowLogins(AllowLogins),
     /// Permanently erase everything that was deleted at a path
     Purge(Purge),
     /// Show how much each namespace has in the trash, largest first
@@ -33,6 +36,7 @@ impl Trash {
         match self {
             Self::List(list) => list.run(context).await,
             Self::Restore(restore) => restore.run(context).await,
+            Self::AllowLogins(allow) => allow.run(context).await,
             Self::Purge(purge) => purge.run(context).await,
             Self::Usage => usage(context).await,
             Self::Config(config) => config.run(context).await,
@@ -64,8 +68,8 @@ impl List {
             entries.extend(page["entries"].as_array().cloned().unwrap_or_default());
             match page["next"].as_str().filter(|next| !next.is_empty()) {
                 Some(next) => query.insert("after".into(), next.into()),
-                None if page["retention"] == 0 => break OFF.to_owned(),
-                None => break response.warning_text(),
+                None if page["retention"] == 0 => break closed_notes(page) + OFF,
+                None => break closed_notes(page) + &response.warning_text(),
             };
         };
         let output = match entries.is_empty() {
@@ -75,6 +79,14 @@ impl List {
         };
         Ok(output.with_notes(&notes))
     }
+}
+
+fn closed_notes(page: &Value) -> String {
+    let paths = page["logins_closed"].as_array().into_iter().flatten().map(output::plain);
+    let note = |path| {
+        format!("Logins to {path} are closed. Open them with: conclave trash allow-logins {path}\n")
+    };
+    paths.map(note).collect()
 }
 
 fn table(entries: &[Value]) -> String {
@@ -99,14 +111,20 @@ pub(crate) struct Restore {
     /// Leave out what the same token deleted in the mount or namespace during the hour before
     #[arg(long)]
     no_contents: bool,
-    /// Path as `trash list` shows it
-    #[arg(value_name = "PATH")]
-    path: String,
+    /// Show what would return and what would be missing, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Allow logins even if policies, groups, MFA or other restrictions do not return
+    #[arg(long)]
+    allow_logins: bool,
+    /// Path as `trash list` shows it; optional with -id
+    #[arg(value_name = "PATH", required_unless_present = "id")]
+    path: Option<String>,
 }
 
 impl Restore {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (format, path) = (context.format()?, path::clean(&self.path)?);
+        let (name, route) = route("restore", self.path.as_deref(), self.id.as_deref())?;
         context.allow_long_requests();
         let mut body = selecting(self.id.as_deref());
         if let Some(to) = &self.to {
@@ -115,19 +133,81 @@ impl Restore {
         if self.no_contents {
             body["contents"] = false.into();
         }
-        let (action, route) = (format!("restoring {path}"), format!("sys/trash/restore/{path}"));
-        let response = context.api().await?.write(&action, &route, &body).await?;
-        let [kind, path] = ["kind", "path"].map(|field| output::plain(&response.data[field]));
-        let contents = match response.data["contents_restored"].as_u64().unwrap_or_default() {
+        if self.allow_logins {
+            body["allow_logins"] = true.into();
+        }
+        let (format, api) = (context.format()?, context.api().await?);
+        let response = if self.dry_run {
+            // An older server would ignore `dry_run` in a POST, and restore the entry.
+            let text =
+                |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            let fields = body.as_object().into_iter().flatten();
+            let query = fields.map(|(name, value)| (name.clone(), text(value))).collect();
+            api.call(
+                &format!("previewing the restore of {name}"),
+                Operation::Read,
+                &route,
+                &query,
+                None,
+            )
+            .await?
+        } else {
+            api.write(&format!("restoring {name}"), &route, &body).await?
+        };
+        let output = match format.is_table() {
+            true => Output::new(self.report(&response.data)),
+            false => Output::document(format, &response.data),
+        };
+        Ok(output.with_notes(&response.warning_text()))
+    }
+
+    fn report(&self, data: &Value) -> String {
+        let [kind, path] = ["kind", "path"].map(|field| output::plain(&data[field]));
+        let count = data["contents_restored"].as_u64().unwrap_or_default();
+        let contents = match count {
             0 => String::new(),
             1 => ", and 1 entry that was deleted with it".into(),
             count => format!(", and {count} entries that were deleted with it"),
         };
-        let output = match format.is_table() {
-            true => Output::new(format!("Success! Restored {path} ({kind}){contents}\n")),
-            false => Output::document(format, &response.data),
-        };
-        Ok(output.with_notes(&response.warning_text()))
+        let verb = if self.dry_run { "Dry run: would restore" } else { "Success! Restored" };
+        let (heading, mut rows) = (format!("{verb} {path} ({kind}){contents}\n"), Vec::new());
+        for list in ["restored", "skipped", "missing"] {
+            for one in data[list].as_array().into_iter().flatten() {
+                let notes =
+                    one["warnings"].as_array().into_iter().flatten().chain(one.get("reason"));
+                let notes = notes.map(output::plain).collect::<Vec<_>>().join("; ");
+                rows.push(vec![
+                    output::plain(&one["path"]),
+                    output::plain(&one["kind"]),
+                    list.into(),
+                    notes,
+                ]);
+            }
+        }
+        match rows.is_empty() {
+            true => heading,
+            false => heading + "\n" + &output::table(&["Path", "Kind", "Result", "Note"], &rows),
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AllowLogins {
+    /// Path of the auth method, such as auth/userpass, or name of the child namespace
+    #[arg(value_name = "PATH")]
+    path: String,
+}
+
+impl AllowLogins {
+    async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (format, (path, route)) =
+            (context.format()?, route("allow-logins", Some(&self.path), None)?);
+        context
+            .api()
+            .await?
+            .write(&format!("allowing logins to {path}"), &route, &json!({}))
+            .await?;
+        Ok(Output::success(format, &format!("Allowed logins to {path}")))
     }
 }
 
@@ -138,16 +218,16 @@ pub(crate) struct Purge {
     id: Option<String>,
     #[command(flatten)]
     confirmation: Confirmation,
-    /// Path as `trash list` shows it
-    #[arg(value_name = "PATH")]
-    path: String,
+    /// Path as `trash list` shows it; optional with -id
+    #[arg(value_name = "PATH", required_unless_present = "id")]
+    path: Option<String>,
 }
 
 impl Purge {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (format, path) = (context.format()?, path::clean(&self.path)?);
+        let (path, route) = route("purge", self.path.as_deref(), self.id.as_deref())?;
+        let (format, action) = (context.format()?, format!("purging {path}"));
         self.confirmation.ask(context, &format!("Permanently erase what was deleted at {path}"))?;
-        let (action, route) = (format!("purging {path}"), format!("sys/trash/purge/{path}"));
         let (api, body) = (context.api().await?, selecting(self.id.as_deref()));
         let (mut purged, mut has_more) = (0, true);
         while has_more {
@@ -213,6 +293,15 @@ impl Config {
     }
 }
 
+/// The entry's name for messages, and the request's path.
+fn route(verb: &str, path: Option<&str>, id: Option<&str>) -> Result<(String, String), Failure> {
+    let Some(path) = path else {
+        return Ok((format!("ID {}", id.unwrap_or_default()), format!("sys/trash/{verb}")));
+    };
+    let path = path::clean(path)?;
+    Ok((path.to_owned(), format!("sys/trash/{verb}/{path}")))
+}
+
 fn selecting(id: Option<&str>) -> Value {
     id.map_or_else(|| json!({}), |id| json!({"id": id}))
 }
@@ -225,7 +314,7 @@ fn unsupported() -> Failure {
 
 const CONFIG: &str = "sys/config/trash";
 
-const KINDS: [&str; 14] = [
+const KINDS: [&str; 22] = [
     "mount",
     "auth",
     "namespace",
@@ -240,6 +329,14 @@ const KINDS: [&str; 14] = [
     "user",
     "object",
     "password-policy",
+    "entity",
+    "entity-alias",
+    "group",
+    "group-alias",
+    "mfa-method",
+    "mfa-enforcement",
+    "token-role",
+    "quota",
 ];
 
 const OFF: &str = "The trash is off. Turn it on with: conclave trash config -retention=7d\n";

@@ -95,7 +95,7 @@ async function item(objects, tab) {
           deletion,
           destructive(
             "Delete",
-            `${name} is deleted${endpoints.find("POST", "encrypt/*") ? `. ${RESTORABLE}` : " permanently."}`,
+            `${name} is deleted${endpoints.find("POST", "encrypt/*") ? `. ${RESTORABLE}` : "."}`,
             async () => deleted(await remove(path), link()),
           ),
         ),

@@ -1,13 +1,13 @@
 // Restoring and purging deleted objects.
 
 import { read, request, write } from "../lib/api.js";
-import { button, destructive, dialog, form, notice } from "../lib/controls.js";
-import { div } from "../lib/dom.js";
+import { button, destructive, dialog, form, notice, problem } from "../lib/controls.js";
+import { div, fill } from "../lib/dom.js";
 import { DURATION, NO_INPUT, checkbox, line } from "../lib/inputs.js";
 import { requires } from "../lib/permissions.js";
 import { namespace } from "../lib/route.js";
 import { duration, time } from "../lib/text.js";
-import { badge, empty, filtered, header, muted, paged, saved } from "../lib/views.js";
+import { badge, empty, filtered, header, muted, paged, saved, table, warnings } from "../lib/views.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Page} from "../lib/route.js" */
@@ -25,6 +25,9 @@ const KINDS = {
 };
 /** The kinds that the server can restore under another name. */
 const RENAMABLE = ["mount", "auth", "kv-v1", "kv-v2", "transit-key"];
+const CONTAINERS = ["mount", "auth", "namespace"];
+/** The paths whose restore can widen access, besides namespaces. */
+const GUARDED = /^(auth\/|identity\/(entity|group))/;
 
 /** @type {Page} */
 export const trash = async () => [
@@ -32,7 +35,8 @@ export const trash = async () => [
   await paged(
     (after) => request("GET", "sys/trash", { query: after ? { after } : {} }),
     "entries",
-    (entries, { retention }) => [
+    (entries, { retention, logins_closed }) => [
+      logins_closed?.map(closedLogins),
       retention
         ? muted(`Deleted objects can be restored for ${duration(retention)}.`)
         : notice("warning", "The trash is off, so deletions are final."),
@@ -49,9 +53,35 @@ export const trash = async () => [
   ),
 ];
 
+/** The ID alone selects an entry whose path is too long for a request. @type {(verb: string, path: string) => string} */
+function route(verb, path) {
+  const full = `sys/trash/${verb}/${path}`;
+  return full.split("/").length > 64 || new Blob([full]).size > 4096 ? `sys/trash/${verb}` : full;
+}
+
+/** @type {(path: string) => Content} */
+function closedLogins(path) {
+  const allow = route("allow-logins", path);
+  const consequence = `Users can log in to ${path} without the restrictions that are still missing.`;
+  return div(
+    "row",
+    notice(
+      "warning",
+      `Logins to ${path} are closed, because it was restored without some of its restrictions.`,
+    ),
+    requires(
+      "update",
+      allow,
+      destructive("Allow logins", consequence, async () =>
+        saved(await write(allow), location.hash, "Logins allowed"),
+      ),
+    ),
+  );
+}
+
 /** @type {(entry: Json) => Content[]} */
 function row({ id, path, kind, deleted_at, deleted_by, expires_at }) {
-  const purge = `sys/trash/purge/${path}`;
+  const purge = route("purge", path);
   return [
     div("row", path, badge(KINDS[kind] ?? kind)),
     [time(deleted_at), deleted_by && muted(`by ${deleted_by}`)],
@@ -60,7 +90,7 @@ function row({ id, path, kind, deleted_at, deleted_by, expires_at }) {
       "row actions",
       requires(
         "update",
-        `sys/trash/restore/${path}`,
+        route("restore", path),
         button("Restore", () => restore(id, path, kind)),
       ),
       requires(
@@ -81,22 +111,57 @@ function row({ id, path, kind, deleted_at, deleted_by, expires_at }) {
 /** @type {(id: string, path: string, kind: string) => Promise<unknown>} */
 function restore(id, path, kind) {
   const to = line("Restore to", { value: path }, "Choose another path if this one is in use again.");
-  const contents = ["mount", "auth", "namespace"].includes(kind)
+  const contents = CONTAINERS.includes(kind)
     ? checkbox("Also restore what the same token deleted inside it in the hour before", true)
     : NO_INPUT;
+  const logins =
+    kind === "namespace" || GUARDED.test(path)
+      ? checkbox("Allow logins even if restrictions are missing")
+      : NO_INPUT;
+  const [target, result] = [route("restore", path), div("stack slot")];
+  const body = () => ({
+    id,
+    to: to.value() === path ? undefined : to.value(),
+    contents: contents.value(),
+    allow_logins: logins.value() || undefined,
+  });
+  const preview = button("Preview", async () => {
+    const given = Object.entries(body()).filter(([, value]) => value !== undefined);
+    const query = Object.fromEntries(given.map(([name, value]) => [name, `${value}`]));
+    fill(result, await request("GET", target, { query }).then(report, problem));
+  });
   return dialog(`Restore ${path}`, () =>
-    form("Restore", [RENAMABLE.includes(kind) && to.element, contents.element], async () =>
-      saved(
-        await write(`sys/trash/restore/${path}`, {
-          id,
-          to: to.value() === path ? undefined : to.value(),
-          contents: contents.value(),
-        }),
-        location.hash,
-        "Restored",
-      ),
+    form(
+      "Restore",
+      [RENAMABLE.includes(kind) && to.element, contents.element, logins.element, result],
+      async () => {
+        const response = await write(target, body());
+        const hasContents = response.data.restored?.length;
+        if (hasContents) await dialog("Restored", () => report(response));
+        await saved(hasContents ? {} : response, location.hash, "Restored");
+      },
+      { beside: requires("read", target, preview) },
     ),
   );
+}
+
+/** What returns and what does not. @type {(response: Json) => Content} */
+function report(response) {
+  const { data } = response;
+  /** @type {(list: Json[], result: string) => Content[][]} */
+  const rows = (list, result) =>
+    list.map((one) => [one.path, [result, muted(one.reason ?? one.warnings?.join("; ") ?? "")]]);
+  return [
+    warnings(response),
+    table(
+      ["Path", "Result"],
+      [
+        ...rows(data.missing, "Missing"),
+        ...rows(data.skipped, "Skipped"),
+        ...rows([data, ...data.restored], data.dry_run ? "Would return" : "Returned"),
+      ],
+    ),
+  ];
 }
 
 /** @type {() => Promise<unknown>} */

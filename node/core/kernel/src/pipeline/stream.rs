@@ -4,7 +4,7 @@ use conclave_mount::{Client, Computed};
 use conclave_ports::Elapsed;
 
 use super::{limits, retry, use_count};
-use crate::call::{Call, Progress};
+use crate::call::{Call, NO_APPROVAL, Progress};
 use crate::canonical::CanonicalPath;
 use crate::observer::Deferred;
 use crate::request_audit::{AuditContext, PendingAudit};

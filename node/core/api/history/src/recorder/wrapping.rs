@@ -1,5 +1,5 @@
 //! Wrapped responses. A wrapping token counts as having read and created what it holds, and
-//! whoever unwraps it counts as another of its creators.
+//! the token that unwraps it counts as another of its creators.
 
 use conclave_barrier::Transaction;
 use conclave_kernel::observer::HashedToken;
@@ -43,10 +43,7 @@ impl Sink {
 }
 
 fn obtained((hash, token): HashedToken<'_>, obtained_ms: u64) -> Credential {
-    Credential {
-        obtained_ms,
-        ..Credential::of_token(hash, token)
-    }
+    Credential { obtained_ms, ..Credential::of_token(hash, token) }
 }
 
 impl Recorder<'_> {
@@ -62,9 +59,7 @@ impl Recorder<'_> {
     pub(super) fn count_for_holder(&self, count: &Count) {
         let (Sink { buffer, kernel, .. }, count) = (self.sink.clone(), count.clone());
         if let Some(holder) = self.holder() {
-            count
-                .clone()
-                .add_as(&buffer, &kernel.barrier, &holder.digest, || holder.clone());
+            count.clone().add_as(&buffer, &kernel.barrier, &holder.digest, || holder.clone());
         }
         self.seen.if_wrapped(move |token, _| {
             count.clone().add_to(&buffer, &kernel.barrier, token);
@@ -75,27 +70,15 @@ impl Recorder<'_> {
     /// Records a credential for the token that will wrap it. For an approved request, whose
     /// wrapping token exists already, it returns that record.
     pub(super) fn store_for_holder(&self, credential: &Credential) -> Option<Credential> {
-        let held = Credential {
-            presented: None,
-            ..credential.clone()
-        };
-        let approved = self.holder().map(|it| Credential {
-            creator: Some(it.into()),
-            ..held.clone()
-        });
+        let held = Credential { presented: None, ..credential.clone() };
+        let approved =
+            self.holder().map(|it| Credential { creator: Some(it.into()), ..held.clone() });
         let (sink, is_login) = (self.sink.clone(), self.seen.caller.is_none());
         let presented = credential.presented.clone();
         self.seen.if_wrapped(move |token, tx| {
             if is_login {
                 let own = Credential::of_token(token.0, token.1);
-                sink.commit(
-                    tx,
-                    Credential {
-                        presented: presented.clone(),
-                        ..own
-                    },
-                    None,
-                )?;
+                sink.commit(tx, Credential { presented: presented.clone(), ..own }, None)?;
             }
             sink.commit(tx, held.clone(), Some(token))
         });
@@ -103,15 +86,8 @@ impl Recorder<'_> {
     }
 
     fn holder(&self) -> Option<Actor> {
-        let (digest, namespace) = (
-            digest(self.seen.holder?),
-            namespaces::stored_id(self.seen.namespace),
-        );
-        Some(Actor {
-            digest,
-            namespace,
-            wraps: true,
-            ..Actor::default()
-        })
+        let (digest, namespace) =
+            (digest(self.seen.holder?), namespaces::stored_id(self.seen.namespace));
+        Some(Actor { digest, namespace, wraps: true, ..Actor::default() })
     }
 }

@@ -163,13 +163,10 @@ impl Recorder<'_> {
 
     fn count_accesses(&self, tx: &mut Transaction) -> Result<(), Error> {
         let (seen, action, caller) = (self.seen, self.action(), self.caller());
-        let mut is_named = false;
+        let mut named = Vec::new();
         for detail in seen.details {
             match (detail, action) {
-                (Detail::Object(name), Some(action)) => {
-                    is_named = true;
-                    self.count(caller, self.locate(tx, name)?, action, None);
-                }
+                (Detail::Object(name), Some(action)) => named.push((name, action)),
                 (Detail::Read { name, version, data }, _) => {
                     let secret = (Format::Plain(*version), data.clone());
                     self.count(caller, self.locate(tx, name)?, Action::Read, Some(secret));
@@ -177,7 +174,13 @@ impl Recorder<'_> {
                 _ => {}
             }
         }
-        if let Some(action) = action.filter(|_| !is_named) {
+        // A handler may name an object both before and after it changes.
+        named.sort_unstable_by_key(|(name, _)| *name);
+        named.dedup_by_key(|(name, _)| *name);
+        for &(name, action) in &named {
+            self.count(caller, self.locate(tx, name)?, action, None);
+        }
+        if let Some(action) = action.filter(|_| named.is_empty()) {
             let data = seen.response.data.as_ref().filter(|_| action == Action::Read);
             let secret = data.map(|data| (Format::of(self.effects), data.clone()));
             let object = self.locate(tx, &self.effects.object_at(self.pattern, seen.path))?;

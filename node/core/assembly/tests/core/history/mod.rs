@@ -2,6 +2,7 @@
 
 mod leaks;
 mod namespaces;
+mod objects;
 mod origins;
 mod paging;
 mod recording;

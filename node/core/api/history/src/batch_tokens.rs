@@ -32,18 +32,16 @@ impl BatchTokens {
         collects: bool,
         report: &Charge,
     ) -> Result<Self, Error> {
-        let reader = if collects {
-            Reader::open(kernel).await?
-        } else {
-            Reader::committed(kernel)
-        };
-        let (snapshot, now_ms) = (
-            reader.load(namespace, report).await?,
-            reader.wall.cluster_ms,
-        );
-        let mut is_complete = snapshot
-            .window(0, snapshot.head.evicted.credentials_ms)
-            .complete;
+        let reader = if collects { Reader::open(kernel).await? } else { Reader::committed(kernel) };
+        let (mut snapshot, now_ms) =
+            (reader.load(namespace, report).await?, reader.wall.cluster_ms);
+        let ttls = snapshot.mounts.all().map(|mount| mount.view(&kernel.settings).max_lease_ttl_ms);
+        let oldest_ms = now_ms.saturating_sub(ttls.fold(kernel.settings.max_ttl_ms(), u64::max));
+        // Unexpired tokens outlast the retention, so only gaps matter.
+        let since_ms = oldest_ms.max(snapshot.first_ms);
+        snapshot.expired_ms = 0;
+        let mut is_complete =
+            snapshot.window(since_ms, snapshot.head.evicted.credentials_ms).complete;
         let (mut tokens, mut memory, mut tx) =
             (BTreeMap::new(), report.part(0)?, kernel.transaction());
         let visit = snapshot.segments.visit(|segment| {
@@ -65,10 +63,6 @@ impl BatchTokens {
             Ok(())
         });
         visit.await?;
-        Ok(Self {
-            tokens,
-            is_complete,
-            _memory: memory,
-        })
+        Ok(Self { tokens, is_complete, _memory: memory })
     }
 }

@@ -82,31 +82,17 @@ impl Buffer {
             known.span.merge(Span::at(now_ms));
             return;
         }
-        let new = Box::new(Entry {
-            access: describe(&key),
-            span: Span::default(),
-        });
+        let new = Box::new(Entry { access: describe(&key), span: Span::default() });
         let bytes = new.access.encoded_len() + key.path.len();
         let mut pending = self.lock();
         pending.note(&key);
         let id = (key.token, key.mount);
-        let known = pending
-            .namespaces
-            .get(&namespace)
-            .and_then(|it| it.actors.get(&id));
+        let known = pending.namespaces.get(&namespace).and_then(|it| it.actors.get(&id));
         let actor = known.is_none().then(actor);
-        let bytes = bytes
-            + actor
-                .as_ref()
-                .map_or(0, |it| it.encoded_len() + OVERHEAD_BYTES);
+        let bytes = bytes + actor.as_ref().map_or(0, |it| it.encoded_len() + OVERHEAD_BYTES);
         if let Some(records) = pending.reserve(namespace, bytes, now_ms) {
             records.actors.extend(actor.map(|actor| (id, actor)));
-            records
-                .entries
-                .entry(key)
-                .or_insert(new)
-                .span
-                .merge(Span::at(now_ms));
+            records.entries.entry(key).or_insert(new).span.merge(Span::at(now_ms));
         }
     }
 
@@ -150,17 +136,8 @@ impl Buffer {
                 span.merge(Span::at(credential.created_ms));
                 packer.credential(credential);
             }
-            let part = |segment, span| Part {
-                namespace: namespace.0.to_vec(),
-                segment,
-                span,
-            };
-            parts.extend(
-                packer
-                    .finish()
-                    .into_iter()
-                    .map(|segment| part(segment, span)),
-            );
+            let part = |segment, span| Part { namespace: namespace.0.to_vec(), segment, span };
+            parts.extend(packer.finish().into_iter().map(|segment| part(segment, span)));
             parts.extend((records.dropped.count > 0).then(|| part(Bytes::new(), records.dropped)));
         }
         parts
@@ -192,10 +169,7 @@ impl Pending {
     /// Reserves memory for a record, and returns its namespace's records. If the record does not
     /// fit, counts it as dropped and returns `None`.
     fn reserve(&mut self, id: NamespaceId, bytes: usize, now_ms: u64) -> Option<&mut Records> {
-        let (records, bytes) = (
-            self.namespaces.entry(id).or_default(),
-            bytes + OVERHEAD_BYTES,
-        );
+        let (records, bytes) = (self.namespaces.entry(id).or_default(), bytes + OVERHEAD_BYTES);
         let needed = self.bytes + records.bytes + bytes;
         self.is_filling |= needed > BYTES_MAX / 2;
         if needed > BYTES_MAX {
@@ -216,17 +190,11 @@ mod tests {
     /// The pending MiB at which a batch cannot wait.
     fn mib_until_due(namespaces: u128) -> usize {
         let buffer = Buffer::default();
-        for number in (0..namespaces)
-            .cycle()
-            .take_while(|_| !buffer.interval().is_zero())
-        {
+        for number in (0..namespaces).cycle().take_while(|_| !buffer.interval().is_zero()) {
             buffer.add(NamespaceId(number.to_be_bytes()), Credential::default());
         }
         let mib = (buffer.bytes() + (1 << 19)) >> 20;
-        assert!(
-            buffer.take().iter().all(|part| !part.segment.is_empty()),
-            "nothing is dropped"
-        );
+        assert!(buffer.take().iter().all(|part| !part.segment.is_empty()), "nothing is dropped");
         assert!(!buffer.interval().is_zero());
         mib
     }

@@ -43,11 +43,7 @@ impl Compaction<'_> {
     pub(crate) async fn run(&self, thorough: bool, now_ms: u64) -> Result<(), Error> {
         let inbox = self.begin()?.count(&journal::path(&[INBOX]), false);
         let (inbox, step) = (inbox.map_err(errors::from_barrier)?, ROWS_MAX as u64);
-        for _ in 0..if thorough {
-            inbox.div_ceil(step)
-        } else {
-            inbox / step
-        } {
+        for _ in 0..if thorough { inbox.div_ceil(step) } else { inbox / step } {
             self.commit(drain_inbox).await?;
         }
         let mut tx = self.begin()?;
@@ -72,11 +68,7 @@ impl Compaction<'_> {
         config: Config,
         now_ms: u64,
     ) -> Result<(), Error> {
-        let mut table = Table {
-            kv_mounts: self.kv_mounts()?,
-            now_ms,
-            ..Table::default()
-        };
+        let mut table = Table { kv_mounts: self.kv_mounts()?, now_ms, ..Table::default() };
         let visit = segments.visit(|segment| {
             table.add(segment);
             Ok(())
@@ -87,22 +79,17 @@ impl Compaction<'_> {
             generation: u64::from_le_bytes(self.kernel.ports.random()),
             journal_start: old.journal_end,
             compacted_ms: now_ms,
-            expired_ms: old
-                .expired_ms
-                .max(now_ms.saturating_sub(config.retention_ms)),
+            expired_ms: old.expired_ms.max(now_ms.saturating_sub(config.retention_ms)),
             ..old
         };
         if self.kernel.operator.feature_level() >= LAST_WRITES_LEVEL {
             new.evicted.last_writes_ms = Some(old.lost_writes_ms());
         }
-        let base = table
-            .pack(new.expired_ms, config.bytes_max, &mut new.evicted)
-            .await;
+        let base = table.pack(new.expired_ms, config.bytes_max, &mut new.evicted).await;
         new.base_rows = base.len() as u64;
         new.base_bytes = base.iter().map(|segment| segment.len() as u64).sum();
         for (row, segment) in new.base().into_iter().zip(base) {
-            self.commit(|tx| tx.put(&row, segment.clone()).map_err(errors::from_barrier))
-                .await?;
+            self.commit(|tx| tx.put(&row, segment.clone()).map_err(errors::from_barrier)).await?;
         }
         self.commit(|tx| {
             let current = unchanged(tx, &old)?;
@@ -113,12 +100,7 @@ impl Compaction<'_> {
                 }
             }
             let journal_bytes = current.journal_bytes.saturating_sub(old.journal_bytes);
-            Head {
-                journal_end: current.journal_end,
-                journal_bytes,
-                ..new
-            }
-            .store(tx)
+            Head { journal_end: current.journal_end, journal_bytes, ..new }.store(tx)
         })
         .await
     }
@@ -131,10 +113,7 @@ impl Compaction<'_> {
             mounts.extend(disabled::load(tx, &id)?);
         }
         mounts.retain(declared::is_kv);
-        Ok(mounts
-            .iter()
-            .map(|it| (it.accessor.clone(), declared::is_unversioned(it)))
-            .collect())
+        Ok(mounts.iter().map(|it| (it.accessor.clone(), declared::is_unversioned(it))).collect())
     }
 
     /// Deletes the segments that are not current.
@@ -142,10 +121,8 @@ impl Compaction<'_> {
         let mut tx = self.begin()?;
         let head = Head::load(&mut tx)?;
         // Counting takes constant time, whereas a scan decrypts the name of every row.
-        let mut count = |directory| {
-            tx.count(&journal::path(&[directory]), false)
-                .map_err(errors::from_barrier)
-        };
+        let mut count =
+            |directory| tx.count(&journal::path(&[directory]), false).map_err(errors::from_barrier);
         if count(BASE)? + count(JOURNAL)? == head.row_count() {
             return Ok(());
         }
@@ -157,9 +134,7 @@ impl Compaction<'_> {
         for rows in rows.chunks(ROWS_MAX) {
             self.commit(|tx| {
                 unchanged(tx, &head)?;
-                rows.iter()
-                    .try_for_each(|row| tx.delete(row))
-                    .map_err(errors::from_barrier)
+                rows.iter().try_for_each(|row| tx.delete(row)).map_err(errors::from_barrier)
             })
             .await?;
         }
@@ -201,10 +176,7 @@ fn unchanged(tx: &mut Transaction, old: &Head) -> Result<Head, Error> {
 }
 
 fn interrupted() -> Error {
-    Error::new(
-        ErrorCode::Busy,
-        "a leader change or a restore interrupted the compaction",
-    )
+    Error::new(ErrorCode::Busy, "a leader change or a restore interrupted the compaction")
 }
 
 /// Moves inbox rows into one journal row. Concatenating protobuf messages merges them.
@@ -256,11 +228,7 @@ impl Class {
     }
 
     fn of_credential(credential: &Credential, now_ms: u64) -> Self {
-        if credential.expires_ms > now_ms {
-            Self::Unexpired
-        } else {
-            Self::Credentials
-        }
+        if credential.expires_ms > now_ms { Self::Unexpired } else { Self::Credentials }
     }
 }
 
@@ -277,11 +245,7 @@ impl Table {
             }
         }
         self.credentials.extend(segment.credentials);
-        for (times, list) in self
-            .last
-            .iter_mut()
-            .zip([segment.last_uses, segment.last_writes])
-        {
+        for (times, list) in self.last.iter_mut().zip([segment.last_uses, segment.last_writes]) {
             times.extend(list.into_iter().map(|it| (it.object, it.last_ms)));
         }
     }
@@ -304,18 +268,13 @@ impl Table {
             if is_kept(span.last_ms, Class::of_access(&access)) {
                 packer.entry(&actors[actor], Entry { access, span });
             } else if !is_change || access.is_unversioned_write {
-                let last_ms = self.last[usize::from(is_change)]
-                    .entry(access.object)
-                    .or_default();
+                let last_ms = self.last[usize::from(is_change)].entry(access.object).or_default();
                 *last_ms = span.last_ms.max(*last_ms);
             }
             step(index).await;
         }
         for (index, credential) in self.credentials.into_iter().enumerate() {
-            if is_kept(
-                credential.latest_ms(),
-                Class::of_credential(&credential, self.now_ms),
-            ) {
+            if is_kept(credential.latest_ms(), Class::of_credential(&credential, self.now_ms)) {
                 packer.credential(credential);
             }
             step(index).await;
@@ -363,9 +322,7 @@ impl Table {
 fn pack_last(last: [BTreeMap<Object, u64>; 2], bytes_max: u64, packer: &mut Packer) -> [u64; 2] {
     let record = |(object, last_ms)| LastUse { object, last_ms };
     let last = last.map(|times| Vec::from_iter(times.into_iter().map(record)));
-    let sizes = last
-        .each_ref()
-        .map(|list| list.iter().map(|it| (it.last_ms, size(it))).collect());
+    let sizes = last.each_ref().map(|list| list.iter().map(|it| (it.last_ms, size(it))).collect());
     let cutoffs = cutoffs(sizes, bytes_max);
     for (class, list) in last.into_iter().enumerate() {
         for record in list.into_iter().filter(|it| it.last_ms > cutoffs[class]) {
@@ -386,9 +343,7 @@ fn size(record: &impl Message) -> u64 {
 /// Records are always removed from the largest class, so that a flood of reads cannot evict the
 /// record of a new token.
 fn cutoffs<const N: usize>(mut classes: [Sizes; N], bytes_max: u64) -> [u64; N] {
-    let mut totals = classes
-        .each_ref()
-        .map(|class| class.iter().map(|it| it.1).sum::<u64>());
+    let mut totals = classes.each_ref().map(|class| class.iter().map(|it| it.1).sum::<u64>());
     for class in &mut classes {
         class.sort_unstable_by(|one, other| other.cmp(one));
     }

@@ -52,21 +52,11 @@ impl Config {
 /// core revision is unchanged.
 fn row() -> Path {
     let segments = vec!["access-history".to_owned()];
-    Path {
-        owner: Owner::Cluster,
-        mount: MountId::CORE,
-        segments,
-        flat: false,
-    }
+    Path { owner: Owner::Cluster, mount: MountId::CORE, segments, flat: false }
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Config {
-        enabled,
-        retention_ms,
-        bytes_max,
-        ..
-    } = Config::load(cx.tx)?;
+    let Config { enabled, retention_ms, bytes_max, .. } = Config::load(cx.tx)?;
     let retention = retention_ms / 1000;
     Response::json(&json!({"enabled": enabled, "retention": retention, "max_bytes": bytes_max}))
 }
@@ -88,29 +78,17 @@ pub(crate) fn write(cx: &mut Context<'_>, body: ConfigBody) -> Result<Response, 
     let has_gap = old.resumed_ms > cx.call.now_ms.saturating_sub(old.retention_ms);
     let stops = old.enabled && !enabled && !has_gap;
     let new = Config {
-        stopped_ms: if stops {
-            cx.call.now_ms
-        } else {
-            old.stopped_ms
-        },
+        stopped_ms: if stops { cx.call.now_ms } else { old.stopped_ms },
         enabled,
         retention_ms: body.retention.map_or(old.retention_ms, |DurationMs(ms)| ms),
         bytes_max: body.max_bytes.map_or(old.bytes_max, |Integer(bytes)| bytes),
-        resumed_ms: if enabled && !old.enabled {
-            cx.call.now_ms
-        } else {
-            old.resumed_ms
-        },
+        resumed_ms: if enabled && !old.enabled { cx.call.now_ms } else { old.resumed_ms },
     };
     if !(HOUR_MS..=3653 * DAY_MS).contains(&new.retention_ms) {
-        return Err(Error::invalid(
-            "'retention' must be between 1 hour and 10 years",
-        ));
+        return Err(Error::invalid("'retention' must be between 1 hour and 10 years"));
     }
     if !((64 << 10)..=(256 << 20)).contains(&new.bytes_max) {
-        return Err(Error::invalid(
-            "'max_bytes' must be between 65536 and 268435456",
-        ));
+        return Err(Error::invalid("'max_bytes' must be between 65536 and 268435456"));
     }
     rows::write(cx.tx, &row(), &new)?;
     Ok(Response::empty())
@@ -122,13 +100,8 @@ mod tests {
 
     #[test]
     fn golden_layout() {
-        let config = Config {
-            enabled: true,
-            retention_ms: 2,
-            bytes_max: 3,
-            resumed_ms: 4,
-            stopped_ms: 5,
-        };
+        let config =
+            Config { enabled: true, retention_ms: 2, bytes_max: 3, resumed_ms: 4, stopped_ms: 5 };
         assert_eq!(hex::encode(config.encode_to_vec()), "08011002180320042805");
     }
 }

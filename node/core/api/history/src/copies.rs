@@ -23,19 +23,12 @@ impl Copies {
     pub(crate) async fn load(history: &Segments, memory: &mut Charge) -> Result<Self, Error> {
         let mut copies = Self::default();
         let visit = history.visit(|segment| {
-            let entries = segment
-                .activities
-                .into_iter()
-                .flat_map(|activity| activity.entries);
+            let entries = segment.activities.into_iter().flat_map(|activity| activity.entries);
             for Entry { access, .. } in entries.filter(|entry| entry.access.is_copy()) {
                 memory.add(weight(&access))?;
                 let source = (access.object.mount.clone(), access.source);
                 let target = (access.object.mount, access.object.path);
-                copies
-                    .sources
-                    .entry(target.clone())
-                    .or_default()
-                    .push(source.clone());
+                copies.sources.entry(target.clone()).or_default().push(source.clone());
                 copies.targets.entry(source).or_default().push(target);
             }
             Ok(())

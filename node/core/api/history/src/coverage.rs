@@ -72,11 +72,7 @@ impl Runs {
         batch: &Batch,
         now_ms: u64,
     ) -> Result<bool, Error> {
-        let known = self
-            .by_node
-            .get(node)
-            .copied()
-            .filter(|run| run.id == batch.run);
+        let known = self.by_node.get(node).copied().filter(|run| run.id == batch.run);
         if known.is_some_and(|run| batch.sequence <= run.sequence) {
             return Ok(false);
         }
@@ -84,34 +80,15 @@ impl Runs {
             self.since_ms = now_ms;
         } else if self.epoch != tx.view().epoch() {
             let runs = std::mem::take(&mut self.by_node);
-            let from_ms = runs
-                .values()
-                .map(|run| run.complete_ms)
-                .min()
-                .unwrap_or(self.since_ms);
+            let from_ms = runs.values().map(|run| run.complete_ms).min().unwrap_or(self.since_ms);
             Gap::new(Reason::Restore, "", from_ms, now_ms).store(tx)?;
         } else if known.is_none() {
             self.end(tx, node, now_ms)?;
         }
         self.epoch = tx.view().epoch();
-        let complete_ms = batch
-            .complete_ms
-            .max(known.map_or(self.since_ms, |run| run.complete_ms));
-        let Batch {
-            run: id,
-            sequence,
-            is_last: is_closed,
-            ..
-        } = *batch;
-        self.by_node.insert(
-            node.to_owned(),
-            Run {
-                id,
-                sequence,
-                complete_ms,
-                is_closed,
-            },
-        );
+        let complete_ms = batch.complete_ms.max(known.map_or(self.since_ms, |run| run.complete_ms));
+        let Batch { run: id, sequence, is_last: is_closed, .. } = *batch;
+        self.by_node.insert(node.to_owned(), Run { id, sequence, complete_ms, is_closed });
         rows::write(tx, &row("runs"), &self).map(|()| true)
     }
 
@@ -122,12 +99,7 @@ impl Runs {
         members: &[String],
         now_ms: u64,
     ) -> Result<(), Error> {
-        while let Some(node) = self
-            .by_node
-            .keys()
-            .find(|node| !members.contains(node))
-            .cloned()
-        {
+        while let Some(node) = self.by_node.keys().find(|node| !members.contains(node)).cloned() {
             self.end(tx, &node, now_ms)?;
             rows::write(tx, &row("runs"), &self)?;
         }
@@ -198,20 +170,11 @@ pub(crate) enum Reason {
 
 impl Gap {
     pub(crate) fn new(reason: Reason, node: &str, from_ms: u64, to_ms: u64) -> Self {
-        Self {
-            from_ms,
-            to_ms,
-            reason: reason as i32,
-            node: node.to_owned(),
-            namespace: Vec::new(),
-        }
+        Self { from_ms, to_ms, reason: reason as i32, node: node.to_owned(), namespace: Vec::new() }
     }
 
     pub(crate) fn only_in(self, namespace: &[u8]) -> Self {
-        Self {
-            namespace: namespace.to_vec(),
-            ..self
-        }
+        Self { namespace: namespace.to_vec(), ..self }
     }
 
     pub(crate) fn store(self, tx: &mut Transaction) -> Result<(), Error> {
@@ -230,25 +193,15 @@ impl Gaps {
             let (first, second) = own.next().zip(own.next()).unwrap_or((0, 1));
             let (other, one) = (self.all.remove(second), &mut self.all[first]);
             let (from_ms, to_ms) = (one.from_ms.min(other.from_ms), one.to_ms.max(other.to_ms));
-            let namespace = if one.namespace == other.namespace {
-                other.namespace
-            } else {
-                vec![]
-            };
-            *one = Gap {
-                namespace,
-                ..Gap::new(Reason::Merged, "", from_ms, to_ms)
-            };
+            let namespace = if one.namespace == other.namespace { other.namespace } else { vec![] };
+            *one = Gap { namespace, ..Gap::new(Reason::Merged, "", from_ms, to_ms) };
         }
         self.all.push(new);
     }
 }
 
 fn row(name: &str) -> Path {
-    Path {
-        owner: Owner::Cluster,
-        ..journal::path(&[name])
-    }
+    Path { owner: Owner::Cluster, ..journal::path(&[name]) }
 }
 
 /// The time that a response covers, with its gaps.
@@ -318,48 +271,28 @@ mod tests {
 
     #[test]
     fn golden_layouts() {
-        let run = Run {
-            id: 1,
-            sequence: 2,
-            complete_ms: 3,
-            is_closed: true,
-        };
-        let runs = Runs {
-            since_ms: 4,
-            epoch: 5,
-            by_node: [("n".to_owned(), run)].into(),
-            origins_ms: 6,
-        };
+        let run = Run { id: 1, sequence: 2, complete_ms: 3, is_closed: true };
+        let runs =
+            Runs { since_ms: 4, epoch: 5, by_node: [("n".to_owned(), run)].into(), origins_ms: 6 };
         assert_eq!(
             hex::encode(runs.encode_to_vec()),
             "080410051a140a016e120f0901000000000000001002180320012006"
         );
-        let gaps = Gaps {
-            all: vec![Gap::new(Reason::Sealed, "n", 1, 2).only_in(&[3])],
-        };
-        assert_eq!(
-            hex::encode(gaps.encode_to_vec()),
-            "0a0c08011002180522016e2a0103"
-        );
+        let gaps = Gaps { all: vec![Gap::new(Reason::Sealed, "n", 1, 2).only_in(&[3])] };
+        assert_eq!(hex::encode(gaps.encode_to_vec()), "0a0c08011002180522016e2a0103");
     }
 
     #[test]
     fn merged_gaps_cover_the_same_times_and_stay_in_their_namespace() {
         let crash = Gap::new(Reason::Crash, "n", 0, 1);
-        let mut gaps = Gaps {
-            all: vec![crash.clone()],
-        };
+        let mut gaps = Gaps { all: vec![crash.clone()] };
         for ms in 10..1000 {
             gaps.push(Gap::new(Reason::Overflow, "n", ms, ms).only_in(&[7]));
         }
         assert_eq!((gaps.all.len(), &gaps.all[0]), (GAPS_MAX, &crash));
         assert!(gaps.all[1..].iter().all(|gap| gap.namespace == [7]));
         for ms in 10..1000 {
-            assert!(
-                gaps.all
-                    .iter()
-                    .any(|gap| (gap.from_ms..=gap.to_ms).contains(&ms))
-            );
+            assert!(gaps.all.iter().any(|gap| (gap.from_ms..=gap.to_ms).contains(&ms)));
         }
     }
 }

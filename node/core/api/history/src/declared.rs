@@ -22,10 +22,7 @@ pub(crate) fn is_unversioned(mount: &MountRecord) -> bool {
 }
 
 fn has_version_2(mount: &MountRecord) -> bool {
-    mount
-        .options
-        .get("version")
-        .is_some_and(|version| version == "2")
+    mount.options.get("version").is_some_and(|version| version == "2")
 }
 
 /// The declared routes of a mount, in the order in which they are matched.
@@ -41,10 +38,7 @@ pub(crate) fn routes<'a>(
     engine.into_iter().flat_map(|engine| {
         engine.routes(&mount.options).iter().filter_map(|route| {
             let operation = *route.operations.first()?;
-            Some((
-                route,
-                engine.effects(&mount.options, operation, route.pattern)?,
-            ))
+            Some((route, engine.effects(&mount.options, operation, route.pattern)?))
         })
     })
 }
@@ -59,9 +53,7 @@ pub(crate) fn of_request(
     let found = routes(kernel, mount).find(|(route, _)| {
         route.operations.contains(&operation) && pattern::matches(route.pattern, path)
     });
-    found.map_or(("", Effects::unknown(operation)), |(route, effects)| {
-        (route.pattern, *effects)
-    })
+    found.map_or(("", Effects::unknown(operation)), |(route, effects)| (route.pattern, *effects))
 }
 
 /// The path in the mount whose GET returns a secret, with that route's declaration.
@@ -83,14 +75,8 @@ pub(crate) fn objects_at(kernel: &Kernel, mount: &MountRecord, path: &str) -> Ve
     };
     let rest = path.strip_prefix(&mount.path).unwrap_or(path);
     let of_engine = routes(kernel, mount).filter_map(|(route, it)| object(route, it, rest));
-    let of_system = kernel
-        .routes
-        .iter()
-        .filter_map(|it| object(it, it.effects.as_ref()?, path));
-    of_engine
-        .map(|name| format!("{}{name}", mount.path))
-        .chain(of_system)
-        .collect()
+    let of_system = kernel.routes.iter().filter_map(|it| object(it, it.effects.as_ref()?, path));
+    of_engine.map(|name| format!("{}{name}", mount.path)).chain(of_system).collect()
 }
 
 /// The mount of a system path, and the path within it.
@@ -98,8 +84,6 @@ pub(crate) fn built_in(path: &str) -> (&'static Arc<MountRecord>, &str) {
     static MOUNTS: LazyLock<[Arc<MountRecord>; 3]> = LazyLock::new(|| {
         ["sys/", "identity/", "auth/token/"].map(|path| Arc::new(BuiltIn::at(path).record()))
     });
-    let found = MOUNTS
-        .iter()
-        .find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)));
+    let found = MOUNTS.iter().find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)));
     found.unwrap_or((&MOUNTS[0], path))
 }

@@ -108,17 +108,11 @@ impl History {
         metrics::gauge!("conclave_access_history_pending_bytes").set(bytes as f64);
         let (epoch, stamped_ms, is_recording) = {
             let tx = kernel.transaction();
-            (
-                tx.view().epoch(),
-                tx.view().stamped_ms(),
-                self.is_recording(&kernel, &tx)?,
-            )
+            (tx.view().epoch(), tx.view().stamped_ms(), self.is_recording(&kernel, &tx)?)
         };
         let is_last = flush == Flush::Last;
         let announces = (is_recording && outbox.epoch != epoch) || (is_last && outbox.sequence > 0);
-        let is_early = outbox
-            .tried
-            .is_some_and(|tried| now < tried + self.buffer.interval());
+        let is_early = outbox.tried.is_some_and(|tried| now < tried + self.buffer.interval());
         let has_news = announces || bytes > 0;
         if (flush == Flush::IfDue && is_early) || (!has_news && outbox.batches.is_empty()) {
             return Ok(());
@@ -179,22 +173,14 @@ impl History {
         let kernel = self.kernel()?;
         let mut probe = kernel.transaction();
         let update_runs = |tx: &mut Transaction, now_ms| {
-            Runs::load(tx)?
-                .with_origins(&kernel, tx, now_ms)?
-                .retire(tx, members, now_ms)
+            Runs::load(tx)?.with_origins(&kernel, tx, now_ms)?.retire(tx, members, now_ms)
         };
         update_runs(&mut probe, 0)?;
         let (are_outdated, mut now_ms) = (!probe.is_empty(), probe.view().stamped_ms());
         let (mut namespaces, thorough) = self.schedule().take(kernel.ports.clock.monotonic());
         if thorough {
             namespaces.insert(NamespaceId::ROOT);
-            namespaces.extend(
-                kernel
-                    .namespaces
-                    .at(&mut probe)?
-                    .all()
-                    .flat_map(|it| it.id()),
-            );
+            namespaces.extend(kernel.namespaces.at(&mut probe)?.all().flat_map(|it| it.id()));
             now_ms = transaction::begin(&kernel.barrier).await?.1;
         }
         drop(probe);
@@ -204,20 +190,13 @@ impl History {
         }
         let mut round = Round::default();
         for namespace in namespaces {
-            let compaction = Compaction {
-                kernel: &kernel,
-                namespace,
-                commits: &self.commits,
-            };
+            let compaction = Compaction { kernel: &kernel, namespace, commits: &self.commits };
             let work = async {
                 let compacted = compaction.run(thorough, now_ms).await;
                 compacted.and(self.sweep_origins(&kernel, namespace, now_ms).await)
             };
             match errors::contain_panic(work).await {
-                Err(Error {
-                    code: ErrorCode::NotFound | ErrorCode::Sealed,
-                    ..
-                }) => {}
+                Err(Error { code: ErrorCode::NotFound | ErrorCode::Sealed, .. }) => {}
                 done => round.after(done)?,
             }
             yield_now().await;
@@ -231,27 +210,17 @@ impl History {
         namespace: NamespaceId,
         now_ms: u64,
     ) -> Result<(), Error> {
-        let mut sweep = self
-            .schedule()
-            .sweeps
-            .remove(&namespace)
-            .unwrap_or_default();
+        let mut sweep = self.schedule().sweeps.remove(&namespace).unwrap_or_default();
         let continues = sweep.run(kernel, namespace, now_ms).await?;
         let mut schedule = self.schedule();
         schedule.grown.extend(continues.then_some(namespace));
-        schedule
-            .sweeps
-            .extend(sweep.is_under_way().then_some((namespace, sweep)));
+        schedule.sweeps.extend(sweep.is_under_way().then_some((namespace, sweep)));
         Ok(())
     }
 
     fn sink(&self, tx: &Transaction) -> Result<Sink, Error> {
         let kernel = self.kernel()?;
-        Ok(Sink {
-            is_on: self.is_recording(&kernel, tx)?,
-            kernel,
-            buffer: self.buffer.clone(),
-        })
+        Ok(Sink { is_on: self.is_recording(&kernel, tx)?, kernel, buffer: self.buffer.clone() })
     }
 
     /// The kernel's history, if it was started.
@@ -266,32 +235,26 @@ impl History {
         if let Some(names) = kernel.operator.flush_history().await {
             return Ok(names);
         }
-        self.flush(Flush::Now, |batch| self.append(ONLY_NODE, batch))
-            .await?;
+        self.flush(Flush::Now, |batch| self.append(ONLY_NODE, batch)).await?;
         Ok(vec![ONLY_NODE.to_owned()])
     }
 
     /// Whether recording is on in the view of `tx`. The settings are read in a separate
     /// transaction, so that they do not become a condition of its commit.
     fn is_recording(&self, kernel: &Kernel, tx: &Transaction) -> Result<bool, Error> {
-        let (revision, cached) = (
-            tx.view().core_revision(),
-            self.recording.load(Ordering::Relaxed),
-        );
+        let (revision, cached) =
+            (tx.view().core_revision(), self.recording.load(Ordering::Relaxed));
         if cached >> 1 == revision {
             return Ok(cached & 1 == 1);
         }
         let is_on = kernel.operator.feature_level() >= FEATURE_LEVEL
             && Config::load(&mut kernel.barrier.transaction(tx.view().clone()))?.enabled;
-        self.recording
-            .store((revision << 1) | u64::from(is_on), Ordering::Relaxed);
+        self.recording.store((revision << 1) | u64::from(is_on), Ordering::Relaxed);
         Ok(is_on)
     }
 
     fn kernel(&self) -> Result<Arc<Kernel>, Error> {
-        self.kernel
-            .upgrade()
-            .ok_or_else(|| Error::new(ErrorCode::Sealed, "this node is sealed"))
+        self.kernel.upgrade().ok_or_else(|| Error::new(ErrorCode::Sealed, "this node is sealed"))
     }
 
     fn schedule(&self) -> MutexGuard<'_, Schedule> {
@@ -335,10 +298,7 @@ impl Observer for History {
 
 impl Outbox {
     fn fill(&mut self, parts: Vec<Part>, stamped_ms: u64, is_last: bool) {
-        let complete_ms = parts
-            .iter()
-            .map(|part| part.span.last_ms)
-            .fold(stamped_ms, u64::max);
+        let complete_ms = parts.iter().map(|part| part.span.last_ms).fold(stamped_ms, u64::max);
         let mut batch = Batch::default();
         for part in parts {
             if batch.parts.len() == PARTS_MAX || batch.encoded_len() >= SEGMENT_BYTES {
@@ -346,20 +306,12 @@ impl Outbox {
             }
             batch.parts.push(part);
         }
-        self.push(Batch {
-            complete_ms,
-            is_last,
-            ..batch
-        });
+        self.push(Batch { complete_ms, is_last, ..batch });
     }
 
     fn push(&mut self, batch: Batch) {
         self.sequence += 1;
-        let batch = Batch {
-            run: self.run,
-            sequence: self.sequence,
-            ..batch
-        };
+        let batch = Batch { run: self.run, sequence: self.sequence, ..batch };
         self.batches.push_back(batch.encode_to_vec().into());
     }
 
@@ -396,25 +348,12 @@ fn append_part(
     node: &str,
     part: &Part,
 ) -> Result<Option<Head>, Error> {
-    let namespace = NamespaceId(
-        part.namespace
-            .as_slice()
-            .try_into()
-            .map_err(|_| malformed())?,
-    );
-    let Span {
-        first_ms, last_ms, ..
-    } = part.span;
+    let namespace = NamespaceId(part.namespace.as_slice().try_into().map_err(|_| malformed())?);
+    let Span { first_ms, last_ms, .. } = part.span;
     let gap = |reason| Gap::new(reason, node, first_ms, last_ms).only_in(&part.namespace);
     match kernel.enter(tx, namespace) {
-        Err(Error {
-            code: ErrorCode::NotFound,
-            ..
-        }) => return Ok(None),
-        Err(Error {
-            code: ErrorCode::Sealed,
-            ..
-        }) => {
+        Err(Error { code: ErrorCode::NotFound, .. }) => return Ok(None),
+        Err(Error { code: ErrorCode::Sealed, .. }) => {
             return gap(Reason::Sealed).store(tx).map(|()| None);
         }
         entered => entered?,

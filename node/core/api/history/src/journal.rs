@@ -96,17 +96,14 @@ impl Head {
             self.compacted_ms = tx.view().stamped_ms();
         }
         self.journal_bytes += segment.len() as u64 + ROW_OVERHEAD_BYTES;
-        tx.put(&journal_row(self.journal_end), segment)
-            .map_err(errors::from_barrier)?;
+        tx.put(&journal_row(self.journal_end), segment).map_err(errors::from_barrier)?;
         self.journal_end += 1;
         self.store(tx)
     }
 
     /// The time up to which a KV version 1 secret's last write may have been removed.
     pub(crate) fn lost_writes_ms(&self) -> u64 {
-        self.evicted
-            .last_writes_ms
-            .unwrap_or(self.expired_ms.max(self.evicted.changes_ms))
+        self.evicted.last_writes_ms.unwrap_or(self.expired_ms.max(self.evicted.changes_ms))
     }
 
     pub(crate) fn base(&self) -> Vec<Path> {
@@ -126,16 +123,8 @@ impl Head {
 }
 
 pub(crate) fn path(segments: &[&str]) -> Path {
-    let segments = segments
-        .iter()
-        .map(|segment| (*segment).to_owned())
-        .collect();
-    Path {
-        owner: Owner::Namespace,
-        mount: mounts::HISTORY_ID,
-        segments,
-        flat: false,
-    }
+    let segments = segments.iter().map(|segment| (*segment).to_owned()).collect();
+    Path { owner: Owner::Namespace, mount: mounts::HISTORY_ID, segments, flat: false }
 }
 
 /// Adds records to a request's own log entry.
@@ -154,14 +143,8 @@ fn journal_row(number: u64) -> Path {
 
 /// Lists up to `limit` rows of a directory, without making them a condition of the commit.
 pub(crate) fn scan(tx: &Transaction, directory: &str, limit: usize) -> Result<Vec<Path>, Error> {
-    let page = tx
-        .scan(&path(&[directory]), limit)
-        .map_err(errors::from_barrier)?;
-    Ok(page
-        .names
-        .iter()
-        .map(|name| path(&[directory, name]))
-        .collect())
+    let page = tx.scan(&path(&[directory]), limit).map_err(errors::from_barrier)?;
+    Ok(page.names.iter().map(|name| path(&[directory, name])).collect())
 }
 
 /// Encoded segments, which take a fraction of the memory of decoded ones.
@@ -226,20 +209,14 @@ impl Segments {
 
 pub(crate) fn value(tx: &mut Transaction, row: &Path) -> Result<Bytes, Error> {
     let row = tx.get(row).map_err(errors::from_barrier)?;
-    Ok(row
-        .ok_or_else(|| Error::internal("a segment of the access history is missing"))?
-        .value)
+    Ok(row.ok_or_else(|| Error::internal("a segment of the access history is missing"))?.value)
 }
 
 pub(crate) async fn yield_now() {
     let mut is_first = true;
     let poll = |context: &mut std::task::Context<'_>| {
         context.waker().wake_by_ref();
-        if std::mem::take(&mut is_first) {
-            Poll::Pending
-        } else {
-            Poll::Ready(())
-        }
+        if std::mem::take(&mut is_first) { Poll::Pending } else { Poll::Ready(()) }
     };
     std::future::poll_fn(poll).await;
 }
@@ -272,15 +249,8 @@ mod tests {
             hex::encode(head.encode_to_vec()),
             "090a0000000000000010011803200428053006380740084a080801100218032004"
         );
-        let evicted = Evicted {
-            last_writes_ms: Some(0),
-            copies_ms: 1,
-            ..Evicted::default()
-        };
+        let evicted = Evicted { last_writes_ms: Some(0), copies_ms: 1, ..Evicted::default() };
         assert_eq!(hex::encode(evicted.encode_to_vec()), "28003001");
-        assert_eq!(
-            head.rows(),
-            [path(&["base", "a.0"]), path(&["journal", "4"])]
-        );
+        assert_eq!(head.rows(), [path(&["base", "a.0"]), path(&["journal", "4"])]);
     }
 }

@@ -62,11 +62,7 @@ impl LastUses {
         collects: bool,
         report: &Charge,
     ) -> Result<Self, Error> {
-        let reader = if collects {
-            Reader::open(kernel).await?
-        } else {
-            Reader::committed(kernel)
-        };
+        let reader = if collects { Reader::open(kernel).await? } else { Reader::committed(kernel) };
         Self::read(reader, namespace, report).await
     }
 
@@ -81,17 +77,12 @@ impl LastUses {
         let mut writes = BTreeMap::<Object, Span>::new();
         let mut unversioned_writes = writes.clone();
         let visit = snapshot.segments.visit(|segment| {
-            let entries = segment
-                .activities
-                .iter()
-                .flat_map(|activity| &activity.entries);
+            let entries = segment.activities.iter().flat_map(|activity| &activity.entries);
             let recent = entries.filter(|entry| entry.access.action() == Action::Write);
             let recent =
                 recent.map(|it| (&it.access.object, it.span, it.access.is_unversioned_write));
-            let older = segment
-                .last_writes
-                .iter()
-                .map(|it| (&it.object, Span::at(it.last_ms), true));
+            let older =
+                segment.last_writes.iter().map(|it| (&it.object, Span::at(it.last_ms), true));
             for (object, span, is_unversioned) in recent.chain(older) {
                 let (mount, key) = (snapshot.mounts.of(object), key(&object.mount, &object.path));
                 if is_unversioned || mount.is_some_and(|mount| declared::is_unversioned(mount)) {
@@ -99,21 +90,12 @@ impl LastUses {
                 }
                 charged_entry(&mut writes, key, &mut memory)?.merge(span);
             }
-            let entries = segment
-                .activities
-                .into_iter()
-                .flat_map(|activity| activity.entries);
+            let entries = segment.activities.into_iter().flat_map(|activity| activity.entries);
             let uses = entries.filter(|entry| !entry.access.action().is_change());
             let recent = uses.map(|entry| (entry.access.object, entry.span.last_ms));
-            let older = segment
-                .last_uses
-                .into_iter()
-                .map(|it| (it.object, it.last_ms));
+            let older = segment.last_uses.into_iter().map(|it| (it.object, it.last_ms));
             for (object, ms) in recent.chain(older) {
-                let key = Object {
-                    mount_path: String::new(),
-                    ..object
-                };
+                let key = Object { mount_path: String::new(), ..object };
                 let last_ms = charged_entry(&mut times, key, &mut memory)?;
                 *last_ms = ms.max(*last_ms);
             }
@@ -127,10 +109,7 @@ impl LastUses {
             times,
             writes,
             unversioned_writes,
-            writes_since_ms: snapshot
-                .head
-                .lost_writes_ms()
-                .max(snapshot.started_ms.unwrap_or(0)),
+            writes_since_ms: snapshot.head.lost_writes_ms().max(snapshot.started_ms.unwrap_or(0)),
             since_ms: snapshot.started_ms.map(|ms| ms.max(evicted_ms)),
             window: snapshot.window(0, evicted_ms),
             mounts: snapshot.mounts,
@@ -146,9 +125,7 @@ impl LastUses {
 
     /// The cluster time of the earliest write to an object that the history still has.
     pub fn first_write(&self, mount_accessor: &str, path: &str) -> Option<u64> {
-        self.writes
-            .get(&key(mount_accessor, path))
-            .map(|span| span.first_ms)
+        self.writes.get(&key(mount_accessor, path)).map(|span| span.first_ms)
     }
 
     /// The cluster time of the last write to a KV version 1 secret; `None` if that was before
@@ -175,11 +152,7 @@ impl LastUses {
 }
 
 fn key(mount_accessor: &str, path: &str) -> Object {
-    Object {
-        path: path.to_owned(),
-        mount: mount_accessor.to_owned(),
-        mount_path: String::new(),
-    }
+    Object { path: path.to_owned(), mount: mount_accessor.to_owned(), mount_path: String::new() }
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -194,25 +167,16 @@ pub(crate) struct LastUseQuery {
 
 pub(crate) async fn list(cx: &mut Context<'_>, query: LastUseQuery) -> Result<Response, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
-    let path = query
-        .path
-        .as_deref()
-        .filter(|path| !path.is_empty())
-        .unwrap_or("/");
+    let path = query.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
     let (path, limit) = (query::check_path(cx, path)?, query::limit(query.limit)?);
     let after: Option<String> = cursor::decode(query.after.as_deref())?;
     let (kernel, call, namespace) = (cx.kernel, cx.call, cx.tx.namespace());
     let reader = Reader::open(kernel).await?;
-    let _slot = kernel
-        .report_slots
-        .for_report(&call.location.namespace.path)
-        .await;
+    let _slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
     let mut page: Page = Page::new(after.unwrap_or_default(), limit, Charge::for_report());
     let uses = LastUses::read(reader, namespace, page.memory()).await?;
-    let (selection, wall) = (
-        Selection::new(kernel, &uses.mounts, path),
-        kernel.wall_time(call.now_ms),
-    );
+    let (selection, wall) =
+        (Selection::new(kernel, &uses.mounts, path), kernel.wall_time(call.now_ms));
     let mut hint = query::hint(&uses.mounts, path);
     for (index, (object, &ms)) in uses.times.iter().enumerate() {
         let path = uses.mounts.path(object);

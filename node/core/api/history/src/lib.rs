@@ -52,45 +52,23 @@ pub fn routes() -> Vec<Endpoint> {
     const CONFIG: &str = "sys/config/access-history";
     const LEAKED: &[&str] = &["token", "secret_id"];
     vec![
-        get(
-            "sys/access/history",
-            "Show who read, used or changed a path.",
-            query::history,
-        )
-        .does(SHOWS),
-        get(
-            "sys/access/last-use",
-            "Show when secrets, roles and keys were used.",
-            last_uses::list,
-        )
-        .does(SHOWS),
-        post(
-            "sys/access/leak/report",
-            "Show what a credential read and created.",
-            leak::report,
-        )
-        .does(SHOWS.secret(LEAKED))
-        .read_only()
-        .sudo(),
-        post(
-            "sys/access/leak/revoke",
-            "Revoke a credential and what it created.",
-            leak::revoke,
-        )
-        .does(DELETES.secret(LEAKED))
-        .removes()
-        .concurrent()
-        .sudo(),
-        get(CONFIG, "Read the access history's settings.", config::read)
-            .does(SHOWS)
+        get("sys/access/history", "Show who read, used or changed a path.", query::history)
+            .does(SHOWS),
+        get("sys/access/last-use", "Show when secrets, roles and keys were used.", last_uses::list)
+            .does(SHOWS),
+        post("sys/access/leak/report", "Show what a credential read and created.", leak::report)
+            .does(SHOWS.secret(LEAKED))
+            .read_only()
             .sudo(),
-        post(
-            CONFIG,
-            "Change the access history's settings.",
-            config::write,
-        )
-        .does(CHANGES)
-        .controls()
-        .sudo(),
+        post("sys/access/leak/revoke", "Revoke a credential and what it created.", leak::revoke)
+            .does(DELETES.secret(LEAKED))
+            .removes()
+            .concurrent()
+            .sudo(),
+        get(CONFIG, "Read the access history's settings.", config::read).does(SHOWS).sudo(),
+        post(CONFIG, "Change the access history's settings.", config::write)
+            .does(CHANGES)
+            .controls()
+            .sudo(),
     ]
 }

@@ -35,11 +35,7 @@ pub(crate) struct Origin {
 
 impl Origin {
     pub(crate) fn row(&self, kernel: &Kernel, source: &str) -> Path {
-        let key = if self.namespace.is_empty() {
-            self.credential.key()
-        } else {
-            &self.namespace
-        };
+        let key = if self.namespace.is_empty() { self.credential.key() } else { &self.namespace };
         journal::path(&[ORIGINS, source, &name(kernel, key)])
     }
 }
@@ -71,23 +67,13 @@ pub(crate) fn store(
     let mut sources = Vec::from_iter(credential.source().map(|key| name(kernel, key)));
     if let Some(token) = creator {
         // A batch token with a parent has no row of its own.
-        let parent = token
-            .parent
-            .first_chunk()
-            .filter(|_| token.is_batch() && !token.is_orphan());
+        let parent = token.parent.first_chunk().filter(|_| token.is_batch() && !token.is_orphan());
         sources.extend(parent.map(|parent| name(kernel, &digest(parent))));
         if !token.is_of(tx) {
-            let credential = Credential {
-                creator: credential.creator.clone(),
-                ..Credential::default()
-            };
-            let link = Origin {
-                credential,
-                namespace: tx.namespace().0.to_vec(),
-            };
-            kernel.in_namespace(tx, token.namespace()?, |tx| {
-                write(kernel, tx, &sources, &link)
-            })?;
+            let credential =
+                Credential { creator: credential.creator.clone(), ..Credential::default() };
+            let link = Origin { credential, namespace: tx.namespace().0.to_vec() };
+            kernel.in_namespace(tx, token.namespace()?, |tx| write(kernel, tx, &sources, &link))?;
         }
         // The entity's own service tokens are found without a row, and lead to their leases.
         let is_reached = match credential.kind() {
@@ -95,21 +81,10 @@ pub(crate) fn store(
             kind => kind == Kind::Lease && !token.is_batch(),
         };
         if !is_reached && !token.entity_id.is_empty() {
-            sources.push(name(
-                kernel,
-                &entity_key(&token.namespace, &token.entity_id),
-            ));
+            sources.push(name(kernel, &entity_key(&token.namespace, &token.entity_id)));
         }
     }
-    write(
-        kernel,
-        tx,
-        &sources,
-        &Origin {
-            credential: credential.clone(),
-            namespace: Vec::new(),
-        },
-    )
+    write(kernel, tx, &sources, &Origin { credential: credential.clone(), namespace: Vec::new() })
 }
 
 fn write(
@@ -118,9 +93,7 @@ fn write(
     sources: &[String],
     origin: &Origin,
 ) -> Result<(), Error> {
-    sources
-        .iter()
-        .try_for_each(|source| rows::write(tx, &origin.row(kernel, source), origin))
+    sources.iter().try_for_each(|source| rows::write(tx, &origin.row(kernel, source), origin))
 }
 
 pub(crate) fn entity_key(namespace: &[u8], id: &str) -> Vec<u8> {
@@ -135,13 +108,7 @@ pub(crate) fn sources(
 ) -> Result<(Vec<String>, Option<ScanCursor>), Error> {
     let page = tx.scan_page(&journal::path(&[ORIGINS]), after, limit);
     let (names, next) = page.map_err(errors::from_barrier)?;
-    Ok((
-        names
-            .iter()
-            .map(|name| name.trim_end_matches('/').to_owned())
-            .collect(),
-        next,
-    ))
+    Ok((names.iter().map(|name| name.trim_end_matches('/').to_owned()).collect(), next))
 }
 
 /// One page of a source's rows.
@@ -151,17 +118,10 @@ pub(crate) fn page(
     after: Option<&ScanCursor>,
     limit: usize,
 ) -> Result<(Vec<Origin>, Option<ScanCursor>), Error> {
-    let (values, next) = tx
-        .scan_values(&directory(source), after, limit)
-        .map_err(errors::from_barrier)?;
-    let origins = values
-        .into_iter()
-        .map(Origin::decode)
-        .collect::<Result<_, _>>();
-    Ok((
-        origins.map_err(|_| Error::internal("cannot decode a credential's origin"))?,
-        next,
-    ))
+    let (values, next) =
+        tx.scan_values(&directory(source), after, limit).map_err(errors::from_barrier)?;
+    let origins = values.into_iter().map(Origin::decode).collect::<Result<_, _>>();
+    Ok((origins.map_err(|_| Error::internal("cannot decode a credential's origin"))?, next))
 }
 
 /// Visits all rows of a source.
@@ -203,9 +163,7 @@ impl Walk {
             let (mut names, next_source) = sources(tx, self.source.as_ref(), 1)?;
             let after = self.row.take();
             if let Some(source) = names.pop() {
-                let after = after
-                    .filter(|(name, _)| *name == source)
-                    .map(|(_, after)| after);
+                let after = after.filter(|(name, _)| *name == source).map(|(_, after)| after);
                 let (origins, next) = page(tx, &source, after.as_ref(), limit - rows.len())?;
                 rows.extend(origins.into_iter().map(|origin| (source.clone(), origin)));
                 self.row = next.map(|next| (source, next));
@@ -236,10 +194,7 @@ mod tests {
             display_name: "d".into(),
             ..Credential::default()
         };
-        let origin = Origin {
-            credential,
-            namespace: vec![2],
-        };
+        let origin = Origin { credential, namespace: vec![2] };
         assert_eq!(
             hex::encode(origin.encode_to_vec()),
             "0a102200680170017801820101708a010164120102"

@@ -63,31 +63,17 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
     let (since_ms, limit) = (since_ms(cx, query.since.as_deref())?, limit(query.limit)?);
     let settled_ms = call.now_ms.saturating_sub(IN_FLIGHT_MS);
-    let first = Cursor {
-        since_ms,
-        settled_ms,
-        after: String::new(),
-    };
+    let first = Cursor { since_ms, settled_ms, after: String::new() };
     let cursor = cursor::decode(query.after.as_deref())?.unwrap_or(first);
     let path = check_path(cx, &query.path)?;
     let (home, ancestors) = (namespaces::stored_id(namespace), cx.allowed_ancestors()?);
     let reader = Reader::open(kernel).await?;
-    let _slot = kernel
-        .report_slots
-        .for_report(&call.location.namespace.path)
-        .await;
+    let _slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
     let mut page = Page::new(cursor.after.clone(), limit, Charge::for_report());
     let mut snapshot = reader.load(namespace, page.memory()).await?;
-    let found = find(kernel, &mut snapshot, path, |actor| {
-        visible(actor, &home, &ancestors)
-    })
-    .await?;
-    let warnings = Vec::from_iter(
-        found
-            .is_empty()
-            .then(|| hint(&snapshot.mounts, path))
-            .flatten(),
-    );
+    let found =
+        find(kernel, &mut snapshot, path, |actor| visible(actor, &home, &ancestors)).await?;
+    let warnings = Vec::from_iter(found.is_empty().then(|| hint(&snapshot.mounts, path)).flatten());
     for (index, (key, span)) in found.into_iter().enumerate() {
         if span.last_ms >= cursor.since_ms.max(snapshot.expired_ms) {
             let bytes = ROW_BYTES + key.0.len() + key.3.display_name.len();
@@ -98,18 +84,11 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
         }
     }
     let is_paged = page.next().is_some() || !cursor.after.is_empty();
-    let (mut tx, mut entries, rows) = (
-        kernel.transaction(),
-        Vec::new(),
-        Vec::from_iter(page.rows()),
-    );
+    let (mut tx, mut entries, rows) =
+        (kernel.transaction(), Vec::new(), Vec::from_iter(page.rows()));
     kernel.enter(&mut tx, namespace)?;
     read_each(&kernel.barrier, &mut tx, &rows, |tx, (key, span)| {
-        let hash = || {
-            kernel
-                .barrier
-                .keyed_hash(HashPurpose::Fingerprint, name(key).as_bytes())
-        };
+        let hash = || kernel.barrier.keyed_hash(HashPurpose::Fingerprint, name(key).as_bytes());
         let id = is_paged.then(|| hex::encode(&hash()[..12]));
         let entry = EntryView::new(tx, id, key, SpanView::new(reader.wall, *span))?;
         snapshot.memory.add(2 * entry.entity_name.len())?;
@@ -119,14 +98,8 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     .await?;
     let evicted = snapshot.head.evicted;
     let window = snapshot.window(cursor.since_ms, evicted.uses_ms.max(evicted.changes_ms));
-    let next = page.next().map(|after| Cursor {
-        after: after.to_owned(),
-        ..cursor
-    });
-    Ok(Response {
-        warnings,
-        ..respond(window, entries, next)?
-    })
+    let next = page.next().map(|after| Cursor { after: after.to_owned(), ..cursor });
+    Ok(Response { warnings, ..respond(window, entries, next)? })
 }
 
 /// Collects and merges the entries that `path` selects. `visible` redacts their actors.
@@ -136,16 +109,9 @@ async fn find(
     path: &str,
     visible: impl Fn(Actor) -> Actor,
 ) -> Result<BTreeMap<Key, Span>, Error> {
-    let Snapshot {
-        segments,
-        mounts,
-        memory,
-        ..
-    } = snapshot;
-    let (selection, mut found) = (
-        Selection::new(kernel, mounts, path),
-        BTreeMap::<Key, Span>::new(),
-    );
+    let Snapshot { segments, mounts, memory, .. } = snapshot;
+    let (selection, mut found) =
+        (Selection::new(kernel, mounts, path), BTreeMap::<Key, Span>::new());
     let other_names = selection.other_names(mounts, &Copies::load(segments, memory).await?);
     let visit = segments.visit(|segment| {
         for activity in segment.activities.into_iter().filter(|it| !it.actor.wraps) {
@@ -173,11 +139,7 @@ impl Cursor {
     /// first page follow all others, in an order that further accesses do not change.
     fn position(&self, key: &Key, span: Span) -> String {
         let has_moved = !self.after.is_empty() && span.last_ms > self.settled_ms;
-        let age = if has_moved {
-            u64::MAX
-        } else {
-            u64::MAX - span.last_ms
-        };
+        let age = if has_moved { u64::MAX } else { u64::MAX - span.last_ms };
         format!("{age:016x}{}", name(key))
     }
 }
@@ -187,10 +149,7 @@ impl Cursor {
 fn name((path, action, version, actor): &Key) -> String {
     let token = u64::from_be_bytes(actor.digest.first_chunk().copied().unwrap_or_default());
     let details = crc32fast::hash(&actor.encode_to_vec());
-    format!(
-        "{path}\t{}{version:016x}{token:016x}{details:08x}",
-        *action as i32
-    )
+    format!("{path}\t{}{version:016x}{token:016x}{details:08x}", *action as i32)
 }
 
 /// Returns a warning that explains why `path` may have selected nothing, so that a mistyped path is
@@ -211,18 +170,12 @@ fn visible(actor: Actor, home: &[u8], ancestors: &[Vec<u8>]) -> Actor {
         () if actor.digest.iter().all(|&byte| byte == 0) => "(no token)",
         () if ancestors.contains(&actor.namespace) => {
             let display_name = format!("{} (parent namespace)", actor.display_name);
-            return Actor {
-                display_name,
-                ..actor
-            };
+            return Actor { display_name, ..actor };
         }
         () if actor.namespace != home => "(parent namespace)",
         () => return actor,
     };
-    Actor {
-        display_name: name.to_owned(),
-        ..Actor::default()
-    }
+    Actor { display_name: name.to_owned(), ..Actor::default() }
 }
 
 /// Builds the response for one page of entries.
@@ -238,12 +191,7 @@ pub(crate) fn respond(
         next: String,
         entries: T,
     }
-    Response::json(&View {
-        window,
-        truncated: next.is_some(),
-        next: cursor::encode(next),
-        entries,
-    })
+    Response::json(&View { window, truncated: next.is_some(), next: cursor::encode(next), entries })
 }
 
 #[derive(Serialize)]
@@ -295,19 +243,8 @@ pub(crate) struct SpanView {
 }
 
 impl SpanView {
-    pub(crate) fn new(
-        wall: WallTime,
-        Span {
-            first_ms,
-            last_ms,
-            count,
-        }: Span,
-    ) -> Self {
-        Self {
-            first_time: wall.format(first_ms),
-            last_time: wall.format(last_ms),
-            count,
-        }
+    pub(crate) fn new(wall: WallTime, Span { first_ms, last_ms, count }: Span) -> Self {
+        Self { first_time: wall.format(first_ms), last_time: wall.format(last_ms), count }
     }
 }
 
@@ -320,9 +257,7 @@ impl Selection {
         if matches!(mounts.split(&directory), Some((_, ""))) {
             return Self(vec![directory]);
         }
-        let named = mounts
-            .split(path)
-            .map(|(mount, _)| declared::objects_at(kernel, mount, path));
+        let named = mounts.split(path).map(|(mount, _)| declared::objects_at(kernel, mount, path));
         let all = BTreeSet::from_iter(named.into_iter().flatten().chain([path.to_owned()]));
         Self(Vec::from_iter(all))
     }
@@ -332,22 +267,16 @@ impl Selection {
         let mut all = BTreeSet::new();
         for (mount, name) in self.0.iter().filter_map(|path| mounts.split(path)) {
             let names = copies.lineage(&(mount.accessor.clone(), name.to_owned()));
-            all.extend(
-                names
-                    .iter()
-                    .map(|(_, name)| format!("{}{name}", mount.path)),
-            );
+            all.extend(names.iter().map(|(_, name)| format!("{}{name}", mount.path)));
         }
         all
     }
 
     pub(crate) fn contains(&self, path: &str) -> bool {
-        self.0.iter().any(
-            |selected| match selected.is_empty() || selected.ends_with('/') {
-                true => path.starts_with(selected),
-                false => path == selected,
-            },
-        )
+        self.0.iter().any(|selected| match selected.is_empty() || selected.ends_with('/') {
+            true => path.starts_with(selected),
+            false => path == selected,
+        })
     }
 }
 
@@ -361,9 +290,7 @@ pub(crate) fn check_path<'p>(cx: &mut Context<'_>, sent: &'p str) -> Result<&'p 
     let table = cx.kernel.namespaces.at(cx.tx)?;
     let (namespace, rest) = cx.call.location.follow(&table, path);
     if rest != path && cx.call.is_allowed_in(cx.kernel, &namespace.path) {
-        return Err(Error::invalid(
-            "'path' is in a child namespace; send the request there",
-        ));
+        return Err(Error::invalid("'path' is in a child namespace; send the request there"));
     }
     Ok(path)
 }
@@ -374,9 +301,7 @@ pub(crate) fn since_ms(cx: &Context<'_>, since: Option<&str>) -> Result<u64, Err
         return Ok(0);
     };
     let wall = cx.kernel.wall_time(cx.call.now_ms);
-    let time = text
-        .parse::<jiff::Timestamp>()
-        .or_else(|_| format!("{text}T00:00:00Z").parse());
+    let time = text.parse::<jiff::Timestamp>().or_else(|_| format!("{text}T00:00:00Z").parse());
     let ms = match (time, parse_duration(text)) {
         (Ok(time), _) => wall.cluster_ms_of(u64::try_from(time.as_millisecond()).unwrap_or(0)),
         (_, Some(ago_ms)) => wall.cluster_ms.saturating_sub(ago_ms),
@@ -388,9 +313,7 @@ pub(crate) fn since_ms(cx: &Context<'_>, since: Option<&str>) -> Result<u64, Err
         }
     };
     if ms > wall.cluster_ms {
-        return Err(Error::invalid(
-            "'since' is in the future; check its time zone",
-        ));
+        return Err(Error::invalid("'since' is in the future; check its time zone"));
     }
     Ok(ms.max(1))
 }
@@ -398,8 +321,6 @@ pub(crate) fn since_ms(cx: &Context<'_>, since: Option<&str>) -> Result<u64, Err
 pub(crate) fn limit(limit: Option<Integer>) -> Result<usize, Error> {
     match limit.map_or(LIMIT_DEFAULT, |Integer(limit)| limit) {
         limit @ 1..=LIMIT_MAX => Ok(limit as usize),
-        _ => Err(Error::invalid(format!(
-            "'limit' must be between 1 and {LIMIT_MAX}"
-        ))),
+        _ => Err(Error::invalid(format!("'limit' must be between 1 and {LIMIT_MAX}"))),
     }
 }

@@ -64,11 +64,7 @@ impl Actor {
         Self {
             digest: digest(hash),
             accessor: token.accessor.clone(),
-            display_name: token
-                .display_name
-                .chars()
-                .take(DISPLAY_NAME_CHARACTERS_MAX)
-                .collect(),
+            display_name: token.display_name.chars().take(DISPLAY_NAME_CHARACTERS_MAX).collect(),
             entity_id: token.entity_id.clone(),
             namespace: token.namespace.clone(),
             wraps: token.wraps(),
@@ -169,11 +165,7 @@ pub(crate) struct Span {
 
 impl Span {
     pub(crate) fn at(now_ms: u64) -> Self {
-        Self {
-            first_ms: now_ms,
-            last_ms: now_ms,
-            count: 1,
-        }
+        Self { first_ms: now_ms, last_ms: now_ms, count: 1 }
     }
 
     pub(crate) fn merge(&mut self, other: Self) {
@@ -193,7 +185,7 @@ pub(crate) struct Credential {
     /// An accessor, a serial number or a lease ID.
     #[prost(string, tag = "2")]
     pub(crate) id: String,
-    /// The [`digest`] of a token, secret ID, role ID or sign-in.
+    /// The [`digest`] of its text, unless it is a lease or certificate.
     #[prost(bytes = "vec", tag = "3")]
     pub(crate) digest: Vec<u8>,
     /// The path of the request or, for a secret ID, of its role.
@@ -207,7 +199,7 @@ pub(crate) struct Credential {
     /// The token that requested it; `None` for a login.
     #[prost(message, optional, boxed, tag = "7")]
     pub(crate) creator: Option<Box<Actor>>,
-    /// The secret ID, role ID or certificate that a login presented.
+    /// The credential that a login presented.
     #[prost(message, optional, boxed, tag = "8")]
     pub(crate) presented: Option<Box<Credential>>,
     /// A token's entity.
@@ -240,20 +232,11 @@ pub(crate) struct Credential {
 
 impl Credential {
     pub(crate) fn new(kind: Kind, id: &str, origin: Object, created_ms: u64) -> Self {
-        Self {
-            kind: kind as i32,
-            id: id.to_owned(),
-            origin,
-            created_ms,
-            ..Self::default()
-        }
+        Self { kind: kind as i32, id: id.to_owned(), origin, created_ms, ..Self::default() }
     }
 
     pub(crate) fn of_token(hash: &[u8; 32], token: &TokenRecord) -> Self {
-        let origin = Object {
-            path: token.path.clone(),
-            ..Object::default()
-        };
+        let origin = Object { path: token.path.clone(), ..Object::default() };
         let service = Self {
             digest: digest(hash),
             entity_id: token.entity_id.clone(),
@@ -270,11 +253,7 @@ impl Credential {
             parent: token.parent.clone(),
             expires_ms: token.expires_ms,
             policies: token.policies.clone(),
-            display_name: token
-                .display_name
-                .chars()
-                .take(DISPLAY_NAME_CHARACTERS_MAX)
-                .collect(),
+            display_name: token.display_name.chars().take(DISPLAY_NAME_CHARACTERS_MAX).collect(),
             ..service
         }
     }
@@ -298,10 +277,7 @@ impl Credential {
     /// Sets the creator, if there is one.
     pub(crate) fn by(self, creator: Option<HashedToken<'_>>) -> Self {
         let creator = creator.map(|(hash, token)| Box::new(Actor::new(hash, token)));
-        Self {
-            creator: creator.or(self.creator),
-            ..self
-        }
+        Self { creator: creator.or(self.creator), ..self }
     }
 
     /// What identifies it as the source of other credentials.
@@ -314,10 +290,7 @@ impl Credential {
 
     /// The key of the credential with which it was obtained.
     pub(crate) fn source(&self) -> Option<&[u8]> {
-        let creator = self
-            .creator
-            .as_ref()
-            .map(|creator| creator.digest.as_slice());
+        let creator = self.creator.as_ref().map(|creator| creator.digest.as_slice());
         self.presented.as_deref().map(Self::key).or(creator)
     }
 
@@ -341,6 +314,8 @@ pub(crate) enum Kind {
     RoleId = 6,
     SignIn = 7,
     External = 8,
+    /// A login that awaits its second factor.
+    MfaRequest = 9,
 }
 
 /// The time of an object's last use or write, which is kept after its entries have expired.
@@ -364,19 +339,11 @@ impl Packer {
     /// Adds an entry. Consecutive entries of one actor share one copy of the actor.
     pub(crate) fn entry(&mut self, actor: &Actor, entry: Entry) {
         let mut bytes = entry.encoded_len();
-        match self
-            .open
-            .activities
-            .last_mut()
-            .filter(|last| last.actor == *actor)
-        {
+        match self.open.activities.last_mut().filter(|last| last.actor == *actor) {
             Some(last) => last.entries.push(entry),
             None => {
                 bytes += actor.encoded_len();
-                self.open.activities.push(Activity {
-                    actor: actor.clone(),
-                    entries: vec![entry],
-                });
+                self.open.activities.push(Activity { actor: actor.clone(), entries: vec![entry] });
             }
         }
         self.grow(bytes);
@@ -390,11 +357,7 @@ impl Packer {
 
     pub(crate) fn last_use(&mut self, last_use: LastUse, is_write: bool) {
         let bytes = last_use.encoded_len();
-        let list = if is_write {
-            &mut self.open.last_writes
-        } else {
-            &mut self.open.last_uses
-        };
+        let list = if is_write { &mut self.open.last_writes } else { &mut self.open.last_uses };
         list.push(last_use);
         self.grow(bytes);
     }
@@ -414,8 +377,7 @@ impl Packer {
     }
 
     fn close(&mut self) {
-        self.closed
-            .push(std::mem::take(&mut self.open).encode_to_vec().into());
+        self.closed.push(std::mem::take(&mut self.open).encode_to_vec().into());
         self.open_bytes = 0;
     }
 }
@@ -458,11 +420,7 @@ mod tests {
 
     #[test]
     fn golden_layouts() {
-        let object = Object {
-            path: "p".into(),
-            mount: "m".into(),
-            mount_path: "q".into(),
-        };
+        let object = Object { path: "p".into(), mount: "m".into(), mount_path: "q".into() };
         let actor = Actor {
             digest: vec![1],
             accessor: "a".into(),
@@ -471,22 +429,10 @@ mod tests {
             namespace: vec![2],
             wraps: false,
         };
-        let span = Span {
-            first_ms: 1,
-            last_ms: 2,
-            count: 3,
-        };
-        let access = Access {
-            object,
-            action: 4,
-            version: 5,
-            fingerprints: vec![6],
-            ..Access::default()
-        };
-        let activity = Activity {
-            actor,
-            entries: vec![Entry { access, span }],
-        };
+        let span = Span { first_ms: 1, last_ms: 2, count: 3 };
+        let access =
+            Access { object, action: 4, version: 5, fingerprints: vec![6], ..Access::default() };
+        let activity = Activity { actor, entries: vec![Entry { access, span }] };
         assert_eq!(
             hex::encode(activity.encode_to_vec()),
             "0a0f0a01011201611a01642201652a0102\
@@ -506,51 +452,22 @@ mod tests {
         let segment = Segment {
             activities: vec![Activity::default()],
             credentials: vec![credential],
-            last_uses: vec![LastUse {
-                object: Object::default(),
-                last_ms: 7,
-            }],
+            last_uses: vec![LastUse { object: Object::default(), last_ms: 7 }],
             last_writes: Vec::new(),
         };
         assert_eq!(
             hex::encode(segment.encode_to_vec()),
             "0a020a00121f08041201691a01012200280230033a00420222004a016550015a01046201631a040a001007"
         );
-        let segment = Segment {
-            last_writes: segment.last_uses,
-            ..Segment::default()
-        };
+        let segment = Segment { last_writes: segment.last_uses, ..Segment::default() };
         assert_eq!(hex::encode(segment.encode_to_vec()), "22040a001007");
-        let access = Access {
-            is_unversioned_write: true,
-            ..Access::default()
-        };
+        let access = Access { is_unversioned_write: true, ..Access::default() };
         assert_eq!(hex::encode(access.encode_to_vec()), "0a002801");
-        let copy = Access {
-            source: "s".into(),
-            ..Access::default()
-        };
+        let copy = Access { source: "s".into(), ..Access::default() };
         assert_eq!(hex::encode(copy.encode_to_vec()), "0a00320173");
-        assert_eq!(
-            Actor {
-                wraps: true,
-                ..Actor::default()
-            }
-            .encode_to_vec(),
-            [0x30, 1]
-        );
-        let parts = vec![Part {
-            namespace: vec![1],
-            segment: "s".into(),
-            span: Span::default(),
-        }];
-        let batch = Batch {
-            run: 1,
-            sequence: 2,
-            complete_ms: 3,
-            is_last: true,
-            parts,
-        };
+        assert_eq!(Actor { wraps: true, ..Actor::default() }.encode_to_vec(), [0x30, 1]);
+        let parts = vec![Part { namespace: vec![1], segment: "s".into(), span: Span::default() }];
+        let batch = Batch { run: 1, sequence: 2, complete_ms: 3, is_last: true, parts };
         assert_eq!(
             hex::encode(batch.encode_to_vec()),
             "0901000000000000001002180320012a080a01011201731a00"

@@ -30,21 +30,13 @@ impl<'a> Reader<'a> {
             None => Vec::new(),
         };
         let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
-        Ok(Self {
-            kernel,
-            flushed,
-            wall: kernel.wall_time(now_ms),
-        })
+        Ok(Self { kernel, flushed, wall: kernel.wall_time(now_ms) })
     }
 
     /// Creates a reader that sees only what this node has applied, and contacts no other node.
     pub(crate) fn committed(kernel: &'a Kernel) -> Self {
         let now_ms = kernel.barrier.ledger().view().stamped_ms();
-        Self {
-            kernel,
-            flushed: Vec::new(),
-            wall: kernel.wall_time(now_ms),
-        }
+        Self { kernel, flushed: Vec::new(), wall: kernel.wall_time(now_ms) }
     }
 
     pub(crate) async fn load(
@@ -64,17 +56,11 @@ impl<'a> Reader<'a> {
             memory,
             mounts: Mounts::load(kernel, tx, report)?,
             first_ms: runs.since_ms,
-            origins_ms: if runs.origins_ms > 0 {
-                runs.origins_ms
-            } else {
-                wall.cluster_ms
-            },
+            origins_ms: if runs.origins_ms > 0 { runs.origins_ms } else { wall.cluster_ms },
             disabled: (config.resumed_ms > 0)
                 .then(|| Gap::new(Reason::Disabled, "", config.stopped_ms, config.resumed_ms)),
             started_ms: is_recording.then(|| runs.since_ms.max(config.resumed_ms)),
-            expired_ms: head
-                .expired_ms
-                .max(wall.cluster_ms.saturating_sub(config.retention_ms)),
+            expired_ms: head.expired_ms.max(wall.cluster_ms.saturating_sub(config.retention_ms)),
             head,
             wall,
         })
@@ -123,19 +109,12 @@ impl Snapshot {
     /// Returns the window of a query from `since_ms`. The time up to `evicted_ms` is a gap, because
     /// the size limit removed its records.
     pub(crate) fn window(&self, since_ms: u64, evicted_ms: u64) -> Window {
-        let start_ms = self
-            .started_ms
-            .map_or(self.wall.cluster_ms, |_| self.first_ms)
-            .max(self.expired_ms);
+        let start_ms =
+            self.started_ms.map_or(self.wall.cluster_ms, |_| self.first_ms).max(self.expired_ms);
         let mut gaps = self.gaps.clone();
         gaps.extend(self.disabled.clone());
         gaps.push(Gap::new(Reason::SizeLimit, "", 0, evicted_ms));
-        Window::new(
-            self.wall,
-            self.started_ms.is_some(),
-            (start_ms, since_ms),
-            gaps,
-        )
+        Window::new(self.wall, self.started_ms.is_some(), (start_ms, since_ms), gaps)
     }
 }
 
@@ -153,14 +132,9 @@ impl Mounts {
         report: &Charge,
     ) -> Result<Self, Error> {
         let table = kernel.mounts.at(tx)?;
-        let records = table
-            .listed()
-            .map(|it| (it.accessor.clone(), Arc::new(it.clone())))
-            .collect();
-        Ok(Self {
-            records,
-            _memory: Arc::new(report.part(table.listed().map(weight).sum())?),
-        })
+        let records =
+            table.listed().map(|it| (it.accessor.clone(), Arc::new(it.clone()))).collect();
+        Ok(Self { records, _memory: Arc::new(report.part(table.listed().map(weight).sum())?) })
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<MountRecord>> {
@@ -173,16 +147,12 @@ impl Mounts {
 
     /// The mount that contains `path`, and the path within it.
     pub(crate) fn split<'p>(&self, path: &'p str) -> Option<(&Arc<MountRecord>, &'p str)> {
-        self.records
-            .values()
-            .find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)))
+        self.records.values().find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)))
     }
 
     /// An object's current path in the namespace.
     pub(crate) fn path(&self, object: &Object) -> String {
-        let mount = self
-            .of(object)
-            .map_or(&object.mount_path, |mount| &mount.path);
+        let mount = self.of(object).map_or(&object.mount_path, |mount| &mount.path);
         [mount.as_str(), &object.path].concat()
     }
 }

@@ -36,8 +36,9 @@ use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 use requirement::Requirement;
 
 pub use keys::{forget_keys, keys_row, merge_keys};
+pub use pending::pending_token;
 pub use trash::{DELETED_ENFORCEMENTS, DELETED_METHODS};
-pub use validate::login_private;
+pub use validate::{login_private, request_id};
 
 /// The routes of `identity/mfa/` and `sys/mfa/validate`.
 pub fn routes() -> Vec<Endpoint> {

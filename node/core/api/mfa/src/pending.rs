@@ -8,7 +8,7 @@ use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::tokens::{
     NewToken, STATELESS_BYTES_MAX, TokenRecord, predates_restore, stateless,
 };
-use conclave_kernel::{Error, Kernel, Response, errors, policy_store, spent_codes};
+use conclave_kernel::{Error, Kernel, Response, denials, errors, policy_store, spent_codes};
 use prost::Message;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -80,10 +80,12 @@ pub(crate) fn challenge(
     Ok(Response { auth, warnings: vec![warning.into()], ..Response::default() })
 }
 
-/// What the auth method keeps with the login of an MFA request ID, even an expired or redeemed one.
-pub(crate) fn login_private(kernel: &Kernel, request_id: &str) -> Option<Vec<u8>> {
+/// The token that an MFA request ID would yield, even an expired or redeemed one, with the expiry
+/// of the request.
+pub fn pending_token(kernel: &Kernel, request_id: &str) -> Option<(TokenRecord, u64)> {
     let decrypted = stateless::decrypt(&kernel.barrier, FORMAT, request_id)?;
-    Some(PendingRecord::decode(decrypted.record.as_slice()).ok()?.token.login_private.to_vec())
+    let pending = PendingRecord::decode(decrypted.record.as_slice()).ok()?;
+    Some((pending.token, pending.expires_ms))
 }
 
 pub(crate) struct Pending {
@@ -106,6 +108,7 @@ impl Pending {
         let record = PendingRecord::decode(decrypted.record.as_slice())
             .map_err(|_| Error::internal("cannot decode a pending MFA login"))?;
         let is_expired = now_ms >= record.expires_ms
+            || denials::contains(tx, &denials::digest(&kernel.barrier, id))?
             || record.epoch != tx.view().epoch()
             || predates_restore(
                 tx,

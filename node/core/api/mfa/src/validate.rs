@@ -43,9 +43,15 @@ pub(crate) async fn validate(cx: &mut Context<'_>, body: Body) -> Result<Respons
 
 /// What the auth method keeps with the login that a request to `sys/mfa/validate` has completed.
 pub fn login_private(kernel: &Kernel, request: &Request) -> Option<Vec<u8>> {
+    let (token, _) = pending::pending_token(kernel, &request_id(request)?)?;
+    Some(token.login_private.to_vec())
+}
+
+/// The MFA request ID in a request to `sys/mfa/validate`, exactly as its handler reads it.
+pub fn request_id(request: &Request) -> Option<String> {
     let mut validation = without_body(request.operation, "");
     validation.body = request.body.clone();
-    pending::login_private(kernel, &validation.parse::<Body>().ok()?.mfa_request_id)
+    Some(validation.parse::<Body>().ok()?.mfa_request_id)
 }
 
 #[derive(Deserialize, JsonSchema)]

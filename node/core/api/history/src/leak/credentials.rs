@@ -60,10 +60,7 @@ pub(super) async fn status(
         }
         (Kind::SecretId, None) | (Kind::RoleId, _) => false,
         (Kind::SecretId, Some(mount)) => {
-            let (role, body) = (
-                &record.origin.path,
-                json!({"secret_id_accessor": record.id}),
-            );
+            let (role, body) = (&record.origin.path, json!({"secret_id_accessor": record.id}));
             let lookup = format!("{role}/secret-id-accessor/lookup");
             scope.call(tx, mount, role, None).await?.is_some()
                 && scope.call(tx, mount, &lookup, Some(body)).await?.is_some()
@@ -71,12 +68,12 @@ pub(super) async fn status(
         (Kind::Certificate, _) if record.expires_ms < scope.kernel.wall_ms() => false,
         (Kind::Certificate, _) if missing_denial(scope, tx, record)?.is_some() => true,
         (Kind::Certificate, Some(mount)) => {
-            let stored = scope
-                .call(tx, mount, &format!("cert/{}", record.id), None)
-                .await?;
+            let stored = scope.call(tx, mount, &format!("cert/{}", record.id), None).await?;
             field(stored, "revocation_time").as_u64().unwrap_or(0) == 0
         }
-        (Kind::SignIn, _) => now_ms < record.expires_ms && !denials::contains(tx, &record.digest)?,
+        (Kind::SignIn | Kind::MfaRequest, _) => {
+            now_ms < record.expires_ms && !denials::contains(tx, &record.digest)?
+        }
         (Kind::SshCertificate | Kind::External, _) if (1..=now_ms).contains(&record.expires_ms) => {
             false
         }
@@ -84,11 +81,7 @@ pub(super) async fn status(
             return Ok(Status::Irrevocable);
         }
     };
-    Ok(if is_active {
-        Status::Active
-    } else {
-        Status::Ended
-    })
+    Ok(if is_active { Status::Active } else { Status::Ended })
 }
 
 fn batch_status(
@@ -98,11 +91,7 @@ fn batch_status(
     compromised: &Sources,
 ) -> Result<Status, Error> {
     if tokens::is_batch_revoked(tx, &record.digest)?
-        || !tokens::is_valid(
-            tx,
-            &record.batch_token(scope.namespace),
-            scope.wall.cluster_ms,
-        )?
+        || !tokens::is_valid(tx, &record.batch_token(scope.namespace), scope.wall.cluster_ms)?
     {
         return Ok(Status::Ended);
     }
@@ -121,19 +110,11 @@ async fn role_id_logs_in(
     record: &Credential,
 ) -> Result<bool, Error> {
     let role = &record.origin;
-    if field(
-        scope.call(tx, mount, &role.path, None).await?,
-        "bind_secret_id",
-    ) != false
-    {
+    if field(scope.call(tx, mount, &role.path, None).await?, "bind_secret_id") != false {
         return Ok(false);
     }
-    let id = field(
-        scope
-            .call(tx, mount, &format!("{}/role-id", role.path), None)
-            .await?,
-        "role_id",
-    );
+    let id =
+        field(scope.call(tx, mount, &format!("{}/role-id", role.path), None).await?, "role_id");
     Ok(id
         .as_str()
         .is_some_and(|id| role_id_digest(&scope.kernel.barrier, role, id) == record.digest))
@@ -165,11 +146,7 @@ fn lease_status(scope: &Scope<'_>, tx: &mut Transaction, id: &str) -> Result<Sta
     }
     let is_queued =
         leases::load_ended(scope.kernel, tx, &id)?.is_some_and(|it| it.is_outstanding());
-    Ok(if is_queued {
-        Status::Revoking
-    } else {
-        Status::Ended
-    })
+    Ok(if is_queued { Status::Revoking } else { Status::Ended })
 }
 
 /// Why the last attempt to revoke a lease at its external system failed; empty if none did.
@@ -177,9 +154,7 @@ pub(super) fn lease_error(scope: &Scope<'_>, id: &str) -> Result<String, Error> 
     let Some(id) = LeaseId::named(scope.namespace, id) else {
         return Ok(String::new());
     };
-    Ok(leases::load_ended(scope.kernel, &mut scope.begin()?, &id)?
-        .unwrap_or_default()
-        .error)
+    Ok(leases::load_ended(scope.kernel, &mut scope.begin()?, &id)?.unwrap_or_default().error)
 }
 
 /// Revokes the credentials in one log entry.
@@ -197,10 +172,7 @@ pub(super) async fn revoke(scope: &Scope<'_>, batch: &[&Found]) -> Result<(), Er
             return Ok(());
         }
     }
-    Err(Error::new(
-        ErrorCode::Busy,
-        "it kept changing during its revocation; try again",
-    ))
+    Err(Error::new(ErrorCode::Busy, "it kept changing during its revocation; try again"))
 }
 
 async fn revoke_one(
@@ -208,15 +180,7 @@ async fn revoke_one(
     tx: &mut Transaction,
     record: &Credential,
 ) -> Result<(), Error> {
-    let (
-        barrier,
-        Credential {
-            id,
-            origin,
-            certificate,
-            ..
-        },
-    ) = (&scope.kernel.barrier, record);
+    let (barrier, Credential { id, origin, certificate, .. }) = (&scope.kernel.barrier, record);
     match (record.kind(), &scope.issuer(tx, origin)?) {
         (Kind::Token, _) => {
             if let Some((hash, token)) = tokens::find_by_accessor(barrier, tx, id)? {
@@ -239,18 +203,15 @@ async fn revoke_one(
         }
         (Kind::SecretId, Some(mount)) => {
             let path = format!("{}/secret-id-accessor/destroy", origin.path);
-            scope
-                .call(tx, mount, &path, Some(json!({"secret_id_accessor": id})))
-                .await?;
+            scope.call(tx, mount, &path, Some(json!({"secret_id_accessor": id}))).await?;
         }
-        (Kind::SignIn, _) => {
+        (Kind::SignIn | Kind::MfaRequest, _) => {
             denials::add(tx, &record.digest, record.created_ms, record.expires_ms)?
         }
         (Kind::Certificate, mount) => {
             if let Some(digest) = missing_denial(scope, tx, record)? {
-                let expires_ms = scope
-                    .wall
-                    .cluster_ms_of(record.expires_ms.saturating_add(CLOCK_SKEW_MS));
+                let expires_ms =
+                    scope.wall.cluster_ms_of(record.expires_ms.saturating_add(CLOCK_SKEW_MS));
                 denials::add(tx, &digest, record.created_ms, expires_ms)?;
             }
             let Some(mount) = mount else { return Ok(()) };

@@ -40,10 +40,7 @@ const PASS_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) async fn report(cx: &mut Context<'_>, body: LeakBody) -> Result<Response, Error> {
     let (kernel, call, mut memory) = (cx.kernel, cx.call, Charge::for_report());
-    let _slot = kernel
-        .report_slots
-        .for_report(&call.location.namespace.path)
-        .await;
+    let _slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
     let mut subject = Subject::new(cx, body, &mut memory).await?;
     let reader = Reader::open(kernel).await?;
     let trace = Trace::new(kernel, call, &reader, &mut subject, &memory)?;
@@ -57,27 +54,16 @@ pub(crate) async fn revoke(cx: &mut Context<'_>, body: LeakBody) -> Result<Respo
     let is_late = |revoked: usize| revoked > 0 && kernel.ports.clock.monotonic() > deadline;
     // The intruder decides how much there is to revoke, so only the node's budget applies.
     memory.allow(usize::MAX);
-    let _slot = kernel
-        .report_slots
-        .for_revocation(&call.location.namespace.path)
-        .await;
+    let _slot = kernel.report_slots.for_revocation(&call.location.namespace.path).await;
     let mut subject = Subject::new(cx, body, &mut memory).await?;
     let (mut reader, mut outcome) = (Reader::open(kernel).await?, Outcome::default());
     for pass in 0..PASSES_MAX {
         let (before, mut kept) = (outcome.revoked, memory.part(0)?);
         let trace = Trace::new(kernel, call, &reader, &mut subject, &memory)?;
         let parts = find_active(trace, &outcome, &mut kept).await;
-        let parts = parts.map_err(|it| {
-            if pass == 0 {
-                it
-            } else {
-                errors::after_commit(it)
-            }
-        })?;
+        let parts = parts.map_err(|it| if pass == 0 { it } else { errors::after_commit(it) })?;
         if pass == 0 {
-            parts
-                .iter()
-                .try_for_each(|(_, active)| check_caller(cx, active))?;
+            parts.iter().try_for_each(|(_, active)| check_caller(cx, active))?;
             cx.progress.begin();
         }
         for (scope, active) in &parts {
@@ -88,13 +74,8 @@ pub(crate) async fn revoke(cx: &mut Context<'_>, body: LeakBody) -> Result<Respo
                 outcome.revoked += revoke_batch(scope, batch, &mut outcome.failures).await?;
             }
         }
-        memory.add(
-            outcome
-                .failures
-                .iter()
-                .map(|it| ENTRY_BYTES + it.0.len() + it.1.len())
-                .sum(),
-        )?;
+        memory
+            .add(outcome.failures.iter().map(|it| ENTRY_BYTES + it.0.len() + it.1.len()).sum())?;
         if outcome.revoked == before && kept.bytes() < PASS_BYTES_MAX {
             break;
         }
@@ -170,14 +151,9 @@ fn check_caller(cx: &Context<'_>, active: &[Found]) -> Result<(), Error> {
         && !own.contains(&digest(&hash))
     {
         own.push(digest(&hash));
-        parent = tokens::load(tx, &hash)?
-            .map(|token| token.parent)
-            .unwrap_or_default();
+        parent = tokens::load(tx, &hash)?.map(|token| token.parent).unwrap_or_default();
     }
-    if active
-        .iter()
-        .any(|found| own.contains(&found.record.digest))
-    {
+    if active.iter().any(|found| own.contains(&found.record.digest)) {
         return Err(Error::invalid(
             "this would revoke the request's own token; log in as someone else, or generate a new \
              root token",
@@ -188,8 +164,5 @@ fn check_caller(cx: &Context<'_>, active: &[Found]) -> Result<(), Error> {
 
 fn is_outage(error: &Error) -> bool {
     use ErrorCode::{DiskFull, NoLeader, OutcomeUnknown, Unavailable};
-    matches!(
-        error.code,
-        DiskFull | NoLeader | OutcomeUnknown | Unavailable
-    )
+    matches!(error.code, DiskFull | NoLeader | OutcomeUnknown | Unavailable)
 }

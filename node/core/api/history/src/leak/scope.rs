@@ -63,19 +63,12 @@ impl Scope<'_> {
     ) -> Result<Option<Bytes>, Error> {
         let view = Arc::new(mount.view(&self.kernel.settings));
         let request = Request {
-            operation: if body.is_some() {
-                Operation::Write
-            } else {
-                Operation::Read
-            },
+            operation: if body.is_some() { Operation::Write } else { Operation::Read },
             body: body.map(|body| body.to_string().into()).unwrap_or_default(),
             ..Request::internal(path, self.wall.cluster_ms, view)
         };
         match self.kernel.serve_in_mount(tx, mount, &request).await {
-            Err(Error {
-                code: ErrorCode::NotFound,
-                ..
-            }) => Ok(None),
+            Err(Error { code: ErrorCode::NotFound, .. }) => Ok(None),
             response => Ok(response?.data),
         }
     }

@@ -160,25 +160,16 @@ impl Subject {
         tx: &mut conclave_barrier::Transaction,
         text: &str,
     ) -> Result<(), Error> {
-        let by_id = if ids::is_uuid(text) {
-            identity::entity(tx, text)?
-        } else {
-            None
-        };
+        let by_id = if ids::is_uuid(text) { identity::entity(tx, text)? } else { None };
         let Some(entity) = by_id.map_or_else(|| ENTITIES.by_name(tx, text), |it| Ok(Some(it)))?
         else {
             self.entity_ids.insert(text.to_owned());
             return Ok(());
         };
         self.is_known = true;
-        self.entity_ms = if entity.merged_ids.is_empty() {
-            entity.created_ms
-        } else {
-            0
-        };
+        self.entity_ms = if entity.merged_ids.is_empty() { entity.created_ms } else { 0 };
         self.enabled_entity = (!entity.disabled).then_some(entity.name);
-        self.entity_ids
-            .extend(entity.merged_ids.into_iter().chain([entity.id]));
+        self.entity_ids.extend(entity.merged_ids.into_iter().chain([entity.id]));
         Ok(())
     }
 
@@ -206,17 +197,8 @@ impl Subject {
         {
             let rows;
             (rows, walk) = position.step(&scope.begin()?, READ_BATCH)?;
-            let credentials = rows
-                .into_iter()
-                .map(|(_, origin)| origin.credential)
-                .collect();
-            self.search(
-                Segment {
-                    credentials,
-                    ..Segment::default()
-                },
-                &mut found,
-            );
+            let credentials = rows.into_iter().map(|(_, origin)| origin.credential).collect();
+            self.search(Segment { credentials, ..Segment::default() }, &mut found);
             yield_now().await;
         }
         found.sort_by_key(|record| record.created_ms == 0);
@@ -224,11 +206,7 @@ impl Subject {
         if self.is_known || !self.credentials.is_empty() {
             return Ok(());
         }
-        let hint = if self.is_secret_id() {
-            "; for an unused secret ID, add 'role'"
-        } else {
-            ""
-        };
+        let hint = if self.is_secret_id() { "; for an unused secret ID, add 'role'" } else { "" };
         let field = self.field;
         Err(Error::invalid(format!(
             "'{field}' matches nothing in this namespace or its history{hint}"
@@ -240,19 +218,10 @@ impl Subject {
         let mut actors = Vec::from_iter(segment.activities.into_iter().map(|it| it.actor));
         for mut credential in segment.credentials {
             actors.extend(credential.creator.take().map(|creator| *creator));
-            found.extend(
-                credential
-                    .presented
-                    .take()
-                    .map(|it| *it)
-                    .filter(|it| self.is(it)),
-            );
+            found.extend(credential.presented.take().map(|it| *it).filter(|it| self.is(it)));
             found.extend(self.is(&credential).then_some(credential));
         }
-        for actor in actors
-            .into_iter()
-            .filter(|actor| actor.namespace == self.home)
-        {
+        for actor in actors.into_iter().filter(|actor| actor.namespace == self.home) {
             self.is_known |= self.entity_ids.contains(&actor.entity_id);
             found.extend(token_of(actor).filter(|token| self.is(token)));
         }
@@ -262,12 +231,7 @@ impl Subject {
     /// Returns the time from which a complete report needs a history without gaps: the start of the
     /// leak, or the subject's creation if that is later. `first_ms` is when recording began.
     pub(super) fn needed_ms(&self, first_ms: u64) -> u64 {
-        let created_ms = self
-            .credentials
-            .iter()
-            .map(|it| it.created_ms)
-            .filter(|&ms| ms > 0)
-            .min();
+        let created_ms = self.credentials.iter().map(|it| it.created_ms).filter(|&ms| ms > 0).min();
         self.since_ms.max(match self.entity_ms {
             _ if self.entity_ids.is_empty() => created_ms.unwrap_or(1),
             0 => created_ms.unwrap_or(first_ms).min(first_ms),
@@ -303,13 +267,9 @@ impl Subject {
             Error::invalid("'role' must be the path of an AppRole, such as auth/approle/role/ci")
         })?;
         let path = format!("{role}/{}/lookup", self.field.replace('_', "-"));
-        let data = scope
-            .call(&mut scope.begin()?, mount, &path, Some(body))
-            .await?;
+        let data = scope.call(&mut scope.begin()?, mount, &path, Some(body)).await?;
         let accessor = field(data, "secret_id_accessor");
-        Ok(accessor
-            .as_str()
-            .map(|id| Credential::new(Kind::SecretId, id, object(mount, role), 0)))
+        Ok(accessor.as_str().map(|id| Credential::new(Kind::SecretId, id, object(mount, role), 0)))
     }
 }
 
@@ -322,9 +282,7 @@ impl LeakBody {
             ("secret_id_accessor", &self.secret_id_accessor),
             ("entity", &self.entity),
         ];
-        let mut sent = fields
-            .into_iter()
-            .filter_map(|(name, value)| Some((name, given(value)?)));
+        let mut sent = fields.into_iter().filter_map(|(name, value)| Some((name, given(value)?)));
         sent.next().filter(|_| sent.next().is_none()).ok_or_else(|| {
             Error::invalid(
                 "specify exactly one of 'token', 'accessor', 'secret_id', 'secret_id_accessor' and \
@@ -351,10 +309,7 @@ fn refuse_descendant(cx: &Context<'_>, token: &tokens::TokenRecord) -> Result<()
 }
 
 fn given(value: &Option<String>) -> Option<&str> {
-    value
-        .as_deref()
-        .map(str::trim)
-        .filter(|text| !text.is_empty())
+    value.as_deref().map(str::trim).filter(|text| !text.is_empty())
 }
 
 /// Builds a partial credential from an actor, for a service token whose creation is not in the

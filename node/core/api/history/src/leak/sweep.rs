@@ -63,24 +63,13 @@ impl Sweep {
             return Ok(0);
         }
         let aside = &mut transaction::aside(&kernel.barrier, &mut tx);
-        let (mounts, wall) = (
-            Mounts::load(kernel, aside, &Charge::for_report())?,
-            kernel.wall_time(now_ms),
-        );
-        let (scope, mut deleted) = (
-            Scope {
-                kernel,
-                namespace,
-                prefix: String::new(),
-                mounts,
-                wall,
-            },
-            0,
-        );
+        let (mounts, wall) =
+            (Mounts::load(kernel, aside, &Charge::for_report())?, kernel.wall_time(now_ms));
+        let (scope, mut deleted) =
+            (Scope { kernel, namespace, prefix: String::new(), mounts, wall }, 0);
         for (source, origin) in rows {
             if !is_needed(&scope, &mut tx, &source, &origin).await? {
-                tx.delete(&origin.row(kernel, &source))
-                    .map_err(errors::from_barrier)?;
+                tx.delete(&origin.row(kernel, &source)).map_err(errors::from_barrier)?;
                 deleted += 1;
             }
             yield_now().await;
@@ -101,9 +90,8 @@ async fn is_needed(
 ) -> Result<bool, Error> {
     let kernel = scope.kernel;
     if let Ok(child) = origin.namespace.as_slice().try_into().map(NamespaceId) {
-        let found = kernel
-            .enter(tx, child)
-            .and_then(|()| has_children(tx, &origins::directory(source)));
+        let found =
+            kernel.enter(tx, child).and_then(|()| has_children(tx, &origins::directory(source)));
         kernel.enter(tx, scope.namespace)?;
         return Ok(found.unwrap_or_else(|error| error.code != ErrorCode::NotFound));
     }

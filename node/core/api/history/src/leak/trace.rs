@@ -88,10 +88,7 @@ impl<'a, 'b> Trace<'a, 'b> {
                 unknown.insert(Unknown::NamespacePurged);
             }
         }
-        let entities = subject
-            .entity_ids
-            .iter()
-            .map(|id| origins::entity_key(&subject.home, id));
+        let entities = subject.entity_ids.iter().map(|id| origins::entity_key(&subject.home, id));
         let keys = entities.chain(subject.certificates.iter().cloned());
         Ok(Self {
             window: None,
@@ -133,28 +130,17 @@ impl<'a, 'b> Trace<'a, 'b> {
     }
 
     async fn search(&mut self, namespace: &NamespaceRecord) -> Result<Part<'a>, Error> {
-        let prefix = namespace
-            .below(&self.call.location.namespace.path)
-            .unwrap_or_default();
+        let prefix = namespace.below(&self.call.location.namespace.path).unwrap_or_default();
         let (kernel, wall, is_home) = (self.kernel, self.reader.wall, prefix.is_empty());
         let namespace = namespace.id()?;
         let mut snapshot = self.reader.load(namespace, &self.memory).await?;
         let (history, mounts) = (&snapshot.segments, snapshot.mounts.clone());
-        let scope = Scope {
-            kernel,
-            namespace,
-            prefix: prefix.to_owned(),
-            mounts,
-            wall,
-        };
+        let scope = Scope { kernel, namespace, prefix: prefix.to_owned(), mounts, wall };
         if is_home {
             self.subject.find_in(&scope, history).await?;
         }
-        let mut credentials = self
-            .credentials(&scope, history, &mut snapshot.memory)
-            .await?;
-        self.memory
-            .set((self.sources.len() + self.subject.certificates.len()) * ENTRY_BYTES)?;
+        let mut credentials = self.credentials(&scope, history, &mut snapshot.memory).await?;
+        self.memory.set((self.sources.len() + self.subject.certificates.len()) * ENTRY_BYTES)?;
         let mut needed_ms = self.subject.needed_ms(snapshot.first_ms);
         for Found { record, status, .. } in &mut credentials {
             *status = credentials::status(&scope, record, &self.sources).await?;
@@ -168,16 +154,9 @@ impl<'a, 'b> Trace<'a, 'b> {
         }
         credentials.retain(|it| it.record.kind() != Kind::RoleId || it.status != Status::Ended);
         let evicted = snapshot.head.evicted;
-        let evicted_ms = evicted
-            .uses_ms
-            .max(evicted.changes_ms)
-            .max(evicted.credentials_ms);
+        let evicted_ms = evicted.uses_ms.max(evicted.changes_ms).max(evicted.credentials_ms);
         let window = snapshot.window(needed_ms, evicted_ms);
-        let untraced = if window.complete {
-            0..0
-        } else {
-            needed_ms..snapshot.origins_ms
-        };
+        let untraced = if window.complete { 0..0 } else { needed_ms..snapshot.origins_ms };
         let purged_ms: Option<u64> = rows::read(&mut scope.begin()?, &journal::path(&[PURGED]))?;
         let reasons = [
             (!window.complete).then_some(Unknown::HistoryGap),
@@ -209,38 +188,27 @@ impl<'a, 'b> Trace<'a, 'b> {
         memory: &mut Charge,
     ) -> Result<Vec<Found>, Error> {
         let (mut rest, children) = self.recorded(scope, history, memory).await?;
-        let Subject {
-            since_ms,
-            credentials: own,
-            ..
-        } = &*self.subject;
-        let own = if scope.prefix.is_empty() {
-            own.as_slice()
-        } else {
-            &[]
-        };
+        let Subject { since_ms, credentials: own, .. } = &*self.subject;
+        let own = if scope.prefix.is_empty() { own.as_slice() } else { &[] };
         memory.add(own.iter().map(weight).sum())?;
         let leaked = BTreeSet::from_iter(own.iter().map(|record| &record.id));
         rest.extend(own.iter().rev().cloned());
         let (mut all, tx) = (BTreeMap::new(), &mut scope.begin()?);
         // Most namespaces have few sources, and then no others need to be looked up.
         let (stored, more) = origins::sources(tx, None, READ_BATCH)?;
-        let mut unvisited = Vec::from_iter(self.sources.clone());
+        let (mut unvisited, mut redeemed) = (Vec::from_iter(self.sources.clone()), BTreeSet::new());
         loop {
             while let Some(record) = rest.pop() {
+                let request = record.presented.as_ref().filter(|it| it.kind() == Kind::MfaRequest);
+                redeemed.extend(request.map(|it| (it.kind, it.id.clone())));
                 if let Some(ms) = source_ms(&record, *since_ms)
-                    && self
-                        .sources
-                        .get(record.key())
-                        .is_none_or(|known_ms| ms < *known_ms)
+                    && self.sources.get(record.key()).is_none_or(|known_ms| ms < *known_ms)
                 {
                     self.sources.insert(record.key().to_vec(), ms);
                     unvisited.push((record.key().to_vec(), ms));
                 }
-                let (key, is_leaked) = (
-                    (record.kind, record.id.clone()),
-                    leaked.contains(&record.id),
-                );
+                let (key, is_leaked) =
+                    ((record.kind, record.id.clone()), leaked.contains(&record.id));
                 all.entry(key).or_insert(Found {
                     record,
                     is_leaked,
@@ -252,12 +220,7 @@ impl<'a, 'b> Trace<'a, 'b> {
                 break;
             };
             rest.extend(
-                children
-                    .get(&key)
-                    .into_iter()
-                    .flatten()
-                    .filter(|it| counts(it, ms))
-                    .cloned(),
+                children.get(&key).into_iter().flatten().filter(|it| counts(it, ms)).cloned(),
             );
             let name = origins::name(self.kernel, &key);
             if more.is_some() || stored.contains(&name) {
@@ -271,6 +234,7 @@ impl<'a, 'b> Trace<'a, 'b> {
                 visit.await?;
             }
         }
+        all.retain(|key, _| !redeemed.contains(key));
         let mut all = Vec::from_iter(all.into_values());
         all.sort_by_key(|found| (!found.is_leaked, found.record.kind, found.record.created_ms));
         Ok(all)
@@ -286,10 +250,8 @@ impl<'a, 'b> Trace<'a, 'b> {
         let (mut of_entity, mut children) = (Vec::new(), BTreeMap::new());
         let visit = history.visit(|segment| {
             for record in segment.credentials {
-                let (creator, counts) = (
-                    record.creator.as_deref(),
-                    counts(&record, self.subject.since_ms),
-                );
+                let (creator, counts) =
+                    (record.creator.as_deref(), counts(&record, self.subject.since_ms));
                 let is_entitys =
                     scope.prefix.is_empty() && self.subject.entity_ids.contains(&record.entity_id);
                 let list = match record.source() {
@@ -297,9 +259,9 @@ impl<'a, 'b> Trace<'a, 'b> {
                         &mut of_entity
                     }
                     _ if counts && creator.is_some_and(|it| self.is_entity(it)) => &mut of_entity,
-                    Some(source) if counts || creator.is_some_and(|it| it.wraps) => children
-                        .entry(source.to_vec())
-                        .or_insert_with(|| Vec::with_capacity(1)),
+                    Some(source) if counts || creator.is_some_and(|it| it.wraps) => {
+                        children.entry(source.to_vec()).or_insert_with(|| Vec::with_capacity(1))
+                    }
                     _ => continue,
                 };
                 memory.add(weight(&record) + 2 * ENTRY_BYTES)?;
@@ -318,10 +280,7 @@ impl<'a, 'b> Trace<'a, 'b> {
     ) -> Result<BTreeMap<Access, Span>, Error> {
         let mut accesses = BTreeMap::<Access, Span>::new();
         let visit = history.visit(|segment| {
-            let own = segment
-                .activities
-                .into_iter()
-                .filter(|it| self.is_compromised(&it.actor));
+            let own = segment.activities.into_iter().filter(|it| self.is_compromised(&it.actor));
             for Activity { actor, entries } in own {
                 for Entry { access, span } in entries {
                     if actor.wraps || span.last_ms >= self.subject.since_ms {
@@ -371,10 +330,7 @@ impl<'a, 'b> Trace<'a, 'b> {
                     {
                         memory.add(weight(&access.object))?;
                         logins.insert((
-                            Object {
-                                path: key.1,
-                                ..access.object
-                            },
+                            Object { path: key.1, ..access.object },
                             actor.entity_id.clone(),
                         ));
                     }
@@ -401,7 +357,7 @@ fn source_ms(record: &Credential, since_ms: u64) -> Option<u64> {
         // What it holds has leaked with it, however old that is.
         Kind::Token if record.wraps => Some(0),
         Kind::Token | Kind::BatchToken | Kind::SecretId | Kind::Certificate => Some(since_ms),
-        Kind::RoleId => Some(record.created_ms),
+        Kind::RoleId | Kind::MfaRequest => Some(record.created_ms),
         Kind::Lease | Kind::SshCertificate | Kind::SignIn | Kind::External => None,
     }
 }

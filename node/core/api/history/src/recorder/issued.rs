@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::observer::Observed;
@@ -23,27 +24,15 @@ const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
 impl Recorder<'_> {
     /// Returns the response's lease, and the credential that its route declares.
     pub(super) fn issued(&self, tx: &mut Transaction) -> Result<Vec<Credential>, Error> {
-        let &Observed {
-            mount,
-            caller,
-            response,
-            path,
-            now_ms,
-            ..
-        } = self.seen;
-        let mut all = Vec::from_iter(match self.effects.issues {
-            Some(CredentialKind::Token) => self.token(tx)?,
-            Some(kind) if caller.is_some() => self.declared(kind, tx)?,
-            _ => None,
-        });
+        let &Observed { mount, caller, response, path, now_ms, .. } = self.seen;
+        let mut all = match self.effects.issues {
+            Some(CredentialKind::Token) => self.tokens(tx)?,
+            Some(kind) if caller.is_some() => Vec::from_iter(self.declared(kind, tx)?),
+            _ => Vec::new(),
+        };
         // A system route's lease is not new, but renewed or unwrapped.
         if let Some(mount) = mount.filter(|_| caller.is_some()) {
-            all.push(Credential::new(
-                Kind::Lease,
-                &response.lease_id,
-                object(mount, path),
-                now_ms,
-            ));
+            all.push(Credential::new(Kind::Lease, &response.lease_id, object(mount, path), now_ms));
         }
         all.retain(|credential| !credential.id.is_empty() && self.is_known(credential));
         Ok(all)
@@ -59,14 +48,7 @@ impl Recorder<'_> {
         kind: CredentialKind,
         tx: &mut Transaction,
     ) -> Result<Option<Credential>, Error> {
-        let &Observed {
-            request,
-            response,
-            path,
-            details,
-            now_ms,
-            ..
-        } = self.seen;
+        let &Observed { request, response, path, details, now_ms, .. } = self.seen;
         let (kernel, fields) = (&self.sink.kernel, Fields::parse(response.data.as_deref()));
         let mut name = match kind {
             CredentialKind::SecretId | CredentialKind::RoleId => {
@@ -75,11 +57,8 @@ impl Recorder<'_> {
             _ => path.into(),
         };
         let ttl_s = fields.ttl.as_u64().unwrap_or(response.lease_duration_s);
-        let mut ttl_ms = if ttl_s > 0 {
-            ttl_s.saturating_mul(1000)
-        } else {
-            kernel.settings.max_ttl_ms()
-        };
+        let mut ttl_ms =
+            if ttl_s > 0 { ttl_s.saturating_mul(1000) } else { kernel.settings.max_ttl_ms() };
         for detail in details {
             match detail {
                 Detail::Object(object) => name = object.into(),
@@ -90,10 +69,7 @@ impl Recorder<'_> {
         let (mount, name) = self.locate(tx, &name)?;
         let (origin, expires_ms) = (object(&mount, &name), now_ms.saturating_add(ttl_ms));
         let new = |kind, id: &str| Credential::new(kind, id, origin.clone(), now_ms);
-        let expiring = |kind, id: &str| Credential {
-            expires_ms,
-            ..new(kind, id)
-        };
+        let expiring = |kind, id: &str| Credential { expires_ms, ..new(kind, id) };
         Ok(Some(match kind {
             CredentialKind::SecretId => Credential {
                 digest: secret_id_digest(&kernel.barrier, &fields.secret_id),
@@ -105,32 +81,63 @@ impl Recorder<'_> {
                 certificate(unparsed, leaf(&fields.certificate), !tx.is_empty())
             }
             CredentialKind::SshCertificate => expiring(Kind::SshCertificate, &fields.serial_number),
-            CredentialKind::SignIn => {
-                let digest = denials::digest(&kernel.barrier, &fields.code);
-                let sign_in = expiring(Kind::SignIn, &hex::encode(&digest[..8]));
-                Credential { digest, ..sign_in }
-            }
+            CredentialKind::SignIn => Credential {
+                expires_ms,
+                ..of_digest(
+                    Kind::SignIn,
+                    denials::digest(&kernel.barrier, &fields.code),
+                    origin,
+                    now_ms,
+                )
+            },
             _ if response.renewable => return Ok(None),
             _ => expiring(Kind::External, &request.id),
         }))
     }
 
-    fn token(&self, tx: &mut Transaction) -> Result<Option<Credential>, Error> {
-        let (kernel, Some(auth)) = (&self.sink.kernel, &self.seen.response.auth) else {
-            return Ok(None);
-        };
-        let text = Fields::parse(Some(auth)).client_token;
-        let Some((hash, token)) = tokens::find(&kernel.barrier, tx, &text)? else {
-            return Ok(None);
-        };
-        let mut credential = Credential::of_token(&hash, &token);
+    /// Returns the new token, once for each of its sources, or the MFA request that stands for it.
+    fn tokens(&self, tx: &mut Transaction) -> Result<Vec<Credential>, Error> {
+        let (kernel, auth) = (&self.sink.kernel, Fields::parse(self.seen.response.auth.as_deref()));
+        let pending = auth.mfa_requirement.and_then(|it| self.mfa_request(&it.mfa_request_id));
+        let (credential, token) =
+            match (pending, tokens::find(&kernel.barrier, tx, &auth.client_token)?) {
+                (Some(pending), _) => pending,
+                (_, Some((hash, token))) => (Credential::of_token(&hash, &token), token),
+                _ => return Ok(Vec::new()),
+            };
+        let mut sources = Vec::new();
         if token.mount_path_bytes > 0
             && let Some(mount) = kernel.mounts.at(tx)?.find(&token.path)
         {
-            let presented = self.login(tx, mount, &token)?;
-            credential.presented = presented.filter(|it| self.is_known(it)).map(Box::new);
+            let mut private = Bytes::copy_from_slice(self.seen.login_private);
+            // No engine runs for the second step of an MFA login.
+            if self.seen.mount.is_none()
+                && let Some((request, pending)) =
+                    conclave_mfa::request_id(self.seen.request).and_then(|id| self.mfa_request(&id))
+            {
+                sources.push(request);
+                private = pending.login_private;
+            }
+            sources.extend(self.login(tx, mount, &token, &private)?);
         }
-        Ok(Some(credential))
+        sources.retain(|source| self.is_known(source));
+        let from = |source: Credential| Credential {
+            presented: Some(source.into()),
+            ..credential.clone()
+        };
+        Ok(if sources.is_empty() {
+            vec![credential]
+        } else {
+            sources.into_iter().map(from).collect()
+        })
+    }
+
+    fn mfa_request(&self, id: &str) -> Option<(Credential, TokenRecord)> {
+        let (token, expires_ms) = conclave_mfa::pending_token(&self.sink.kernel, id)?;
+        let origin = Object { path: token.path.clone(), ..Object::default() };
+        let digest = denials::digest(&self.sink.kernel.barrier, id);
+        let request = of_digest(Kind::MfaRequest, digest, origin, self.seen.now_ms);
+        Some((Credential { expires_ms, entity_id: token.entity_id.clone(), ..request }, token))
     }
 
     /// Counts the use of a login's role and secret ID, and returns the credential that it
@@ -140,69 +147,44 @@ impl Recorder<'_> {
         tx: &mut Transaction,
         mount: &Arc<MountRecord>,
         token: &TokenRecord,
+        private: &[u8],
     ) -> Result<Option<Credential>, Error> {
         let (kernel, barrier) = (&self.sink.kernel, &self.sink.kernel.barrier);
         // The second step of an MFA login has another route than the first.
         let path = token.path.strip_prefix(&mount.path).unwrap_or_default();
         let of_first_step = || declared::of_request(kernel, mount, Operation::Write, path).1;
-        let effects = self
-            .seen
-            .mount
-            .map_or_else(of_first_step, |_| *self.effects);
-        let parts = effects
-            .object
-            .unwrap_or("role/:role")
-            .split('/')
-            .map(|part| {
-                part.strip_prefix([':', '*'])
-                    .map_or(Some(part), |key| Some(token.metadata.get(key)?))
-            });
-        let Some(role) = parts
-            .collect::<Option<Vec<_>>>()
-            .map(|parts| parts.join("/"))
-        else {
+        let effects = self.seen.mount.map_or_else(of_first_step, |_| *self.effects);
+        let parts = effects.object.unwrap_or("role/:role").split('/').map(|part| {
+            part.strip_prefix([':', '*']).map_or(Some(part), |key| Some(token.metadata.get(key)?))
+        });
+        let Some(role) = parts.collect::<Option<Vec<_>>>().map(|parts| parts.join("/")) else {
             return Ok(None);
         };
         let (origin, count) = (object(mount, &role), self.login_counter(mount, token));
         count(role.clone());
         match effects.accepts {
             Some(CredentialKind::Certificate) => {
-                let serial = token
-                    .metadata
-                    .get("serial_number")
-                    .and_then(|it| Serial::from_decimal(it));
+                let serial =
+                    token.metadata.get("serial_number").and_then(|it| Serial::from_decimal(it));
                 let Some(serial) = serial.map(|it| it.to_string()) else {
                     return Ok(None);
                 };
                 if denials::contains(tx, &denials::digest(barrier, &serial))? {
-                    return Err(Error::invalid(
-                        "the client certificate was revoked after a leak",
-                    ));
+                    return Err(Error::invalid("the client certificate was revoked after a leak"));
                 }
                 Ok(Some(Credential::new(Kind::Certificate, &serial, origin, 0)))
             }
             Some(CredentialKind::SecretId) => {
-                let private = match self.seen.mount {
-                    Some(_) => self.seen.login_private.to_vec(),
-                    None => {
-                        conclave_mfa::login_private(kernel, self.seen.request).unwrap_or_default()
-                    }
-                };
-                let Some(accessor) = str::from_utf8(&private).ok().filter(|it| !it.is_empty())
+                let Some(accessor) = str::from_utf8(private).ok().filter(|it| !it.is_empty())
                 else {
                     return Ok(alias(tx, mount, token)?.map(|id| role_id(barrier, origin, &id, 0)));
                 };
                 count(format!("{role}/secret-id/{accessor}"));
                 let body: Value =
                     serde_json::from_slice(&self.seen.request.body).unwrap_or_default();
-                let digest = body["secret_id"]
-                    .as_str()
-                    .map(|text| secret_id_digest(barrier, text));
+                let digest = body["secret_id"].as_str().map(|text| secret_id_digest(barrier, text));
                 let secret_id = Credential::new(Kind::SecretId, accessor, origin, 0);
-                Ok(Some(Credential {
-                    digest: digest.unwrap_or_default(),
-                    ..secret_id
-                }))
+                Ok(Some(Credential { digest: digest.unwrap_or_default(), ..secret_id }))
             }
             _ => Ok(None),
         }
@@ -219,7 +201,8 @@ impl Recorder<'_> {
         let barrier = &self.sink.kernel.barrier;
         let hash = barrier.keyed_hash(HashPurpose::Fingerprint, token.entity_id.as_bytes());
         move |path| {
-            if self.sink.is_on {
+            // The token of a login that awaits its second factor is not created yet.
+            if self.sink.is_on && token.created_ms > 0 {
                 self.count((&hash, &entity), (mount.clone(), path), Action::Use, None);
             }
         }
@@ -248,6 +231,8 @@ struct Fields {
     serial_number: String,
     certificate: String,
     code: String,
+    mfa_requirement: Option<Box<Self>>,
+    mfa_request_id: String,
     #[serde(alias = "token_ttl")]
     ttl: Value,
 }
@@ -264,19 +249,17 @@ pub(crate) fn secret_id_digest(barrier: &Barrier, secret_id: &str) -> Vec<u8> {
 
 /// Ignores letter case, as the name of an alias does.
 pub(crate) fn role_id_digest(barrier: &Barrier, role: &Object, role_id: &str) -> Vec<u8> {
-    denials::digest(
-        barrier,
-        &format!("{} {}", role.mount, role_id.to_lowercase()),
-    )
+    denials::digest(barrier, &format!("{} {}", role.mount, role_id.to_lowercase()))
 }
 
 fn role_id(barrier: &Barrier, role: Object, role_id: &str, now_ms: u64) -> Credential {
-    let digest = role_id_digest(barrier, &role, role_id);
-    let credential = Credential::new(Kind::RoleId, &hex::encode(&digest[..8]), role, now_ms);
-    Credential {
-        digest,
-        ..credential
-    }
+    of_digest(Kind::RoleId, role_id_digest(barrier, &role, role_id), role, now_ms)
+}
+
+/// The record of a credential that has no accessor.
+fn of_digest(kind: Kind, digest: Vec<u8>, origin: Object, now_ms: u64) -> Credential {
+    let credential = Credential::new(kind, &hex::encode(&digest[..8]), origin, now_ms);
+    Credential { digest, ..credential }
 }
 
 /// Completes a record from the certificate itself, because not every response describes it.
@@ -296,13 +279,8 @@ fn certificate(mut record: Credential, pem: String, is_stored: bool) -> Credenti
 fn leaf(text: &str) -> String {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
-    let block = text
-        .split_once(BEGIN)
-        .and_then(|(_, rest)| rest.split_once(END));
-    format!(
-        "{BEGIN}\n{}\n{END}",
-        block.map_or(text, |(base64, _)| base64).trim()
-    )
+    let block = text.split_once(BEGIN).and_then(|(_, rest)| rest.split_once(END));
+    format!("{BEGIN}\n{}\n{END}", block.map_or(text, |(base64, _)| base64).trim())
 }
 
 #[cfg(test)]
@@ -312,15 +290,7 @@ mod tests {
         let pem =
             |label, base64| format!("-----BEGIN {label}-----\n{base64}\n-----END {label}-----");
         let own = pem("CERTIFICATE", "own");
-        let bundle = [
-            pem("PRIVATE KEY", "key"),
-            own.clone(),
-            pem("CERTIFICATE", "ca"),
-        ]
-        .join("\n");
-        assert_eq!(
-            [super::leaf(&bundle), super::leaf("own")],
-            [own.clone(), own]
-        );
+        let bundle = [pem("PRIVATE KEY", "key"), own.clone(), pem("CERTIFICATE", "ca")].join("\n");
+        assert_eq!([super::leaf(&bundle), super::leaf("own")], [own.clone(), own]);
     }
 }

@@ -77,7 +77,10 @@ impl Recorder<'_> {
         let presented = credential.presented.clone();
         self.seen.if_wrapped(move |token, tx| {
             if is_login {
-                let own = Credential::of_token(token.0, token.1);
+                let own = Credential {
+                    entity_id: held.entity_id.clone(),
+                    ..Credential::of_token(token.0, token.1)
+                };
                 sink.commit(tx, Credential { presented: presented.clone(), ..own }, None)?;
             }
             sink.commit(tx, held.clone(), Some(token))

@@ -160,7 +160,7 @@ impl<'a, 'b> Trace<'a, 'b> {
         let purged_ms: Option<u64> = rows::read(&mut scope.begin()?, &journal::path(&[PURGED]))?;
         let reasons = [
             (!window.complete).then_some(Unknown::HistoryGap),
-            (!untraced.is_empty()).then_some(Unknown::UnknownOrigin),
+            (!untraced.is_empty()).then_some(Unknown::Origin),
             (purged_ms >= Some(needed_ms)).then_some(Unknown::NamespacePurged),
         ];
         self.unknown.extend(reasons.into_iter().flatten());

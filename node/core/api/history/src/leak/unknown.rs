@@ -7,7 +7,8 @@ use serde::Serialize;
 #[serde(rename_all = "snake_case")]
 pub(super) enum Unknown {
     HistoryGap,
-    UnknownOrigin,
+    #[serde(rename = "unknown_origin")]
+    Origin,
     NamespaceSkipped,
     NamespacePurged,
     CopiesEvicted,
@@ -30,7 +31,7 @@ impl Unknown {
                 "The history does not cover the whole time. Search the audit log for reads, changes \
                  and credentials that are not stored."
             }
-            Self::UnknownOrigin => {
+            Self::Origin => {
                 "Credentials that were imported, or issued by an older version, are of unknown \
                  origin and were not revoked."
             }

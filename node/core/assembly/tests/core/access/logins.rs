@@ -150,7 +150,7 @@ fn certificate_bench(namespace: &str, policies: &str) -> LoginBench {
 fn certificate_login(bench: &Bench, auth: &Value, issue: &str, namespace: &str) -> Option<Value> {
     let body = json!({"common_name": "ada", "format": "der"});
     let issued = parsed(bench.post_as(&client_token(auth), issue, &body).unwrap().data);
-    let der = |field: &str| BASE64_STANDARD.decode(issued[field].as_str().unwrap()).unwrap().into();
+    let der = |field: &str| BASE64_STANDARD.decode(issued[field].as_str().unwrap()).unwrap();
     let client =
         Client { certificates: vec![der("certificate"), der("issuing_ca")], ..Client::default() };
     let login = bench.request_as(

@@ -81,7 +81,7 @@ impl<'a> Pass<'a> {
     fn marked_tests(self, program: &TestProgram) -> anyhow::Result<Vec<Step<'a>>> {
         let steps = program.marked(Mark::Soak)?.into_iter().map(|test| {
             let Job { name, mut command } = program.job(&test);
-            command.arg("--nocapture");
+            command.arg("--nocapture").env("PROPTEST_RNG_SEED", self.seed.to_string());
             let is_timed = test.reason.contains("wall-clock");
             if is_timed { Schedule::Alone } else { Schedule::SideBySide }.step(name, move || {
                 if test.name.starts_with("mutations::") {

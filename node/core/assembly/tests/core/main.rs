@@ -11,6 +11,7 @@ mod history;
 mod identity;
 mod kernel;
 mod mfa;
+mod model;
 mod oidc;
 mod sys;
 mod token;

@@ -1,0 +1,74 @@
+//! Actions on KV secrets.
+
+use serde_json::json;
+
+use super::credentials::request;
+use crate::model::cluster::{get, post};
+use crate::model::record::{Origin, Password};
+use crate::model::setup::{NAMESPACES, Namespace, SECRETS};
+use crate::model::world::World;
+
+pub(crate) fn data_path(world: &World, namespace: Namespace, name: &str) -> String {
+    world.path(namespace, "kv", &format!("data/{name}"))
+}
+
+/// The passwords that a secret has now.
+pub(crate) fn stored(world: &World, namespace: Namespace, name: &str) -> Vec<Password> {
+    let secret = world.cluster.inspect(&data_path(world, namespace, name));
+    Password::all_in(&secret.unwrap_or_default()["data"])
+}
+
+pub(crate) fn in_any_version(world: &World, namespace: Namespace, name: &str) -> Vec<Password> {
+    let metadata = world.cluster.inspect(&world.path(namespace, "kv", &format!("metadata/{name}")));
+    let current = metadata.unwrap_or_default()["current_version"].as_u64().unwrap_or(0);
+    let path = data_path(world, namespace, name);
+    (1..=current)
+        .filter_map(|version| world.cluster.inspect(&format!("{path}?version={version}")))
+        .flat_map(|secret| Password::all_in(&secret["data"]))
+        .collect()
+}
+
+/// Chooses a secret that exists.
+pub(crate) fn choose(world: &World, namespace: Namespace) -> Option<&'static str> {
+    world.dice.among(SECRETS.into_iter().filter(|name| !stored(world, namespace, name).is_empty()))
+}
+
+pub(super) fn read(world: &mut World) -> Option<()> {
+    let (actor, namespace) = world.actor()?;
+    let path = data_path(world, namespace, choose(world, namespace)?);
+    let call = get(path + world.dice.pick(&["", "", "", "?version=1"]));
+    request(world, Some(&actor), call, Origin::new(namespace, ""))
+}
+
+pub(super) fn write(world: &mut World) -> Option<()> {
+    let (namespace, name) = (world.dice.pick(&NAMESPACES), world.dice.pick(&SECRETS));
+    put(world, namespace, name, Password::generate(&world.dice))
+}
+
+pub(super) fn edit(world: &mut World) -> Option<()> {
+    let namespace = world.dice.pick(&NAMESPACES);
+    let name = choose(world, namespace)?;
+    put(world, namespace, name, stored(world, namespace, name)[0].number)
+}
+
+fn put(world: &mut World, namespace: Namespace, name: &str, password: u64) -> Option<()> {
+    let host = format!("host-{}", world.dice.roll() % 1000);
+    let data = world.dice.pick(&[
+        json!({"host": host, "password": password.to_string()}),
+        json!({"db": {"host": host, "password": password.to_string()}}),
+        json!({"keys": [password.to_string(), Password::generate(&world.dice).to_string()]}),
+        json!({"url": format!("postgres://app:{password}@{host}/db")}),
+        json!({"password": format!("{password}\n")}),
+        json!({"password": password}),
+    ]);
+    world.operate(post(data_path(world, namespace, name), json!({"data": data}))).map(drop)
+}
+
+pub(super) fn copy_or_move(world: &mut World) -> Option<()> {
+    let (actor, namespace) = world.actor()?;
+    let route = format!("{}/{}", world.dice.pick(&["copy", "move"]), choose(world, namespace)?);
+    let free = SECRETS.into_iter().filter(|name| stored(world, namespace, name).is_empty());
+    let call = post(world.path(namespace, "kv", &route), json!({"to": world.dice.among(free)?}));
+    if world.dice.one_in(2) { world.operate(call) } else { world.send(Some(&actor), call) }
+        .map(drop)
+}

@@ -1,0 +1,161 @@
+//! The system under test: a core, its background work, and the external system of its leases.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use conclave_core::history::Flush;
+use conclave_core::testing::{Bench, parsed_or_null};
+use conclave_core::{Client, ClientRequest, Error, ErrorCode, Operation, Wrap, WrapFormat};
+use conclave_kernel::testing::finish;
+use conclave_mount::testing::{ExternalSystem, Inline, LeasingEngine};
+use futures::future::{BoxFuture, FutureExt, ready};
+use serde_json::{Value, json};
+
+const NODE: &str = "local";
+pub(super) const DAY_MS: u64 = 86_400_000;
+
+/// A request without its token.
+#[derive(Clone)]
+pub(super) struct Call {
+    pub(super) operation: Operation,
+    pub(super) path: String,
+    pub(super) body: Value,
+    pub(super) is_wrapped: bool,
+    /// The client's certificate, as DER in Base64.
+    pub(super) certificate: Option<String>,
+}
+
+pub(super) fn post(path: impl Into<String>, body: Value) -> Call {
+    let operation = Operation::Write;
+    Call { operation, path: path.into(), body, is_wrapped: false, certificate: None }
+}
+
+pub(super) fn get(path: impl Into<String>) -> Call {
+    Call { operation: Operation::Read, ..post(path, json!({})) }
+}
+
+pub(super) fn delete(path: impl Into<String>) -> Call {
+    Call { operation: Operation::Delete, ..get(path) }
+}
+
+/// A JSON string, or an empty one for any other value.
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+pub(super) struct Cluster {
+    pub(super) bench: Bench,
+    pub(super) database: Arc<Database>,
+}
+
+impl Cluster {
+    pub(super) fn new() -> Self {
+        let database = Arc::new(Database::default());
+        let bench = Bench::new()
+            .with_engine(Arc::new(conclave_auth::AppRole::new()))
+            .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))))
+            .with_engine(Arc::new(conclave_cert::auth()))
+            .with_engine(Arc::new(conclave_pki::engine()))
+            .with_engine(Arc::new(LeasingEngine { kind: "db", outside: Some(database.clone()) }));
+        let mut cluster = Self { bench, database };
+        cluster.restart();
+        cluster.tick();
+        cluster
+    }
+
+    /// Sends a request from 10.0.0.1. The response has the form of the HTTP API's.
+    pub(super) fn send(&self, token: Option<&str>, call: &Call) -> Result<Value, Error> {
+        let (path, query) = call.path.split_once('?').unwrap_or((&call.path, ""));
+        let mut request = self.bench.request_as(token, call.operation, path, &call.body);
+        request
+            .query
+            .extend(query.split_once('=').map(|(name, value)| (name.into(), value.into())));
+        request.client = Some(IpAddr::from([10, 0, 0, 1]));
+        request.wrap =
+            call.is_wrapped.then_some(Wrap { ttl_ms: 20 * DAY_MS, format: WrapFormat::Token });
+        let mut client = Client::default();
+        let chain = call.certificate.iter().map(|der| BASE64_STANDARD.decode(der).unwrap());
+        client.certificates.extend(chain);
+        let served = finish(self.bench.core.serve(&ClientRequest::new(request, client), None));
+        let response = served.map_err(|reply| reply.error)?.response;
+        Ok(json!({
+            "data": parsed_or_null(response.data),
+            "auth": parsed_or_null(response.auth),
+            "wrap_info": parsed_or_null(response.wrap_info),
+            "warnings": response.warnings,
+        }))
+    }
+
+    /// Reads a path with the root token.
+    pub(super) fn inspect(&self, path: &str) -> Option<Value> {
+        Some(self.send(Some(&self.bench.root_token), &get(path)).ok()?["data"].take())
+    }
+
+    /// Lets so little time pass that the latest history is often only in memory.
+    pub(super) fn tick(&self) {
+        self.bench.wait_ms(300);
+        self.flush(Flush::IfDue);
+    }
+
+    pub(super) fn flush(&self, flush: Flush) {
+        let history = self.bench.core.history();
+        finish(history.flush(flush, |batch| history.append(NODE, batch))).unwrap();
+    }
+
+    /// Runs the leader's background work: revocations, erasure and compaction.
+    pub(super) fn maintain(&self) {
+        self.flush(Flush::Now);
+        self.bench.tend();
+        self.bench.maintain(2);
+        finish(self.bench.core.history().maintain(&[NODE.to_owned()])).unwrap();
+    }
+
+    /// Discards everything that the node has in memory.
+    pub(super) fn restart(&mut self) {
+        self.bench.fail_over();
+        self.bench.core.history().start();
+        self.flush(Flush::Now);
+    }
+}
+
+/// An external system with one account for each lease.
+#[derive(Default)]
+pub(super) struct Database {
+    accounts: Mutex<BTreeSet<String>>,
+    is_down: AtomicBool,
+}
+
+impl Database {
+    pub(super) fn has(&self, account: &str) -> bool {
+        self.accounts.lock().unwrap().contains(account)
+    }
+
+    pub(super) fn set_down(&self, is_down: bool) {
+        self.is_down.store(is_down, Ordering::Relaxed);
+    }
+
+    fn change(&self, change: impl FnOnce(&mut BTreeSet<String>) -> bool) -> Result<(), Error> {
+        if self.is_down.load(Ordering::Relaxed) {
+            return Err(Error::new(ErrorCode::Unavailable, "the database is down"));
+        }
+        change(&mut self.accounts.lock().unwrap());
+        Ok(())
+    }
+}
+
+impl ExternalSystem for Database {
+    fn take(self: Arc<Self>, key: String) -> BoxFuture<'static, Result<(), Error>> {
+        async move { self.change(|accounts| accounts.insert(key)) }.boxed()
+    }
+
+    fn give_back<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        ready(self.change(|accounts| accounts.remove(key))).boxed()
+    }
+}

@@ -49,6 +49,11 @@ fn the_files_of_version_0_2_0_remain_readable() -> anyhow::Result<()> {
     check_fixture("5-released")
 }
 
+#[test]
+fn format_6_remains_readable() -> anyhow::Result<()> {
+    check_fixture("6")
+}
+
 fn check_fixture(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
     let mut expected: Expected =

@@ -81,6 +81,7 @@ mod request;
 mod body_fields;
 mod client;
 mod duration;
+pub mod embedded;
 pub mod fields;
 mod hint;
 mod http_head;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use conclave_mount::Storage;
+use conclave_mount::{Storage, embedded};
 use serde_json::value::RawValue;
 
 /// A mount's options, or a secret's custom metadata.
@@ -23,6 +23,13 @@ struct Value {
     field: String,
     /// Without quotes, escapes and surrounding whitespace, which do not make it another value.
     text: String,
+}
+
+impl Value {
+    /// Its text, and the credentials within it.
+    fn forms(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(self.text.as_str()).chain(embedded::credentials(&self.text))
+    }
 }
 
 /// Whether a write stores the ages.
@@ -44,12 +51,12 @@ impl Ages {
 
     /// Backdates the values that `earlier` has too.
     pub(crate) fn inherit(&mut self, earlier: &Self) {
-        let known: BTreeMap<_, _> =
-            earlier.values.iter().map(|value| &value.text).zip(&earlier.value_ms).collect();
+        let mut known = BTreeMap::new();
+        for (value, &ms) in earlier.values.iter().zip(&earlier.value_ms) {
+            known.extend(value.forms().map(|form| (form, ms)));
+        }
         for (value, ms) in self.values.iter().zip(&mut self.value_ms) {
-            if let Some(&&earlier_ms) = known.get(&value.text) {
-                *ms = earlier_ms.min(*ms);
-            }
+            *ms = value.forms().filter_map(|form| known.get(form).copied()).fold(*ms, u64::min);
         }
     }
 
@@ -112,6 +119,13 @@ const DEPTH_MAX: usize = 8;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_url_is_as_old_as_its_password() {
+        let mut ages = Ages::new(br#"{"a": "db://u:same@new", "b": "db://u:new@old"}"#, &[], 2);
+        ages.inherit(&Ages::new(br#"{"a": "db://u:same@old"}"#, &[], 1));
+        assert_eq!(ages.value_ms, [1, 2]);
+    }
 
     /// Stored times refer to values by position.
     #[test]

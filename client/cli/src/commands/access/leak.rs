@@ -110,7 +110,7 @@ impl Revoke {
         }
         let (mut total, mut waits) = (0, 0);
         loop {
-            let action = "revoking (repeat the command to resume)";
+            let action = "revoking (it is safe to repeat)";
             let send = async |body: Value| api.write(action, REVOKE, &body).await;
             let response = resume(body.clone(), send).await?;
             let [revoked, remaining] = counts(&response);

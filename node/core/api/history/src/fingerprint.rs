@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use conclave_barrier::{Barrier, HashPurpose};
 use conclave_mount::effects::{ALL, Effects};
+use conclave_mount::embedded;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -65,6 +66,8 @@ pub(crate) struct Remains {
     pub(crate) keys: Vec<String>,
     /// Whether any key has another value.
     pub(crate) has_others: bool,
+    /// Whether any field has several values, of which version 0.2.0 took no fingerprints.
+    pub(crate) has_parts: bool,
 }
 
 /// Compares a response with the sorted fingerprints of earlier reads.
@@ -77,6 +80,7 @@ pub(crate) fn compare(barrier: &Barrier, format: Format, data: &[u8], read: &[u3
         leaves(value.get(), &mut Vec::new(), &mut |below, leaf| {
             let mut found = Vec::new();
             forms(leaf, &mut |form| found.push(is_same || was_read(form)));
+            remains.has_parts |= !below.is_empty() || found.len() > 1;
             remains.has_others |= found.contains(&false);
             if found.contains(&true) && remains.keys.len() < FIELDS_MAX {
                 let length = if below.is_empty() { name.len() } else { NESTED_KEY_CHARACTERS_MAX };
@@ -155,25 +159,9 @@ fn forms(json: &str, visit: &mut dyn FnMut(&str)) {
         return visit(json);
     }
     let text = unquoted(json);
-    for form in std::iter::once(text.trim()).chain(passwords(&text)) {
+    for form in std::iter::once(text.trim()).chain(embedded::credentials(&text)) {
         visit(&Zeroizing::new(serde_json::to_string(form).unwrap_or_default()));
     }
-}
-
-/// The passwords in URLs, connection strings and lines such as `API_KEY=value`.
-fn passwords(text: &str) -> impl Iterator<Item = &str> {
-    let in_urls = text.split_whitespace().filter_map(|word| {
-        let rest = word.split_once("://").map_or(word, |(_, rest)| rest);
-        Some(rest.rsplit_once('@')?.0.split_once(':')?.1)
-    });
-    let in_settings = text.split([';', '&', '?', ' ', '\n']).filter_map(|setting| {
-        let (name, value) = setting.split_once('=')?;
-        let name = Zeroizing::new(name.to_lowercase());
-        let is_secret =
-            ["pass", "pwd", "secret", "token", "key"].iter().any(|it| name.contains(it));
-        is_secret.then(|| value.trim().trim_matches(['"', '\'']))
-    });
-    in_urls.chain(in_settings).filter(|password| !password.trim_matches('=').is_empty())
 }
 
 fn unquoted(json: &str) -> Zeroizing<String> {

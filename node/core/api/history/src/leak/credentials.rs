@@ -2,9 +2,10 @@
 
 use conclave_barrier::{CommitOutcome, Transaction};
 use conclave_kernel::expiration::LeaseId;
-use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::transaction::ATTEMPTS_MAX;
 use conclave_kernel::{Error, ErrorCode, denials, errors, leases, tokens};
+use conclave_mount::trash;
 use serde::Serialize;
 use serde_json::json;
 
@@ -102,7 +103,8 @@ fn batch_status(
     })
 }
 
-/// Whether the role still has this role ID, and needs nothing else for a login.
+/// Whether the role still has this role ID, and needs nothing else for a login. One in the trash
+/// cannot be read, so it counts.
 async fn role_id_logs_in(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -110,14 +112,15 @@ async fn role_id_logs_in(
     record: &Credential,
 ) -> Result<bool, Error> {
     let role = &record.origin;
-    if field(scope.call(tx, mount, &role.path, None).await?, "bind_secret_id") != false {
-        return Ok(false);
-    }
     let id =
         field(scope.call(tx, mount, &format!("{}/role-id", role.path), None).await?, "role_id");
-    Ok(id
-        .as_str()
-        .is_some_and(|id| role_id_digest(&scope.kernel.barrier, role, id) == record.digest))
+    if id.as_str().is_none_or(|id| role_id_digest(&scope.kernel.barrier, role, id) != record.digest)
+    {
+        return Ok(
+            !trash::rows(&mut MountStorage::new(tx, mount), &role.path.to_lowercase())?.is_empty()
+        );
+    }
+    Ok(field(scope.call(tx, mount, &role.path, None).await?, "bind_secret_id") == false)
 }
 
 /// The digest under which a certificate's logins are still to be denied. A role may trust its

@@ -12,10 +12,10 @@ use serde::Serialize;
 
 use super::credentials::{self, Found, Status};
 use super::scope::Scope;
-use super::secrets::{Exposure, Reads, Values};
+use super::secrets::{self, Exposure, Reads, Values};
 use super::subject::{Cursor, Subject};
 use super::trace::{Part, Trace};
-use super::unknown::{Unknown, UnknownView};
+use super::unknown::{Forced, Unknown, UnknownView};
 use crate::copies::{Copies, Name};
 use crate::coverage::Window;
 use crate::declared;
@@ -41,6 +41,9 @@ pub(super) async fn respond(mut trace: Trace<'_, '_>, outcome: Outcome) -> Resul
     while trace.rewind() {
         drop(report);
         report = Report::run(&mut trace, &outcome).await?;
+    }
+    if trace.has_certificate_logins_elsewhere().await? {
+        trace.unknown.insert(Unknown::CertificateLogins);
     }
     if report.pending > 0 {
         let is_paused = Pause::at(&trace.kernel.transaction())?.is_paused();
@@ -147,10 +150,17 @@ impl Report {
                 "Change the entity's passwords and keys, or disable it: it can log in again.";
             report.by_hand(Section::Entity.key("", &[]), &path, action)?;
         }
+        let mut forced = Forced::default();
         while let Some(mut part) = trace.next().await? {
+            forced.add(&part.history, &mut part.memory).await?;
             for mut found in std::mem::take(&mut part.credentials) {
                 found.error = match found.status {
                     Status::Revoking => credentials::lease_error(&part.scope, &found.record.id)?,
+                    Status::Ended if forced.covers(&found.record) => {
+                        trace.unknown.insert(Unknown::Forced);
+                        "it may have been removed by force, and remain in its external system"
+                            .into()
+                    }
                     _ => outcome.failures.get(&found.record.id).cloned().unwrap_or_default(),
                 };
                 trace.unknown.extend(found.record.is_authority.then_some(Unknown::Authority));
@@ -226,10 +236,9 @@ impl Report {
         trace: &mut Trace<'_, '_>,
         part: Part<'_>,
     ) -> Result<(), Error> {
-        let Part { scope, history, mut memory, has_lost_copies, .. } = part;
+        let Part { scope, history, mut memory, has_lost_copies, untraced, .. } = part;
         let accesses = trace.accesses(&history, &mut memory).await?;
         for (role, entity) in trace.logins(&history, &accesses, &mut memory).await? {
-            trace.unknown.insert(Unknown::ChangedLogin);
             let path = scope.path(&role);
             let action =
                 format!("Run a report for entity {entity}: it logged in after the change.");
@@ -237,6 +246,7 @@ impl Report {
         }
         let (mut secrets, mut others) = (BTreeMap::<_, Reads>::new(), BTreeMap::<_, Span>::new());
         for (access, span) in accesses {
+            trace.unknown.extend(Unknown::after(&scope, &access));
             let path = scope.path(&access.object);
             memory.add(ENTRY_BYTES + path.len())?;
             if access.action() != Action::Read {
@@ -248,7 +258,8 @@ impl Report {
         }
         if !secrets.is_empty() {
             trace.unknown.extend(has_lost_copies.then_some(Unknown::CopiesEvicted));
-            self.add_secrets(&scope, secrets, &Copies::load(&history, &mut memory).await?).await?;
+            let copies = Copies::load(&history, &mut memory).await?;
+            self.add_secrets(&scope, secrets, &copies, untraced.end).await?;
         }
         for ((path, action), span) in others {
             self.add_activity(&scope, path, action, span)?;
@@ -273,7 +284,7 @@ impl Report {
                 Some("A backup was restored: search the audit log for what that has undone.")
             }
             Action::Write => Some("Review the change."),
-            Action::Delete => Some("Review the deletion."),
+            Action::Delete => Some("Review the deletion or revocation."),
             Action::Read | Action::Use => None,
         };
         let key = Section::Activity.key(&scope.prefix, &[&path, &(action as i32).to_string()]);
@@ -290,10 +301,13 @@ impl Report {
         scope: &Scope<'_>,
         mut secrets: BTreeMap<Name, Reads>,
         copies: &Copies,
+        origins_ms: u64,
     ) -> Result<(), Error> {
+        let fingerprints = secrets::fingerprints(secrets.values_mut());
         while let Some((name, first)) = secrets.first_key_value() {
             let (names, first, span) = (copies.related(name), first.object.clone(), first.span);
-            let values = Values::of(names.iter().filter_map(|name| secrets.get(name)));
+            let reads = Vec::from_iter(names.iter().filter_map(|name| secrets.get(name)));
+            let values = Values::new(&fingerprints, &reads, origins_ms);
             for name in names {
                 let reads = secrets.remove(&name);
                 let secret = Object { path: name.1, ..first.clone() };
@@ -368,7 +382,7 @@ fn task(scope: &Scope<'_>, record: &Credential, status: Status, error: &str) -> 
             format!("Add serial {id} to the hosts' RevokedKeys, unless it has expired.")
         }
         (Status::Irrevocable, Kind::RoleId) => {
-            "Change the role ID: it was read, and logs in without a secret ID.".into()
+            "Change the role ID, and purge the role if it is in the trash: it may need no secret ID.".into()
         }
         (Status::Irrevocable, Kind::External) => {
             format!(
@@ -379,7 +393,7 @@ fn task(scope: &Scope<'_>, record: &Credential, status: Status, error: &str) -> 
         (Status::Irrevocable, _) => {
             format!("Stop trusting the issuer of {id}: its mount was erased.")
         }
-        (_, Kind::SignIn) => "End the session in the application: the leak signed in to it.".into(),
+        (_, Kind::SignIn) => format!("End the application's session from {}.", scope.wall.format(record.created_ms)),
         _ if record.is_authority => {
             format!("Replace the issuer unless all its users check revocation: {id} is a CA.")
         }

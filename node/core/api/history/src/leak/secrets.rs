@@ -15,25 +15,34 @@ pub(super) struct Reads {
     /// The newest version that was read.
     pub(super) version: u64,
     pub(super) span: Span,
-    values: Values,
+    fingerprints: Vec<u32>,
+    is_partial: bool,
 }
 
 impl Reads {
     pub(super) fn add(&mut self, access: Access, span: Span) {
         self.object = access.object;
         self.version = self.version.max(access.version);
-        self.values.is_partial |= matches!(access.fingerprints.len(), 0 | FIELDS_MAX);
-        self.values.fingerprints.extend(access.fingerprints);
+        self.is_partial |= matches!(access.fingerprints.len(), 0 | FIELDS_MAX);
+        self.fingerprints.extend(access.fingerprints);
         self.span.merge(span);
     }
 }
 
-/// The values that were read under any of a secret's names.
-#[derive(Default)]
-pub(super) struct Values {
-    fingerprints: Vec<u32>,
-    /// Whether some values have no fingerprint.
+/// Takes and sorts the fingerprints of all reads, because a value may move to another secret.
+pub(super) fn fingerprints<'a>(reads: impl Iterator<Item = &'a mut Reads>) -> Vec<u32> {
+    let mut all = Vec::from_iter(reads.flat_map(|it| std::mem::take(&mut it.fingerprints)));
+    all.sort_unstable();
+    all
+}
+
+/// What a secret is compared with.
+pub(super) struct Values<'a> {
+    fingerprints: &'a [u32],
+    /// Whether some of its values have no fingerprint.
     is_partial: bool,
+    /// Whether an older version may have recorded a read of it.
+    is_old: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
@@ -46,15 +55,11 @@ pub(super) enum Exposure {
     Unknown,
 }
 
-impl Values {
-    pub(super) fn of<'a>(reads: impl Iterator<Item = &'a Reads>) -> Self {
-        let mut all = Self::default();
-        for Reads { values, .. } in reads {
-            all.fingerprints.extend(&values.fingerprints);
-            all.is_partial |= values.is_partial;
-        }
-        all.fingerprints.sort_unstable();
-        all
+impl<'a> Values<'a> {
+    /// `reads` are those under any of the secret's names.
+    pub(super) fn new(fingerprints: &'a [u32], reads: &[&Reads], origins_ms: u64) -> Self {
+        let is_old = reads.iter().any(|it| it.span.first_ms < origins_ms);
+        Self { fingerprints, is_partial: reads.iter().any(|it| it.is_partial), is_old }
     }
 
     /// A secret's status, with the keys that still have one of these values.
@@ -64,10 +69,10 @@ impl Values {
         secret: &Object,
     ) -> (Exposure, Vec<String>) {
         match self.compare(scope, secret).await {
-            Ok(Some(Remains { keys, has_others })) => {
+            Ok(Some(Remains { keys, has_others, has_parts })) => {
                 let status = match (keys.is_empty(), has_others) {
                     (false, false) => Exposure::Unchanged,
-                    _ if self.is_partial => Exposure::Unknown,
+                    _ if self.is_partial || (self.is_old && has_parts) => Exposure::Unknown,
                     (false, true) => Exposure::PartlyChanged,
                     (true, _) => Exposure::Changed,
                 };
@@ -89,7 +94,7 @@ impl Values {
         let (path, effects) = reader.ok_or_else(|| Error::invalid("it cannot be read again"))?;
         let data = scope.call(&mut scope.begin()?, mount, &path, None).await?;
         let (barrier, format) = (&scope.kernel.barrier, Format::of(&effects));
-        Ok(data.map(|data| fingerprint::compare(barrier, format, &data, &self.fingerprints)))
+        Ok(data.map(|data| fingerprint::compare(barrier, format, &data, self.fingerprints)))
     }
 }
 

@@ -12,6 +12,7 @@ use conclave_kernel::call::Call;
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::transaction::READ_BATCH;
 use conclave_kernel::{Error, Kernel, rows, trash};
+use conclave_mount::effects::CredentialKind;
 
 use super::credentials::{self, Found, Status};
 use super::scope::Scope;
@@ -19,11 +20,11 @@ use super::subject::Subject;
 use super::unknown::Unknown;
 use crate::coverage::Window;
 use crate::journal::{self, PURGED, Segments, yield_now};
-use crate::origins;
 use crate::record::{
     Access, Action, Activity, Actor, Credential, ENTRY_BYTES, Entry, Kind, Object, Span, weight,
 };
 use crate::snapshot::{Reader, charged_entry};
+use crate::{declared, origins};
 
 /// The [keys](Credential::key) of the compromised credentials, each with the time from which its
 /// acts count.
@@ -129,6 +130,31 @@ impl<'a, 'b> Trace<'a, 'b> {
         std::mem::take(&mut self.is_outdated)
     }
 
+    /// Whether a namespace outside the search may have accepted one of the leak's certificates.
+    pub(super) async fn has_certificate_logins_elsewhere(&self) -> Result<bool, Error> {
+        let (kernel, home) = (self.kernel, &self.call.location.namespace);
+        if home.is_root() || self.subject.certificates.is_empty() {
+            return Ok(false);
+        }
+        let table = kernel.namespaces.at(&mut kernel.transaction())?;
+        let others = table.all().filter(|it| !it.path.starts_with(&home.path)).cloned();
+        for namespace in Vec::from_iter(others.chain([Arc::default()])) {
+            let tx = &mut kernel.transaction();
+            let mounts = kernel.in_namespace(tx, namespace.id()?, |tx| kernel.mounts.at(tx));
+            let Ok(mounts) = mounts else { return Ok(true) };
+            if mounts
+                .listed()
+                .filter(|it| it.is_auth())
+                .flat_map(|it| declared::routes(kernel, it))
+                .any(|(_, it)| it.accepts == Some(CredentialKind::Certificate))
+            {
+                return Ok(true);
+            }
+            yield_now().await;
+        }
+        Ok(false)
+    }
+
     async fn search(&mut self, namespace: &NamespaceRecord) -> Result<Part<'a>, Error> {
         let prefix = namespace.below(&self.call.location.namespace.path).unwrap_or_default();
         let (kernel, wall, is_home) = (self.kernel, self.reader.wall, prefix.is_empty());
@@ -156,7 +182,7 @@ impl<'a, 'b> Trace<'a, 'b> {
         let evicted = snapshot.head.evicted;
         let evicted_ms = evicted.uses_ms.max(evicted.changes_ms).max(evicted.credentials_ms);
         let window = snapshot.window(needed_ms, evicted_ms);
-        let untraced = if window.complete { 0..0 } else { needed_ms..snapshot.origins_ms };
+        let untraced = needed_ms..snapshot.origins_ms;
         let purged_ms: Option<u64> = rows::read(&mut scope.begin()?, &journal::path(&[PURGED]))?;
         let reasons = [
             (!window.complete).then_some(Unknown::HistoryGap),

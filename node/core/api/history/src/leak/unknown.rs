@@ -1,6 +1,17 @@
 //! Why a report may lack something.
 
+use std::collections::BTreeMap;
+
+use conclave_budget::Charge;
+use conclave_kernel::Error;
+use conclave_kernel::expiration::is_below;
+use conclave_mount::effects::CredentialKind;
 use serde::Serialize;
+
+use super::scope::Scope;
+use crate::declared;
+use crate::journal::Segments;
+use crate::record::{Access, Action, Credential, Entry, Kind, weight};
 
 /// A reason for which a report is not complete.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -13,7 +24,9 @@ pub(super) enum Unknown {
     NamespacePurged,
     CopiesEvicted,
     Authority,
+    CertificateLogins,
     ChangedLogin,
+    Forced,
     Pending,
     Paused,
 }
@@ -25,6 +38,20 @@ pub(super) struct UnknownView {
 }
 
 impl Unknown {
+    /// What an access by the leak makes untraceable.
+    pub(super) fn after(scope: &Scope<'_>, access: &Access) -> Option<Self> {
+        let mount = access.object.mount_path.as_str();
+        match access.action() {
+            Action::Write if mount.starts_with("auth/") && mount != "auth/token/" => {
+                Some(Self::ChangedLogin)
+            }
+            Action::Export => declared::routes(scope.kernel, scope.mounts.of(&access.object)?)
+                .any(|(_, effects)| effects.issues == Some(CredentialKind::Certificate))
+                .then_some(Self::Authority),
+            _ => None,
+        }
+    }
+
     pub(super) fn view(self) -> UnknownView {
         let message = match self {
             Self::HistoryGap => {
@@ -33,24 +60,73 @@ impl Unknown {
             }
             Self::Origin => {
                 "Credentials that were imported, or issued by an older version, are of unknown \
-                 origin and were not revoked."
+                 origin. Some may have been missed."
             }
             Self::NamespaceSkipped => {
-                "Child namespaces that are sealed or closed to you were not searched."
+                "Child namespaces that are sealed or in which your policies do not allow this \
+                 request were not searched."
             }
             Self::NamespacePurged => "A child namespace was purged with its history.",
             Self::CopiesEvicted => {
                 "The history's size limit has removed the records of copied secrets."
             }
             Self::Authority => {
-                "The leak obtained a CA certificate. What that CA signed cannot be traced."
+                "The leak obtained a CA's certificate or key. What that CA signed cannot be traced."
             }
             Self::ChangedLogin => {
-                "Someone logged in with a user or role that the leak had changed."
+                "The leak changed a user, role or auth method, and may log in with it."
             }
+            Self::CertificateLogins => {
+                "A certificate may have logged in outside this namespace. Such a token has its \
+                 serial_number as metadata."
+            }
+            Self::Forced => "A lease may have been removed by force.",
             Self::Pending => "An external system has not confirmed a revocation.",
             Self::Paused => "The cluster is paused, so leases are not revoked until it resumes.",
         };
         UnknownView { reason: self, message }
+    }
+}
+
+/// When leases were last removed without their external system's confirmation.
+#[derive(Default)]
+pub(super) struct Forced {
+    by_prefix: BTreeMap<String, u64>,
+    /// By accessor, with which a parent can name a mount of its deleted child.
+    by_mount: BTreeMap<String, u64>,
+}
+
+impl Forced {
+    /// Moves on to the next namespace.
+    pub(super) async fn add(
+        &mut self,
+        history: &Segments,
+        memory: &mut Charge,
+    ) -> Result<(), Error> {
+        self.by_prefix.clear();
+        let visit = history.visit(|segment| {
+            let entries = segment.activities.into_iter().flat_map(|activity| activity.entries);
+            for Entry { access, span } in entries.filter(|it| it.access.object.mount_path == "sys/")
+            {
+                let route =
+                    access.object.path.strip_prefix("leases/").and_then(|it| it.split_once('/'));
+                let (times, name) = match route {
+                    Some(("revoke-force", prefix)) => (&mut self.by_prefix, prefix),
+                    Some(("force", accessor)) => (&mut self.by_mount, accessor),
+                    _ => continue,
+                };
+                memory.add(weight(&access))?;
+                let last_ms = times.entry(name.trim_end_matches('/').to_owned()).or_default();
+                *last_ms = span.last_ms.max(*last_ms);
+            }
+            Ok(())
+        });
+        visit.await
+    }
+
+    pub(super) fn covers(&self, record: &Credential) -> bool {
+        let prefixes = self.by_prefix.iter().filter(|(prefix, _)| is_below(&record.id, prefix));
+        let mut times = prefixes.map(|(_, ms)| ms).chain(self.by_mount.get(&record.origin.mount));
+        record.kind() == Kind::Lease && times.any(|ms| *ms >= record.created_ms)
     }
 }

@@ -184,6 +184,9 @@ impl Recorder<'_> {
             let data = seen.response.data.as_ref().filter(|_| action == Action::Read);
             let secret = data.map(|data| (Format::of(self.effects), data.clone()));
             let object = self.locate(tx, &self.effects.object_at(self.pattern, seen.path))?;
+            if action == Action::Write && self.returns_secret() {
+                self.count(caller, object.clone(), Action::Export, None);
+            }
             self.count(caller, object, action, secret);
         }
         if let Some(role) = self.effects.role {
@@ -191,6 +194,17 @@ impl Recorder<'_> {
             self.count(caller, role, Action::Use, None);
         }
         Ok(())
+    }
+
+    /// Whether the response has text in a secret field, as when a key is generated for export.
+    fn returns_secret(&self) -> bool {
+        let data = self.seen.response.data.as_deref().unwrap_or_default();
+        self.effects.issues.is_none()
+            && self.effects.secret.iter().any(|name| {
+                let field = ["\"", name, "\":\""].concat();
+                memchr::memmem::find(data, field.as_bytes())
+                    .is_some_and(|at| data.get(at + field.len()) != Some(&b'"'))
+            })
     }
 
     fn caller(&self) -> Caller<'_> {

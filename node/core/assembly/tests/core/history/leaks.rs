@@ -203,27 +203,28 @@ fn a_caller_needs_sudo_on_each_path_and_cannot_revoke_itself() {
 }
 
 #[test]
-fn a_login_with_a_password_that_the_intruder_set_is_reported() {
+fn a_login_with_a_password_that_the_intruder_set_is_complete_and_named() {
     let bench = bench();
     let (leaked, body) = (token(&bench), json!({"password": "correct-horse"}));
     bench.write("sys/auth/userpass", &json!({"type": "userpass"})).unwrap();
     bench.write("auth/userpass/users/ada", &body).unwrap();
     let login = parsed(bench.post("auth/userpass/login/ada", &body).unwrap().auth);
-    let is_reported = || {
+    let is_complete_and_named = || {
         let report = bench.write(REPORT, &json!({"token": leaked})).unwrap();
-        let is_named = report["manual"].to_string().contains(login["entity_id"].as_str().unwrap());
-        assert_eq!(report["complete"], !is_named);
-        is_named
+        (
+            report["complete"] == true,
+            report["manual"].to_string().contains(login["entity_id"].as_str().unwrap()),
+        )
     };
     bench.wait_ms(1000);
     bench.post_as(&leaked, "auth/userpass/users/Ada/password", &body).unwrap();
-    assert!(!is_reported());
+    assert_eq!(is_complete_and_named(), (false, false));
     bench.post("auth/userpass/login/ada", &body).unwrap();
-    assert!(is_reported());
+    assert_eq!(is_complete_and_named(), (false, true));
 }
 
 #[test]
-fn a_downloaded_backup_is_reported() {
+fn a_downloaded_backup_is_complete_and_named() {
     let bench = bench();
     let token = token(&bench);
     let mut request = bench.request(Operation::Read, "sys/storage/raft/snapshot", b"");

@@ -77,13 +77,17 @@ fn an_entity_is_followed_through_a_time_without_history() {
 #[test]
 fn credentials_of_an_older_version_are_of_unknown_origin() {
     let bench = Bench::new();
+    bench.set_feature_level(5);
+    bench.core.history().start();
+    flush(&bench, &bench.core, "local", Flush::Now).unwrap();
     bench.write_policy("all", ALL);
     let leaked = token(&bench);
-    let accessor = bench.lookup_self(&orphan(&bench, &leaked)).unwrap()["accessor"].take();
+    let accessor =
+        bench.lookup_self(&orphan(&bench, &bench.root_token)).unwrap()["accessor"].take();
     bench.wait_ms(1000);
-    bench.core.history().start();
+    bench.set_feature_level(6);
     let report = revoke(&bench, json!({"token": leaked}));
-    assert_eq!(unknown(&report), ["history_gap", "unknown_origin"]);
+    assert_eq!(unknown(&report), ["unknown_origin"]);
     assert!(report["manual"].to_string().contains(accessor.as_str().unwrap()));
 }
 
@@ -145,6 +149,16 @@ fn a_certificate_is_followed_to_its_logins_in_any_namespace_and_denied() {
     let signer = token(&bench);
     bench.post_as(&signer, "team/pki/root/sign-self-issued", &json!({"certificate": own})).unwrap();
     assert_eq!(unknown(&revoke(&bench, json!({"token": signer}))), ["authority"]);
+    let exporter = token(&bench);
+    bench.post_as(&exporter, "pki/keys/generate/exported", &json!({"key_type": "ec"})).unwrap();
+    assert_eq!(unknown(&revoke(&bench, json!({"token": exporter}))), ["authority"]);
+
+    bench.write("team/sys/policies/acl/all", &json!({"policy": ALL})).unwrap();
+    let tenant = bench.post("team/auth/token/create", &json!({"policies": ["all"]})).unwrap();
+    let tenant = client_token(&parsed(tenant.auth));
+    bench.post_as(&tenant, "team/pki/issue/web", &body).unwrap();
+    let found = bench.write(&format!("team/{REVOKE}"), &json!({"token": tenant})).unwrap();
+    assert_eq!(unknown(&found), ["certificate_logins"]);
 }
 
 #[test]
@@ -166,6 +180,10 @@ fn a_role_id_is_a_credential_while_it_logs_in_alone() {
         [earlier, later].map(|it| bench.write("auth/token/lookup", &it).is_ok()),
         [true, false]
     );
+    bench.write("sys/config/trash", &json!({"retention": "7d"})).unwrap();
+    bench.delete(ROLE).unwrap();
+    assert_eq!(revoke(&bench, json!({"token": leaked}))["irrevocable"], 1);
+    bench.write(&format!("sys/trash/restore/{ROLE}"), &json!({})).unwrap();
     bench.write(&format!("{ROLE}/role-id"), &json!({"role_id": "new"})).unwrap();
     assert_eq!(revoke(&bench, json!({"token": leaked}))["irrevocable"], 0);
 }
@@ -204,6 +222,21 @@ fn locked_and_deleted_namespaces_are_searched_and_a_purged_one_is_unknown() {
     }
     bench.wait_ms(1000);
     assert!(unknown(&report(&bench, json!({"token": token(&bench)}))).is_empty());
+}
+
+#[test]
+fn a_lease_that_was_removed_by_force_is_unknown() {
+    let bench = bench();
+    let tokens = [token(&bench), token(&bench)];
+    bench.issue_lease_as(&tokens[0], "leasing/keys/600");
+    bench.write("sys/revoke-force/leasing", &json!({})).unwrap();
+    bench.wait_ms(1000);
+    bench.issue_lease_as(&tokens[1], "leasing/keys/1");
+    bench.tend_after(60);
+    assert_eq!(
+        tokens.map(|it| unknown(&revoke(&bench, json!({"token": it}))).concat()),
+        ["forced", ""]
+    );
 }
 
 #[test]

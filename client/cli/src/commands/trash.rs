@@ -162,6 +162,7 @@ impl Restore {
     }
 
     fn report(&self, data: &Value) -> String {
+        const LISTS: [&str; 3] = ["restored", "skipped", "missing"];
         let [kind, path] = ["kind", "path"].map(|field| output::plain(&data[field]));
         let count = data["contents_restored"].as_u64().unwrap_or_default();
         let contents = match count {
@@ -171,7 +172,8 @@ impl Restore {
         };
         let verb = if self.dry_run { "Dry run: would restore" } else { "Success! Restored" };
         let (heading, mut rows) = (format!("{verb} {path} ({kind}){contents}\n"), Vec::new());
-        for list in ["restored", "skipped", "missing"] {
+        let results = if self.dry_run { ["would restore", "would skip", "missing"] } else { LISTS };
+        for (list, result) in LISTS.into_iter().zip(results) {
             for one in data[list].as_array().into_iter().flatten() {
                 let notes =
                     one["warnings"].as_array().into_iter().flatten().chain(one.get("reason"));
@@ -179,7 +181,7 @@ impl Restore {
                 rows.push(vec![
                     output::plain(&one["path"]),
                     output::plain(&one["kind"]),
-                    list.into(),
+                    result.into(),
                     notes,
                 ]);
             }
@@ -202,12 +204,13 @@ impl AllowLogins {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, (path, route)) =
             (context.format()?, route("allow-logins", Some(&self.path), None)?);
-        context
+        let response = context
             .api()
             .await?
             .write(&format!("allowing logins to {path}"), &route, &json!({}))
             .await?;
-        Ok(Output::success(format, &format!("Allowed logins to {path}")))
+        Ok(Output::success(format, &format!("Allowed logins to {path}"))
+            .with_notes(&response.warning_text()))
     }
 }
 
@@ -229,17 +232,20 @@ impl Purge {
         let (format, action) = (context.format()?, format!("purging {path}"));
         self.confirmation.ask(context, &format!("Permanently erase what was deleted at {path}"))?;
         let (api, body) = (context.api().await?, selecting(self.id.as_deref()));
-        let (mut purged, mut has_more) = (0, true);
+        let (mut purged, mut has_more, mut notes) = (0, true, String::new());
         while has_more {
-            let data = api.write(&action, &route, &body).await?.data;
+            let response = api.write(&action, &route, &body).await?;
+            notes = response.warning_text();
+            let data = response.data;
             purged += data["purged"].as_u64().unwrap_or_default();
             has_more = data["more"] == true;
         }
         let noun = if purged == 1 { "entry" } else { "entries" };
-        Ok(match format.is_table() {
+        let output = match format.is_table() {
             true => Output::new(format!("Success! Purged {purged} {noun} at: {path}\n")),
             false => Output::document(format, &json!({"purged": purged})),
-        })
+        };
+        Ok(output.with_notes(&notes))
     }
 }
 

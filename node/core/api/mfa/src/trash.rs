@@ -28,13 +28,17 @@ impl Restorable for EnforcementRecord {
     const KIND: &str = "mfa-enforcement";
 
     fn guard(&self) -> Option<Guard> {
-        Some(if !self.mount_types.is_empty() {
+        let guard = if !self.mount_types.is_empty() {
             Guard::covering("")
         } else if self.group_ids.is_empty() && self.entity_ids.is_empty() {
             Guard::of_mounts(self.accessors.clone())
         } else {
             Guard::default()
-        })
+        };
+        Some(
+            guard
+                .needing(self.method_ids.iter().map(|id| format!("identity/mfa/method/totp/{id}"))),
+        )
     }
 
     fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {

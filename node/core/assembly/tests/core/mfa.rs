@@ -570,8 +570,9 @@ fn a_key_returns_from_the_trash_and_its_used_code_stays_used() {
     }
     let restore = |path: &String| bench.write(&format!("sys/trash/restore/{path}"), &json!({}));
     assert_invalid(restore(&paths[0]));
-    for path in paths.iter().rev() {
-        restore(path).unwrap();
+    assert_invalid(restore(&paths[2]));
+    for index in [1, 0, 2] {
+        restore(&paths[index]).unwrap();
     }
     assert_eq!(code(mfa.log_in_with_code(&mfa.code(0))), ErrorCode::PermissionDenied);
     assert_eq!(entity_id(&mfa.log_in_with_code(&mfa.code(1)).unwrap()), mfa.anna);

@@ -28,6 +28,12 @@ pub struct Guard {
     /// Whether a write removed policies or members, and left the object in place.
     #[prost(bool, tag = "4")]
     pub is_edit: bool,
+    /// The paths of the objects without which it cannot be restored.
+    #[prost(string, repeated, tag = "5")]
+    pub needs: Vec<String>,
+    /// A group's path by ID, which is how its members refer to it.
+    #[prost(string, tag = "6")]
+    pub id_path: String,
 }
 
 impl Guard {
@@ -39,6 +45,12 @@ impl Guard {
     /// A guard that applies in child namespaces too.
     pub fn covering(path: &str) -> Self {
         Self { covered: Some(path.into()), ..Self::default() }
+    }
+
+    /// Sets [`Self::needs`].
+    #[must_use]
+    pub fn needing(self, paths: impl IntoIterator<Item = String>) -> Self {
+        Self { needs: paths.into_iter().filter(|path| !path.is_empty()).collect(), ..self }
     }
 
     /// Writes the guard of a deletion, if the cluster's feature level allows it.
@@ -102,7 +114,8 @@ mod tests {
     #[test]
     fn golden_layout() {
         let guard = Guard { accessors: vec!["a".into()], is_edit: true, ..Guard::covering("") };
-        assert_eq!(hex::encode(guard.encode_to_vec()), "0a0232001201611a002001");
+        let guard = Guard { id_path: "c".into(), ..guard.needing(["b".into()]) };
+        assert_eq!(hex::encode(guard.encode_to_vec()), "0a0232001201611a0020012a0162320163");
         let rows =
             [Guard::row("123456789"), rows::closed_mount(&[1]), rows::closed_namespace(&[2])];
         assert_eq!(

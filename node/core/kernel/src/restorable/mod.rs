@@ -69,6 +69,8 @@ pub struct Outcome {
     pub warnings: Vec<String>,
     /// The paths of the groups whose memberships did not return.
     pub lost_groups: Vec<String>,
+    /// The internal groups that it has rejoined: each one's path, and the time of its last change.
+    pub rejoined: Vec<(String, u64)>,
     /// Further paths at which the access history records the restore.
     pub objects: Vec<String>,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::namespaces::NamespaceRecord;
-use conclave_kernel::{Error, tokens};
+use conclave_kernel::{Error, tokens, trash};
 use conclave_mount::effects::CredentialKind;
 use conclave_policy::{Acl, MergedRule, ROOT_POLICY, weight};
 use serde_json::Value;
@@ -56,6 +56,9 @@ impl AdminPaths {
     ) -> Result<Self, Error> {
         let mounts = reader.kernel.mounts.at(&mut reader.tx)?;
         let mut controls = Control::of_system(reader.kernel);
+        if trash::retention_ms(&mut reader.tx)? > 0 {
+            controls.extend(Control::of_trash(reader.kernel));
+        }
         for mount in Vec::from_iter(mounts.mounts().filter(|mount| mount.is_auth())) {
             reader.step().await?;
             controls.extend(Control::of_auth_mount(reader.kernel, mount));

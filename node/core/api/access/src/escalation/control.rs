@@ -57,6 +57,22 @@ impl Control {
         controls
     }
 
+    /// The restores that bring back logins or policies. One by ID also needs these paths.
+    pub(super) fn of_trash(kernel: &Kernel) -> Vec<Self> {
+        let restores = Declared::of_system(kernel).into_iter().filter(|it| {
+            it.route.pattern == "sys/trash/restore/*path" && it.operation == Operation::Write
+        });
+        let controls = restores.flat_map(|declared| {
+            ["auth/", "identity/entity", "identity/group", POLICIES].map(|start| Self {
+                declared,
+                pattern: format!("sys/trash/restore/{start}*"),
+                method: Method::RestoreDeleted,
+                names: Names::Any,
+            })
+        });
+        controls.collect()
+    }
+
     pub(super) fn of_auth_mount(kernel: &Kernel, mount: &MountRecord) -> Vec<Self> {
         let (layout, mut controls) = (Layout::of(kernel, mount), Vec::new());
         let Ok(engine) = kernel.engines.of(mount) else { return controls };

@@ -33,6 +33,7 @@ pub(crate) enum Method {
     DeleteGroup,
     ConfigureAuth,
     MoveMount,
+    RestoreDeleted,
 }
 
 impl Method {
@@ -53,6 +54,7 @@ impl Method {
             Self::DeleteGroup => ("delete_group", "delete the group or alias that restricts it"),
             Self::ConfigureAuth => ("configure_auth", "enable or configure an auth method"),
             Self::MoveMount => ("move_mount", "move a mount to a path that it may use"),
+            Self::RestoreDeleted => ("restore_deleted", "restore a deleted identity or policy"),
         };
         let next = role.map(|role| format!(", then use {role}")).unwrap_or_default();
         grant["method"] = name.into();

@@ -33,7 +33,8 @@ impl DeletedEntity {
         let mut aliases = Vec::new();
         for id in &entity.alias_ids {
             if let Some(alias) = ENTITY_ALIASES.load(tx, id)? {
-                aliases.push(DeletedAlias::of(tx, &alias)?);
+                aliases
+                    .push(DeletedAlias { owner: String::new(), ..DeletedAlias::of(tx, &alias)? });
                 alias_metadata::remove_alias(tx, &alias)?;
             }
         }
@@ -100,12 +101,17 @@ pub(crate) struct DeletedAlias {
     /// The external groups that its entity left because of the deletion.
     #[prost(message, repeated, tag = "3")]
     pub(crate) rosters: Vec<GroupRecord>,
+    /// Its entity's path, unless they were deleted together.
+    #[prost(string, tag = "4")]
+    owner: String,
 }
 
 impl DeletedAlias {
     pub(crate) fn of(tx: &mut Transaction, alias: &AliasRecord) -> Result<Self, Error> {
         let metadata = rows::read(tx, &alias_metadata::row(&alias.id))?;
-        Ok(Self { alias: alias.clone(), metadata, rosters: Vec::new() })
+        let owner = ENTITIES.load(tx, &alias.owner_id)?;
+        let owner = owner.map(|it| path("entity", &it.id, &it.name)).unwrap_or_default();
+        Ok(Self { alias: alias.clone(), metadata, rosters: Vec::new(), owner })
     }
 
     fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
@@ -122,13 +128,16 @@ impl Restorable for DeletedAlias {
     fn guard(&self) -> Option<Guard> {
         // Its groups also applied to the entity's logins at other mounts.
         let only = self.rosters.is_empty().then(|| self.alias.accessor.clone());
-        Some(Guard::of_mounts(Vec::from_iter(only)))
+        Some(Guard::of_mounts(Vec::from_iter(only)).needing([self.owner.clone()]))
     }
 
     fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
         // After a merge, the alias would gain the target's policies.
         let before = ENTITIES.load(cx.tx, &self.alias.owner_id)?.ok_or_else(|| {
-            Error::invalid("the alias's entity was deleted or merged; restore it first")
+            Error::invalid(format!(
+                "its entity was deleted or merged; restore {} first",
+                self.owner
+            ))
         })?;
         for id in &before.alias_ids {
             if ENTITY_ALIASES.load(cx.tx, id)?.is_some_and(|it| it.accessor == self.alias.accessor)
@@ -159,14 +168,21 @@ mod tests {
     #[test]
     fn golden_layout() {
         let (rosters, metadata) = (vec![GroupRecord::default()], Some(AliasMetadata::default()));
-        let alias =
-            DeletedAlias { alias: AliasRecord::default(), metadata, rosters: rosters.clone() };
+        let alias = DeletedAlias {
+            alias: AliasRecord::default(),
+            metadata,
+            rosters: rosters.clone(),
+            owner: "o".into(),
+        };
         let deleted = DeletedEntity {
             entity: EntityRecord::default(),
             aliases: vec![alias],
             rosters,
             mfa_keys: Some("k".into()),
         };
-        assert_eq!(deleted.encode_to_vec(), b"\x0a\0\x12\x06\x0a\0\x12\0\x1a\0\x1a\0\x22\x01k");
+        assert_eq!(
+            deleted.encode_to_vec(),
+            b"\x0a\0\x12\x09\x0a\0\x12\0\x1a\0\x22\x01o\x1a\0\x22\x01k"
+        );
     }
 }

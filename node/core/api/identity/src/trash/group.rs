@@ -43,7 +43,9 @@ impl Restorable for DeletedGroup {
     const KIND: &str = "group";
 
     fn guard(&self) -> Option<Guard> {
-        Some(Guard::default())
+        let mut guard = Guard::default();
+        guard.id_path = id_path("group", &self.group.id);
+        Some(guard)
     }
 
     fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
@@ -87,6 +89,9 @@ pub(crate) struct DeletedAlias {
     /// Its group's member list before the deletion.
     #[prost(uint64, tag = "2")]
     roster: u64,
+    /// Its group's path.
+    #[prost(string, tag = "3")]
+    owner: String,
 }
 
 impl DeletedAlias {
@@ -98,7 +103,7 @@ impl DeletedAlias {
     ) -> Result<Self, Error> {
         GROUP_ALIASES.remove(tx, &alias)?;
         let Some(before) = GROUPS.load(tx, &alias.owner_id)? else {
-            return Ok(Self { alias, roster: 0 });
+            return Ok(Self { owner: id_path("group", &alias.owner_id), alias, roster: 0 });
         };
         membership::set_kept(tx, &before, true)?;
         let group = GroupRecord {
@@ -109,7 +114,8 @@ impl DeletedAlias {
             ..before.clone()
         };
         GROUPS.replace(tx, &before, &group)?;
-        policy_store::invalidate_acls(tx).map(|()| Self { alias, roster: before.roster })
+        let owner = path("group", &group.id, &group.name);
+        policy_store::invalidate_acls(tx).map(|()| Self { alias, roster: before.roster, owner })
     }
 }
 
@@ -117,13 +123,14 @@ impl Restorable for DeletedAlias {
     const KIND: &str = "group-alias";
 
     fn guard(&self) -> Option<Guard> {
-        Some(Guard::default())
+        Some(Guard::default().needing([self.owner.clone()]))
     }
 
     fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
         let before = GROUPS.load(cx.tx, &self.alias.owner_id)?;
-        let before = before
-            .ok_or_else(|| Error::invalid("the alias's group was deleted; restore it first"))?;
+        let before = before.ok_or_else(|| {
+            Error::invalid(format!("its group was deleted; restore {} first", self.owner))
+        })?;
         if !before.alias_id.is_empty() {
             return Err(Error::invalid("the group has another alias; delete it first"));
         }
@@ -172,6 +179,9 @@ mod tests {
         let deleted =
             DeletedGroup { group: group.clone(), alias: Some(alias.clone()), rosters: vec![group] };
         assert_eq!(deleted.encode_to_vec(), b"\x0a\0\x12\0\x1a\0");
-        assert_eq!(DeletedAlias { alias, roster: 2 }.encode_to_vec(), b"\x0a\0\x10\x02");
+        assert_eq!(
+            DeletedAlias { alias, roster: 2, owner: "o".into() }.encode_to_vec(),
+            b"\x0a\0\x10\x02\x1a\x01o"
+        );
     }
 }

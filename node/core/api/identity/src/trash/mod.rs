@@ -9,7 +9,7 @@ pub(crate) mod suspended;
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::membership::{self, Member};
-use conclave_kernel::identity::{AliasRecord, GroupRecord, Indexed, Table};
+use conclave_kernel::identity::{AliasRecord, GROUPS, GroupRecord, Indexed, Table};
 use conclave_kernel::mounts::disabled;
 use conclave_kernel::restorable::{self, Guard, Kind, Restoring};
 use conclave_kernel::{Error, trash};
@@ -67,8 +67,15 @@ fn rejoin(
         if is_current || membership::is_kept(cx.tx, group)? {
             membership::join(cx.tx, group, kind, id)?;
         }
-        if !is_current {
+        let Some(now) = GROUPS.load(cx.tx, &group.id)? else {
             cx.outcome.lost_groups.push(id_path("group", &group.id));
+            continue;
+        };
+        let path = path("group", &now.id, &now.name);
+        if !is_current {
+            cx.outcome.lost_groups.push(path);
+        } else if !now.external {
+            cx.outcome.rejoined.push((path, now.updated_ms));
         }
     }
     Ok(())

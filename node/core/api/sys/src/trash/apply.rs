@@ -33,6 +33,12 @@ pub(super) fn apply(
     } else {
         outcome.warnings = namespace::restore(scope, tx, entry)?;
     }
+    for (group, _) in outcome.rejoined.iter().filter(|(_, ms)| *ms > entry.deleted_ms) {
+        outcome.warnings.push(format!(
+            "it rejoins {}, which was changed since; check that it still belongs there",
+            scope.shown(group)
+        ));
+    }
     tx.delete(&Guard::row(&entry.id)).map_err(errors::from_barrier)?;
     index::remove(tx, entry).map(|()| outcome)
 }

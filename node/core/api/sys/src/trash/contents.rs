@@ -196,7 +196,7 @@ fn restore_one(
     let auth = is_auth.then(|| mount::record(tx, entry)).transpose()?;
     let mut outcome = apply(scope, tx, found, path)?;
     if let Some(auth) = auth.filter(|_| !outcome.lost_groups.is_empty()) {
-        rows::write(tx, &rows::closed_mount(&auth.id), &())?;
+        rows::write(tx, &rows::closed_mount(&auth.id), &index::dating(entry))?;
         outcome
             .warnings
             .push("its logins are closed, because external groups have lost members".into());

@@ -39,6 +39,14 @@ pub(super) fn remove(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
     tx.delete(&trash::entry_row(&entry.id)).map_err(errors::from_barrier)
 }
 
+/// The part of an entry that selects its guards. The row that closes logins holds it.
+pub(super) fn dating(entry: &Entry) -> Entry {
+    let mut kept = Entry::default();
+    (kept.deleted_ms, kept.contents_lead_ms) = (entry.deleted_ms, entry.contents_lead_ms);
+    kept.deleter_id.clone_from(&entry.deleter_id);
+    kept
+}
+
 /// The bound below which all IDs have expired.
 pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<String, Error> {
     Ok(match trash::retention_ms(tx)? {

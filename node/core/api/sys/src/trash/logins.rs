@@ -2,11 +2,16 @@
 
 use conclave_barrier::{Path, Transaction};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::namespaces::NamespaceRecord;
+use conclave_kernel::trash::Entry;
 use conclave_kernel::{Error, ErrorCode, Response, errors, rows};
 use conclave_mount::effects::Detail;
 use conclave_policy::Capability;
 
+use super::contents::Contents;
+use super::guards::{self, Opens, Subject};
 use super::kinds::api_path;
+use super::report::summary;
 use super::scope::Scope;
 use super::{mount, namespace};
 
@@ -15,9 +20,13 @@ struct Closed {
     path: String,
     api_path: String,
     row: Path,
+    /// The namespace of the logins.
+    namespace: NamespaceRecord,
+    /// Set for an auth mount.
+    accessor: Option<String>,
 }
 
-pub(super) fn allow(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn allow(cx: &mut Context<'_>) -> Result<Response, Error> {
     let scope = Scope::of(cx)?;
     let Some(closed) = closed(&scope, cx.tx)?.into_iter().find(|one| one.path == cx.name()) else {
         return Err(Error::new(
@@ -26,9 +35,20 @@ pub(super) fn allow(cx: &mut Context<'_>) -> Result<Response, Error> {
         ));
     };
     scope.require(Capability::Update, &closed.api_path)?;
+    let entry: Entry = rows::read(cx.tx, &closed.row)?.unwrap_or_default();
+    let subject = Subject {
+        entry: &entry,
+        full_path: cx.call.location.full_path(&closed.path),
+        opens: closed.accessor.as_deref().map_or(Opens::Namespace, Opens::Logins),
+        lost_groups: &[],
+    };
+    let inside = scope.in_namespace(cx.tx, closed.namespace)?;
+    let missing = Box::pin(guards::missing(&inside, &subject, &Contents::default())).await?;
+    let warning = (!missing.is_empty())
+        .then(|| format!("restrictions that are still missing: {}", summary(&missing)));
     cx.tx.delete(&closed.row).map_err(errors::from_barrier)?;
     cx.call.note(Detail::Object(closed.api_path));
-    Ok(Response::empty())
+    Ok(Response { warnings: Vec::from_iter(warning), ..Response::empty() })
 }
 
 /// The paths that [`allow`] accepts, except those that the caller's policies hide.
@@ -40,17 +60,29 @@ pub(super) fn closed_paths(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Ve
 fn closed(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Vec<Closed>, Error> {
     let (mounts, namespaces) = (scope.kernel.mounts.at(tx)?, scope.kernel.namespaces.at(tx)?);
     let (here, mut found) = (&scope.namespace.path, Vec::new());
-    let mut add = |kind, path: &str, row| {
+    let mut add = |kind, path: &str, row, namespace: &NamespaceRecord, accessor| {
         let path = path.trim_end_matches('/');
-        found.push(Closed { path: path.into(), api_path: api_path(kind, path), row });
+        found.push(Closed {
+            path: path.into(),
+            api_path: api_path(kind, path),
+            row,
+            namespace: namespace.clone(),
+            accessor,
+        });
     };
     for mount in ids(tx, rows::closed_mount)?.iter().filter_map(|id| mounts.by_id(id)) {
-        add(mount::AUTH_KIND, &mount.path, rows::closed_mount(&mount.id));
+        add(
+            mount::AUTH_KIND,
+            &mount.path,
+            rows::closed_mount(&mount.id),
+            &scope.namespace,
+            Some(mount.accessor.clone()),
+        );
     }
     let ids = ids(tx, rows::closed_namespace)?;
     for child in namespaces.below(here).filter(|child| ids.binary_search(&child.id).is_ok()) {
         if let Some(name) = child.below(here).filter(|name| name.matches('/').count() == 1) {
-            add(namespace::KIND, name, rows::closed_namespace(&child.id));
+            add(namespace::KIND, name, rows::closed_namespace(&child.id), child, None);
         }
     }
     Ok(found)

@@ -16,6 +16,7 @@
 mod config;
 mod contents;
 mod guards;
+mod harmless;
 mod list;
 mod logins;
 mod purge;

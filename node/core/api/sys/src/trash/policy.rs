@@ -15,7 +15,7 @@ const PREFIX: &str = "sys/policies/acl/";
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct DeletedPolicy {
     #[prost(message, required, tag = "1")]
-    policy: PolicyRecord,
+    pub(super) policy: PolicyRecord,
     #[prost(message, required, tag = "2")]
     history: History,
 }

@@ -30,11 +30,15 @@ pub(super) struct Body {
 pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response, Error> {
     let (scope, path) = (Scope::of(cx)?, cx.name());
     let ids = scope.find(cx.tx, path, id.as_deref(), BATCH_ENTRIES + 1)?;
-    let mut purged = 0;
+    let (mut purged, mut warning) = (0, None);
     for id in ids.iter().take(BATCH_ENTRIES) {
         let Some(Found { entry, owner, .. }) = scope.load(cx.tx, id)? else { continue };
         if let Some(owner) = owner {
             item::purge(&scope, cx.tx, &owner, &entry)?;
+            let at = owner.mount.path.trim_end_matches('/');
+            if scope.latest(cx.tx, at)?.is_some_and(|it| it.kind != namespace::KIND) {
+                warning = Some(format!("a deleted mount at {at:?} may hold a copy in the trash"));
+            }
         } else {
             scope.require(Capability::Delete, &kinds::api_path(&entry.kind, &entry.name))?;
             erase(cx.kernel, cx.tx, &entry, cx.call.now_ms)?;
@@ -42,7 +46,8 @@ pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response,
         index::remove(cx.tx, &entry)?;
         purged += 1;
     }
-    Response::json(&json!({"purged": purged, "more": ids.len() > BATCH_ENTRIES}))
+    let response = Response::json(&json!({"purged": purged, "more": ids.len() > BATCH_ENTRIES}))?;
+    Ok(Response { warnings: Vec::from_iter(warning), ..response })
 }
 
 /// Erases a namespace's expired entries. A paused cluster keeps them, so that an operator who has

@@ -12,13 +12,16 @@ pub(super) const HIDDEN: &str = "(hidden)";
 #[derive(Serialize)]
 pub(super) struct Omitted {
     pub(super) path: String,
-    kind: String,
+    pub(super) kind: String,
     pub(super) reason: String,
+    /// Whether its absence closes logins or refuses the restore.
+    #[serde(skip)]
+    pub(super) blocks: bool,
 }
 
 impl Omitted {
     pub(super) fn new(path: &str, kind: &str, reason: &str) -> Self {
-        Self { path: path.into(), kind: kind.into(), reason: reason.into() }
+        Self { path: path.into(), kind: kind.into(), reason: reason.into(), blocks: true }
     }
 
     /// Stands for guards that cannot be named.

@@ -8,8 +8,8 @@ use conclave_kernel::leases::{self, BulkRevocation};
 use conclave_kernel::mounts::{BuiltIn, MountRecord};
 use conclave_kernel::restorable::Guard;
 use conclave_kernel::transaction::{aside, update};
-use conclave_kernel::trash::{Content, GUARDS_LEVEL};
-use conclave_kernel::{Error, Response, authorization, errors, rows};
+use conclave_kernel::trash::{Content, Entry, GUARDS_LEVEL};
+use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::effects::Detail;
 use conclave_mount::fields::Boolean;
 use schemars::JsonSchema;
@@ -18,10 +18,10 @@ use serde_json::json;
 
 use super::apply::apply;
 use super::contents::Contents;
-use super::guards::{self, Subject};
+use super::guards::{self, Opens, Subject};
 use super::report::{HIDDEN, Omitted, summary};
 use super::scope::{Found, Scope, not_in_trash};
-use super::{kinds, mount, namespace};
+use super::{index, kinds, mount, namespace};
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
@@ -66,19 +66,19 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: Body) -> Result<Response
             return cx.restart();
         }
     }
-    let subject = subject(&scope, inside.as_ref(), &found);
-    let mut missing = Vec::new();
-    if subject.has_logins || inside.is_some() {
-        missing = Box::pin(guards::missing(inside.as_ref().unwrap_or(&scope), &subject, &contents))
-            .await?;
-    }
-    let lost =
-        |path: &String| Omitted::new(path, "group", "it was deleted, or its members were replaced");
-    missing.extend(outcome.lost_groups.iter().map(lost));
+    let subject = Subject {
+        entry: &found.entry,
+        full_path: scope.call.location.full_path(&found.path),
+        opens: opens(inside.as_ref(), &found),
+        lost_groups: &outcome.lost_groups,
+    };
+    let missing =
+        Box::pin(guards::missing(inside.as_ref().unwrap_or(&scope), &subject, &contents)).await?;
     let mut report =
         Report { is_dry, contents, missing, logins_closed: false, warnings: outcome.warnings };
-    if subject.has_logins || !outcome.lost_groups.is_empty() {
-        report.settle_logins(tx, inside.as_ref().and_then(closed_row), is_allowed, to)?;
+    if subject.opens != Opens::Data {
+        let row = inside.as_ref().and_then(closed_row);
+        report.settle_logins(tx, &found.entry, row, is_allowed, to)?;
     }
     if ids.len() > 1 {
         report.warnings.push("the trash also has an earlier deletion at this path".into());
@@ -103,32 +103,34 @@ impl Report {
     fn settle_logins(
         &mut self,
         tx: &mut Transaction,
+        entry: &Entry,
         row: Option<Path>,
         is_allowed: bool,
         to: &str,
     ) -> Result<(), Error> {
+        let is_blocked = self.missing.iter().any(|one| one.blocks);
         match row {
             Some(row) if is_allowed => tx.delete(&row).map_err(errors::from_barrier)?,
             // Deleting and restoring again must not open them.
-            Some(row) if !self.missing.is_empty() || rows::read::<()>(tx, &row)?.is_some() => {
-                rows::write(tx, &row, &())?;
+            Some(row) if is_blocked || rows::read::<()>(tx, &row)?.is_some() => {
+                let first = rows::read(tx, &row)?.unwrap_or_else(|| index::dating(entry));
+                rows::write(tx, &row, &first)?;
                 self.logins_closed = true;
                 self.warnings.push(format!(
                     "logins stay closed until you run `conclave trash allow-logins {to}`"
                 ));
             }
-            None if !is_allowed && !self.missing.is_empty() => {
+            None if !is_allowed && is_blocked => {
                 let refusal = format!(
                     "this restore could widen access, because restrictions are missing: {}; \
-                     restore them first, or set 'allow_logins'",
+                     restore them first, or set 'allow_logins' (CLI: -allow-logins)",
                     summary(&self.missing)
                 );
                 if !self.is_dry {
                     return Err(Error::invalid(refusal));
                 }
                 self.logins_closed = true;
-                self.warnings
-                    .push("the restore will be refused unless you set 'allow_logins'".into());
+                self.warnings.push("the restore needs 'allow_logins' (CLI: -allow-logins)".into());
             }
             _ => {}
         }
@@ -196,9 +198,8 @@ fn inside<'a>(
     let (kernel, mut scope) = (cx.kernel, scope.clone());
     let tx = &mut aside(&kernel.barrier, cx.tx);
     if found.entry.kind == namespace::KIND {
-        scope.namespace = namespace::record(kernel, tx, &found.entry)?;
-        let token = &cx.caller()?.record;
-        scope.acl = authorization::token_acl(kernel, token, &scope.namespace, cx.call.now_ms, tx)?;
+        let record = namespace::record(kernel, tx, &found.entry)?;
+        scope = scope.in_namespace(tx, record)?;
     } else {
         let mount = MountRecord { path: format!("{to}/"), ..mount::record(tx, &found.entry)? };
         scope.pending_mount = Some(Arc::new(mount));
@@ -219,18 +220,16 @@ async fn end_leases(inside: &Scope<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-fn subject<'a>(scope: &Scope<'_>, inside: Option<&'a Scope<'_>>, found: &'a Found) -> Subject<'a> {
-    let Found { entry, owner, path } = found;
+fn opens<'a>(inside: Option<&'a Scope<'_>>, Found { entry, owner, .. }: &'a Found) -> Opens<'a> {
     let pending = inside.and_then(|inside| inside.pending_mount.as_deref());
-    let mount = owner.as_ref().map(|owner| &*owner.mount).or(pending);
-    let has_logins = match mount {
-        Some(mount) => mount.is_auth() && (entry.kind != "object" || Guard::is_role(&entry.name)),
-        None => inside.is_some() || entry.kind == "token-role",
-    };
-    let accessor = mount
-        .map(|it| it.accessor.as_str())
-        .or(inside.is_none().then_some(BuiltIn::TOKEN.accessor));
-    Subject { entry, full_path: scope.call.location.full_path(path), has_logins, accessor }
+    match (owner.as_ref().map(|owner| &*owner.mount).or(pending), entry.kind.as_str()) {
+        (Some(_), "object") if !Guard::is_role(&entry.name) => Opens::Data,
+        (Some(mount), _) if mount.is_auth() => Opens::Logins(&mount.accessor),
+        (None, "token-role") => Opens::Logins(BuiltIn::TOKEN.accessor),
+        (None, "entity" | "entity-alias" | "group" | "group-alias") => Opens::Identity,
+        (None, namespace::KIND) => Opens::Namespace,
+        _ => Opens::Data,
+    }
 }
 
 /// The row that closes a container's logins, if every member honors it.

@@ -15,6 +15,7 @@ use conclave_mount::trash::{Action, Item, Trash, directory};
 use conclave_policy::{AccessRequest, Acl, Capability, Factor, Usage};
 
 use super::object::Objects;
+use super::report::HIDDEN;
 use super::{index, kinds};
 
 /// The most entries that one listing or look-up reads.
@@ -165,6 +166,36 @@ impl<'a> Scope<'a> {
         Capability::ALL.into_iter().all(|capability| self.denies(capability, path))
     }
 
+    /// An API path, or a placeholder if it must not be revealed.
+    pub(super) fn shown<'p>(&self, path: &'p str) -> &'p str {
+        if self.hides_path(path) { HIDDEN } else { path }
+    }
+
+    /// The newest entry at the path of a mount, namespace or object of a system route.
+    pub(super) fn latest(&self, tx: &mut Transaction, path: &str) -> Result<Option<Entry>, Error> {
+        let ids = index::children(tx, &format!("objects/{path}"))?.into_iter();
+        let id = ids.filter(|id| !id.ends_with('/') && *id >= self.first_unexpired).max();
+        id.map_or(Ok(None), |id| index::load(tx, &id))
+    }
+
+    /// The same caller's view of another namespace.
+    pub(super) fn in_namespace(
+        &self,
+        tx: &mut Transaction,
+        namespace: NamespaceRecord,
+    ) -> Result<Self, Error> {
+        let caller = self.call.permit.caller.as_ref().ok_or_else(errors::permission_denied)?;
+        let tx = &mut transaction::aside(&self.kernel.barrier, tx);
+        let acl = authorization::token_acl(
+            self.kernel,
+            &caller.record,
+            &namespace,
+            self.call.now_ms,
+            tx,
+        )?;
+        Ok(Self { namespace, acl, ..self.clone() })
+    }
+
     /// Whether the entry's name must not be revealed.
     pub(super) fn hides(&self, Found { entry, owner, path }: &Found) -> bool {
         let Some(Owner { mount, hooks }) = owner else {
@@ -229,7 +260,7 @@ impl<'a> Scope<'a> {
         let sudo = if needs_sudo { " and sudo" } else { "" };
         let route = match is_system_path(path) {
             true => format!("{path:?}"),
-            false => "the secret or key itself".to_owned(),
+            false => "the object itself".to_owned(),
         };
         let constraints = if is_constrained { ", without parameter constraints" } else { "" };
         let needed = format!("{}{sudo} on {route}{constraints}", capability.name());

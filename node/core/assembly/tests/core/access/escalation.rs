@@ -11,6 +11,7 @@ use super::{bench, column, holder, readers, review, role, rule, subject, ways};
 #[test]
 fn only_writes_that_lead_to_access_are_escalations() {
     let bench = bench();
+    bench.write("sys/config/trash", &json!({"retention": "1h"})).unwrap();
     role(&bench, "web", "reader");
     role(&bench, "idle", "");
     for (name, allowed) in [("readers", "read*"), ("others", "other*")] {
@@ -43,6 +44,10 @@ fn only_writes_that_lead_to_access_are_escalations() {
         ("identity/group/name/Any", "update", "write_group"),
         ("sys/auth/*", "update sudo", "configure_auth"),
         ("sys/remount", "update sudo", "move_mount"),
+        ("sys/trash/restore/*", "update", "restore_deleted"),
+        ("sys/trash/restore/identity/entity/name/old", "update", "restore_deleted"),
+        ("sys/trash/restore/secret/*", "update", ""),
+        ("sys/trash/restore/*", "read", ""),
     ] {
         bench.write_policy("own", &rule(path, capabilities));
         let ada = subject(&readers(&bench, "secret/app"), "ada");

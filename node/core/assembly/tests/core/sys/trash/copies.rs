@@ -111,3 +111,18 @@ fn trim_spares_an_unrelated_key_of_the_same_name() {
     post(&bench, "sys/trash/restore/transit/keys/k", json!({"to": "transit/keys/old"}));
     assert_eq!(post(&bench, "transit/decrypt/old", ciphertext)["plaintext"], "eA==");
 }
+
+#[test]
+fn a_purge_warns_of_a_deleted_mount_at_the_same_path() {
+    let bench = bench();
+    for warnings in [0, 1] {
+        post(&bench, "old/a", json!({"a": 1}));
+        bench.delete("old/a").unwrap();
+        assert_eq!(
+            bench.post("sys/trash/purge/old/a", &json!({})).unwrap().warnings.len(),
+            warnings
+        );
+        bench.delete("sys/mounts/old").unwrap();
+        post(&bench, "sys/mounts/old", json!({"type": "kv"}));
+    }
+}

@@ -230,3 +230,63 @@ fn a_pending_login_and_an_oidc_code_end_with_their_namespace() {
     assert_eq!([works(old), works(grants())], [[false; 2], [true; 2]]);
     assert_invalid(bench.write("team/sys/mfa/validate", &pending));
 }
+
+#[test]
+fn a_group_waits_for_an_enforcement_and_its_method() {
+    let (bench, paths) = team();
+    delete_all(&bench, &[&paths[0], &paths[1], &paths[3]]);
+    let route = format!("team/sys/trash/restore/{GROUP}");
+    assert_invalid(bench.write(&route, &json!({})));
+    let missing = &bench.read(&route).unwrap()["missing"];
+    assert_eq!(column(missing, "kind"), ["mfa-method", "mfa-enforcement"]);
+    for path in column(missing, "path").into_iter().chain([GROUP]) {
+        post(&bench, &format!("team/sys/trash/restore/{path}"), json!({}));
+    }
+}
+
+#[test]
+fn every_restore_names_the_missing_guards_that_the_caller_may_see() {
+    let (bench, _) = team();
+    bench.write_policy("no", r#"path "team/*" { capabilities = ["deny"] }"#);
+    delete_all(&bench, &["sys/namespaces/team", "sys/policy/no"]);
+    let restored = restore(&bench, "team").unwrap();
+    assert_eq!(column(&restored["missing"], "path"), ["sys/policies/acl/no"]);
+    assert_eq!(restored["logins_closed"], false);
+
+    bench.delete(&format!("team/{GROUP}")).unwrap();
+    let token = client_token(&log_in(&bench, "di").unwrap());
+    for (capability, shown) in [("list", "(hidden)"), ("read", GROUP)] {
+        let policy =
+            format!(r#"path "*" {{ capabilities = ["create", "update", "{capability}"] }}"#);
+        post(&bench, "team/sys/policy/read", json!({"policy": policy}));
+        for path in ["kv/pay", "sys/mounts/kv", "sys/policies/acl/deny"] {
+            bench.delete(&format!("team/{path}")).unwrap();
+            let route = format!("team/sys/trash/restore/{}", path.replace("sys/mounts/", ""));
+            let response = bench.post_as(&token, &route, &json!({})).unwrap();
+            assert!(response.warnings.concat().contains(shown));
+            assert_eq!(column(&parsed(response.data)["missing"], "path"), [shown]);
+        }
+    }
+}
+
+#[test]
+fn a_policy_is_missing_only_if_it_can_restrict() {
+    for (path, constraint, restricts) in [
+        ("other/a", "", false),
+        ("kv/*", "", false),
+        ("kv/pay", "", true),
+        ("+/pay", "", true),
+        ("other/{{identity.entity.id}}", "", true),
+        ("kv/*", r#"required_parameters = ["a"]"#, true),
+    ] {
+        let (bench, paths) = team();
+        let policy = format!("path {path:?} {{\ncapabilities = [\"list\"]\n{constraint}\n}}");
+        post(&bench, "team/sys/policy/p", json!({"policy": policy}));
+        delete_as(&bench, &token_with(&bench, &[("*", "delete")]), "team/sys/policy/p");
+        delete_all(&bench, &paths);
+        for is_dry in [true, false] {
+            let restored = post(&bench, "sys/trash/restore/team", json!({"dry_run": is_dry}));
+            assert_eq!(restored["logins_closed"], restricts, "{policy}");
+        }
+    }
+}

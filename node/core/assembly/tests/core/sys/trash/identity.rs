@@ -81,7 +81,8 @@ fn an_entity_needs_its_groups_and_a_free_alias() {
     let (bench, auth, [_, _, ada, inner, ..]) = linked();
     bench.delete(&ada).unwrap();
     bench.delete(&inner).unwrap();
-    assert!(restore(&bench, &ada).unwrap_err().message.contains("identity/group/id/"));
+    let refusal = restore(&bench, &ada).unwrap_err().message;
+    assert!(refusal.contains(&inner) && !refusal.contains("/id/"), "{refusal}");
     restore(&bench, &inner).unwrap();
     let newer = entity_id(&bench.log_in("n", &json!({})));
     assert!(restore(&bench, &ada).unwrap_err().message.contains("has taken its name"));
@@ -116,4 +117,51 @@ fn the_largest_batch_of_entities_goes_to_the_trash() {
     assert_eq!(paths(&bench.read("sys/trash").unwrap()).len(), 500);
     restore(&bench, &format!("identity/entity/id/{}", ids[7])).unwrap();
     assert_eq!(bench.keys("identity/entity/id"), [ids[7].clone()]);
+}
+
+#[test]
+fn an_identity_waits_for_indirect_restrictions() {
+    let (bench, _, [alias, group_alias, ada, inner, outer, _]) = linked();
+    bench.write_policy("no", r#"path "a" { capabilities = ["deny"] }"#);
+    for path in [&alias, &group_alias, &ada, &inner] {
+        for guard in [outer.as_str(), "sys/policies/acl/no"] {
+            bench.delete(path).unwrap();
+            bench.delete(guard).unwrap();
+            assert!(restore(&bench, path).unwrap_err().message.contains(guard));
+            post(&bench, &format!("sys/trash/restore/{guard}"), json!({"allow_logins": true}));
+            restore(&bench, path).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_missing_alias_names_its_owner() {
+    for (alias, owner) in [(0, 2), (1, 3)] {
+        let (bench, _, paths) = linked();
+        for path in [paths[alias].as_str(), &paths[owner], "sys/auth/gate"] {
+            bench.delete(path).unwrap();
+        }
+        let restored = restore(&bench, "auth/gate").unwrap();
+        assert!(column(&restored["missing"], "path").contains(&paths[owner].as_str()));
+        assert!(restore(&bench, &paths[alias]).unwrap_err().message.contains(&paths[owner]));
+        let allowed = bench.post("sys/trash/allow-logins/auth/gate", &json!({})).unwrap();
+        assert!(allowed.warnings.concat().contains(&paths[owner]));
+    }
+}
+
+#[test]
+fn rejoining_a_changed_group_causes_a_warning() {
+    let (bench, group) = (bench(), "identity/group/name/g");
+    let [ada, bob] =
+        ["ada", "bob"].map(|name| bench.create("identity/entity", &json!({"name": name})));
+    post(&bench, group, json!({"member_entity_ids": ada}));
+    for is_changed in [false, true] {
+        bench.delete("identity/entity/name/ada").unwrap();
+        bench.advance_clock_s(1);
+        if is_changed {
+            post(&bench, group, json!({"member_entity_ids": bob}));
+        }
+        let response = bench.post("sys/trash/restore/identity/entity/name/ada", &json!({}));
+        assert_eq!(response.unwrap().warnings.concat().contains(group), is_changed);
+    }
 }

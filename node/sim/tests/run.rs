@@ -36,10 +36,10 @@ fn a_run_without_a_bug_makes_progress_and_has_no_violation() {
 
 #[test]
 fn a_member_that_joins_after_a_recovery_and_loses_power_is_not_fenced() {
-    let outcome = run(42, true);
+    let outcome = run(6, true);
     assert_eq!(outcome.violation, None);
     let mut lines = outcome.lines.iter();
-    for event in ["serves after a recovery", "node-4 is admitted", "node-4 ends: PowerCut"] {
+    for event in ["serves after a recovery", "node-1 is admitted", "node-1 ends: PowerCut"] {
         assert!(lines.any(|line| line.contains(event)), "choose a seed with: {event}");
     }
 }

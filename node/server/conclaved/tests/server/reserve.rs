@@ -97,7 +97,7 @@ async fn an_operator_logs_in_after_a_flood_removes_access_and_frees_the_disk() -
         fill();
         operator.post(path, json!({}));
         let lowered = operator.post("sys/config/trash", json!({"retention": retention}));
-        assert_eq!(lowered.to_string().contains("keep their space"), warns, "{lowered}");
+        assert_eq!(lowered.to_string().contains("only hidden"), warns, "{lowered}");
     }
     fill();
     generate_root(&operator, &recovery_key).ok("DELETE", "sys/mounts/bulk", Value::Null);

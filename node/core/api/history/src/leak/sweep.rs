@@ -17,6 +17,8 @@ use crate::snapshot::Mounts;
 /// login that awaits its second factor, may still add a descendant.
 const AGE_MS_MIN: u64 = 6 * 60_000;
 
+const PAUSE_MS: u64 = 60_000;
+
 /// The most steps in one round of the leader's work.
 const STEPS_MAX: usize = 64;
 
@@ -25,6 +27,8 @@ const STEPS_MAX: usize = 64;
 #[derive(Default)]
 pub(crate) struct Sweep {
     walk: Option<Walk>,
+    /// The time before which another sample is not worth it.
+    next_ms: u64,
 }
 
 impl Sweep {
@@ -35,9 +39,13 @@ impl Sweep {
         namespace: NamespaceId,
         now_ms: u64,
     ) -> Result<bool, Error> {
+        if now_ms < self.next_ms {
+            return Ok(false);
+        }
         for _ in 0..STEPS_MAX {
             let deleted = self.step(kernel, namespace, now_ms).await?;
             if deleted < READ_BATCH / 4 {
+                self.next_ms = if deleted == 0 { now_ms + PAUSE_MS } else { 0 };
                 return Ok(deleted > 0);
             }
         }

@@ -25,7 +25,7 @@ pub(super) enum Unknown {
     CopiesEvicted,
     Authority,
     CertificateLogins,
-    ChangedLogin,
+    ChangedAccess,
     Forced,
     Pending,
     Paused,
@@ -40,11 +40,13 @@ pub(super) struct UnknownView {
 impl Unknown {
     /// What an access by the leak makes untraceable.
     pub(super) fn after(scope: &Scope<'_>, access: &Access) -> Option<Self> {
-        let mount = access.object.mount_path.as_str();
+        let path = [access.object.mount_path.as_str(), &access.object.path].concat();
+        let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
         match access.action() {
-            Action::Write if mount.starts_with("auth/") && mount != "auth/token/" => {
-                Some(Self::ChangedLogin)
+            Action::Write | Action::Delete if is_in(&["identity/", "sys/policies/acl/"]) => {
+                Some(Self::ChangedAccess)
             }
+            Action::Write if is_in(&["auth/"]) => Some(Self::ChangedAccess),
             Action::Export => declared::routes(scope.kernel, scope.mounts.of(&access.object)?)
                 .any(|(_, effects)| effects.issues == Some(CredentialKind::Certificate))
                 .then_some(Self::Authority),
@@ -59,8 +61,9 @@ impl Unknown {
                  and credentials that are not stored."
             }
             Self::Origin => {
-                "Credentials that were imported, or issued by an older version, are of unknown \
-                 origin. Some may have been missed."
+                "The leak may predate an import or upgrade. Credentials from then are of unknown \
+                 origin, and wrapped reads and copies are missing. If an upgrade is under way, \
+                 revoke again after it."
             }
             Self::NamespaceSkipped => {
                 "Child namespaces that are sealed or in which your policies do not allow this \
@@ -73,8 +76,8 @@ impl Unknown {
             Self::Authority => {
                 "The leak obtained a CA's certificate or key. What that CA signed cannot be traced."
             }
-            Self::ChangedLogin => {
-                "The leak changed a user, role or auth method, and may log in with it."
+            Self::ChangedAccess => {
+                "The leak changed a policy, identity or auth method, and may have access through it."
             }
             Self::CertificateLogins => {
                 "A certificate may have logged in outside this namespace. Such a token has its \

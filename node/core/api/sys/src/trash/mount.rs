@@ -100,7 +100,7 @@ pub(super) fn restore(
         mount = auth_mount::create_parent(&kernel.ports, tx, mount)?;
         conclave_identity_api::note_restored(tx, &mount.accessor)?;
         outcome.lost_groups = conclave_identity_api::refill_groups(tx, &mount.accessor)?;
-        warnings.push("its login credentials work again; revoke any that have leaked".into());
+        warnings.push("its login credentials are back; revoke any that have leaked".into());
     } else {
         let event = Event { event_type: "mount/restore", ..Event::default() };
         events::emit(kernel, tx, &mount.path, event)?;

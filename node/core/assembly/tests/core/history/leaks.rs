@@ -78,6 +78,7 @@ fn a_leak_is_followed_through_orphans_secret_ids_and_logins_after_a_crash() {
         ]
     );
     assert_eq!(rows(&found["manual"], "path"), ["secret/a", "sys/policies/acl/backdoor"]);
+    assert!(rows(&found["unknown"], "reason").contains(&"changed_access".into()));
     assert_eq!(revoke(&bench, json!({"accessor": accessor, "since": "30m"}))["revoked"], 4);
     assert!(!bench.is_valid_token(&orphan) && !bench.is_valid_token(&login));
     assert!(!bench.has_lease(&lease) && log_in(&bench, &bad).is_err());

@@ -92,7 +92,7 @@ fn is_all_clear(report: &Value) -> bool {
 
 /// Whether the report is incomplete only because of logins that it cannot attribute.
 fn lacks_only_logins(report: &Value) -> bool {
-    items(&report["unknown"]).all(|it| it["reason"] == "changed_login")
+    items(&report["unknown"]).all(|it| it["reason"] == "changed_access")
 }
 
 fn expect_revoked(

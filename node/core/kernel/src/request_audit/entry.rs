@@ -41,7 +41,7 @@ pub(crate) struct Entry {
     decision: Option<Decision>,
     /// Whether the caller's token authorized the request, unlike at a public route.
     is_authenticated: bool,
-    /// Stands in for the entity ID of a caller that has none.
+    /// Identifies a caller that has no entity ID.
     client_id: String,
     remote_address: String,
     remote_port: u16,

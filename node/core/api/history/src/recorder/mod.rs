@@ -148,7 +148,7 @@ impl Recorder<'_> {
             _ if self.effects.issues == Some(CredentialKind::SecretId) => return None,
             effects::Action::Use => Action::Use,
             _ if caller.is_none() => return None,
-            // Revoking the lease takes back what an undeclared route has returned.
+            // Revoking the lease invalidates what an undeclared route has returned.
             effects::Action::Read if !response.lease_id.is_empty() => Action::Use,
             effects::Action::Read => Action::Read,
             effects::Action::Export => Action::Export,

@@ -25,7 +25,7 @@ pub(super) const PASSWORD_HASH: &str =
     "$2a$04$a0DqbFLfZFPxWUvya0Dqb.KF8TnYhFuH5CF7JWURIM1lohfYPER/2";
 /// The AppRole that requires a secret ID.
 pub(super) const BOUND_ROLE: &str = "ci";
-/// AppRoles without secret IDs. They stand in for more users, whose password hashing is slow.
+/// AppRoles without secret IDs. They replace further users, whose password hashing is slow.
 /// At the start, `bob` needs MFA, `dan` is in the group `banned`, and `eve` is disabled.
 pub(super) const OPEN_ROLES: [&str; 4] = ["bob", "dan", "eve", "joe"];
 /// Each has an entity of the same name.

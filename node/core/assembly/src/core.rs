@@ -65,6 +65,7 @@ fn extensions() -> Extensions {
         conclave_token_api::routes(),
         conclave_identity_api::routes(),
         conclave_mfa::routes(),
+        conclave_team::routes(),
         conclave_lost_writes::routes(),
         conclave_oidc::routes(),
         provider::routes(),

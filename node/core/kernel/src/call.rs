@@ -1,8 +1,10 @@
 //! An authorized request, as the stages after authorization see it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_mount::effects::Detail;
 use conclave_mount::{Client, Computed, MountView};
@@ -15,7 +17,7 @@ use crate::request::{PassCodes, without_caller};
 use crate::request_audit::AuditContext;
 use crate::routing::{self, Location, Target};
 use crate::tokens::token_id;
-use crate::{Error, ErrorCode, Kernel, Request, Response, Token, errors};
+use crate::{Error, ErrorCode, Kernel, Operation, Request, Response, Token, errors};
 
 /// An authorized request.
 pub struct Call<'a> {
@@ -38,6 +40,26 @@ pub struct Call<'a> {
 }
 
 impl Call<'_> {
+    /// Another request of the same caller, without parameters, that runs as a part of this one.
+    pub(crate) fn step(&self, index: usize, operation: Operation, path: String) -> Request {
+        let outer = self.request;
+        Request {
+            id: format!("{}/{index}", outer.id),
+            operation,
+            path,
+            namespace: self.location.namespace.path.clone(),
+            token: outer.token.as_ref().map(|token| Token::new(token.expose().to_owned())),
+            body: Bytes::new(),
+            query: BTreeMap::new(),
+            headers: outer.headers.clone(),
+            forwarded_from: outer.forwarded_from.clone(),
+            idempotency: None,
+            codes: PassCodes::default(),
+            kv_mount: String::new(),
+            ..*outer
+        }
+    }
+
     /// The request as an engine sees it, its path relative to the mount.
     pub(crate) fn engine_request(
         &self,
@@ -203,10 +225,17 @@ pub(crate) struct Approval {
     pub(crate) factors: Vec<Factor>,
     /// The hash of the wrapping token whose holder receives the response.
     pub(crate) holder: Option<[u8; 32]>,
+    /// Whether the request may wait for approvals that it lacks.
+    pub(crate) may_wait: bool,
 }
 
 /// The approval of a request that was not held.
-pub(crate) static NO_APPROVAL: Approval = Approval { factors: Vec::new(), holder: None };
+pub(crate) static NO_APPROVAL: Approval =
+    Approval { factors: Vec::new(), holder: None, may_wait: true };
+
+/// The approval of a composite route's step.
+pub(crate) static STEP_APPROVAL: Approval =
+    Approval { factors: Vec::new(), holder: None, may_wait: false };
 
 /// Whether the request may have taken effect, which decides the error after a timeout.
 #[derive(Default)]

@@ -70,6 +70,11 @@ impl PathLocks {
         self.acquire(format!("/{path}").into()).await
     }
 
+    /// Waits for a lock that composite routes share.
+    pub(crate) async fn lock_steps(&self, name: String) -> Result<PathGuard<'_>, Error> {
+        self.acquire(format!("///{name}").into()).await
+    }
+
     /// Waits until the earlier failed logins of a user are counted. A login that has failed holds
     /// the lock in turn, so that concurrent guesses cannot exceed the lockout threshold.
     pub(crate) async fn lock_login(

@@ -23,10 +23,10 @@ use conclave_mount::{Client, Computed, HttpHead};
 use conclave_ports::Elapsed;
 use futures::future::BoxFuture;
 
-use crate::call::{Approval, Call, NO_APPROVAL, Progress};
+use crate::call::{Approval, Call, NO_APPROVAL, Progress, STEP_APPROVAL};
 use crate::canonical::CanonicalPath;
 use crate::control_group::HeldRequest;
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, StepRunner};
 use crate::kernel::{CoreParts, WorkloadTokenSigner};
 use crate::login::SecondFactor;
 use crate::observer::Deferred;
@@ -136,6 +136,15 @@ impl Execution<'_> {
             self.head.get_or_init(|| head);
         }
         outcome
+    }
+}
+
+impl StepRunner for Execution<'_> {
+    fn run_step<'a>(&'a self, step: &'a Request) -> BoxFuture<'a, Result<Response, Error>> {
+        Box::pin(async move {
+            let served = self.pipeline.run(step, self.client, 0, &STEP_APPROVAL, None).await;
+            served.map(|reply| reply.response).map_err(|reply| reply.error)
+        })
     }
 }
 
@@ -289,7 +298,7 @@ impl Pipeline {
     ) -> BoxFuture<'a, Served> {
         Box::pin(async move {
             let holder = wrapping::hash_in(&self.kernel, unwrap)?;
-            let approval = Approval { factors: held.factors.clone(), holder };
+            let approval = Approval { factors: held.factors.clone(), holder, may_wait: true };
             self.run(&held.request(unwrap)?, &Client::default(), 0, &approval, None).await
         })
     }

@@ -51,6 +51,8 @@ pub enum Effect {
 #[derive(Clone, Copy)]
 pub(crate) enum TokenRule {
     Required,
+    /// Required, but no policy has to grant the path.
+    NeedsNoGrant,
     Optional,
     UnlessCeremoniesArePublic,
 }
@@ -59,7 +61,7 @@ impl SystemRoute {
     /// Whether a request is served without checking a token.
     pub fn needs_no_token(&self, has_token: bool, ceremonies_are_public: bool) -> bool {
         match self.token {
-            TokenRule::Required => self.public,
+            TokenRule::Required | TokenRule::NeedsNoGrant => self.public,
             TokenRule::Optional => ceremonies_are_public || !has_token,
             TokenRule::UnlessCeremoniesArePublic => ceremonies_are_public,
         }

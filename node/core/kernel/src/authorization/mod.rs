@@ -20,6 +20,7 @@ use crate::canonical::CanonicalPath;
 use crate::namespaces::NamespaceRecord;
 use crate::request::{self, ReadLevel};
 use crate::routing::{self, Location, Target};
+use crate::system_route::TokenRule;
 use crate::tokens::{self, Caller, TokenRecord};
 use crate::{Error, ErrorCode, Kernel, Operation, Request, errors, mounts};
 use list_page::ListPage;
@@ -146,6 +147,10 @@ fn authorize(
         return Ok(Permit { caller: Some(caller), ..Permit::bare(rights, Basis::Held(factors)) });
     }
     if !decision.allowed {
+        if needs_no_grant(target, &decision, &caller) && !acl.denies(&path) {
+            let permit = Permit::bare(rights, Basis::Composite);
+            return Ok(Permit { caller: Some(caller), usage, ignored: ignored(), ..permit });
+        }
         let refusal = denied(&acl, &decision);
         if !may_have_created(request, target, capability)
             || !acl.decide_with(&access_for(Capability::Create), &variants).allowed
@@ -160,6 +165,18 @@ fn authorize(
     let is_free = caller.record.uses_left > 0 && is_free(request, target, &caller);
     let permit = Permit::bare(rights, basis);
     Ok(Permit { caller: Some(caller), sudo, shown, usage, ignored: ignored(), is_free, ..permit })
+}
+
+/// Whether only a grant is missing, for a route that authorizes each of its steps instead.
+fn needs_no_grant(
+    target: Result<&Target, &Error>,
+    decision: &Decision<'_>,
+    caller: &Caller,
+) -> bool {
+    matches!(target, Ok(Target::System { route, serves: true, .. })
+        if matches!(route.token, TokenRule::NeedsNoGrant))
+        && matches!(decision.denied_because, Some(Denial::NoRule | Denial::Capability(_)))
+        && !caller.record.wraps()
 }
 
 /// The values that usage conditions are evaluated against.

@@ -37,6 +37,8 @@ pub struct Permit {
 pub(super) enum Basis {
     /// The route is public.
     Open,
+    /// The route is composite, and no rule denies it.
+    Composite,
     /// A policy allows it. `rule` is the deciding rule of `acl`, or `None` for the `root` policy.
     Policy { capability: Capability, acl: Arc<Acl>, rule: Option<RuleId> },
     /// A possible retry, which may only receive its stored response. Otherwise it fails with
@@ -65,7 +67,7 @@ impl Permit {
     /// Whether a handler may run. For a retry, a stored response can replace this denial.
     pub(crate) fn may_run(&self) -> Result<(), Error> {
         match &self.basis {
-            Basis::Open | Basis::Policy { .. } => Ok(()),
+            Basis::Open | Basis::Composite | Basis::Policy { .. } => Ok(()),
             Basis::Held(_) => Err(errors::permission_denied()),
             Basis::Replay { refusal } => {
                 Err(Error::new(ErrorCode::PermissionDenied, refusal.clone()))
@@ -84,8 +86,8 @@ impl Permit {
         match (&self.basis, self.replay.get()) {
             (Basis::Open | Basis::Replay { .. }, _) => None,
             (Basis::Held(_), _) => Some(errors::permission_denied()),
-            (Basis::Policy { .. }, Some(verdict)) => verdict.clone().err(),
-            (Basis::Policy { .. }, None) => {
+            (Basis::Composite | Basis::Policy { .. }, Some(verdict)) => verdict.clone().err(),
+            (Basis::Composite | Basis::Policy { .. }, None) => {
                 let error = result.as_ref().err();
                 error.filter(|error| error.code == ErrorCode::PermissionDenied).cloned()
             }
@@ -96,6 +98,12 @@ impl Permit {
     pub(crate) fn awaited(&self) -> Option<&[Factor]> {
         let Basis::Held(factors) = &self.basis else { return None };
         Some(factors)
+    }
+
+    /// Denies a request that needs an approval, but is a part of another request.
+    pub(crate) fn check_not_held(&self) -> Result<(), Error> {
+        let reason = "it is subject to a control group; send it as a separate request";
+        self.awaited().map_or(Ok(()), |_| Err(errors::permission_denied_because(&reason)))
     }
 
     /// The caller's ACL, for handlers that check other paths.
@@ -130,7 +138,7 @@ impl Permit {
 
     /// The caller, if this request counts against its token's uses.
     pub(crate) fn charged(&self) -> Option<&Caller> {
-        let Basis::Policy { .. } = self.basis else { return None };
+        let (Basis::Composite | Basis::Policy { .. }) = self.basis else { return None };
         self.caller.as_ref().filter(|caller| caller.record.uses_left > 0 && !self.is_free)
     }
 

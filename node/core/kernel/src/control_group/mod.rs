@@ -24,6 +24,9 @@ pub(crate) async fn hold(
     factors: &[Factor],
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
+    if !call.approved.may_wait {
+        call.permit.check_not_held()?;
+    }
     let held = HeldRequest::new(call, factors)?;
     if prost::Message::encoded_len(&held) > REQUEST_BYTES_MAX {
         return Err(Error::invalid("a request that needs approval is limited to 128 KiB"));

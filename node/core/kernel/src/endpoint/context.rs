@@ -1,11 +1,13 @@
 //! The argument of a system handler.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use conclave_barrier::Transaction;
 use conclave_mount::{Route, pattern};
 use conclave_policy::{AccessRequest, Acl, Capability, Factor};
 
+use super::StepRunner;
 use crate::call::{Call, Progress};
 use crate::control_group::HeldRequest;
 use crate::login::SecondFactor;
@@ -35,6 +37,9 @@ pub struct Context<'a> {
     // For `sys/txn`, whose operations pass through the pipeline's stages again.
     pub(crate) quotas: &'a Quotas,
     pub(crate) second_factor: SecondFactor,
+    // For composite routes.
+    pub(crate) steps: &'a dyn StepRunner,
+    pub(crate) steps_made: AtomicUsize,
 }
 
 impl<'a> Context<'a> {

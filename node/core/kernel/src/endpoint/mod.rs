@@ -5,6 +5,7 @@
 //! whole transaction, whereas an engine is confined to its mount.
 
 mod context;
+mod steps;
 
 use conclave_mount::effects::Effects;
 use conclave_mount::{Api, Class, IntoResponse, Purpose, Route};
@@ -14,6 +15,7 @@ use crate::system_route::{Effect, Exists, SystemRoute, TokenRule};
 use crate::{Error, Response};
 
 pub use context::Context;
+pub(crate) use steps::StepRunner;
 
 /// An engine's endpoint with the options that only system routes have.
 #[must_use]
@@ -58,6 +60,14 @@ impl Endpoint {
     /// Marks the route as acting outside the request's transaction. The leader serves it.
     pub fn cluster_action(self) -> Self {
         Self { effect: Effect::ClusterAction, ..self }
+    }
+
+    /// Marks a route whose handler acts through [`Context::send`], which checks the caller's
+    /// policies for each step. Any token may call it, unless a rule denies its path. The handler
+    /// must not write to its transaction, and must be safe to repeat.
+    pub fn composite(self) -> Self {
+        let effect = if self.effect == Effect::Write { Effect::ClusterAction } else { self.effect };
+        Self { effect, token: TokenRule::NeedsNoGrant, ..self }
     }
 
     /// Marks the route as a stream, which the node serves after the pipeline has authorized it.

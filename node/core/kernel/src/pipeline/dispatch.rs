@@ -74,6 +74,8 @@ async fn run_handler(
         restarts,
         quotas,
         second_factor: *second_factor,
+        steps: run,
+        steps_made: 0.into(),
     };
     endpoint.base.call(&mut cx).await
 }

@@ -136,14 +136,24 @@ impl Quotas {
         request: &Request,
     ) -> Result<(), Error> {
         let path_in = |namespace| routing::check_name(namespace).map(|name| name + &request.path);
-        let (before, path) = (path_in(from)?, path_in(&request.namespace)?);
+        self.charge_again(kernel, &path_in(from)?, &path_in(&request.namespace)?, request)
+    }
+
+    /// Charges a request to the quota of `path`, unless that quota has counted it for `before`.
+    pub(crate) fn charge_again(
+        &self,
+        kernel: &Kernel,
+        before: &str,
+        path: &str,
+        request: &Request,
+    ) -> Result<(), Error> {
         let rules = self.known_rules(kernel);
         let rule_of = |path: &str| rules.find(path, None).map(|rule| rule.id);
-        if !rules.exempts(&before) && rule_of(&before) == rule_of(&path) {
+        if !rules.exempts(before) && rule_of(before) == rule_of(path) {
             return Ok(());
         }
         let token = || request.token.as_ref().map(|token| Token::new(token.expose().to_owned()));
-        match self.charge(kernel, &path, request.client, &token, &|| true) {
+        match self.charge(kernel, path, request.client, &token, &|| true) {
             Some(status) if !status.allowed => Err(refusals::exceeded(&request.path)),
             _ => Ok(()),
         }

@@ -7,7 +7,6 @@
 mod body;
 mod replay;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,7 +14,6 @@ use conclave_barrier::Transaction;
 use conclave_mount::effects::ROUTINE;
 use conclave_mount::{Purpose, Transactional};
 
-use crate::authorization::Permit;
 use crate::call::Call;
 use crate::canonical::CanonicalPath;
 use crate::endpoint::{Context, Endpoint, post};
@@ -23,7 +21,6 @@ use crate::engine_call::{self, FollowUp};
 use crate::login::SecondFactor;
 use crate::mounts::{MountRecord, MountStorage};
 use crate::quotas::Quotas;
-use crate::request::PassCodes;
 use crate::routing::Target;
 use crate::{Error, ErrorCode, Kernel, Request, Response, Token, authorization, errors, reserve};
 use body::{Results, Step, StepResult};
@@ -141,7 +138,7 @@ impl Runner<'_> {
         let path = CanonicalPath::new(&request.path, request.operation)?;
         let (_, _, permit) =
             authorization::decide(kernel, &request, &path, &[], outer.now_ms, self.tx)?;
-        check_not_held(&permit)
+        permit.check_not_held()
     }
 
     /// Finds a secret's mount. Only a caller with access below the path learns what is mounted.
@@ -160,23 +157,10 @@ impl Runner<'_> {
     }
 
     fn request(&self, index: usize, step: &Step, secret: &Secret<'_>) -> Result<Request, Error> {
-        let outer = self.call.request;
         let body = step.data.as_ref().map(|data| secret.engine.body(data, step.cas));
-        Ok(Request {
-            id: format!("{}/{index}", outer.id),
-            operation: step.operation()?,
-            path: format!("{}{}", secret.mount.path, secret.engine.path(secret.name)),
-            namespace: self.call.location.namespace.path.clone(),
-            token: copy_token(outer),
-            body: body.unwrap_or_default(),
-            query: BTreeMap::new(),
-            headers: outer.headers.clone(),
-            forwarded_from: outer.forwarded_from.clone(),
-            idempotency: None,
-            codes: PassCodes::default(),
-            kv_mount: String::new(),
-            ..*outer
-        })
+        let path = format!("{}{}", secret.mount.path, secret.engine.path(secret.name));
+        let request = self.call.step(index, step.operation()?, path);
+        Ok(Request { body: body.unwrap_or_default(), ..request })
     }
 
     fn charge_quota(&self, request: &Request) -> Result<(), Error> {
@@ -202,7 +186,7 @@ impl Runner<'_> {
         secret: &Secret<'_>,
         cas: Option<u64>,
     ) -> Result<Response, Error> {
-        check_not_held(call.permit)?;
+        call.permit.check_not_held()?;
         if let Some(expected) = cas {
             let unversioned = || Error::invalid("'cas' requires a mount with versions");
             if self.version(secret)?.ok_or_else(unversioned)? != expected {
@@ -233,11 +217,6 @@ impl Runner<'_> {
         }
         Ok(())
     }
-}
-
-fn check_not_held(permit: &Permit) -> Result<(), Error> {
-    let reason = "it is subject to a control group; send it as a separate request";
-    permit.awaited().map_or(Ok(()), |_| Err(errors::permission_denied_because(&reason)))
 }
 
 fn copy_token(request: &Request) -> Option<Token> {

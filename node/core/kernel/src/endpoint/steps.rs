@@ -1,0 +1,73 @@
+//! The steps of a [composite route](super::Endpoint::composite).
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde_json::Value;
+
+use super::Context;
+use crate::{Error, Operation, Request, Response};
+
+/// Runs a step through the whole pipeline.
+pub(crate) trait StepRunner: Sync {
+    fn run_step<'a>(&'a self, step: &'a Request) -> BoxFuture<'a, Result<Response, Error>>;
+}
+
+impl<'a> Context<'a> {
+    /// Sends a request as the caller, and returns the response's data or `null`.
+    pub fn send(
+        &self,
+        operation: Operation,
+        path: &str,
+        parameters: Value,
+    ) -> BoxFuture<'a, Result<Value, Error>> {
+        let response = self.send_request(self.step(operation, path, parameters));
+        Box::pin(async move {
+            let data = response.await?.data;
+            let data = data.map_or(Ok(Value::Null), |data| serde_json::from_slice(&data));
+            data.map_err(|_| Error::internal("the response to a step is not JSON"))
+        })
+    }
+
+    /// The request that [`Self::send`] sends. The parameters of a read become its query.
+    pub fn step(&self, operation: Operation, path: &str, parameters: Value) -> Request {
+        let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), String::from);
+        let (body, query) = match parameters {
+            Value::Null => (Bytes::new(), BTreeMap::new()),
+            Value::Object(query) if operation.reads() => {
+                (Bytes::new(), query.into_iter().map(|(name, value)| (name, text(value))).collect())
+            }
+            body => (body.to_string().into(), BTreeMap::new()),
+        };
+        let index = self.steps_made.fetch_add(1, Ordering::Relaxed);
+        Request { body, query, wrap: None, ..self.call.step(index, operation, path.into()) }
+    }
+
+    /// Sends a [step](Self::step). It is authorized, audited and committed on its own, so
+    /// [`Self::tx`] does not show its writes. A step that needs an approval is denied.
+    pub fn send_request(&self, step: Request) -> BoxFuture<'a, Result<Response, Error>> {
+        let &Self { kernel, call, quotas, steps, .. } = self;
+        Box::pin(async move {
+            if call.permit.caller.as_ref().is_some_and(|caller| caller.record.uses_left > 0) {
+                return Err(Error::invalid(
+                    "this path sends several requests; use a token without 'num_uses'",
+                ));
+            }
+            let [route, path] =
+                [call.location.path.as_str(), &step.path].map(|it| call.location.full_path(it));
+            quotas.charge_again(kernel, &route, &path, &step)?;
+            steps.run_step(&step).await
+        })
+    }
+
+    /// Waits until no other request of this namespace holds the lock `name` on this node, and holds
+    /// it until the result is dropped. It orders steps that read and then rewrite an object.
+    pub fn lock(
+        &self,
+        name: &str,
+    ) -> impl Future<Output = Result<impl Send + use<'a>, Error>> + Send + use<'a> {
+        self.kernel.path_locks.lock_steps(self.call.location.full_path(name))
+    }
+}

@@ -19,11 +19,13 @@ pub(crate) fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, ParseError> {
     if tag.is_empty() {
         return Err(cursor.error("expected the heredoc's tag, a word such as EOT"));
     }
-    cursor.eat('\r');
+    let is_padded = !matches!(cursor.take_while(is_blank), "" | "\r");
     if !cursor.eat('\n') {
         return Err(cursor.error("expected a new line after the heredoc's tag"));
     }
     let text = cursor.rest();
+    // A tag with trailing blanks is content, unless the opening tag has them too.
+    let is_padding = |next| next == '\r' || (is_padded && is_blank(next));
     loop {
         let line_start = text.len() - cursor.rest().len();
         if cursor.rest().is_empty() {
@@ -33,7 +35,7 @@ pub(crate) fn heredoc(cursor: &mut Cursor<'_>) -> Result<String, ParseError> {
         let line = cursor.take_while(|next| next != '\n');
         cursor.eat('\n');
         let unindented = line.trim_start_matches(is_blank);
-        if unindented.trim_end_matches('\r') == tag {
+        if unindented.trim_end_matches(is_padding) == tag {
             let indent = &line[..line.len() - unindented.len()];
             return Ok(content(&text[..line_start], indent, unindents));
         }

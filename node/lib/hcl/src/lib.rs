@@ -5,6 +5,7 @@
 //!
 //! - A byte order mark is skipped.
 //! - A heredoc's closing tag needs no final newline.
+//! - Blanks may follow a heredoc's opening tag, and then also its closing tag.
 //! - JSON may contain booleans and nested lists.
 //! - Nothing may follow the top-level JSON object.
 //! - Byte escapes must form valid UTF-8.

@@ -69,6 +69,8 @@ const HCL: &[(&str, &str)] = &[
     ("x = \"$${a}\"", r#"[x]="$${a}""#),
     (r#"x = "\u0024{""#, r#"[x]="${""#),
     ("x = <<A\nA\n", r#"[x]="""#),
+    ("x = <<A \t\none\nA\n", r#"[x]="one\n""#),
+    ("x = <<A \none\nA \n", r#"[x]="one\n""#),
     ("x = <<A\nA", r#"[x]="""#),
     ("x = <<A\nAA\n A b\n\nA\ny = 1", r#"[x]="AA\n A b\n\n" [y]=1"#),
     ("x = <<A\n  one\n  A\n", r#"[x]="  one\n  ""#),

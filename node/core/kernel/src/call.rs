@@ -8,7 +8,7 @@ use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_mount::effects::Detail;
 use conclave_mount::{Client, Computed, MountView};
-use conclave_policy::Factor;
+use conclave_policy::{AccessRequest, Capability, Factor};
 
 use crate::authorization::{self, ChildAccess, MountRights, Permit};
 use crate::namespaces::NamespaceRecord;
@@ -121,6 +121,26 @@ impl Call<'_> {
             authorization::decide_routed(kernel, &request, routed, approved, self.now_ms, tx)
         };
         decide(&mut kernel.transaction()).is_ok_and(|(_, _, permit)| permit.may_run().is_ok())
+    }
+
+    /// A test of whether the caller's policies allow reading a path of `namespace` right now.
+    pub fn may_read_in(
+        &self,
+        kernel: &Kernel,
+        namespace: &NamespaceRecord,
+        tx: &mut Transaction,
+    ) -> Result<impl Fn(&str) -> bool + Send + Sync + use<>, Error> {
+        let (caller, rights) =
+            authorization::authenticate(kernel, self.request, namespace, self.now_ms, tx)?;
+        let usage = authorization::usage(kernel, self.request, &caller.record, tx)?;
+        Ok(move |path: &str| {
+            let access = AccessRequest::new(path, Capability::Read);
+            let (usage, parameters) = (Some(&usage), serde_json::Map::new());
+            rights
+                .acl
+                .decide(&AccessRequest { usage, parameters: Some(&parameters), ..access })
+                .allowed
+        })
     }
 
     fn request_in(&self, namespace: &str) -> Request {

@@ -7,6 +7,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use schemars::JsonSchema;
 
 use crate::effects::Effects;
+use crate::stored_secrets::StoredSecrets;
 use crate::{
     BodyFields, Context, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions, Operation,
     Purpose, Renewal, Request, Response, Router, Storage, TokenFields,
@@ -148,6 +149,11 @@ pub trait Engine: Send + Sync + 'static {
         _storage: &mut dyn Storage,
     ) -> Result<Option<u64>, EngineError> {
         Ok(None)
+    }
+
+    /// A walk over the secrets that users have stored, if the engine has any.
+    fn stored_secrets(&self, _now_ms: u64) -> Option<Box<dyn StoredSecrets>> {
+        None
     }
 
     /// Whether it is a secrets engine or an auth method.

@@ -98,6 +98,7 @@ mod time;
 mod cache;
 mod event;
 mod storage;
+pub mod stored_secrets;
 mod transactional;
 pub mod trash;
 mod undone_changes;

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use conclave_mount::stored_secrets::StoredSecrets;
 use conclave_mount::trash::Trash;
 use conclave_mount::{Engine, EngineError, MountOptions, Router, Storage, Transactional};
 
@@ -36,6 +37,10 @@ impl Engine for Kv {
 
     fn serves_versioned_secrets(&self, options: &MountOptions) -> bool {
         options.get("version").is_some_and(|version| version == "2")
+    }
+
+    fn stored_secrets(&self, now_ms: u64) -> Option<Box<dyn StoredSecrets>> {
+        Some(Box::new(v2::stored::Versions::at(now_ms)))
     }
 
     fn oldest_value_ms(

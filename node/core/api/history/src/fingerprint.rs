@@ -70,9 +70,14 @@ pub(crate) struct Remains {
     pub(crate) has_parts: bool,
 }
 
-/// Compares a response with the sorted fingerprints of earlier reads.
-pub(crate) fn compare(barrier: &Barrier, format: Format, data: &[u8], read: &[u32]) -> Remains {
-    let was_read = |json: &str| read.binary_search(&fingerprint(barrier, json)).is_ok();
+/// Finds the values of a response that `was_read` accepts, given their fingerprint and JSON text.
+pub(crate) fn compare(
+    barrier: &Barrier,
+    format: Format,
+    data: &[u8],
+    mut was_read: impl FnMut(u32, &str) -> bool,
+) -> Remains {
+    let mut was_read = |json: &str| was_read(fingerprint(barrier, json), json);
     let mut remains = Remains::default();
     for (name, value) in parse(format, data).unwrap_or_default().1 {
         // Version 0.2.0 took one fingerprint of each whole field.

@@ -116,6 +116,14 @@ pub(crate) fn restore(
     Ok(event.emit(storage, name, record.current_version)?)
 }
 
+/// The versioned secret in a row of the trash, if it has one.
+pub(super) fn secret_at(
+    storage: &mut dyn Storage,
+    row: &str,
+) -> Result<Option<SecretRecord>, EngineError> {
+    Ok(storage.load::<DeletedRecord>(row)?.and_then(|record| record.secret))
+}
+
 /// Deletes the rows of a secret's versions.
 pub(crate) fn erase(storage: &mut dyn Storage, item: &Item<'_>) -> Result<(), EngineError> {
     let record = secret_of(storage, item)?;

@@ -29,6 +29,7 @@ pub mod import;
 mod merge;
 mod metadata_update;
 mod query;
+pub(crate) mod stored;
 mod transactional;
 pub(crate) mod upgrade;
 

@@ -6,6 +6,7 @@
 mod credentials;
 mod report;
 mod scope;
+mod search;
 mod secrets;
 mod subject;
 mod sweep;

@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::credentials::{self, Found, Status};
 use super::scope::Scope;
+use super::search::{Leaked, Match, Search};
 use super::secrets::{self, Exposure, Reads, Values};
 use super::subject::{Cursor, Subject};
 use super::trace::{Part, Trace};
@@ -42,6 +43,7 @@ pub(super) async fn respond(mut trace: Trace<'_, '_>, outcome: Outcome) -> Resul
         drop(report);
         report = Report::run(&mut trace, &outcome).await?;
     }
+    report.add_matches(&mut trace).await?;
     if trace.has_certificate_logins_elsewhere().await? {
         trace.unknown.insert(Unknown::CertificateLogins);
     }
@@ -90,6 +92,8 @@ struct View {
 struct Report {
     #[serde(skip)]
     is_first_page: bool,
+    #[serde(skip)]
+    leaked: Leaked,
     remaining: usize,
     pending: usize,
     irrevocable: usize,
@@ -130,6 +134,7 @@ impl Report {
         };
         Ok(Self {
             is_first_page: cursor.is_none(),
+            leaked: Leaked::new(memory.part(0)?),
             remaining: 0,
             pending: 0,
             irrevocable: 0,
@@ -303,6 +308,9 @@ impl Report {
         copies: &Copies,
         origins_ms: u64,
     ) -> Result<(), Error> {
+        for reads in secrets.values() {
+            self.leaked.add(&scope.prefix, scope.path(&reads.object), reads)?;
+        }
         let fingerprints = secrets::fingerprints(secrets.values_mut());
         while let Some((name, first)) = secrets.first_key_value() {
             let (names, first, span) = (copies.related(name), first.object.clone(), first.span);
@@ -328,6 +336,32 @@ impl Report {
                 self.secrets
                     .add(key, || Ok(SecretView { path, version, status, keys, read_as, span }))?;
                 yield_now().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the secrets that have a leaked value, although the leak has not read it there.
+    async fn add_matches(&mut self, trace: &mut Trace<'_, '_>) -> Result<(), Error> {
+        let Self { leaked, secrets, manual, .. } = self;
+        let (kernel, call, wall) = (trace.kernel, trace.call, trace.reader.wall);
+        let report = |Match { prefix, path, mount, status, keys, source }: Match<'_>| {
+            // An earlier row for the secret covers only the values from its own namespace.
+            let suffix = if source.prefix == prefix { "" } else { "\t" };
+            let key = Section::Secret.key(prefix, &[&path, &mount.accessor]) + suffix;
+            if let Some(action) = status.task(false) {
+                manual
+                    .add(key.clone(), || Ok(Task { path: path.clone(), action: action.into() }))?;
+            }
+            let (read_as, span) = (source.path.clone(), SpanView::new(wall, source.span));
+            secrets.add(key, || Ok(SecretView { path, version: 0, status, keys, read_as, span }))
+        };
+        let deadline = kernel.ports.clock.monotonic() + call.request.time_limit / 3;
+        let unknown = &mut trace.unknown;
+        let mut search = Search { kernel, call, leaked, deadline, unknown, report };
+        for namespace in &trace.namespaces {
+            if !leaked.is_empty() && call.is_granted_in(kernel, namespace) {
+                search.namespace(namespace).await?;
             }
         }
         Ok(())

@@ -15,7 +15,7 @@ pub(super) struct Reads {
     /// The newest version that was read.
     pub(super) version: u64,
     pub(super) span: Span,
-    fingerprints: Vec<u32>,
+    pub(super) fingerprints: Vec<u32>,
     is_partial: bool,
 }
 
@@ -94,7 +94,8 @@ impl<'a> Values<'a> {
         let (path, effects) = reader.ok_or_else(|| Error::invalid("it cannot be read again"))?;
         let data = scope.call(&mut scope.begin()?, mount, &path, None).await?;
         let (barrier, format) = (&scope.kernel.barrier, Format::of(&effects));
-        Ok(data.map(|data| fingerprint::compare(barrier, format, &data, self.fingerprints)))
+        let was_read = |hash, _: &str| self.fingerprints.binary_search(&hash).is_ok();
+        Ok(data.map(|data| fingerprint::compare(barrier, format, &data, was_read)))
     }
 }
 

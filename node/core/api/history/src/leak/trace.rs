@@ -40,8 +40,8 @@ pub(super) struct Trace<'a, 'b> {
     pub(super) memory: Charge,
     pub(super) sources: Sources,
     pub(super) kernel: &'a Kernel,
-    call: &'a Call<'a>,
-    namespaces: Vec<Arc<NamespaceRecord>>,
+    pub(super) call: &'a Call<'a>,
+    pub(super) namespaces: Vec<Arc<NamespaceRecord>>,
     /// The number of namespaces that were searched or skipped.
     done: usize,
     /// Whether a certificate was found that may have logged in to a namespace before its own.

@@ -23,6 +23,8 @@ pub(super) enum Unknown {
     NamespaceSkipped,
     NamespacePurged,
     CopiesEvicted,
+    SecretsSkipped,
+    SearchUnfinished,
     Authority,
     CertificateLogins,
     ChangedAccess,
@@ -72,6 +74,13 @@ impl Unknown {
             Self::NamespacePurged => "A child namespace was purged with its history.",
             Self::CopiesEvicted => {
                 "The history's size limit has removed the records of copied secrets."
+            }
+            Self::SecretsSkipped => {
+                "Secrets that you may not read were not searched for the values that were read."
+            }
+            Self::SearchUnfinished => {
+                "The search for the values that were read ran out of time. Raise the listener's \
+                 max_request_duration."
             }
             Self::Authority => {
                 "The leak obtained a CA's certificate or key. What that CA signed cannot be traced."

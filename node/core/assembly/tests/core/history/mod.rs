@@ -6,6 +6,7 @@ mod objects;
 mod origins;
 mod paging;
 mod recording;
+mod search;
 mod storage;
 
 use std::sync::Arc;

@@ -319,6 +319,7 @@ fn an_approval_covers_child_namespaces_and_its_token_holds_the_response() {
     };
     let (_, leaked) = approve(bench.get_as(&client_token(&requester), "secret/data/a").unwrap());
     let (found, _) = approve(bench.post_as(&client_token(&requester), REVOKE, &leaked).unwrap());
-    assert!(unknown(&found).is_empty());
+    // The approval is for the revocation, and not for reading secrets.
+    assert_eq!(unknown(&found), ["secrets_skipped"]);
     assert_eq!(rows(&found["secrets"], "path"), ["secret/a"]);
 }

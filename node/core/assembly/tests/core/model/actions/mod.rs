@@ -42,6 +42,7 @@ pub(super) const ALL: &[Action] = &[
     action("read a secret", 90, 8, secrets::read),
     action("write a secret", 50, 3, secrets::write),
     action("edit a secret but keep a password", 50, 4, secrets::edit),
+    action("copy a password by hand", 50, 4, secrets::copy_by_hand),
     action("copy or move a secret", 50, 5, secrets::copy_or_move),
     action("change a group", 40, 2, guards::change_group),
     action("change a condition", 25, 2, guards::change_condition),

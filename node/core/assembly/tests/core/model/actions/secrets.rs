@@ -51,6 +51,12 @@ pub(super) fn edit(world: &mut World) -> Option<()> {
     put(world, namespace, name, stored(world, namespace, name)[0].number)
 }
 
+pub(super) fn copy_by_hand(world: &mut World) -> Option<()> {
+    let from = world.dice.pick(&NAMESPACES);
+    let password = stored(world, from, choose(world, from)?)[0].number;
+    put(world, world.dice.pick(&NAMESPACES), world.dice.pick(&SECRETS), password)
+}
+
 fn put(world: &mut World, namespace: Namespace, name: &str, password: u64) -> Option<()> {
     let host = format!("host-{}", world.dice.roll() % 1000);
     let data = world.dice.pick(&[

@@ -159,7 +159,8 @@ fn check_secrets(world: &mut World, leak: &[Credential], base: Namespace, report
     let rows = &report["secrets"];
     let expect_listed = |world: &mut World, path: &str, wrong_statuses: &[&str]| {
         let mut own = items(rows).filter(|row| row["path"].as_str() == path.strip_prefix(base));
-        if own.all(|row| wrong_statuses.contains(&text(&row["status"]))) {
+        // A report reveals nothing about namespaces outside its own.
+        if path.starts_with(base) && own.all(|row| wrong_statuses.contains(&text(&row["status"]))) {
             world.violate(LISTED, format!("{path} has one, and `secrets` is {rows}"));
         }
     };

@@ -1,0 +1,35 @@
+//! Everything that users have stored in a mount, for the search for a leaked value.
+
+use bytes::Bytes;
+
+use crate::{EngineError, Storage};
+
+/// A walk over every version that can still be read or restored. The versions of a secret are
+/// adjacent, newest first, and the trash comes last.
+pub trait StoredSecrets: Send {
+    /// The next version. Every call must get the same view of the storage.
+    ///
+    /// # Errors
+    /// As a read.
+    fn next(&mut self, storage: &mut dyn Storage) -> Result<Option<StoredVersion>, EngineError>;
+}
+
+/// One version of a secret.
+#[non_exhaustive]
+pub struct StoredVersion {
+    /// The secret's name within the mount.
+    pub name: String,
+    /// A JSON object.
+    pub data: Bytes,
+    /// Whether a newer version has replaced it.
+    pub is_replaced: bool,
+    /// Whether it is deleted or in the trash.
+    pub is_deleted: bool,
+}
+
+impl StoredVersion {
+    /// A current version.
+    pub fn new(name: String, data: Bytes) -> Self {
+        Self { name, data, is_replaced: false, is_deleted: false }
+    }
+}

@@ -17,6 +17,7 @@ mod client;
 mod cluster;
 mod config;
 mod connect;
+mod consequence;
 mod consistency;
 mod database;
 mod duration;
@@ -45,6 +46,7 @@ mod snapshot;
 mod stream;
 mod text;
 mod tls;
+mod tls_status;
 mod token_source;
 mod transaction;
 mod transit;
@@ -59,6 +61,7 @@ pub use config::{
     CertificateAuthority, ClientCertificate, Config, ReadLevel, ReadPreference, RetryLimits,
     Timeouts, Token,
 };
+pub use consequence::Consequence;
 pub use consistency::{LastWrite, with_state_age};
 pub use database::{Database, DatabaseCredentials};
 pub use duration::parse_duration;
@@ -77,6 +80,7 @@ pub use recovery::{Paused, RestoreOptions, RestoreReport, UndoneChanges};
 pub use retry::Backoff;
 pub use snapshot::{Restored, SnapshotDownload};
 pub use text::decode_text;
+pub use tls_status::{TlsStatus, fetch_ca};
 pub use token_source::TokenSource;
 pub use transaction::{OperationResult, Transaction, TransactionResult};
 pub use transit::Transit;

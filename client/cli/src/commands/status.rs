@@ -38,7 +38,8 @@ impl Status {
         status.version = context.style.version_of_node(status.version);
         let (paused, health) = (paused.as_ref(), read_health(context).await.unwrap_or_default());
         let Some(field) = &self.field else {
-            let shown = render_with(&status, paused, &health, format);
+            let notes = tls_warnings(context).await.unwrap_or_default();
+            let shown = render_with(&status, paused, &health, format).with_notes(&notes);
             let shows_leader = format.is_table() && status.leader_id != 0;
             return Ok(if shows_leader {
                 warn_without_quorum(context, shown).await
@@ -64,6 +65,16 @@ async fn read_health(context: &Context) -> Option<Value> {
         health = read => health,
         () = sleep(HEALTH_WAIT_MAX) => None,
     }
+}
+
+/// The node's warnings about its certificates, for standard error. Older servers have none.
+async fn tls_warnings(context: &Context) -> Option<String> {
+    let client = context.http_client().await.ok()?;
+    let warnings = tokio::select! {
+        status = client.tls_status() => status.ok()?.warnings,
+        () = sleep(HEALTH_WAIT_MAX) => return None,
+    };
+    Some(warnings.iter().flat_map(|warning| ["Warning: ", warning, "\n"]).collect())
 }
 
 /// Renders a node's status. The exit code shows whether it is sealed.

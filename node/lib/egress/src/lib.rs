@@ -5,6 +5,7 @@
 //! work with Vault work here. This crate opens no connection, and knows nothing about mounts.
 
 mod client_tls;
+mod fingerprint;
 mod identity;
 mod trust;
 
@@ -17,6 +18,7 @@ mod proxy_rules;
 mod socks;
 
 pub use client_tls::{ClientTls, Verification};
+pub use fingerprint::Fingerprint;
 pub use identity::Identity;
 pub use proxy::Proxy;
 pub use proxy_rules::ProxyRules;

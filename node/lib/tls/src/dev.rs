@@ -57,9 +57,12 @@ pub(crate) fn make_self_signed_server(names: &[String]) -> Result<DevCertificate
     Ok(DevCertificate { certificate_pem, key_pem: Zeroizing::new(key.serialize_pem()) })
 }
 
-fn server_params(names: &[String]) -> Result<CertificateParams, TlsError> {
+/// Strict verifiers, such as that of Python 3.13, require the key identifiers.
+pub(crate) fn server_params(names: &[String]) -> Result<CertificateParams, TlsError> {
     let named = CertificateParams::new(names.to_vec())?;
-    let mut params = authority::long_lived("conclave")?;
+    let mut params = authority::long_lived("conclave node")?;
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.use_authority_key_identifier_extension = true;
     params.subject_alt_names = named.subject_alt_names;
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -5,13 +5,18 @@
 //! never resumed, so every handshake proves possession of the key.
 
 mod any_client;
+mod api_ca;
 mod authority;
+mod auto;
 mod deprecated;
 mod dev;
+mod file_watch;
 mod identity;
+mod info;
 mod peer;
 mod pin;
 mod public;
+mod served;
 mod settings;
 
 #[cfg(test)]
@@ -24,13 +29,18 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 use zeroize::Zeroizing;
 
+pub use api_ca::ApiCa;
 pub use authority::request_pin;
 pub use authority::{CaCertificate, ClusterCa};
+pub use auto::{AutoCertificate, AutoTls, api_ca_file};
 pub use dev::{DevCa, DevCertificate, make_dev_ca, sign_dev_server};
+pub use file_watch::FileWatch;
 pub use identity::NodeIdentity;
+pub use info::{CertificateInfo, canonical_domain, canonical_host};
 pub use peer::{Expect, peer_client_config, peer_server_config};
 pub use pin::SpkiPin;
 pub use public::PublicTls;
+pub use served::CertificateSource;
 pub use settings::{TlsFiles, TlsPolicy, TlsServerOptions, TlsVersion};
 
 /// A certificate or TLS failure.

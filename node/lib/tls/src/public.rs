@@ -1,11 +1,11 @@
-//! The API listener's certificate: reloadable from files, or generated at start-up.
+//! The API listener's certificate: from files, from the cluster's CA, or self-signed.
 
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
@@ -13,16 +13,20 @@ use rustls::{RootCertStore, ServerConfig};
 use zeroize::Zeroizing;
 
 use crate::any_client::AnyClient;
-use crate::{TlsError, dev, provider, read_file};
+use crate::served::{CERTIFICATE, KEY, Served};
+use crate::{CertificateInfo, CertificateSource, TlsError, dev, provider, read_file};
 use crate::{TlsFiles, TlsServerOptions, TlsVersion};
 
 /// The API listener's certificate. [`PublicTls::reload`] replaces it for new connections.
 pub struct PublicTls {
-    source: Source,
-    current: RwLock<Arc<CertifiedKey>>,
+    /// `None` if an [`AutoCertificate`](crate::AutoCertificate) supplies the certificate.
+    origin: Option<Origin>,
+    current: RwLock<Arc<Served>>,
+    /// What prevents a renewal or a reload.
+    obstacle: Mutex<Option<&'static str>>,
 }
 
-enum Source {
+pub(crate) enum Origin {
     Files(TlsFiles),
     /// Generated at start-up; holds the certificate's PEM.
     Made(String),
@@ -34,8 +38,7 @@ impl PublicTls {
     /// # Errors
     /// [`TlsError`], which names the file.
     pub fn load(files: &TlsFiles) -> Result<Arc<Self>, TlsError> {
-        let current = RwLock::new(read(files)?);
-        Ok(Arc::new(Self { source: Source::Files(files.clone()), current }))
+        Ok(Self::serving(read(files)?, Some(Origin::Files(files.clone()))))
     }
 
     /// Generates a self-signed certificate for `names`.
@@ -44,17 +47,18 @@ impl PublicTls {
     /// [`TlsError::Make`] if a name is not valid.
     pub fn make(names: &[String]) -> Result<Arc<Self>, TlsError> {
         let made = dev::make_self_signed_server(names)?;
-        let key = certified(made.certificate_pem.as_bytes(), made.key_pem.as_bytes())
+        let (chain, key) = (made.certificate_pem.as_bytes(), made.key_pem.as_bytes());
+        let served = Served::parse(chain, key, CertificateSource::SelfSigned)
             .map_err(|what| TlsError::Make(what.to_owned()))?;
-        Ok(Arc::new(Self { source: Source::Made(made.certificate_pem), current: RwLock::new(key) }))
+        Ok(Self::serving(served, Some(Origin::Made(made.certificate_pem))))
     }
 
-    /// The generated certificate in PEM; `None` if it came from files.
+    /// The certificate in PEM, if [`Self::make`] generated it.
     #[must_use]
     pub fn made_certificate_pem(&self) -> Option<&str> {
-        match &self.source {
-            Source::Files(_) => None,
-            Source::Made(pem) => Some(pem),
+        match &self.origin {
+            Some(Origin::Made(pem)) => Some(pem),
+            _ => None,
         }
     }
 
@@ -63,11 +67,51 @@ impl PublicTls {
     /// # Errors
     /// [`TlsError`], which names the file. The previous certificate stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
-        if let Source::Files(files) = &self.source {
-            let fresh = read(files)?;
-            *self.current.write().unwrap_or_else(PoisonError::into_inner) = fresh;
+        if let Some(files) = self.files() {
+            self.install(read(files)?);
         }
         Ok(())
+    }
+
+    /// Where the current certificate comes from.
+    #[must_use]
+    pub fn source(&self) -> CertificateSource {
+        self.served().source
+    }
+
+    /// The current certificate.
+    #[must_use]
+    pub fn leaf(&self) -> CertificateInfo {
+        self.served().leaf().clone()
+    }
+
+    /// The root certificate, if the chain ends with it.
+    #[must_use]
+    pub fn ca(&self) -> Option<CertificateInfo> {
+        self.served().ca().cloned()
+    }
+
+    /// Why clients reject the certificate at the Unix time `now_s`, or for `host`.
+    #[must_use]
+    pub fn problems(&self, host: Option<&str>, now_s: u64) -> Vec<String> {
+        let leaf = self.leaf();
+        let dates = leaf.date_warning(LEAF, now_s).filter(|_| !leaf.is_valid(now_s));
+        let name = host.filter(|host| !leaf.covers(host));
+        let name = name.map(|host| format!("{LEAF} is for {:?}, not for {host}", leaf.names));
+        dates.into_iter().chain(name).collect()
+    }
+
+    /// What needs attention at the Unix time `now_s`. No message names a file or a host, so anyone
+    /// may read them.
+    #[must_use]
+    pub fn warnings(&self, now_s: u64) -> Vec<String> {
+        let served = self.served();
+        let subjects = [LEAF].into_iter().chain(std::iter::repeat("a CA in the TLS chain"));
+        let dates = served.chain.iter().zip(subjects);
+        let dates = dates.filter_map(|(info, subject)| info.date_warning(subject, now_s));
+        let obstacle = *self.obstacle.lock().unwrap_or_else(PoisonError::into_inner);
+        let temporary = (served.source == CertificateSource::Temporary).then_some(TEMPORARY);
+        dates.chain(obstacle.into_iter().chain(temporary).map(str::to_owned)).collect()
     }
 
     /// The server configuration, which offers HTTP/2 and HTTP/1.1.
@@ -114,6 +158,37 @@ impl PublicTls {
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Arc::new(config))
     }
+
+    pub(crate) fn serving(served: Served, origin: Option<Origin>) -> Arc<Self> {
+        served.warn_of_old_version();
+        Arc::new(Self {
+            origin,
+            current: RwLock::new(Arc::new(served)),
+            obstacle: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn served(&self) -> Arc<Served> {
+        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn install(&self, served: Served) {
+        served.warn_of_old_version();
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(served);
+    }
+
+    pub(crate) fn files(&self) -> Option<&TlsFiles> {
+        match &self.origin {
+            Some(Origin::Files(files)) => Some(files),
+            _ => None,
+        }
+    }
+
+    /// Returns whether it changed.
+    pub(crate) fn set_obstacle(&self, obstacle: Option<&'static str>) -> bool {
+        let mut kept = self.obstacle.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *kept, obstacle) != obstacle
+    }
 }
 
 impl fmt::Debug for PublicTls {
@@ -124,43 +199,19 @@ impl fmt::Debug for PublicTls {
 
 impl ResolvesServerCert for PublicTls {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner)))
+        Some(self.served().key.clone())
     }
 }
 
-fn read(paths: &TlsFiles) -> Result<Arc<CertifiedKey>, TlsError> {
+pub(crate) fn read(paths: &TlsFiles) -> Result<Served, TlsError> {
     let certificate = read_pem(&paths.certificate)?;
     let key = read_pem(&paths.key)?;
-    certified(certificate.as_bytes(), key.as_bytes()).map_err(|what| match what {
+    let served = Served::parse(certificate.as_bytes(), key.as_bytes(), CertificateSource::Files);
+    served.map_err(|what| match what {
         CERTIFICATE => TlsError::Content { path: paths.certificate.clone(), what },
         KEY => TlsError::Content { path: paths.key.clone(), what },
         _ => TlsError::Mismatch(paths.certificate.display().to_string()),
     })
-}
-
-/// Parses a chain and its key. The error names the invalid part.
-fn certified(chain_pem: &[u8], key_pem: &[u8]) -> Result<Arc<CertifiedKey>, &'static str> {
-    let chain: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(chain_pem)
-        .collect::<Result<_, _>>()
-        .map_err(|_| CERTIFICATE)?;
-    if chain.is_empty() {
-        return Err(CERTIFICATE);
-    }
-    let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(|_| KEY)?;
-    let key = provider().key_provider.load_private_key(key).map_err(|_| KEY)?;
-    // `CertifiedKey::from_der` would reject certificates older than X.509 version 3.
-    let (_, leaf) = x509_parser::parse_x509_certificate(&chain[0]).map_err(|_| CERTIFICATE)?;
-    if key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
-        return Err("pair");
-    }
-    if leaf.version() != x509_parser::x509::X509Version::V3 {
-        tracing::warn!(
-            "the TLS certificate is X.509 version {} and has no subject alternative names, so most \
-             clients reject it; issue a version 3 certificate",
-            leaf.version().0 + 1
-        );
-    }
-    Ok(Arc::new(CertifiedKey::new(chain, key)))
 }
 
 /// Requires a client certificate that a CA in `ca_file` issued.
@@ -178,5 +229,6 @@ fn read_pem(path: &Path) -> Result<Zeroizing<String>, TlsError> {
     Ok(Zeroizing::new(conclave_system::text::decode(&read_file(path)?)))
 }
 
-const CERTIFICATE: &str = "certificate";
-const KEY: &str = "private key";
+const LEAF: &str = "the TLS certificate";
+const TEMPORARY: &str = "the TLS certificate is from a temporary CA until this node is unsealed in \
+    a cluster whose leader has `tls_auto`; that CA is `tls/api-ca.crt` in the data directory";

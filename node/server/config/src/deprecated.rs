@@ -57,6 +57,7 @@ pub struct Extensions {
     pub local_reads: Option<LocalReads>,
     pub plugins: Option<PluginConfig>,
     memory_budget: Option<u64>,
+    auto_tls: Option<crate::AutoTls>,
     /// The schedules whose destination [`BackupDestination`] cannot express.
     backups: Vec<Schedule>,
 }
@@ -119,7 +120,7 @@ fn split(config: NodeConfig) -> (Config, Extensions) {
         let Schedule { name, interval, retain, .. } = schedule;
         backups.push(BackupSchedule { name, interval, retain, destination });
     }
-    let NodeConfig { labels, local_reads, plugins, memory_budget, .. } = config;
+    let NodeConfig { labels, local_reads, plugins, memory_budget, auto_tls, .. } = config;
     let released = Config {
         backups,
         listeners: config.listeners,
@@ -146,7 +147,10 @@ fn split(config: NodeConfig) -> (Config, Extensions) {
         danger_record_peer_frames: config.danger_record_peer_frames,
         warnings: config.warnings,
     };
-    (released, Extensions { labels, local_reads, plugins, memory_budget, backups: others })
+    (
+        released,
+        Extensions { labels, local_reads, plugins, memory_budget, auto_tls, backups: others },
+    )
 }
 
 impl From<(Config, Extensions)> for NodeConfig {
@@ -164,6 +168,7 @@ impl From<(Config, Extensions)> for NodeConfig {
             local_reads: extensions.local_reads,
             plugins: extensions.plugins,
             memory_budget: extensions.memory_budget,
+            auto_tls: extensions.auto_tls,
             listeners: config.listeners,
             cluster_address: config.cluster_address,
             more_cluster_addresses: config.more_cluster_addresses,

@@ -9,6 +9,7 @@
 
 mod advertised;
 mod audit;
+mod auto_tls;
 mod backup;
 mod deprecated;
 mod error;
@@ -49,7 +50,7 @@ pub use backup::{
 };
 pub use conclave_audit::sinks::AuditConfig;
 pub use conclave_system::{Address, ApiAddr, NodeName};
-pub use conclave_tls::{TlsFiles, TlsPolicy, TlsVersion};
+pub use conclave_tls::{AutoTls, TlsFiles, TlsPolicy, TlsVersion};
 #[doc(hidden)]
 pub use deprecated::*;
 pub use error::ConfigError;
@@ -73,6 +74,8 @@ use source::Source;
 pub struct NodeConfig {
     /// The API listeners; at least one.
     pub listeners: Vec<Listener>,
+    /// Set if a listener has `tls_auto`.
+    pub auto_tls: Option<AutoTls>,
     /// The address on which this node listens for peers and joining nodes.
     pub cluster_address: Address,
     /// The `cluster_address` values of further listeners.
@@ -165,7 +168,8 @@ impl NodeConfig {
         let mut warnings = Vec::new();
         root.apply(overrides, "");
         vault::ignore(&mut root, vault::ROOT, &mut warnings);
-        let (mut listeners, cluster) = listener::read(&mut root, &mut warnings)?;
+        let mut auto = None;
+        let (mut listeners, cluster) = listener::read(&mut root, &mut auto, &mut warnings)?;
         listener::read_default_duration(&mut root, &mut listeners)?;
         let seal = seal::read(&mut root, overrides, &mut warnings)?;
         let initialize = initialize::read(&mut root, &seal, &mut warnings)?;
@@ -178,6 +182,7 @@ impl NodeConfig {
             advertised::read_cluster(&mut root, storage.kind, &listeners, cluster, &api_addr)?;
         let backups = backup::read(&mut root, &mut warnings)?;
         let config = Self {
+            auto_tls: auto.map(|it| auto_tls::with_own_names(it, &root, &api_addr)).transpose()?,
             seal,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
             vault_compat: read_vault_compat(&mut root)?,

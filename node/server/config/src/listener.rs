@@ -7,10 +7,10 @@ use conclave_gateway::{
     CertificateHeader, HttpTimeouts, JsonLimits, Proxies, ResponseHeaders, Restrictions,
 };
 use conclave_mount::Networks;
-use conclave_tls::{TlsFiles, TlsPolicy, TlsVersion};
+use conclave_tls::{AutoTls, TlsFiles, TlsPolicy, TlsVersion};
 
 use crate::section::Section;
-use crate::{Address, ConfigError, headers, vault};
+use crate::{Address, ConfigError, auto_tls, headers, vault};
 
 /// An API listener and its limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,6 +78,7 @@ pub enum ProxyProtocol {
 /// Returns the API listeners, of which there is at least one, and their `cluster_address` values.
 pub(crate) fn read(
     root: &mut Section,
+    auto: &mut Option<AutoTls>,
     warnings: &mut Vec<String>,
 ) -> Result<(Vec<Listener>, Vec<Address>), ConfigError> {
     let (mut listeners, mut cluster) = (Vec::new(), Vec::new());
@@ -96,7 +97,9 @@ pub(crate) fn read(
             return Err(section.invalid("address", NO_NEXT_PORT));
         }
         cluster.extend(given.filter(|given| !cluster.contains(given)));
-        listeners.push(read_listener(address, socket, &mut section, warnings)?);
+        let listener = read_listener(address, socket, &mut section, warnings)?;
+        auto_tls::read(&mut section, (listeners.len(), &listener), auto, warnings)?;
+        listeners.push(listener);
         section.finish(warnings)?;
     }
     if listeners.is_empty() {

@@ -15,6 +15,7 @@ impl NodeConfig {
         // No `..`: a new key must be compared here, or be applied by a reload.
         let Self {
             listeners,
+            auto_tls,
             cluster_address,
             more_cluster_addresses,
             settings,
@@ -48,7 +49,7 @@ impl NodeConfig {
             && self.cluster_address == *cluster_address
             && self.more_cluster_addresses == *more_cluster_addresses;
         let changes = [
-            ("listener", !same_listeners),
+            ("listener", !same_listeners || self.auto_tls != *auto_tls),
             ("storage", self.storage != storage || self.labels != *labels),
             ("danger_development_mode", self.settings.development != *development),
             ("cluster_name", self.cluster_name != *cluster_name),

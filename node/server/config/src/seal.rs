@@ -115,6 +115,22 @@ impl Seal {
         Ok(Seals::new(seals, mode, ports.clone()))
     }
 
+    /// Describes each enabled static seal whose key file is missing or holds no key. A pipe is not
+    /// checked, because that would consume the key.
+    #[must_use]
+    pub fn key_file_problems(&self) -> Vec<String> {
+        let enabled = self.to_blocks().blocks.into_iter().filter(|block| !block.disabled);
+        let check = |block: Block| {
+            let Key::Static { current: KeySource::File(file), .. } = block.key else { return None };
+            if file.exists() && !file.is_file() && !file.is_dir() {
+                return None;
+            }
+            let key = conclave_seal::static_recipient(&Self::StaticFile(file).to_provider());
+            key.err().map(|error| error.to_string())
+        };
+        enabled.filter_map(check).collect()
+    }
+
     pub(crate) fn sanitized(&self) -> Vec<Value> {
         let blocks = self.to_blocks().blocks;
         let automatic = blocks.iter().map(|one| (one.kind(), one.name.as_str(), one.disabled));

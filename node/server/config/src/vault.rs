@@ -107,8 +107,8 @@ pub(crate) const LISTENER: &[Ignored] = &[
     ("tls_acme_http_challenge_port", NO_ACME),
     ("tls_acme_key_type", NO_ACME),
     ("tls_acme_test_ca_directory", NO_ACME),
-    ("tls_auto_reload", RELOAD_BY_SIGNAL),
-    ("tls_auto_reload_interval", RELOAD_BY_SIGNAL),
+    ("tls_auto_reload", ALWAYS_RELOADED),
+    ("tls_auto_reload_interval", ALWAYS_RELOADED),
     ("tls_key_exchange_preferences", NOT_IMPLEMENTED),
     ("tls_prefer_server_cipher_suites", None),
     ("x_forwarded_for_client_cert_header_decoders", None),
@@ -196,6 +196,6 @@ const NO_DOWNLOADS: Option<&str> =
 const NO_ROTATION: Option<&str> = Some("rotate `log_file` externally, then send SIGHUP");
 const NOT_IMPLEMENTED: Option<&str> = Some("this feature is not implemented");
 const NOT_PUSHED: Option<&str> = Some("metrics are not pushed; scrape sys/metrics");
-const RELOAD_BY_SIGNAL: Option<&str> = Some("send SIGHUP to reload certificates");
+const ALWAYS_RELOADED: Option<&str> = Some("changed certificates are always reloaded");
 const TOKEN_UNLESS_COMPAT: Option<&str> =
     Some("starting this operation requires a token unless `compat` is set");

@@ -62,4 +62,5 @@ pub use response_headers::ResponseHeaders;
 pub use restrictions::Restrictions;
 pub use service::{
     InitRequest, InitResponse, JoinRequest, NodeStatus, Readiness, Service, SnapshotBytes,
+    TlsStatus,
 };

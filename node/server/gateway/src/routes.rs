@@ -56,10 +56,12 @@ impl OidcEndpoint {
 }
 
 /// The routes that the node serves itself, without the envelope and mostly without a token.
-pub(crate) const DIRECT_ROUTES: [&str; 7] = [
+pub(crate) const DIRECT_ROUTES: [&str; 9] = [
     "sys/health",
     "sys/seal-status",
     "sys/leader",
+    "sys/tls",
+    "sys/tls/ca",
     "sys/init",
     "sys/unseal",
     "sys/storage/raft/join",

@@ -1,5 +1,6 @@
 //! The interface that the gateway requires of a node.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bytes::Bytes;
@@ -105,6 +106,34 @@ impl Readiness {
     }
 }
 
+/// The body of `sys/tls`. The default describes a node without TLS.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct TlsStatus {
+    /// Where the certificate comes from.
+    pub source: &'static str,
+    /// When it expires, in RFC 3339.
+    pub expire_time: Option<String>,
+    /// The SHA-256 of `ca_certificate`, in hex.
+    pub ca_fingerprint: Option<String>,
+    /// The root of the chain, in PEM.
+    pub ca_certificate: Option<String>,
+    /// What needs an operator's attention.
+    pub warnings: BTreeSet<String>,
+}
+
+impl Default for TlsStatus {
+    fn default() -> Self {
+        Self {
+            source: "none",
+            expire_time: None,
+            ca_fingerprint: None,
+            ca_certificate: None,
+            warnings: BTreeSet::new(),
+        }
+    }
+}
+
 /// The parameters of `sys/init`.
 #[derive(Debug, Clone, Copy)]
 pub struct InitRequest {
@@ -184,6 +213,11 @@ pub trait Service: Send + Sync + 'static {
         _consistency: Consistency,
     ) -> BoxFuture<'_, Result<Response, Error>> {
         self.call_detached(request, hangup)
+    }
+
+    /// The state of this node's API certificate.
+    fn tls_status(&self) -> TlsStatus {
+        TlsStatus::default()
     }
 
     /// The leader's URL, if `request` would be forwarded.

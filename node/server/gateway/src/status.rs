@@ -18,9 +18,16 @@ pub(crate) fn document(path: &str, dispatcher: &Dispatcher) -> Option<Result<Byt
         }
         "sys/seal-status" => Some(seal_status_json(&dispatcher.status(), dispatcher)),
         "sys/leader" => Some(leader_json(&dispatcher.status(), dispatcher)),
+        "sys/tls" => Some(to_json(&dispatcher.service.tls_status())),
+        "sys/tls/ca" => Some(ca_pem(dispatcher).and_then(|pem| to_json(&pem))),
         "sys/init" => Some(initialized_json(&dispatcher.status())),
         _ => None,
     }
+}
+
+/// The body of `sys/tls/ca`.
+pub(crate) fn ca_pem(dispatcher: &Dispatcher) -> Result<String, ApiError> {
+    dispatcher.service.tls_status().ca_certificate.ok_or_else(ApiError::not_found)
 }
 
 /// The body of `sys/health`.

@@ -39,11 +39,13 @@ mod unseal;
 mod announce;
 mod autopilot;
 mod backups;
+mod certificates;
 mod history;
 mod key_ceremonies;
 mod membership;
 mod peer_unseal;
 mod plugin_check;
+pub mod tickets;
 
 // Services that the others build on.
 mod auditor;

@@ -103,6 +103,12 @@ const GAUGES: &[Description] = &[
     ("conclave_core_sealed", Unit::Count, "1 if this node is sealed"),
     ("conclave_lease_revocations_pending", Unit::Count, "Ended leases that await revocation"),
     ("conclave_lease_revocations_failing", Unit::Count, "Leases whose revocation has failed"),
+    (
+        "conclave_tls_certificate_remaining_seconds",
+        Unit::Seconds,
+        "Time until a certificate expires",
+    ),
+    ("conclave_tls_certificate_warning", Unit::Count, "1 if a certificate needs attention"),
     ("conclave_seal_healthy", Unit::Count, "1 if every seal passed its last check"),
     ("conclave_seal_key_shares", Unit::Count, "Unseal or recovery shares of the cluster"),
     ("conclave_state_overlay_bytes", Unit::Bytes, "Applied state not yet written to disk"),

@@ -2,6 +2,7 @@
 
 mod attempt;
 mod autopilot;
+mod ca;
 mod generate_root;
 mod init;
 mod join_token;
@@ -55,6 +56,9 @@ pub(crate) enum Operator {
     Rotate(rotate::Rotate),
     /// Show the status of the active encryption key
     KeyStatus(key_status::KeyStatus),
+    /// Print the CA certificate of the API, and its fingerprint
+    #[command(after_help = "Example:\n  conclave operator ca -fingerprint=HEX > ca.crt")]
+    Ca(ca::Ca),
     /// List or change cluster members
     Members(members::Members),
     /// Show the cluster's regions, or move the leader or the voters to one
@@ -97,6 +101,7 @@ impl Operator {
             Self::Rekey(rekey) => rekey.run(context).await,
             Self::Rotate(rotate) => rotate.run(context).await,
             Self::KeyStatus(key_status) => key_status.run(context).await,
+            Self::Ca(ca) => ca.run(context).await,
             Self::Members(members) => members.run(context).await,
             Self::Region(region) => region.run(context).await,
             Self::JoinToken(join_token) => join_token.run(context).await,

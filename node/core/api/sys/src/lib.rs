@@ -15,7 +15,6 @@ mod ha_status;
 mod join_token;
 mod key_routes;
 mod key_shares;
-mod kv_lint;
 mod lease_quotas;
 mod leases;
 mod limit_routes;
@@ -28,6 +27,7 @@ mod node;
 mod password_policies;
 mod pause;
 mod policies;
+mod policy_lint;
 mod policy_versions;
 mod quota_path;
 mod quotas;
@@ -107,6 +107,10 @@ fn cluster_routes() -> Vec<Endpoint> {
             .does(CHANGES)
             .removes()
             .node_action()
+            .sudo(),
+        post("sys/rotate/tls-ca", "Replace the CA of the API certificates.", node::rotate_api_ca)
+            .does(CHANGES)
+            .cluster_action()
             .sudo(),
         post("sys/step-down", "Transfer leadership to another voter.", node::step_down)
             .does(CHANGES)
@@ -258,6 +262,7 @@ fn policy_routes() -> Vec<Endpoint> {
             .read_only(),
         post("sys/policies/lint", "Check a policy for likely mistakes.", policies::lint)
             .does(SHOWS)
+            .uncounted()
             .read_only(),
         list("sys/policies/acl", "List policies.", policies::list).does(SHOWS),
         get("sys/policies/acl/*name", "Read a policy.", policies::read).does(SHOWS),

@@ -12,6 +12,8 @@ pub const NODE_ROUTES: &[Route] = &[
     route("sys/health", &[Read], "Report this node's health in the status code."),
     route("sys/leader", &[Read], "Read the cluster's leader."),
     route("sys/seal-status", &[Read], "Read this node's seal status."),
+    route("sys/tls", &[Read], "Read the expiry and the CA of this node's TLS certificate."),
+    route("sys/tls/ca", &[Read], "Download the CA of this node's TLS certificate."),
     route("sys/init", &[Read], "Read whether the cluster is initialised."),
     route("sys/init", &[Write], "Initialise the cluster and return its key shares and root token.")
         .body::<InitBody>(),
@@ -24,6 +26,8 @@ pub const NODE_ROUTES: &[Route] = &[
         "Submit a key share for a forced promotion.",
     )
     .body::<PromoteBody>(),
+    route("sys/storage/ticket", &[Write], "Redeem a ticket issued on this node's machine.")
+        .body::<TicketBody>(),
 ];
 
 const fn route(
@@ -52,6 +56,14 @@ struct InitBody {
     root_token_pgp_key: Option<String>,
     /// 0 or 1: an automatic seal stores the whole root key.
     stored_shares: Option<u8>,
+}
+
+#[derive(JsonSchema)]
+struct TicketBody {
+    /// The ticket's secret.
+    ticket: String,
+    /// A random value. Only requests with the first claimant can redeem the ticket again.
+    claimant: String,
 }
 
 #[derive(JsonSchema)]

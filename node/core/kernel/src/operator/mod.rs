@@ -97,6 +97,12 @@ pub trait Operator: KeyCeremonies {
         Box::pin(async { Err(Error::not_found()) })
     }
 
+    /// Replaces the CA of the API certificates with one that may also issue for `domains`. Returns
+    /// its certificate and fingerprint. Runs on the leader.
+    fn rotate_api_ca(&self, _domains: Vec<String>) -> BoxFuture<'_, Result<Value, Error>> {
+        Box::pin(async { Err(Error::not_found()) })
+    }
+
     /// The status of each backup schedule, by name.
     ///
     /// # Errors

@@ -190,7 +190,7 @@ impl HttpApi {
         if !DIRECT_ROUTES.contains(&path) {
             return Ok(Box::pin(self.logical(path, request, peer)).await?.map(full_body));
         }
-        if !["sys/seal-status", "sys/leader"].contains(&path) {
+        if !["sys/seal-status", "sys/leader", "sys/tls", "sys/tls/ca"].contains(&path) {
             head::require_root_namespace(request.headers())?;
         }
         head::reject_idempotency(request.method(), request.headers())?;
@@ -198,6 +198,8 @@ impl HttpApi {
             "sys/health" => self.health(&request),
             "sys/seal-status" => self.seal_status(&request),
             "sys/leader" => self.leader(&request),
+            "sys/tls" => self.tls(&request),
+            "sys/tls/ca" => self.tls_ca(&request),
             "sys/init" => Box::pin(self.init(request)).await,
             "sys/unseal" => Box::pin(self.unseal(request)).await,
             "sys/storage/raft/join" => Box::pin(self.join(request)).await,

@@ -1,15 +1,15 @@
-//! The status endpoints: `sys/health`, `sys/seal-status` and `sys/leader`.
+//! The status endpoints: `sys/health`, `sys/seal-status`, `sys/leader` and `sys/tls`.
 
 use bytes::Bytes;
 use conclave_mount::fields::parse_bool;
-use http::{Method, Request, StatusCode};
+use http::{HeaderValue, Method, Request, StatusCode, header};
 
 use super::{HttpApi, HttpResult, json_response, require_method, sdk};
 use crate::NodeStatus;
 use crate::error::ApiError;
 use crate::head::{self, Query};
 use crate::request_body::RequestBody;
-use crate::status::{health_json, is_leader, leader_json, seal_status_json};
+use crate::status::{ca_pem, health_json, is_leader, leader_json, seal_status_json, to_json};
 
 impl HttpApi {
     /// `sys/health`. The status code reports the node's state, and load balancers can override it.
@@ -34,6 +34,21 @@ impl HttpApi {
             body = sdk::with_node_status(&body, &status)?;
         }
         Ok(json_response(StatusCode::OK, body))
+    }
+
+    /// `sys/tls`.
+    pub(super) fn tls(&self, request: &Request<RequestBody>) -> HttpResult {
+        require_method(request.method(), &[Method::GET])?;
+        Ok(json_response(StatusCode::OK, to_json(&self.dispatcher.service.tls_status())?))
+    }
+
+    /// `sys/tls/ca`.
+    pub(super) fn tls_ca(&self, request: &Request<RequestBody>) -> HttpResult {
+        require_method(request.method(), &[Method::GET])?;
+        let mut response = json_response(StatusCode::OK, ca_pem(&self.dispatcher)?);
+        let media_type = HeaderValue::from_static("application/pem-certificate-chain");
+        response.headers_mut().insert(header::CONTENT_TYPE, media_type);
+        Ok(response)
     }
 
     /// `sys/leader`.

@@ -99,19 +99,7 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
     }
     refuse_vault_data(&config.storage)?;
     if arguments.verify_only {
-        if let Some(path) = &config.log_file {
-            logging::check_file(path).context("cannot open `log_file`")?;
-        }
-        for listener in &config.listeners {
-            load_public_tls(listener, &config)?;
-        }
-        config.seal.open(plugins.key_services, &system::ports())?;
-        BackupScheduler::check(&config, &plugins, system::ports())?;
-        match config.plugins.as_ref().map(|config| plugins.external_for(config)) {
-            Some(Err(disabled)) => println!("The configuration is valid, but {}", disabled.0),
-            _ => println!("The configuration is valid."),
-        }
-        return Ok(());
+        return verify(&config, &plugins);
     }
     let mut temporary = None;
     if config.storage.kind == StorageKind::InMemory {
@@ -121,6 +109,34 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
         tracing::warn!(%path, "`storage \"inmem\"` uses a temporary directory, deleted on exit");
     }
     serve(&arguments, &config, &logging, hangup, plugins).await
+}
+
+/// Fails for what prevents a start, and for what would leave the node sealed or unreachable.
+fn verify(config: &NodeConfig, plugins: &Plugins) -> anyhow::Result<()> {
+    if let Some(path) = &config.log_file {
+        logging::check_file(path).context("cannot open `log_file`")?;
+    }
+    let certificates = load_certificates(config)?;
+    config.seal.open(plugins.key_services, &system::ports())?;
+    BackupScheduler::check(config, plugins, system::ports())?;
+    let now_s = system::ports().clock.wall_ms() / 1000;
+    let (mut errors, mut warnings) = (config.seal.key_file_problems(), Vec::new());
+    for (listener, tls) in config.listeners.iter().zip(&certificates) {
+        let (Some(files), Some(tls)) = (&listener.tls_files, tls) else { continue };
+        let in_file = |text| format!("{text} ({})", files.certificate.display());
+        errors.extend(tls.problems(None, now_s).into_iter().map(in_file));
+        warnings.extend(tls.warnings(now_s).into_iter().map(in_file));
+    }
+    warnings.extend(name_warning(config, &certificates));
+    for warning in warnings.iter().filter(|warning| !errors.contains(warning)) {
+        tracing::warn!("{warning}");
+    }
+    anyhow::ensure!(errors.is_empty(), "{}", errors.join("; "));
+    match config.plugins.as_ref().map(|config| plugins.external_for(config)) {
+        Some(Err(disabled)) => println!("The configuration is valid, but {}", disabled.0),
+        _ => println!("The configuration is valid."),
+    }
+    Ok(())
 }
 
 async fn serve(
@@ -137,11 +153,13 @@ async fn serve(
     let metrics = Metrics::install()?;
     memory_budget::apply(config.memory_budget);
     panics::install_hook();
-    let mut public = Vec::new();
-    for listener in &config.listeners {
-        public.push((listener, load_public_tls(listener, config)?, Bound::bind(listener).await?));
+    let loaded = load_certificates(config)?;
+    for warning in config.seal.key_file_problems().into_iter().chain(name_warning(config, &loaded))
+    {
+        tracing::warn!("{warning}");
     }
-    let certificates: Vec<_> = public.iter().filter_map(|(_, tls, _)| tls.clone()).collect();
+    let certificates: Vec<_> = loaded.iter().flatten().cloned().collect();
+    let public = try_join_all(config.listeners.iter().map(Bound::bind)).await?;
     let mut cluster = Vec::new();
     for address in [&config.cluster_address].into_iter().chain(&config.more_cluster_addresses) {
         cluster.push(bind(address, "listener.tcp.cluster_address").await?);
@@ -157,7 +175,8 @@ async fn serve(
 
     let (stop_listening, listening) = watch::channel(false);
     let mut apis = Vec::new();
-    for (listener, tls, bound) in public {
+    let served = node.certificates.watch(loaded);
+    for ((listener, tls), bound) in config.listeners.iter().zip(served).zip(public) {
         let api = PublicListener::new(listener, tls.as_ref(), node.clone())?;
         apis.push(api.serve_bound(bound, listening.clone()));
     }
@@ -236,6 +255,24 @@ fn allow_open_files() {
     }
 }
 
+/// The certificate of each listener, except that of `tls_auto`, which needs the data directory.
+fn load_certificates(config: &NodeConfig) -> anyhow::Result<Vec<Option<Arc<PublicTls>>>> {
+    let load = |(index, listener)| match &config.auto_tls {
+        Some(auto) if auto.listeners.contains(&index) => Ok(None),
+        _ => load_public_tls(listener, config),
+    };
+    config.listeners.iter().enumerate().map(load).collect()
+}
+
+/// Reports that no certificate names the host of `api_addr`. That is no error: it may be a proxy.
+fn name_warning(config: &NodeConfig, loaded: &[Option<Arc<PublicTls>>]) -> Option<String> {
+    let host = config.api_addr.address().host();
+    let leaves: Vec<_> = loaded.iter().flatten().map(|tls| tls.leaf()).collect();
+    let names = &leaves.first()?.names;
+    (config.auto_tls.is_none() && !leaves.iter().any(|leaf| leaf.covers(host)))
+        .then(|| format!("the TLS certificate is for {names:?}, not for {host} (`api_addr`)"))
+}
+
 /// The configured certificate or a self-signed one. `None` for a listener without TLS.
 fn load_public_tls(
     listener: &Listener,
@@ -254,7 +291,10 @@ fn load_public_tls(
     let tls = match &listener.tls_files {
         Some(files) => PublicTls::load(files)?,
         None => {
-            tracing::warn!("`tls_cert_file` is not set: using a temporary self-signed certificate");
+            tracing::warn!(
+                "`tls_cert_file` is not set: using a temporary self-signed certificate; set \
+                 `tls_auto = true` for a lasting one"
+            );
             PublicTls::make(&[config.api_addr.address().host().to_owned()])?
         }
     };

@@ -210,7 +210,9 @@ fn write_node(
             let mut names = vec![node.api.ip().to_string(), "localhost".to_owned()];
             names.extend_from_slice(&options.tls_names);
             let made = sign_dev_server(ca, &names)?;
-            write_private(&directory.join("api.crt"), made.certificate_pem.as_bytes())?;
+            // With the root in the chain, clients can obtain it by its fingerprint.
+            let chain = made.certificate_pem + &ca.certificate_pem;
+            write_private(&directory.join("api.crt"), chain.as_bytes())?;
             write_private(&directory.join("api.key"), made.key_pem.as_bytes())?;
             config["listener"]["tcp"]["tls_cert_file"] = json!("api.crt");
             config["listener"]["tcp"]["tls_key_file"] = json!("api.key");

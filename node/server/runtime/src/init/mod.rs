@@ -19,6 +19,7 @@ use crate::auditor::Auditor;
 use crate::backup::BackupKey;
 use crate::backups::BACKUP_SEED;
 use crate::base::Base;
+use crate::certificates::Certificates;
 use crate::cluster_ca;
 use crate::errors::{already_initialized, from_barrier, internal};
 use crate::forwarding::Forwarder;
@@ -39,9 +40,11 @@ pub(crate) struct Initializer {
     joiner: Arc<Joiner>,
     auditor: Arc<Auditor>,
     forwarder: Arc<Forwarder>,
+    certificates: Arc<Certificates>,
 }
 
 impl Initializer {
+    #[expect(clippy::too_many_arguments, reason = "one for each service that it uses")]
     pub(crate) fn new(
         base: &Arc<Base>,
         seals: &Arc<Seals>,
@@ -50,6 +53,7 @@ impl Initializer {
         joiner: &Arc<Joiner>,
         auditor: &Arc<Auditor>,
         forwarder: &Arc<Forwarder>,
+        certificates: &Arc<Certificates>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
@@ -59,7 +63,17 @@ impl Initializer {
             joiner: joiner.clone(),
             auditor: auditor.clone(),
             forwarder: forwarder.clone(),
+            certificates: certificates.clone(),
         })
+    }
+
+    /// Whether this node has no cluster, and will neither create nor join one by itself.
+    pub(crate) fn awaits_operator(&self) -> bool {
+        let config = &self.base.config;
+        self.replica.is_new()
+            && self.replica.successor().is_none()
+            && config.initialize.is_empty()
+            && config.storage.retry_join.is_empty()
     }
 
     /// Creates the cluster. Its audit records are the first in the configured logs.
@@ -127,11 +141,13 @@ impl Initializer {
             conclave_core::default_trash_retention(),
             (BACKUP_PUBLIC_KEY.to_owned(), backup_key.public().as_bytes().to_vec().into()),
         ]);
+        secrets.extend(self.certificates.initial_secret()?);
         // Issue the certificate first: after the commit, an error would lose the shares and root
         // token.
         self.replica.issue_certificate(&ca, &running)?;
         let (barrier, root_token) = Core::initialise(new, ports, secrets).await?;
         self.unsealer.start_serving(&transition, &running, barrier)?;
+        self.certificates.renew_now();
         Ok(InitResponse { keys: shares, root_token })
     }
 
@@ -182,5 +198,8 @@ fn invalid(error: SealError) -> Error {
     Error::invalid(error.to_string())
 }
 
+pub(crate) const SETUP_ADVICE: &str = "This node is not initialized. Stop it and run `conclaved \
+    setup`, which sets up TLS, the console and an administrator. To keep this configuration \
+    instead, run `conclave operator init`.";
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 const FIRST_ELECTION_MAX: Duration = Duration::from_secs(10);

@@ -12,6 +12,7 @@ use crate::autopilot::Autopilot;
 use crate::backup::Spool;
 use crate::backups::{BackupScheduler, Backups};
 use crate::base::Base;
+use crate::certificates::Certificates;
 use crate::contacts::Contacts;
 use crate::core_launcher::CoreLauncher;
 use crate::data_dir::DataDir;
@@ -35,11 +36,13 @@ use crate::replica::Replica;
 use crate::scaling::{Scaler, StatefulSets};
 use crate::seal_migration::SealMigrator;
 use crate::status::StatusReporter;
+use crate::tickets::Tickets;
 use crate::topology::Topology;
 use crate::unseal::Unsealer;
 use crate::workers::Scheduler;
 
 impl Node {
+    #[expect(clippy::too_many_lines, reason = "one statement for each service")]
     pub(super) fn assemble(
         base: Arc<Base>,
         boot_id: [u8; 16],
@@ -68,6 +71,7 @@ impl Node {
         let peers = PeerUnsealer::new(&base, &topology, &transport, &auditor);
         let membership =
             Membership::new(&base, &topology, identities, &transport, &auditor, secret.clone());
+        let certificates = Certificates::new(&base, &membership)?;
         let ceremonies = Ceremonies::new(&base, &seals, &migrator);
         let backups = Backups::new(&base, disk, &transport, &seals, &migrator, spool);
         let schedules = BackupScheduler::new(&base, &backups, network, plugins);
@@ -83,13 +87,22 @@ impl Node {
             let unsealer =
                 Unsealer::new(&base, &seals, identities, launcher, &migrator, &ceremonies, &peers);
             let joiner = Joiner::new(&base, &replica, &unsealer, &auditor, secret);
-            let initializer =
-                Initializer::new(&base, &seals, &replica, &unsealer, &joiner, &auditor, &forwarder);
+            let initializer = Initializer::new(
+                &base,
+                &seals,
+                &replica,
+                &unsealer,
+                &joiner,
+                &auditor,
+                &forwarder,
+                &certificates,
+            );
             let status =
                 StatusReporter::new(&base, &topology, &health, &unsealer, &joiner, &migrator);
             let housekeeper =
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             Self {
+                tickets: Tickets::new(&base, &auditor),
                 history: HistoryWriter::new(&base, &transport),
                 promoter: Promoter::new(&base, &topology, &unsealer, &housekeeper, &auditor),
                 rejoiner: Rejoiner::new(&base, &replica, &joiner, &unsealer, &contacts, &transport),
@@ -106,6 +119,7 @@ impl Node {
                 autopilot,
                 schedules,
                 backups,
+                certificates,
                 health,
                 ceremonies,
                 membership,

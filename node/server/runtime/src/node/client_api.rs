@@ -9,7 +9,7 @@ use conclave_core::{
 };
 use conclave_gateway::{
     Consistency, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Readiness, Service,
-    SnapshotBytes,
+    SnapshotBytes, TlsStatus,
 };
 use conclave_topology::Cause;
 use futures::future::BoxFuture;
@@ -20,8 +20,10 @@ use zeroize::Zeroizing;
 use super::Node;
 use crate::audit::fields;
 use crate::errors::{sealed, tiebreaker};
+use crate::init::SETUP_ADVICE;
 use crate::phase::Phase;
 use crate::promotion::Promoter;
+use crate::tickets::Tickets;
 
 impl Service for Node {
     fn respond(
@@ -37,6 +39,9 @@ impl Service for Node {
             return Box::pin(async move {
                 Ok(self.promoter.serve_client(request.request).await?.into())
             });
+        }
+        if Tickets::serves(&request) {
+            return Box::pin(async move { Ok(self.tickets.redeem(request.request).await?.into()) });
         }
         match &self.local_reads {
             Some(local) => {
@@ -70,6 +75,10 @@ impl Service for Node {
     ) -> BoxFuture<'_, Result<Response, Error>> {
         let served = self.respond(packed::unpack_request(request), hangup, consistency);
         Box::pin(async { packed::pack(served.await) })
+    }
+
+    fn tls_status(&self) -> TlsStatus {
+        self.certificates.status()
     }
 
     fn leader_for(&self, request: &Request) -> Option<String> {
@@ -195,7 +204,15 @@ impl Service for Node {
     }
 
     fn page(&self, path: &str, headers: &http::HeaderMap) -> Option<http::Response<&'static str>> {
-        self.console.filter(|_| self.base.config.ui)?(path, headers)
+        if self.base.config.ui {
+            return self.console?(path, headers);
+        }
+        if path != "/ui" && !path.starts_with("/ui/") {
+            return None;
+        }
+        let text = if self.initializer.awaits_operator() { SETUP_ADVICE } else { NO_CONSOLE };
+        let response = http::Response::builder().status(http::StatusCode::NOT_FOUND);
+        response.header(http::header::CONTENT_TYPE, "text/plain; charset=utf-8").body(text).ok()
     }
 
     fn allows_origin(&self, origin: &str) -> Option<bool> {
@@ -265,3 +282,6 @@ impl Node {
         status
     }
 }
+
+const NO_CONSOLE: &str =
+    "The web console is off. Set `ui = true` in the node's configuration, and restart it.";

@@ -43,11 +43,13 @@
 //! | `announce` | Exchanges addresses; checks that members can use new seals | |
 //! | `autopilot` | Removes dead members, places voters and the leader | The members' health |
 //! | `backups` | Saves, restores and schedules | Temporary files; concurrency limits |
+//! | `certificates` | Renews and reloads the API certificates | The certificates; a temporary CA |
 //! | `history` | Sends the access history to the leader, and compacts it there | |
 //! | `key_ceremonies` | Rekeys; generates root tokens | The attempts in progress |
 //! | `membership` | Admits and removes members | The names being admitted |
 //! | `peer_unseal` | Passes the root key between members | The ephemeral key; who received the root key |
 //! | `plugin_check` | Verifies the files of registered plugins | |
+//! | `tickets` | Redeems the tickets in the data directory | |
 //! | `auditor` | Audits init, unseal and join; commits log hashes | The audit devices |
 //! | `contacts` | Tracks which members are reachable, and where | The saved addresses |
 //! | `forwarding` | Runs requests here or on the leader | The request scheduler |
@@ -87,6 +89,7 @@ use crate::auditor::Auditor;
 use crate::autopilot::Autopilot;
 use crate::backups::{BackupScheduler, Backups};
 use crate::base::Base;
+use crate::certificates::Certificates;
 use crate::config::{NodeConfig, SpaceLimits};
 use crate::forwarding::Forwarder;
 use crate::health::HealthCheck;
@@ -106,6 +109,7 @@ use crate::scaling::Scaler;
 use crate::seal_migration::SealMigrator;
 use crate::status::StatusReporter;
 use crate::system;
+use crate::tickets::Tickets;
 use crate::tls::NodeIdentity;
 use crate::topology::Topology;
 use crate::unseal::Unsealer;
@@ -131,11 +135,13 @@ pub struct Node {
     autopilot: Arc<Autopilot>,
     schedules: Arc<BackupScheduler>,
     backups: Arc<Backups>,
+    pub(crate) certificates: Arc<Certificates>,
     health: Arc<HealthCheck>,
     history: Arc<HistoryWriter>,
     ceremonies: Arc<Ceremonies>,
     membership: Arc<Membership>,
     peer_unsealer: Arc<PeerUnsealer>,
+    tickets: Arc<Tickets>,
     auditor: Arc<Auditor>,
     forwarder: Arc<Forwarder>,
     local_reads: Option<Arc<LocalReads>>,
@@ -204,7 +210,9 @@ impl Node {
         self.promoter.spawn();
         self.rejoiner.spawn();
         self.health.spawn();
+        self.certificates.spawn();
         self.history.spawn();
+        self.tickets.spawn();
         crate::plugin_check::spawn(&self.base, &self.topology);
         self.local_reads.iter().for_each(LocalReads::spawn);
         if let Some(scaler) = &self.scaler {

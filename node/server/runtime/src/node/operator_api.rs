@@ -58,6 +58,10 @@ impl Operator for Node {
         Box::pin(self.autopilot.prefer_region(region))
     }
 
+    fn rotate_api_ca(&self, domains: Vec<String>) -> BoxFuture<'_, Result<Value, Error>> {
+        Box::pin(self.certificates.rotate_ca(domains))
+    }
+
     fn backup_statuses(&self) -> Result<Map<String, Value>, Error> {
         self.schedules.statuses()
     }

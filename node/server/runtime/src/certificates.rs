@@ -1,0 +1,206 @@
+//! Renews and reloads the API listeners' certificates, and reports their expiry. The CA of
+//! `tls_auto` is a cluster secret, so joins and backups carry it.
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
+
+use conclave_core::{Error, ErrorCode};
+use conclave_gateway::TlsStatus;
+use conclave_mount::format_time;
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use crate::base::Base;
+use crate::config::{ApiAddr, Listener};
+use crate::errors::internal;
+use crate::failure_streak::FailureStreak;
+use crate::membership::Membership;
+use crate::tls::{ApiCa, AutoCertificate, FileWatch, PublicTls, canonical_domain};
+
+pub(crate) struct Certificates {
+    base: Arc<Base>,
+    membership: Arc<Membership>,
+    auto: Option<Mutex<AutoCertificate>>,
+    /// The certificate of each listener, in the order of the configuration.
+    served: OnceLock<Vec<Option<Arc<PublicTls>>>>,
+}
+
+impl Certificates {
+    pub(crate) fn new(base: &Arc<Base>, membership: &Arc<Membership>) -> anyhow::Result<Arc<Self>> {
+        let auto = base.config.auto_tls.clone().map(|settings| {
+            let directory = &base.config.storage.path;
+            AutoCertificate::open(settings, directory, hosts(base), now_s(base)).map(Mutex::new)
+        });
+        let (base, membership) = (base.clone(), membership.clone());
+        let this = Self { base, membership, auto: auto.transpose()?, served: OnceLock::new() };
+        this.renew_now();
+        Ok(Arc::new(this))
+    }
+
+    /// Adds the automatic certificate to the listeners' `loaded` ones, and starts to watch them all.
+    pub(crate) fn watch(
+        self: &Arc<Self>,
+        mut loaded: Vec<Option<Arc<PublicTls>>>,
+    ) -> &[Option<Arc<PublicTls>>] {
+        for index in self.base.config.auto_tls.iter().flat_map(|auto| &auto.listeners) {
+            loaded[*index] = self.auto().map(|auto| auto.tls());
+        }
+        let served = self.served.get_or_init(|| loaded);
+        for (listener, tls) in self.listeners() {
+            let task =
+                watch_listener(self.base.ports.clone(), listener.address.to_string(), tls.clone());
+            self.base.ports.spawn.spawn("certificate watch", Box::pin(task));
+        }
+        served
+    }
+
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        if self.auto.is_none() {
+            return;
+        }
+        let streak = FailureStreak::default();
+        self.base.spawn_periodic(
+            "certificate renewal",
+            self,
+            RENEW_INTERVAL,
+            streak,
+            |this, streak| {
+                Box::pin(async move {
+                    let created = this.create_missing_ca().await;
+                    streak.report("renewing the TLS certificate", &created.and(this.renew()));
+                })
+            },
+        );
+    }
+
+    /// The cluster secret that gives a new cluster its CA.
+    pub(crate) fn initial_secret(&self) -> Result<Option<(String, Zeroizing<Vec<u8>>)>, Error> {
+        let hosts = hosts(&self.base);
+        let ca = self.auto().map(|auto| auto.propose_ca(&hosts)).transpose().map_err(internal)?;
+        Ok(ca.map(|ca| (RECORD.to_owned(), ca.stored().clone())))
+    }
+
+    /// Renews the certificate if it is due. The periodic task repeats and logs a failure.
+    pub(crate) fn renew_now(&self) {
+        let _ = self.renew();
+    }
+
+    /// Replaces the CA. Runs on the leader.
+    pub(crate) async fn rotate_ca(&self, domains: Vec<String>) -> Result<Value, Error> {
+        let Some(settings) = &self.base.config.auto_tls else {
+            return Err(Error::invalid("the leader has no listener with `tls_auto`"));
+        };
+        let is_invalid = |domain: &String| canonical_domain(domain).is_none();
+        if domains.len() > DOMAINS_MAX || domains.iter().any(is_invalid) {
+            let message = format!("'domains' must be at most {DOMAINS_MAX} names like example.com");
+            return Err(Error::invalid(message));
+        }
+        if self.membership.feature_level() < FEATURE_LEVEL {
+            return Err(Error::new(ErrorCode::Unavailable, "upgrade every member first"));
+        }
+        let domains = if domains.is_empty() { &settings.domains } else { &domains };
+        let hosts = [settings.names.clone(), hosts(&self.base)].concat();
+        let ca = ApiCa::make(&hosts, domains).map_err(internal)?;
+        self.base.core()?.put_cluster_secret(RECORD, ca.stored()).await?;
+        self.renew_now();
+        let ca = ca.certificate();
+        Ok(json!({"ca_fingerprint": ca.fingerprint, "ca_certificate": ca.pem}))
+    }
+
+    /// Describes the certificate on the port of `api_addr`, or else the first, with the warnings of
+    /// all listeners.
+    pub(crate) fn status(&self) -> TlsStatus {
+        let (mut status, port) = (TlsStatus::default(), self.base.config.api_addr.address().port());
+        if let Some((_, tls)) = self.listeners().min_by_key(|(it, _)| it.address.port() != port) {
+            status.source = tls.source().name();
+            status.expire_time = Some(format_time(tls.leaf().not_after.saturating_mul(1000)));
+            (status.ca_fingerprint, status.ca_certificate) =
+                tls.ca().map(|ca| (ca.fingerprint, ca.pem)).unzip();
+        }
+        status
+            .warnings
+            .extend(self.listeners().flat_map(|(_, tls)| tls.warnings(now_s(&self.base))));
+        status
+    }
+
+    /// Gives a CA to a cluster that was initialized without `tls_auto`.
+    async fn create_missing_ca(&self) -> Result<(), Error> {
+        let leads = self.base.phase().running().is_some_and(|it| it.raft.status().is_leader);
+        if leads
+            && self.membership.feature_level() >= FEATURE_LEVEL
+            && self.stored_ca()?.is_none()
+            && let Some((name, new)) = self.initial_secret()?
+        {
+            let keep_any =
+                |old: &[u8]| Ok(if old.is_empty() { new.to_vec() } else { old.to_vec() });
+            self.base.core()?.update_cluster_secret(&name, keep_any).await?;
+        }
+        Ok(())
+    }
+
+    fn renew(&self) -> Result<(), Error> {
+        let Some(mut auto) = self.auto() else { return Ok(()) };
+        let refreshed = auto.refresh(self.stored_ca()?.as_ref(), now_s(&self.base));
+        refreshed.map_err(|error| Error::new(ErrorCode::Unavailable, error.to_string()))
+    }
+
+    /// Reads this node's own state, which needs no quorum.
+    fn stored_ca(&self) -> Result<Option<ApiCa>, Error> {
+        let Ok(core) = self.base.core() else { return Ok(None) };
+        core.cluster_secret(RECORD)?.map(ApiCa::from_stored).transpose().map_err(internal)
+    }
+
+    fn auto(&self) -> Option<MutexGuard<'_, AutoCertificate>> {
+        Some(self.auto.as_ref()?.lock().expect("no code panics while it holds this"))
+    }
+
+    fn listeners(&self) -> impl Iterator<Item = (&Listener, &Arc<PublicTls>)> {
+        let all = self.base.config.listeners.iter().zip(self.served.get().into_iter().flatten());
+        all.filter_map(|(listener, tls)| Some((listener, tls.as_ref()?)))
+    }
+}
+
+/// Reloads changed files, sets the metrics and logs new warnings. That of a coming expiry counts
+/// the days, so it is logged daily.
+async fn watch_listener(ports: conclave_ports::Ports, listener: String, tls: Arc<PublicTls>) {
+    let (mut files, mut logged) = (FileWatch::new(tls.clone()), Vec::new());
+    loop {
+        let now_s = ports.clock.wall_ms() / 1000;
+        let (warnings, labels) = (tls.warnings(now_s), [("listener", listener.clone())]);
+        let left = Duration::from_secs(tls.leaf().not_after.saturating_sub(now_s));
+        metrics::gauge!("conclave_tls_certificate_remaining_seconds", &labels).set(left);
+        metrics::gauge!("conclave_tls_certificate_warning", &labels)
+            .set(u8::from(!warnings.is_empty()));
+        for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
+            let ca_fingerprint = tls.ca().map(|ca| tracing::field::display(ca.fingerprint));
+            tracing::warn!(%listener, ca_fingerprint, "{warning}");
+        }
+        logged = warnings;
+        ports.clock.sleep(WATCH_INTERVAL).await;
+        let now_s = ports.clock.wall_ms() / 1000;
+        // The files may be on a network file system.
+        let poll = tokio::task::spawn_blocking(move || {
+            files.poll(now_s);
+            files
+        });
+        files = poll.await.unwrap_or_else(|_| FileWatch::new(tls.clone()));
+    }
+}
+
+/// The hosts of the members and of `retry_join`, for which a new CA must be able to issue.
+fn hosts(base: &Base) -> Vec<String> {
+    let members = base.phase().running().map(|it| it.raft.status().members).unwrap_or_default();
+    let members = members.iter().filter_map(|view| ApiAddr::parse(&view.member.api_addr));
+    let peers = base.config.storage.retry_join.iter().map(|peer| peer.leader_cluster_addr.host());
+    members.map(|url| url.address().host().to_owned()).chain(peers.map(str::to_owned)).collect()
+}
+
+fn now_s(base: &Base) -> u64 {
+    base.ports.clock.wall_ms() / 1000
+}
+
+const RECORD: &str = "api-ca";
+const FEATURE_LEVEL: u32 = 6;
+const DOMAINS_MAX: usize = 64;
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
+const WATCH_INTERVAL: Duration = Duration::from_secs(3);

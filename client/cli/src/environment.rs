@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// A snapshot of the process's variables.
+#[derive(Clone)]
 pub(crate) struct Environment(BTreeMap<String, String>);
 
 impl Environment {

@@ -123,6 +123,12 @@ impl From<Error> for Failure {
     }
 }
 
+impl From<conclave_workstation::Error> for Failure {
+    fn from(error: conclave_workstation::Error) -> Self {
+        Self::Local(error.to_string())
+    }
+}
+
 fn describe(error: &Error) -> String {
     match (error, error.reason()) {
         // A node's own message already has the explanation and the advice.

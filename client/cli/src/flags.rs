@@ -18,6 +18,9 @@ pub(crate) struct Global {
     /// use the first [env: CONCLAVE_ADDR]
     #[arg(long, global = true, value_name = "URL")]
     pub(crate) address: Vec<String>,
+    /// Profile to use, or for `login` to save [env: CONCLAVE_PROFILE]
+    #[arg(long, global = true, hide = true, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) profile: Option<String>,
     /// PEM file with CA certificates [default: the system's trust store] [env: CONCLAVE_CACERT]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) ca_cert: Option<PathBuf>,

@@ -32,6 +32,7 @@ mod duration;
 mod exit;
 mod hint;
 mod numbers;
+mod width;
 mod yaml;
 
 use std::ffi::OsString;
@@ -78,7 +79,15 @@ fn main() -> ExitCode {
             hint::add_subcommand(&mut error, &Cli::command(), &arguments);
             // clap also returns `-help` as an error.
             let code = if error.use_stderr() { exit::LOCAL_ERROR } else { exit::SUCCESS };
-            let printed = error.print();
+            let text = error.to_string();
+            let printed = match width::of_terminal()
+                .filter(|it| !error.use_stderr() && !width::fits(&text, *it))
+            {
+                Some(columns) => {
+                    std::io::stdout().write_all(width::wrap(&text, columns).as_bytes())
+                }
+                None => error.print(),
+            };
             return ExitCode::from(if printed.is_ok() { code } else { exit::LOCAL_ERROR });
         }
     };
@@ -86,7 +95,7 @@ fn main() -> ExitCode {
 }
 
 fn execute(cli: Cli, environment: Environment, style: Style) -> Result<Output, Failure> {
-    let context = Context::new(cli.global, environment, style);
+    let context = cli.command.context(Context::new(cli.global, environment, style))?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -94,6 +103,10 @@ fn execute(cli: Cli, environment: Environment, style: Style) -> Result<Output, F
     let command = Box::pin(commands::run(cli.command, &context));
     let (result, age) = runtime.block_on(conclave_sdk::with_state_age(command));
     context.save_last_write();
+    if result.as_ref().is_err_and(|it| it.code() == Some(conclave_sdk::ErrorCode::PermissionDenied))
+    {
+        context.delete_offline_copies();
+    }
     if let Some(age_s) = age.map(|age| age.as_secs()).filter(|age_s| *age_s >= WARNING_AGE_S) {
         let warning = format!("WARNING! A replica responded from state that was {age_s}s old.\n");
         let _ = std::io::stderr().write_all(warning.as_bytes());

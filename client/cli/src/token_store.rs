@@ -1,4 +1,4 @@
-//! Finds the client token, and stores it for `login` in a file or with a token helper.
+//! Stores the client token in a file or with a token helper.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -10,25 +10,12 @@ use conclave_hcl::Value;
 
 use crate::{Environment, Failure, input};
 
-/// The token for the cluster at `address`: from the flag, the environment or the store.
-pub(crate) fn find(
-    flag: Option<&str>,
-    environment: &Environment,
-    address: &str,
-) -> Result<Option<String>, Failure> {
-    let given = flag.filter(|token| !token.is_empty()).or_else(|| environment.get("TOKEN"));
-    match given {
-        Some(token) => Ok(Some(token.to_owned())),
-        None => Store::of(environment)?.map_or(Ok(None), |store| store.get(address)),
-    }
-}
-
 /// Where `login` stores the token.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Store {
     /// A file that only its owner can read.
     File(PathBuf),
-    /// A token helper: a program that is run with the argument `get` or `store`.
+    /// A token helper: a program that is run with the argument `get`, `store` or `erase`.
     Helper(PathBuf),
 }
 
@@ -44,7 +31,7 @@ impl Store {
         })
     }
 
-    fn get(&self, address: &str) -> Result<Option<String>, Failure> {
+    pub(crate) fn get(&self, address: &str) -> Result<Option<String>, Failure> {
         let text = match self {
             // A missing file is normal. The server reports it if a token is required.
             Self::File(path) => match input::file(path) {
@@ -60,6 +47,23 @@ impl Store {
         };
         let token = text.trim();
         Ok((!token.is_empty()).then(|| token.to_owned()))
+    }
+
+    /// Deletes the token for the cluster at `address` if it meets the condition.
+    pub(crate) fn erase_if(
+        &self,
+        address: &str,
+        condition: impl Fn(&str) -> bool,
+    ) -> Result<(), Failure> {
+        if !self.get(address)?.is_some_and(|token| condition(&token)) {
+            return Ok(());
+        }
+        match self {
+            Self::File(path) => fs::remove_file(path).map_err(|error| {
+                Failure::local(format!("cannot delete {}: {error}", path.display()))
+            }),
+            Self::Helper(program) => run_helper(program, "erase", address, None).map(drop),
+        }
     }
 
     /// Stores the token for the cluster at `address`.
@@ -147,21 +151,8 @@ mod tests {
 
     const ADDRESS: &str = "https://a:1";
 
-    fn found(flag: Option<&str>, environment: &Environment) -> Option<String> {
-        find(flag, environment, ADDRESS).expect("a readable configuration")
-    }
-
-    #[test]
-    fn the_flag_wins_then_the_variable_then_the_file() {
-        let home = tempfile::tempdir().expect("a folder");
-        fs::write(home.path().join(FILE), "from-file\n").expect("a file");
-        let home = home.path().to_str().expect("text");
-        let with_variable = Environment::of([("HOME", home), ("VAULT_TOKEN", "from-variable")]);
-        assert_eq!(found(Some("from-flag"), &with_variable).as_deref(), Some("from-flag"));
-        assert_eq!(found(None, &with_variable).as_deref(), Some("from-variable"));
-        let without = Environment::of([("HOME", home)]);
-        assert_eq!(found(None, &without).as_deref(), Some("from-file"));
-        assert_eq!(found(None, &Environment::of([("HOME", "/nowhere")])), None);
+    fn find(environment: &Environment) -> Result<Option<String>, Failure> {
+        Store::of(environment)?.expect("there is a home").get(ADDRESS)
     }
 
     #[test]
@@ -174,7 +165,7 @@ mod tests {
         let environment = Environment::of([("HOME", home)]);
         let store = Store::of(&environment).expect("readable").expect("there is a home");
         store.put(ADDRESS, "hvs.new").expect("kept");
-        assert_eq!(found(None, &environment).as_deref(), Some("hvs.new"));
+        assert_eq!(find(&environment).unwrap().as_deref(), Some("hvs.new"));
         let mode = fs::metadata(&path).expect("it is there").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert_eq!(fs::read_dir(home).expect("listed").count(), 1);
@@ -199,19 +190,16 @@ mod tests {
         let environment = Environment::of([("HOME", home.path().to_str().expect("text"))]);
         let store = Store::of(&environment).expect("readable").expect("there is one");
         assert_eq!(store, Store::Helper(program));
-        assert_eq!(
-            find(None, &environment, ADDRESS).map_err(|failure| failure.exit_code()),
-            Err(1)
-        );
+        assert_eq!(find(&environment).map_err(|failure| failure.exit_code()), Err(1));
         store.put(ADDRESS, "hvs.kept").expect("kept");
-        assert_eq!(found(None, &environment).as_deref(), Some("hvs.kept"));
+        assert_eq!(find(&environment).unwrap().as_deref(), Some("hvs.kept"));
         for operation in ["store", "get"] {
             let recorded =
                 fs::read_to_string(kept.with_extension(operation)).expect("the helper ran");
             assert_eq!(recorded.trim_end(), [ADDRESS; 3].join(" "), "{operation}");
         }
         fs::write(home.path().join(".vault"), "token_helper = ").expect("written");
-        let broken = find(None, &environment, ADDRESS).expect_err("not HCL").to_string();
+        let broken = find(&environment).expect_err("not HCL").to_string();
         assert!(broken.contains(".vault:1:"), "{broken}");
     }
 }

@@ -13,6 +13,7 @@ mod kv;
 mod lease;
 mod list;
 mod login;
+mod logout;
 mod man;
 mod migrate;
 mod monitor;
@@ -21,15 +22,19 @@ mod namespace;
 mod operator;
 mod patch;
 mod path_help;
+mod people;
 mod pki;
 mod plugin;
 mod policy;
 mod print;
+mod profile;
+mod project;
 mod read;
 mod review;
 mod run;
 mod secrets;
 pub(crate) mod server;
+mod shared_link;
 mod ssh;
 mod status;
 mod token;
@@ -85,14 +90,27 @@ pub(crate) enum Command {
     /// Authenticate and store the token for later commands
     #[command(after_help = "Examples:
   conclave login
-  conclave login -method=userpass username=ada")]
+  conclave login -address=https://secrets.example.com:8200 username=ada")]
     Login(login::Login),
+    /// Revoke and forget the stored token
+    Logout(logout::Logout),
+    /// Show who you are and which paths you can use
+    Whoami,
+    /// Change your own password or second factor
+    #[command(subcommand)]
+    Account(people::account::Account),
+    /// List, select and remove the servers that `login` remembers
+    #[command(subcommand)]
+    Profile(profile::Profile),
     /// Run a command with secrets in its environment or in in-memory files
     #[command(after_help = "Examples:
   conclave run -env KEY=secret/ci#key -file TLS_KEY=secret/web#key -- make deploy
   conclave run -method=jwt role=ci jwt_env=ID_TOKEN -secrets=secrets.env -mask -- make deploy")]
     Run(run::Run),
-    /// Unwrap a wrapped response; each can be unwrapped once
+    /// Make a link that shows a secret, or one of its keys, once
+    #[command(after_help = "Example:\n  conclave share -ttl=24h secret/shop/dev#STRIPE_KEY")]
+    Share(kv::share::Share),
+    /// Open a shared link or a wrapped response; each works once
     #[command(after_help = "Example:\n  conclave unwrap -field=secret_id \"$WRAPPING_TOKEN\"")]
     Unwrap(unwrap::Unwrap),
     /// Manage secrets in a KV secrets engine
@@ -111,6 +129,14 @@ pub(crate) enum Command {
   conclave watch secret/app/
   conclave watch -after=1042 -format=json secret/")]
     Watch(watch::Watch),
+    /// Invite, list and remove people, and change their roles
+    #[command(after_help = "Example:\n  conclave people invite -role=admin anna")]
+    #[command(subcommand)]
+    People(people::People),
+    /// Manage projects, their environments and their members
+    #[command(after_help = "Example:\n  conclave project create shop")]
+    #[command(subcommand)]
+    Project(project::Project),
     /// Create, look up, renew and revoke tokens
     #[command(after_help = "Example:\n  conclave token create -policy=dev -ttl=1h")]
     #[command(subcommand)]
@@ -217,6 +243,21 @@ pub(crate) enum Command {
     Version(version::Version),
 }
 
+impl Command {
+    /// Applies the user's profile, unless the command has a configuration file or selects its own.
+    pub(crate) fn context(&self, context: Context) -> Result<Context, Failure> {
+        match self {
+            Self::Agent(_) | Self::Proxy(_) | Self::Injector(_) => context.without_profile(),
+            Self::Login(_)
+            | Self::Unwrap(_)
+            | Self::Profile(_)
+            | Self::Completion(_)
+            | Self::Version(_) => Ok(context),
+            _ => context.with_profile(false),
+        }
+    }
+}
+
 pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, Failure> {
     match command {
         Command::Read(read) => read.run(context).await,
@@ -225,9 +266,12 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Delete(delete) => delete.run(context).await,
         Command::List(list) => list.run(Operation::List, context).await,
         Command::Scan(scan) => scan.run(Operation::Scan, context).await,
-        Command::Login(login) => login.run(context).await,
+        Command::Login(login) => Box::pin(login.run(context)).await,
+        Command::Logout(logout) => logout.run(context).await,
+        Command::Profile(profile) => profile.run(context),
         Command::Run(run) => Box::pin(run.run(context)).await,
-        Command::Unwrap(unwrap) => unwrap.run(context).await,
+        Command::Share(share) => Box::pin(share.run(context)).await,
+        Command::Unwrap(unwrap) => Box::pin(unwrap.run(context)).await,
         Command::Kv(kv) => kv.run(context).await,
         Command::Txn(txn) => txn.run(context).await,
         Command::Watch(watch) => watch.run(context).await,
@@ -235,6 +279,10 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Lease(lease) => lease.run(context).await,
         Command::Pki(pki) => Box::pin(pki.run(context)).await,
         Command::Transit(transit) => transit.run(context).await,
+        Command::Project(project) => Box::pin(project.run(context)).await,
+        Command::People(people) => Box::pin(people.run(context)).await,
+        Command::Account(account) => account.run(context).await,
+        Command::Whoami => people::account::whoami(context).await,
         Command::Policy(policy) => policy.run(context).await,
         Command::Access(access) => access.run(context).await,
         Command::Secrets(secrets) => secrets.run(context).await,
@@ -264,6 +312,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
 /// Lists the hidden global flags once, to keep each command's help short.
 const AFTER_HELP: &str = "\
 More options, accepted by every command:
+      --profile <NAME>        Profile to use or save [env: CONCLAVE_PROFILE]
       --ca-path <FOLDER>      Directory of PEM files with CA certificates [env: CONCLAVE_CAPATH]
       --client-cert <FILE>    PEM file with a TLS client certificate [env: CONCLAVE_CLIENT_CERT]
       --client-key <FILE>     PEM file with the certificate's private key [env: CONCLAVE_CLIENT_KEY]

@@ -10,7 +10,8 @@ impl Context {
     /// An SDK client, for commands that use its typed calls instead of an API path.
     pub(crate) async fn client(&self) -> Result<Client, Failure> {
         self.refuse_printing()?;
-        Ok(Client::connect_with(self.config(self.token()?)?, self.options()?).await?)
+        Ok(Client::connect_with(self.reachable_config(self.token()?).await?, self.options()?)
+            .await?)
     }
 
     /// A client for endpoints that only the HTTP API has. It uses the first node and no namespace.
@@ -75,6 +76,19 @@ impl Context {
         self.connect(token).await
     }
 
+    /// Like [`api_as`](Self::api_as), but also trusts the CA with this fingerprint.
+    pub(crate) async fn pinned_api(&self, token: &str, ca: Option<&str>) -> Result<Api, Failure> {
+        let api = self.api_as(Some(token.into())).await?;
+        let Some(fingerprint) = ca else { return Ok(api) };
+        let config = match Box::pin(api.client.fetch_ca(fingerprint)).await {
+            Ok(pem) => self.config(Some(token.into()))?.with_ca_pem(pem),
+            // A proxy in front of the server has a certificate of its own.
+            Err(_) if api.client.tls_status().await.is_ok() => return Ok(api),
+            Err(error) => return Err(error.into()),
+        };
+        Ok(api.with_client(Client::connect_with(config, self.options()?).await?))
+    }
+
     /// An API client that ignores wrapping, for a command's preliminary requests.
     pub(crate) async fn plain_api(&self) -> Result<Api, Failure> {
         self.connect(self.token()?).await
@@ -87,7 +101,7 @@ impl Context {
 
     async fn connect(&self, token: Option<String>) -> Result<Api, Failure> {
         let has_token = token.is_some();
-        let config = self.config(token)?;
+        let config = self.reachable_config(token).await?;
         let curl = self.global.output_curl_string.then(|| self.curl(&config)).transpose()?;
         let base = self.node_address()?.trim_end_matches('/').to_owned();
         let client = Client::connect_with(config, self.options()?).await?;

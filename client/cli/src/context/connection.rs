@@ -23,7 +23,7 @@ impl Context {
 
     /// Where requests go: the agent if there is one, else the nodes, with Vault's default ports
     /// wherever the address was written for Vault.
-    fn endpoints(&self) -> Vec<String> {
+    pub(super) fn endpoints(&self) -> Vec<String> {
         let (addresses, flagged, variable) =
             match self.global.agent_address.as_deref().or(self.environment.get("AGENT_ADDR")) {
                 Some(agent) => {
@@ -189,6 +189,19 @@ mod tests {
         assert_eq!(config.retry.attempts_max, 1);
         assert_eq!(config.timeouts.request, Duration::from_secs(7));
         assert_eq!(given.format().expect("a known format"), Format::Json);
+    }
+
+    #[test]
+    fn the_token_flag_wins_then_the_variable_then_the_file() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::write(home.path().join(".vault-token"), "file\n").unwrap();
+        for (flag, variable, expected) in [("a", "b", "a"), ("", "b", "b"), ("", "", "file")] {
+            let mut given =
+                context([("HOME", home.path().to_str().unwrap()), ("BAO_TOKEN", variable)]);
+            given.global.token = Some(flag.into());
+            assert_eq!(given.token().unwrap().as_deref(), Some(expected));
+        }
+        assert_eq!(context([("HOME", "/nowhere")]).token().unwrap(), None);
     }
 
     #[test]

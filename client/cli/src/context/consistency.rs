@@ -52,11 +52,10 @@ impl Context {
     }
 
     fn last_write_file(&self) -> Option<PathBuf> {
-        let cache = self.environment.plain("XDG_CACHE_HOME").map(PathBuf::from);
-        let cache = cache.or_else(|| Some(self.environment.home()?.join(".cache")))?;
+        let cache = self.cache_directory()?;
         let mut hasher = DefaultHasher::new();
         self.addresses().hash(&mut hasher);
-        Some(cache.join(format!("conclave/last-write-{:016x}", hasher.finish())))
+        Some(cache.join(format!("last-write-{:016x}", hasher.finish())))
     }
 }
 

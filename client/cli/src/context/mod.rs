@@ -1,4 +1,4 @@
-//! The settings of one invocation, resolved from the global flags and the environment.
+//! The settings of one invocation, resolved from the global flags, the environment and a profile.
 //!
 //! `connection` turns them into the SDK's configuration, and `clients` creates the clients that
 //! commands use.
@@ -6,12 +6,14 @@
 mod clients;
 mod connection;
 mod consistency;
+mod members;
+mod profile;
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::flags::{Global, is_true};
-use crate::{Environment, Failure, Format, Style, input, terminal, token_store};
+use crate::{Environment, Failure, Format, Style, input, terminal};
 
 /// The global flags, the environment and the style of one invocation.
 pub(crate) struct Context {
@@ -20,6 +22,7 @@ pub(crate) struct Context {
     /// Replaces the SDK's timeouts, unless the environment sets one.
     default_timeout: OnceLock<Duration>,
     saved_write: OnceLock<consistency::SavedWrite>,
+    selection: profile::Selection,
     pub(crate) style: Style,
 }
 
@@ -30,6 +33,7 @@ impl Context {
             environment,
             default_timeout: OnceLock::new(),
             saved_write: OnceLock::new(),
+            selection: profile::Selection::default(),
             style,
         }
     }
@@ -40,11 +44,13 @@ impl Context {
 
     /// The token that authenticates requests.
     pub(crate) fn token(&self) -> Result<Option<String>, Failure> {
-        token_store::find(
-            self.global.token.as_deref(),
-            &self.environment,
-            &self.addresses().join(","),
-        )
+        self.given_token().map_or_else(|| self.stored_token(), |token| Ok(Some(token.to_owned())))
+    }
+
+    /// The token in the flag or the variable.
+    pub(crate) fn given_token(&self) -> Option<&str> {
+        let flag = self.global.token.as_deref().filter(|token| !token.is_empty());
+        flag.or_else(|| self.environment.get("TOKEN"))
     }
 
     /// The namespace of requests; empty for the root namespace.

@@ -4,9 +4,9 @@ mod mfa;
 mod oidc;
 
 use clap::Args;
+use conclave_workstation::SignIn;
 use serde_json::{Map, Value, json};
 
-use crate::token_store::Store;
 use crate::{
     Api, Context, Failure, Format, Output, Response, Style, flags, path, terminal, values,
 };
@@ -14,8 +14,9 @@ use crate::{
 #[derive(Args)]
 pub(crate) struct Login {
     /// Auth method, such as token, approle, cert, github, jwt, kubernetes, ldap, oidc or userpass
-    #[arg(long, default_value = TOKEN, value_name = "METHOD")]
-    method: String,
+    /// [default: the profile's; userpass with a username; otherwise token]
+    #[arg(long, value_name = "METHOD")]
+    method: Option<String>,
     /// Mount path of the auth method [default: the method's name]
     #[arg(long, value_name = "MOUNT")]
     path: Option<String>,
@@ -48,19 +49,57 @@ impl std::fmt::Debug for Login {
 }
 
 impl Login {
-    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
-        let method = self.method.to_lowercase();
-        let data = self.parse(&method)?;
+    pub(crate) async fn run(&self, unprofiled: &Context) -> Result<Output, Failure> {
+        let format = unprofiled.format()?;
+        let context = unprofiled.with_profile(true)?;
+        let (response, sign_in) = self.authenticate(&context).await?;
+        context.save_last_write();
+        let (mut output, profile) = self.finish(&response, sign_in, format, &context)?;
+        if let Some(name) = profile {
+            unprofiled.of_profile(&name)?.find_member().await;
+            if context.profile().is_none() && !self.no_print {
+                output.notes += &format!("Saved the profile {name}, which later commands use.\n");
+                output.notes += &super::profile::overrides(unprofiled, &name);
+            }
+        }
+        Ok(output)
+    }
+
+    async fn authenticate(&self, context: &Context) -> Result<(Response, SignIn), Failure> {
+        let remembered = context.chosen_profile().map(|profile| &profile.sign_in);
+        let method = self.method(remembered, context.style);
+        let remembered = remembered.filter(|it| it.method == method).cloned().unwrap_or_default();
+        let mut data = self.parse(&method)?;
+        if !remembered.username.is_empty() && !data.keys().any(|key| key.starts_with("username")) {
+            data.insert("username".into(), remembered.username.into());
+        }
+        let default = if remembered.path.is_empty() { &method } else { &remembered.path };
+        let path = if method == TOKEN { String::new() } else { self.mount(default, &mut data)? };
+        let username = data.get("username").and_then(Value::as_str).unwrap_or_default().to_owned();
         let response = match method.as_str() {
             TOKEN => by_token(context, data).await?,
-            "oidc" => self.by_browser(context, data).await?,
+            "oidc" => self.by_browser(context, &path, data).await?,
             _ if conclave_sdk::Login::methods().any(|name| name == method) => {
-                self.by_method(context, &method, data).await?
+                self.by_method(context, &method, &path, data).await?
             }
             _ => return Err(unknown(&method, context.style)),
         };
-        self.finish(&response, format, context)
+        Ok((response, SignIn { method, path, username }))
+    }
+
+    fn method(&self, remembered: Option<&SignIn>, style: Style) -> String {
+        let has = |prefix: &str| self.data.iter().any(|argument| argument.starts_with(prefix));
+        let has_token = has("token=") || self.data.first().is_some_and(|it| !it.contains('='));
+        let has_username = has("username=") && style == Style::Conclave;
+        let remembered = remembered.map(|it| it.method.as_str()).filter(|it| !it.is_empty());
+        match (self.method.as_deref(), remembered) {
+            (Some(method), _) => method,
+            _ if has_token => TOKEN,
+            (_, Some(method @ ("ldap" | "okta" | "radius"))) => method,
+            _ if has_username => "userpass",
+            (_, method) => method.unwrap_or(TOKEN),
+        }
+        .to_lowercase()
     }
 
     /// A first argument without `=` is a token, and `-` reads it from standard input.
@@ -82,11 +121,11 @@ impl Login {
         &self,
         context: &Context,
         method: &str,
+        mount: &str,
         mut data: Map<String, Value>,
     ) -> Result<Response, Failure> {
-        let mount = self.mount(method, &mut data)?;
         fill_in(context, method, &mut data)?;
-        let mut login = conclave_sdk::Login::new(method, data)?.with_mount(&mount);
+        let mut login = conclave_sdk::Login::new(method, data)?.with_mount(mount);
         let api = context.tokenless_api().await?;
         let request = login.prepare(&api.client).await?;
         let Some(Value::Object(mut body)) = request.body else {
@@ -111,43 +150,47 @@ impl Login {
     async fn by_browser(
         &self,
         context: &Context,
-        mut data: Map<String, Value>,
+        mount: &str,
+        data: Map<String, Value>,
     ) -> Result<Response, Failure> {
-        let mount = self.mount("oidc", &mut data)?;
         let api = self.login_api(context, context.tokenless_api().await?)?;
-        let response = oidc::log_in(context, &api, &mount, &data).await?;
+        let response = oidc::log_in(context, &api, mount, &data).await?;
         mfa::complete(context, &api, response).await
     }
 
     /// The method's mount path without `auth/`. `mount=…` in the data overrides `-path`.
-    fn mount(&self, method: &str, data: &mut Map<String, Value>) -> Result<String, Failure> {
+    fn mount(&self, default: &str, data: &mut Map<String, Value>) -> Result<String, Failure> {
         let named = data.remove("mount");
         let named = named.as_ref().and_then(Value::as_str).or(self.path.as_deref());
-        let mount = path::clean(named.unwrap_or(method))?;
+        let mount = path::clean(named.unwrap_or(default))?;
         Ok(mount.strip_prefix("auth/").unwrap_or(&mount).to_owned())
     }
 
-    /// Stores the token unless a flag forbids it, and renders the response.
+    /// Stores the token unless a flag forbids it. Returns the output and the profile's name.
     fn finish(
         &self,
         response: &Response,
+        sign_in: SignIn,
         format: Format,
         context: &Context,
-    ) -> Result<Output, Failure> {
+    ) -> Result<(Output, Option<String>), Failure> {
         if response.wrap_info.is_some() {
-            return self.show(response, format, "wrapping_token");
+            return Ok((self.show(response, format, "wrapping_token")?, None));
         }
         let token = response.auth.as_ref().and_then(|auth| auth.get("client_token")?.as_str());
         let token =
             token.ok_or_else(|| Failure::Server("the login response contains no token".into()))?;
         if self.no_store || self.token_only {
-            return self.show_with_message(&not_stored(context.style), response, format);
+            return Ok((
+                self.show_with_message(&not_stored(context.style), response, format)?,
+                None,
+            ));
         }
-        store_token(token, context)?;
+        let profile = context.save_login(token, sign_in)?;
         let shown = self.show_with_message(&stored(context.style), response, format)?;
         Ok(match context.environment().name_of("TOKEN") {
-            Some(name) => shown.with_notes(&overridden_by(&name)),
-            None => shown,
+            Some(name) => (shown.with_notes(&overridden_by(&name)), profile),
+            None => (shown, profile),
         })
     }
 
@@ -241,13 +284,6 @@ fn as_login(found: Response, token: &str) -> Response {
     Response { request_id: found.request_id, auth: Some(auth), ..Response::default() }
 }
 
-fn store_token(token: &str, context: &Context) -> Result<(), Failure> {
-    let store = Store::of(context.environment())?.ok_or_else(|| {
-        Failure::local("cannot store the token; set HOME or use -no-store".into())
-    })?;
-    store.put(&context.addresses().join(","), token)
-}
-
 fn stored(style: Style) -> String {
     let (program, product) = (style.program(), style.product());
     format!(
@@ -339,7 +375,8 @@ mod tests {
     fn a_login_stores_and_prints_the_token() {
         let home = tempfile::tempdir().expect("a folder");
         let context = context(home.path().to_str().expect("text"), "");
-        let shown = login(&[]).finish(&response(), Format::Table, &context).expect("kept");
+        let shown =
+            login(&[]).finish(&response(), SignIn::default(), Format::Table, &context).unwrap().0;
         golden("output/login-vault.txt", &shown.text);
         let stored = std::fs::read_to_string(home.path().join(".vault-token")).expect("kept");
         assert_eq!(stored, "hvs.0");
@@ -350,7 +387,10 @@ mod tests {
         let home = tempfile::tempdir().expect("a folder");
         let context = context(home.path().to_str().expect("text"), "other");
         let shown = |arguments: &[&str]| {
-            login(arguments).finish(&response(), Format::Table, &context).expect("shown")
+            login(arguments)
+                .finish(&response(), SignIn::default(), Format::Table, &context)
+                .unwrap()
+                .0
         };
         assert_eq!(shown(&["-token-only"]).text.trim(), "hvs.0");
         assert_eq!(shown(&["-token-only", "-field=token_accessor"]).text.trim(), "hvs.0");
@@ -364,8 +404,10 @@ mod tests {
         let home = tempfile::tempdir().expect("a folder");
         let context = context(home.path().to_str().expect("text"), "other");
         for arguments in [&[][..], &["-field=token"], &["-no-print"]] {
-            let shown =
-                login(arguments).finish(&response(), Format::Table, &context).expect("kept");
+            let shown = login(arguments)
+                .finish(&response(), SignIn::default(), Format::Table, &context)
+                .unwrap()
+                .0;
             assert!(shown.notes.starts_with("WARNING! The VAULT_TOKEN "), "{arguments:?}");
             assert!(!shown.text.contains("WARNING"), "{arguments:?}");
         }

@@ -1,6 +1,6 @@
 //! `conclave kv diff`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 
 use clap::Args;
@@ -16,6 +16,9 @@ use crate::{Api, Context, Failure, Output, output};
 pub(crate) struct Diff {
     #[command(flatten)]
     location: Location,
+    /// Another secret to compare with, instead of another version
+    #[arg(value_name = "OTHER", conflicts_with_all = ["from", "to"])]
+    other: Option<String>,
     /// Old version number, RFC 3339 time or duration before now [default: the version before -to]
     #[arg(long, value_name = "VERSION|TIME", value_parser = Point::parse)]
     from: Option<Point>,
@@ -33,6 +36,9 @@ enum Point {
     Time(Timestamp),
 }
 
+/// A version number or a path, and its fields.
+type Side = (Value, Map<String, Value>);
+
 impl Diff {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
@@ -40,25 +46,37 @@ impl Diff {
         self.location.check_name()?;
         let api = context.api().await?;
         let target = self.location.secret(&api).await?;
-        let history = History::read(&api, &target).await?;
-        let to = self.to.map_or(Ok(history.current()), |point| point.version(&history))?;
-        let from = self.from.map_or(Ok(to.saturating_sub(1)), |point| point.version(&history))?;
-        let changes =
-            self.compare(&fields(&api, &target, from).await?, &fields(&api, &target, to).await?);
+        let [(from, old), (to, new)] = match &self.other {
+            Some(other) => {
+                let other = self.location.with_path(other).secret(&api).await?;
+                [latest(&api, &target).await?, latest(&api, &other).await?]
+            }
+            None => self.versions(&api, &target).await?,
+        };
+        let changes = self.compare(&old, &new);
         if !format.is_table() {
             return Ok(Output::document(
                 format,
                 &json!({"from": from, "to": to, "changes": changes}),
             ));
         }
-        let [from, to] = [from, to].map(|number| match number {
-            0 => "no secret".to_owned(),
-            number => format!("version {number}"),
+        let [from, to] = [from, to].map(|side| match side.as_u64() {
+            Some(0) => "no secret".to_owned(),
+            Some(number) => format!("version {number}"),
+            None => output::plain(&side),
         });
         Ok(Output::new(match changes.is_empty() {
             true => format!("No changes from {from} to {to}.\n"),
             false => format!("Changes from {from} to {to}:\n\n{}", self.table(&changes)),
         }))
+    }
+
+    async fn versions(&self, api: &Api, target: &Target) -> Result<[Side; 2], Failure> {
+        let history = History::read(api, target).await?;
+        let to = self.to.map_or(Ok(history.current()), |point| point.version(&history))?;
+        let from = self.from.map_or(Ok(to.saturating_sub(1)), |point| point.version(&history))?;
+        let (old, new) = (fields(api, target, from).await?, fields(api, target, to).await?);
+        Ok([(from.into(), old), (to.into(), new)])
     }
 
     fn compare(&self, old: &Map<String, Value>, new: &Map<String, Value>) -> Vec<Value> {
@@ -107,6 +125,14 @@ impl Point {
             Self::Version(number) => Ok(number.get()),
             Self::Time(time) => Ok(history.version_at(time)?.unwrap_or(0)),
         }
+    }
+}
+
+async fn latest(api: &Api, target: &Target) -> Result<Side, Failure> {
+    let found = api.read(&target.path("data"), &BTreeMap::new()).await?;
+    match found.map(|mut it| if target.has_versions() { it.data["data"].take() } else { it.data }) {
+        Some(Value::Object(fields)) => Ok((target.display_path().into(), fields)),
+        _ => Err(Failure::no_value(&target.path("data"))),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use conclave_sdk::{ErrorCode, Operation};
+use conclave_sdk::{ErrorCode, Operation, Reason};
 
 use crate::api::MOUNT_OF;
 use crate::path::normalize;
@@ -30,6 +30,11 @@ pub(super) struct Target {
 }
 
 impl Location {
+    /// A path that starts with its mount.
+    pub(super) fn of(path: &str) -> Self {
+        Self { mount: None, path: path.into() }
+    }
+
     /// Looks up the mount. The path must name something below it.
     pub(super) async fn secret(&self, api: &Api) -> Result<Target, Failure> {
         let target = self.directory(api).await?;
@@ -57,8 +62,28 @@ impl Location {
                 let first = requested.split('/').next().unwrap_or_default();
                 Ok(self.target(first, false))
             }
-            Err(failure) => Err(failure),
+            Err(failure) => {
+                let is_hidden = failure.reason() == Some(Reason::HiddenMount);
+                if !is_hidden || !api.explains(&format!("{requested}/any"), "no_engine").await {
+                    return Err(failure);
+                }
+                let first = requested.split('/').next().filter(|_| self.mount.is_none());
+                let mount = first.unwrap_or(&requested);
+                Err(Failure::Server(format!(
+                    "no secrets engine at {mount}/; run `conclave secrets enable -path={mount} kv-v2`"
+                )))
+            }
         }
+    }
+
+    /// The path with its mount, before that is looked up.
+    pub(super) fn as_typed(&self) -> String {
+        normalize(&format!("{}/{}", self.mount.as_deref().unwrap_or_default(), self.path))
+    }
+
+    /// Another path with the same `-mount`.
+    pub(super) fn with_path(&self, path: &str) -> Self {
+        Self { mount: self.mount.clone(), path: path.into() }
     }
 
     /// Rejects a path without a secret name, before any request is sent.
@@ -119,6 +144,18 @@ impl Target {
     /// The path as a user types it.
     pub(super) fn display_path(&self) -> String {
         format!("{}{}", self.mount, self.name)
+    }
+
+    /// The failure of a read that found nothing here.
+    pub(super) async fn no_value(&self, api: &Api, kind: &str) -> Failure {
+        let (path, folder) = (self.path(kind), self.display_path());
+        let failure = Failure::no_value(&path);
+        if !api.explains(&path, "folder").await {
+            return failure;
+        }
+        Failure::Server(format!(
+            "{failure}\nhint: this is a folder; run `conclave kv list {folder}`"
+        ))
     }
 
     /// The API path. KV version 2 has `kind`, such as `data`, between the mount and the name.

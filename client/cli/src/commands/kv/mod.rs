@@ -9,6 +9,7 @@ mod export;
 mod get;
 mod history;
 mod import;
+mod import_file;
 mod list;
 mod location;
 mod metadata;
@@ -16,6 +17,8 @@ mod patch;
 mod put;
 mod restore;
 mod rollback;
+mod search;
+pub(super) mod share;
 mod syntax;
 mod transfer;
 mod versions;
@@ -27,7 +30,7 @@ use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Kv {
-    /// Write a secret; KV version 2 stores it as a new version
+    /// Write a secret, replacing all its keys; `kv patch` keeps the others
     #[command(after_help = "Examples:
   conclave kv put secret/app user=ada password=@password.txt
   conclave kv put -mount=secret -cas=3 app @app.json")]
@@ -43,6 +46,9 @@ pub(crate) enum Kv {
     List(list::List),
     /// List the secrets under a path recursively
     Scan(list::List),
+    /// Find the secrets under a path that have a key
+    #[command(after_help = "Example:\n  conclave kv search secret/ stripe")]
+    Search(search::Search),
     /// Soft-delete versions of a secret, by default the latest
     #[command(after_help = "Example:\n  conclave kv delete -versions=1,2 secret/app")]
     Delete(delete::Delete),
@@ -52,8 +58,10 @@ pub(crate) enum Kv {
     Destroy(versions::Destroy),
     /// Write an earlier version of a secret as its latest version
     Rollback(rollback::Rollback),
-    /// Show the fields that differ between two versions of a secret
-    #[command(after_help = "Example:\n  conclave kv diff -from=2h secret/app")]
+    /// Show the fields that differ between two secrets, or two versions of one
+    #[command(after_help = "Examples:
+  conclave kv diff -from=2h secret/app
+  conclave kv diff secret/shop/dev secret/shop/prod")]
     Diff(diff::Diff),
     /// Restore a secret, or all secrets under a path, to an earlier time
     #[command(after_help = "Examples:
@@ -64,7 +72,7 @@ pub(crate) enum Kv {
     Move(transfer::Transfer),
     /// Copy a secret with all its versions
     Copy(transfer::Transfer),
-    /// Write a secret from a .env, JSON or YAML file
+    /// Replace a secret with the keys of a .env, JSON or YAML file
     #[command(after_help = "Example:\n  conclave kv import secret/app .env")]
     Import(import::Import),
     /// Print a secret as a .env, JSON or YAML file
@@ -85,6 +93,7 @@ impl Kv {
             Self::Patch(patch) => patch.run(context).await,
             Self::List(list) => list.run(Operation::List, context).await,
             Self::Scan(scan) => scan.run(Operation::Scan, context).await,
+            Self::Search(search) => Box::pin(search.run(context)).await,
             Self::Delete(delete) => delete.run(context).await,
             Self::Undelete(undelete) => undelete.run(context).await,
             Self::Destroy(destroy) => destroy.run(context).await,

@@ -12,8 +12,10 @@
 //! Engines are read through their routes, so the crate knows none of their records.
 
 // Handlers.
+mod consequences;
 mod dry_run;
 mod hygiene;
+mod policy_holders;
 mod what_can;
 mod who_can;
 
@@ -30,6 +32,7 @@ mod directory;
 mod groups;
 mod roles;
 mod subject;
+mod token_source;
 
 // Building blocks.
 mod cache;
@@ -65,12 +68,22 @@ pub fn routes() -> Vec<Endpoint> {
             dry_run::serve,
         )
         .does(SHOWS.user_data(&["allowed_parameters", "denied_parameters"])),
+        post("sys/access/policy-holders", "List what names some policies.", policy_holders::serve)
+            .does(SHOWS),
         post(
             "sys/access/hygiene",
             "Report what is unused, too old or about to expire.",
             hygiene::serve,
         )
         .does(SHOWS.user_data(&["allowed_parameters", "denied_parameters"])),
+        post(
+            "sys/internal/ui/consequences",
+            "List what a request would do that its response does not show.",
+            consequences::serve,
+        )
+        .does(SHOWS.secret(&["data"]))
+        .composite()
+        .uncounted(),
     ];
     routes.map(Endpoint::read_only).into()
 }

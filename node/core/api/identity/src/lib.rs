@@ -8,12 +8,13 @@ mod group_aliases;
 mod groups;
 mod lists;
 mod lookup;
+mod member_changes;
 mod member_lists;
 mod merge;
 mod trash;
 mod views;
 
-use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
+use conclave_kernel::endpoint::{Endpoint, delete, get, list, patch, post};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 
 pub use cleanup::{note_disabled, note_restored, note_suspended, sweep};
@@ -97,6 +98,9 @@ fn group_routes() -> Vec<Endpoint> {
             .does(CHANGES.user_data(METADATA))
             .controls()
             .stores_settings(),
+        patch("identity/group/name/*name", "Add or remove members.", member_changes::patch)
+            .does(CHANGES)
+            .controls(),
         delete("identity/group/name/*name", "Delete a group.", groups::delete_by_name)
             .does(DELETES),
         post("identity/group-alias", "Create or update a group alias.", group_aliases::write)

@@ -3,9 +3,16 @@
 //! The crate has no store and no permissions of its own. Its routes send ordinary requests with the
 //! caller's token, in an order that fails closed and is safe to repeat.
 
+mod people;
+mod projects;
+mod search;
+
+mod rights;
+mod role;
+
 use conclave_kernel::endpoint::Endpoint;
 
 /// The routes of people and projects.
 pub fn routes() -> Vec<Endpoint> {
-    Vec::new()
+    people::routes().into_iter().chain(projects::routes()).chain([search::route()]).collect()
 }

@@ -8,6 +8,7 @@ mod query;
 mod renew;
 mod resolve;
 mod revoke;
+mod role;
 mod scope;
 mod token_prefix;
 mod tokens;
@@ -44,6 +45,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         revocation_below("sys/revoke-prefix/*prefix"),
         revocation_by_force("sys/leases/revoke-force/*prefix"),
         revocation_by_force("sys/revoke-force/*prefix"),
+        revocation_by_role(),
         post("sys/leases/tidy", "Retry all failed revocations now.", irrevocable::tidy)
             .does(CHANGES)
             .removes(),
@@ -114,6 +116,14 @@ fn revocation_below(pattern: &'static str) -> Endpoint {
     let help = "Revoke all leases below a prefix.";
     post(pattern, help, prefix::revoke)
         .does(DELETES.on("sys/leases/revoke-prefix/*prefix"))
+        .removes()
+        .cluster_action()
+        .sudo()
+}
+
+fn revocation_by_role() -> Endpoint {
+    post("sys/leases/revoke-role/*role", "Revoke the tokens of a role or user.", role::revoke)
+        .does(DELETES)
         .removes()
         .cluster_action()
         .sudo()

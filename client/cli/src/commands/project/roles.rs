@@ -1,0 +1,91 @@
+//! `conclave project grant` and `revoke`.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::{Name, joined, report};
+use crate::{Api, Context, Failure, Format, Output, Response, output};
+
+#[derive(Debug, Args)]
+pub(crate) struct Assignment {
+    /// NAME is an application, such as a CI job; its first grant prints its credentials
+    #[arg(long)]
+    application: bool,
+    /// Role, such as `shop:admin`, `shop:write`, `shop:read` or `shop/dev:write`
+    #[arg(value_name = "ROLE")]
+    role: String,
+    /// Name of the person or application
+    #[arg(value_name = "NAME")]
+    name: String,
+}
+
+impl Assignment {
+    pub(super) async fn grant(&self, api: &Api, context: &Context) -> Result<Output, Failure> {
+        if !self.role.contains(':') {
+            let example = "conclave project grant shop/dev:write ben";
+            return Err(Failure::local(format!(
+                "{:?} is not a role; for example: {example}",
+                self.role
+            )));
+        }
+        let response = self.send(api, "granting", "/grant").await?;
+        let has_secret = response.data["secret_id"].is_string();
+        let output = report(context.format()?, &response, |data| {
+            let heading = format!("Success! {} has {}.\n", self.name, joined(&data["roles"]));
+            if has_secret { heading + &self.instructions(context, data) } else { heading }
+        })?;
+        Ok(match has_secret {
+            true => output.shown_once("revoke the application and grant it again"),
+            false => output,
+        })
+    }
+
+    pub(super) async fn revoke(&self, api: &Api, format: Format) -> Result<Output, Failure> {
+        let Self { role, name, .. } = self;
+        report(format, &self.send(api, "revoking", "/revoke").await?, |data| {
+            let tokens = data["revoked_tokens"].as_u64();
+            let tokens = tokens.map(|count| format!(", and {count} of its tokens"));
+            let scope = if role.contains(':') { "" } else { "all roles in " };
+            format!("Success! Revoked {scope}{role} from {name}{}.\n", tokens.unwrap_or_default())
+        })
+    }
+
+    async fn send(&self, api: &Api, verb: &str, suffix: &str) -> Result<Response, Failure> {
+        let project = self.role.split(['/', ':']).next().unwrap_or_default().to_owned();
+        let kind = if self.application { "application" } else { "person" };
+        let mut body = json!({kind: self.name});
+        if project != self.role {
+            body["role"] = self.role.as_str().into();
+        }
+        api.write(&format!("{verb} {}", self.role), &Name { project }.route(suffix)?, &body).await
+    }
+
+    /// The variables and commands of a CI job.
+    fn instructions(&self, context: &Context, data: &Value) -> String {
+        let [role_id, secret_id] =
+            ["role_id", "secret_id"].map(|field| output::plain(&data[field]));
+        let address = context.addresses().join(",");
+        let namespace = match context.namespace() {
+            "" => String::new(),
+            namespace => format!("  CONCLAVE_NAMESPACE={namespace}\n"),
+        };
+        let scope = self.role.split(':').next().unwrap_or_default();
+        let environment = if scope.contains('/') { "" } else { "/ENVIRONMENT" };
+        format!(
+            r#"
+Give the job these variables. The secret ID is shown only once.
+
+  CONCLAVE_ADDR={address}
+{namespace}  ROLE_ID={role_id}
+  SECRET_ID={secret_id}
+
+If the server has its own CA, also set CONCLAVE_CACERT to a file with the output
+of `conclave operator ca`. The job then runs:
+
+  export CONCLAVE_TOKEN=$(conclave login -method=approle -token-only \
+    role_id="$ROLE_ID" secret_id="$SECRET_ID")
+  conclave run -env secret/{scope}{environment} -- COMMAND
+"#
+        )
+    }
+}

@@ -1,0 +1,69 @@
+//! Grants and revokes the roles of a project.
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, Response};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::project::{Project, lock_name};
+use super::{applications, denied, members};
+use crate::rights::Rights;
+use crate::role::{Role, check_name};
+
+/// An unknown field is an error, because a misspelled `role` would revoke all roles.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Body {
+    /// A person's name, login name or ID.
+    person: Option<String>,
+    /// An application's name. Its first grant creates it.
+    application: Option<String>,
+    /// A role such as `shop/dev:write`. A revocation defaults to all roles in the project.
+    role: Option<String>,
+}
+
+pub(super) async fn grant(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let _lock = cx.lock(&lock_name(cx)).await?;
+    let (project, role) = resolve(cx, &body)?;
+    let role = role.ok_or_else(|| Error::invalid("'role' is required"))?;
+    match (body.person, body.application) {
+        (Some(name), None) => members::grant(cx, &project, &name, &role).await,
+        (None, Some(name)) => {
+            check_name("application", &name)?;
+            applications::grant(cx, &project, &name, &role).await
+        }
+        _ => Err(Error::invalid(ONE_SUBJECT)),
+    }
+}
+
+pub(super) async fn revoke(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let _lock = cx.lock(&lock_name(cx)).await?;
+    let (project, role) = resolve(cx, &body)?;
+    match (body.person, body.application) {
+        (Some(name), None) => members::revoke(cx, &project, &name, role.as_ref()).await,
+        (None, Some(name)) => {
+            // An application that was created directly may have any name that AppRole allows.
+            conclave_mount::names::check(&name, false)?;
+            applications::revoke(cx, &project, &name.to_lowercase(), role.as_ref()).await
+        }
+        _ => Err(Error::invalid(ONE_SUBJECT)),
+    }
+}
+
+fn resolve(cx: &mut Context<'_>, body: &Body) -> Result<(Project, Option<Role>), Error> {
+    let rights = Rights::of(cx)?;
+    let project = Project::visible(cx, &rights)?;
+    if !project.is_managed_by(&rights) {
+        return Err(denied(&format!("this needs the role {}:admin", project.name)));
+    }
+    match body.role.as_deref().map(str::parse::<Role>).transpose()? {
+        Some(role) if !project.roles.contains(&role) => Err(Error::invalid(format!(
+            "{role} is not a role of {}, whose environments are {}",
+            project.name,
+            project.environments().join(", ")
+        ))),
+        role => Ok((project, role)),
+    }
+}
+
+const ONE_SUBJECT: &str = "specify either 'person' or 'application'";

@@ -1,0 +1,63 @@
+//! The keys of a project's environments.
+
+use std::collections::BTreeMap;
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, ErrorCode, Operation, Response};
+use conclave_policy::Capability;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::project::Project;
+use crate::rights::Rights;
+
+/// Lists the keys of each environment, or `null` where the caller may not read them.
+pub(super) async fn table(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let rights = Rights::of(cx)?;
+    let (project, mut columns) = (Project::visible(cx, &rights)?, Vec::new());
+    for name in project.environments() {
+        // `subkeys` comes first, because it is no read of the values in the access history.
+        let paths = ["subkeys", "data"].map(|kind| project.path(kind, name));
+        let mut column = json!({"name": name, "access": "none", "keys": null});
+        if let Some(path) = paths.iter().find(|path| rights.may(Capability::Read, path)) {
+            let secret = Secret::read(cx, path).await?;
+            let writes = rights.may(Capability::Update, &paths[1]);
+            column["access"] = if writes { "write" } else { "read" }.into();
+            column["version"] = secret.metadata.version.into();
+            column["deleted"] = secret.is_deleted().into();
+            column["keys"] = secret.data.unwrap_or_default().into_keys().collect();
+        }
+        columns.push(column);
+    }
+    Response::json(&json!({"environments": columns}))
+}
+
+/// The current version of an environment. Values stay raw JSON, so that numbers keep their digits.
+#[derive(Default, Deserialize)]
+pub(super) struct Secret {
+    #[serde(alias = "subkeys")]
+    pub(super) data: Option<BTreeMap<String, Box<RawValue>>>,
+    pub(super) metadata: Metadata,
+}
+
+#[derive(Default, Deserialize)]
+pub(super) struct Metadata {
+    /// 0 if the secret does not exist.
+    pub(super) version: u64,
+}
+
+impl Secret {
+    pub(super) async fn read(cx: &mut Context<'_>, path: &str) -> Result<Self, Error> {
+        let data = match cx.send_request(cx.step(Operation::Read, path, Value::Null)).await {
+            Err(error) if error.code == ErrorCode::NotFound => error.data,
+            response => response?.data,
+        };
+        data.map_or_else(|| Ok(Self::default()), |data| serde_json::from_slice(&data))
+            .map_err(|_| Error::invalid(format!("{path} is not a KV version 2 secret")))
+    }
+
+    pub(super) fn is_deleted(&self) -> bool {
+        self.data.is_none() && self.metadata.version > 0
+    }
+}

@@ -1,0 +1,217 @@
+//! Creates, extends and deletes a project.
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, Operation, Response};
+use conclave_mount::fields::{Boolean, StringList};
+use conclave_policy::Capability;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::project::{ENVIRONMENTS_MAX, Project, group_path, lock_name, newest, policy_path};
+use super::{applications, denied, found, policies};
+use crate::rights::Rights;
+use crate::role::{Level, Role, check_name};
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// The environments to add. A new project defaults to dev, staging and prod.
+    environments: Option<StringList>,
+    /// Continue although groups, login roles or tokens already name the new policies.
+    adopt: Option<Boolean>,
+}
+
+/// Creates what is missing. Existing secrets and members stay as they are.
+pub(super) async fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    check_administrator(cx, Capability::Update)?;
+    let _lock = cx.lock(&lock_name(cx)).await?;
+    let before = Project::requested(cx)?;
+    let project = extended(&before, body.environments)?;
+    let added: Vec<_> = project.roles.difference(&before.roles).collect();
+    if !added.is_empty() && !matches!(body.adopt, Some(Boolean(true))) {
+        check_unused(cx, &added).await?;
+    }
+    enable_engines(cx).await?;
+    let (mut kept, mut warnings) = (Vec::new(), Vec::new());
+    for environment in project.environments() {
+        let path = project.path("metadata", environment);
+        if before.environments().contains(&environment) {
+            continue;
+        }
+        if found(cx.send(Operation::Read, &path, Value::Null).await)?.is_some() {
+            kept.push(environment);
+        } else {
+            let empty = json!({"data": {}, "options": {"cas": 0}});
+            cx.send(Operation::Write, &project.path("data", environment), empty).await?;
+        }
+        if found(cx.send(Operation::List, &path, json!({"limit": 1})).await)?.is_some() {
+            warnings.push(format!(
+                "an environment is one secret, so the roles do not cover the secrets in the \
+                 folder secret/{}/{environment}/",
+                project.name
+            ));
+        }
+    }
+    // The roles for all environments come first, so an environment exists only once they cover it.
+    for role in &project.roles {
+        warnings.extend(write_role(cx, &before, &project, role).await?);
+    }
+    let view = json!({
+        "name": project.name,
+        "created": before.roles.is_empty(),
+        "environments": project.environments(),
+        "kept": kept,
+    });
+    Ok(Response { warnings, ..Response::json(&view)? })
+}
+
+pub(super) async fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let rights = check_administrator(cx, Capability::Delete)?;
+    let _lock = cx.lock(&lock_name(cx)).await?;
+    let project = Project::visible(cx, &rights)?;
+    // First, so that the project's admins can add no application meanwhile.
+    let admin = project.role(None, Level::Admin);
+    cx.send(Operation::Delete, &policy_path(&admin), Value::Null).await?;
+    cx.send(Operation::Delete, &group_path(&admin), Value::Null).await?;
+    let (names, mut warnings) = (applications::names(cx, &project).await?, Vec::new());
+    for name in &names {
+        warnings.extend(applications::revoke(cx, &project, name, None).await?.warnings);
+    }
+    for role in project.roles.iter().filter(|role| **role != admin) {
+        cx.send(Operation::Delete, &group_path(role), Value::Null).await?;
+        cx.send(Operation::Delete, &policy_path(role), Value::Null).await?;
+    }
+    match holders(cx, &Vec::from_iter(&project.roles)).await {
+        Ok(left) if left.is_empty() => {}
+        Ok(left) => warnings.push(format!(
+            "these have lost their access, but still name the project's policies: {}",
+            left.join(", ")
+        )),
+        Err(error) => {
+            warnings.push(format!("cannot check what still names the policies: {}", error.message))
+        }
+    }
+    let view = json!({"name": project.name, "kept": project.environments(), "applications": names});
+    Ok(Response { warnings, ..Response::json(&view)? })
+}
+
+/// Fails before any step if the caller cannot change policies.
+fn check_administrator(cx: &mut Context<'_>, capability: Capability) -> Result<Rights, Error> {
+    let (rights, admin) = (Rights::of(cx)?, Project::requested(cx)?.role(None, Level::Admin));
+    match rights.may(capability, &policy_path(&admin)) {
+        true => Ok(rights),
+        false => Err(denied("only an administrator can create, extend or delete a project")),
+    }
+}
+
+fn extended(before: &Project, requested: Option<StringList>) -> Result<Project, Error> {
+    let (mut project, mut names) = (before.clone(), before.environments());
+    match &requested {
+        Some(StringList(requested)) => names.extend(requested.iter().map(String::as_str)),
+        None if names.is_empty() => names.extend(["dev", "staging", "prod"]),
+        None => {}
+    }
+    names.sort_unstable();
+    names.dedup();
+    if !(1..=ENVIRONMENTS_MAX).contains(&names.len()) {
+        return Err(Error::invalid(format!("a project has 1 to {ENVIRONMENTS_MAX} environments")));
+    }
+    for name in names {
+        check_name("environment", name)?;
+        project.roles.extend([Level::Read, Level::Write].map(|it| before.role(Some(name), it)));
+    }
+    project.roles.extend([Level::Read, Level::Write, Level::Admin].map(|it| before.role(None, it)));
+    Ok(project)
+}
+
+/// Policies apply by name, so whatever still names an earlier project's would get the new one.
+async fn check_unused(cx: &mut Context<'_>, roles: &[&Role]) -> Result<(), Error> {
+    let mut left = holders(cx, roles).await?;
+    for role in roles {
+        let group = found(cx.send(Operation::Read, &group_path(role), Value::Null).await)?;
+        let name = format!("group {}", role.group());
+        if group.is_some() && !left.contains(&name) {
+            left.push(name);
+        }
+    }
+    if left.is_empty() {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "these already name the new roles, and would gain access: {}; change or delete them, or \
+         set 'adopt' to give them that access",
+        left.join(", ")
+    )))
+}
+
+/// Describes the first subjects that name the policy of one of `roles`.
+async fn holders(cx: &mut Context<'_>, roles: &[&Role]) -> Result<Vec<String>, Error> {
+    let policies: Vec<_> = roles.iter().map(|role| role.policy()).collect();
+    let body = json!({"policies": policies, "limit": HOLDERS_SHOWN});
+    let page = cx.send(Operation::Write, "sys/access/policy-holders", body).await?;
+    let describe = |subject: &Value| {
+        let text = |field: &str| subject[field].as_str().unwrap_or_default();
+        let kind = text("kind");
+        format!("{kind} {}", text(if kind == "token" { "id" } else { "name" }))
+    };
+    let more = (page["next"] != "").then(|| "and more".into());
+    Ok(page["subjects"].as_array().into_iter().flatten().map(describe).chain(more).collect())
+}
+
+async fn enable_engines(cx: &mut Context<'_>) -> Result<(), Error> {
+    let _lock = cx.lock("projects").await?;
+    let table = cx.kernel.mounts.at(&mut newest(cx)?)?;
+    let (secrets, logins) = (table.get("secret/"), table.get(applications::MOUNT));
+    if secrets.is_some_and(|it| it.options.get("version").is_none_or(|version| version != "2")) {
+        return Err(Error::invalid(
+            "projects need KV version 2 at secret/; see `conclave kv enable-versioning`",
+        ));
+    }
+    if logins.is_some_and(|mount| mount.kind != "approle") {
+        return Err(Error::invalid("projects need AppRole at auth/approle/; move what is there"));
+    }
+    if secrets.is_none() {
+        let body = json!({"type": "kv", "options": {"version": "2"}});
+        cx.send(Operation::Write, "sys/mounts/secret", body).await?;
+    }
+    if logins.is_none() {
+        cx.send(Operation::Write, "sys/auth/approle", json!({"type": "approle"})).await?;
+    }
+    Ok(())
+}
+
+/// Writes a role's policy and group. Returns a warning instead of overwriting an edited policy,
+/// which may have restrictions.
+async fn write_role(
+    cx: &mut Context<'_>,
+    before: &Project,
+    project: &Project,
+    role: &Role,
+) -> Result<Option<String>, Error> {
+    let (path, text, mut warning) = (policy_path(role), policies::text(project, role), None);
+    let stored = found(cx.send(Operation::Read, &path, Value::Null).await)?.unwrap_or_default();
+    match stored["policy"].as_str() {
+        Some(old) if old == text => {}
+        Some(old) if !policies::is_generated(project, role, old) => {
+            warning = (text != policies::text(before, role)).then(|| {
+                let name = role.policy();
+                format!("the policy {name} was edited, so add the new environment to it yourself")
+            });
+        }
+        Some(_) => {
+            let body = json!({"policy": text, "cas": stored["version"]});
+            cx.send(Operation::Patch, &path, body).await?;
+        }
+        None => drop(cx.send(Operation::Write, &path, json!({"policy": text, "cas": -1})).await?),
+    }
+    let path = group_path(role);
+    let group = found(cx.send(Operation::Read, &path, Value::Null).await)?.unwrap_or_default();
+    let mut names: Vec<_> = super::strings(&group["policies"]).map(String::from).collect();
+    if !names.contains(&role.policy()) {
+        names.push(role.policy());
+        cx.send(Operation::Write, &path, json!({"policies": names})).await?;
+    }
+    Ok(warning)
+}
+
+const HOLDERS_SHOWN: usize = 20;

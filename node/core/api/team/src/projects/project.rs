@@ -1,0 +1,130 @@
+//! A project, as the names of its policies describe it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, ErrorCode, policy_store};
+use conclave_policy::Capability;
+
+use crate::rights::Rights;
+use crate::role::{Level, Role, check_name};
+
+#[derive(Clone)]
+pub(super) struct Project {
+    pub(super) name: String,
+    /// Empty if the project does not exist.
+    pub(super) roles: BTreeSet<Role>,
+}
+
+impl Project {
+    /// The namespace's projects by name.
+    pub(super) fn all(cx: &Context<'_>) -> Result<BTreeMap<String, Self>, Error> {
+        let mut all = BTreeMap::new();
+        for policy in policy_store::names(&mut newest(cx)?)? {
+            if let Some(role) = Role::from_group(&policy)
+                && let Some(name) = role.project()
+            {
+                all.entry(name.to_owned()).or_insert_with(|| Self::new(name)).roles.insert(role);
+            }
+        }
+        Ok(all)
+    }
+
+    /// The project in the request's path, which need not exist.
+    pub(super) fn requested(cx: &Context<'_>) -> Result<Self, Error> {
+        check_name("project", cx.name())?;
+        Ok(Self::all(cx)?.remove(cx.name()).unwrap_or_else(|| Self::new(cx.name())))
+    }
+
+    /// The project in the request's path. A missing and a hidden one get the same error.
+    pub(super) fn visible(cx: &Context<'_>, rights: &Rights) -> Result<Self, Error> {
+        Some(Self::requested(cx)?).filter(|project| project.is_visible(rights)).ok_or_else(|| {
+            let name = cx.name();
+            let message = format!("project '{name}' does not exist, or you are not a member");
+            Error::new(ErrorCode::NotFound, message)
+        })
+    }
+
+    fn new(name: &str) -> Self {
+        Self { name: name.into(), roles: BTreeSet::new() }
+    }
+
+    pub(super) fn is_visible(&self, rights: &Rights) -> bool {
+        let reads = |environment| rights.may(Capability::Read, &self.path("data", environment));
+        !self.roles.is_empty()
+            && (self.is_managed_by(rights) || self.environments().into_iter().any(reads))
+    }
+
+    pub(super) fn is_managed_by(&self, rights: &Rights) -> bool {
+        rights.may(Capability::Patch, &group_path(&self.role(None, Level::Admin)))
+    }
+
+    /// In the order in which a change usually passes through them.
+    pub(super) fn environments(&self) -> Vec<&str> {
+        let names = self.roles.iter().filter_map(|role| match role {
+            Role::Project { environment, .. } => environment.as_deref(),
+            Role::Administrator => None,
+        });
+        let mut names: Vec<_> = names.collect();
+        names.dedup();
+        names.sort_by_key(|name| match *name {
+            "local" => 0,
+            "dev" | "development" => 1,
+            "stage" | "staging" | "preprod" => 3,
+            "prod" | "production" | "live" => 4,
+            _ => 2,
+        });
+        names
+    }
+
+    pub(super) fn check_environment(&self, name: &str) -> Result<(), Error> {
+        let known = self.environments();
+        if known.contains(&name) {
+            return Ok(());
+        }
+        let (project, known) = (&self.name, known.join(", "));
+        Err(Error::invalid(format!("{project} has no environment '{name:.60}'; it has {known}")))
+    }
+
+    pub(super) fn role(&self, environment: Option<&str>, level: Level) -> Role {
+        let environment = environment.map(String::from);
+        Role::Project { project: self.name.clone(), environment, level }
+    }
+
+    /// Its roles among these policies.
+    pub(super) fn roles_in(&self, policies: &[String]) -> Vec<Role> {
+        self.roles.iter().filter(|role| policies.contains(&role.policy())).cloned().collect()
+    }
+
+    /// An API path of an environment's secret. `kind` is `data`, for example.
+    pub(super) fn path(&self, kind: &str, environment: &str) -> String {
+        format!("secret/{kind}/{}/{environment}", self.name)
+    }
+
+    /// The start of the names of its policies, groups and applications.
+    pub(super) fn prefix(&self) -> String {
+        format!("project.{}.", self.name)
+    }
+}
+
+pub(super) fn group_path(role: &Role) -> String {
+    format!("identity/group/name/{}", role.group())
+}
+
+pub(super) fn policy_path(role: &Role) -> String {
+    format!("sys/policies/acl/{}", role.policy())
+}
+
+/// The name of the lock that orders the changes to the requested project.
+pub(super) fn lock_name(cx: &Context<'_>) -> String {
+    format!("projects/{}", cx.name())
+}
+
+/// A view that includes the request's steps so far, and what happened while it awaited a lock.
+pub(super) fn newest(cx: &Context<'_>) -> Result<Transaction, Error> {
+    let mut tx = cx.kernel.transaction();
+    cx.kernel.enter(&mut tx, cx.tx.namespace()).map(|()| tx)
+}
+
+pub(super) const ENVIRONMENTS_MAX: usize = 20;

@@ -1,0 +1,128 @@
+//! Copies keys from one environment to another.
+//!
+//! A preview returns the versions of both. The promotion requires them, so it writes exactly the
+//! values that were previewed, over exactly the version that was.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Response};
+use conclave_mount::fields::{Boolean, Integer};
+use conclave_policy::Capability;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::denied;
+use super::keys::Secret;
+use super::project::Project;
+use crate::rights::Rights;
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// The environment to copy from.
+    from: String,
+    /// The environment to copy to.
+    to: String,
+    /// The keys to copy.
+    keys: BTreeSet<String>,
+    /// Only return the changes and the current versions.
+    dry_run: Option<Boolean>,
+    /// The `from_version` of the dry run.
+    from_version: Option<Integer>,
+    /// The `to_version` of the dry run.
+    to_version: Option<Integer>,
+}
+
+pub(super) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let (Body { from, to, .. }, [from_path, to_path]) = (&body, paths(cx, &body)?);
+    let source = Secret::read(cx, &from_path).await?;
+    let target = Secret::read(cx, &to_path).await?;
+    let (from_version, to_version) = (source.metadata.version, target.metadata.version);
+    let is_dry_run = matches!(body.dry_run, Some(Boolean(true)));
+    let sides = [(from, body.from_version, from_version), (to, body.to_version, to_version)];
+    for (name, expected, current) in sides {
+        match expected {
+            Some(Integer(expected)) if expected != current => return Err(outdated(name)),
+            None if !is_dry_run => {
+                return Err(Error::invalid("specify 'from_version' and 'to_version' of a dry run"));
+            }
+            _ => {}
+        }
+    }
+    if target.is_deleted() {
+        return Err(Error::invalid(format!(
+            "the latest version of {to} is deleted; undelete it or write a new one first"
+        )));
+    }
+    let [mut source, mut data] = [source, target].map(|secret| secret.data.unwrap_or_default());
+    let mut changes = Vec::new();
+    for key in &body.keys {
+        let value = source.remove(key);
+        let value =
+            value.ok_or_else(|| Error::invalid(format!("{from} has no key '{key:.120}'")))?;
+        let change = match data.get(key) {
+            None => "added",
+            Some(old) if is_same(old, &value) => "unchanged",
+            Some(_) => "changed",
+        };
+        changes.push(json!({"key": key, "change": change}));
+        data.insert(key.clone(), value);
+    }
+    let writes = !is_dry_run && changes.iter().any(|it| it["change"] != "unchanged");
+    if writes {
+        let written = write(cx, &to_path, data, to_version).await;
+        written.map_err(|it| if it.code == ErrorCode::CasMismatch { outdated(to) } else { it })?;
+    }
+    Response::json(&json!({
+        "changes": changes,
+        "from_version": from_version,
+        "to_version": to_version,
+        "written": writes,
+    }))
+}
+
+/// The paths of the source and the target. A preview fails if its promotion would be denied.
+fn paths(cx: &mut Context<'_>, Body { from, to, keys, .. }: &Body) -> Result<[String; 2], Error> {
+    let rights = Rights::of(cx)?;
+    let project = Project::visible(cx, &rights)?;
+    project.check_environment(from).and(project.check_environment(to))?;
+    if from == to || keys.is_empty() {
+        return Err(Error::invalid("specify two different environments and at least one key"));
+    }
+    let paths = [from, to].map(|environment| project.path("data", environment));
+    match rights.may(Capability::Read, &paths[0]) && rights.may(Capability::Update, &paths[1]) {
+        true => Ok(paths),
+        false => Err(denied(&format!("this needs read access to {from} and write access to {to}"))),
+    }
+}
+
+/// Writes the whole secret, because a patch would merge objects and drop `null` values.
+async fn write(
+    cx: &mut Context<'_>,
+    path: &str,
+    data: BTreeMap<String, Box<RawValue>>,
+    version: u64,
+) -> Result<(), Error> {
+    #[derive(Serialize)]
+    struct Write {
+        data: BTreeMap<String, Box<RawValue>>,
+        options: Value,
+    }
+    let body = serde_json::to_vec(&Write { data, options: json!({"cas": version}) })
+        .map_err(|_| Error::internal("a secret cannot be written as JSON"))?;
+    let step = Request { body: body.into(), ..cx.step(Operation::Write, path, Value::Null) };
+    cx.send_request(step).await.map(drop)
+}
+
+/// Clients escape strings differently.
+fn is_same(one: &RawValue, other: &RawValue) -> bool {
+    let text = |value: &RawValue| serde_json::from_str::<String>(value.get()).ok();
+    one.get() == other.get() || text(one).is_some_and(|one| text(other) == Some(one))
+}
+
+fn outdated(environment: &str) -> Error {
+    let message = format!("{environment} has changed since the preview; preview again");
+    Error::new(ErrorCode::CasMismatch, message)
+}

@@ -1,0 +1,30 @@
+//! What the caller's policies allow, for responses that leave out the rest.
+
+use std::sync::Arc;
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, authorization};
+use conclave_policy::{AccessRequest, Acl, Capability, Decision, Usage};
+
+/// The caller's ACL, with the values for its usage conditions.
+pub(crate) struct Rights {
+    pub(crate) acl: Arc<Acl>,
+    usage: Usage,
+}
+
+impl Rights {
+    pub(crate) fn of(cx: &mut Context<'_>) -> Result<Self, Error> {
+        let usage = authorization::usage(cx.kernel, cx.call.request, &cx.caller()?.record, cx.tx)?;
+        Ok(Self { acl: cx.acl().clone(), usage })
+    }
+
+    pub(crate) fn may(&self, capability: Capability, path: &str) -> bool {
+        self.decide(capability, path).allowed
+    }
+
+    /// The decision on a request without parameters, wrapping or approvals.
+    pub(crate) fn decide(&self, capability: Capability, path: &str) -> Decision<'_> {
+        let request = AccessRequest::new(path, capability);
+        self.acl.decide(&AccessRequest { usage: Some(&self.usage), ..request })
+    }
+}

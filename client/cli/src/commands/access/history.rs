@@ -38,9 +38,19 @@ impl History {
             ("First", "first_time"),
             ("Last", "last_time"),
         ];
-        let text = table("No access was recorded.", &response.data["entries"], &columns);
+        let entries = items(&response.data["entries"]).cloned().map(with_login_name).collect();
+        let text = table("No access was recorded.", &entries, &columns);
         Ok(show(format, &response, text))
     }
+}
+
+/// Replaces a generated entity name with that of its user or role.
+fn with_login_name(mut entry: Value) -> Value {
+    let has_login = entry["login_name"].as_str().is_some_and(|name| !name.is_empty());
+    if has_login && plain(&entry["entity_name"]).starts_with("entity_") {
+        entry["entity_name"] = entry["login_name"].take();
+    }
+    entry
 }
 
 #[derive(Debug, Args)]

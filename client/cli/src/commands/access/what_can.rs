@@ -10,7 +10,7 @@ use crate::{Context, Failure, Output, output};
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct WhatCan {
-    /// Name or ID of an entity
+    /// Name, login name or ID of an entity; `conclave people show` adds its logins' policies
     #[arg(long, value_name = "NAME")]
     entity: Option<String>,
     /// Name or ID of a group

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::identity::{self, ENTITIES, name_key};
-use conclave_kernel::{Error, Response};
+use conclave_kernel::{Error, Response, login};
 use conclave_mount::fields::Integer;
 use conclave_policy::{Acl, Capability, MergedRule, weight};
 use schemars::JsonSchema;
@@ -24,7 +23,7 @@ use crate::{probe, roles};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
-    /// An entity's name or ID.
+    /// An entity's name, ID or login name.
     entity: Option<String>,
     /// A group's name or ID.
     group: Option<String>,
@@ -130,10 +129,8 @@ fn find(
     let fields = [&body.entity, &body.group, &body.role, &body.accessor];
     match fields.map(|field| field.as_deref().filter(|text| !text.is_empty())) {
         [Some(name), None, None, None] => {
-            let by_id = identity::entity(&mut reader.tx, name)?;
-            let entity = by_id
-                .or(ENTITIES.find(&mut reader.tx, &name_key(name))?)
-                .ok_or_else(|| missing("entity"))?;
+            let entity = login::find_entity(cx.kernel, &mut reader.tx, name)?;
+            let entity = entity.ok_or_else(|| missing("entity"))?;
             directory.include(reader, &entity.id)?;
             directory.entity(entity).ok_or_else(disabled)
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use conclave_barrier::{HashPurpose, Transaction};
 use conclave_budget::{Charge, Page};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::login::login_name;
 use conclave_kernel::transaction::{READ_BATCH, read_each};
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Kernel, Response, identity, namespaces};
@@ -90,8 +91,8 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     read_each(&kernel.barrier, &mut tx, &rows, |tx, (key, span)| {
         let hash = || kernel.barrier.keyed_hash(HashPurpose::Fingerprint, name(key).as_bytes());
         let id = is_paged.then(|| hex::encode(&hash()[..12]));
-        let entry = EntryView::new(tx, id, key, SpanView::new(reader.wall, *span))?;
-        snapshot.memory.add(2 * entry.entity_name.len())?;
+        let entry = EntryView::new(kernel, tx, id, key, SpanView::new(reader.wall, *span))?;
+        snapshot.memory.add(2 * (entry.entity_name.len() + entry.login_name.len()))?;
         entries.push(entry);
         Ok(())
     })
@@ -205,6 +206,7 @@ struct EntryView {
     display_name: String,
     entity_id: String,
     entity_name: String,
+    login_name: String,
     accessor: String,
     #[serde(flatten)]
     span: SpanView,
@@ -212,6 +214,7 @@ struct EntryView {
 
 impl EntryView {
     fn new(
+        kernel: &Kernel,
         tx: &mut Transaction,
         id: Option<String>,
         (path, action, version, actor): &Key,
@@ -221,6 +224,7 @@ impl EntryView {
             "" => None,
             id => identity::entity(tx, id)?,
         };
+        let entity = entity.unwrap_or_default();
         Ok(Self {
             id,
             path: path.clone(),
@@ -228,7 +232,8 @@ impl EntryView {
             version: *version,
             display_name: actor.display_name.clone(),
             entity_id: actor.entity_id.clone(),
-            entity_name: entity.map(|entity| entity.name).unwrap_or_default(),
+            login_name: login_name(kernel, tx, &entity)?,
+            entity_name: entity.name,
             accessor: actor.accessor.clone(),
             span,
         })

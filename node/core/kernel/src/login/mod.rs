@@ -1,6 +1,7 @@
 //! Turns an auth method's result into a token, or counts a failed login.
 
 mod entity;
+mod names;
 mod renewal;
 mod response;
 
@@ -19,6 +20,7 @@ use crate::tokens::{self, Kind, NewToken};
 use crate::{Error, ErrorCode, Kernel, Response, errors, policy_store, reserve, restorable};
 
 pub use entity::{refresh_groups, resolve_entity};
+pub use names::{find_entity, login_name};
 pub use renewal::refresh_token;
 pub use response::{entity_id, identity_policies, token_response, token_type};
 

@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use conclave_barrier::HashPurpose;
 use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::identity::{self, ENTITIES};
 use conclave_kernel::transaction::READ_BATCH;
-use conclave_kernel::{Error, ids, namespaces, tokens};
+use conclave_kernel::{Error, Kernel, identity, login, namespaces, tokens};
 use conclave_mount::fields::Integer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -31,7 +30,7 @@ pub(crate) struct LeakBody {
     secret_id: Option<String>,
     /// The accessor of the leaked secret ID.
     secret_id_accessor: Option<String>,
-    /// The ID or name of the compromised entity.
+    /// The ID, name or login name of the compromised entity.
     entity: Option<String>,
     /// The role of a secret ID that is not in the history, such as `auth/approle/role/ci`.
     role: Option<String>,
@@ -123,7 +122,7 @@ impl Subject {
             "accessor" => live = tokens::find_by_accessor(barrier, tx, text)?,
             "secret_id" => subject.digest = Some(secret_id_digest(barrier, text)),
             "entity" => {
-                subject.find_entity(tx, text).map_err(|error| Error {
+                subject.find_entity(kernel, tx, text).map_err(|error| Error {
                     message: format!("'entity': {}", error.message),
                     ..error
                 })?;
@@ -157,12 +156,12 @@ impl Subject {
 
     fn find_entity(
         &mut self,
+        kernel: &Kernel,
         tx: &mut conclave_barrier::Transaction,
         text: &str,
     ) -> Result<(), Error> {
-        let by_id = if ids::is_uuid(text) { identity::entity(tx, text)? } else { None };
-        let Some(entity) = by_id.map_or_else(|| ENTITIES.by_name(tx, text), |it| Ok(Some(it)))?
-        else {
+        identity::validate::name(text)?;
+        let Some(entity) = login::find_entity(kernel, tx, text)? else {
             self.entity_ids.insert(text.to_owned());
             return Ok(());
         };

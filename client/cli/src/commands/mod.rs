@@ -29,7 +29,9 @@ mod policy;
 mod print;
 mod profile;
 mod project;
+mod project_file;
 mod read;
+mod references;
 mod review;
 mod run;
 mod secrets;
@@ -104,9 +106,27 @@ pub(crate) enum Command {
     Profile(profile::Profile),
     /// Run a command with secrets in its environment or in in-memory files
     #[command(after_help = "Examples:
+  conclave run -e staging -watch -- npm start
   conclave run -env KEY=secret/ci#key -file TLS_KEY=secret/web#key -- make deploy
   conclave run -method=jwt role=ci jwt_env=ID_TOKEN -secrets=secrets.env -mask -- make deploy")]
-    Run(run::Run),
+    Run(Box<run::Run>),
+    /// Write the project file, which selects this directory's secrets
+    #[command(after_help = "Example:\n  conclave use shop")]
+    Use(project_file::Use),
+    /// Set or remove keys of a secret, and keep the others
+    #[command(after_help = "Examples:
+  conclave set secret/app STRIPE_KEY
+  conclave set -e staging PORT=8080 -remove=DEBUG")]
+    Set(kv::Set),
+    /// Change a secret in your editor
+    #[command(after_help = "Example:\n  conclave edit -e staging")]
+    Edit(kv::Edit),
+    /// Add the keys of a .env, JSON or YAML file to a secret
+    #[command(after_help = "Examples:\n  conclave import .env\n  conclave import secret/app .env")]
+    Import(kv::Merge),
+    /// Print a secret as a .env, JSON or YAML file
+    #[command(after_help = "Example:\n  conclave export -e staging -syntax=json")]
+    Export(kv::ProjectExport),
     /// Make a link that shows a secret, or one of its keys, once
     #[command(after_help = "Example:\n  conclave share -ttl=24h secret/shop/dev#STRIPE_KEY")]
     Share(kv::share::Share),
@@ -271,6 +291,11 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Profile(profile) => profile.run(context),
         Command::Run(run) => Box::pin(run.run(context)).await,
         Command::Share(share) => Box::pin(share.run(context)).await,
+        Command::Use(project) => Box::pin(project.run(context)).await,
+        Command::Set(set) => Box::pin(set.run(context)).await,
+        Command::Edit(edit) => Box::pin(edit.run(context)).await,
+        Command::Import(import) => Box::pin(import.run(context)).await,
+        Command::Export(export) => export.run(context).await,
         Command::Unwrap(unwrap) => Box::pin(unwrap.run(context)).await,
         Command::Kv(kv) => kv.run(context).await,
         Command::Txn(txn) => txn.run(context).await,

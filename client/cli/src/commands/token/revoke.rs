@@ -4,7 +4,9 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
 use super::subject::Subject;
-use crate::{Context, Failure, Output, path};
+use crate::commands::confirmation::Confirmation;
+use crate::commands::people;
+use crate::{Context, Failure, Output, Style, path};
 
 #[derive(Args)]
 pub(crate) struct Revoke {
@@ -20,6 +22,8 @@ pub(crate) struct Revoke {
     /// The token, accessor or path
     #[arg(value_name = "TOKEN")]
     subject: Option<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -38,6 +42,10 @@ impl Revoke {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.message_format()?;
         let (path, body) = self.request()?;
+        // At a Vault server, the extra request would spend one of a limited token's uses.
+        if context.style == Style::Conclave && (self.own || self.subject == context.token()?) {
+            people::confirm_own_revocation(context, &self.confirmation).await?;
+        }
         context.api().await?.write("revoking token", &path, &body).await?;
         Ok(Output::message(format, "Success! Revoked token (if it existed)"))
     }

@@ -18,7 +18,7 @@ use crate::record::{EnforcementRecord, SettingsRecord};
 use crate::settings;
 
 /// The limit for each list in an enforcement.
-const LIST_ITEMS_MAX: usize = 256;
+pub(crate) const LIST_ITEMS_MAX: usize = 256;
 
 pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let (mut settings, name) = (settings::load(cx.tx)?, cx.name().to_owned());

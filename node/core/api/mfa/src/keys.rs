@@ -7,7 +7,7 @@ use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, Response, errors, rows, trash};
 use conclave_mount::Hint;
-use conclave_otp::{Totp, barcode};
+use conclave_otp::barcode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -47,14 +47,8 @@ fn add(cx: &mut Context<'_>, method_id: &str, entity_id: &str) -> Result<Respons
             "the entity already has a secret for this MFA method; destroy it to generate a new one";
         return Ok(Response { warnings: vec![warning.into()], ..Response::default() });
     }
-    let mut key = Zeroizing::new(vec![0; usize::try_from(method.key_bytes).unwrap_or_default()]);
-    cx.kernel.ports.rng.fill(&mut key);
-    let (algorithm, digits, period_s) = (method.algorithm(), method.digits, method.period_s);
-    let url = Totp { algorithm, digits, period_s, skew: method.skew }.url(
-        &method.issuer,
-        &entity.id,
-        &key,
-    );
+    let key = KeyRecord::generate(cx.kernel, method);
+    let url = key.totp(method.skew).url(&method.issuer, &entity.id, &key.key);
     let barcode = match usize::try_from(method.qr_pixels) {
         Ok(pixels) if pixels > 0 => barcode(&url, pixels).ok_or_else(|| {
             Error::invalid("the barcode would be too large; choose a shorter issuer")
@@ -65,17 +59,7 @@ fn add(cx: &mut Context<'_>, method_id: &str, entity_id: &str) -> Result<Respons
     if keys.keys.len() >= settings::METHODS_MAX || trash::retention_ms(cx.tx)? == 0 {
         keys.keys.retain(|key| settings.method(&key.method_id).is_some());
     }
-    keys.keys.push(KeyRecord {
-        method_id: method_id.to_owned(),
-        key: std::mem::take(&mut *key),
-        step_used: 0,
-        step_used_ahead: 0,
-        failures: 0,
-        failed_ms: 0,
-        period_s: method.period_s,
-        algorithm: method.algorithm,
-        digits: method.digits,
-    });
+    keys.keys.push(key);
     store(cx.tx, &entity.id, &keys)?;
     Response::json(&json!({ "barcode": *barcode, "url": *url }))
 }
@@ -195,6 +179,27 @@ impl KeysRecord {
 }
 
 impl KeyRecord {
+    pub(crate) fn new(method: &MethodRecord, key: Vec<u8>) -> Self {
+        Self {
+            method_id: method.id.clone(),
+            key,
+            step_used: 0,
+            step_used_ahead: 0,
+            failures: 0,
+            failed_ms: 0,
+            period_s: method.period_s,
+            algorithm: method.algorithm,
+            digits: method.digits,
+        }
+    }
+
+    pub(crate) fn generate(kernel: &Kernel, method: &MethodRecord) -> Self {
+        let mut new =
+            Self::new(method, vec![0; usize::try_from(method.key_bytes).unwrap_or_default()]);
+        kernel.ports.rng.fill(&mut new.key);
+        new
+    }
+
     /// Steps are used in order, unless the last one was used while the clocks were far ahead.
     fn is_unused(&self, step: u64) -> bool {
         let ahead_ms = self.step_used.saturating_sub(step).saturating_mul(self.period_s * 1000);

@@ -13,6 +13,7 @@
 //! entity's namespace.
 
 mod enforcements;
+mod enrollment;
 pub mod import;
 mod keys;
 mod methods;
@@ -35,6 +36,7 @@ use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 
 use requirement::Requirement;
 
+pub use enrollment::{Enrollment, enrolled_methods};
 pub use keys::{forget_keys, keys_row, merge_keys};
 pub use pending::pending_token;
 pub use trash::{DELETED_ENFORCEMENTS, DELETED_METHODS};

@@ -25,8 +25,16 @@ pub(crate) const QR_PIXELS_MAX: u64 = 1000;
 const NAME_BYTES_MAX: usize = 256;
 
 pub(crate) fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let new = MethodRecord {
-        id: make_id(&cx.kernel.ports),
+    let new = with_defaults(make_id(&cx.kernel.ports));
+    let id = new.id.clone();
+    cx.call.note(Detail::Object(format!("identity/mfa/method/totp/{id}")));
+    put(cx.tx, body.apply(new)?)?;
+    Response::json(&json!({ "method_id": id }))
+}
+
+pub(crate) fn with_defaults(id: String) -> MethodRecord {
+    MethodRecord {
+        id,
         period_s: 30,
         key_bytes: 20,
         qr_pixels: 200,
@@ -34,11 +42,7 @@ pub(crate) fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error
         skew: 1,
         attempts_max: ATTEMPTS_DEFAULT,
         ..MethodRecord::default()
-    };
-    let id = new.id.clone();
-    cx.call.note(Detail::Object(format!("identity/mfa/method/totp/{id}")));
-    put(cx.tx, body.apply(new)?)?;
-    Response::json(&json!({ "method_id": id }))
+    }
 }
 
 pub(crate) fn change(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {

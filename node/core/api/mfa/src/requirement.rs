@@ -16,7 +16,7 @@ use crate::{keys, settings};
 pub(crate) struct Requirement {
     settings: SettingsRecord,
     /// Never empty.
-    rules: Vec<EnforcementRecord>,
+    pub(crate) rules: Vec<EnforcementRecord>,
     /// Empty if the login has no entity, and so no key.
     entity_id: String,
 }
@@ -85,7 +85,7 @@ impl Requirement {
     }
 
     /// The distinct methods of all enforcements.
-    fn methods(&self) -> impl Iterator<Item = &MethodRecord> {
+    pub(crate) fn methods(&self) -> impl Iterator<Item = &MethodRecord> {
         let is_named = |method: &&MethodRecord| {
             self.rules.iter().any(|rule| rule.method_ids.contains(&method.id))
         };

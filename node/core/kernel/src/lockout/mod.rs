@@ -104,7 +104,8 @@ impl LoginName {
         u128::from_be_bytes(self.key)
     }
 
-    pub(crate) fn is_locked_out(&self, tx: &mut Transaction, now_ms: u64) -> Result<bool, Error> {
+    /// Whether the name is locked out. Its failure count becomes a condition of the commit.
+    pub fn is_locked_out(&self, tx: &mut Transaction, now_ms: u64) -> Result<bool, Error> {
         Ok(load(tx, self.bucket)?.is_locked_out(self, now_ms))
     }
 

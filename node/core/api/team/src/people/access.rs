@@ -1,0 +1,38 @@
+//! Summarizes an ACL for people to read.
+
+use conclave_kernel::policy_store::DEFAULT_POLICY;
+use conclave_policy::{AccessRequest, Acl, Capability};
+use serde::Serialize;
+
+use crate::role::Role;
+
+#[derive(Serialize)]
+pub(super) struct Grant {
+    pub(super) path: String,
+    pub(super) capabilities: Vec<&'static str>,
+}
+
+/// The ACL's rules, except the built-in paths that `default` gives to every token.
+pub(super) fn grants(acl: &Acl) -> Vec<Grant> {
+    let mut grants = Vec::from_iter(
+        acl.is_root().then(|| Grant { path: "*".into(), capabilities: acl.capabilities("") }),
+    );
+    for rule in acl.rules() {
+        let path = rule.pattern.text();
+        let is_common = BUILT_IN.iter().any(|prefix| path.starts_with(prefix))
+            && rule.sources.iter().all(|source| &*source.policy == DEFAULT_POLICY);
+        if !is_common {
+            grants.push(Grant { capabilities: acl.capabilities(&path), path });
+        }
+    }
+    grants.sort_by(|one, other| one.path.cmp(&other.path));
+    grants
+}
+
+/// Whether the ACL can write policies, and so obtain any other access.
+pub(super) fn administers(acl: &Acl) -> bool {
+    let path = format!("sys/policies/acl/{}", Role::Administrator.policy());
+    acl.permission(&AccessRequest::new(&path, Capability::Update), &[]).is_some()
+}
+
+const BUILT_IN: [&str; 4] = ["sys/", "auth/token/", "identity/", "cubbyhole/"];

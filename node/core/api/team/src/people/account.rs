@@ -1,0 +1,155 @@
+//! `sys/account`: the caller's own name, access, password and second factor.
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::tokens::TokenRecord;
+use conclave_kernel::{Error, Response, authorization, errors};
+use conclave_mfa::Enrollment;
+use conclave_mount::fields::Boolean;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::access;
+use super::directory::Directory;
+use super::password::{LENGTH_MIN, User};
+use super::person::{Login, Person, Status};
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Query {
+    /// Also determine whether revoking this token would leave no administrator.
+    last_administrator: Option<Boolean>,
+}
+
+/// Describes the token in its own namespace.
+pub(super) async fn read(cx: &mut Context<'_>, query: Query) -> Result<Response, Error> {
+    let (kernel, now_ms, token) = (cx.kernel, cx.call.now_ms, &*cx.caller()?.record);
+    let home = kernel.namespaces.at(cx.tx)?.by_id(token.namespace()?).cloned().unwrap_or_default();
+    let directory = Directory::open_in(kernel, token.namespace()?, now_ms).await?;
+    let person = directory.by_id(&token.entity_id).await?.unwrap_or_default();
+    let acl = authorization::token_acl(kernel, token, &home, now_ms, &mut directory.begin()?)?;
+    let (is_person, identity) = (directory.is_person(&person), cx.call.permit.identity());
+    let mut enrollment = None;
+    if let (Some(login), Some(identity)) = (password_login(&person, token), identity) {
+        enrollment =
+            Some(Enrollment::load(kernel, &mut directory.begin()?, &login.mount, identity)?);
+    }
+    let application = token.metadata.get("role_name").unwrap_or(&token.display_name);
+    let mut view = json!({
+        "name": if is_person { person.name() } else { application.as_str() },
+        "id": person.entity.id,
+        "namespace": home.path,
+        "person": is_person,
+        "login": person.logins.iter().find(|login| login.is_mount_of(token)).map(Login::view),
+        "administrator": access::administers(&acl),
+        "roles": person.roles(),
+        "policies": identity.map_or(token.policies.as_slice().into(), |it| it.with(&token.policies)),
+        "paths": access::grants(&acl),
+        "expire_time": (token.expires_ms > 0).then(|| kernel.wall_time(now_ms).format(token.expires_ms)),
+        "has_password": enrollment.is_some(),
+        "password_min_length": LENGTH_MIN,
+        "second_factor": enrollment.as_ref().map_or(person.has_second_factor, Enrollment::has_key),
+        "second_factor_required": enrollment.as_ref().is_some_and(Enrollment::is_mandatory),
+    });
+    if query.last_administrator == Some(Boolean(true)) {
+        // A parent token or a parent namespace remains, and a login can be repeated.
+        let is_replaceable = !home.is_root()
+            || !token.is_orphan()
+            || (token.mount_path_bytes > 0 && person.status() == Status::Active);
+        let is_other_root =
+            |it: &TokenRecord| it.is_root() && it.is_orphan() && it.accessor != token.accessor;
+        let is_last = access::administers(&acl)
+            && !is_replaceable
+            && !directory.has_administrator("").await?
+            && directory.tokens(is_other_root).await?.is_empty();
+        view["last_administrator"] = is_last.into();
+    }
+    Response::json(&view)
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct PasswordBody {
+    /// The current password.
+    current_password: String,
+    /// The new password.
+    password: String,
+}
+
+pub(super) async fn change_password(
+    cx: &mut Context<'_>,
+    body: PasswordBody,
+) -> Result<Response, Error> {
+    let user = own_user(cx).await?;
+    if cx.hides(&format!("{}users/{}/password", user.mount.path, user.name)) {
+        return Err(errors::permission_denied());
+    }
+    user.verify(cx, &body.current_password).await?;
+    user.set_password(cx, &body.password).await.map(|()| Response::empty())
+}
+
+pub(super) async fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (user, enrollment) = own_enrollment(cx).await?;
+    Response::json(&enrollment.generate(&user.name))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct EnableBody {
+    /// The current password.
+    current_password: String,
+    /// A code of the second factor to replace, if there is one.
+    current_code: Option<String>,
+    /// The generated TOTP secret.
+    totp_secret: String,
+    /// The current code of that secret.
+    totp_code: String,
+}
+
+pub(super) async fn enable(cx: &mut Context<'_>, body: EnableBody) -> Result<Response, Error> {
+    let (user, enrollment) = own_enrollment(cx).await?;
+    user.verify(cx, &body.current_password).await?;
+    if enrollment.has_key() {
+        enrollment.verify(cx.tx, &body.current_code.unwrap_or_default(), cx.call.now_ms).await?;
+    }
+    enrollment.enable(cx.tx, &body.totp_secret, &body.totp_code).map(|()| Response::empty())
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct DisableBody {
+    /// The current password.
+    current_password: String,
+    /// A code of the second factor.
+    current_code: String,
+}
+
+pub(super) async fn disable(cx: &mut Context<'_>, body: DisableBody) -> Result<Response, Error> {
+    let (user, enrollment) = own_enrollment(cx).await?;
+    if !enrollment.has_key() {
+        return Err(Error::invalid("you have no second factor"));
+    }
+    user.verify(cx, &body.current_password).await?;
+    enrollment.verify(cx.tx, &body.current_code, cx.call.now_ms).await?;
+    enrollment.disable(cx.tx).map(|()| Response::empty())
+}
+
+async fn own_enrollment<'a>(cx: &mut Context<'a>) -> Result<(User, Enrollment<'a>), Error> {
+    let user = own_user(cx).await?;
+    let identity =
+        cx.call.permit.identity().filter(|_| !cx.hides("identity/mfa/method/totp/generate"));
+    let identity = identity.ok_or_else(errors::permission_denied)?;
+    Enrollment::load(cx.kernel, cx.tx, &user.mount, identity).map(|enrollment| (user, enrollment))
+}
+
+async fn own_user(cx: &mut Context<'_>) -> Result<User, Error> {
+    let token = &*cx.caller()?.record;
+    if !token.is_of(cx.tx) {
+        return Err(Error::invalid("send this request to the namespace in which you signed in"));
+    }
+    let person = Directory::open(cx).await?.by_id(&token.entity_id).await?.unwrap_or_default();
+    let login = password_login(&person, token).ok_or_else(|| {
+        Error::invalid("this token is not from a sign-in with a password that Conclave stores")
+    })?;
+    Ok(User { mount: login.mount.clone(), name: login.name.clone() })
+}
+
+fn password_login<'a>(person: &'a Person, token: &TokenRecord) -> Option<&'a Login> {
+    person.logins.iter().find(|login| login.exists() && login.issued(token))
+}

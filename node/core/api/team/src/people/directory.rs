@@ -1,0 +1,295 @@
+//! Reads a namespace's people from its entities, groups and users. It authorizes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::identity::{
+    self, ENTITIES, ENTITY_ALIASES, EntityRecord, membership, name_key,
+};
+use conclave_kernel::mounts::{MountRecord, MountTable};
+use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::transaction::{READ_BATCH, read_each};
+use conclave_kernel::{Error, ErrorCode, Kernel, Operation};
+use conclave_mount::{Request, login_name};
+use conclave_policy::{Acl, ROOT_POLICY};
+use serde_json::Value;
+
+use super::access;
+use super::person::{INVITATION, Login, Membership, Person, REMOVED, Status, USERPASS, id_prefix};
+
+/// Each lookup reads the newest state, so it sees the request's earlier steps.
+pub(super) struct Directory<'a> {
+    kernel: &'a Kernel,
+    namespace: NamespaceId,
+    now_ms: u64,
+    table: Arc<MountTable>,
+    /// The auth mounts with which people, rather than applications, sign in.
+    mounts: Vec<Arc<MountRecord>>,
+}
+
+/// Valid service tokens by hash.
+pub(super) type Sessions = BTreeMap<[u8; 32], TokenRecord>;
+
+impl<'a> Directory<'a> {
+    pub(super) async fn open(cx: &mut Context<'a>) -> Result<Self, Error> {
+        Self::open_in(cx.kernel, cx.tx.namespace(), cx.call.now_ms).await
+    }
+
+    pub(super) async fn open_in(
+        kernel: &'a Kernel,
+        namespace: NamespaceId,
+        now_ms: u64,
+    ) -> Result<Self, Error> {
+        let table =
+            kernel.in_namespace(&mut kernel.transaction(), namespace, |tx| kernel.mounts.at(tx))?;
+        let auth = table.mounts().filter(|mount| mount.is_auth());
+        let auth = Vec::from_iter(auth.filter_map(|mount| table.get(&mount.path).cloned()));
+        let mut directory = Self { kernel, namespace, now_ms, table, mounts: Vec::new() };
+        for mount in auth {
+            let is_for_people = if mount.kind == "jwt" {
+                let config = directory.read(&mount, "config", None).await?.unwrap_or_default();
+                config["oidc_client_id"].as_str().is_some_and(|id| !id.is_empty())
+            } else {
+                METHODS.contains(&mount.type_name())
+            };
+            directory.mounts.extend(is_for_people.then_some(mount));
+        }
+        Ok(directory)
+    }
+
+    pub(super) fn begin(&self) -> Result<Transaction, Error> {
+        let mut tx = self.kernel.transaction();
+        self.kernel.enter(&mut tx, self.namespace).map(|()| tx)
+    }
+
+    /// Like [`Self::find`], but an unknown name is an error.
+    pub(super) async fn get(&self, name: &str) -> Result<Person, Error> {
+        self.find(name).await?.ok_or_else(|| {
+            Error::new(ErrorCode::NotFound, format!("there is no person named '{name:.128}'"))
+        })
+    }
+
+    /// Finds a person by ID, name or login name. A removed person is found only if nobody else is.
+    pub(super) async fn find(&self, name: &str) -> Result<Option<Person>, Error> {
+        if let Some(person) = self.by_id(name).await? {
+            return Ok(self.is_person(&person).then_some(person));
+        }
+        let mut found = Vec::new();
+        if let Some(entity) = ENTITIES.find(&mut self.begin()?, &name_key(name))? {
+            found.push(self.of_entity(entity).await?);
+        }
+        for mount in &self.mounts {
+            let name = name.strip_prefix(&id_prefix(mount)).unwrap_or(name);
+            found.extend(self.by_login(mount, name).await?);
+        }
+        let has_current =
+            found.iter().any(|it| self.is_person(it) && it.status() != Status::Removed);
+        found.retain(|it| self.is_person(it) && !(has_current && it.status() == Status::Removed));
+        let ids = Vec::from_iter(BTreeSet::from_iter(found.iter().map(Person::id)));
+        if ids.len() > 1 {
+            let ids = ids.join(", ");
+            return Err(Error::invalid(format!("several people have this name; use one of {ids}")));
+        }
+        Ok(found.pop())
+    }
+
+    /// Loads an entity, even that of an application.
+    pub(super) async fn by_id(&self, id: &str) -> Result<Option<Person>, Error> {
+        let Some(entity) = identity::entity(&mut self.begin()?, id)? else { return Ok(None) };
+        self.of_entity(entity).await.map(Some)
+    }
+
+    pub(super) async fn by_login(
+        &self,
+        mount: &Arc<MountRecord>,
+        name: &str,
+    ) -> Result<Option<Person>, Error> {
+        if let Some(alias) = ENTITY_ALIASES.named(&mut self.begin()?, &mount.accessor, name)? {
+            return self.by_id(&alias.owner_id).await;
+        }
+        let login = self.login(mount, name).await?;
+        Ok(login.user.is_some().then(|| Person { logins: vec![login], ..Person::default() }))
+    }
+
+    pub(super) fn is_person(&self, person: &Person) -> bool {
+        let is_personal = |login: &Login| self.mounts.iter().any(|it| it.id == login.mount.id);
+        person.logins.iter().any(is_personal)
+            || (person.logins.is_empty() && person.has_chosen_name())
+    }
+
+    /// Visits every person once.
+    pub(super) async fn visit(
+        &self,
+        mut visit: impl FnMut(Person) -> Result<(), Error> + Send,
+    ) -> Result<(), Error> {
+        let barrier = &self.kernel.barrier;
+        for ids in ENTITIES.ids(&mut self.begin()?, None, usize::MAX)?.chunks(READ_BATCH) {
+            let mut entities = Vec::new();
+            read_each(barrier, &mut self.begin()?, ids, |tx, id| {
+                ENTITIES.load(tx, id).map(|entity| entities.extend(entity))
+            })
+            .await?;
+            for entity in entities {
+                let person = self.of_entity(entity).await?;
+                if self.is_person(&person) {
+                    visit(person)?;
+                }
+            }
+        }
+        for mount in &self.mounts {
+            let mut after = Some(String::new()).filter(|_| has_users(mount));
+            while after.is_some() {
+                let page = self.read(mount, "users/", after).await?.unwrap_or_default();
+                let mut names: Vec<String> =
+                    serde_json::from_value(page["keys"].clone()).unwrap_or_default();
+                let mut without_entity = Vec::new();
+                read_each(barrier, &mut self.begin()?, &names, |tx, name| {
+                    let alias = ENTITY_ALIASES.named(tx, &mount.accessor, name)?;
+                    without_entity.extend(alias.is_none().then(|| name.clone()));
+                    Ok(())
+                })
+                .await?;
+                for name in without_entity {
+                    self.by_login(mount, &name).await?.map(&mut visit).transpose()?;
+                }
+                after = names.pop().filter(|_| names.len() + 1 == READ_BATCH);
+            }
+        }
+        Ok(())
+    }
+
+    /// The tokens of a person's logins, and their children.
+    pub(super) async fn sessions(&self, person: &Person) -> Result<Sessions, Error> {
+        self.tokens(|token| {
+            person.has_entity_id(&token.entity_id)
+                || person.logins.iter().any(|it| it.issued(token))
+        })
+        .await
+    }
+
+    pub(super) async fn tokens(
+        &self,
+        is_wanted: impl Fn(&TokenRecord) -> bool + Sync,
+    ) -> Result<Sessions, Error> {
+        let mut found = Sessions::new();
+        tokens::visit_all(
+            &self.kernel.barrier,
+            &mut self.begin()?,
+            self.now_ms,
+            |tx, hash, token| {
+                if token.is_of(tx) && is_wanted(&token) {
+                    found.insert(*hash, token);
+                }
+            },
+        )
+        .await?;
+        Ok(found)
+    }
+
+    /// Compiles the policies. An entity, unless its ID is empty, adds its own and fills templates.
+    pub(super) fn acl(
+        &self,
+        policies: &BTreeSet<String>,
+        entity_id: &str,
+    ) -> Result<Arc<Acl>, Error> {
+        let names = Vec::from_iter(policies.iter().filter(|name| *name != ROOT_POLICY).cloned());
+        Ok(self.kernel.policies.rights(&mut self.begin()?, &names, entity_id, self.now_ms)?.acl)
+    }
+
+    pub(super) fn is_administrator(&self, person: &Person) -> Result<bool, Error> {
+        Ok(!person.entity.disabled && access::administers(&*self.acl(&person.policies(), "")?))
+    }
+
+    /// Whether an administrator with another ID than `except` can sign in.
+    pub(super) async fn has_administrator(&self, except: &str) -> Result<bool, Error> {
+        let mut is_found = false;
+        self.visit(|person| {
+            if !is_found && person.status() == Status::Active && person.id() != except {
+                is_found = self.is_administrator(&person)?;
+            }
+            Ok(())
+        })
+        .await?;
+        Ok(is_found)
+    }
+
+    pub(super) async fn is_last_administrator(&self, person: &Person) -> Result<bool, Error> {
+        Ok(self.is_administrator(person)? && !self.has_administrator(&person.id()).await?)
+    }
+
+    async fn of_entity(&self, entity: EntityRecord) -> Result<Person, Error> {
+        let (tx, mut person) = (&mut self.begin()?, Person::default());
+        for id in &entity.alias_ids {
+            if let Some(alias) = ENTITY_ALIASES.load(tx, id)?
+                && let Some((path, _)) = self.table.by_accessor(&alias.accessor)
+                && let Some(mount) = self.table.get(path)
+            {
+                person.logins.push(self.login(mount, &alias.name).await?);
+            }
+        }
+        let is_removed = entity.disabled && entity.metadata.contains_key(REMOVED);
+        for group in membership::direct(tx, &entity.id)? {
+            // Only a login can leave an external group.
+            if !(is_removed && group.external) {
+                let above = membership::above(tx, &group.id)?;
+                let all = above.direct.iter().chain(&above.inherited).chain([&group]);
+                let policies =
+                    all.flat_map(|it| &it.policies).map(|it| it.to_lowercase()).collect();
+                person.memberships.push(Membership { group, policies });
+            }
+        }
+        if let Some(accessor) = entity.metadata.get(INVITATION)
+            && let Some((_, token)) = tokens::find_by_accessor(&self.kernel.barrier, tx, accessor)?
+        {
+            person.has_valid_invitation =
+                token.wraps() && token.is_of(tx) && tokens::is_valid(tx, &token, self.now_ms)?;
+        }
+        person.has_second_factor =
+            !conclave_mfa::enrolled_methods(self.kernel, tx, &entity.id)?.is_empty();
+        Ok(Person { entity, ..person })
+    }
+
+    async fn login(&self, mount: &Arc<MountRecord>, name: &str) -> Result<Login, Error> {
+        let name = match mount.kind.as_str() {
+            USERPASS => name.to_ascii_lowercase(),
+            "ldap" => match self.read(mount, "config", None).await? {
+                Some(config) if config["case_sensitive_names"] == true => name.into(),
+                _ => login_name::fold_case(name),
+            },
+            // The alias is the role ID, which can be a credential.
+            "approle" => String::new(),
+            _ => name.into(),
+        };
+        let mut user = None;
+        if has_users(mount) && !name.contains('/') {
+            user = self.read(mount, &format!("users/{name}"), None).await?;
+        }
+        Ok(Login { mount: mount.clone(), name, user })
+    }
+
+    /// Reads a path, or with `after` lists a page of it. `None` if it is missing or malformed.
+    async fn read(
+        &self,
+        mount: &MountRecord,
+        path: &str,
+        after: Option<String>,
+    ) -> Result<Option<Value>, Error> {
+        let mut request =
+            Request::internal(path, self.now_ms, Arc::new(mount.view(&self.kernel.settings)));
+        request.operation = if after.is_some() { Operation::List } else { Operation::Read };
+        request.page.after = after.filter(|name| !name.is_empty());
+        request.page.limit = Some(READ_BATCH);
+        match self.kernel.read_mount(&mut self.begin()?, mount, &request).await {
+            Err(Error { code: ErrorCode::NotFound | ErrorCode::InvalidRequest, .. }) => Ok(None),
+            response => Ok(response?.data.and_then(|data| serde_json::from_slice(&data).ok())),
+        }
+    }
+}
+
+fn has_users(mount: &MountRecord) -> bool {
+    [USERPASS, "ldap"].contains(&mount.kind.as_str())
+}
+
+const METHODS: [&str; 7] = [USERPASS, "ldap", "oidc", "github", "okta", "radius", "kerberos"];

@@ -1,0 +1,224 @@
+//! `sys/people/:name/invite`: creates a person or resets their credentials, and returns an
+//! [invitation](super::invitation). The invitation becomes valid only with the last step.
+
+use std::sync::Arc;
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::identity::{self, ENTITIES, ENTITY_ALIASES};
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::request::{Wrap, WrapFormat};
+use conclave_kernel::{Error, Operation, Request, Response, authorization};
+use conclave_mfa::Enrollment;
+use conclave_mount::fields::{Boolean, DurationMs, StringList};
+use conclave_mount::names;
+use conclave_policy::{AccessRequest, Capability};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::directory::Directory;
+use super::invitation::{self, Contents, ENROLL_PATH};
+use super::person::{INVITATION, INVITED_BY, Login, Person, Status, USERPASS};
+use super::roles::Change;
+use super::steps;
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// Roles to give, such as `admin`, `shop/dev:write`, `group:NAME` or `policy:NAME`.
+    roles: Option<StringList>,
+    /// How long the invitation is valid. Defaults to 72 hours.
+    ttl: Option<DurationMs>,
+    /// Invite an existing person again. Their password, second factor and sessions end.
+    reset: Option<Boolean>,
+}
+
+pub(super) async fn invite(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let ttl_ms = body.ttl.map(|ttl| ttl.0).filter(|ms| *ms > 0).unwrap_or(TTL_MS_DEFAULT);
+    let (directory, _lock) = steps::begin(cx).await?;
+    let person = select(&directory, cx.name(), body.reset == Some(Boolean(true))).await?;
+    let change = Change::plan(cx, &directory, &person, &body.roles.unwrap_or_default().0, &[])?;
+    let id = match person.logins.is_empty() {
+        true => create(cx, &directory, &person).await?,
+        false => steps::with_entity(cx, &directory, person).await?.id(),
+    };
+    // The mount may be new.
+    let directory = Directory::open(cx).await?;
+    let person = directory.get(&id).await?;
+    let login = password_login(&person)?;
+    let may_enroll = may_enroll(cx)?;
+    check_enrollment(cx, &directory, &person, may_enroll)?;
+    let (wrapped, mut warnings) = wrap(cx, login, may_enroll, ttl_ms).await?;
+    let mut user = json!({"password": invitation::interim_password(cx.kernel, &wrapped.token)});
+    if login.user.is_none() {
+        user["token_ttl"] = SESSION_TTL.into();
+    }
+    steps::write(cx, &login.user_path(), user).await?;
+    end_credentials(cx, &directory, &person).await?;
+    warnings.extend(change.apply(cx, &directory, &person).await?);
+    // A new role may require a second factor.
+    check_enrollment(cx, &directory, &person, may_enroll)?;
+    let mut metadata = person.entity.metadata.clone();
+    metadata.insert(INVITATION.into(), wrapped.accessor);
+    metadata.insert(INVITED_BY.into(), cx.caller()?.record.entity_id.clone());
+    steps::update_entity(cx, &person, json!({"metadata": metadata})).await?;
+    let now_ms = cx.call.now_ms;
+    let view = json!({
+        "name": person.name(),
+        "token": wrapped.token,
+        "expire_time": cx.kernel.wall_time(now_ms).format(now_ms + wrapped.ttl * 1000),
+        "roles": directory.get(&id).await?.roles(),
+    });
+    Ok(Response { warnings, ..Response::json(&view)? })
+}
+
+/// The person to invite, who is empty if they are new.
+async fn select(directory: &Directory<'_>, name: &str, resets: bool) -> Result<Person, Error> {
+    let found =
+        if resets { Some(directory.get(name).await?) } else { directory.find(name).await? };
+    let Some(person) = found else { return Ok(Person::default()) };
+    let problem = match person.status() {
+        Status::Removed if resets => "was removed; invite them without 'reset'",
+        Status::Removed => return Ok(Person::default()),
+        Status::Disabled => "is disabled; enable or remove them first",
+        Status::Active | Status::NoLogin if !resets => {
+            "already exists. For a lost password or device, set 'reset'; for someone else, choose \
+             another name or remove this person first"
+        }
+        _ => return Ok(person),
+    };
+    Err(Error::invalid(format!("{} {problem}", person.name())))
+}
+
+fn password_login(person: &Person) -> Result<&Login, Error> {
+    let with_password = person.logins.iter().filter(|login| login.has_password());
+    with_password.min_by_key(|login| !login.exists()).ok_or_else(|| {
+        Error::invalid(format!(
+            "{} signs in through another system; reset their password there",
+            person.name()
+        ))
+    })
+}
+
+/// Creates what is missing of the mount, the entity and its alias. Returns the entity's ID.
+async fn create(
+    cx: &mut Context<'_>,
+    directory: &Directory<'_>,
+    person: &Person,
+) -> Result<String, Error> {
+    let mut id = person.id();
+    let name = if id.is_empty() { cx.name() } else { person.name() }.to_ascii_lowercase();
+    let is_reserved = name.starts_with("entity_") || identity::validate::is_id(&name);
+    if name.len() > NAME_BYTES_MAX || !names::is_joined_by(&name, b".-+@") || is_reserved {
+        return Err(Error::invalid(format!(
+            "a name has up to {NAME_BYTES_MAX} letters (a to z) and digits, with '.', '-', '_', '+' or \
+             '@' between them, and does not look like an ID"
+        )));
+    }
+    let mount = userpass(cx, directory).await?;
+    let previous = directory.by_login(&mount, &name).await?;
+    let is_taken =
+        |it: &Person| it.status() != Status::Removed || password_login(it).is_ok_and(Login::exists);
+    if previous.as_ref().is_some_and(is_taken) {
+        return Err(Error::invalid(format!("the user {name} still exists; remove them first")));
+    }
+    if id.is_empty() {
+        if ENTITIES.by_name(&mut directory.begin()?, &name)?.is_some() {
+            return Err(Error::invalid(format!(
+                "an application is named {name}; choose another name"
+            )));
+        }
+        let entity = json!({"name": name, "metadata": {INVITATION: ""}});
+        let created = steps::write(cx, "identity/entity", entity).await?;
+        id =
+            created["id"].as_str().ok_or_else(|| Error::invalid("the name was just taken"))?.into();
+    }
+    // A removed person's alias is not reused, because policy templates can refer to its ID.
+    if let Some(alias) = ENTITY_ALIASES.named(&mut directory.begin()?, &mount.accessor, &name)? {
+        let path = format!("identity/entity-alias/id/{}", alias.id);
+        steps::send(cx, Operation::Delete, &path, Value::Null).await?;
+    }
+    let alias = json!({"name": name, "mount_accessor": mount.accessor, "canonical_id": id});
+    steps::write(cx, "identity/entity-alias", alias).await?;
+    Ok(id)
+}
+
+async fn userpass(
+    cx: &mut Context<'_>,
+    directory: &Directory<'_>,
+) -> Result<Arc<MountRecord>, Error> {
+    if cx.kernel.mounts.at(&mut directory.begin()?)?.get(MOUNT).is_none() {
+        let body = json!({"type": USERPASS, "config": {"listing_visibility": "unauth"}});
+        steps::write(cx, "sys/auth/userpass", body).await?;
+    }
+    let mount = cx.kernel.mounts.at(&mut directory.begin()?)?.get(MOUNT).cloned();
+    mount
+        .filter(|mount| mount.kind == USERPASS)
+        .ok_or_else(|| Error::invalid(format!("{MOUNT} is another type of auth method; move it")))
+}
+
+fn may_enroll(cx: &mut Context<'_>) -> Result<bool, Error> {
+    let usage = authorization::usage(cx.kernel, cx.call.request, &cx.caller()?.record, cx.tx)?;
+    let access = AccessRequest {
+        usage: Some(&usage),
+        ..AccessRequest::new(ENROLL_PATH, Capability::Update)
+    };
+    // A rule that constrains parameters may exclude this person.
+    let rule = cx.acl().deciding_rule(ENROLL_PATH, Capability::Update);
+    Ok(cx.acl().decide(&access).allowed && rule.is_none_or(|rule| !rule.grant.reads_parameters()))
+}
+
+fn check_enrollment(
+    cx: &Context<'_>,
+    directory: &Directory<'_>,
+    person: &Person,
+    may_enroll: bool,
+) -> Result<(), Error> {
+    let tx = &mut directory.begin()?;
+    let identity = identity::resolve(tx, &person.entity.id)?.ok_or_else(Error::not_found)?;
+    let enrollment = Enrollment::load(cx.kernel, tx, &password_login(person)?.mount, &identity)?;
+    invitation::check_enrollment(&enrollment, may_enroll)
+}
+
+#[derive(Deserialize)]
+struct Wrapped {
+    token: String,
+    accessor: String,
+    ttl: u64,
+}
+
+/// Returns the invitation's token, and a warning if its TTL was capped.
+async fn wrap(
+    cx: &mut Context<'_>,
+    login: &Login,
+    may_enroll: bool,
+    ttl_ms: u64,
+) -> Result<(Wrapped, Vec<String>), Error> {
+    let (mount_accessor, username) = (login.mount.accessor.clone(), login.name.clone());
+    let contents = Contents { mount_accessor, username, may_enroll };
+    let step = cx.step(Operation::Write, "sys/wrapping/wrap", json!(contents));
+    let wrap = Some(Wrap { ttl_ms, format: WrapFormat::Token });
+    let response = cx.send_request(Request { wrap, ..step }).await?;
+    let wrapped = serde_json::from_slice(&response.wrap_info.unwrap_or_default());
+    Ok((wrapped.map_err(|_| Error::internal("an invitation was not wrapped"))?, response.warnings))
+}
+
+/// Ends what a lost device may hold. A second factor stays enforced, so that a login which awaits
+/// its code cannot be completed.
+async fn end_credentials(
+    cx: &mut Context<'_>,
+    directory: &Directory<'_>,
+    person: &Person,
+) -> Result<(), Error> {
+    let id = &person.entity.id;
+    for method_id in conclave_mfa::enrolled_methods(cx.kernel, &mut directory.begin()?, id)? {
+        let body = json!({"method_id": method_id, "entity_id": id});
+        steps::write(cx, "identity/mfa/method/totp/admin-destroy", body).await?;
+    }
+    steps::end_sessions(cx, directory.sessions(person).await?).await?;
+    steps::cancel_invitation(cx, person).await
+}
+
+const MOUNT: &str = "auth/userpass/";
+const NAME_BYTES_MAX: usize = 128;
+const SESSION_TTL: &str = "24h";
+const TTL_MS_DEFAULT: u64 = 72 * 3_600_000;

@@ -1,0 +1,170 @@
+//! One person, as the [directory](super::directory) assembles them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use conclave_kernel::identity::{EntityRecord, GroupRecord};
+use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord};
+use conclave_kernel::tokens::TokenRecord;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::role::Role;
+
+#[derive(Default)]
+pub(super) struct Person {
+    /// Empty for a user who has never signed in.
+    pub(super) entity: EntityRecord,
+    pub(super) logins: Vec<Login>,
+    pub(super) memberships: Vec<Membership>,
+    pub(super) has_second_factor: bool,
+    pub(super) has_valid_invitation: bool,
+}
+
+/// A name at an auth mount.
+pub(super) struct Login {
+    pub(super) mount: Arc<MountRecord>,
+    pub(super) name: String,
+    /// The settings at [`Self::user_path`], if the mount stores any.
+    pub(super) user: Option<Value>,
+}
+
+pub(super) struct Membership {
+    pub(super) group: GroupRecord,
+    /// The policies of the group and of the groups that contain it.
+    pub(super) policies: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Status {
+    Active,
+    Invited,
+    InvitationExpired,
+    NoLogin,
+    Disabled,
+    Removed,
+}
+
+impl Person {
+    /// The entity's name, or the login's if that was generated.
+    pub(super) fn name(&self) -> &str {
+        match (self.entity.metadata.get(REMOVED), self.logins.first()) {
+            (Some(name), _) => name,
+            (_, Some(login)) if !self.has_chosen_name() => &login.name,
+            _ => &self.entity.name,
+        }
+    }
+
+    pub(super) fn has_chosen_name(&self) -> bool {
+        !self.entity.name.is_empty() && !self.entity.name.starts_with("entity_")
+    }
+
+    /// The entity's ID, or without an entity a name such as `userpass:ben`.
+    pub(super) fn id(&self) -> String {
+        match self.logins.first() {
+            Some(login) if self.entity.id.is_empty() => id_prefix(&login.mount) + &login.name,
+            _ => self.entity.id.clone(),
+        }
+    }
+
+    pub(super) fn has_entity_id(&self, id: &str) -> bool {
+        !id.is_empty() && (self.entity.id == id || self.entity.merged_ids.iter().any(|it| it == id))
+    }
+
+    pub(super) fn status(&self) -> Status {
+        let has = |key| self.entity.metadata.contains_key(key);
+        match () {
+            () if self.entity.disabled && has(REMOVED) => Status::Removed,
+            () if self.entity.disabled => Status::Disabled,
+            () if self.has_valid_invitation => Status::Invited,
+            () if has(INVITATION) => Status::InvitationExpired,
+            () if self.logins.iter().any(Login::exists) => Status::Active,
+            () => Status::NoLogin,
+        }
+    }
+
+    /// Whether a removal has left neither a login to block nor a role.
+    pub(super) fn is_gone(&self) -> bool {
+        self.status() == Status::Removed
+            && !self.logins.iter().any(Login::exists)
+            && self.roles().is_empty()
+    }
+
+    pub(super) fn roles(&self) -> BTreeSet<String> {
+        let groups = self.memberships.iter().map(|membership| role_of(&membership.group));
+        groups.chain(self.own_policies().map(|policy| format!("policy:{policy}"))).collect()
+    }
+
+    /// The policies of the entity and its users.
+    pub(super) fn own_policies(&self) -> impl Iterator<Item = String> {
+        let of_entity = self.entity.policies.iter().map(|policy| policy.to_lowercase());
+        of_entity.chain(self.logins.iter().flat_map(Login::policies))
+    }
+
+    pub(super) fn policies(&self) -> BTreeSet<String> {
+        let of_groups = self.memberships.iter().flat_map(|membership| membership.policies.clone());
+        self.own_policies().chain(of_groups).collect()
+    }
+
+    pub(super) fn login_views(&self) -> Vec<Value> {
+        self.logins.iter().filter(|login| login.exists()).map(Login::view).collect()
+    }
+}
+
+impl Login {
+    pub(super) fn has_password(&self) -> bool {
+        self.mount.kind == USERPASS
+    }
+
+    /// Whether the account exists. One in another system is assumed to.
+    pub(super) fn exists(&self) -> bool {
+        self.user.is_some() || !self.has_password()
+    }
+
+    pub(super) fn user_path(&self) -> String {
+        format!("{}users/{}", self.mount.path, self.name)
+    }
+
+    /// The user's own policies. Userpass and LDAP both show and accept them as `policies`.
+    pub(super) fn policies(&self) -> Vec<String> {
+        let names = self.user.iter().filter_map(|user| user["policies"].as_array()).flatten();
+        names.filter_map(Value::as_str).map(str::to_lowercase).collect()
+    }
+
+    /// Whether the token came from this user's login, whichever entity that had at the time.
+    pub(super) fn issued(&self, token: &TokenRecord) -> bool {
+        self.has_password()
+            && self.is_mount_of(token)
+            && token.metadata.get("username") == Some(&self.name)
+    }
+
+    pub(super) fn is_mount_of(&self, token: &TokenRecord) -> bool {
+        !token.parent.is_empty() && token.parent == self.mount.token_parent
+    }
+
+    pub(super) fn view(&self) -> Value {
+        let path = self.mount.path.strip_prefix(AUTH_PREFIX);
+        json!({"path": path, "type": self.mount.type_name(), "name": self.name})
+    }
+}
+
+/// The role of a group's members, as users write it.
+pub(super) fn role_of(group: &GroupRecord) -> String {
+    Role::from_group(&group.name)
+        .map_or_else(|| format!("group:{}", group.name), |role| role.to_string())
+}
+
+/// The start of the IDs of a mount's users who have no entity.
+pub(super) fn id_prefix(mount: &MountRecord) -> String {
+    mount.path.strip_prefix(AUTH_PREFIX).unwrap_or_default().replace('/', ":")
+}
+
+pub(super) const USERPASS: &str = "userpass";
+
+/// Entity metadata: the accessor of the invitation that has not been accepted yet.
+pub(super) const INVITATION: &str = "conclave_invitation";
+/// Entity metadata: the entity that made that invitation.
+pub(super) const INVITED_BY: &str = "conclave_invited_by";
+/// Entity metadata: the name that the person had before their removal.
+pub(super) const REMOVED: &str = "conclave_removed";

@@ -1,0 +1,151 @@
+//! `sys/people/:name/remove` and `unblock`.
+//!
+//! A removal disables the entity instead of deleting it. That one write refuses all of its tokens,
+//! even those that are not stored, and all of its logins, even those of an identity provider or of a
+//! user who returns from the trash. The other steps clean up, and the last one frees the name.
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, Operation, Response};
+use conclave_mount::fields::Boolean;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::directory::Directory;
+use super::person::{INVITATION, INVITED_BY, Login, Person, REMOVED, Status};
+use super::{exposure, show, steps};
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// Only report what the removal would do.
+    dry_run: Option<Boolean>,
+    /// Proceed even if no administrator remains.
+    force: Option<Boolean>,
+}
+
+pub(super) async fn remove(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let [is_dry_run, is_forced] = [body.dry_run, body.force].map(|it| it == Some(Boolean(true)));
+    let (directory, lock) = steps::begin(cx).await?;
+    let person = directory.get(cx.name()).await?;
+    let is_last = directory.is_last_administrator(&person).await?;
+    if is_last && !is_forced && !is_dry_run {
+        return Err(steps::last_administrator(&person));
+    }
+    let (sessions, invited) =
+        (directory.sessions(&person).await?, invited_by(&directory, &person).await?);
+    let mut view = json!({
+        "name": person.name(),
+        "id": person.id(),
+        "removed": !is_dry_run,
+        "last_administrator": is_last,
+        "sessions": sessions.len(),
+        "logins": person.login_views(),
+        "roles": person.roles(),
+        "blocked": !person.logins.iter().all(Login::has_password),
+        "invitations": Vec::from_iter(invited.iter().map(Person::name)),
+        "readable": exposure::readable(show::grants(&directory, &person, &sessions)?),
+    });
+    let mut warnings =
+        Vec::from_iter(person.is_gone().then(|| format!("{} was already removed", person.name())));
+    if is_dry_run {
+        drop(lock);
+        exposure::report(cx, &person, &invited, &mut view).await;
+    } else if person.has_entity_id(&cx.caller()?.record.entity_id) {
+        // Callers who remove themselves can send nothing once they are disabled.
+        end_logins(cx, &directory, &person, &invited).await?;
+        exposure::report(cx, &person, &invited, &mut view).await;
+        disable(cx, &person, &retired_name(&person)).await?;
+        warnings.push(
+            "you have no access now, but stay listed until someone repeats the removal".into(),
+        );
+    } else {
+        let person = steps::with_entity(cx, &directory, person).await?;
+        disable(cx, &person, &person.entity.name).await?;
+        clean_up(cx, &directory, &person, &invited).await.map_err(|error| Error {
+            message: format!(
+                "{}; {} has no access now, but repeat the removal to finish it",
+                error.message,
+                person.name()
+            ),
+            ..error
+        })?;
+        drop(lock);
+        exposure::report(cx, &person, &invited, &mut view).await;
+    }
+    Ok(Response { warnings, ..Response::json(&view)? })
+}
+
+/// Deletes a removed person's entity, so that their next login creates a new one.
+pub(super) async fn unblock(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (directory, _lock) = steps::begin(cx).await?;
+    let person = directory.get(cx.name()).await?;
+    if person.status() != Status::Removed {
+        return Err(Error::invalid(format!("{} was not removed", person.name())));
+    }
+    let path = format!("identity/entity/id/{}", person.entity.id);
+    steps::send(cx, Operation::Delete, &path, Value::Null).await.map(|_| Response::empty())
+}
+
+/// The people whose open invitations `inviter` has made, and could accept in their place.
+async fn invited_by(directory: &Directory<'_>, inviter: &Person) -> Result<Vec<Person>, Error> {
+    let mut invited = Vec::new();
+    directory
+        .visit(|person| {
+            let maker = person.entity.metadata.get(INVITED_BY);
+            if person.has_valid_invitation && maker.is_some_and(|id| inviter.has_entity_id(id)) {
+                invited.push(person);
+            }
+            Ok(())
+        })
+        .await?;
+    Ok(invited)
+}
+
+async fn disable(cx: &mut Context<'_>, person: &Person, name: &str) -> Result<(), Error> {
+    let mut metadata = person.entity.metadata.clone();
+    metadata.retain(|key, _| key != INVITATION && key != INVITED_BY);
+    metadata.insert(REMOVED.into(), person.name().into());
+    let fields = json!({"disabled": true, "name": name, "policies": [], "metadata": metadata});
+    steps::update_entity(cx, person, fields).await
+}
+
+async fn clean_up(
+    cx: &mut Context<'_>,
+    directory: &Directory<'_>,
+    person: &Person,
+    invited: &[Person],
+) -> Result<(), Error> {
+    end_logins(cx, directory, person, invited).await?;
+    for membership in &person.memberships {
+        if !membership.group.external {
+            steps::leave(cx, person, &membership.group).await?;
+        }
+    }
+    steps::update_entity(cx, person, json!({"name": retired_name(person)})).await
+}
+
+/// Revoking the sessions also ends their leases.
+async fn end_logins(
+    cx: &mut Context<'_>,
+    directory: &Directory<'_>,
+    person: &Person,
+    invited: &[Person],
+) -> Result<(), Error> {
+    for invitee in invited.iter().chain([person]) {
+        steps::cancel_invitation(cx, invitee).await?;
+    }
+    steps::end_sessions(cx, directory.sessions(person).await?).await?;
+    for login in &person.logins {
+        if login.user.is_some() {
+            steps::send(cx, Operation::Delete, &login.user_path(), Value::Null).await?;
+        }
+    }
+    Ok(())
+}
+
+fn retired_name(person: &Person) -> String {
+    match person.has_chosen_name() {
+        true => format!("{:.100}.removed.{:.8}", person.name(), person.entity.id),
+        false => person.entity.name.clone(),
+    }
+}

@@ -1,0 +1,104 @@
+//! `sys/people` and `sys/people/:name`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::policy_store::DEFAULT_POLICY;
+use conclave_kernel::{Error, Response};
+use serde_json::{Value, json};
+
+use super::access::{self, Grant};
+use super::directory::{Directory, Sessions};
+use super::person::{Login, Person};
+
+pub(super) async fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (directory, page) = (Directory::open(cx).await?, &cx.request.page);
+    let limit = page.names(PAGE_PEOPLE_MAX);
+    let (mut people, mut names, mut has_more) = (BTreeMap::new(), BTreeSet::new(), false);
+    directory
+        .visit(|person| {
+            if person.is_gone() {
+                return Ok(());
+            }
+            let key = if names.insert(person.name().to_owned()) {
+                person.name().into()
+            } else {
+                person.id()
+            };
+            if page.reaches(&key) {
+                people.insert(key, summary(&directory, &person)?);
+            }
+            has_more |= people.len() > limit && people.pop_last().is_some();
+            Ok(())
+        })
+        .await?;
+    if people.is_empty() {
+        return Err(Error::not_found());
+    }
+    let view = json!({"keys": Vec::from_iter(people.keys()), "key_info": people});
+    Ok(Response { has_more, ..Response::json(&view)? })
+}
+
+pub(super) async fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let directory = Directory::open(cx).await?;
+    let person = directory.get(cx.name()).await?;
+    let sessions = directory.sessions(&person).await?;
+    let mut view = summary(&directory, &person)?;
+    view["sessions"] = sessions.len().into();
+    view["policies"] = json!(policies(&person, &sessions));
+    view["paths"] = json!(grants(&directory, &person, &sessions)?);
+    let is_partial = !person.entity.disabled && !person.logins.iter().all(Login::has_password);
+    let warning =
+        "a login through another system can add policies; only those of current sessions are shown";
+    let warnings = Vec::from_iter(is_partial.then(|| warning.into()));
+    Ok(Response { warnings, ..Response::json(&view)? })
+}
+
+/// What any of a person's logins and sessions may do. Each is evaluated separately, because the
+/// rules of one do not restrict another.
+pub(super) fn grants(
+    directory: &Directory<'_>,
+    person: &Person,
+    sessions: &Sessions,
+) -> Result<Vec<Grant>, Error> {
+    if person.entity.disabled {
+        return Ok(Vec::new());
+    }
+    let of_users =
+        person.logins.iter().map(|it| [it.policies(), vec![DEFAULT_POLICY.into()]].concat());
+    let all = of_users.chain(sessions.values().map(|token| token.policies.clone()));
+    let mut all = BTreeSet::from_iter(all.map(BTreeSet::from_iter));
+    all.extend(person.logins.is_empty().then(BTreeSet::new));
+    let mut paths = BTreeMap::<String, BTreeSet<_>>::new();
+    for policies in all {
+        for grant in access::grants(&*directory.acl(&policies, &person.entity.id)?) {
+            paths.entry(grant.path).or_default().extend(grant.capabilities);
+        }
+    }
+    let merged = paths.into_iter().map(|(path, mut capabilities)| {
+        if capabilities.len() > 1 {
+            capabilities.remove("deny");
+        }
+        Grant { path, capabilities: Vec::from_iter(capabilities) }
+    });
+    Ok(merged.collect())
+}
+
+fn policies(person: &Person, sessions: &Sessions) -> BTreeSet<String> {
+    let of_sessions = sessions.values().flat_map(|token| token.policies.clone());
+    person.policies().into_iter().chain(of_sessions).collect()
+}
+
+fn summary(directory: &Directory<'_>, person: &Person) -> Result<Value, Error> {
+    Ok(json!({
+        "name": person.name(),
+        "id": person.id(),
+        "status": person.status(),
+        "administrator": directory.is_administrator(person)?,
+        "roles": person.roles(),
+        "logins": person.login_views(),
+        "second_factor": person.has_second_factor,
+    }))
+}
+
+const PAGE_PEOPLE_MAX: usize = 2000;

@@ -1,0 +1,120 @@
+//! The steps that invitations, role changes and removals share.
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::identity::GroupRecord;
+use conclave_kernel::{Error, ErrorCode, Operation, tokens};
+use serde_json::{Value, json};
+
+use super::directory::{Directory, Sessions};
+use super::person::{INVITATION, Person};
+
+/// Checks that the caller may read the person in the path, and locks out other changes of roles.
+pub(super) async fn begin<'a>(
+    cx: &mut Context<'a>,
+) -> Result<(Directory<'a>, impl Send + use<'a>), Error> {
+    match cx.send(Operation::Read, &format!("sys/people/{}", cx.name()), Value::Null).await {
+        Ok(_) | Err(Error { code: ErrorCode::NotFound, .. }) => {}
+        Err(error) => return Err(error),
+    }
+    let lock = cx.lock("roles").await?;
+    Ok((Directory::open(cx).await?, lock))
+}
+
+/// Sends a step. A denial names its path, which differs from the one that the caller requested.
+pub(super) async fn send(
+    cx: &mut Context<'_>,
+    operation: Operation,
+    path: &str,
+    body: Value,
+) -> Result<Value, Error> {
+    cx.send(operation, path, body).await.map_err(|error| match error.code {
+        ErrorCode::PermissionDenied => {
+            Error { message: format!("{} (at {path})", error.message), ..error }
+        }
+        _ => error,
+    })
+}
+
+pub(super) async fn write(cx: &mut Context<'_>, path: &str, body: Value) -> Result<Value, Error> {
+    send(cx, Operation::Write, path, body).await
+}
+
+/// Not through `identity/entity/id/`, which Vault's `default` policy makes read-only for oneself.
+pub(super) async fn update_entity(
+    cx: &mut Context<'_>,
+    person: &Person,
+    mut fields: Value,
+) -> Result<(), Error> {
+    fields["id"] = json!(person.entity.id);
+    write(cx, "identity/entity", fields).await.map(drop)
+}
+
+/// Gives a user who has never signed in the entity that their first login would create.
+pub(super) async fn with_entity(
+    cx: &mut Context<'_>,
+    directory: &Directory<'_>,
+    person: Person,
+) -> Result<Person, Error> {
+    let Some(login) = person.logins.first().filter(|_| person.entity.id.is_empty()) else {
+        return Ok(person);
+    };
+    let alias = json!({
+        "name": login.name,
+        "mount_accessor": login.mount.accessor,
+        "custom_metadata": login.user.as_ref().map(|user| &user["alias_metadata"]),
+    });
+    write(cx, "identity/entity-alias", alias).await?;
+    directory.by_login(&login.mount, &login.name).await?.ok_or_else(Error::not_found)
+}
+
+pub(super) async fn join(cx: &mut Context<'_>, person: &Person, group: &str) -> Result<(), Error> {
+    let body = json!({"add_entity_names": [person.entity.name]});
+    send(cx, Operation::Patch, &format!("identity/group/name/{group}"), body).await.map(drop)
+}
+
+pub(super) async fn leave(
+    cx: &mut Context<'_>,
+    person: &Person,
+    group: &GroupRecord,
+) -> Result<(), Error> {
+    let body = json!({"remove_entity_names": [person.entity.name]});
+    send(cx, Operation::Patch, &format!("identity/group/name/{}", group.name), body).await.map(drop)
+}
+
+/// Revokes the sessions, except the caller's token and its ancestors, which later steps need.
+/// Returns the accessor of the oldest ancestor that it spared.
+pub(super) async fn end_sessions(
+    cx: &mut Context<'_>,
+    mut sessions: Sessions,
+) -> Result<Option<String>, Error> {
+    let caller = cx.caller()?;
+    let (mut spared, mut parent) = (sessions.remove(&caller.hash), caller.record.parent.clone());
+    while let Ok(hash) = <[u8; 32]>::try_from(parent) {
+        spared = sessions.remove(&hash).or(spared);
+        parent = tokens::load(cx.tx, &hash)?.unwrap_or_default().parent;
+    }
+    for token in sessions.values() {
+        if !sessions.contains_key(token.parent.as_slice()) {
+            revoke(cx, &token.accessor).await?;
+        }
+    }
+    Ok(spared.map(|token| token.accessor))
+}
+
+pub(super) async fn cancel_invitation(cx: &mut Context<'_>, person: &Person) -> Result<(), Error> {
+    match person.entity.metadata.get(INVITATION) {
+        Some(accessor) if person.has_valid_invitation => revoke(cx, accessor).await,
+        _ => Ok(()),
+    }
+}
+
+pub(super) async fn revoke(cx: &mut Context<'_>, accessor: &str) -> Result<(), Error> {
+    write(cx, "auth/token/revoke-accessor", json!({"accessor": accessor})).await.map(drop)
+}
+
+pub(super) fn last_administrator(person: &Person) -> Error {
+    Error::invalid(format!(
+        "{} is the last administrator; make someone else an administrator first, or set 'force'",
+        person.name()
+    ))
+}

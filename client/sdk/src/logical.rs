@@ -211,7 +211,7 @@ impl Logical {
         self.send(operation, path, query, body, replay).await
     }
 
-    async fn send(
+    pub(crate) async fn send(
         &self,
         operation: Operation,
         path: &str,

@@ -20,11 +20,16 @@ impl Mount {
     /// The API path of a secret. On KV version 2, `secret/app` becomes `secret/data/app`; a path
     /// that already has `data/` there is unchanged.
     pub fn data_path(&self, path: &str) -> String {
+        self.api_path("data", path)
+    }
+
+    /// Like [`Self::data_path`], with `kind` in place of `data`.
+    pub(crate) fn api_path(&self, kind: &str, path: &str) -> String {
         // A namespace may precede the mount path.
         let start = format!("/{path}").find(&format!("/{}", self.path));
         match start.map(|start| path.split_at(start + self.path.len())) {
-            Some((mount, name)) if self.kv_version == Some(2) && !name.starts_with("data/") => {
-                format!("{mount}data/{name}")
+            Some((mount, name)) if self.kv_version == Some(2) => {
+                format!("{mount}{kind}/{}", name.strip_prefix("data/").unwrap_or(name))
             }
             _ => path.to_owned(),
         }

@@ -6,7 +6,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::kv::or_absent;
-use crate::{Client, Error, ErrorCode, LogicalResponse, Operation};
+use crate::{Client, Error, ErrorCode, LogicalResponse, Mount, Operation};
+
+/// A secret in the requests and responses of KV version 2.
+#[derive(Serialize, Deserialize)]
+struct Version<T> {
+    data: T,
+}
 
 impl Client {
     /// Reads a secret as `T`, or `None` if it does not exist or was deleted. The path is written as
@@ -24,10 +30,6 @@ impl Client {
     /// # }
     /// ```
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
-        #[derive(Deserialize)]
-        struct Version<T> {
-            data: T,
-        }
         let mount = self.mount_of(path).await?;
         match self.read(&mount.data_path(path)).await? {
             Some(found) if mount.kv_version == Some(2) => {
@@ -35,6 +37,38 @@ impl Client {
             }
             found => found.map(|found| found.parse()).transpose(),
         }
+    }
+
+    /// Writes a secret, and **replaces all its keys**. The path is written as for [`Self::get`].
+    pub async fn put(&self, path: &str, secret: &impl Serialize) -> Result<(), Error> {
+        let mount = self.kv_mount_of(path).await?;
+        let written = match mount.kv_version {
+            Some(2) => self.write(&mount.data_path(path), &Version { data: secret }).await,
+            _ => self.write(path, secret).await,
+        };
+        written.map(drop)
+    }
+
+    /// Lists the secrets in a folder, written as for [`Self::get`]. Names that end in `/` are folders.
+    pub async fn list_secrets(&self, folder: &str) -> Result<Vec<String>, Error> {
+        let folder = folder.trim_end_matches('/');
+        let mount = self.kv_mount_of(folder).await?;
+        self.list(&mount.api_path("metadata", &format!("{folder}/"))).await
+    }
+
+    /// Deletes a secret, or on KV version 2 its latest version. The path is written as for
+    /// [`Self::get`].
+    pub async fn delete_secret(&self, path: &str) -> Result<(), Error> {
+        self.delete(&self.kv_mount_of(path).await?.data_path(path)).await
+    }
+
+    async fn kv_mount_of(&self, path: &str) -> Result<Mount, Error> {
+        let mount = self.mount_of(path).await?;
+        if mount.kv_version.is_none() && mount.kind != "cubbyhole" {
+            let message = format!("{} is not a KV engine; use write, list or delete", mount.path);
+            return Err(Error::Argument { message });
+        }
+        Ok(mount)
     }
 
     /// Reads an API path. Returns `None` if nothing is there; a missing mount is an error.

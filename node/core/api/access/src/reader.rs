@@ -109,6 +109,18 @@ impl<'k> Reader<'k> {
         Ok(self.send(mount, &request).await?.0)
     }
 
+    /// The data of a POST that only reads; `null` if there is none.
+    pub(crate) async fn look_up(
+        &mut self,
+        mount: &MountRecord,
+        path: &str,
+        body: &Value,
+    ) -> Result<Value, Error> {
+        let body = body.to_string().into();
+        let request = Request { body, ..self.request(mount, Operation::Write, path) };
+        Ok(self.send(mount, &request).await?.0)
+    }
+
     /// The data of a short LIST; `null` if it is empty.
     pub(crate) async fn list(&mut self, mount: &MountRecord, path: &str) -> Result<Value, Error> {
         Ok(self.send(mount, &self.request(mount, Operation::List, path)).await?.0)

@@ -45,7 +45,7 @@ pub(crate) struct Layout {
     /// A login route that declares its role or user.
     login: Option<Declared>,
     /// LDAP and GitHub have token settings for all logins, to which mappings add policies.
-    has_mappings: bool,
+    pub(crate) has_mappings: bool,
 }
 
 impl Layout {

@@ -136,20 +136,7 @@ pub(crate) fn lint(cx: &mut Context<'_>, body: LintBody) -> Result<Response, Err
     let text = text(policy.as_ref().or(rules.as_ref()))?;
     let policy =
         Policy::parse("policy", &text).map_err(|error| Error::invalid(error.to_string()))?;
-    let warnings: Vec<_> = policy
-        .warnings()
-        .into_iter()
-        .map(|warning| {
-            json!({
-                "line": warning.position.line,
-                "column": warning.position.column,
-                "path": warning.path,
-                "message": warning.kind.to_string(),
-            })
-        })
-        .chain(crate::kv_lint::warnings(cx, &policy)?)
-        .collect();
-    Response::json(&json!({"doubts": warnings}))
+    Response::json(&json!({"doubts": crate::policy_lint::doubts(cx, &policy)?}))
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {

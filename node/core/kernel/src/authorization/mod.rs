@@ -148,7 +148,8 @@ fn authorize(
     }
     if !decision.allowed {
         if needs_no_grant(target, &decision, &caller) && !acl.denies(&path) {
-            let permit = Permit::bare(rights, Basis::Composite);
+            let is_free = is_free(request, target, &caller);
+            let permit = Permit { is_free, ..Permit::bare(rights, Basis::Composite) };
             return Ok(Permit { caller: Some(caller), usage, ignored: ignored(), ..permit });
         }
         let refusal = denied(&acl, &decision);
@@ -349,10 +350,9 @@ fn capability(
 
 /// Whether the request can wait for control group approval. Node-local routes cannot, as an
 /// approved request runs on the leader. Typed gRPC calls have no field for the wrapping token.
+/// Clients send uncounted requests on their own, so no user would wait for those.
 fn can_be_held(request: &Request, target: &Target) -> bool {
-    const TYPED: [&str; 9] = [
-        "sys/sessions/close",
-        "sys/sessions/open",
+    const TYPED: [&str; 7] = [
         "sys/step-down",
         "sys/storage/raft/configuration",
         "sys/storage/raft/demote",
@@ -363,7 +363,8 @@ fn can_be_held(request: &Request, target: &Target) -> bool {
     ];
     request.kv_mount.is_empty()
         && !target.is_for_this_node()
-        && !matches!(target, Target::System { route, .. } if TYPED.contains(&route.pattern))
+        && !matches!(target, Target::System { route, .. } 
+            if route.is_uncounted || TYPED.contains(&route.pattern))
 }
 
 /// Whether this may be a retry of the request that created the resource. Replaying its response

@@ -1,6 +1,7 @@
 //! The steps of a [composite route](super::Endpoint::composite).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -8,7 +9,10 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 
 use super::Context;
-use crate::{Error, Operation, Request, Response};
+use crate::canonical::CanonicalPath;
+use crate::namespaces::NamespaceRecord;
+use crate::routing::Target;
+use crate::{Error, Operation, Request, Response, authorization};
 
 /// Runs a step through the whole pipeline.
 pub(crate) trait StepRunner: Sync {
@@ -60,6 +64,16 @@ impl<'a> Context<'a> {
             quotas.charge_again(kernel, &route, &path, &step)?;
             steps.run_step(&step).await
         })
+    }
+
+    /// Routes and authorizes a [step](Self::step) without sending or auditing it. A step that needs
+    /// an approval is denied.
+    pub fn check(&self, step: &Request) -> Result<(Arc<NamespaceRecord>, Target), Error> {
+        let (kernel, path) = (self.kernel, CanonicalPath::new(&step.path, step.operation)?);
+        let tx = &mut kernel.transaction();
+        let (location, target, permit) =
+            authorization::decide(kernel, step, &path, &[], self.call.now_ms, tx)?;
+        permit.may_run().map(|()| (location.namespace, target))
     }
 
     /// Waits until no other request of this namespace holds the lock `name` on this node, and holds

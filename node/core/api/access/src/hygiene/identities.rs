@@ -10,7 +10,8 @@ use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, rows};
 use conclave_policy::weight;
 
-use super::{NON_EXPIRING_TOKEN, ROOT_TOKEN, Report, UNUSED_POLICY};
+use super::deleted_sources::DeletedSources;
+use super::{NON_EXPIRING_TOKEN, OUTLIVING_TOKEN, ROOT_TOKEN, Report, UNUSED_POLICY};
 use crate::directory::is_live;
 use crate::reader::{Reader, Records};
 use crate::roles;
@@ -24,17 +25,25 @@ impl Report {
         only: Option<NamespaceId>,
     ) -> Result<BTreeMap<NamespaceId, BTreeSet<String>>, Error> {
         let mut held: BTreeMap<NamespaceId, BTreeSet<String>> = BTreeMap::new();
-        if ![ROOT_TOKEN, NON_EXPIRING_TOKEN, UNUSED_POLICY].iter().any(|kind| self.page.wants(kind))
-        {
+        let kinds = [ROOT_TOKEN, NON_EXPIRING_TOKEN, OUTLIVING_TOKEN, UNUSED_POLICY];
+        if !kinds.iter().any(|kind| self.page.wants(kind)) {
             return Ok(held);
         }
-        let mut records = Records::of(rows::tokens());
+        let (mut records, mut sources) = (Records::of(rows::tokens()), DeletedSources::default());
         while let Some(token) = records.next::<TokenRecord>(reader).await? {
             let namespace = token.namespace()?;
             if only.is_some_and(|only| only != namespace) || !is_live(reader, &token)? {
                 continue;
             }
             self.check_token(&token)?;
+            if self.page.wants(OUTLIVING_TOKEN) {
+                match sources.of(reader, &token).await {
+                    Ok(Some(source)) => self.add_outliving(&token, &source)?,
+                    Err(error) if only.is_some() => return Err(error),
+                    // A sealed namespace must not hide the findings of the others.
+                    _ => {}
+                }
+            }
             for token in tokens::creators(&token)?.into_iter().chain([token]) {
                 let (known, mut policies) =
                     (held.entry(token.namespace()?).or_default(), token.policies);
@@ -44,6 +53,12 @@ impl Report {
             }
         }
         Ok(held)
+    }
+
+    fn add_outliving(&mut self, token: &TokenRecord, source: &str) -> Result<(), Error> {
+        let time = (token.expires_ms > 0).then(|| self.wall.format(token.expires_ms));
+        let detail = format!("still valid, although {source} was deleted");
+        self.add(OUTLIVING_TOKEN, &token.accessor, time, &detail)
     }
 
     fn check_token(&mut self, token: &TokenRecord) -> Result<(), Error> {

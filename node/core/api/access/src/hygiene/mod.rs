@@ -1,15 +1,17 @@
 //! `sys/access/hygiene`: what is unused, too old, too powerful or about to expire.
 
+mod deleted_sources;
 mod gauges;
 mod identities;
 mod mounts;
 
 use std::collections::BTreeSet;
 
+use conclave_barrier::NamespaceId;
 use conclave_history::LastUses;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::wall_time::WallTime;
-use conclave_kernel::{Error, Response};
+use conclave_kernel::{Error, Kernel, Response};
 use conclave_mount::fields::{DurationMs, Integer, StringList};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -24,7 +26,7 @@ pub use gauges::HygieneGauges;
 pub(crate) struct Body {
     /// Report the secrets and roles that were not used for this long. Defaults to `90d`.
     unused_for: Option<DurationMs>,
-    /// Report the certificates that expire within this time. Defaults to `30d`.
+    /// Report the certificates and secret IDs that expire within this time. Defaults to `30d`.
     expiring_within: Option<DurationMs>,
     /// The kinds of finding to report, such as `unread_secret`. Defaults to all.
     kinds: Option<StringList>,
@@ -97,6 +99,22 @@ impl Report {
         if self.page.wants(UNUSED_POLICY) {
             self.check_policies(reader, held).await?;
         }
+        if self.page.wants(NO_BACKUP) && reader.tx.namespace() == NamespaceId::ROOT {
+            self.check_backups(reader.kernel)?;
+        }
+        Ok(())
+    }
+
+    fn check_backups(&mut self, kernel: &Kernel) -> Result<(), Error> {
+        let schedules = kernel.operator.backup_statuses()?;
+        if schedules.is_empty() && !kernel.settings.development {
+            return self.add(NO_BACKUP, "cluster", None, "no backups are scheduled");
+        }
+        for (name, status) in schedules {
+            if status["last_success"].as_str().is_none_or(str::is_empty) {
+                self.add(NO_BACKUP, &name, None, "this schedule has not made a backup yet")?;
+            }
+        }
         Ok(())
     }
 
@@ -148,7 +166,10 @@ const UNUSED_POLICY: &str = "unused_policy";
 const ROOT_TOKEN: &str = "root_token";
 const NON_EXPIRING_TOKEN: &str = "non_expiring_token";
 const EXPIRING_CERTIFICATE: &str = "expiring_certificate";
-const KINDS: [&str; 7] = [
+const OUTLIVING_TOKEN: &str = "outliving_token";
+const EXPIRING_SECRET_ID: &str = "expiring_secret_id";
+const NO_BACKUP: &str = "no_backup";
+const KINDS: [&str; 10] = [
     UNREAD_SECRET,
     OLD_SECRET,
     UNUSED_ROLE,
@@ -156,6 +177,9 @@ const KINDS: [&str; 7] = [
     ROOT_TOKEN,
     NON_EXPIRING_TOKEN,
     EXPIRING_CERTIFICATE,
+    OUTLIVING_TOKEN,
+    EXPIRING_SECRET_ID,
+    NO_BACKUP,
 ];
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

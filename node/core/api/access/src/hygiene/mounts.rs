@@ -5,9 +5,12 @@ use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::{Error, Operation, errors, rows};
 use conclave_mount::parse_duration;
 use conclave_policy::weight;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{EXPIRING_CERTIFICATE, OLD_SECRET, Report, UNREAD_SECRET, UNUSED_ROLE};
+use super::{
+    DAY_MS, EXPIRING_CERTIFICATE, EXPIRING_SECRET_ID, OLD_SECRET, Report, UNREAD_SECRET,
+    UNUSED_ROLE,
+};
 use crate::reader::{Keys, Reader};
 use crate::roles::serves;
 
@@ -23,6 +26,7 @@ impl Report {
             self.check_secrets(reader, mount).await?;
         } else if !mount.is_built_in() {
             self.check_roles(reader, mount).await?;
+            self.check_secret_ids(reader, mount).await?;
             self.check_certificates(reader, mount).await?;
         }
         Ok(())
@@ -186,6 +190,42 @@ impl Report {
             None => (None, "no recorded use"),
         };
         self.add(kind, &format!("{}{path}", mount.path), time, detail)
+    }
+
+    async fn check_secret_ids(
+        &mut self,
+        reader: &mut Reader<'_>,
+        mount: &MountRecord,
+    ) -> Result<(), Error> {
+        if !self.page.wants(EXPIRING_SECRET_ID) || mount.kind != "approle" {
+            return Ok(());
+        }
+        let mut roles = Keys::of(reader, mount, Operation::List, "role/");
+        while let Some(role) = roles.next(reader).await? {
+            let path = format!("role/{role}/secret-id");
+            let mut accessors = Keys::of(reader, mount, Operation::List, &format!("{path}/"));
+            while let Some(accessor) = accessors.next(reader).await? {
+                let body = json!({"secret_id_accessor": accessor});
+                let found =
+                    reader.look_up(mount, &format!("{path}-accessor/lookup"), &body).await?;
+                if let Some(end_ms) = self.imminent_end_ms(&found) {
+                    let name = format!("{}{path}/{accessor}", mount.path);
+                    let detail = format!("{role} cannot log in with it after that");
+                    self.add(EXPIRING_SECRET_ID, &name, Some(self.wall.format(end_ms)), &detail)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A secret ID's expiry, in its last day or the last quarter of its life. A new one of 30 days
+    /// is no finding, nor is one for a single login.
+    fn imminent_end_ms(&self, secret_id: &Value) -> Option<u64> {
+        let ttl_s = secret_id["secret_id_ttl"].as_u64().filter(|ttl_s| *ttl_s > 0)?;
+        let end_ms = time_ms(&secret_id["expiration_time"])?;
+        let notice_ms = (ttl_s.saturating_mul(1000) / 4).max(DAY_MS).min(self.expiring_within_ms);
+        let is_near = end_ms.checked_sub(self.wall.cluster_ms)? <= notice_ms;
+        (is_near && secret_id["secret_id_num_uses"] != 1).then_some(end_ms)
     }
 
     async fn check_certificates(

@@ -1,0 +1,189 @@
+//! `sys/internal/ui/consequences`: what a request would do that its response does not show.
+//!
+//! Vault's API answers many such requests with a bare 204, so the CLI and the console ask here
+//! first. **A request that the caller could not send has no consequences**, and the names of keys
+//! and tokens are shown only to a caller who could read them.
+
+mod secrets;
+mod tokens;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use conclave_budget::Charge;
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::namespaces::NamespaceRecord;
+use conclave_kernel::routing::Target;
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Response};
+use conclave_mount::Reason;
+use conclave_mount::effects::Action;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use crate::reader::{Reader, strings};
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// `read`, `write`, `patch` or `delete`.
+    operation: String,
+    /// The request's API path.
+    path: String,
+    /// The request's body.
+    data: Option<Map<String, Value>>,
+}
+
+#[derive(Serialize)]
+struct Consequence {
+    kind: &'static str,
+    message: String,
+    names: Vec<String>,
+}
+
+impl Consequence {
+    fn new(kind: &'static str, message: String) -> Self {
+        Self { kind, message, names: Vec::new() }
+    }
+
+    /// The message ends with the first names.
+    fn naming(kind: &'static str, text: &str, names: Vec<String>) -> Option<Self> {
+        let (shown, others) = names.split_at(names.len().min(NAMES_MAX));
+        let more = (!others.is_empty()).then(|| format!(" and {} more", others.len()));
+        let message = format!("{text}: {}{}", shown.join(", "), more.unwrap_or_default());
+        (!names.is_empty()).then_some(Self { kind, message, names })
+    }
+
+    fn not_found(path: &str) -> Self {
+        Self::new("not_found", format!("{path} does not exist, so there is nothing to delete"))
+    }
+}
+
+pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let found = Box::pin(find(cx, body)).await?;
+    Response::json(&json!({"consequences": found}))
+}
+
+async fn find(cx: &mut Context<'_>, body: Body) -> Result<Vec<Consequence>, Error> {
+    let operation = match body.operation.as_str() {
+        "read" => Operation::Read,
+        "write" => Operation::Write,
+        "patch" => Operation::Patch,
+        "delete" => Operation::Delete,
+        _ => return Err(Error::invalid("'operation' must be read, write, patch or delete")),
+    };
+    // The route is uncounted, so an answer would give such a token look-ups beyond its limit.
+    if cx.caller()?.record.uses_left > 0 {
+        return Ok(Vec::new());
+    }
+    let data = body.data.map_or(Value::Null, Value::Object);
+    let (namespace, target) = match cx.check(&cx.step(operation, &body.path, data.clone())) {
+        Ok(routed) => routed,
+        Err(error) if error.code == ErrorCode::PermissionDenied => return Ok(Vec::new()),
+        Err(error)
+            if Reason::from_wire(error.code, &error.message) == Some(Reason::MissingRoute) =>
+        {
+            let message = format!("no engine is enabled at {}", body.path);
+            return Ok(vec![Consequence::new("no_engine", message)]);
+        }
+        Err(error) => return Err(error),
+    };
+    let (path, pattern) = match &target {
+        Target::System { serves: false, .. } | Target::Mount { route: None, .. } => {
+            return Ok(Vec::new());
+        }
+        Target::System { route, path, .. } => (path.clone(), route.pattern),
+        Target::Mount { mount, route: Some(route), path, .. } => {
+            (format!("{}{path}", mount.path), route.pattern)
+        }
+    };
+    let kernel = cx.kernel;
+    let mut reader =
+        Reader::new(kernel, kernel.transaction(), cx.call.now_ms, Charge::for_report());
+    reader.move_to(namespace.id()?).await?;
+    Preview { cx, reader, namespace, operation, path, pattern, data }.run(&target).await
+}
+
+/// An authorized request that is not run.
+struct Preview<'c, 'k> {
+    cx: &'c mut Context<'k>,
+    /// In the request's namespace. It checks no policy.
+    reader: Reader<'k>,
+    namespace: Arc<NamespaceRecord>,
+    operation: Operation,
+    /// Relative to the namespace.
+    path: String,
+    /// That of the request's route.
+    pattern: &'static str,
+    data: Value,
+}
+
+impl Preview<'_, '_> {
+    async fn run(&mut self, target: &Target) -> Result<Vec<Consequence>, Error> {
+        let found = match target {
+            Target::Mount { mount, path, .. } if mount.kind == "kv" => {
+                [self.of_secret(mount, path).await?, None]
+            }
+            _ if self.operation == Operation::Delete => {
+                [self.missing_object().await, self.outliving_tokens(target).await?]
+            }
+            _ => [self.unknown_policies(target).await?, self.end_with_parent()?],
+        };
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    /// Reads the object, if its route declares that this reveals no secret and issues nothing.
+    async fn missing_object(&mut self) -> Option<Consequence> {
+        let read = self.step(Operation::Read, &self.path, Value::Null);
+        let effects = *self.cx.check(&read).ok()?.1.effects(Operation::Read)?;
+        if effects.action != Action::Show || effects.issues.is_some() {
+            return None;
+        }
+        let code = self.cx.send_request(read).await.err()?.code;
+        // As in Vault, reading a missing mount is an invalid request.
+        let is_mount = ["sys/mounts/*path", "sys/auth/*path"].contains(&self.pattern);
+        let is_missing =
+            code == ErrorCode::NotFound || (is_mount && code == ErrorCode::InvalidRequest);
+        is_missing.then(|| Consequence::not_found(&self.path))
+    }
+
+    async fn unknown_policies(&mut self, target: &Target) -> Result<Option<Consequence>, Error> {
+        let is_change = target.effects(self.operation).is_none_or(|it| it.action == Action::Write);
+        let is_public = matches!(target, Target::Mount { route: Some(route), .. } if route.public);
+        let assigns = ["auth/", "identity/"].iter().any(|it| self.path.starts_with(it))
+            && (is_change || self.pattern.starts_with(tokens::CREATE));
+        if !assigns || is_public || self.operation.reads() {
+            return Ok(None);
+        }
+        // GitHub's mappings have their policies in `value`.
+        let fields =
+            POLICY_FIELDS.into_iter().chain(self.pattern.starts_with("map/").then_some("value"));
+        let names = fields.flat_map(|field| strings(&self.data[field]));
+        let names = BTreeSet::from_iter(names.map(|name| name.trim().to_lowercase()));
+        let (reader, mut unknown) = (&mut self.reader, Vec::new());
+        for name in names.into_iter().filter(|name| !name.is_empty()) {
+            reader.step().await?;
+            if !reader.kernel.policies.exists(&mut reader.tx, &name, reader.now_ms)? {
+                unknown.push(name);
+            }
+        }
+        let text = match unknown.len() {
+            1 => "this policy does not exist, so it has no effect",
+            _ => "these policies do not exist, so they have no effect",
+        };
+        Ok(Consequence::naming("unknown_policies", text, unknown))
+    }
+
+    fn step(&self, operation: Operation, path: &str, parameters: Value) -> Request {
+        let namespace = self.namespace.path.clone();
+        Request { namespace, ..self.cx.step(operation, path, parameters) }
+    }
+
+    fn may(&self, operation: Operation, path: &str) -> bool {
+        self.cx.check(&self.step(operation, path, Value::Null)).is_ok()
+    }
+}
+
+const POLICY_FIELDS: [&str; 4] =
+    ["policies", "token_policies", "allowed_policies", "disallowed_policies"];
+/// The names in one message.
+const NAMES_MAX: usize = 20;

@@ -1,0 +1,81 @@
+//! The consequences of requests to KV secrets.
+
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::{Error, Operation};
+use serde_json::json;
+
+use super::{Consequence, Preview};
+
+impl Preview<'_, '_> {
+    /// `path` is relative to the mount.
+    pub(super) async fn of_secret(
+        &mut self,
+        mount: &MountRecord,
+        path: &str,
+    ) -> Result<Option<Consequence>, Error> {
+        let has_versions =
+            self.cx.kernel.engines.of(mount)?.serves_versioned_secrets(&mount.options);
+        let parts = if has_versions { path.split_once('/') } else { Some(("data", path)) };
+        let Some((kind, name)) = parts else { return Ok(None) };
+        let secret = Secret { mount, name, has_versions };
+        match (self.operation, kind) {
+            (Operation::Write, "data") => self.removed_keys(&secret).await,
+            (Operation::Read | Operation::Delete, _) | (_, "delete" | "destroy") => {
+                self.missing_secret(&secret).await
+            }
+            _ => Ok(None),
+        }
+    }
+
+    async fn removed_keys(&mut self, secret: &Secret<'_>) -> Result<Option<Consequence>, Error> {
+        if !self.may(Operation::Read, &self.path) {
+            return Ok(None);
+        }
+        let stored =
+            self.reader.get(secret.mount, &secret.path("subkeys"), &[("depth", "1")]).await?;
+        let (old, new, fate) = match secret.has_versions {
+            true => {
+                let fate = format!("of version {}", stored["metadata"]["version"]);
+                (&stored["subkeys"], &self.data["data"], fate)
+            }
+            false => (&stored, &self.data, "for good, as KV version 1 has no history".into()),
+        };
+        let keys = old.as_object().into_iter().flatten().map(|(key, _)| key);
+        let removed = keys.filter(|key| new.get(key).is_none()).cloned().collect();
+        Ok(Consequence::naming("removed_keys", &format!("this write removes keys {fate}"), removed))
+    }
+
+    async fn missing_secret(&mut self, secret: &Secret<'_>) -> Result<Option<Consequence>, Error> {
+        let (mount, metadata) = (secret.mount, secret.path("metadata"));
+        let may_read =
+            |kind| self.may(Operation::Read, &format!("{}{}", mount.path, secret.path(kind)));
+        if !["data", "metadata"].into_iter().any(may_read) {
+            return Ok(None);
+        }
+        if !self.reader.get(mount, &metadata, &[]).await?.is_null() {
+            return Ok(None);
+        }
+        let shown = format!("{}{}", mount.path, secret.name);
+        let list =
+            self.step(Operation::List, &format!("{}{metadata}/", mount.path), json!({"limit": 1}));
+        if self.cx.check(&list).is_ok() && self.cx.send_request(list).await.is_ok() {
+            let effect = if self.operation.reads() { "" } else { ", so nothing in it is deleted" };
+            let message = format!("{shown}/ is a folder, not a secret{effect}");
+            return Ok(Some(Consequence::new("folder", message)));
+        }
+        Ok((!self.operation.reads()).then(|| Consequence::not_found(&shown)))
+    }
+}
+
+struct Secret<'a> {
+    mount: &'a MountRecord,
+    name: &'a str,
+    has_versions: bool,
+}
+
+impl Secret<'_> {
+    /// Its path in the mount. Only version 2 has a `kind` such as `data`.
+    fn path(&self, kind: &str) -> String {
+        if self.has_versions { format!("{kind}/{}", self.name) } else { self.name.to_owned() }
+    }
+}

@@ -1,0 +1,165 @@
+//! Tokens that last longer or shorter than a request suggests.
+
+use conclave_kernel::routing::Target;
+use conclave_kernel::tokens::{self, TokenRecord, tighter};
+use conclave_kernel::{Error, Operation, rows};
+use conclave_mount::fields::{Boolean, DurationMs};
+use conclave_mount::pattern;
+use serde::Deserialize;
+
+use super::{Consequence, NAMES_MAX, Preview};
+use crate::reader::{Reader, Records};
+use crate::roles::TOKEN_ROLES;
+use crate::token_source;
+
+impl Preview<'_, '_> {
+    /// The tokens of the user or role that the request deletes.
+    pub(super) async fn outliving_tokens(
+        &mut self,
+        target: &Target,
+    ) -> Result<Option<Consequence>, Error> {
+        match target {
+            Target::System { path, .. } => {
+                let Some(role) = path.strip_prefix(TOKEN_ROLES) else { return Ok(None) };
+                self.tokens_with(|token| token.role == role).await
+            }
+            Target::Mount { mount, path, .. } => {
+                let source = token_source::pattern(self.cx.kernel, mount);
+                let Some(source) = source.filter(|it| pattern::matches(it, path)) else {
+                    return Ok(None);
+                };
+                let is_deleted = |issuer: String| issuer.to_lowercase() == path.to_lowercase();
+                self.tokens_with(|token| {
+                    token.parent == mount.token_parent
+                        && token_source::path(source, &token.metadata).is_some_and(is_deleted)
+                })
+                .await
+            }
+        }
+    }
+
+    async fn tokens_with(
+        &mut self,
+        is_issued: impl Fn(&TokenRecord) -> bool + Send,
+    ) -> Result<Option<Consequence>, Error> {
+        let names_max =
+            if self.may(Operation::List, "auth/token/accessors/") { NAMES_MAX } else { 0 };
+        let reader = &mut Reader::for_request(self.cx, &self.reader.memory).await?;
+        reader.follows_writes = true;
+        reader.move_to(self.namespace.id()?).await?;
+        let (mut count, mut last_ms, mut names) = (0_usize, 0, Vec::new());
+        let mut records = Records::of(rows::tokens());
+        while let Some(token) = records.next::<TokenRecord>(reader).await? {
+            if is_issued(&token)
+                && token.is_of(&reader.tx)
+                && token_source::is_usable(reader, &token)?
+            {
+                (count, last_ms) = (count + 1, last_ms.max(end_ms(&token)));
+                names.extend((count <= names_max).then_some(token.accessor));
+            }
+        }
+        let remaining = match count {
+            0 => return Ok(None),
+            1 => "1 token stays".to_owned(),
+            _ => format!("{count} tokens stay"),
+        };
+        let end = if last_ms == u64::MAX { "revoked".into() } else { self.time(last_ms) };
+        let text = format!("deleting {} revokes nothing: {remaining} valid until {end}", self.path);
+        names.sort_unstable();
+        let named = Consequence::naming(OUTLIVING, &format!("{text}; accessors"), names);
+        Ok(Some(named.unwrap_or_else(|| Consequence::new(OUTLIVING, text))))
+    }
+
+    /// The real end of the token that the request creates, renews or looks up, if that is earlier
+    /// than its TTL says.
+    pub(super) fn end_with_parent(&mut self) -> Result<Option<Consequence>, Error> {
+        let token = if self.pattern.starts_with(CREATE) { self.created()? } else { self.named()? };
+        let Some(token) = token else { return Ok(None) };
+        let (mut parent, mut first_ms) = (token.parent.clone(), u64::MAX);
+        // The token or its creator is valid, so the chain is short.
+        while let Ok(hash) = <[u8; 32]>::try_from(parent) {
+            let Some(above) = tokens::load(&mut self.reader.tx, &hash)? else { break };
+            if !above.revoked_alone {
+                first_ms = first_ms.min(end_ms(&above));
+            }
+            parent = above.parent;
+        }
+        Ok((first_ms < end_ms(&token)).then(|| {
+            let time = self.time(first_ms);
+            let message = format!(
+                "this token ends with the login or token that created it: at {time} unless that \
+                 is renewed, and at once if that is signed out or revoked"
+            );
+            Consequence { kind: "ends_with_parent", message, names: vec![time] }
+        }))
+    }
+
+    /// The parent and expiry of the token that the request would create, unless it is an orphan.
+    fn created(&mut self) -> Result<Option<TokenRecord>, Error> {
+        let role = match self.path.strip_prefix("auth/token/create/") {
+            Some(name) => tokens::load_role(&mut self.reader.tx, name)?,
+            None => None,
+        };
+        let no_parent = matches!(Boolean::deserialize(&self.data["no_parent"]), Ok(Boolean(true)));
+        if self.pattern.ends_with("-orphan") || role.as_ref().map_or(no_parent, |role| role.orphan)
+        {
+            return Ok(None);
+        }
+        let (kernel, role) = (self.cx.kernel, role.unwrap_or_default());
+        let table = kernel.mounts.at(&mut self.reader.tx)?;
+        let (mount, settings) = (table.of_tokens(), &kernel.settings);
+        let ttl_ms = match (self.ms("period").max(role.period_ms), self.ms("ttl")) {
+            (0, 0) => mount.default_ttl_ms(settings),
+            (0, ttl_ms) => ttl_ms.min(mount.max_ttl_ms(settings)),
+            // A periodic token is meant to be renewed forever.
+            _ => u64::MAX,
+        };
+        let max_ms = tighter(self.ms("explicit_max_ttl"), role.explicit_max_ttl_ms);
+        let expires_ms = self.reader.now_ms.saturating_add(tighter(ttl_ms, max_ms));
+        let parent = self.cx.caller()?.hash.to_vec();
+        Ok(Some(TokenRecord { parent, expires_ms, ..TokenRecord::default() }))
+    }
+
+    /// The valid token that the request looks up, or as it would be after the request renews it.
+    fn named(&mut self) -> Result<Option<TokenRecord>, Error> {
+        let renewal = self.pattern.strip_prefix("auth/token/renew");
+        let Some(by) = renewal.or(self.pattern.strip_prefix("auth/token/lookup")) else {
+            return Ok(None);
+        };
+        let (barrier, increment_ms) = (&self.cx.kernel.barrier, self.ms("increment"));
+        let (tx, now_ms) = (&mut self.reader.tx, self.reader.now_ms);
+        let found = match (by, self.data["token"].as_str(), self.data["accessor"].as_str()) {
+            ("", Some(token), _) => tokens::find(barrier, tx, token)?,
+            ("-accessor", _, Some(accessor)) => tokens::find_by_accessor(barrier, tx, accessor)?,
+            _ => tokens::find(barrier, tx, self.cx.token()?.expose())?,
+        };
+        let Some((_, mut token)) = found.filter(|(_, token)| token.is_of(tx)) else {
+            return Ok(None);
+        };
+        if !tokens::is_valid(tx, &token, now_ms)? {
+            return Ok(None);
+        }
+        if renewal.is_some() {
+            let ttl_ms = if increment_ms > 0 { increment_ms } else { token.ttl_ms };
+            token.expires_ms = now_ms.saturating_add(ttl_ms);
+        }
+        Ok(Some(token))
+    }
+
+    /// A duration in the request's body, or 0.
+    fn ms(&self, field: &str) -> u64 {
+        DurationMs::deserialize(&self.data[field]).map_or(0, |DurationMs(ms)| ms)
+    }
+
+    fn time(&self, cluster_ms: u64) -> String {
+        self.cx.kernel.wall_time(self.reader.now_ms).format(cluster_ms)
+    }
+}
+
+fn end_ms(token: &TokenRecord) -> u64 {
+    if token.expires_ms == 0 { u64::MAX } else { token.expires_ms }
+}
+
+/// The start of the routes that create tokens.
+pub(super) const CREATE: &str = "auth/token/create";
+const OUTLIVING: &str = "outliving_tokens";

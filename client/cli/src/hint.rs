@@ -10,15 +10,22 @@ use conclave_sdk::{Error, ErrorCode, Reason};
 pub(crate) fn for_request(path: &str, has_token: bool, error: &Error) -> Option<String> {
     let is_login = path.split('/').any(|part| ["login", "oidc", "mfa"].contains(&part));
     match error.code()? {
-        ErrorCode::PermissionDenied if !has_token && !is_login => {
-            Some("you are not logged in; run `conclave login`, or set CONCLAVE_TOKEN".into())
-        }
-        ErrorCode::PermissionDenied if error.reason() == Some(Reason::HiddenMount) => Some(
-            "the token has expired, has no access to this mount, or the mount does not exist; \
-             check with `conclave token lookup` and `conclave secrets list`"
+        ErrorCode::PermissionDenied if path.starts_with("sys/generate-root") => Some(
+            "this needs an administrator's token; if none is left, set `compat = \"vault\"` in the \
+             server's configuration, restart it, and repeat this without a token"
                 .into(),
         ),
-        ErrorCode::PermissionDenied => for_kv_path(path),
+        ErrorCode::PermissionDenied if is_login => None,
+        ErrorCode::PermissionDenied if !has_token => {
+            Some("you are not logged in; run `conclave login`, or set CONCLAVE_TOKEN".into())
+        }
+        ErrorCode::PermissionDenied => Some(match error.reason() {
+            Some(Reason::InvalidToken) => {
+                "the token is wrong, has expired or was revoked; run `conclave login`".into()
+            }
+            Some(Reason::HiddenMount) => format!("you have no access there, or the path is misspelt; {WHOAMI}"),
+            _ => for_kv_path(path).unwrap_or_else(|| WHOAMI.into()),
+        }),
         ErrorCode::NotFound if error.reason() == Some(Reason::MissingRoute) => {
             for_missing_mount(path)
         }
@@ -35,8 +42,8 @@ pub(crate) fn for_kv_path(path: &str) -> Option<String> {
     Some(format!("`kv` commands add {}/ to the path; did you mean {intended}?", parts[start]))
 }
 
-/// Suggests the subcommands that are one edit away from an unknown one. clap's own measure misses
-/// swapped letters in short names.
+/// Suggests the subcommands that are one edit away from an unknown one, or that have its name one
+/// level down. clap's own measure misses swapped letters in short names.
 pub(crate) fn add_subcommand(
     error: &mut clap::Error,
     root: &clap::Command,
@@ -48,7 +55,12 @@ pub(crate) fn add_subcommand(
     let before = arguments.iter().skip(1).take_while(|argument| *argument != typed.as_str());
     let parent = before.fold(root, |parent, name| parent.find_subcommand(name).unwrap_or(parent));
     let names = parent.get_subcommands().map(|command| command.get_name().to_owned());
-    let similar = Vec::from_iter(names.filter(|it| strsim::damerau_levenshtein(typed, it) == 1));
+    let mut similar =
+        Vec::from_iter(names.filter(|it| strsim::damerau_levenshtein(typed, it) == 1));
+    let name = if typed == "backup" { "snapshot" } else { typed };
+    for group in parent.get_subcommands() {
+        similar.extend(group.find_subcommand(name).map(|_| format!("{} {name}", group.get_name())));
+    }
     if !similar.is_empty() {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(similar));
     }
@@ -66,3 +78,5 @@ fn for_missing_mount(path: &str) -> Option<String> {
          `conclave {command} enable -path={name} TYPE`"
     ))
 }
+
+const WHOAMI: &str = "`conclave whoami` lists what you may use";

@@ -7,7 +7,7 @@ use comfy_table::{Table, presets};
 use serde_json::{Map, Value, json};
 
 use crate::numbers::Exact;
-use crate::{duration, exit, numbers, yaml};
+use crate::{duration, exit, numbers, width, yaml};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum Format {
@@ -118,6 +118,36 @@ pub(crate) fn pretty(value: &Value) -> String {
 
 /// Rows under a header and a rule, columns four spaces apart. An empty cell is `n/a`.
 pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) -> String {
+    let text = with_header(header, rows);
+    match width::of_terminal() {
+        Some(width) if header.len() > 2 && !rows.is_empty() && !width::fits(&text, width) => {
+            narrow(header, rows, width)
+        }
+        _ => text,
+    }
+}
+
+/// A table that is too wide for the terminal. What all rows share is printed once. If the rest is
+/// still too wide, each row becomes a paragraph. No cell is cut, so each can be copied.
+fn narrow(header: &[&str], rows: &[Vec<String>], width: usize) -> String {
+    let cell = |row: &Vec<String>, index: usize| row.get(index).cloned().unwrap_or_default();
+    let paragraph = |row: &Vec<String>, indexes: &[usize]| {
+        let lines = indexes.iter().map(|&index| vec![header[index].to_owned(), cell(row, index)]);
+        columns(&Vec::from_iter(lines.filter(|line| !line[1].is_empty())))
+    };
+    let (shared, own): (Vec<_>, Vec<_>) = (0..header.len())
+        .partition(|&index| rows.iter().all(|row| row.get(index) == rows[0].get(index)));
+    let rest = rows.iter().map(|row| own.iter().map(|&index| cell(row, index)).collect());
+    let rest =
+        with_header(&Vec::from_iter(own.iter().map(|&index| header[index])), &Vec::from_iter(rest));
+    if !own.is_empty() && width::fits(&rest, width) {
+        return [paragraph(&rows[0], &shared), rest].join("\n").trim_start().to_owned();
+    }
+    let all = Vec::from_iter(0..header.len());
+    Vec::from_iter(rows.iter().map(|row| paragraph(row, &all))).join("\n")
+}
+
+fn with_header(header: &[&str], rows: &[Vec<String>]) -> String {
     let head = header.iter().map(|title| (*title).to_owned()).collect();
     let rule = header.iter().map(|title| "-".repeat(title.len())).collect();
     let all: Vec<Vec<String>> = [head, rule].into_iter().chain(rows.iter().cloned()).collect();
@@ -205,7 +235,7 @@ pub(crate) fn single(format: Format, value: &Value) -> Output {
 }
 
 /// Escapes control characters, so that a stored value cannot send terminal escape sequences.
-fn printable(cell: &str) -> String {
+pub(crate) fn printable(cell: &str) -> String {
     if cell.is_empty() {
         return "n/a".to_owned();
     }

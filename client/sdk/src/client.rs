@@ -132,6 +132,10 @@ impl Client {
         self.derive(|shared| shared.identity.token = None)
     }
 
+    pub(crate) fn with_attempts_max(&self, attempts: u32) -> Self {
+        self.derive(|shared| shared.retry.attempts_max = shared.retry.attempts_max.min(attempts))
+    }
+
     /// For a token with limited uses, because opening a session would spend one.
     pub(crate) fn without_request_ids(&self) -> Self {
         self.derive(|shared| shared.request_ids = false)

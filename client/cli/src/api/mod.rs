@@ -1,5 +1,6 @@
 //! Sends a command's requests, or prints them for `-output-curl-string` and `-output-policy`.
 
+mod consequences;
 mod curl;
 mod deleted_version;
 mod required_policy;
@@ -26,6 +27,7 @@ pub(crate) struct Api {
     /// Set by `-output-policy`.
     output_policy: bool,
     has_token: bool,
+    states_consequences: bool,
 }
 
 impl Api {
@@ -38,7 +40,8 @@ impl Api {
         output_policy: bool,
         has_token: bool,
     ) -> Self {
-        Self { logical: client.logical(), client, base, style, curl, output_policy, has_token }
+        let (logical, states_consequences) = (client.logical(), false);
+        Self { client, logical, base, style, curl, output_policy, has_token, states_consequences }
     }
 
     pub(crate) fn with_wrap_ttl(self, wrap_ttl: &str) -> Result<Self, Failure> {
@@ -78,6 +81,10 @@ impl Api {
         if let Some(curl) = self.curl.as_ref().filter(|_| is_main_request) {
             return Err(Failure::NotSent(curl.line(operation, &url, query, body)));
         }
+        let found = match self.states_consequences && is_main_request {
+            true => Box::pin(self.consequences(operation, path, body)).await,
+            false => Some(Vec::new()),
+        };
         let body = body.map(|body| Exact(body).to_string());
         let result = match operation {
             Operation::List | Operation::Scan => {
@@ -85,7 +92,8 @@ impl Api {
             }
             _ => self.logical.call_with_text(operation, path, query, body).await,
         };
-        result.and_then(Response::new).map_err(|error| {
+        let result = result.and_then(Response::new);
+        result.inspect(|response| consequences::state(found, response)).map_err(|error| {
             let (action, hint) =
                 (action.to_owned(), hint::for_request(path, self.has_token, &error));
             Failure::Api(Box::new(ApiFailure { action, operation, url, hint, error }))

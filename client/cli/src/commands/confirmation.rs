@@ -1,4 +1,4 @@
-//! The question before a mount or namespace is deleted, or the trash is purged.
+//! The question before a deletion that is large or final.
 
 use std::io::{IsTerminal, Write, stderr, stdin};
 

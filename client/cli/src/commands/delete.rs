@@ -33,7 +33,7 @@ impl Delete {
             self.confirmation.ask(context, &format!("Delete {path}"))?;
         }
         let action = format!("deleting {path}");
-        let api = context.wrapping_api().await?;
+        let api = context.wrapping_api().await?.with_consequences();
         let response = api.call(&action, Operation::Delete, &path, &query, None).await?;
         if response.is_empty() {
             return Ok(Output::deleted(format, &path).unless_field(self.field.as_deref()));

@@ -1,16 +1,20 @@
 //! `conclave unwrap`.
 
+use std::io::IsTerminal;
+
 use clap::Args;
+use conclave_sdk::Reason;
 use serde_json::json;
 
-use crate::{Context, Failure, Format, Output, Response, terminal};
+use super::shared_link::SharedLink;
+use crate::{Api, Context, Failure, Format, Output, Response, Style, output, terminal};
 
 #[derive(Args)]
 pub(crate) struct Unwrap {
     /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// Wrapping token, or - to be prompted [default: the current token]
+    /// Wrapping token, shared link, or - to be prompted [default: the current token]
     #[arg(value_name = "TOKEN")]
     wrapping: Option<String>,
 }
@@ -28,16 +32,72 @@ impl Unwrap {
             Some("-") => Some(terminal::read_secret("Wrapping token (will be hidden): ")?),
             token => token.map(str::to_owned),
         };
-        // Without a different client token, the wrapping token authenticates the request itself.
-        let own = context.token()?;
-        let (client_token, body) = match (own, token) {
-            (Some(own), Some(token)) if own != token => (Some(own), json!({ "token": token })),
-            (own, token) => (token.or(own), json!({})),
+        let response = match SharedLink::parse(token.as_deref().unwrap_or_default())? {
+            Some(link) => open(link.connect(context).await?, None).await?,
+            None => {
+                let context = context.with_profile(false)?;
+                open_token(&context, token).await.inspect(|_| context.save_last_write())?
+            }
         };
-        let api = context.api_as(client_token).await?;
-        let response = api.write("unwrapping", "sys/wrapping/unwrap", &body).await?;
-        show(&response, format, self.field.as_deref())
+        let field = self.field.as_deref();
+        if context.style != Style::Conclave {
+            return show(&response, format, field);
+        }
+        Ok(show_keys(&response, format, field)
+            .unwrap_or_else(|failure| rescue(&response, format, field, &failure)))
     }
+}
+
+/// Prefers the user's own token, so that the audit log shows who unwrapped.
+async fn open_token(context: &Context, token: Option<String>) -> Result<Response, Failure> {
+    let own = context.token()?;
+    if own.is_some() && token.is_some() && own != token {
+        let result = open(context.api_as(own.clone()).await?, token.as_deref()).await;
+        let reason = result.as_ref().err().and_then(Failure::reason);
+        if reason != Some(Reason::InvalidToken) || context.style != Style::Conclave {
+            return result;
+        }
+    }
+    open(context.api_as(token.or(own)).await?, None).await
+}
+
+/// Without `token`, the wrapping token authenticates the request itself.
+async fn open(api: Api, token: Option<&str>) -> Result<Response, Failure> {
+    let body = token.map_or_else(|| json!({}), |token| json!({ "token": token }));
+    api.write("unwrapping", "sys/wrapping/unwrap", &body).await
+}
+
+/// Like [`show`], but treats a secret's keys as `kv get` does.
+fn show_keys(response: &Response, format: Format, field: Option<&str>) -> Result<Output, Failure> {
+    let data = &response.data;
+    let keys = data["data"].as_object().filter(|_| data["metadata"].get("version").is_some());
+    let Some(keys) = keys else { return show(response, format, field) };
+    let shown = match field.filter(|field| data.get(field).is_none()).and_then(|it| keys.get(it)) {
+        Some(value) => output::single(format, value),
+        None if field.is_none() && format.is_table() => {
+            let metadata = data["metadata"].as_object().cloned().unwrap_or_default();
+            Output::new(
+                [output::titled("Metadata", &metadata), output::titled("Data", keys)].join("\n"),
+            )
+        }
+        None => return show(response, format, field),
+    };
+    Ok(shown.with_notes(&response.warning_text()))
+}
+
+/// The token is spent, so a failure still shows the whole response. It goes to a terminal, or else
+/// where the field would have gone, because a script's standard error is often a log.
+fn rescue(response: &Response, format: Format, field: Option<&str>, failure: &Failure) -> Output {
+    let whole = show_keys(response, format, None);
+    let mut whole = whole.unwrap_or_else(|_| Output::document(format, &response.envelope()));
+    let problem =
+        field.map_or(failure.to_string(), |it| format!("Field {it:?} not present in secret"));
+    whole.notes +=
+        &format!("error: {problem}; it cannot be unwrapped again, so all of it is shown\n");
+    if std::io::stderr().is_terminal() {
+        whole.notes += &std::mem::take(&mut whole.text);
+    }
+    whole.with_code(failure.exit_code())
 }
 
 fn show(response: &Response, format: Format, field: Option<&str>) -> Result<Output, Failure> {

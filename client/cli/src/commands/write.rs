@@ -72,6 +72,7 @@ impl Change<'_> {
             context.allow_long_requests();
         }
         let api = context.wrapping_api().await?.with_pass_codes(codes)?;
+        let api = if is_login || path.starts_with("sys/") { api } else { api.with_consequences() };
         let response = api.call(&action, self.operation, &path, &query, Some(&body)).await?;
         self.show(format, &response, &path)
     }

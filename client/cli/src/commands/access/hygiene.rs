@@ -11,11 +11,11 @@ pub(crate) struct Hygiene {
     /// Report the secrets and roles that were not used for this long
     #[arg(long, default_value = "90d", value_name = "DURATION")]
     unused_for: String,
-    /// Report the certificates that expire within this time
+    /// Report the certificates and secret IDs that expire within this time
     #[arg(long, default_value = "30d", value_name = "DURATION")]
     expiring_within: String,
     /// Report only these: unread_secret, old_secret, unused_role, unused_policy, root_token,
-    /// non_expiring_token or expiring_certificate
+    /// non_expiring_token, outliving_token, expiring_certificate, expiring_secret_id or no_backup
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     kind: Vec<String>,
 }

@@ -22,7 +22,7 @@ impl Delete {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         self.location.check_name()?;
-        let api = context.api().await?;
+        let api = context.api().await?.with_consequences();
         let target = self.location.secret(&api).await?;
         let path = target.path("data");
         let action = format!("deleting {path}");

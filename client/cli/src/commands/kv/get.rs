@@ -43,12 +43,24 @@ impl Get {
         let query = version.map(|version| ("version".to_owned(), version.to_string()));
         let wrapping_api = context.wrapping_api().await?;
         let response = wrapping_api.read_even_absent(&path, &BTreeMap::from_iter(query)).await?;
-        let response = match response.ok_or_else(|| Failure::no_value(&path))? {
-            response if response.is_absent => self.absent(context.style, &target, response)?,
-            response => response,
+        let response = match response {
+            None => return Err(target.no_value(&api, "data").await),
+            Some(response) if response.is_absent => {
+                self.absent(context.style, &target, response)?
+            }
+            Some(response) => response,
         };
         if response.wrap_info.is_some() {
-            return response.show(format, self.field.as_deref());
+            let key =
+                format!("{}#{}", target.display_path(), self.field.as_deref().unwrap_or_default());
+            return response.show(format, self.field.as_deref()).map_err(|failure| {
+                match context.style {
+                    Style::Conclave => Failure::local(format!(
+                        "-wrap-ttl wraps the whole secret; for one key, run `conclave share {key}`"
+                    )),
+                    Style::Vault | Style::Bao => failure,
+                }
+            });
         }
         if let Some(field) = &self.field {
             let found = match target.has_versions() {

@@ -1,12 +1,14 @@
 //! `conclave kv import`.
 
 use clap::Args;
+use conclave_sdk::Operation;
+use serde_json::{Map, Value, json};
 
-use super::location::Location;
-use super::put;
+use super::location::{Location, Target};
 use super::syntax::Syntax;
+use super::{import_file, put};
 use crate::flags::Count;
-use crate::{Context, Failure, Output, input};
+use crate::{Api, Context, Failure, Format, Output, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
@@ -21,26 +23,43 @@ pub(crate) struct Import {
     /// Check-and-set: write only if this is the current version; 0 requires a new secret
     #[arg(long, value_name = "VERSION", allow_negative_numbers = true)]
     cas: Option<Count>,
+    /// List the keys that would be written and removed, and change nothing
+    #[arg(long, conflicts_with_all = ["output_curl_string", "output_policy"])]
+    dry_run: bool,
 }
 
 impl Import {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         self.location.check_name()?;
-        let (source, text) = match self.file.strip_prefix('@').unwrap_or(&self.file) {
-            "-" => ("standard input", input::all(std::io::stdin())),
-            file => (file, input::file(file)),
-        };
-        let text =
-            text.map_err(|error| Failure::local(format!("cannot read {source}: {error}")))?;
-        let syntax = self.syntax.unwrap_or_else(|| Syntax::detect(source, &text));
-        let fields = syntax.parse(&text, source)?;
-        if fields.is_empty() {
-            return Err(Failure::local(format!("{source} contains no fields")));
-        }
-        let api = context.api().await?;
+        let fields = import_file::read(&self.file, self.syntax)?;
+        let api = context.api().await?.with_consequences();
         let target = self.location.secret(&api).await?;
+        if self.dry_run {
+            return preview(format, &api, &target, fields).await;
+        }
         let response = put::write(&api, &target, fields, self.cas.and_then(Count::given)).await?;
         put::show_written(format, &target, &response, None)
     }
+}
+
+async fn preview(
+    format: Format,
+    api: &Api,
+    target: &Target,
+    fields: Map<String, Value>,
+) -> Result<Output, Failure> {
+    let written = Vec::from_iter(fields.keys().cloned());
+    let body = if target.has_versions() { json!({ "data": fields }) } else { fields.into() };
+    let found = api.preview(Operation::Write, &target.path("data"), Some(&body)).await?;
+    let found = found.into_iter().filter(|it| it.kind == "removed_keys");
+    let removed = Vec::from_iter(found.flat_map(|it| it.names));
+    let shown = if format.is_table() {
+        let rows = written.into_iter().map(|key| vec![key, "written".into()]);
+        let rows = rows.chain(removed.into_iter().map(|key| vec![key, "removed".into()]));
+        Output::new(output::table(&["Key", "Change"], &Vec::from_iter(rows)))
+    } else {
+        Output::document(format, &json!({"written": written, "removed": removed}))
+    };
+    Ok(shown.with_notes("Dry run. Removed keys are listed if you may read and write the secret.\n"))
 }

@@ -35,6 +35,11 @@ impl Location {
         Self { mount: None, path: path.into() }
     }
 
+    /// The same path, relative to `mount` if there is one.
+    pub(super) fn in_mount(self, mount: Option<String>) -> Self {
+        Self { mount, ..self }
+    }
+
     /// Looks up the mount. The path must name something below it.
     pub(super) async fn secret(&self, api: &Api) -> Result<Target, Failure> {
         let target = self.directory(api).await?;

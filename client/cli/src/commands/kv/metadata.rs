@@ -174,7 +174,7 @@ impl Delete {
         self.location.check_name()?;
         let api = context.api().await?;
         let path = self.location.secret(&api).await?.versioned("metadata")?;
-        let response = api.delete(&format!("deleting {path}"), &path).await?;
+        let response = api.with_consequences().delete(&format!("deleting {path}"), &path).await?;
         Ok(Output::deleted(format, &path).with_notes(&response.warning_text()))
     }
 }

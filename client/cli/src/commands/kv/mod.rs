@@ -4,6 +4,7 @@
 
 mod delete;
 mod diff;
+mod edit;
 mod enable_versioning;
 mod export;
 mod get;
@@ -12,6 +13,7 @@ mod import;
 mod import_file;
 mod list;
 mod location;
+mod merge;
 mod metadata;
 mod patch;
 mod put;
@@ -19,14 +21,17 @@ mod restore;
 mod rollback;
 mod search;
 pub(super) mod share;
+mod set;
 mod syntax;
 mod transfer;
+mod update;
 mod versions;
 
 use clap::Subcommand;
 use conclave_sdk::Operation;
 
 use crate::{Context, Failure, Output};
+pub(super) use {edit::Edit, export::ProjectExport, merge::Merge, set::Set};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Kv {
@@ -41,6 +46,8 @@ pub(crate) enum Kv {
     /// Update some fields of a secret and keep the others
     #[command(after_help = "Example:\n  conclave kv patch secret/app user=grace")]
     Patch(patch::Patch),
+    /// Change a secret in your editor
+    Edit(Edit),
     /// List the secrets under a path; keys that end in `/` are folders
     #[command(after_help = "Example:\n  conclave kv list secret/")]
     List(list::List),
@@ -91,6 +98,7 @@ impl Kv {
             Self::Put(put) => put.run(context).await,
             Self::Get(get) => get.run(context).await,
             Self::Patch(patch) => patch.run(context).await,
+            Self::Edit(edit) => Box::pin(edit.run(context)).await,
             Self::List(list) => list.run(Operation::List, context).await,
             Self::Scan(scan) => scan.run(Operation::Scan, context).await,
             Self::Search(search) => Box::pin(search.run(context)).await,

@@ -38,7 +38,7 @@ impl Put {
             return Err(Failure::local("Must supply data".into()));
         }
         let data = values::parse_exact(&self.data, std::io::stdin())?;
-        let api = context.api().await?;
+        let api = context.api().await?.with_consequences();
         let target = self.location.secret(&api).await?;
         let cas = self.cas.and_then(Count::given);
         let response = write(&api, &target, data, cas).await?;

@@ -35,7 +35,8 @@ impl Rollback {
             Failure::Server(format!("version {version} of {path} is deleted, destroyed or missing"))
         })?;
         let body = json!({ "data": data, "options": options(Some(current)) });
-        let response = api.write(&format!("writing data to {path}"), &path, &body).await?;
+        let response =
+            api.with_consequences().write(&format!("writing data to {path}"), &path, &body).await?;
         show_written(format, &target, &response, None)
     }
 }

@@ -23,7 +23,7 @@ impl Disable {
         let path = format!("{}/{mount}", kind.table());
         let question = format!("Disable {} at {mount}/ and revoke all that it issued", kind.noun());
         self.confirmation.ask(context, &question)?;
-        let response = context.api().await?.delete(&action, &path).await?;
+        let response = context.api().await?.with_consequences().delete(&action, &path).await?;
         let noun = kind.noun();
         Ok(Output::message(
             format,

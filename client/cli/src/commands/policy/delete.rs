@@ -17,7 +17,7 @@ impl Delete {
         let format = context.message_format()?;
         let name = clean_name(&self.name)?;
         let path = format!("sys/policies/acl/{name}");
-        context.api().await?.delete(&format!("deleting {name}"), &path).await?;
+        context.api().await?.with_consequences().delete(&format!("deleting {name}"), &path).await?;
         Ok(Output::message(format, &format!("Success! Deleted policy: {name}")))
     }
 }

@@ -53,7 +53,7 @@ fn render(file: &str, findings: &[Finding], format: Format) -> Output {
     Output::new(findings.iter().map(line).collect()).with_code(code)
 }
 
-const NOT_CHECKED: &str = "Paths were not checked for the data/ of KV version 2. That needs a \
+const NOT_CHECKED: &str = "Paths were not checked for wildcards and engines. That needs a \
                            server, and a token that may use sys/policies/lint.\n";
 
 #[cfg(test)]

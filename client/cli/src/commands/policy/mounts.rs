@@ -9,8 +9,7 @@ use super::rules::Finding;
 use crate::Context;
 use crate::commands::review::items;
 
-/// The rules that lack the `data/` or `metadata/` of KV version 2. `None` if there is no token, or
-/// the server refuses or does not respond.
+/// The server's findings. `None` if there is no token, or the server refuses or does not respond.
 #[expect(clippy::disallowed_methods, reason = "the CLI runs on the real clock")]
 pub(super) async fn check(context: &Context, text: &str) -> Option<Vec<Finding>> {
     context.token().ok()??;
@@ -23,10 +22,10 @@ pub(super) async fn check(context: &Context, text: &str) -> Option<Vec<Finding>>
 }
 
 fn finding(doubt: &Value) -> Option<Finding> {
-    doubt.get("suggestion")?;
     let (line, column) =
         (doubt["line"].as_u64()?.try_into().ok()?, doubt["column"].as_u64()?.try_into().ok()?);
-    let message = format!("path {} {}", doubt["path"], doubt["message"].as_str()?);
+    let separator = if doubt.get("suggestion").is_some() { "" } else { ":" };
+    let message = format!("path {}{separator} {}", doubt["path"], doubt["message"].as_str()?);
     Some(Finding { position: Position { line, column }, message })
 }
 

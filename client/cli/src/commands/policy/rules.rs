@@ -28,11 +28,21 @@ pub(super) fn check(text: &str) -> Vec<Finding> {
             [] => {}
         }
     }
-    if body.get("path").next().is_none() && findings.is_empty() {
-        let message = "the policy has no rules and grants nothing; add path \"…\" { … }".into();
-        findings.push(Finding { position: START, message });
+    if findings.is_empty() {
+        findings.extend(check_not_empty(text));
     }
     findings
+}
+
+/// The finding of a valid text without a rule. As in Vault, only a line feed ends a comment.
+pub(super) fn check_not_empty(text: &str) -> Option<Finding> {
+    let advice = match text.replace("\r\n", "").contains('\r') {
+        true => "a CR does not end a comment, so save it with LF line ends",
+        false => "add path \"…\" { … }",
+    };
+    let message = format!("the policy has no rules and grants nothing; {advice}");
+    let is_empty = parse(text).ok()?.get("path").next().is_none();
+    is_empty.then_some(Finding { position: START, message })
 }
 
 /// In JSON, the paths are the keys of one object or of a list of objects.

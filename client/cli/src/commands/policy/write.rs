@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::arguments::{clean_name, read_text};
 use super::mounts;
-use super::rules::Finding;
+use super::rules::{self, Finding};
 use crate::commands::review::{self, items, joined, subject_rows};
 use crate::{Context, Failure, Output, Style, output};
 
@@ -35,9 +35,11 @@ impl Write {
         };
         // Scripts for Vault's CLI expect one request and no further output.
         if context.style == Style::Conclave {
-            for Finding { position, message } in
-                mounts::check(context, &text).await.unwrap_or_default()
-            {
+            let findings = match rules::check_not_empty(&text) {
+                Some(finding) => vec![finding],
+                None => mounts::check(context, &text).await.unwrap_or_default(),
+            };
+            for Finding { position, message } in findings {
                 done = done.with_notes(&format!(
                     "WARNING! {}:{position}: {message}\n",
                     self.file.display()

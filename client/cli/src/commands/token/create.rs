@@ -69,7 +69,12 @@ impl Create {
             None => "auth/token/create".to_owned(),
         };
         let body = self.body()?;
-        let response = context.wrapping_api().await?.write("creating token", &path, &body).await?;
+        let response = context
+            .wrapping_api()
+            .await?
+            .with_consequences()
+            .write("creating token", &path, &body)
+            .await?;
         response.show(format, self.field.as_deref())
     }
 

@@ -37,7 +37,7 @@ impl Lookup {
             Subject::Own => (Operation::Read, None),
             Subject::Token(_) | Subject::Accessor(_) => (Operation::Write, Some(&body)),
         };
-        let api = context.wrapping_api().await?;
+        let api = context.wrapping_api().await?.with_consequences();
         let response =
             api.call("looking up token", operation, &path, &BTreeMap::new(), body).await?;
         response.show(format, self.field.as_deref())

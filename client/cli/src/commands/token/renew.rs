@@ -38,7 +38,12 @@ impl Renew {
         if let Some(increment) = &self.increment {
             body["increment"] = increment.as_str().into();
         }
-        let response = context.wrapping_api().await?.write("renewing token", &path, &body).await?;
+        let response = context
+            .wrapping_api()
+            .await?
+            .with_consequences()
+            .write("renewing token", &path, &body)
+            .await?;
         let granted = response.auth.as_ref().and_then(|auth| auth.get("lease_duration")?.as_u64());
         let wanted = self.increment.as_deref().and_then(crate::duration::parse);
         let is_short =

@@ -181,7 +181,10 @@ fn a_report_covers_its_namespace_and_the_metrics_cover_all() {
     bench.write("team/sys/policies/acl/reader", &json!({"policy": rule("a", "read")})).unwrap();
     bench.post("team/auth/token/create", &json!({"policies": "default", "period": "1h"})).unwrap();
     bench.create_token(&json!({"policies": "reader", "period": "1h", "explicit_max_ttl": "2h"}));
-    assert_eq!(column(&review(&bench, "hygiene", &json!({}))["findings"], "kind"), ["root_token"]);
+    assert_eq!(
+        column(&review(&bench, "hygiene", &json!({}))["findings"], "kind"),
+        ["no_backup", "root_token"]
+    );
     let team = bench.write("team/sys/access/hygiene", &json!({})).unwrap();
     assert_eq!(column(&team["findings"], "kind"), ["non_expiring_token", "unused_policy"]);
 

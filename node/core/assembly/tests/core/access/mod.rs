@@ -2,6 +2,7 @@
 
 mod agreement;
 mod batch_tokens;
+mod consequences;
 mod escalation;
 mod hygiene;
 mod logins;

@@ -1,0 +1,61 @@
+//! `conclave share`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::location::Location;
+use crate::commands::shared_link::SharedLink;
+use crate::{Api, Context, Failure, Output, output};
+
+#[derive(Debug, Args)]
+pub(crate) struct Share {
+    /// The secret, or with #KEY only one of its keys
+    #[arg(value_name = "PATH[#KEY]")]
+    secret: String,
+    /// How long the link works if nobody opens it
+    #[arg(long, default_value = "1h", value_name = "DURATION")]
+    ttl: String,
+}
+
+impl Share {
+    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let format = context.format()?;
+        if conclave_sdk::parse_duration(&self.ttl).is_none_or(|ttl| ttl.as_secs() == 0) {
+            return Err(Failure::local("-ttl must be a duration such as 10m or 24h".into()));
+        }
+        let api = context.api().await?;
+        let copy = self.read(&api).await?;
+        let api = api.with_wrap_ttl(&self.ttl)?;
+        let response = api.write("creating the link", "sys/wrapping/wrap", &copy).await?;
+        let info = Value::Object(response.wrap_info.unwrap_or_default());
+        let token = info["token"].as_str();
+        let token =
+            token.ok_or_else(|| Failure::Server("the server did not wrap the secret".into()))?;
+        let link = SharedLink::write(context, &api, token).await;
+        if !format.is_table() {
+            let document = json!({"link": link, "accessor": info["accessor"], "ttl": info["ttl"]});
+            return Ok(Output::document(format, &document));
+        }
+        Ok(Output::new(link + "\n").with_notes(&format!(
+            "Anyone with this link can open a copy of {} once, within {}.\n",
+            self.secret,
+            output::cell("ttl", &info["ttl"])
+        )))
+    }
+
+    async fn read(&self, api: &Api) -> Result<Value, Failure> {
+        let parts = self.secret.split_once('#');
+        let (path, key) =
+            parts.map_or((self.secret.as_str(), None), |(path, key)| (path, Some(key)));
+        let target = Location::of(path).secret(api).await?;
+        let Some(mut found) = api.read(&target.path("data"), &BTreeMap::new()).await? else {
+            return Err(target.no_value(api, "data").await);
+        };
+        let secret = if target.has_versions() { found.data["data"].take() } else { found.data };
+        let Some(key) = key else { return Ok(secret) };
+        let missing = || Failure::local(format!("{path} has no key {key:?}"));
+        Ok(Value::from_iter([(key, secret.get(key).ok_or_else(missing)?.clone())]))
+    }
+}

@@ -1,0 +1,42 @@
+//! Fits help and tables into a terminal. Output for a pipe or a file is never changed.
+
+/// The columns of standard output, if it is a terminal.
+pub(crate) fn of_terminal() -> Option<usize> {
+    let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok().filter(|_| !cfg!(test))?;
+    Some(usize::from(size.ws_col)).filter(|columns| *columns >= COLUMNS_MIN)
+}
+
+pub(crate) fn fits(text: &str, width: usize) -> bool {
+    text.lines().all(|line| line.chars().count() <= width)
+}
+
+/// Breaks help between words. A description stays in its column, and an example can be pasted.
+pub(crate) fn wrap(help: &str, width: usize) -> String {
+    let (mut wrapped, mut is_example) = (String::new(), false);
+    for line in help.lines() {
+        is_example = !line.is_empty() && (is_example || line.starts_with("Example"));
+        let margin = line.len() - line.trim_start().len();
+        let text = line[margin..].split_once("  ").map_or(line, |(_, text)| text).trim_start();
+        let column = line.len() - text.len();
+        let (indent, end) = if is_example { (4, " \\") } else { (column.min(width * 3 / 5), "") };
+        let mut current = line[..column].to_owned();
+        for word in text.split_inclusive(' ') {
+            let is_quoted = is_example && current.matches(['\'', '"']).count() % 2 == 1;
+            let is_full = !fits(&[&current, word.trim_end(), end].concat(), width);
+            if is_full
+                && !fits(line, width)
+                && !is_quoted
+                && !current.trim().is_empty()
+                && word != "\\"
+            {
+                wrapped.extend([current.trim_end(), end, "\n"]);
+                current = " ".repeat(indent);
+            }
+            current += word;
+        }
+        wrapped.extend([&current, "\n"]);
+    }
+    wrapped
+}
+
+const COLUMNS_MIN: usize = 40;

@@ -1,0 +1,172 @@
+//! What commands say besides their result, and shared links.
+
+use std::fs;
+
+use conclave_e2e::Cluster;
+use conclave_sdk::{Client, Config};
+use conclave_testkit::program;
+use serde_json::{Value, json};
+
+/// The exit code, standard output and standard error of a command line.
+fn shell(cluster: &Cluster, line: &str) -> (i32, String, String) {
+    let output = cluster.command("sh").args(["-c", line]).output().unwrap();
+    let [out, error] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+    (output.status.code().unwrap(), out, error)
+}
+
+/// Runs each line, and checks its exit code and a part of its standard error, which `""` forbids.
+fn expect(cluster: &Cluster, steps: &[(&str, i32, &str)]) {
+    for &(line, code, part) in steps {
+        let found = shell(cluster, line);
+        let is_right = found.2.contains(part) && found.2.is_empty() == part.is_empty();
+        assert!(is_right && found.0 == code && !found.2.contains("canary"), "{line}: {found:?}");
+    }
+}
+
+#[test]
+fn warnings_go_to_standard_error_and_change_no_exit_code() {
+    let cluster = Cluster::start(1);
+    let steps = [
+        ("conclave kv put secret/shop/dev A=canary B=2", 0, ""),
+        ("conclave kv put -output-curl-string secret/shop/dev C=1 | grep data/shop", 0, ""),
+        ("conclave kv put -output-policy secret/shop/dev C=1 | grep data/shop", 0, ""),
+        (
+            "echo B=1 | conclave kv import -dry-run secret/shop/dev - | grep 'A *removed'",
+            0,
+            "Dry run",
+        ),
+        ("conclave kv put secret/shop/dev C=1", 0, "version 1: A, B\nhint"),
+        ("ln -s $(which conclave) vault; ./vault kv put secret/shop/dev D=1", 0, ""),
+        (
+            "conclave kv put -token=$(conclave token create -use-limit=1 -field=token) secret/shop/dev E=1",
+            0,
+            "",
+        ),
+        ("conclave kv put kv/a A=1", 2, "run `conclave secrets enable -path=kv kv-v2`"),
+        (
+            "conclave secrets enable kv; conclave write kv/a A=1; conclave write kv/a B=1",
+            0,
+            "for good",
+        ),
+        ("conclave kv get secret/shop", 2, "this is a folder"),
+        ("conclave kv delete secret/shop/", 0, "nothing in it is deleted"),
+        ("conclave auth enable userpass; conclave auth enable github", 0, ""),
+        ("conclave write auth/github/map/teams/a value=admins", 0, "no effect: admins"),
+        (
+            "conclave write auth/userpass/users/ben password=canary policies=admins",
+            0,
+            "no effect: admins",
+        ),
+        ("conclave write -field=token auth/userpass/login/ben password=canary > ben", 0, ""),
+        ("conclave secrets list -token=$(cat ben)", 2, "conclave whoami"),
+        ("conclave kv get -token=$(cat ben) typo/a", 2, "conclave whoami"),
+        ("conclave kv get -token=wrong secret/a", 2, "conclave login"),
+        ("conclave delete auth/userpass/users/bne", 0, "does not exist"),
+        ("conclave delete auth/userpass/users/ben", 0, "1 token stays valid"),
+        ("conclave access hygiene -kind=outliving_token | grep users/ben", 0, ""),
+        ("conclave token create -ttl=1h -field=token > login", 0, ""),
+        (
+            "conclave token create -token=$(cat login) -ttl=30d -field=token > child",
+            0,
+            "ends with the login",
+        ),
+        ("conclave token lookup $(cat child)", 0, "-orphan"),
+        ("conclave token create -token=$(cat login) -ttl=30d -orphan", 0, ""),
+        (
+            r#"printf '# a\rpath "a" { policy = "read" }\r' | conclave policy write a -"#,
+            0,
+            "LF line ends",
+        ),
+        (r#"echo 'path "kv/*/a" { policy = "read" }' | conclave policy lint -"#, 1, ""),
+        ("conclave unseal", 1, "operator unseal"),
+        ("conclave backup", 1, "operator snapshot"),
+    ];
+    expect(&cluster, &steps);
+}
+
+#[test]
+fn an_import_decodes_a_kubernetes_secret_and_warns_of_variables() {
+    let cluster = Cluster::start(1);
+    let manifest =
+        "apiVersion: v1\nkind: Secret\ndata:\n  A: Y2FuYXJ5\n  E:\nstringData:\n  B: b\n";
+    fs::write(cluster.directory().join("k.yaml"), manifest).unwrap();
+    let steps = [
+        ("conclave kv import secret/a k.yaml", 0, "decoded keys"),
+        ("conclave kv import -syntax=yaml secret/b k.yaml", 0, "stored as it is"),
+        ("sed s/Y2F/canary./ k.yaml | conclave kv import secret/a -", 1, "\"A\" is not base64"),
+        ("echo 'URL=${canary}/x' | conclave kv import secret/c -", 0, "\"URL\" contains ${"),
+        ("echo 'URL=${ref:#A}' | conclave kv import secret/c -", 0, ""),
+    ];
+    expect(&cluster, &steps);
+    assert_eq!(shell(&cluster, "conclave kv get -field=data secret/a").1, "map[A:canary B:b E:]");
+}
+
+#[test]
+fn a_link_or_wrapping_token_shows_its_secret_exactly_once() {
+    let cluster = Cluster::start(1);
+    let steps = [
+        ("conclave namespace create team; conclave secrets enable -namespace=team kv", 0, ""),
+        ("conclave kv put secret/a A=canary B=other; conclave kv put team/kv/a A=canary", 0, ""),
+        ("conclave share secret/a#C", 1, "no key \"C\""),
+        ("conclave share -ttl=0 secret/a", 1, "-ttl"),
+        ("conclave kv get -wrap-ttl=1h -field=A secret/a", 1, "conclave share secret/a#A"),
+    ];
+    expect(&cluster, &steps);
+    for secret in ["secret/a#A", "-namespace=team kv/a"] {
+        let link = shell(&cluster, &format!("conclave share {secret}")).1;
+        let open = format!("unset VAULT_ADDR VAULT_TOKEN; conclave unwrap -field=data '{link}'");
+        assert_eq!(shell(&cluster, &open), (0, "map[A:canary]".into(), String::new()));
+        expect(&cluster, &[(&open, 2, "not valid")]);
+    }
+    let wrapped = "$(conclave kv get -wrap-ttl=1h -field=wrapping_token secret/a)";
+    let unwrap = |flags| shell(&cluster, &format!("conclave unwrap {flags} {wrapped}"));
+    assert_eq!(unwrap("-field=A -token=expired").1, "canary");
+    let (whole, (code, rescued, error)) = (unwrap("").1, unwrap("-field=typo"));
+    assert!(whole.ends_with("A      canary\nB      other\n"), "{whole}");
+    assert!(code == 1 && rescued == whole && !error.contains("canary"), "{error}");
+}
+
+#[test]
+fn a_terminal_gets_lines_that_fit_and_a_question_before_a_destruction() {
+    let cluster = Cluster::start(1);
+    program("script");
+    let on_terminal = |answer: &str, line: &str| {
+        let line = format!("echo {answer} | script -qc 'stty cols 80; conclave {line}' /dev/null");
+        shell(&cluster, &line).1
+    };
+    shell(&cluster, "conclave kv put secret/a A=1; conclave kv get secret/a");
+    for line in
+        ["-help", "run -help", "token create -help", "access history secret/a", "secrets list"]
+    {
+        let text = on_terminal("", line);
+        assert!(
+            text.lines().count() > 5 && text.lines().all(|it| it.chars().count() <= 80),
+            "{text}"
+        );
+    }
+    for (answer, expected, code) in [("n", "not confirmed", 0), ("y", "Destroyed", 2)] {
+        assert!(on_terminal(answer, "kv destroy -versions=1 secret/a").contains(expected));
+        assert_eq!(shell(&cluster, "conclave kv get secret/a").0, code);
+    }
+}
+
+#[test]
+fn the_sdk_names_a_secret_alike_in_both_kv_versions() {
+    let cluster = Cluster::start(1);
+    shell(&cluster, "conclave secrets enable -path=old/kv kv");
+    let config = Config::new([cluster.api().address]).with_token(cluster.root_token());
+    let config = cluster.ca_file.iter().fold(config, Config::with_ca_file);
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let (client, secret) = (Client::connect(config).await.unwrap(), json!({"data": 1}));
+        for mount in ["secret", "old/kv"] {
+            let path = format!("{mount}/mail/smtp");
+            client.put(&path, &secret).await.unwrap();
+            assert_eq!(client.get(&path).await.unwrap(), Some(secret.clone()));
+            assert_eq!(client.list_secrets(mount).await.unwrap(), ["mail/"]);
+            assert_eq!(client.list_secrets(&format!("{mount}/mail/")).await.unwrap(), ["smtp"]);
+            client.delete_secret(&path).await.unwrap();
+            assert_eq!(client.get::<Value>(&path).await.unwrap(), None);
+        }
+        assert!(client.put("identity/entity", &secret).await.is_err());
+    });
+}

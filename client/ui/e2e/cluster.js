@@ -35,7 +35,7 @@ flow("watch the cluster, download a backup, and save through a leader kill", asy
   const leader = (await api("sys/leader")).leader_address;
   const survivor = Object.keys(servers.pids).find((address) => address !== leader);
   await tab.open("cluster", survivor);
-  await tab.submit({ Token: servers.token }, "Sign in");
+  await tab.submit({ Method: "Token", Token: servers.token }, "Sign in");
   await tab.see("All nodes healthy");
   assert.equal(await tab.page.locator(".node").count(), 3);
   assert.equal(await tab.page.locator(".node", { hasText: "Reads and writes" }).count(), 3);

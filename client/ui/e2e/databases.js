@@ -46,3 +46,42 @@ flow("connect a database, get credentials and find a failing revocation", async 
   await tab.see("The connection works");
   await tab.audit("connection");
 });
+
+flow("a role's test finds missing rights, which the suggested user has", async (tab) => {
+  const { "Connection URL": url, Username, Password } = servers.postgres;
+  const { hostname: Host, port: Port } = new URL(url);
+  await api("sys/mounts/limited", { type: "database" });
+  await api("limited/config/owner", {
+    plugin_name: "postgresql-database-plugin",
+    connection_url: url,
+    username: Username,
+    password: Password,
+    allowed_roles: "sql",
+  });
+  async function sql(statements) {
+    await api("limited/roles/sql", { db_name: "owner", creation_statements: [statements] });
+    await api("limited/creds/sql");
+  }
+  await tab.signIn("secrets/limited/?tab=Connections&view=new");
+  await sql(
+    `CREATE ROLE app_owner; CREATE TABLE orders (id int);\n${await tab.top.locator(".snippet code").textContent()}`,
+  );
+  await tab.submit(
+    {
+      Name: "shop",
+      Host,
+      Port,
+      Username: "conclave",
+      Password: "change-me",
+      "Use TLS and verify the server": false,
+    },
+    "Save",
+  );
+  await tab.submit({ Rights: "Read only", Name: "reader" });
+  await tab.see(/test failed.*permission denied for table/);
+  await sql("ALTER TABLE orders OWNER TO app_owner");
+  await tab.press("Save");
+  await tab.press("Get credentials");
+  await tab.value("Password");
+  assert.equal((await api("sys/leases/lookup/limited/creds/reader/?list=true")).keys.length, 1);
+});

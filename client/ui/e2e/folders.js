@@ -27,7 +27,7 @@ flow("import and export .env as the CLI does, and set metadata", async (tab) => 
       { CONCLAVE_ADDR: address, CONCLAVE_TOKEN: servers.token },
     );
   await tab.signIn("secrets/secret/?view=new");
-  await tab.press("Import .env");
+  await tab.press("Import .env or JSON");
   await tab.submit({ Variables: "A=1\nB='open" }, "Import");
   await tab.see("Line 2: the closing quote is missing");
   const [chooser] = await Promise.all([tab.page.waitForEvent("filechooser"), tab.press("Load file")]);

@@ -9,4 +9,7 @@ import "./roles.js";
 import "./access.js";
 import "./onboarding.js";
 import "./review.js";
+import "./consequences.js";
+import "./people.js";
+import "./sso.js";
 import "./cluster.js";

@@ -62,14 +62,15 @@ flow("onboard a person and a group", async (tab) => {
   await tab.signIn("grant");
   await tab.submit({
     "A new person": true,
-    Name: "Designer",
-    Password: "two words ",
+    Username: "Designer",
     Rights: "Read and write",
     Path: "secret/design/",
   });
+  await tab.see("No secret exists at secret/design");
+  await tab.press("Give access anyway");
   const person = await tab.another();
-  await person.page.goto(await tab.snippet("Browser"));
-  await person.submit({ Username: "designer", Password: "two words " });
+  await person.page.goto(await tab.snippet("Link"));
+  await person.submit({ "New password": "three long words ", "Repeat the password": "three long words " });
   await person.follow("secret/design/", "New secret");
   await person.submit({ Path: "design/fonts", Key: "license", Value: "1" }, "Save");
   await person.see("Version 1,");
@@ -77,10 +78,18 @@ flow("onboard a person and a group", async (tab) => {
   const { entity_id, client_token } = await createUser("printer");
   await api("identity/group/name/print", { member_entity_ids: entity_id, policies: "kept" });
   await tab.follow("Home", /^Give access/);
-  await tab.submit({ "A group": true, Group: "print", Name: "fonts", Path: "secret/design" });
+  await tab.submit({ "A group": true, Group: "print", Path: "secret/design" });
   await tab.see("Access is granted");
   assert.equal((await api("secret/data/design/fonts", undefined, client_token)).data.license, "1");
-  assert.deepEqual((await api("identity/group/name/print")).policies.sort(), ["fonts", "kept"]);
+  assert.match(`${(await api("identity/group/name/print")).policies.sort()}`, /^kept,print-\d+$/);
+
+  await tab.follow("People", "designer", "Give access to a path");
+  await tab.submit({ Path: "secret/design/fonts" });
+  await tab.see(/designer loses .*update.* on secret\/data\/design\/fonts,/);
+  await tab.audit("grant-loss");
+  await tab.press("Cancel");
+  await tab.submit({ Rights: "Read, write and delete" }, "Give access");
+  await tab.see("Access is granted");
 });
 
 /** An OpenID Connect issuer. One document serves as its configuration and its key set. */

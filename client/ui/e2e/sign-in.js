@@ -23,7 +23,12 @@ flow("initialize and unseal", async (tab) => {
   await tab.audit("unseal");
   await tab.submit({ "Key share": second }, "Unseal");
   await tab.submit({ Token: token }, "Sign in");
-  await tab.see("Browse secrets");
+  await tab.follow(/^Browse secrets/, "cubbyhole/");
+  await tab.see("deleted when your session ends");
+  await tab.follow("Secrets");
+  await tab.audit("no-store");
+  await tab.press("Create secret/");
+  await tab.see("No secrets here yet");
 });
 
 flow("token sign-in, headers and namespaces", async (tab) => {
@@ -80,7 +85,7 @@ flow("LDAP sign-in", async (tab) => {
   await tab.open("");
   await tab.choose("ldap", "directory");
   await tab.submit({ Username: servers.ldap.username, Password: servers.ldap.password }, "Sign in");
-  await tab.see(`directory-${servers.ldap.username}`);
+  await tab.see(servers.ldap.username);
 });
 
 flow("OIDC sign-in through the provider's login page", async (tab) => {

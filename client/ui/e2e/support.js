@@ -132,14 +132,14 @@ class Tab {
 
   async signIn(route = "secrets", token = servers.token) {
     await this.open(route);
-    await this.submit({ Token: token }, "Sign in");
+    await this.submit({ Method: "Token", Token: token }, "Sign in");
     await this.page.locator("aside").waitFor();
   }
 
   async choose(method, mount) {
     await this.field("Method").selectOption(method);
     await this.top.getByText("More options").click();
-    await this.field("Mount path").fill(mount);
+    await this.field("Login path").fill(mount);
   }
 
   field(label) {
@@ -214,6 +214,15 @@ class Tab {
     await row.waitFor();
     if (await row.getByText("Reveal").count()) await this.press("Reveal", row);
     return row.locator("code").textContent();
+  }
+
+  /** Audits the page on this screen and on a phone. */
+  async auditSizes(name) {
+    const size = this.page.viewportSize();
+    await this.audit(name);
+    await this.page.setViewportSize({ width: 375, height: 760 });
+    await this.audit(`${name}-phone`);
+    await this.page.setViewportSize(size);
   }
 
   /** Checks accessibility, and that the page fits the screen's width. */

@@ -8,6 +8,7 @@ import { currentRoute, go } from "./lib/route.js";
 import { duration } from "./lib/text.js";
 import { empty, header } from "./lib/views.js";
 import { access } from "./pages/access.js";
+import { account } from "./pages/account.js";
 import { approvals, awaitApproval } from "./pages/approvals.js";
 import { authorize } from "./pages/authorize.js";
 import { ca } from "./pages/ca-setup.js";
@@ -15,6 +16,7 @@ import { cluster } from "./pages/cluster.js";
 import { grant } from "./pages/grant.js";
 import { home } from "./pages/home.js";
 import { identity } from "./pages/identity.js";
+import { invitation } from "./pages/invitation.js";
 import { leases } from "./pages/leases.js";
 import { auth, secrets } from "./pages/mounts.js";
 import { namespaces } from "./pages/namespaces.js";
@@ -23,6 +25,7 @@ import { initialize, unseal } from "./pages/seal.js";
 import { shared } from "./pages/share.js";
 import { brand, sidebar } from "./pages/sidebar.js";
 import { oidcCallback, signInAgain, signInForm } from "./pages/sign-in.js";
+import { team } from "./pages/team.js";
 import { tokens } from "./pages/tokens.js";
 import { trash } from "./pages/trash.js";
 
@@ -32,6 +35,8 @@ const PAGES = new Map(
   Object.entries({
     home,
     grant,
+    people: team,
+    account,
     access,
     trash,
     ca,
@@ -70,7 +75,8 @@ async function screen() {
   if (status.sealed) return standalone(unseal(status));
   if (location.pathname.endsWith("/authorize")) return standalone(await authorize());
   if (route.page === "shared") return standalone(shared(route.path));
-  if (!session.get()) return standalone([header("Sign in"), signInForm(go)]);
+  if (route.page === "invitation") return standalone(await invitation(route));
+  if (!session.get()) return standalone([header("Sign in"), await signInForm(go)]);
   const [granted, content] = await Promise.all([
     grantedPaths().catch(() => []),
     PAGES.get(route.page)?.(route).catch(failure),

@@ -10,6 +10,7 @@ import { encodePath, parseExact, randomId } from "./text.js";
  * @property {Record<string, string>} [query]
  * @property {string} [token] Replaces the session's token; empty for none.
  * @property {string} [namespace] Replaces the selected namespace.
+ * @property {string} [mfa] `METHOD:CODE`, for a login.
  * @property {string} [wrap] TTL of a wrapping token.
  * @property {string} [idempotencyKey] Makes it safe to retry a write.
  * @property {boolean} [once] Do not retry.
@@ -129,6 +130,7 @@ function build(method, path, options) {
     "Idempotency-Key": options.idempotencyKey ?? "",
     "X-Conclave-Client": "console",
     "X-Conclave-Consistency": options.stale ? "stale" : "linearizable",
+    "X-Vault-MFA": options.mfa ?? "",
     "X-Vault-Namespace": options.namespace ?? "",
     "X-Vault-Request": "true",
     "X-Vault-Token": options.token ?? session.get()?.token ?? "",
@@ -174,6 +176,12 @@ export const lookup = async (path, body) => (await request("POST", path, { body,
 /** A change that is applied once, even if it is retried. @type {(path: string, body?: Json, method?: string) => Promise<Json>} */
 export const write = (path, body, method = "POST") =>
   request(method, path, { body, idempotencyKey: randomId() });
+
+/** A change of several steps, which takes no idempotency key and is not retried. @type {(path: string, body: Json, options?: Options) => Promise<Json>} */
+export const post = (path, body, options) => request("POST", path, { ...options, body });
+
+/** This node's certificate, if it can be read. @type {() => Promise<Json>} */
+export const tlsStatus = () => request("GET", "sys/tls", { token: "", namespace: "" }).catch(() => undefined);
 
 /** @type {(path: string) => Promise<Json>} */
 export const remove = (path) => write(path, undefined, "DELETE");

@@ -121,10 +121,11 @@ export function dialog(heading, content) {
   });
 }
 
-/** @type {(verb: string, consequence: string) => Promise<unknown>} */
-export function confirmed(verb, consequence) {
+/** @type {(verb: string, consequence: string, more?: Content) => Promise<unknown>} */
+export function confirmed(verb, consequence, more) {
   return dialog(`${verb}?`, (close) => [
     h("p", {}, consequence),
+    div("stack tight slot", more),
     div(
       "row",
       button("Cancel", close),
@@ -133,9 +134,9 @@ export function confirmed(verb, consequence) {
   ]);
 }
 
-/** A button that needs confirmation. @type {(verb: string, consequence: string, action: () => unknown) => HTMLElement} */
-export const destructive = (verb, consequence, action) =>
-  button(verb, async () => (await confirmed(verb, consequence)) && action(), "danger");
+/** A button that needs confirmation. `more` loads further consequences. @type {(verb: string, consequence: string, action: () => unknown, more?: () => Promise<Content>) => HTMLElement} */
+export const destructive = (verb, consequence, action, more) =>
+  button(verb, async () => (await confirmed(verb, consequence, await more?.())) && action(), "danger");
 
 /** @type {(style: "info" | "good" | "warning" | "bad", ...content: Content[]) => HTMLElement} */
 export const notice = (style, ...content) =>

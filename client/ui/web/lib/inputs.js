@@ -95,6 +95,7 @@ export function fileText(label, attributes, hint, initial) {
     try {
       control.value = new TextDecoder(encoding, { fatal: true }).decode(bytes);
       fill(message);
+      control.dispatchEvent(new Event("input", { bubbles: true }));
     } catch {
       fill(message, "The file is not UTF-8 or UTF-16 text.");
     }

@@ -11,8 +11,11 @@ export function title(name) {
     .replace(/[-_/]+/g, " ")
     .trim()
     .replace(ACRONYMS, (word) => word.toUpperCase());
-  return words.charAt(0).toUpperCase() + words.slice(1);
+  return capitalized(words);
 }
+
+/** @type {(words: string) => string} */
+export const capitalized = (words) => words.charAt(0).toUpperCase() + words.slice(1);
 
 /** Strings as they are, and other values as JSON. @type {(value: Json) => string} */
 export const text = (value) => (typeof value === "string" ? value : JSON.stringify(value, null, 2));

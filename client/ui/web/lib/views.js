@@ -41,6 +41,10 @@ export const muted = (...content) => h("p", { class: "muted" }, ...content);
 /** @type {(label: string, style?: string) => HTMLElement} */
 export const badge = (label, style = "") => h("span", { class: `badge ${style}` }, label);
 
+/** @type {(name: string) => HTMLElement} */
+export const avatar = (name) =>
+  h("span", { class: "avatar", "aria-hidden": "true", "data-initial": [...name][0] });
+
 /** @type {(heading: string, advice: string, action?: Content) => HTMLElement} */
 export const empty = (heading, advice, action) =>
   div("card empty", h("h2", {}, heading), muted(advice), action);
@@ -124,8 +128,8 @@ const copyButton = (value) =>
 /** @type {(value: string) => HTMLElement} */
 export const copyable = (value) => div("value", h("code", {}, value), copyButton(value));
 
-/** A value that is not in the document until it is revealed. @type {(value: Json) => HTMLElement} */
-export function masked(value) {
+/** A value that is not in the document until it is revealed. @type {(value: Json, action?: Content) => HTMLElement} */
+export function masked(value, action) {
   const mask = "••••••••••••";
   const shown = h("code", {}, mask);
   const toggle = button(
@@ -137,7 +141,7 @@ export function masked(value) {
     },
     "quiet",
   );
-  return div("value", shown, toggle, copyButton(text(value)));
+  return div("value", shown, toggle, copyButton(text(value)), action);
 }
 
 /** @type {(pairs: [string, Content][]) => HTMLElement} */
@@ -148,9 +152,9 @@ export const properties = (pairs) =>
     pairs.map(([name, value]) => div("", h("dt", {}, name), h("dd", {}, value))),
   );
 
-/** @type {(data: Json) => HTMLElement} */
-export const secretFields = (data) =>
-  properties(Object.entries(data).map(([name, value]) => [name, masked(value)]));
+/** @type {(data: Json, action?: (key: string) => Content) => HTMLElement} */
+export const secretFields = (data, action) =>
+  properties(Object.entries(data).map(([name, value]) => [name, masked(value, action?.(name))]));
 
 /** @type {(name: string, value: Json, isSecret?: boolean) => Content} */
 export function shownValue(name, value, isSecret = false) {

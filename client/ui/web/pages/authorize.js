@@ -24,7 +24,7 @@ export async function authorize() {
   const signIn = [
     header("Sign in"),
     muted(`to continue to ${URL.parse(query.redirect_uri)?.host || "the application"}`),
-    signInForm(() => {
+    await signInForm(() => {
       signedInHere = true;
       go();
     }, namespace),

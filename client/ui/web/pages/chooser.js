@@ -65,7 +65,7 @@ export async function chooser({ page, heading, noun, kind, table }, preferred) {
         const options = type.value() === "kv" ? { version: "2" } : undefined;
         await saved(
           await write(table + at, { type: type.value(), description: description.value(), options }),
-          href(page, `${at}/`),
+          type.value() === "oidc" ? href("people", "", { view: "sso", at: `${at}/` }) : href(page, `${at}/`),
           "Enabled",
         );
       }),

@@ -1,7 +1,8 @@
 // Listing, viewing and editing the named objects of a mount: roles, users, keys and so on.
 
 import { checkUnused, read, remove, write } from "../lib/api.js";
-import { destructive, dialog, form, linkButton, markSaved, withCode } from "../lib/controls.js";
+import { consequenceNotices, consequencesOf } from "../lib/consequences.js";
+import { destructive, dialog, form, linkButton, markSaved, notice, withCode } from "../lib/controls.js";
 import { div, h } from "../lib/dom.js";
 import { grid, line } from "../lib/inputs.js";
 import { nameOf, namesAt } from "../lib/names.js";
@@ -12,6 +13,7 @@ import { outcome, record } from "../lib/schema-view.js";
 import { RESTORABLE, card, deleted, empty, entry, filtered, saved, subheader } from "../lib/views.js";
 import { subjectReview } from "./access.js";
 import { tasks } from "./operation.js";
+import { ownerOf, personLink } from "./people.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Collection, Operation} from "../lib/openapi.js" */
@@ -60,7 +62,7 @@ async function item(objects, tab) {
     query: { item },
   } = tab;
   const path = pathOf(objects, tab, item);
-  const data = await read(path);
+  const [data, owner] = await Promise.all([read(path), ownerOf(path)]);
   const [name, editing] = [
     (await namesAt(endpoints.base + objects.path))?.get(item) ?? item,
     update(objects, tab),
@@ -90,15 +92,7 @@ async function item(objects, tab) {
             saved(await write(`${path}/rotate`), location.hash, "Rotated"),
           ),
         ),
-      deletion &&
-        offer(
-          deletion,
-          destructive(
-            "Delete",
-            `${name} is deleted${endpoints.find("POST", "encrypt/*") ? `. ${RESTORABLE}` : "."}`,
-            async () => deleted(await remove(path), link()),
-          ),
-        ),
+      deletion && offer(deletion, deleteButton(path, name, tab, owner)),
       editing &&
         offer(
           endpoints.find("PATCH", objects.item) ?? editing,
@@ -110,9 +104,29 @@ async function item(objects, tab) {
       await (design.records?.[objects.path]?.(data) ?? record(endpoints.base, asWritten(data), fields)),
     ),
     div("stack slot", await design.sections?.[objects.path]?.(tab, data)),
-    "token_policies" in fields && subjectReview("role", path),
+    owner
+      ? div("row", linkButton(`All access of ${owner.name}`, personLink(owner)))
+      : "token_policies" in fields && subjectReview("role", path),
   ];
 }
+
+/** `owner` is the person that the object is a part of. @type {(path: string, name: string, tab: Tab, owner?: Json) => HTMLElement} */
+const deleteButton = (path, name, { endpoints, link }, owner) =>
+  destructive(
+    "Delete",
+    `${name} is deleted${endpoints.find("POST", "encrypt/*") ? `. ${RESTORABLE}` : "."}`,
+    async () => deleted(await remove(path), link()),
+    async () => [
+      consequenceNotices(await consequencesOf("delete", path)),
+      owner &&
+        notice(
+          "info",
+          "To end all of their sessions, logins and roles, ",
+          h("a", { href: personLink(owner, "remove") }, "remove the person"),
+          " instead.",
+        ),
+    ],
+  );
 
 /** @type {(objects: Collection, tab: Tab) => Promise<Content>} */
 async function edit(objects, tab) {

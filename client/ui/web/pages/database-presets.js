@@ -7,6 +7,7 @@
  * @typedef {object} Preset
  * @property {string} label
  * @property {number} port
+ * @property {string} [setup] Creates the connection's user.
  * @property {{label: string, initial?: string}} scope What a role's grants apply to.
  * @property {(address: Address) => Json} settings
  * @property {(writes: boolean, scope: string) => string} statements
@@ -26,6 +27,8 @@ export const DATABASES = {
   postgresql: {
     label: "PostgreSQL",
     port: 5432,
+    setup: `-- app_owner is the role that owns your tables.
+CREATE ROLE conclave LOGIN CREATEROLE PASSWORD 'change-me' IN ROLE app_owner, pg_signal_backend;`,
     scope: { label: "Schema", initial: "public" },
     settings: (at) => ({
       connection_url: `postgresql://${LOGIN}@${authority(at)}/${encodeURIComponent(at.database)}?sslmode=${at.tls ? "verify-full" : "disable"}`,

@@ -1,8 +1,8 @@
 // Connecting a database, and creating roles from ready statements.
 
-import { Task, checkUnused, ignore, lookup, mapRequests, read, write } from "../lib/api.js";
+import { Task, checkUnused, ignore, lookup, mapRequests, post, read, request, write } from "../lib/api.js";
 import { button, destructive, field, form, linkButton, notice, problem, textarea } from "../lib/controls.js";
-import { div, fill } from "../lib/dom.js";
+import { div, fill, h } from "../lib/dom.js";
 import {
   DURATION,
   NAME,
@@ -17,9 +17,9 @@ import {
   pickOne,
 } from "../lib/inputs.js";
 import { namesAt } from "../lib/names.js";
-import { requires } from "../lib/permissions.js";
+import { can, requires } from "../lib/permissions.js";
 import { moreOptions } from "../lib/schema-form.js";
-import { card, muted, saved, subheader } from "../lib/views.js";
+import { card, copyable, muted, saved, subheader } from "../lib/views.js";
 import { DATABASES } from "./database-presets.js";
 import { failingLeases } from "./leases.js";
 
@@ -63,7 +63,11 @@ async function connect({ endpoints: { base }, link }) {
   const database = depending(kind, (key) =>
     key === "postgresql" ? line("Database", { value: "postgres" }) : NO_INPUT,
   );
-  const username = line("Username", {}, "A user for Conclave alone, which may create other users.");
+  const username = line(
+    "Username",
+    {},
+    "A user for Conclave alone. It must have every right that it grants.",
+  );
   const [password, tls] = [
     line("Password", { type: "password" }),
     checkbox("Use TLS and verify the server", true),
@@ -94,6 +98,7 @@ async function connect({ endpoints: { base }, link }) {
         kind.element,
         grid(name, database),
         grid(host, port, username, password),
+        depending(kind, userSetup).element,
         tls.element,
         moreOptions(ca),
         result,
@@ -165,6 +170,10 @@ async function createRole(tab) {
     "A user is dropped after this time, unless its lease is renewed.",
   );
   const [max, task] = [line("Lifetime with renewals", { ...DURATION, value: "24h" }), new Task()];
+  const test =
+    (await can(`${base}creds/*`, "read")) && (await can("sys/leases/revoke", "update"))
+      ? checkbox("Test it: create a user, then drop it", true)
+      : NO_INPUT;
   return card(
     subheader("New role", linkButton("Show all fields", link({ tab: "Roles", view: "edit" }), "quiet")),
     muted(
@@ -172,7 +181,7 @@ async function createRole(tab) {
     ),
     form(
       "Save",
-      [grid(name, connection), statements.element, grid(ttl, max)],
+      [grid(name, connection), statements.element, grid(ttl, max), test.element],
       async () => {
         const [item, db_name] = [name.value(), connection.value()];
         const [path, config] = [`${base}roles/${item}`, `${base}config/${db_name}`];
@@ -183,20 +192,45 @@ async function createRole(tab) {
           default_ttl: ttl.value(),
           max_ttl: max.value(),
         });
-        /** @type {string[] | undefined} */
-        const allowed = (await read(config, task.options).catch(ignore(403)))?.allowed_roles;
-        if (
-          allowed &&
-          !allowed.some((glob) =>
-            RegExp(`^${glob.replace(/[^\w*]/g, "\\$&").replace(/\*+/g, ".*")}$`).test(item),
-          )
-        )
-          await task.write(config, { allowed_roles: [...allowed, item] });
+        await allowRole(task, config, item);
+        if (test.value()) await testRole(task, `${base}creds/${item}`);
         await saved(task, link({ tab: "Get credentials", item }), "Role saved");
       },
       { cancel: link({ tab: "Roles" }) },
     ),
   );
+}
+
+/** @type {(task: Task, config: string, role: string) => Promise<void>} */
+async function allowRole(task, config, role) {
+  /** @type {string[] | undefined} */
+  const allowed = (await read(config, task.options).catch(ignore(403)))?.allowed_roles;
+  /** @type {(glob: string) => boolean} */
+  const matches = (glob) => RegExp(`^${glob.replace(/[^\w*]/g, "\\$&").replace(/\*+/g, ".*")}$`).test(role);
+  if (allowed && !allowed.some(matches)) await task.write(config, { allowed_roles: [...allowed, role] });
+}
+
+/** A working connection does not show that its user may run the role's statements. @type {(task: Task, path: string) => Promise<void>} */
+async function testRole({ options }, path) {
+  try {
+    const { lease_id } = await request("GET", path, { ...options, once: true });
+    await post("sys/leases/revoke", { lease_id, sync: true }, options);
+  } catch (cause) {
+    const advice =
+      "The connection's user must have every right that it grants. Correct that or the statements, and save again.";
+    throw new Error(
+      `The role is saved, but its test failed: ${/** @type {Error} */ (cause).message}\n${advice}`,
+      { cause },
+    );
+  }
+}
+
+/** @type {(kind: string) => {element: HTMLElement}} */
+function userSetup(kind) {
+  const { setup } = DATABASES[kind];
+  return {
+    element: div("field slot", setup && [h("b", {}, "To create that user"), div("snippet", copyable(setup))]),
+  };
 }
 
 /** @type {(plugin?: string) => Input<string>} */

@@ -1,15 +1,17 @@
 // Giving a person or an application access: a login, a policy, and how to use them.
 
-import { Task, checkUnused, mapRequests, mounts, read } from "../lib/api.js";
+import { Task, checkUnused, ignore, mapRequests, mounts, post, read } from "../lib/api.js";
 import { form, notice, problem } from "../lib/controls.js";
 import { div, fill, h } from "../lib/dom.js";
 import { highlighted, policyText } from "../lib/hcl.js";
 import { NAME, NO_INPUT, cards, depending, dropdown, line, pickOne } from "../lib/inputs.js";
-import { ENTITIES, GROUPS, POLICIES, nameOf, namesAt } from "../lib/names.js";
+import { GROUPS, POLICIES, namesAt } from "../lib/names.js";
 import { href } from "../lib/route.js";
-import { trimSlashes, unusedPath } from "../lib/text.js";
+import { randomId, trimSlashes, unusedPath } from "../lib/text.js";
 import { card, header, muted, snippets, warnings } from "../lib/views.js";
-import { APPLICATION_LOGINS, PERSON_LOGINS, loginConfig } from "./logins.js";
+import { groupAndMembers, reviewed } from "./grant-review.js";
+import { APPLICATION_LOGINS, loginConfig } from "./logins.js";
+import { PEOPLE, everyone, invitationLink, userPaths, usernameInput } from "./people.js";
 import { rightsInput } from "./rights.js";
 import { howToLogIn, newSecretId } from "./roles.js";
 import { shellSnippet } from "./snippets.js";
@@ -21,35 +23,35 @@ import { shellSnippet } from "./snippets.js";
 /** @import {Login} from "./logins.js" */
 /** @import {Example} from "./snippets.js" */
 /**
- * `attach` gives the subject the policy `name`, and returns what the subject needs to know.
- * @typedef {{element: HTMLElement, prepare: (task: Task, name: string) => Promise<unknown>, attach: (task: Task, name: string, example: Example) => Promise<Content>}} Subject
+ * @typedef {object} Subject
+ * @property {HTMLElement} element
+ * @property {(task: Task) => Promise<{policy: string, ids: string[]}>} check Changes nothing. Returns the new policy's name, and the existing subjects that get it.
+ * @property {(task: Task) => Promise<unknown>} [prepare] Runs before the policy is written.
+ * @property {(task: Task, policy: string, example: Example) => Promise<Content>} attach Returns what the subject needs to know.
  */
 
 const KINDS = {
   application: { label: "An application", about: "A service, pod or CI job" },
-  person: { label: "A new person", about: "With a password or a directory account" },
-  entity: { label: "An existing person", about: "Who has signed in, such as by single sign-on" },
+  invited: { label: "A new person", about: "Who gets an invitation link" },
+  person: { label: "An existing person", about: "In addition to their roles" },
   group: { label: "A group", about: "All of its members" },
 };
 
 /** @type {Page} */
-export async function grant() {
-  const [rights, methods, entities, groups] = await Promise.all([
+export async function grant({ query }) {
+  const [rights, methods, people, groups] = await Promise.all([
     rightsInput(),
     authMethods(),
-    namesAt(ENTITIES),
+    everyone().catch(ignore(403)),
     namesAt(GROUPS),
   ]);
-  const kind = cards("Who needs access?", KINDS);
-  const name = line(
-    "Name",
-    { ...NAME, pattern: "\\w([\\w.@\\-]*\\w)?", autofocus: true },
-    "Such as `shop` or `anna`. It names the policy, and is the username of a new person.",
-  );
+  const kind = cards("Who needs access?", KINDS, query.person && "person");
+  // The token of a removed person may still name an old policy, so no name is used twice.
+  const suffix = randomId().split("-")[0];
   const subject = depending(kind, (chosen) => {
-    if (chosen === "entity") return existing(ENTITIES, pickOne("Person", entities));
-    if (chosen === "group") return existing(GROUPS, pickOne("Group", groups));
-    return newLogin(chosen === "person" ? PERSON_LOGINS : APPLICATION_LOGINS, methods);
+    if (chosen === "invited") return newPerson(suffix);
+    if (chosen === "person") return existingPerson(people ?? [], query.person, suffix);
+    return chosen === "group" ? group(pickOne("Group", groups), suffix) : application(methods);
   });
   const [task, preview] = [new Task(), div("")];
   /** @type {() => void} */
@@ -62,15 +64,13 @@ export async function grant() {
   }
   /** @type {() => Promise<void>} */
   async function submit() {
-    const [{ rules, example }, policy, { prepare, attach }] = [
-      rights.value(),
-      name.value().toLowerCase(),
-      subject.current(),
-    ];
+    const [{ rules, example, missing }, { check, prepare, attach }] = [rights.value(), subject.current()];
+    const { policy, ids } = await check(task);
     const path = `${POLICIES}/${policy}`;
     if (!task.wrote(path)) await checkUnused(path);
+    if (!(await reviewed(policy, rules, ids, await missing()))) return;
     const sample = await example();
-    await prepare(task, policy);
+    await prepare?.(task);
     await task.write(path, { policy: policyText(rules), ...(!task.wrote(path) && { cas: -1 }) });
     const result = await attach(task, policy, sample);
     fill(
@@ -89,7 +89,7 @@ export async function grant() {
   rights.element.oninput = showPolicy;
   showPolicy();
   const sections = [
-    card(kind.element, name.element),
+    card(kind.element),
     card(subject.element),
     card(h("b", {}, "What may they use?"), rights.element),
   ];
@@ -106,9 +106,7 @@ export async function grant() {
 
 /** The auth mounts, each with its `path` and `settings`. @type {() => Promise<Json[]>} */
 async function authMethods() {
-  const configurable = Object.values({ ...APPLICATION_LOGINS, ...PERSON_LOGINS }).filter(
-    ({ config }) => config,
-  );
+  const configurable = Object.values(APPLICATION_LOGINS).filter(({ config }) => config);
   return mapRequests(Object.entries((await mounts()).auth), async ([path, { type }]) => ({
     path,
     type,
@@ -116,20 +114,70 @@ async function authMethods() {
   }));
 }
 
-/** @type {(directory: string, id: Input<string>) => Subject} */
-const existing = (directory, id) => ({
+/** @type {(name: string, suffix: string) => string} */
+const policyName = (name, suffix) => `${name.toLowerCase().replace(/\W+/g, "-").slice(0, 40)}-${suffix}`;
+
+/** @type {(suffix: string) => Subject} */
+function newPerson(suffix) {
+  const name = usernameInput();
+  return {
+    element: name.element,
+    async check(task) {
+      if (await read(`${PEOPLE}/${name.value()}`, task.options).catch(ignore(404)))
+        throw new Error(`${name.value()} already exists. Choose "An existing person", or another name.`);
+      return { policy: policyName(name.value(), suffix), ids: [] };
+    },
+    attach: async (task, policy) =>
+      card(
+        await invitationLink(
+          await post(`${PEOPLE}/${name.value()}/invite`, { roles: [`policy:${policy}`] }, task.options),
+        ),
+      ),
+  };
+}
+
+/** @type {(people: Json[], initial: string, suffix: string) => Subject} */
+function existingPerson(people, initial, suffix) {
+  const present = people.filter(({ status }) => !["removed", "no_login"].includes(status));
+  const key = pickOne("Person", new Map(present.map((one) => [one.id, one.name])), initial);
+  return {
+    element: key.element,
+    async check(task) {
+      const person = await read(`${PEOPLE}/${key.value()}`, task.options);
+      return { policy: policyName(person.name, suffix), ids: [person.id, ...userPaths(person)] };
+    },
+    async attach(task, policy, example) {
+      const response = await post(
+        `${PEOPLE}/${key.value()}/roles`,
+        { add: [`policy:${policy}`] },
+        task.options,
+      );
+      return [warnings(response), applied(response.data.name, example)];
+    },
+  };
+}
+
+/** @type {(id: Input<string>, suffix: string) => Subject} */
+const group = (id, suffix) => ({
   element: id.element,
-  prepare: (task) => read(`${directory}/${id.value()}`, task.options),
-  async attach(task, name, example) {
-    const path = `${directory}/${id.value()}`;
+  check: async (task) => ({
+    policy: policyName((await read(`${GROUPS}/${id.value()}`, task.options)).name, suffix),
+    ids: await groupAndMembers(id.value()),
+  }),
+  async attach(task, policy, example) {
+    const path = `${GROUPS}/${id.value()}`;
     const stored = await read(path, task.options);
-    await task.write(path, { policies: [...(stored.policies ?? []), name] });
-    return card(
-      muted(`It applies to the current tokens of ${nameOf(stored)} at once.`),
-      snippets({ CLI: shellSnippet(example.command) }),
-    );
+    await task.write(path, { policies: [...(stored.policies ?? []), policy] });
+    return applied(stored.name, example);
   },
 });
+
+/** @type {(name: string, example: Example) => HTMLElement} */
+const applied = (name, { command }) =>
+  card(
+    muted(`It applies to the current sessions of ${name} at once.`),
+    snippets({ CLI: shellSnippet(command) }),
+  );
 
 /** Offers the mounts of the login's type, and a new one. @type {(login: Login, methods: Json[]) => Input<string>} */
 function mountInput(login, methods) {
@@ -151,29 +199,41 @@ function mountInput(login, methods) {
   return dropdown("Auth method", options, preferred?.path ?? fresh);
 }
 
-/** @type {(logins: Record<string, Login>, methods: Json[]) => Subject} */
-function newLogin(logins, methods) {
-  const choice = cards("How do they log in?", logins);
-  const { element, current } = depending(choice, (chosen) => newRole(logins[chosen], methods));
+/** @type {(methods: Json[]) => Subject} */
+function application(methods) {
+  const name = line(
+    "Name",
+    { ...NAME, autofocus: true },
+    "Such as `shop`. It names the login and the policy.",
+  );
+  const choice = cards("How does it log in?", APPLICATION_LOGINS);
+  const { element, current } = depending(choice, (chosen) =>
+    newRole(APPLICATION_LOGINS[chosen], methods, name),
+  );
   return {
-    element: div("stack", choice.element, element),
-    prepare: (...all) => current().prepare(...all),
+    element: div("stack", name.element, choice.element, element),
+    check: (task) => current().check(task),
+    prepare: (task) => current().prepare(task),
     attach: (...all) => current().attach(...all),
   };
 }
 
-/** @type {(login: Login, methods: Json[]) => Subject} */
-function newRole(login, methods) {
-  const [{ type, directory }, mount, role] = [login, mountInput(login, methods), login.role()];
+/** @type {(login: Login, methods: Json[], typedName: Input<string>) => Required<Subject>} */
+function newRole(login, methods, typedName) {
+  const [{ type }, mount, role] = [login, mountInput(login, methods), login.role()];
   /** @type {() => Json} */
   const enabled = () => methods.find(({ path }) => path === mount.value());
   const config = depending(mount, () => (!enabled()?.settings && login.config?.()) || NO_INPUT);
   /** @type {(name: string) => string} */
-  const pathOf = (name) => `auth/${mount.value()}${directory}/${name}`;
+  const pathOf = (name) => `auth/${mount.value()}role/${name}`;
   return {
     element: div("stack", role.element, mount.element, config.element),
-    async prepare(task, name) {
+    async check(task) {
+      const name = typedName.value().toLowerCase();
       if (!task.wrote(pathOf(name))) await checkUnused(pathOf(name));
+      return { policy: name, ids: [] };
+    },
+    async prepare(task) {
       if (!enabled()) await task.write(`sys/auth/${mount.value()}`, { type });
       const settings = config.current().value();
       if (settings) await task.write(`auth/${mount.value()}config`, settings);
@@ -181,7 +241,7 @@ function newRole(login, methods) {
     async attach(task, name, example) {
       await task.write(pathOf(name), {
         ...role.value(),
-        [type === "ldap" ? "policies" : "token_policies"]: [name],
+        token_policies: [name],
       });
       const credentials = type === "approle" && (await newSecretId(task, pathOf(name)).catch(problem));
       return [

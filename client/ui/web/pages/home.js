@@ -1,15 +1,17 @@
 // What needs attention, and the common tasks.
 
-import { list, mapRequests, mountsOf, read } from "../lib/api.js";
+import { list, mapRequests, mounts, mountsOf, read, tlsStatus } from "../lib/api.js";
+import { notice } from "../lib/controls.js";
 import { div, h, icon } from "../lib/dom.js";
 import { POLICIES } from "../lib/names.js";
 import { can, requires } from "../lib/permissions.js";
 import { href, namespace } from "../lib/route.js";
-import { count, time } from "../lib/text.js";
-import { deferred, header, properties } from "../lib/views.js";
+import { capitalized, count, time } from "../lib/text.js";
+import { deferred, empty, header, properties } from "../lib/views.js";
 import { isUnreachable } from "./cluster.js";
 import { HYGIENE, hygieneSummary } from "./hygiene.js";
 import { grantedSecrets } from "./mounts.js";
+import { managesPeople } from "./people.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Page} from "../lib/route.js" */
@@ -44,42 +46,72 @@ export async function home() {
   );
   if (tracked.includes(true))
     rows.push(row("Certificates", expiring(authorities.filter((_, index) => tracked[index]))));
-  const issuer = authorities.find((base) => !base.endsWith("-root/"));
+  const [tls, granted, stores] = await Promise.all([tlsStatus(), grantedSecrets(), mounts()]);
+  const hasAccess =
+    rows.length > 0 ||
+    Object.values(stores.secret).some(({ type }) => !/(cubbyhole|system|identity)$/.test(type));
   return [
     header("Home"),
-    div(
-      "tiles",
-      tile("key", "Browse secrets", "Read, edit and share", href("secrets")),
-      requires(
-        "write",
-        `${POLICIES}/*`,
-        tile("login", "Give access", "To a person or an application", href("grant")),
-      ),
-      requires(
-        "update",
-        issuer ? `${issuer}issue/*` : "sys/mounts/pki",
-        tile(
-          "certificate",
-          "Issue a certificate",
-          issuer ? `From ${issuer}` : "Starts by setting up a CA",
-          issuer ? href("secrets", issuer) : href("ca"),
-        ),
-      ),
-      requires(
-        "write",
-        database ? `${database}config/*` : "sys/mounts/database",
-        tile(
-          "database",
-          "Connect a database",
-          "For short-lived users",
-          database
-            ? href("secrets", database, { tab: "Connections", view: "new" })
-            : href("secrets", "", { view: "new", type: "database" }),
-        ),
+    tls?.warnings.map((/** @type {string} */ warning) => notice("warning", capitalized(warning))),
+    hasAccess
+      ? div("tiles tasks", teamTasks(), engineTasks(authorities, database))
+      : empty("You have no secrets yet", "Ask an administrator for a role in your project."),
+    granted,
+    rows.length > 0 && [h("h2", {}, "What needs attention"), properties(rows)],
+  ];
+}
+
+/** @type {() => HTMLElement[]} */
+const teamTasks = () => [
+  tile("layers", "Open projects", "Keys for dev, staging and prod", href("projects")),
+  tile("key", "Browse secrets", "Read, edit and share", href("secrets")),
+  managesPeople(
+    tile("people", "Invite a person", "With a link that works once", href("people", "", { view: "invite" })),
+  ),
+  requires(
+    "write",
+    `${POLICIES}/*`,
+    tile("login", "Give access", "To an application or a CI job", href("grant")),
+  ),
+  tile("token", "Use the terminal", "Sign in with the CLI", href("account")),
+  requires(
+    "sudo",
+    "sys/auth/oidc",
+    tile(
+      "policy",
+      "Set up single sign-on",
+      "Google, Microsoft and others",
+      href("people", "", { view: "sso" }),
+    ),
+  ),
+];
+
+/** @type {(authorities: string[], database?: string) => HTMLElement[]} */
+function engineTasks(authorities, database) {
+  const issuer = authorities.find((base) => !base.endsWith("-root/"));
+  return [
+    requires(
+      "update",
+      issuer ? `${issuer}issue/*` : "sys/mounts/pki",
+      tile(
+        "certificate",
+        "Issue a certificate",
+        issuer ? `From ${issuer}` : "Starts by setting up a CA",
+        issuer ? href("secrets", issuer) : href("ca"),
       ),
     ),
-    rows.length > 0 && [h("h2", {}, "What needs attention"), properties(rows)],
-    await grantedSecrets(),
+    requires(
+      "write",
+      database ? `${database}config/*` : "sys/mounts/database",
+      tile(
+        "database",
+        "Connect a database",
+        "For short-lived users",
+        database
+          ? href("secrets", database, { tab: "Connections", view: "new" })
+          : href("secrets", "", { view: "new", type: "database" }),
+      ),
+    ),
   ];
 }
 

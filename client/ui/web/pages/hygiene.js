@@ -17,6 +17,9 @@ export const HYGIENE = "sys/access/hygiene";
 const KINDS = {
   root_token: ["root token", "root tokens", "tokens"],
   non_expiring_token: ["token without expiry", "tokens without expiry", "tokens"],
+  outliving_token: ["token of a deleted user or role", "tokens of deleted users or roles", "tokens"],
+  expiring_secret_id: ["expiring secret ID", "expiring secret IDs"],
+  no_backup: ["missing backup", "missing backups"],
   old_secret: ["overdue secret", "overdue secrets", "secrets"],
   unread_secret: ["unread secret", "unread secrets", "secrets"],
   unused_role: ["unused role", "unused roles"],
@@ -38,7 +41,7 @@ export async function hygieneSummary() {
   if (!found.length) return [["good", "No findings", href("access", "hygiene")]];
   return found.map(([kind, [one, many]]) => [
     "warning",
-    count(counts[kind], one, many),
+    kind === "no_backup" ? "No scheduled backup has succeeded" : count(counts[kind], one, many),
     href("access", "hygiene", { kind }),
   ]);
 }

@@ -1,6 +1,7 @@
 // Entities, groups and their aliases, by name.
 
-import { div } from "../lib/dom.js";
+import { notice } from "../lib/controls.js";
+import { div, h } from "../lib/dom.js";
 import { ENTITIES, GROUPS, POLICIES } from "../lib/names.js";
 import { href } from "../lib/route.js";
 import { references } from "../lib/schema-view.js";
@@ -13,7 +14,19 @@ import { engine } from "./engine.js";
 /** @import {Json} from "../lib/text.js" */
 
 /** @type {Page} */
-export const identity = (route) =>
+export const identity = async (route) => [
+  route.query.tab === "MFA" &&
+    notice(
+      "info",
+      "To enroll people and require a code, use ",
+      h("a", { href: href("people", "", { view: "mfa" }) }, "Second factor"),
+      ".",
+    ),
+  div("contents", await objects(route)),
+];
+
+/** @type {Page} */
+const objects = (route) =>
   engine(
     route,
     { base: "identity/", heading: "Entities and groups" },

@@ -1,9 +1,9 @@
 // Editing a secret as fields or as JSON, without overwriting another writer.
 
 import { CAS_MISMATCH, hasCode, ignore } from "../lib/api.js";
-import { button, dialog, field, form, input, notice, toast } from "../lib/controls.js";
+import { button, confirmed, dialog, field, form, input, notice, toast } from "../lib/controls.js";
 import { div, fill } from "../lib/dom.js";
-import { parseEnv } from "../lib/dotenv.js";
+import { keysWithVariables, parseImport } from "../lib/imports.js";
 import { fileText } from "../lib/inputs.js";
 import { objectEditor } from "../lib/object-editor.js";
 import { go } from "../lib/route.js";
@@ -19,10 +19,11 @@ export function editor(store, name, existing) {
   let base = existing ?? { data: null, version: 0 };
   const draft = objectEditor(base.data ?? {}, { label: "Content", secret: true });
   const path = input({ value: name, required: true, autofocus: true });
+  path.setSelectionRange(name.length, name.length);
   const conflict = div("stack slot");
   const upload = div(
     "row",
-    button("Import .env", () => importEnv(draft)),
+    button("Import .env or JSON", () => importEnv(draft)),
   );
 
   /** Applies this edit on top of the other writer's. @type {(latest: Secret) => void} */
@@ -50,6 +51,15 @@ export function editor(store, name, existing) {
   async function save() {
     const [target, data] = [existing ? name : path.value.trim(), draft.value()];
     if (target.endsWith("/")) throw new Error("Add the secret's name after the last slash.");
+    const removed = Object.keys(base.data ?? {}).filter((key) => !Object.hasOwn(data, key));
+    const recovery = store.versioned
+      ? "The previous version keeps them."
+      : "This engine keeps no previous version.";
+    if (
+      removed.length &&
+      !(await confirmed("Remove keys", `Saving removes ${removed.join(", ")}. ${recovery}`))
+    )
+      return;
     // Version 1 has no check-and-set, so this comparison is the best available check.
     const latest = store.versioned ? undefined : await store.get(target).catch(ignore(403));
     if (latest && text(latest.data) !== text(base.data)) return rebase(latest);
@@ -74,13 +84,40 @@ function importEnv(draft) {
   const source = fileText(
     "Variables",
     { required: true, placeholder: "NAME=value" },
-    "They replace fields of the same name. Nothing is stored until you save.",
+    "A `.env` file, a JSON object, or a Kubernetes Secret as JSON. Nothing is stored until you save.",
   );
-  return dialog("Import .env", (close) =>
-    form("Import", source.element, () => {
-      draft.set({ ...draft.value(), ...parseEnv(source.value()) });
+  const preview = div("stack tight slot");
+  source.element.oninput = () => {
+    try {
+      fill(preview, importPreview(draft.value(), parseImport(source.value())));
+    } catch {
+      // The text may be incomplete. Submitting it shows the error.
+      fill(preview);
+    }
+  };
+  return dialog("Import", (close) =>
+    form("Import", [source.element, preview], () => {
+      draft.set({ ...draft.value(), ...parseImport(source.value()) });
       draft.element.dispatchEvent(new Event("input", { bubbles: true }));
       close();
     }),
   );
+}
+
+/** @type {(current: Json, imported: Json) => HTMLElement[]} */
+function importPreview(current, imported) {
+  const changed = changedKeys(current, { ...current, ...imported });
+  /** @type {["info" | "warning", string, string[]][]} */
+  const groups = [
+    ["info", "Adds", changed.filter((key) => !Object.hasOwn(current, key))],
+    ["warning", "Replaces", changed.filter((key) => Object.hasOwn(current, key))],
+    [
+      "warning",
+      "${NAME} is stored as text. To refer to another key, write ${ref:#NAME} in",
+      keysWithVariables(imported),
+    ],
+  ];
+  return groups
+    .filter(([, , keys]) => keys.length)
+    .map(([tone, label, keys]) => notice(tone, `${label} ${keys.join(", ")}`));
 }

@@ -38,9 +38,14 @@ export class KvStore {
     const unique = new Set(names.filter(Boolean));
     // A policy often names a path both as a secret and as a folder, of which only one exists.
     const ambiguous = [...unique].filter((name) => this.versioned && unique.has(`${name}/`));
-    await mapRequests(ambiguous, (name) =>
-      read(this.path("metadata", name)).catch((error) => hasStatus(error, 404) && unique.delete(name)),
-    );
+    await mapRequests(ambiguous, async (name) => {
+      const [secret, folder] = await Promise.allSettled([
+        read(this.path("metadata", name)),
+        list(this.path("metadata", `${name}/`)),
+      ]);
+      if (secret.status === "rejected" && hasStatus(secret.reason, 404)) unique.delete(name);
+      else if (folder.status === "fulfilled" && !folder.value.keys.length) unique.delete(`${name}/`);
+    });
     return [...unique];
   }
 

@@ -2,8 +2,7 @@
 
 import { grantedPaths, ignore, list, remove, write } from "../lib/api.js";
 import { button, destructive, dialog, field, form, input, linkButton, notice } from "../lib/controls.js";
-import { div, download } from "../lib/dom.js";
-import { formatEnv } from "../lib/dotenv.js";
+import { div } from "../lib/dom.js";
 import { line } from "../lib/inputs.js";
 import { can, requires } from "../lib/permissions.js";
 import { currentRoute, go, href } from "../lib/route.js";
@@ -25,6 +24,7 @@ import {
 } from "../lib/views.js";
 import { pathReview } from "./access.js";
 import { editor } from "./kv-editor.js";
+import { exportEnv } from "./kv-export.js";
 import { compareFolders, findKey } from "./kv-folder.js";
 import { restoreFolder } from "./kv-restore.js";
 import { secretSettings } from "./kv-settings.js";
@@ -186,14 +186,7 @@ async function secret(store, name, wanted) {
     top(
       store,
       name,
-      data && [
-        requires(
-          "update",
-          "sys/wrapping/wrap",
-          button("Share once", () => share(data)),
-        ),
-        button("Export .env", () => exportEnv(name, data)),
-      ],
+      data && [shareButton(data), button("Export .env", () => exportEnv(store.base + name, data))],
       !wanted && [
         version > 0 &&
           requires(
@@ -216,24 +209,21 @@ async function secret(store, name, wanted) {
     ),
     version > 0 && views,
     wanted && notice("info", `You are viewing version ${wanted}.`),
-    data ? secretFields(data) : missing,
+    data ? secretFields(data, (key) => shareButton(data, key)) : missing,
     metadataBadges(metadata),
     data && created && muted(`Version ${version}, written ${time(created)}`),
     store.base !== "cubbyhole/" && pathReview(store.base + name),
   ];
 }
 
-/** @type {(name: string, data: Json) => void} */
-function exportEnv(name, data) {
-  const { content, shellOnly } = formatEnv(data);
-  download(`${name.split("/").pop()}.env`, new Blob([content]));
-  if (shellOnly.length)
-    dialog("Exported", () =>
-      notice(
-        "warning",
-        `A shell reads these values correctly, but dotenv libraries may not: ${shellOnly.join(", ")}`,
-      ),
-    );
+/** @type {(data: Json, key?: string) => HTMLElement} */
+function shareButton(data, key) {
+  const [label, style] = key === undefined ? ["Share once", ""] : ["Share", "quiet"];
+  return requires(
+    "update",
+    "sys/wrapping/wrap",
+    button(label, () => share(data, key), style),
+  );
 }
 
 /** @type {(store: KvStore, name: string) => Promise<unknown>} */

@@ -1,4 +1,4 @@
-// Presets for the ways in which people and applications log in.
+// Presets for the ways in which applications log in.
 
 import { hasStatus, ignore, read } from "../lib/api.js";
 import { OPTIONAL, dropdown, fileText, grid, line } from "../lib/inputs.js";
@@ -12,7 +12,6 @@ import { OPTIONAL, dropdown, fileText, grid, line } from "../lib/inputs.js";
  * @property {string} about
  * @property {string} type Of the auth method.
  * @property {string} path Where a new mount goes.
- * @property {string} directory Of the mount's roles or users.
  * @property {string} [issuer] Of its JWTs.
  * @property {() => Input<Json>} [config] The settings of a mount that has none yet.
  * @property {() => Input<Json>} role
@@ -28,7 +27,6 @@ const body = (inputs, shape = (values) => values) => ({
 const jwt = (path, issuer) => ({
   type: "jwt",
   path,
-  directory: "role",
   issuer,
   config: () =>
     body(
@@ -64,7 +62,6 @@ export const APPLICATION_LOGINS = {
     about: "Any server, with a role ID and a secret ID",
     type: "approle",
     path: "approle/",
-    directory: "role",
     role: () =>
       body(
         {
@@ -82,7 +79,6 @@ export const APPLICATION_LOGINS = {
     about: "Pods, with their service account",
     type: "kubernetes",
     path: "kubernetes/",
-    directory: "role",
     config: () =>
       body({
         kubernetes_host: line("API server", { type: "url", placeholder: "https://kubernetes.default.svc" }),
@@ -147,38 +143,6 @@ export const APPLICATION_LOGINS = {
   },
 };
 
-/** @type {Record<string, Login>} */
-export const PERSON_LOGINS = {
-  userpass: {
-    label: "Username and password",
-    about: "A new user, stored in Conclave",
-    type: "userpass",
-    path: "userpass/",
-    directory: "users",
-    role: () =>
-      body({ password: line("Password", { type: "password" }) }, (user) => ({ ...user, token_ttl: "12h" })),
-  },
-  ldap: {
-    label: "LDAP",
-    about: "The user of this name in your directory",
-    type: "ldap",
-    path: "ldap/",
-    directory: "users",
-    config: () =>
-      body({
-        url: line("Directory URL", { placeholder: "ldaps://ldap.example.com" }),
-        userdn: line("Users' base DN", { placeholder: "ou=people,dc=example,dc=com" }),
-        userattr: line("Username attribute", { value: "uid" }),
-        binddn: line("Bind DN", OPTIONAL),
-        bindpass: line("Bind password", { ...OPTIONAL, type: "password" }),
-      }),
-    role: () => body({}),
-  },
-};
-
 /** A mount's settings: undefined if it has none, and empty if the token cannot read them. @type {(base: string) => Promise<Json>} */
 export const loginConfig = (base) =>
-  read(`${base}config`).then(
-    (config) => (config?.url === "" ? undefined : config),
-    (error) => (hasStatus(error, 403) ? {} : ignore(400, 404, 405)(error)),
-  );
+  read(`${base}config`).catch((error) => (hasStatus(error, 403) ? {} : ignore(400, 404, 405)(error)));

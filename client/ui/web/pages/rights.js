@@ -11,7 +11,7 @@ import { KvStore, isKv } from "./kv-store.js";
 /** @import {Input} from "../lib/inputs.js" */
 /** @import {Json} from "../lib/text.js" */
 
-/** @typedef {{rules: Rules, example: () => Promise<import("./snippets.js").Example>}} Rights */
+/** `missing` lists the paths at which no secret exists. @typedef {{rules: Rules, missing: () => Promise<string[]>, example: () => Promise<import("./snippets.js").Example>}} Rights */
 
 const LEVELS = { read: "Read", write: "Read and write", manage: "Read, write and delete" };
 /** @type {Record<string, string[]>} */
@@ -74,7 +74,11 @@ export async function rightsInput() {
     value() {
       const all = [...readers].flatMap((reader) => reader());
       if (!all.length) throw new Error("Enter a path to give access to.");
-      return { rules: all.flatMap(({ rules }) => rules), example: all[0].example };
+      return {
+        rules: all.flatMap(({ rules }) => rules),
+        example: all[0].example,
+        missing: async () => (await mapRequests(all, ({ missing }) => missing())).flat(),
+      };
     },
   };
 }
@@ -146,16 +150,24 @@ function translate(engines, typed, level) {
       versioned: store.versioned,
     };
   }
+  /** @type {Rights["missing"]} */
+  async function missing() {
+    if (!isKv(engines[base]) || !name || /[*+]/.test(name)) return [];
+    // A token that cannot list cannot tell.
+    return (await firstSecret(store, name).catch(() => name)) ? [] : [base + name];
+  }
   if (isUse)
     return {
       example,
+      missing,
       rules: [[base + (name.includes("/") ? name : `${name}/*`), [reads ? "read" : "update"]]],
     };
-  if (!store.versioned) return { example, rules: rules("", [...CAPABILITIES[level], "list"]) };
+  if (!store.versioned) return { example, missing, rules: rules("", [...CAPABILITIES[level], "list"]) };
   const removal =
     level === "manage" ? ["delete", "undelete"].flatMap((prefix) => rules(prefix, ["update"])) : [];
   return {
     example,
+    missing,
     rules: [...rules("data", CAPABILITIES[level]), ...rules("metadata", ["read", "list"]), ...removal],
   };
 }

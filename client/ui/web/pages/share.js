@@ -2,22 +2,36 @@
 
 import { ignore, request } from "../lib/api.js";
 import { dialog, field, form, notice, select } from "../lib/controls.js";
-import { div, fill } from "../lib/dom.js";
+import { div, fill, h } from "../lib/dom.js";
+import { checkbox } from "../lib/inputs.js";
 import { href } from "../lib/route.js";
 import { copyable, header, muted, secretFields } from "../lib/views.js";
 
-/** @type {(data: import("../lib/text.js").Json) => Promise<unknown>} */
-export function share(data) {
+/** Offers `key`, or else all keys. @type {(data: import("../lib/text.js").Json, key?: string) => Promise<unknown>} */
+export function share(data, key) {
+  const entries = Object.entries(data).filter(([name]) => key === undefined || name === key);
+  const boxes = entries.map(([name]) => checkbox(name, true));
+  const keys = h(
+    "fieldset",
+    {},
+    h("legend", {}, "Keys"),
+    boxes.map(({ element }) => element),
+  );
   const ttl = select({ "10m": "10 minutes", "1h": "1 hour", "24h": "1 day", "168h": "7 days" }, "1h");
   const content = div(
     "stack",
-    form("Create link", field("Expires after", ttl), async () => {
-      const { wrap_info } = await request("POST", "sys/wrapping/wrap", { body: data, wrap: ttl.value });
+    form("Create link", [keys, field("Expires after", ttl)], async () => {
+      const chosen = entries.filter((_, index) => boxes[index].value());
+      if (!chosen.length) throw new Error("Choose at least one key.");
+      const { wrap_info } = await request("POST", "sys/wrapping/wrap", {
+        body: Object.fromEntries(chosen),
+        wrap: ttl.value,
+      });
       fill(content, copyable(`${location.origin}/ui/${href("shared", wrap_info.token)}`));
     }),
   );
   return dialog("Share once", () => [
-    muted("Anyone with the link can open a copy of this secret, one time."),
+    muted("Anyone with the link can open a copy of these values, one time."),
     content,
   ]);
 }

@@ -4,11 +4,19 @@ import { ignore, read, request, session } from "../lib/api.js";
 import { button, confirmed, dialog, field, form, input, toast } from "../lib/controls.js";
 import { div, fill, h, icon } from "../lib/dom.js";
 import { go, href, namespace } from "../lib/route.js";
+import { avatar } from "../lib/views.js";
 
 /** Page, label, icon, and the paths of which a token needs one. */
 const MENU = /** @type {const} */ ([
   ["home", "Home", "home", []],
   ["secrets", "Secrets", "key", []],
+  ["people", "People", "people", ["sys/people"]],
+  ["approvals", "Approvals", "check", ["sys/control-group/authorize"]],
+  ["access", "Access review", "search", ["sys/access/"]],
+  ["trash", "Trash", "trash", ["sys/trash"]],
+  ["cluster", "Cluster", "server", ["sys/storage/", "sys/metrics"]],
+]);
+const ADVANCED_MENU = /** @type {const} */ ([
   ["policies", "Policies", "policy", ["sys/policies/"]],
   [
     "auth",
@@ -19,16 +27,23 @@ const MENU = /** @type {const} */ ([
   ["identity", "Entities and groups", "person", ["identity/entity", "identity/group"]],
   ["tokens", "Tokens", "token", []],
   ["leases", "Leases", "clock", ["sys/leases/lookup/"]],
-  ["approvals", "Approvals", "check", ["sys/control-group/authorize"]],
-  ["access", "Access review", "search", ["sys/access/"]],
-  ["trash", "Trash", "trash", ["sys/trash"]],
   ["namespaces", "Namespaces", "layers", ["sys/namespaces"]],
-  ["cluster", "Cluster", "server", ["sys/storage/", "sys/metrics"]],
 ]);
 
 const user = div("user");
 /** @type {() => void} */
-const showUser = () => fill(user, icon("person"), session.get()?.name);
+function showUser() {
+  const name = session.get()?.name ?? "";
+  fill(
+    user,
+    h(
+      "a",
+      { href: href("account") },
+      avatar(name),
+      div("", h("b", {}, name), h("small", {}, "Your account")),
+    ),
+  );
+}
 addEventListener("session", showUser);
 
 /** @type {() => HTMLElement} */
@@ -41,9 +56,12 @@ export function sidebar(current, granted) {
     granted.some(
       (rule) => rule.startsWith(path) || (/[*+]/.test(rule) && path.startsWith(rule.split(/[*+]/)[0])),
     );
-  const links = MENU.filter(([, , , paths]) => !granted.length || !paths.length || paths.some(reaches)).map(
-    ([page, label, symbol]) =>
-      h("a", { href: href(page), "aria-current": page === current && "page" }, icon(symbol), label),
+  const [links, advanced] = [MENU, ADVANCED_MENU].map((entries) =>
+    entries
+      .filter(([, , , paths]) => !granted.length || !paths.length || paths.some(reaches))
+      .map(([page, label, symbol]) =>
+        h("a", { href: href(page), "aria-current": page === current && "page" }, icon(symbol), label),
+      ),
   );
   const menu = button("Menu", () => (menu.ariaExpanded = `${menu.ariaExpanded !== "true"}`), "menu");
   menu.ariaExpanded = "false";
@@ -56,7 +74,7 @@ export function sidebar(current, granted) {
     div(
       "panel",
       button(`Namespace: ${namespace() || "root"}`, switchNamespace),
-      h("nav", { "aria-label": "Main" }, links),
+      h("nav", { "aria-label": "Main" }, links, h("small", {}, "Advanced"), advanced),
       user,
       div("row", button("Switch theme", switchTheme, "quiet"), button("Sign out", signOut, "quiet")),
     ),

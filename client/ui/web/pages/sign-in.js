@@ -1,10 +1,10 @@
 // Signing in by token, password, LDAP or OIDC, with MFA.
 
 import { ignore, isValid, read, request, session } from "../lib/api.js";
-import { dialog, field, form, input, select } from "../lib/controls.js";
+import { button, dialog, field, form, input, select } from "../lib/controls.js";
 import { div, fill, h } from "../lib/dom.js";
 import { currentRoute, href, namespace } from "../lib/route.js";
-import { encodePath, randomId } from "../lib/text.js";
+import { encodePath, randomId, trimSlashes } from "../lib/text.js";
 import { header, muted } from "../lib/views.js";
 
 /** @import {Options} from "../lib/api.js" */
@@ -12,25 +12,59 @@ import { header, muted } from "../lib/views.js";
 /** @import {Json} from "../lib/text.js" */
 
 const METHODS = {
-  token: "Token",
   userpass: "Username and password",
   ldap: "LDAP",
   oidc: "Single sign-on (OIDC)",
+  token: "Token",
 };
 const OIDC_CHANNEL = "oidc-callback";
+const LISTING_WAIT_MS = 3000;
 
-/** @type {(done: () => void, initialNamespace?: string) => HTMLElement} */
-export function signInForm(done, initialNamespace = namespace()) {
+/** @type {(done: () => void, initialNamespace?: string) => Promise<HTMLElement>} */
+export async function signInForm(done, initialNamespace = namespace()) {
+  const listed = await listedMethods(initialNamespace);
+  const options = { token: "", namespace: initialNamespace };
+  const providers = listed
+    .filter(({ type }) => type === "oidc")
+    .map(({ path, description }) =>
+      button(`Sign in with ${description || path}`, async () => {
+        if (await complete(await oidcLogin(`auth/${path}`, "", options), options, true)) done();
+      }),
+    );
+  return div(
+    "stack",
+    providers.length > 0 && [...providers, div("divider", "or")],
+    methodForm(done, initialNamespace, listed),
+    h("small", {}, "New here, or locked out? Ask an administrator for a link."),
+  );
+}
+
+/** The auth methods that are listed without a token. Signing in also works without them. @type {(namespace: string) => Promise<Json[]>} */
+async function listedMethods(namespace) {
+  const listing = await Promise.race([
+    read("sys/internal/ui/mounts", { token: "", namespace, once: true }).catch(() => undefined),
+    new Promise((resolve) => setTimeout(resolve, LISTING_WAIT_MS)),
+  ]);
+  return Object.entries(listing?.auth ?? {}).map(([path, method]) => ({
+    ...method,
+    path: trimSlashes(path),
+  }));
+}
+
+/** @type {(done: () => void, initialNamespace: string, listed: Json[]) => HTMLElement} */
+function methodForm(done, initialNamespace, listed) {
   const { query } = currentRoute();
-  const method = select(METHODS, query.method ?? localStorage.getItem("method") ?? "token");
+  const usual = listed.find(({ type }) => type === "userpass" || type === "ldap")?.type ?? "token";
+  const method = select(METHODS, query.method ?? localStorage.getItem("method") ?? usual);
   const token = input({ type: "password", required: true, autofocus: true });
   const username = input({ autocomplete: "username", required: true, autofocus: true });
   const password = input({ type: "password", autocomplete: "current-password", required: true });
   const [role, mount, space] = [input(), input({ value: query.mount }), input({ value: initialNamespace })];
-  const [credentials, mountField] = [div("stack"), field("Mount path", mount)];
+  const [credentials, mountField] = [div("stack"), field("Login path", mount)];
   /** @type {() => void} */
   function showFields() {
-    mount.placeholder = method.value;
+    const paths = listed.filter(({ type }) => type === method.value).map(({ path }) => path);
+    mount.placeholder = paths.length === 1 ? paths[0] : method.value;
     mountField.hidden = method.value === "token";
     if (method.value === "token") fill(credentials, field("Token", token));
     else if (method.value === "oidc")
@@ -39,7 +73,7 @@ export function signInForm(done, initialNamespace = namespace()) {
   }
   /** @type {(options: Options) => Promise<Json>} */
   async function login(options) {
-    const path = `auth/${mount.value.trim().replace(/^auth\/|\/$/g, "") || method.value}`;
+    const path = `auth/${mount.value.trim().replace(/^auth\/|\/$/g, "") || mount.placeholder}`;
     if (method.value === "token") return { auth: { client_token: token.value.trim() } };
     if (method.value === "oidc") return oidcLogin(path, role.value.trim(), options);
     /** @type {(stale: boolean) => Promise<Json>} */
@@ -62,19 +96,26 @@ export function signInForm(done, initialNamespace = namespace()) {
   );
   return form("Sign in", [field("Method", method), credentials, more], async () => {
     const anonymous = { token: "", namespace: space.value.trim().replace(/^\/|\/$/g, "") };
-    const { auth } = await login(anonymous);
-    const granted = auth.mfa_requirement ? await secondFactor(auth.mfa_requirement, anonymous) : auth;
-    if (!granted) return;
-    const signedIn = { ...anonymous, token: granted.client_token };
-    if (!(await isValid(signedIn))) throw new Error("This token is invalid or has expired.");
-    const self = await read("auth/token/lookup-self", signedIn).catch(ignore(403));
-    if (!session.get() && !namespace().startsWith(signedIn.namespace)) {
-      history.replaceState(null, "", href("home", "", { ns: signedIn.namespace }));
-    }
-    session.set({ ...signedIn, name: self?.display_name ?? "token", issued: method.value !== "token" });
+    if (!(await complete(await login(anonymous), anonymous, method.value !== "token"))) return;
     localStorage.setItem("method", method.value);
     done();
   });
+}
+
+/** False if the user cancels the second factor. @type {(response: Json, options: {token: string, namespace: string}, issued: boolean) => Promise<boolean>} */
+async function complete({ auth }, options, issued) {
+  const granted = auth.mfa_requirement ? await secondFactor(auth.mfa_requirement, options) : auth;
+  if (granted) await startSession({ ...options, token: granted.client_token }, issued);
+  return Boolean(granted);
+}
+
+/** `issued` is false for a pasted token. @type {(login: {token: string, namespace: string}, issued: boolean) => Promise<void>} */
+export async function startSession(login, issued) {
+  if (!(await isValid(login))) throw new Error("This token is invalid or has expired.");
+  const self = await read("auth/token/lookup-self", login).catch(ignore(403));
+  if (!session.get() && !namespace().startsWith(login.namespace))
+    history.replaceState(null, "", href("home", "", { ns: login.namespace }));
+  session.set({ ...login, name: self?.meta?.username ?? self?.display_name ?? "token", issued });
 }
 
 /** @type {Promise<unknown> | undefined} */
@@ -82,10 +123,14 @@ let pending;
 
 /** Signs in above the current page, which keeps its input. @type {() => Promise<unknown>} */
 export function signInAgain() {
-  pending ??= dialog("Your session has expired", (close) => [
-    muted("Sign in again to continue where you were."),
-    signInForm(() => close(true), session.get()?.namespace),
-  ]).finally(() => (pending = undefined));
+  pending ??= dialog("Your session has expired", (close) => {
+    const slot = div("slot");
+    signInForm(() => close(true), session.get()?.namespace).then((loaded) => {
+      fill(slot, loaded);
+      slot.querySelector("input")?.focus();
+    });
+    return [muted("Sign in again to continue where you were."), slot];
+  }).finally(() => (pending = undefined));
   return pending;
 }
 
@@ -115,14 +160,16 @@ function secondFactor({ mfa_request_id, mfa_constraints }, options) {
   );
 }
 
+/** The same address as in Vault's UI, so that existing roles and providers allow it. @type {(mount: string) => string} */
+export const redirectUri = (mount) => `${location.origin}/ui/vault/${encodePath(mount)}/oidc/callback`;
+
 /** Uses a pop-up, so that an edit on this page survives. @type {(mount: string, role: string, options: Options) => Promise<Json>} */
-async function oidcLogin(mount, role, options) {
+export async function oidcLogin(mount, role, options) {
   const popup = open("", "_blank", "width=520,height=680");
   if (!popup) throw new Error("Allow pop-up windows for this site, then try again.");
   const channel = new BroadcastChannel(OIDC_CHANNEL);
   try {
-    // The same address as in Vault's UI, so that existing roles and providers allow it.
-    const redirect_uri = `${location.origin}/ui/vault/${encodePath(mount)}/oidc/callback`;
+    const redirect_uri = redirectUri(mount);
     const client_nonce = randomId();
     const { data } = await request("POST", `${mount}/oidc/auth_url`, {
       ...options,

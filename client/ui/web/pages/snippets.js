@@ -1,8 +1,7 @@
-// Commands and configuration with which a new user or application logs in and reads a secret.
+// Commands and configuration with which an application logs in and reads a secret.
 
-import { href, namespace } from "../lib/route.js";
+import { namespace } from "../lib/route.js";
 import { shellQuote } from "../lib/text.js";
-import { PERSON_LOGINS } from "./logins.js";
 
 /** @import {Json} from "../lib/text.js" */
 
@@ -10,7 +9,7 @@ import { PERSON_LOGINS } from "./logins.js";
  * @typedef {object} Access
  * @property {string} type Of the auth method.
  * @property {string} mount Its path, without `auth/` and slashes.
- * @property {string} name Of the role or user.
+ * @property {string} name Of the role.
  * @property {Json} role
  * @property {Example} example
  */
@@ -35,15 +34,7 @@ export const shellSnippet = (...commands) =>
 
 /** @type {(access: Access) => Record<string, string>} */
 export function loginSnippets(access) {
-  const { type, mount, name, role, example } = access;
-  if (type in PERSON_LOGINS)
-    return {
-      CLI: shellSnippet(
-        `conclave login -method=${type} -path=${shellQuote(mount)} username=${shellQuote(name)}`,
-        example.command,
-      ),
-      Browser: `${location.origin}/ui/${href("home", "", { method: type, mount })}`,
-    };
+  const { type, name, role, example } = access;
   if (role.bound_claims?.repository_id) return { "GitHub Actions": githubJob(access) };
   if (role.bound_claims?.project_id) return { "GitLab CI": gitlabJob(access) };
   const settings =

@@ -1,0 +1,164 @@
+// Each flow has its own namespace, and so its own team.
+import assert from "node:assert/strict";
+import { createHmac } from "node:crypto";
+import { api, flow } from "./support.js";
+
+const PASSWORD = "correct horse battery";
+const passwords = (password = PASSWORD) => ({ "New password": password, "Repeat the password": password });
+
+/** An authenticator app. A code works once, so a second use takes that of the next period. */
+function totp(secret, ahead = 0) {
+  const bits = [...secret].map((one) =>
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".indexOf(one).toString(2).padStart(5, "0"),
+  );
+  const key = Buffer.from(
+    bits
+      .join("")
+      .match(/.{8}/g)
+      .map((byte) => parseInt(byte, 2)),
+  );
+  const period = Buffer.alloc(8);
+  period.writeUInt32BE(Math.floor(Date.now() / 30_000) + ahead, 4);
+  const mac = createHmac("sha1", key).update(period).digest();
+  return `${(mac.readUInt32BE(mac[19] & 15) & 0x7fffffff) % 1e6}`.padStart(6, "0");
+}
+
+/** Returns the key. */
+async function enroll(tab) {
+  const secret = await tab.top.locator(".enrollment code").textContent();
+  await tab.fill({ "Code from the app": totp(secret) });
+  return secret;
+}
+
+async function startTeam(tab, namespace) {
+  await api(`sys/namespaces/${namespace}`, {});
+  const { token } = await api(`${namespace}/sys/people/anna/invite`, { roles: ["admin"] });
+  await tab.open(`invitation?token=${token}&namespace=${namespace}`);
+  await tab.submit(passwords());
+  await tab.see("Invite a person");
+}
+
+/** Opens the link that `tab` shows in another tab. */
+async function openLink(tab) {
+  const [link, invited] = [await tab.snippet("Link"), await tab.another()];
+  await invited.page.goto(link);
+  return invited;
+}
+
+async function invite(tab, fields) {
+  await tab.follow("People", "Invite");
+  await tab.submit(fields, "Create invitation");
+  return openLink(tab);
+}
+
+flow("people: invite, change roles, remove, and reuse the name", async (tab) => {
+  await startTeam(tab, "acme");
+  await api("acme/sys/projects/shop", {});
+  await api("acme/secret/data/shop/prod", { data: { STRIPE_KEY: "live" } });
+  await tab.auditSizes("team-home");
+  await tab.follow(/^Invite a person/);
+  await tab.fill({ Username: " Ben", dev: "Read and write", staging: "Read" });
+  await tab.auditSizes("invite");
+  await tab.press("Create invitation");
+  const ben = await openLink(tab);
+  await tab.auditSizes("invited");
+  await ben.submit({ ...passwords(), "Repeat the password": "something else" });
+  await ben.see("The two passwords differ");
+  await ben.submit(passwords());
+  await ben.see("secret/shop/dev");
+  await ben.audit("member-home");
+  assert.doesNotMatch(ben.page.url(), /token/);
+  await (await openLink(tab)).see("This invitation is not valid");
+
+  await tab.follow("Done");
+  await tab.auditSizes("people");
+  await tab.follow("ben", "Edit roles");
+  await tab.submit({ staging: "", prod: "Read" }, "Save");
+  await tab.see("shop/prod:read");
+  assert.deepEqual((await api("acme/sys/people/ben")).roles.sort(), ["shop/dev:write", "shop/prod:read"]);
+  await tab.auditSizes("person");
+  await ben.open("secrets/secret/shop/prod?ns=acme");
+  assert.equal(await ben.value("STRIPE_KEY"), "live");
+
+  await tab.follow("Remove");
+  await tab.auditSizes("remove");
+  await tab.press("Remove person");
+  await tab.see("ben is removed");
+  await tab.audit("removed");
+  const [opened] = await Promise.all([
+    tab.page.waitForEvent("popup"),
+    tab.row("secret/shop/prod").getByRole("link").click(),
+  ]);
+  await opened.getByText("STRIPE_KEY").waitFor();
+  await ben.page.reload();
+  await ben.see("Your session has expired");
+
+  const namesake = await invite(tab, { Username: "ben" });
+  await namesake.submit(passwords());
+  await namesake.see("You have no secrets yet");
+});
+
+flow("people: the last administrator needs confirmation", async (tab) => {
+  await startTeam(tab, "solo");
+  await tab.follow("People", "anna", "Remove");
+  await tab.see("anna is the last administrator");
+  await tab.press("Remove person");
+  await tab.press("Cancel");
+  await tab.follow("Cancel", "Edit roles");
+  await tab.submit({ Member: true }, "Save");
+  await tab.see("Nobody else can manage");
+  assert.ok((await api("solo/sys/people/anna")).administrator);
+  await tab.press("Remove the last administrator");
+  await tab.page.getByText("Roles saved").waitFor();
+  assert.ok(!(await api("solo/sys/people/anna")).administrator);
+});
+
+flow("people: own password, a required second factor, and a reset", async (tab) => {
+  await startTeam(tab, "careful");
+  const before = await invite(tab, { Username: "cleo" });
+  await before.submit(passwords());
+  await before.see("Your account");
+  await tab.follow("People", "Second factor");
+  await tab.press("Require for everyone");
+  await tab.see("You would lock yourself out");
+  await tab.press("Close");
+
+  await tab.follow("account page");
+  await tab.auditSizes("account");
+  await tab.press("Change password");
+  const Password = "another long phrase";
+  await tab.submit({ "Current password": "wrong", ...passwords(Password) });
+  await tab.top.getByRole("alert").waitFor();
+  await tab.submit({ "Current password": PASSWORD });
+  await tab.press("Set up");
+  const secret = await enroll(tab);
+  await tab.audit("enroll");
+  await tab.submit({ "Current password": Password });
+  await tab.see("Replace device");
+
+  await tab.follow("People", "Second factor");
+  await tab.press("Require for everyone");
+  await tab.see("sign-in: cleo.");
+  await tab.press("Require anyway");
+  await tab.see("1 person cannot sign in");
+  await tab.auditSizes("second-factor");
+  await tab.follow("cleo");
+  await tab.confirm("Reset sign-in");
+  const cleo = await openLink(tab);
+  await cleo.see("requires a second factor");
+  await cleo.auditSizes("invitation");
+  await enroll(cleo);
+  await cleo.submit(passwords());
+  await cleo.see("Your account");
+  await tab.press("Close");
+  await tab.follow("People", "Second factor");
+  await tab.confirm("Make optional");
+  await tab.see("Require for everyone");
+  assert.ok((await api("careful/auth/userpass/login/cleo", { password: PASSWORD })).mfa_requirement);
+
+  await tab.page.evaluate(() => localStorage.clear());
+  await tab.confirm("Sign out");
+  await tab.submit({ Username: "anna", Password });
+  await tab.submit({ "Code from authenticator": totp(secret, 1) });
+  await tab.see("Invite a person");
+});

@@ -1,0 +1,205 @@
+// One person: their access, their roles, and their removal.
+
+import { hasStatus, post, read } from "../lib/api.js";
+import { button, confirmed, destructive, dialog, form, linkButton, notice } from "../lib/controls.js";
+import { div, download, fill, h } from "../lib/dom.js";
+import { go, href } from "../lib/route.js";
+import { count, text, time, title } from "../lib/text.js";
+import {
+  badge,
+  card,
+  entry,
+  header,
+  muted,
+  properties,
+  saved,
+  subheader,
+  table,
+  warnings,
+} from "../lib/views.js";
+import { PEOPLE, invitationLink, loginLabel, managesPeople, personLink, statusBadge } from "./people.js";
+import { pathTable, roleBadges, rolesInput } from "./person-roles.js";
+
+/** @import {Content} from "../lib/dom.js" */
+/** @import {Json} from "../lib/text.js" */
+
+export const NO_ADMINISTRATOR =
+  "Nobody else can manage this server. Regaining control needs the recovery or unseal shares, and a restart.";
+
+/** @type {import("../lib/route.js").Page} */
+export async function person({ path, query }) {
+  const found = await read(`${PEOPLE}/${path}`);
+  const parents = [
+    ["People", href("people")],
+    [found.name, personLink(found)],
+  ];
+  if (query.view === "roles") return [header("Edit roles", parents), await editRoles(found)];
+  if (query.view === "remove")
+    return [header(`Remove ${found.name}`, parents.slice(0, 1)), await removal(found)];
+  /** @type {Json[]} */
+  const logins = found.logins;
+  const isPresent = found.status !== "removed";
+  return [
+    header(
+      found.name,
+      parents.slice(0, 1),
+      !isPresent &&
+        managesPeople(
+          destructive("Unblock", "Their logins work again, and start without roles.", async () =>
+            saved(await change(found, "unblock", {}), href("people"), "Unblocked"),
+          ),
+        ),
+      isPresent && [
+        inviteAgain(found),
+        managesPeople(linkButton("Remove", personLink(found, "remove"), "danger")),
+        managesPeople(linkButton("Edit roles", personLink(found, "roles"), "primary")),
+      ],
+    ),
+    properties([
+      ["Status", statusBadge(found)],
+      ["Roles", roleBadges(found)],
+      [
+        "Signs in with",
+        logins.length
+          ? logins.map((one) => div("row", loginLabel(one), muted(`${one.name} at ${one.path}`)))
+          : "Nothing yet",
+      ],
+      ["Sessions", found.sessions],
+      ["Second factor", found.second_factor ? badge("On", "good") : badge("Off")],
+    ]),
+    subheader(
+      "Access",
+      isPresent &&
+        managesPeople(linkButton("Give access to a path", href("grant", "", { person: found.id }))),
+    ),
+    pathTable(found.paths),
+  ];
+}
+
+/** @type {(person: Json) => HTMLElement | false} */
+function inviteAgain({ name, status, roles, logins }) {
+  /** @type {(body: Json) => Promise<void>} */
+  async function send(body) {
+    const link = await invitationLink(await post(`${PEOPLE}/${name}/invite`, body));
+    await dialog(`New invitation for ${name}`, () => link);
+    go();
+  }
+  if (["invited", "invitation_expired"].includes(status))
+    return managesPeople(button("New invitation", () => send({ roles })));
+  const consequence = `${name} is signed out, and their password and second factor stop working. You get a link with which they set new ones. Their roles stay.`;
+  return (
+    (!logins.length || logins.some((/** @type {Json} */ { type }) => type === "userpass")) &&
+    managesPeople(destructive("Reset sign-in", consequence, () => send({ reset: true })))
+  );
+}
+
+/** Resolves to nothing if the user keeps the last administrator. @type {(person: Json, action: string, body: Json) => Promise<Json>} */
+async function change(person, action, body) {
+  const path = `${PEOPLE}/${person.id}/${action}`;
+  try {
+    return await post(path, body);
+  } catch (error) {
+    if (!hasStatus(error, 400) || !`${error}`.includes("last administrator")) throw error;
+    if (await confirmed("Remove the last administrator", NO_ADMINISTRATOR))
+      return post(path, { ...body, force: true });
+  }
+}
+
+/** @type {(person: Json) => Promise<HTMLElement>} */
+async function editRoles(person) {
+  /** @type {string[]} */
+  const before = person.roles;
+  const roles = await rolesInput(before);
+  /** @type {() => Promise<void>} */
+  async function save() {
+    const after = roles.value();
+    const add = after.filter((role) => !before.includes(role));
+    const remove = before.filter((role) => !after.includes(role));
+    const response = add.length + remove.length ? await change(person, "roles", { add, remove }) : {};
+    if (response) await saved(response, personLink(person), "Roles saved");
+  }
+  return form("Save", card(roles.element), save, { cancel: personLink(person) });
+}
+
+/** @type {(person: Json) => Promise<HTMLElement>} */
+async function removal(person) {
+  const { data: plan } = await post(`${PEOPLE}/${person.id}/remove`, { dry_run: true });
+  /** @type {() => Promise<void>} */
+  async function remove() {
+    const response = await change(person, "remove", {});
+    if (!response) return;
+    const { data } = response;
+    fill(
+      page,
+      notice("good", `${person.name} is removed. This ended ${ended(data)}.`),
+      data.blocked && notice("info", "Their single sign-on or directory login stays blocked here."),
+      data.invitations.length > 0 &&
+        notice("info", `Their invitations are cancelled: ${data.invitations.join(", ")}.`),
+      warnings(response),
+      followUp(data),
+      div(
+        "row",
+        linkButton("Done", href("people"), "primary"),
+        button("Download this report", () => download(`removed-${person.name}.json`, new Blob([text(data)]))),
+      ),
+    );
+  }
+  const summary = [
+    plan.last_administrator &&
+      notice("bad", `${person.name} is the last administrator. Invite another one first.`),
+    h("p", {}, `This ends ${ended(plan)} at once. Someone who gets the name later inherits nothing.`),
+  ];
+  const page = div(
+    "stack",
+    card(form("Remove person", summary, remove, { style: "danger solid", cancel: personLink(person) })),
+    followUp(plan),
+  );
+  return page;
+}
+
+/** @type {(report: Json) => string} */
+const ended = ({ sessions, logins, roles }) =>
+  `${count(sessions, "session")}, ${count(logins.length, "login")} and ${count(roles.length, "role")}`;
+
+/** What a removal leaves to do. @type {(report: {rotate: Json[], credentials: Json[], readable: string[], unknown: Json[], complete: boolean}) => HTMLElement} */
+function followUp({ rotate, credentials, readable, unknown, complete }) {
+  /** @type {(secret: Json) => Content[]} */
+  function row({ path, keys, last_time, status }) {
+    // The report is shown once, so its links must not replace it.
+    const link = entry(path, href("secrets", path), "key");
+    link.setAttribute("target", "_blank");
+    link.setAttribute("rel", "opener");
+    return [
+      link,
+      keys?.join(", "),
+      last_time && time(last_time),
+      badge(title(status), status === "changed" ? "good" : "warning"),
+    ];
+  }
+  return div(
+    "stack",
+    h("h2", {}, "Secrets to rotate"),
+    [...new Set(unknown.map(({ message }) => message))].map((message) => notice("warning", message)),
+    rotate.length
+      ? table(["Secret", "Keys", "Last read", "Value since then"], rotate.map(row))
+      : muted(
+          complete
+            ? "The access history has no read of a secret."
+            : "None was found, but the history is incomplete.",
+        ),
+    readable.length > 0 &&
+      div(
+        "row",
+        muted("They could read:"),
+        readable.map((path) => badge(path, "long")),
+      ),
+    credentials.length > 0 && [
+      h("h2", {}, "Application credentials that they made"),
+      muted("These stay valid, so that the applications keep running. Replace them."),
+      table(
+        ["Type", "Path", "ID"],
+        credentials.map(({ type, path, id }) => [title(type), path, h("code", {}, id)]),
+      ),
+    ],
+  );
+}

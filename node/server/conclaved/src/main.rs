@@ -8,6 +8,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use conclave_memory::WipeOnFree;
 use conclave_server::commands::{audit, dev, recover, rejoin, reload, server, snapshot};
 use conclave_server::import_vault;
+use conclave_setup::{AddNode, RecoverAdmin, Setup};
 use tikv_jemallocator::Jemalloc;
 
 /// Freed memory is wiped, so that a sealed node keeps no secrets from the requests that it served.
@@ -24,6 +25,15 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Set up a server with TLS, backups and a first administrator, or add one to a cluster
+    #[command(after_help = SETUP_EXAMPLES)]
+    Setup(Box<Setup>),
+    /// Print the command that sets up another node of this server's cluster
+    #[command(after_help = "Example:\n  sudo conclaved add-node")]
+    AddNode(AddNode),
+    /// Invite an administrator with the recovery shares, when none can log in
+    #[command(after_help = RECOVER_ADMIN_EXAMPLES)]
+    RecoverAdmin(RecoverAdmin),
     /// Start a node from configuration files
     #[command(after_help = SERVER_EXAMPLES, args_override_self = true)]
     Server(server::Arguments),
@@ -55,8 +65,26 @@ enum Command {
 
 const EXAMPLES: &str = "\
 Examples:
+  conclaved setup
   conclaved dev
   conclaved server --config /etc/conclave/conclave.hcl";
+
+const SETUP_EXAMPLES: &str = "\
+On a terminal, setup asks for the settings that have no flag. It never overwrites
+a file, and can be repeated after an interruption.
+
+Examples:
+  sudo conclaved setup
+  conclaved setup --dir ~/secrets --address 10.0.0.5 --admin anna --yes
+
+See docs/first-server.md.";
+
+const RECOVER_ADMIN_EXAMPLES: &str = "\
+Run it on the leader's machine, while the server is running and unsealed. The
+shares are read from the terminal or from standard input.
+
+Example:
+  sudo conclaved recover-admin anna";
 
 const SERVER_EXAMPLES: &str = "\
 Examples:
@@ -83,6 +111,9 @@ fn main() -> ExitCode {
     // Every file that this process creates is private to its owner, including the storage engine's.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let outcome = match Arguments::parse_from(std::env::args_os().map(with_two_dashes)).command {
+        Command::Setup(setup) => setup.run(conclave_server::plugins()),
+        Command::AddNode(add_node) => add_node.run(),
+        Command::RecoverAdmin(recover_admin) => recover_admin.run(),
         Command::Server(arguments) => arguments.run(conclave_server::plugins()),
         Command::Reload(arguments) => reload::run(arguments),
         Command::Rejoin(arguments) => rejoin::run(arguments),

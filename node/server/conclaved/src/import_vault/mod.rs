@@ -14,7 +14,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, ensure};
 use conclave_import::{Cluster, Imported, Snapshot};
-use conclave_runtime::commands::check_owner;
+use conclave_runtime::commands::{check_owner, key_output};
 use conclave_runtime::config::{NodeConfig, Overrides, Seal, StorageKind};
 use conclave_runtime::files::explain_read_only;
 use conclave_runtime::node::offline::OfflineNode;
@@ -64,11 +64,9 @@ pub fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 
 async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let interrupted = interruption()?;
-    ensure!(
-        arguments.dry_run || !output::is_discarded(),
-        "standard output is closed or /dev/null, so the new shares would be lost; use a terminal, \
-         a file or a pipe"
-    );
+    if !arguments.dry_run {
+        key_output::check()?;
+    }
     let mut config = NodeConfig::load(&arguments.config, &Overrides::from_environment())?;
     let plan = arguments.keys.plan(&config.seal)?;
     let vault_seal = match arguments.vault_config.as_slice() {

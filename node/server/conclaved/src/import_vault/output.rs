@@ -1,13 +1,11 @@
 //! Prints the report, and the keys as `conclave operator init` does.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::fd::AsFd;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_import::{Report, printable};
+use conclave_runtime::commands::key_output;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
@@ -20,16 +18,6 @@ pub(super) enum Format {
     Json,
 }
 
-/// Whether standard output is `/dev/null`, which Rust's runtime also opens in place of a closed one.
-pub(super) fn is_discarded() -> bool {
-    match (stdout().and_then(|output| output.metadata()), fs::metadata("/dev/null")) {
-        (Ok(output), Ok(null)) => {
-            output.file_type().is_char_device() && output.rdev() == null.rdev()
-        }
-        _ => false,
-    }
-}
-
 /// Returns once the output is written and, if it goes to a file, on the disk. A dry run has no keys.
 pub(super) fn print(format: Format, report: &Report, keys: Option<&Keys>) -> io::Result<()> {
     let text = match format {
@@ -40,13 +28,7 @@ pub(super) fn print(format: Format, report: &Report, keys: Option<&Keys>) -> io:
             format!("{document:#}\n")
         }
     };
-    let mut output = stdout()?;
-    output.write_all(text.as_bytes())?;
-    if output.metadata()?.is_file() { output.sync_all() } else { Ok(()) }
-}
-
-fn stdout() -> io::Result<File> {
-    io::stdout().as_fd().try_clone_to_owned().map(File::from)
+    key_output::print(&text)
 }
 
 fn report_text(report: &Report) -> String {

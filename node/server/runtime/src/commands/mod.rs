@@ -8,6 +8,7 @@ pub mod reload;
 pub mod server;
 pub mod snapshot;
 
+pub mod key_output;
 mod owner;
 
 use std::path::PathBuf;

@@ -93,7 +93,9 @@ pub(super) fn check_complete(disk: &dyn Disk, identities: &IdentityStore) -> any
 /// Creates the marker file. Until it is removed, starting the node deletes its data.
 pub(crate) fn write_first_start_marker(data_dir: &Path) -> anyhow::Result<()> {
     let text = "While this file exists, starting the node deletes its data.\n";
-    write_private(&data_dir.join(FIRST_START_MARKER), text.as_bytes())
+    // Only its existence matters, and a temporary file would make the directory look used.
+    let written = fs::write(data_dir.join(FIRST_START_MARKER), text);
+    written.and_then(|()| File::open(data_dir)?.sync_all()).context("writing the marker file")
 }
 
 pub(crate) fn remove_first_start_marker(data_dir: &Path) -> anyhow::Result<()> {
@@ -106,7 +108,7 @@ pub(crate) fn discard_unfinished_first_start(data_dir: &Path) -> anyhow::Result<
     if !data_dir.join(FIRST_START_MARKER).try_exists()? {
         return Ok(());
     }
-    tracing::warn!("an import or the `initialize` requests did not finish; discarding the data");
+    tracing::warn!("setup, an import or the first start did not finish; discarding the data");
     for part in parts_in(data_dir) {
         let path = data_dir.join(part);
         let removed =
@@ -122,9 +124,11 @@ pub const TOKEN_FILE: &str = "join-token";
 /// The advice in the error message of a node that has lost its identity, votes or log.
 pub(super) const REJOIN_ADVICE: &str = "rejoin the node with `conclaved rejoin --config FILE` or, if the quorum is lost, see `conclaved recover`";
 pub(crate) const FIRST_START_MARKER: &str = "unfinished-first-start";
+pub(crate) const TICKETS: &str = "tickets";
 const ASIDES_MAX: u32 = 1_000;
 const NODE_KEY: &str = "tls/node.key";
-const PARTS: [&str; 9] = [
+const PARTS: [&str; 10] = [
+    TICKETS,
     "log",
     "snapshots",
     "state",

@@ -14,11 +14,12 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use conclave_core::{Client, ClientRequest, Operation, PassCodes, ReadLevel, Request, Token};
-use conclave_gateway::{Hangup, InitRequest};
+use conclave_gateway::{Hangup, InitRequest, InitResponse};
+use conclave_seal::Share;
 use serde_json::{Value, json};
 
-use super::Initializer;
 use super::sources::{self, History};
+use super::{Initializer, SETUP_ADVICE};
 use crate::config::InitialRequest;
 use crate::data_dir::layout::{remove_first_start_marker, write_first_start_marker};
 use crate::errors::with_detail;
@@ -28,6 +29,13 @@ impl Initializer {
     /// Spawns the task that initializes the cluster, if there are `initialize` blocks and this
     /// node's address sorts first.
     pub(crate) fn spawn_first_start(self: &Arc<Self>) {
+        if self.awaits_operator() {
+            tracing::info!("{SETUP_ADVICE}");
+        } else if self.replica.is_new() && self.base.config.initialize.is_empty() {
+            tracing::info!(
+                "waiting to join a cluster; if none exists, run `conclave operator init` on one node"
+            );
+        }
         if self.base.config.initialize.is_empty() || self.base.config.storage.join_as_non_voter {
             return;
         }
@@ -90,13 +98,31 @@ impl Initializer {
     async fn run_first_start(&self) -> anyhow::Result<()> {
         let directory = &self.base.config.storage.path;
         write_first_start_marker(directory)?;
-        let created = self.initialize(InitRequest { shares: 0, threshold: 0 }).await;
-        let root_token = created.map_err(with_detail)?.root_token;
-        let mut history = History::default();
-        for request in &self.base.config.initialize {
+        let without_shares = InitRequest { shares: 0, threshold: 0 };
+        self.initialize_with(without_shares, &self.base.config.initialize).await?;
+        remove_first_start_marker(directory)?;
+        self.base.set_initializing(false);
+        tracing::info!("the cluster is initialized, and its root token is revoked");
+        Ok(())
+    }
+
+    /// Creates the cluster, runs `requests` with its root token, and revokes that token. Returns
+    /// the shares and the last response.
+    pub(crate) async fn initialize_with(
+        &self,
+        shares: InitRequest,
+        requests: &[InitialRequest],
+    ) -> anyhow::Result<(Vec<Share>, Value)> {
+        let InitResponse { keys, root_token } =
+            self.initialize(shares).await.map_err(with_detail)?;
+        let (mut history, mut last) = (History::default(), Value::Null);
+        for request in requests {
             let outcome = self.run_initial_request(request, &root_token, &mut history).await;
             match outcome.with_context(|| format!("request `{}`", request.name)) {
-                Ok(()) => tracing::info!(request = request.name, "ran an `initialize` request"),
+                Ok(response) => {
+                    tracing::info!(request = request.name, "ran an `initialize` request");
+                    last = response;
+                }
                 Err(error) if request.allow_failure => tracing::warn!("{error:#}"),
                 Err(error) => return Err(error),
             }
@@ -104,10 +130,7 @@ impl Initializer {
         let revoke = json!({"path": "auth/token/revoke-self"});
         let revoked = self.send_locally(Operation::Write, &revoke, &root_token).await;
         revoked.context("revoking the root token")?;
-        remove_first_start_marker(directory)?;
-        self.base.set_initializing(false);
-        tracing::info!("the cluster is initialized, and its root token is revoked");
-        Ok(())
+        Ok((keys, last))
     }
 
     async fn run_initial_request(
@@ -115,12 +138,12 @@ impl Initializer {
         request: &InitialRequest,
         root_token: &str,
         history: &mut History,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Value> {
         let mut fields = request.fields.clone();
         tokio::task::block_in_place(|| history.evaluate(&mut fields, &request.base))?;
         let response = self.send_locally(request.operation, &fields, root_token).await?;
-        history.add(&request.name, fields, response);
-        Ok(())
+        history.add(&request.name, fields, response.clone());
+        Ok(response)
     }
 
     /// Builds a request from `path`, `data` and `token` in `fields`, and runs it on this node like

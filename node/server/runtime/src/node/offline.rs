@@ -15,16 +15,18 @@ use conclave_core::{Core, CoreParts, NoAuditSinks};
 use conclave_gateway::InitRequest;
 pub use conclave_gateway::InitResponse;
 use conclave_mount::Offline;
+use conclave_seal::Share;
 use conclave_store::directory::LOCK_FILE;
+use serde_json::Value;
 
 use super::{Node, NodeOptions};
-use crate::config::NodeConfig;
+use crate::config::{InitialRequest, NodeConfig};
 use crate::data_dir::layout::{self, FIRST_START_MARKER};
 use crate::errors::with_detail;
 use crate::metrics::Metrics;
 use crate::{Plugins, system};
 
-/// A node without listeners, peers, audit devices or background work. Unless it is kept, dropping
+/// A node without listeners, peers or background work. Unless it is kept, dropping
 /// it removes what it wrote. **Close it first.**
 pub struct OfflineNode {
     node: Arc<Node>,
@@ -56,17 +58,51 @@ impl OfflineNode {
         }
     }
 
-    /// Locks the data directory. **Call it within a Tokio runtime.**
+    /// Whether `data_dir` holds a member of a cluster, which a start would not discard.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn is_member(data_dir: &Path) -> anyhow::Result<bool> {
+        let has = |name| {
+            let exists = data_dir.join(name).try_exists();
+            exists.with_context(|| format!("cannot read {}", data_dir.display()))
+        };
+        Ok(has("node/identity")? && !has(FIRST_START_MARKER)?)
+    }
+
+    /// Checks that no process uses `data_dir`, without creating a file.
+    ///
+    /// # Errors
+    /// It is locked.
+    pub fn check_stopped(data_dir: &Path) -> anyhow::Result<()> {
+        ensure!(
+            !fs::File::open(data_dir.join(LOCK_FILE)).is_ok_and(|lock| lock.try_lock().is_err()),
+            "a server is running in {}; stop it first, for example with `sudo systemctl stop conclave`",
+            data_dir.display()
+        );
+        Ok(())
+    }
+
+    /// Locks the data directory, for a node without audit devices. **Call it within a Tokio
+    /// runtime.**
     ///
     /// # Errors
     /// It is not empty, is in use or cannot be written, or a `seal` block is invalid.
     pub fn new(mut config: NodeConfig, plugins: Plugins) -> anyhow::Result<Self> {
+        config.audit.devices.clear();
+        Self::audited(config, plugins)
+    }
+
+    /// Like [`OfflineNode::new`], but [`OfflineNode::first_start`] logs to the configured devices.
+    ///
+    /// # Errors
+    /// As [`OfflineNode::new`].
+    pub fn audited(mut config: NodeConfig, plugins: Plugins) -> anyhow::Result<Self> {
         let (data_dir, ports) = (config.storage.path.clone(), system::ports());
         Self::check_empty(&data_dir)?;
         // An invalid seal must fail before the node writes its first files.
         config.seal.open(plugins.key_services, &ports)?;
         config.storage.retry_join.clear();
-        config.audit.devices.clear();
         config.join_secret_file = None;
         config.labels = Default::default();
         config.local_reads = None;
@@ -102,6 +138,20 @@ impl OfflineNode {
         };
         let core = Core::new(parts, kernel.settings.clone().into()).map_err(with_detail)?;
         Ok((created, Arc::new(core)))
+    }
+
+    /// Creates the cluster as `initialize` blocks do, so that no root token remains. Returns its
+    /// shares and the response to the last request.
+    ///
+    /// # Errors
+    /// The numbers of shares are invalid, or a seal or a request fails.
+    pub async fn first_start(
+        &self,
+        shares: u8,
+        threshold: u8,
+        requests: &[InitialRequest],
+    ) -> anyhow::Result<(Vec<Share>, Value)> {
+        self.node.initializer.initialize_with(InitRequest { shares, threshold }, requests).await
     }
 
     /// Completes when the node cannot store more. Its writes may then wait forever.

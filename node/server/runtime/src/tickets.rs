@@ -1,0 +1,203 @@
+//! Tickets: requests that are authorized by write access to the node's data directory instead of
+//! a token.
+//!
+//! A command on the node's machine stores a file under the hash of a secret. Until it expires, the
+//! first client that presents the secret can redeem it. No API request can issue a ticket, and
+//! tickets are neither replicated nor backed up.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_core::key_ceremonies::RootStep;
+use conclave_core::{Error, ErrorCode, Operation, Request, Response};
+use conclave_ports::Ports;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use crate::audit::fields;
+use crate::auditor::Auditor;
+use crate::base::Base;
+use crate::data_dir::layout::TICKETS;
+use crate::errors::internal;
+use crate::files::{make_private_dir, write_private};
+
+/// What redeeming a ticket does.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Grant {
+    /// Returns this text, which the issuer has encrypted, as `settings`.
+    JoinSettings(String),
+    /// Starts a root token generation in place of any other, and returns its `nonce`, its `otp`
+    /// and the number of `required` shares.
+    GenerateRoot,
+}
+
+/// Stores a ticket. **Call it as the user that runs the node.**
+///
+/// # Errors
+/// The data directory cannot be written.
+pub fn issue(
+    data_dir: &Path,
+    secret: &str,
+    grant: Grant,
+    ttl: Duration,
+    ports: &Ports,
+) -> anyhow::Result<()> {
+    make_private_dir(&data_dir.join(TICKETS))?;
+    let expires_ms = ports.clock.wall_ms().saturating_add(ttl.as_millis().try_into()?);
+    Ticket { expires_ms, claimant: None, grant }.save(&file_of(data_dir, secret))
+}
+
+/// Redeems tickets, and deletes the expired ones.
+pub(crate) struct Tickets {
+    base: Arc<Base>,
+    auditor: Arc<Auditor>,
+    claiming: Mutex<()>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Ticket {
+    expires_ms: u64,
+    /// The hash of the first request's `claimant`, with which a lost response can be fetched again.
+    claimant: Option<String>,
+    grant: Grant,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Body {
+    ticket: String,
+    claimant: String,
+}
+
+impl Tickets {
+    pub(crate) fn new(base: &Arc<Base>, auditor: &Arc<Auditor>) -> Arc<Self> {
+        Arc::new(Self { base: base.clone(), auditor: auditor.clone(), claiming: Mutex::default() })
+    }
+
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        self.base.spawn_periodic("tickets", self, SWEEP_INTERVAL, (), |this, ()| {
+            let this = this.clone();
+            Box::pin(async { drop(tokio::task::spawn_blocking(move || this.sweep()).await) })
+        });
+    }
+
+    pub(crate) fn serves(request: &Request) -> bool {
+        request.path == PATH && !request.query.contains_key("help")
+    }
+
+    pub(crate) async fn redeem(self: &Arc<Self>, request: Request) -> Result<Response, Error> {
+        if request.operation != Operation::Write {
+            return Err(Error::new(ErrorCode::UnsupportedOperation, "unsupported operation"));
+        }
+        if !matches!(request.namespace.trim_matches('/'), "" | "root") || request.wrap.is_some() {
+            return Err(Error::invalid("a ticket takes no namespace and no response wrapping"));
+        }
+        let body: Body = serde_json::from_slice(&request.body)
+            .map_err(|_| Error::invalid("specify only the strings 'ticket' and 'claimant'"))?;
+        self.base.core()?;
+        let audit = self.auditor.begin(PATH, json!({})).await?;
+        let this = self.clone();
+        let claimed = tokio::task::spawn_blocking(move || this.claim(&body)).await;
+        let outcome = claimed.map_err(internal).flatten().and_then(|grant| match grant {
+            Grant::JoinSettings(text) => Ok(("join settings", json!({"settings": text}))),
+            Grant::GenerateRoot => Ok(("generate-root", self.start_root_generation()?)),
+        });
+        audit.end(outcome.as_ref().map(|(grant, _)| fields(json!({"grant": grant})))).await;
+        let (grant, data) = outcome?;
+        tracing::info!(grant, client = ?request.client, "a ticket was redeemed");
+        Response::json(&data)
+    }
+
+    fn claim(&self, body: &Body) -> Result<Grant, Error> {
+        let _claiming = self.claiming.lock().unwrap_or_else(PoisonError::into_inner);
+        let file = file_of(&self.base.config.storage.path, &body.ticket);
+        let denied = |message: &str| Error::new(ErrorCode::PermissionDenied, message);
+        let ticket = Ticket::load(&file).filter(|ticket| !self.has_expired(ticket));
+        let mut ticket = ticket.ok_or_else(|| denied("the ticket is unknown or has expired"))?;
+        let claimant = hash(&body.claimant);
+        if *ticket.claimant.get_or_insert_with(|| claimant.clone()) != claimant {
+            return Err(denied("the ticket has already been used"));
+        }
+        ticket.save(&file).map_err(internal)?;
+        Ok(ticket.grant)
+    }
+
+    fn start_root_generation(&self) -> Result<Value, Error> {
+        let phase = self.base.phase();
+        let (running, core) = phase.serving()?;
+        if let Some(leader) = running.remote_leader() {
+            let name = &leader.member.name;
+            return Err(Error::invalid(format!("run this command on the leader, which is {name}")));
+        }
+        let kernel = core.kernel();
+        let otp = Zeroizing::new(STANDARD.encode(self.base.ports.random::<OTP_BYTES>()));
+        kernel.operator.root_step(RootStep::Cancel { nonce: None })?;
+        let progress = kernel.operator.root_step(RootStep::Start { otp: otp.clone() })?;
+        kernel.recipients.root.set(&progress.nonce, Default::default());
+        Ok(json!({"nonce": progress.nonce, "otp": *otp, "required": progress.required}))
+    }
+
+    fn sweep(&self) {
+        let Ok(entries) = fs::read_dir(self.base.config.storage.path.join(TICKETS)) else { return };
+        for file in entries.flatten().map(|entry| entry.path()) {
+            if Ticket::load(&file).is_some_and(|ticket| self.has_expired(&ticket))
+                && let Err(error) = fs::remove_file(&file)
+            {
+                tracing::warn!(%error, "cannot delete an expired ticket");
+            }
+        }
+    }
+
+    fn has_expired(&self, ticket: &Ticket) -> bool {
+        ticket.expires_ms <= self.base.ports.clock.wall_ms()
+    }
+}
+
+impl Ticket {
+    fn load(file: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(file).ok()?).ok()
+    }
+
+    fn save(&self, file: &Path) -> anyhow::Result<()> {
+        write_private(file, &serde_json::to_vec(self)?)
+    }
+}
+
+fn file_of(data_dir: &Path, secret: &str) -> PathBuf {
+    data_dir.join(TICKETS).join(hash(secret))
+}
+
+fn hash(text: &str) -> String {
+    hex::encode(digest(&SHA256, text.as_bytes()))
+}
+
+/// The API path that redeems a ticket.
+pub const PATH: &str = "sys/storage/ticket";
+/// In base64, these are as long as a token.
+const OTP_BYTES: usize = 21;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// After a package upgrade, a newer command issues tickets for the node that still runs.
+    #[test]
+    fn the_stored_layout_is_stable() {
+        for stored in [
+            r#"{"expires_ms":1,"claimant":null,"grant":"generate_root"}"#,
+            r#"{"expires_ms":1,"claimant":"ab","grant":{"join_settings":"cd"}}"#,
+        ] {
+            let ticket: Ticket = serde_json::from_str(stored).unwrap();
+            assert_eq!(serde_json::to_string(&ticket).unwrap(), stored);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! `conclaved setup`: configures a node, and creates its cluster unless it joins one.
+//!
+//! Each of the two steps takes effect atomically, and a repeated run skips those that have.
+
+use anyhow::{Context, anyhow, bail, ensure};
+use conclave_runtime::commands::key_output;
+use conclave_runtime::config::NodeConfig;
+use conclave_runtime::node::offline::OfflineNode;
+use conclave_runtime::{Plugins, system};
+
+use crate::cluster::ClusterFlags;
+use crate::configure::{self, MAIN_FILE};
+use crate::join_code::JoinCode;
+use crate::layout::{DirectoryFlag, Layout};
+use crate::report::{Format, Report};
+use crate::settings::NodeFlags;
+use crate::terminal::Terminal;
+
+/// `conclaved setup`
+#[derive(clap::Args)]
+pub struct Setup {
+    #[command(flatten)]
+    directory: DirectoryFlag,
+    #[command(flatten)]
+    node: NodeFlags,
+    #[command(flatten)]
+    cluster: ClusterFlags,
+    /// Add this machine to a cluster, with the code from `conclaved add-node`
+    #[arg(long, value_name = "CODE", env = "CONCLAVE_JOIN_CODE", hide_env_values = true)]
+    join: Option<String>,
+    /// Ask nothing, and use the defaults, as without a terminal
+    #[arg(long)]
+    yes: bool,
+    /// Output format
+    #[arg(long, value_enum, default_value_t, ignore_case = true)]
+    format: Format,
+}
+
+impl Setup {
+    /// Sets up the server, without starting it.
+    ///
+    /// # Errors
+    /// A setting is invalid, or a file is in the way. The command can be repeated.
+    pub fn run(self, plugins: Plugins) -> anyhow::Result<()> {
+        for undone in conclave_memory::harden_process() {
+            eprintln!("warning: {undone}");
+        }
+        let code = self.join.as_deref().map(JoinCode::parse).transpose()?;
+        let layout = Layout::find(&self.directory)?;
+        let _lock = layout.lock()?;
+        let Some(config) = configure::existing(&layout)? else {
+            eprintln!("Setting up a server in {}.", layout.directory.display());
+            return match code {
+                Some(code) => self.join(&layout, &code),
+                None => self.create(&layout, None, plugins),
+            };
+        };
+        let file = layout.directory.join(MAIN_FILE);
+        if let Some(flag) = self.node.conflict(&layout, &config)? {
+            let file = file.display();
+            bail!("{flag} differs from {file}, and setup never overwrites; edit that file instead");
+        }
+        let is_joiner = !config.storage.retry_join.is_empty();
+        let is_member = OfflineNode::is_member(&config.storage.path)?;
+        ensure!(
+            code.is_none() || is_joiner,
+            "{} configures a cluster of its own; to join another, choose an empty --dir",
+            file.display()
+        );
+        if is_member || is_joiner {
+            remove_claim(&layout)?;
+            if code.is_some() {
+                eprintln!("The code is not used: `retry_join` in {} applies.", file.display());
+            }
+            return self.report(&layout, &config).unchanged();
+        }
+        OfflineNode::check_stopped(&config.storage.path)?;
+        eprintln!(
+            "{} holds no cluster, so setup creates one with the existing configuration.\n\
+             Shares and links from an earlier run do not work with it.",
+            config.storage.path.display()
+        );
+        self.create(&layout, Some(config), plugins)
+    }
+
+    fn create(
+        &self,
+        layout: &Layout,
+        existing: Option<NodeConfig>,
+        plugins: Plugins,
+    ) -> anyhow::Result<()> {
+        key_output::check()?;
+        let terminal = Terminal::new(!self.yes);
+        let (plan, config) = match existing {
+            Some(config) => (self.cluster.ask(terminal)?, config),
+            None => {
+                let settings = self.node.ask(terminal, layout, None)?;
+                (self.cluster.ask(terminal)?, configure::write(layout, &settings)?)
+            }
+        };
+        config.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        let report = self.report(layout, &config);
+        let created = layout.as_node(|| {
+            crate::block_on(
+                plan.create(layout, &config, plugins, |it| report.created(it, terminal)),
+            )
+        });
+        created.map_err(|error| {
+            let directory = layout.directory.display();
+            anyhow!(
+                "{error:#}\nNo cluster was created, and any shares above are void. Setup can be \
+                 repeated; it keeps the configuration in {directory}."
+            )
+        })?;
+        eprintln!("\nSetup is complete.");
+        Ok(())
+    }
+
+    fn join(&self, layout: &Layout, code: &JoinCode) -> anyhow::Result<()> {
+        // The claim is stored first, so that an interrupted run can use the same code again.
+        let claim = layout.read(CLAIM_FILE)?;
+        let claim = claim.unwrap_or_else(|| system::ports().random::<32>().to_vec());
+        layout.create(CLAIM_FILE, &claim)?;
+        let cluster = code.redeem(&hex::encode(claim))?;
+        let settings = self.node.ask(Terminal::new(!self.yes), layout, Some(cluster))?;
+        let config = configure::write(layout, &settings)?;
+        remove_claim(layout)?;
+        self.report(layout, &config).joining()
+    }
+
+    fn report<'a>(&self, layout: &'a Layout, config: &'a NodeConfig) -> Report<'a> {
+        Report { layout, config, format: self.format }
+    }
+}
+
+fn remove_claim(layout: &Layout) -> anyhow::Result<()> {
+    let file = layout.directory.join(CLAIM_FILE);
+    if !file.exists() {
+        return Ok(());
+    }
+    std::fs::remove_file(&file).with_context(|| format!("cannot delete {}", file.display()))
+}
+
+const CLAIM_FILE: &str = ".join-claim";

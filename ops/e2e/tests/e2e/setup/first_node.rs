@@ -1,0 +1,151 @@
+//! Setting up the first node.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use conclave_e2e::{Api, built, repository, run};
+use conclave_testkit::{program, wait_until};
+use serde_json::{Value, json};
+
+use super::machine::{Machine, check_no_root_token, fails, input, text};
+
+#[test]
+fn a_server_is_complete_and_survives_a_restart() {
+    let machine = Machine::new();
+    let printed = machine.set_up("--admin Anna");
+    let server = machine.start();
+    let anna = machine.accept(text(&printed["link"]));
+    assert!(text(&printed["link"]).ends_with(text(&anna.get("sys/tls")["ca_fingerprint"])));
+    anna.post("secret/data/app", json!({"data": {"key": "value"}}));
+    check_no_root_token(&anna);
+    wait_until("both backups", || {
+        let files = fs::read_dir(machine.path("backups")).unwrap().flatten();
+        files.filter(|file| file.path().extension().is_some_and(|it| it == "snap")).count() == 2
+    });
+    assert_eq!(machine.set_up("--admin anna")["changed"], false);
+    drop(server);
+
+    machine.check_not_stored(&printed);
+    let (before, audit) = (machine.files(), machine.path("logs/audit.log"));
+    assert!(fs::read_to_string(audit).unwrap().contains("sys/people/anna/invite"));
+    assert_eq!(machine.set_up("--seal key-file --tls-cert auto")["changed"], false);
+    for flag in ["--seal shares", "--backup-dir other", "--listen 127.0.0.2", "--tls-cert a"] {
+        fails(machine.setup(flag), "never overwrites");
+    }
+    fails(machine.setup(&format!("--join {}", text(&printed["join_code"]))), "of its own");
+    assert!(machine.files() == before);
+
+    let _server = machine.start();
+    assert_eq!(anna.retrying(&[503]).get("secret/data/app")["data"]["data"]["key"], "value");
+}
+
+#[test]
+fn invalid_settings_and_other_files_stop_it_before_it_writes() {
+    let machine = Machine::new();
+    for (flags, message) in [
+        ("", "--admin is required"),
+        ("--admin ../root", "use a name"),
+        ("--admin a --shares 0", "from 1 to 255"),
+        ("--admin a --threshold 4", "from 2 to 3"),
+        ("--admin a --seal none", "key-file, shares or service"),
+        ("--admin a --seal service", "--seal-config is required"),
+        ("--admin a --tls-cert missing", "cannot read missing"),
+        ("--admin a --backup-dir s3://bucket", "name a directory"),
+        ("--admin a --join code", "cannot be used with"),
+        ("--join https://127.0.0.1:1#cut", "incomplete"),
+    ] {
+        fails(machine.setup(flags), message);
+    }
+    for address in ["0.0.0.0", "http://localhost", "localhost:65535", "127.0.1", "a\"b"] {
+        fails(machine.conclaved(&format!("setup --admin a --address {address}")), "--address: ");
+    }
+    let mut unseen = machine.setup("--admin a");
+    unseen.stdout(Stdio::null());
+    fails(unseen, "would be lost");
+    assert!(machine.files().is_empty());
+
+    fs::create_dir(machine.path("data")).unwrap();
+    for name in ["conclave.hcl", "seal.hcl", "package.json", "data/notes"] {
+        fs::write(machine.path(name), "mine").unwrap();
+        fails(machine.setup("--admin a"), name.trim_start_matches("data/"));
+        assert_eq!(Vec::from_iter(machine.files().into_values()), [b"mine"]);
+        fs::remove_file(machine.path(name)).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "needs curl"]
+fn an_uninitialized_node_names_setup_which_takes_over_from_the_packaged_example() {
+    let machine = Machine::new();
+    let example = fs::read_to_string(repository("ops/packaging/conclave.hcl")).unwrap();
+    let moved = example.replace("8200", &machine.port.to_string());
+    fs::create_dir(machine.path("")).unwrap();
+    fs::write(machine.path("conclave.hcl"), moved.replace("/var/lib/conclave", "data")).unwrap();
+    let server = machine.start();
+    let console = format!("https://127.0.0.1:{}/ui/", machine.port);
+    let page = run(Command::new(program("curl")).args(["-sSk", "--noproxy", "*", &console]));
+    let log = fs::read_to_string(machine.home.path().join("log")).unwrap();
+    assert!(page.contains("`conclaved setup`") && log.contains(&page), "{page}\n{log}");
+
+    fs::write(machine.path("conclave.hcl"), &example).unwrap();
+    fails(machine.setup("--admin anna"), "stop it first");
+    drop(server);
+    assert_eq!(machine.set_up("--admin anna")["changed"], true);
+    assert_eq!(fs::read_to_string(machine.path("conclave.hcl.example")).unwrap(), example);
+}
+
+#[test]
+#[ignore = "needs script"]
+fn the_questions_yield_the_same_configuration_as_the_flags() {
+    let asked = Machine::new();
+    let answers = format!("0.0.0.0\n127.0.0.1:{}\n\nno\n Shares \n\n5\n\nanna\n\n", asked.port);
+    let mut script = Command::new(program("script"));
+    script.args(["-qec", r#""$SERVER" setup --dir "$DIR""#, "/dev/null"]).stdin(input(&answers));
+    let screen = run(script.env("SERVER", built("conclaved")).env("DIR", asked.path("")));
+    for expected in ["cannot connect to", "A stolen disk", "Unseal share 5", "Setup is complete"] {
+        assert!(screen.contains(expected), "{screen}");
+    }
+    let flagged = Machine { port: asked.port, ..Machine::new() };
+    flagged.set_up("--seal shares --admin anna");
+    let config = |machine: &Machine| fs::read_to_string(machine.path("conclave.hcl")).unwrap();
+    assert_eq!(config(&asked), config(&flagged));
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_server_uses_the_operators_certificate_and_key_service() {
+    let (machine, service) = (Machine::new(), conclave_e2e::Cluster::start(1));
+    let transit: Api = service.api();
+    transit.post("sys/mounts/transit", json!({"type": "transit"}));
+    transit.post("transit/keys/seal", Value::Null);
+    let seal = format!(
+        r#"seal "transit" {{ address = "http://{}" token = "{}" mount_path = "transit" key_name = "seal" }}"#,
+        transit.authority(),
+        transit.token()
+    );
+    fs::write(machine.home.path().join("kms.hcl"), seal).unwrap();
+    let certify = |name: &str| {
+        let request = format!(
+            "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=own -out own.crt \
+             -keyout own.key -addext basicConstraints=CA:FALSE -addext subjectAltName={name}"
+        );
+        run(Command::new(program("openssl")).current_dir(&machine.home).args(request.split(' ')))
+    };
+    let flags = "--admin anna --tls-cert own.crt --tls-key own.key --seal-config kms.hcl";
+    certify("DNS:other.example");
+    fails(machine.setup(flags), "127.0.0.1");
+    certify("IP:127.0.0.1");
+    let printed = machine.set_up(flags);
+    assert_eq!(machine.set_up(flags)["changed"], false);
+    let _server = machine.start();
+    machine.wait_until_ready();
+    let anna = machine.accept(&run(&mut machine.recover_admin("anna", &printed)));
+    assert_eq!(anna.get("sys/seal-status")["type"], "transit");
+
+    let (second, join) = (Machine::new(), format!("--join {}", machine.join_code()));
+    fails(second.setup(&join), "--tls-cert is required");
+    let own = machine.home.path().join("own");
+    second.set_up(&format!("{join} --tls-cert {0}.crt --tls-key {0}.key", own.display()));
+    let _second = second.start();
+    super::joining::wait_for_voters(&anna, 2);
+}

@@ -1,0 +1,90 @@
+//! Adding nodes.
+
+use std::fs;
+
+use conclave_e2e::Api;
+use conclave_testkit::wait_until;
+use serde_json::{Value, json};
+
+use super::machine::{Machine, fails, text};
+
+#[test]
+fn one_server_grows_to_three_and_survives_the_loss_of_the_first() {
+    let [first, second, third] = [(); 3].map(|()| Machine::new());
+    let printed = first.set_up("--admin anna");
+    let join = format!("--join {}", text(&printed["join_code"]));
+    fails(second.setup(&join), "is the server running?");
+    let server = first.start();
+    let anna = first.accept(text(&printed["link"]));
+    let elsewhere = format!("setup {join} --address node.example.org --listen 127.0.0.1");
+    fails(second.conclaved(&elsewhere), "may not sign for");
+    second.set_up(&join);
+    let _second = second.start();
+    wait_for_ca(&second, &first);
+    wait_for_voters(&anna, 2);
+    fails(second.recover_admin("anna", &printed), &format!("which is 127.0.0.1-{}", first.port));
+
+    fails(third.setup(&join), "already been used");
+    third.set_up(&format!("--join {}", second.join_code()));
+    assert_eq!(third.set_up("--admin eve")["changed"], false, "it must create no second cluster");
+    let _third = third.start();
+    wait_for_ca(&third, &first);
+    wait_for_voters(&anna, 3);
+    anna.post("secret/data/app", json!({"data": {"key": "value"}}));
+    drop(server);
+    let secret = third.api().with_token(anna.token()).retrying(&[503]).get("secret/data/app");
+    assert_eq!(secret["data"]["data"]["key"], "value");
+}
+
+#[test]
+fn without_a_stored_key_a_node_joins_when_it_is_unsealed() {
+    let (first, second) = (Machine::new(), Machine::new());
+    let printed = first.set_up("--admin anna --seal shares --shares 1");
+    let unseal = |machine: &Machine| {
+        wait_until("the CA file", || machine.path("data/tls/api-ca.crt").exists());
+        machine.api().retrying(&[503]).post("sys/unseal", json!({"key": printed["shares"][0]}))
+    };
+    let _first = first.start();
+    unseal(&first);
+    first.wait_until_ready();
+    let anna = first.accept(&conclave_e2e::run(&mut first.recover_admin("anna", &printed)));
+    second.set_up(&format!("--join {}", first.join_code()));
+    let _second = second.start();
+    unseal(&second);
+    wait_for_voters(&anna, 2);
+    assert!(!first.path("seal.key").exists() && !second.path("seal.key").exists());
+}
+
+#[test]
+fn an_expired_code_and_altered_settings_are_refused() {
+    let (first, second) = (Machine::new(), Machine::new());
+    let join = format!("--join {}", text(&first.set_up("--admin anna")["join_code"]));
+    let server = first.start();
+    first.wait_until_ready();
+    let file = fs::read_dir(first.path("data/tickets")).unwrap().next().unwrap().unwrap().path();
+    let mut ticket: Value = fs::read_to_string(&file).unwrap().parse().unwrap();
+    let altered = format!("AAAA{}", text(&ticket["grant"]["join_settings"]));
+    for (field, value, message) in [
+        ("grant", json!({"join_settings": altered}), "not the server that made the code"),
+        ("expires_ms", json!(1), "has expired"),
+    ] {
+        ticket[field] = value;
+        fs::write(&file, ticket.to_string()).unwrap();
+        fails(second.setup(&join), message);
+    }
+    drop(server);
+    let _server = first.start();
+    wait_until("the ticket's deletion", || !file.exists());
+}
+
+pub(super) fn wait_for_voters(admin: &Api, count: usize) {
+    admin.retrying(&[503]).wait_for("sys/storage/raft/configuration", |response| {
+        let members = response["data"]["config"]["servers"].as_array().unwrap();
+        members.iter().filter(|member| member["voter"] == true).count() == count
+    });
+}
+
+pub(super) fn wait_for_ca(new: &Machine, member: &Machine) {
+    let ca = |machine: &Machine| fs::read(machine.path("data/tls/api-ca.crt")).ok();
+    wait_until("the cluster's CA", || ca(new) == ca(member));
+}

@@ -1,0 +1,7 @@
+//! `conclaved setup`, `add-node` and `recover-admin`.
+
+mod first_node;
+mod interrupted;
+mod joining;
+mod machine;
+mod recovery;

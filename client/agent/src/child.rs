@@ -12,7 +12,10 @@ use tokio::signal::unix::{self, SignalKind};
 use tracing::info;
 
 /// The signals that a supervisor forwards. Once they are caught, they no longer end this process.
-pub struct Signals(Vec<(Signal, unix::Signal)>);
+pub struct Signals {
+    streams: Vec<(Signal, unix::Signal)>,
+    is_stopping: bool,
+}
 
 impl Signals {
     /// Starts catching the signals. Call it before spawning the child, so that none is missed.
@@ -20,20 +23,39 @@ impl Signals {
         let listen = |signal: Signal| {
             unix::signal(SignalKind::from_raw(signal.as_raw())).map(|stream| (signal, stream))
         };
-        FORWARDED.into_iter().map(listen).collect::<io::Result<_>>().map(Self)
+        let streams = FORWARDED.into_iter().map(listen).collect::<io::Result<_>>()?;
+        Ok(Self { streams, is_stopping: false })
     }
 
     /// Waits for a signal. Cancel-safe.
     pub async fn next(&mut self) -> Signal {
         poll_fn(|context| {
-            for (signal, stream) in &mut self.0 {
+            for (signal, stream) in &mut self.streams {
                 if stream.poll_recv(context).is_ready() {
+                    self.is_stopping |=
+                        matches!(*signal, Signal::INT | Signal::QUIT | Signal::TERM);
                     return Poll::Ready(*signal);
                 }
             }
             Poll::Pending
         })
         .await
+    }
+
+    /// Waits for a signal that asks this process to stop, and returns the matching exit code.
+    pub async fn interruption(&mut self) -> u8 {
+        loop {
+            let signal = self.next().await;
+            if [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM].contains(&signal) {
+                self.is_stopping = true;
+                return 128 + signal.as_raw() as u8;
+            }
+        }
+    }
+
+    /// Whether a signal has asked this process to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping
     }
 }
 

@@ -25,8 +25,8 @@ pub(crate) fn warn(message: &str) {
 
 fn prompt_without_echo(prompt: &str) -> std::io::Result<String> {
     let mut terminal = File::options().read(true).write(true).open("/dev/tty")?;
-    terminal.write_all(prompt.as_bytes())?;
     let guard = EchoGuard::begin(terminal.try_clone()?)?;
+    terminal.write_all(prompt.as_bytes())?;
     let mut line = String::new();
     BufReader::new(&terminal).read_line(&mut line)?;
     drop(guard);

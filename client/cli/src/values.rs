@@ -6,17 +6,40 @@ use serde_json::{Map, Value};
 
 use crate::{Failure, input, numbers};
 
+/// Standard input, or a test's replacement.
+pub(crate) trait Input: Read {
+    fn is_terminal(&self) -> bool {
+        false
+    }
+}
+
+impl Input for io::Stdin {
+    fn is_terminal(&self) -> bool {
+        io::IsTerminal::is_terminal(self)
+    }
+}
+
+impl Input for &[u8] {}
+
+/// Asks for a value on the terminal, without echo.
+pub(crate) fn prompt(key: &str) -> io::Result<String> {
+    conclave_workstation::read_hidden(&format!("Value of {key} (will be hidden): "))
+}
+
 /// Parses the arguments after a path. A repeated key makes a list. `stdin` is read at most once.
 ///
 /// The content of `key=@file` and `key=-` is decoded as text and loses its byte order mark.
-pub(crate) fn parse(arguments: &[String], stdin: impl Read) -> Result<Map<String, Value>, Failure> {
+pub(crate) fn parse(
+    arguments: &[String],
+    stdin: impl Input,
+) -> Result<Map<String, Value>, Failure> {
     parse_with(arguments, stdin, |bytes| input::decode(&bytes))
 }
 
 /// Like [`parse`], for a secret: the content of `key=@file` and `key=-` is kept byte for byte.
 pub(crate) fn parse_exact(
     arguments: &[String],
-    stdin: impl Read,
+    stdin: impl Input,
 ) -> Result<Map<String, Value>, Failure> {
     parse_with(arguments, stdin, |bytes| {
         let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
@@ -29,10 +52,10 @@ pub(crate) fn parse_exact(
 
 fn parse_with(
     arguments: &[String],
-    stdin: impl Read,
+    stdin: impl Input,
     decode_value: fn(Vec<u8>) -> io::Result<String>,
 ) -> Result<Map<String, Value>, Failure> {
-    let mut stdin = Some(stdin);
+    let (is_terminal, mut stdin) = (stdin.is_terminal(), Some(stdin));
     // `None` is standard input.
     let mut read = |file: Option<&str>, decode: fn(Vec<u8>) -> io::Result<String>| {
         let bytes = match (file, stdin.take_if(|_| file.is_none())) {
@@ -43,9 +66,7 @@ fn parse_with(
             }
             (None, None) => Err(io::Error::other("it can be used for one value only")),
         };
-        let source = file.unwrap_or(STDIN);
-        let text = bytes.and_then(decode);
-        text.map_err(|error| Failure::local(format!("cannot read {source}: {error}")))
+        bytes.and_then(decode)
     };
     let mut object = Map::new();
     // An unset shell variable in quotes leaves an empty argument.
@@ -53,14 +74,20 @@ fn parse_with(
         match argument.split_once('=') {
             _ if argument == "-" || argument.starts_with('@') => {
                 let file = argument.strip_prefix('@');
-                let json = read(file, |bytes| input::decode(&bytes))?;
-                object.extend(object_from(&json, file.unwrap_or(STDIN))?);
+                let source = file.unwrap_or(STDIN);
+                let json = read(file, |bytes| input::decode(&bytes))
+                    .map_err(|error| Failure::local(format!("cannot read {source}: {error}")))?;
+                object.extend(object_from(&json, source)?);
             }
             Some(("", _)) | None => return Err(malformed(argument)),
             Some((key, value)) => {
+                let failed = |error| Failure::local(format!("cannot read {STDIN}: {error}"));
                 let value = match value.strip_prefix('@') {
-                    None if value == "-" => read(None, decode_value)?,
-                    Some(path) => read(Some(path), decode_value)?,
+                    None if value == "-" && is_terminal => prompt(key).map_err(failed)?,
+                    None if value == "-" => read(None, decode_value).map_err(failed)?,
+                    Some(path) => {
+                        read(Some(path), decode_value).map_err(|it| unreadable(key, path, &it))?
+                    }
                     // A literal leading `@` is written `\@`.
                     None if value.starts_with("\\@") => value[1..].to_owned(),
                     None => value.to_owned(),
@@ -70,6 +97,15 @@ fn parse_with(
         }
     }
     Ok(object)
+}
+
+/// The name of a file that does not exist may be a secret that starts with `@`.
+fn unreadable(key: &str, path: &str, error: &io::Error) -> Failure {
+    Failure::local(if std::path::Path::new(path).exists() {
+        format!("cannot read {path}: {error}")
+    } else {
+        format!("cannot read the file for {key}: {error}; write a literal @ as '{key}=\\@...'")
+    })
 }
 
 const STDIN: &str = "standard input";
@@ -141,9 +177,14 @@ mod tests {
 
     #[test]
     fn errors_do_not_quote_the_secret() {
-        for arguments in
-            [&["canary"][..], &["=canary"], &["a=-", "b=-"], &["-"], &["@/no/such/file"]]
-        {
+        for arguments in [
+            &["canary"][..],
+            &["=canary"],
+            &["a=@canary"],
+            &["a=-", "b=-"],
+            &["-"],
+            &["@/no/such/file"],
+        ] {
             let message = read(arguments, "[\"canary\"").expect_err("a mistake");
             assert!(!message.contains("canary"), "{message}");
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::certificate;
 use super::destination::{self, Destination};
@@ -147,6 +147,11 @@ impl Output {
 
     fn write(&self, rendered: &Rendered) -> Result<Option<(CommandLine, Duration)>, Error> {
         let earlier = self.written.as_ref().map_or(&[][..], |written| &written.files);
+        let was_missing = |line| self.written.as_ref().is_some_and(|it| it.missing.contains(line));
+        for line in rendered.missing.iter().filter(|line| !was_missing(*line)) {
+            let advice = "check the key's name, and set error_on_missing_key to fail instead";
+            warn!("template {}:{line} printed <no value>; {advice}", self.name());
+        }
         let mut has_changed = self.written.as_ref().is_some_and(|written| written != rendered);
         for file in rendered.files.iter().filter(|file| !file.append || !earlier.contains(file)) {
             // The path may have been built from a secret.

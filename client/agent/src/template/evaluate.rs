@@ -10,7 +10,9 @@ use super::budget::{self, Budget};
 use super::functions::{self, Args};
 use super::heap::Heap;
 use super::value::{Map, Value};
-use super::{Lookup, OUTPUT_BYTES_MAX, Rendered, Template, bytes, secrets, write_to_file};
+use super::{
+    Lookup, OUTPUT_BYTES_MAX, Rendered, Template, bytes, references, secrets, write_to_file,
+};
 use crate::dependency::{Query, Stop};
 
 pub(super) fn run(template: &Template, lookup: Lookup<'_>) -> Result<Rendered, Stop> {
@@ -276,7 +278,8 @@ impl<'a> Evaluator<'a> {
 
     fn call(&mut self, name: &str, args: Args) -> Result<Value, Stop> {
         let options = &self.template.options;
-        if options.function_denylist.iter().any(|denied| matches_glob(denied, name)) {
+        let is_denied = |name| options.function_denylist.iter().any(|it| matches_glob(it, name));
+        if is_denied(name) || (name == "resolvedSecret" && is_denied("secret")) {
             return Err("disabled by function_denylist".to_owned().into());
         }
         let query = match name {
@@ -287,6 +290,7 @@ impl<'a> Evaluator<'a> {
             "file" if args.text(0)?.is_empty() => return Ok("".into()),
             "secret" if args.0.len() == 1 => Query::Read(secrets::path(args)?),
             "secret" => Query::Write(secrets::path(args)?, secrets::parameters(args)?),
+            "resolvedSecret" => return references::call(args, &mut |query| self.fetch(query)),
             "secrets" => Query::List(secrets::path(args)?),
             "pkiCert" => {
                 let destination = options.destination.clone();
@@ -305,6 +309,10 @@ impl<'a> Evaluator<'a> {
             }
             _ => return Ok(functions::call(name, args, &mut self.heap)?),
         };
+        self.fetch(query)
+    }
+
+    fn fetch(&mut self, query: Query) -> Result<Value, Stop> {
         if let Some(response) = self.responses.get(&query) {
             return Ok(response.clone());
         }
@@ -332,7 +340,10 @@ impl<'a> Evaluator<'a> {
         self.budget.add_walk(value)?;
         let text = value.printed();
         match value {
-            Value::Nil => self.write(b"<no value>"),
+            Value::Nil => {
+                self.output.missing.insert(self.line);
+                self.write(b"<no value>")
+            }
             // An action prints what a pointer points to.
             Value::Struct(_) => self.write(text.strip_prefix(b"&").unwrap_or(&text)),
             _ => self.write(&text),

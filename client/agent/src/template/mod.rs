@@ -12,12 +12,13 @@ mod formats;
 mod functions;
 mod heap;
 mod print;
+mod references;
 mod secrets;
 mod value;
 mod version;
 mod write_to_file;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -55,6 +56,8 @@ pub(crate) struct Options {
 pub(crate) struct Rendered {
     pub(crate) contents: Vec<u8>,
     pub(crate) files: Vec<ExtraFile>,
+    /// The lines of the template that printed `<no value>`.
+    pub(crate) missing: BTreeSet<usize>,
 }
 
 /// A call of `writeToFile`.

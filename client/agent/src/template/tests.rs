@@ -108,6 +108,7 @@ fn no_function_panics_or_quotes_its_arguments() {
     }
     let special = [
         "secret",
+        "resolvedSecret",
         "pkiCert",
         "executeTemplate",
         "scratch.MapSet",

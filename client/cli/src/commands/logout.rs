@@ -14,7 +14,7 @@ pub(crate) struct Logout {
     /// Only forget the token, which stays valid
     #[arg(long)]
     no_revoke: bool,
-    /// Revoke the token even if it is a root token
+    /// Revoke the token even if it is a root token or the last administrator's
     #[arg(long, conflicts_with = "no_revoke")]
     force: bool,
 }
@@ -48,13 +48,21 @@ impl Logout {
     }
 
     async fn revoke(&self, api: &Api) -> Result<(), Failure> {
-        if !self.force
-            && let Some(found) = api.read("auth/token/lookup-self", &BTreeMap::new()).await?
-            && found.data["policies"].as_array().is_some_and(|all| all.contains(&json!("root")))
-        {
+        if !self.force && is_irreplaceable(api).await? {
             let advice = "use -no-revoke to forget it, or -force to revoke it";
-            return Err(Failure::local(format!("no login can replace this root token; {advice}")));
+            return Err(Failure::local(format!(
+                "no login can replace this administrator's token; {advice}"
+            )));
         }
         api.write("revoking the token", "auth/token/revoke-self", &json!({})).await.map(drop)
     }
+}
+
+async fn is_irreplaceable(api: &Api) -> Result<bool, Failure> {
+    let token = api.read("auth/token/lookup-self", &BTreeMap::new()).await?.unwrap_or_default();
+    let is_root = token.data["policies"].as_array().is_some_and(|all| all.contains(&json!("root")));
+    let query = [("last_administrator".into(), "true".into())].into();
+    // Other servers lack the route.
+    let account = api.read("sys/account", &query).await.ok().flatten().unwrap_or_default();
+    Ok(is_root || account.data["last_administrator"] == true)
 }

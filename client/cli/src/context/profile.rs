@@ -87,6 +87,14 @@ impl Context {
         Ok(context)
     }
 
+    /// Downloads the server's CA, and trusts only that if it has this fingerprint.
+    pub(crate) async fn pin_ca(&mut self, fingerprint: &str) -> Result<(), Failure> {
+        let pem = Box::pin(self.tokenless_api().await?.client.fetch_ca(fingerprint)).await?;
+        self.global.ca_cert = Some(Profiles::store_ca(&self.config_directory()?, pem.as_bytes())?);
+        self.global.tls_skip_verify = Some(false);
+        Ok(())
+    }
+
     /// The name of the profile in use.
     pub(crate) fn profile_name(&self) -> Option<&str> {
         self.selection.name.as_deref()

@@ -1,27 +1,69 @@
-//! `conclave kv export`.
+//! `conclave kv export` and `conclave export`.
 
 use std::collections::BTreeMap;
 
 use clap::Args;
+use conclave_workstation::Project;
 
 use super::location::Location;
 use super::syntax::Syntax;
+use crate::commands::project_file::Selector;
+use crate::commands::references::{self, References, Targets};
+use crate::terminal::warn;
 use crate::{Context, Failure, Format, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Export {
     #[command(flatten)]
     location: Location,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ProjectExport {
+    /// Path of the secret [default: the project's]
+    #[arg(value_name = "PATH")]
+    path: Option<String>,
+    #[command(flatten)]
+    selector: Selector,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, Args)]
+struct Options {
     /// Syntax of the output; env suits shells and dotenv libraries, shell takes any value [default: that of -format, or env]
     #[arg(long, value_enum, ignore_case = true)]
     syntax: Option<Syntax>,
     /// Version to read [default: the latest]
     #[arg(long, value_name = "VERSION")]
     version: Option<u64>,
+    #[command(flatten)]
+    references: References,
 }
 
 impl Export {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        Box::pin(self.options.export(context, &self.location, None)).await
+    }
+}
+
+impl ProjectExport {
+    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (path, project) = self.selector.secret(context, self.path.as_deref())?;
+        Box::pin(self.options.export(context, &Location::of(&path), project.as_ref())).await
+    }
+}
+
+impl Options {
+    async fn export(
+        &self,
+        context: &Context,
+        location: &Location,
+        project: Option<&Project>,
+    ) -> Result<Output, Failure> {
+        let scope = self.references.scope(project)?;
         // The format variable is ignored: it must not change what a script passes to `eval`.
         let syntax = self.syntax.unwrap_or(match context.format_by_flag() {
             Format::Table => Syntax::Env,
@@ -29,15 +71,26 @@ impl Export {
             Format::Yaml => Syntax::Yaml,
         });
         context.refuse_wrapping()?;
-        self.location.check_name()?;
+        location.check_name()?;
         let api = context.api().await?;
-        let target = self.location.secret(&api).await?;
+        let target = location.secret(&api).await?;
         let path =
             if self.version.is_some() { target.versioned("data")? } else { target.path("data") };
         let query = self.version.map(|version| ("version".to_owned(), version.to_string()));
         let data = api.read(&path, &BTreeMap::from_iter(query)).await?.unwrap_or_default().data;
         let fields = if target.has_versions() { &data["data"] } else { &data };
-        let fields = fields.as_object().ok_or_else(|| Failure::no_value(&path))?;
-        syntax.render(fields.clone(), self.syntax.is_none())
+        let Some(fields) = fields.as_object() else {
+            return Err(target.no_value(&api, "data").await);
+        };
+        let fields = if let Some(scope) = &scope {
+            Targets::default()
+                .resolve(&api.client, scope, &target.display_path(), fields, None)
+                .await?
+        } else {
+            let strings = fields.iter().filter_map(|(key, value)| Some((key, value.as_str()?)));
+            references::unresolved(strings).iter().for_each(|warning| warn(warning));
+            fields.clone()
+        };
+        syntax.render(fields, self.syntax.is_none())
     }
 }

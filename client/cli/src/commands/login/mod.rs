@@ -4,7 +4,7 @@ mod mfa;
 mod oidc;
 
 use clap::Args;
-use conclave_workstation::SignIn;
+use conclave_workstation::{Invitation, SignIn};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -24,6 +24,9 @@ pub(crate) struct Login {
     /// missing [env: CONCLAVE_MFA]
     #[arg(long, value_name = "METHOD:CODE")]
     mfa: Vec<String>,
+    /// Download the server's CA, and trust it if it has this SHA-256 fingerprint
+    #[arg(long, value_name = "HEX")]
+    ca_fingerprint: Option<String>,
     /// Do not store the token
     #[arg(long)]
     no_store: bool,
@@ -36,8 +39,8 @@ pub(crate) struct Login {
     /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
-    /// A token, or the method's arguments as key=value, such as username=bob. Missing secrets are
-    /// prompted for. lookup=false stores a token without validating it
+    /// An invitation link, a token, or the method's arguments as key=value, such as username=bob.
+    /// Missing secrets are prompted for. lookup=false stores a token without validating it
     #[arg(value_name = "DATA")]
     data: Vec<String>,
 }
@@ -51,18 +54,51 @@ impl std::fmt::Debug for Login {
 impl Login {
     pub(crate) async fn run(&self, unprofiled: &Context) -> Result<Output, Failure> {
         let format = unprofiled.format()?;
-        let context = unprofiled.with_profile(true)?;
-        let (response, sign_in) = self.authenticate(&context).await?;
+        let link = self.invitation()?;
+        let mut context = match &link {
+            Some(link) => unprofiled.at(&link.address, &link.namespace)?,
+            None => unprofiled.with_profile(true)?,
+        };
+        let in_link = link.as_ref().and_then(|link| link.ca_fingerprint.as_ref());
+        if let Some(fingerprint) = self.ca_fingerprint.as_ref().or(in_link) {
+            context.pin_ca(fingerprint).await?;
+        }
+        let (response, sign_in) = match &link {
+            Some(link) => {
+                let it = Box::pin(super::people::accept::accept(&context, &link.token)).await?;
+                (
+                    it.response,
+                    SignIn { method: "userpass".into(), path: it.mount, username: it.username },
+                )
+            }
+            None => Box::pin(self.authenticate(&context)).await?,
+        };
+        let welcome =
+            format!("You are logged in to {} as {}.\n", context.node_address()?, sign_in.username);
         context.save_last_write();
         let (mut output, profile) = self.finish(&response, sign_in, format, &context)?;
         if let Some(name) = profile {
             unprofiled.of_profile(&name)?.find_member().await;
+            if link.is_some() && format.is_table() && self.field.is_none() && !self.no_print {
+                output.text = welcome;
+            }
             if context.profile().is_none() && !self.no_print {
                 output.notes += &format!("Saved the profile {name}, which later commands use.\n");
                 output.notes += &super::profile::overrides(unprofiled, &name);
             }
         }
         Ok(output)
+    }
+
+    fn invitation(&self) -> Result<Option<Invitation>, Failure> {
+        let link = Invitation::parse(self.data.first().map_or("", String::as_str))?;
+        let has_method = self.method.is_some() || self.path.is_some() || !self.mfa.is_empty();
+        if link.is_some() && (has_method || self.data.len() > 1) {
+            return Err(Failure::local(
+                "an invitation link takes no -method, -path, -mfa or other argument".into(),
+            ));
+        }
+        Ok(link)
     }
 
     async fn authenticate(&self, context: &Context) -> Result<(Response, SignIn), Failure> {

@@ -27,6 +27,14 @@ impl Files {
         }
     }
 
+    /// Removes the files of a command that has exited.
+    pub(super) fn clear(&mut self) -> io::Result<()> {
+        self.descriptors.clear();
+        #[cfg(target_os = "linux")]
+        self.mount.as_ref().map_or(Ok(()), PrivateMount::clear)?;
+        Ok(())
+    }
+
     /// Returns the path at which a child process can read `content`.
     pub(super) fn add(&mut self, name: &str, content: &[u8]) -> io::Result<PathBuf> {
         #[cfg(target_os = "linux")]

@@ -22,12 +22,10 @@ impl Mask {
     /// Masks each value, its lines, which programs often indent, and its base64 and hex forms.
     pub(super) fn new(values: &[String]) -> Self {
         let (mut texts, mut encoded) = (BTreeSet::new(), BTreeSet::new());
-        for value in values.iter().filter(|value| !value.trim().is_empty()) {
+        for value in values.iter().filter(|value| Self::covers(value)) {
             let lines = value.lines().map(str::trim).filter(|line| line.len() >= PART_BYTES_MIN);
             texts.extend(lines.chain([value.trim()]));
-            if value.trim().len() >= PART_BYTES_MIN {
-                encoded.extend([value.as_str(), value.trim()].into_iter().flat_map(binary_forms));
-            }
+            encoded.extend([value.as_str(), value.trim()].into_iter().flat_map(binary_forms));
         }
         let texts = texts.into_iter().map(|text| Pattern::new(text, false));
         let patterns: Vec<_> =
@@ -39,6 +37,11 @@ impl Mask {
             }
         }
         Self { patterns, by_first_byte, pending: Vec::new(), hidden: 0 }
+    }
+
+    /// Whether a value is long enough to be masked.
+    pub(super) fn covers(value: &str) -> bool {
+        value.trim().len() >= PART_BYTES_MIN
     }
 
     /// Takes the next bytes and returns those that can be written now.
@@ -90,7 +93,7 @@ fn binary_forms(value: &str) -> Vec<String> {
     [forms, url_safe, vec![hex::encode(value), hex::encode_upper(value)]].concat()
 }
 
-/// Shorter lines and encoded values, such as the braces of a JSON document, are too common to mask.
+/// Shorter values and lines, such as `1` or the braces of a JSON document, are too common to mask.
 const PART_BYTES_MIN: usize = 4;
 
 #[cfg(test)]

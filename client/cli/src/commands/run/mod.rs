@@ -4,30 +4,51 @@ mod files;
 mod mask;
 #[cfg(target_os = "linux")]
 mod namespace;
+mod offline;
 mod pattern;
+mod plan;
 mod process;
 mod reference;
+mod restart;
 mod secrets;
+mod source;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
-use conclave_agent::child::Signals;
+use conclave_agent::child::{self, Signals};
 use conclave_sdk::Login;
+use conclave_workstation::ProcessTree;
 use tokio::process::Command;
 
 use super::login;
+use super::project_file::Selector;
+use super::references::References;
 use crate::terminal::warn;
 use crate::{Context, Failure, Output, values};
 use files::Files;
 use mask::Mask;
+use offline::Offline;
+use plan::{Plan, Values};
 use reference::{Delivery, Reference};
 use secrets::Secrets;
+use source::Source;
 
 #[derive(Args)]
 pub(crate) struct Run {
+    #[command(flatten)]
+    selector: Selector,
+    /// Restart the command when a KV secret changes
+    #[arg(long)]
+    watch: bool,
+    /// Keep an encrypted copy, and use it while the server is unreachable [env:
+    /// CONCLAVE_OFFLINE_PASSPHRASE]
+    #[arg(long, conflicts_with_all = ["method", "token_env"])]
+    offline: bool,
+    #[command(flatten)]
+    references: References,
     /// Set a variable to a field of a secret; a PATH alone sets one variable per field
     #[arg(long, value_name = "NAME=PATH#FIELD")]
     env: Vec<String>,
@@ -75,39 +96,85 @@ impl Run {
             return Ok(Output::silent().with_code(u8::from(!files::probe())));
         }
         context.refuse_wrapping()?;
-        let mut command = self.command()?;
-        let references = reference::collect(&self.secrets, &self.env, &self.file)?;
-        if references.is_empty() && self.token_env.is_none() {
-            return Err(Failure::local("no secrets specified; use -env, -file or -secrets".into()));
-        }
+        self.command()?;
+        let plan = self.plan(context)?;
         let login = self.login(context)?;
         let token = if login.is_none() { context.token()? } else { None };
-        let has_files = references.iter().any(|reference| reference.delivery == Delivery::File);
+        let offline = self.offline.then(|| Offline::new(context, &plan)).transpose()?;
+        let has_files = plan.references.iter().any(|it| it.delivery == Delivery::File);
         // This must precede the first request, whose name lookup starts a thread.
         let mut files = Files::new(has_files && !self.no_mount_namespace);
-        let mut secrets = Secrets::new(context.client().await?, token);
+        let secrets = Secrets::new(context.client().await?, token);
+        let mut source = Source { context, plan, secrets, offline };
         let mut signals = Signals::listen()
             .map_err(|error| Failure::local(format!("cannot handle signals: {error}")))?;
 
-        let result = async {
-            let provide = async {
-                secrets.log_in(login).await?;
-                self.provide(&references, &mut secrets, &mut files, &mut command).await
-            };
-            let values = tokio::select! {
-                values = provide => values?,
-                code = process::interruption(&mut signals) => return Ok(code),
-            };
-            process::supervise(command, self.mask.then(|| Mask::new(&values)), &mut signals).await
-        }
-        .await;
+        let result = Box::pin(self.supervise(login, &mut source, &mut files, &mut signals)).await;
 
         drop(files);
         tokio::select! {
-            () = secrets.revoke() => {}
-            _ = process::interruption(&mut signals) => warn("interrupted while revoking leases"),
+            () = source.secrets.revoke() => {}
+            _ = signals.interruption() => warn("interrupted while revoking leases"),
         }
         result.map(|code| Output::silent().with_code(code))
+    }
+
+    /// A command line that names its own secrets uses the project file only with `-e`.
+    fn plan(&self, context: &Context) -> Result<Plan, Failure> {
+        let mut references = reference::collect(&self.secrets, &self.env, &self.file)?;
+        let is_explicit = !references.is_empty() || self.token_env.is_some();
+        if self.selector.environment.is_none() && (is_explicit || !self.secrets.is_empty()) {
+            let (scope, overrides) = (self.references.scope(None)?, BTreeMap::new());
+            let empty =
+                || Failure::local("no secrets specified; the -secrets file is empty".into());
+            return is_explicit.then_some(Plan { references, scope, overrides }).ok_or_else(empty);
+        }
+        let project = self.selector.project(context, "use -env, -file or -secrets")?;
+        let secret = Reference::parse(None, &project.secret()?, Delivery::Default);
+        references.insert(0, secret.map_err(Failure::local)?);
+        let overrides = project.overrides()?.into_iter().collect();
+        Ok(Plan { references, scope: self.references.scope(Some(&project))?, overrides })
+    }
+
+    /// Runs the command, with `-watch` repeatedly, and returns its last exit code.
+    async fn supervise(
+        &self,
+        login: Option<Login>,
+        source: &mut Source<'_>,
+        files: &mut Files,
+        signals: &mut Signals,
+    ) -> Result<u8, Failure> {
+        let start = async {
+            source.secrets.log_in(login).await?;
+            let values = source.first().await?;
+            if source.secrets.token.is_some() && (self.watch || self.token_env.is_some()) {
+                source.secrets.keep_token().await;
+            }
+            Ok::<_, Failure>(values)
+        };
+        let mut values = tokio::select! {
+            values = Box::pin(start) => values?,
+            code = signals.interruption() => return Ok(code),
+        };
+        let mut tree =
+            self.watch.then(ProcessTree::new).transpose().map_err(|error| {
+                Failure::local(format!("-watch cannot list processes: {error}"))
+            })?;
+        loop {
+            let token = source.secrets.token.as_ref();
+            let command = self.provide(&values, token, files)?;
+            let mask = self.mask.then(|| mask(&values, token));
+            let wait = async |child: &mut _| match &mut tree {
+                Some(tree) => {
+                    restart::wait(child, tree, signals, Box::pin(source.changed(&values))).await
+                }
+                None => Ok((child::wait(child, signals).await?, None)),
+            };
+            values = match process::supervise(command, mask, wait).await? {
+                (code, None) => return Ok(code),
+                (_, Some(changed)) => changed,
+            };
+        }
     }
 
     fn command(&self) -> Result<Command, Failure> {
@@ -115,7 +182,7 @@ impl Run {
             Failure::local("no command specified; put -- before the command".into())
         })?;
         let mut command = Command::new(program);
-        command.args(arguments);
+        command.args(arguments).env_remove(offline::PASSPHRASE);
         // With the login's credentials, the command could get a token that outlives it.
         for (name, variable) in self.settings.iter().filter_map(|setting| setting.split_once('=')) {
             if name.ends_with("_env") {
@@ -143,37 +210,43 @@ impl Run {
         }
     }
 
-    /// Reads the secrets and sets the command's variables. Returns the values to mask.
-    async fn provide(
+    /// The command with its variables and files.
+    fn provide(
         &self,
-        references: &[Reference],
-        secrets: &mut Secrets,
+        values: &Values,
+        token: Option<&String>,
         files: &mut Files,
-        command: &mut Command,
-    ) -> Result<Vec<String>, Failure> {
-        let mut variables = BTreeMap::new();
-        for reference in references {
-            for (name, value) in reference.select(secrets.read(reference).await?)? {
-                variables.insert(name, (reference.delivery, value));
-            }
-        }
-        if let Some(name) = &self.token_env {
-            let token = secrets.token.clone();
-            let token =
-                token.ok_or_else(|| Failure::local("-token-env requires a token".into()))?;
-            variables.insert(name.clone(), (Delivery::Variable, token));
-            secrets.keep_token().await;
-        }
-        for (name, (delivery, value)) in &variables {
+    ) -> Result<Command, Failure> {
+        let mut command = self.command()?;
+        files
+            .clear()
+            .map_err(|error| Failure::local(format!("cannot replace the files: {error}")))?;
+        for (name, (delivery, value)) in &values.variables {
             if *delivery == Delivery::File {
                 let failed =
                     |error| Failure::local(format!("cannot create the file {name}: {error}"));
                 command.env(name, files.add(name, value.as_bytes()).map_err(failed)?);
             } else {
-                conclave_dotenv::check_variable(name, value).map_err(Failure::local)?;
                 command.env(name, value);
             }
         }
-        Ok(variables.into_values().map(|(_, value)| value).chain(secrets.token.clone()).collect())
+        if let Some(name) = &self.token_env {
+            let token =
+                token.ok_or_else(|| Failure::local("-token-env requires a token".into()))?;
+            conclave_dotenv::check_variable(name, token).map_err(Failure::local)?;
+            command.env(name, token);
+        }
+        Ok(command)
     }
+}
+
+fn mask(values: &Values, token: Option<&String>) -> Mask {
+    let variables = values.variables.iter().map(|(name, (_, value))| (name.as_str(), value));
+    let short = variables.clone().filter(|(_, it)| !it.trim().is_empty() && !Mask::covers(it));
+    let short = Vec::from_iter(short.map(|(name, _)| name));
+    if !short.is_empty() {
+        warn(&format!("too short to mask: {}", short.join(", ")));
+    }
+    let all = variables.map(|(_, value)| value).chain(&values.parts).chain(token);
+    Mask::new(&Vec::from_iter(all.cloned()))
 }

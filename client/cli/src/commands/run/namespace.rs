@@ -51,6 +51,10 @@ impl PrivateMount {
         Ok(Self(directory))
     }
 
+    pub(super) fn clear(&self) -> io::Result<()> {
+        fs::read_dir(self.0.path())?.try_for_each(|entry| fs::remove_file(entry?.path()))
+    }
+
     pub(super) fn add(&self, name: &str, content: &[u8]) -> io::Result<PathBuf> {
         let path = self.0.path().join(name);
         File::options().write(true).create_new(true).mode(0o400).open(&path)?.write_all(content)?;

@@ -4,33 +4,32 @@ use std::io::{self, ErrorKind, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
-use conclave_agent::child::{self, Signals};
-use rustix::process::Signal;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
 use super::mask::Mask;
 use crate::Failure;
 
-/// Returns the exit code as a shell reports it, including 126 and 127 for a failed start.
-pub(super) async fn supervise(
+/// Returns the exit code as a shell reports it, including 126 and 127 for a failed start. `wait`
+/// waits for the exit, and may return more.
+pub(super) async fn supervise<T>(
     mut command: Command,
     mask: Option<Mask>,
-    signals: &mut Signals,
-) -> Result<u8, Failure> {
+    wait: impl AsyncFnOnce(&mut Child) -> io::Result<(u8, Option<T>)>,
+) -> Result<(u8, Option<T>), Failure> {
     if mask.is_some() {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
     }
     let mut child = match command.spawn() {
         Ok(child) => child,
-        Err(error) => return Ok(report_failed_start(&command, &error)),
+        Err(error) => return Ok((report_failed_start(&command, &error), None)),
     };
     let (stop, stopped) = watch::channel(());
     let stdout = relay(child.stdout.take().zip(mask.clone()), io::stdout, stopped.clone());
     let stderr = relay(child.stderr.take().zip(mask), io::stderr, stopped);
     let exit = async move {
-        let code = child::wait(&mut child, signals).await;
+        let code = wait(&mut child).await;
         #[expect(clippy::disallowed_methods, reason = "the CLI runs in real time")]
         let _ = tokio::time::timeout(OUTPUT_GRACE, stop.closed()).await;
         drop(stop);
@@ -44,16 +43,6 @@ pub(super) async fn supervise(
             Err(Failure::local(format!("cannot write the command's output: {error}")))
         }
         _ => Ok(code),
-    }
-}
-
-/// Waits for a signal that asks this process to stop, and returns the matching exit code.
-pub(super) async fn interruption(signals: &mut Signals) -> u8 {
-    loop {
-        let signal = signals.next().await;
-        if [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM].contains(&signal) {
-            return 128 + signal.as_raw() as u8;
-        }
     }
 }
 

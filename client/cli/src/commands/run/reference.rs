@@ -7,17 +7,20 @@ use serde_json::{Map, Value};
 
 use crate::{Failure, input, numbers, path};
 
+#[derive(Debug)]
 pub(super) struct Reference {
     /// Without a name, each selected field becomes a variable of its own name.
     name: Option<String>,
     pub(super) delivery: Delivery,
     pub(super) path: String,
     pub(super) query: BTreeMap<String, String>,
-    field: Option<String>,
+    pub(super) field: Option<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) enum Delivery {
+    /// A variable of the project, which an inherited one overrides.
+    Default,
     Variable,
     File,
 }
@@ -59,14 +62,20 @@ pub(super) fn collect(
 
 impl Reference {
     /// An invalid target is not quoted, because it may be a secret that was put there by mistake.
-    fn parse(name: Option<&str>, target: &str, delivery: Delivery) -> Result<Self, String> {
+    pub(super) fn parse(
+        name: Option<&str>,
+        target: &str,
+        delivery: Delivery,
+    ) -> Result<Self, String> {
         name.map_or(Ok(()), |name| conclave_dotenv::check_variable(name, ""))?;
         let (target, field) = target.split_once('#').map_or((target, None), |(a, b)| (a, Some(b)));
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let path = path::normalize(path);
         if !path.contains('/') || target.contains("://") || field == Some("") {
             let name = name.unwrap_or("NAME");
-            return Err(format!("invalid reference; use {name}=MOUNT/PATH#FIELD"));
+            return Err(format!(
+                "invalid reference; use {name}=MOUNT/PATH#FIELD, or put {name}=VALUE before `conclave run`"
+            ));
         }
         let query = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         Ok(Self { name: name.map(Into::into), delivery, path, query, field: field.map(Into::into) })
@@ -79,7 +88,10 @@ impl Reference {
     ) -> Result<Vec<(String, String)>, Failure> {
         let variable = |(name, value): (&String, &Value)| {
             conclave_dotenv::check_variable(name, "").map_err(|problem| {
-                Failure::local(format!("{problem}; use NAME={}#FIELD", self.path))
+                Failure::local(format!(
+                    "{problem}; rename the key, or use NAME={}#FIELD",
+                    self.path
+                ))
             })?;
             Ok((name.clone(), numbers::to_env_value(value)))
         };

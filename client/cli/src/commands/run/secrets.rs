@@ -2,25 +2,31 @@
 
 use std::collections::BTreeMap;
 
-use conclave_sdk::{Client, ErrorCode, Hold, Keeper, Login, Mount, Operation};
+use conclave_sdk::{Client, Hold, Keeper, Login, Mount, Operation, Token};
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
 use super::reference::Reference;
+use crate::commands::references::read_failure;
 use crate::terminal::warn;
 use crate::{Failure, numbers};
 
 pub(super) struct Secrets {
-    client: Client,
+    pub(super) client: Client,
     pub(super) token: Option<String>,
     /// Whether the token was created for this run and can be revoked.
     owns_token: bool,
     renews_token: bool,
     mounts: Vec<Mount>,
     /// By API path and query, so that all fields of a dynamic secret come from one lease.
-    fields: BTreeMap<(String, BTreeMap<String, String>), Map<String, Value>>,
+    fields: BTreeMap<(String, BTreeMap<String, String>), Secret>,
     leases: Vec<String>,
     renewals: JoinSet<()>,
+}
+
+struct Secret {
+    fields: Map<String, Value>,
+    is_kv: bool,
 }
 
 impl Secrets {
@@ -54,10 +60,8 @@ impl Secrets {
         reference: &Reference,
     ) -> Result<&Map<String, Value>, Failure> {
         let Reference { path, query, .. } = reference;
-        let failed = |error: conclave_sdk::Error| match error.code() {
-            Some(ErrorCode::NotFound) => Failure::no_value(path),
-            _ => failed(&format!("reading {path}"), error),
-        };
+        let has_token = self.token.is_some();
+        let failed = |error| read_failure(path, has_token, error);
         let mount = self.mount_of(path).await.map_err(failed)?;
         let key = (mount.data_path(path), query.clone());
         if !self.fields.contains_key(&key) {
@@ -75,9 +79,28 @@ impl Secrets {
             let data = numbers::parse(&response.data).unwrap_or_default();
             let fields = if mount.kv_version == Some(2) { &data["data"] } else { &data };
             let fields = fields.as_object().ok_or_else(|| Failure::no_value(path))?;
-            self.fields.insert(key.clone(), fields.clone());
+            self.fields.insert(
+                key.clone(),
+                Secret { fields: fields.clone(), is_kv: mount.kv_version.is_some() },
+            );
         }
-        Ok(&self.fields[&key])
+        Ok(&self.fields[&key].fields)
+    }
+
+    /// Makes the next read of a KV secret a request. Reading another secret could issue a credential.
+    pub(super) fn forget_kv(&mut self) {
+        self.fields.retain(|_, secret| !secret.is_kv);
+    }
+
+    pub(super) fn is_only_kv(&self) -> bool {
+        self.fields.values().all(|secret| secret.is_kv)
+    }
+
+    /// Continues with this run's token on another client's nodes.
+    pub(super) fn reconnect(&mut self, client: &Client) {
+        if let Some(Ok(client)) = self.token.as_ref().map(|it| client.with_token(&Token::new(it))) {
+            self.client = client;
+        }
     }
 
     async fn mount_of(&mut self, path: &str) -> Result<Mount, conclave_sdk::Error> {

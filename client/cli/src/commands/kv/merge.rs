@@ -1,0 +1,50 @@
+//! `conclave import`. Unlike `kv import`, it keeps the secret's other keys.
+
+use clap::Args;
+
+use super::import_file;
+use super::location::Location;
+use super::syntax::Syntax;
+use super::update::Update;
+use crate::commands::project_file::Selector;
+use crate::{Context, Failure, Output};
+
+#[derive(Debug, Args)]
+pub(crate) struct Merge {
+    /// The secret's path, unless it is the project's; then the file, or - for standard input
+    #[arg(value_name = "[PATH] FILE", required = true)]
+    arguments: Vec<String>,
+    #[command(flatten)]
+    selector: Selector,
+    /// Syntax of the file [default: detected from its name or content]
+    #[arg(long, value_enum, ignore_case = true)]
+    syntax: Option<Syntax>,
+    /// List the keys that would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Merge {
+    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (path, file) = match &self.arguments[..] {
+            [file] => (None, file),
+            [path, file] => (Some(path.as_str()), file),
+            _ => return Err(Failure::local("specify one file, after an optional path".into())),
+        };
+        let (path, _) = self.selector.secret(context, path)?;
+        let new = import_file::read(file, self.syntax)?;
+        let mut update = Update::begin(context, &Location::of(&path)).await?;
+        if self.dry_run {
+            let summary = update.summary(&update.fields.clone().into_iter().chain(new).collect());
+            return Ok(Output::message(
+                context.format()?,
+                &format!("Dry run for {path}: {summary}"),
+            ));
+        }
+        let saved = update.commit(|fields| {
+            fields.extend(new.clone());
+            Ok(())
+        });
+        saved.await
+    }
+}

@@ -1,0 +1,102 @@
+//! Changes some keys of a secret without losing a concurrent write.
+
+use std::collections::BTreeMap;
+
+use conclave_sdk::ErrorCode;
+use serde_json::{Map, Value};
+
+use super::location::{Location, Target};
+use super::put;
+use crate::{Api, Context, Failure, Format, Output};
+
+/// A secret as it was last read.
+pub(super) struct Update {
+    api: Api,
+    target: Target,
+    format: Format,
+    /// Empty if the secret does not exist.
+    pub(super) fields: Map<String, Value>,
+    version: u64,
+    is_deleted: bool,
+}
+
+impl Update {
+    pub(super) async fn begin(context: &Context, location: &Location) -> Result<Self, Failure> {
+        location.check_name()?;
+        let (format, api) = (context.format()?, context.api().await?);
+        let target = location.secret(&api).await?;
+        let mut update =
+            Self { api, target, format, fields: Map::new(), version: 0, is_deleted: false };
+        update.read().await?;
+        if update.version == 0
+            && update.fields.is_empty()
+            && update.api.explains(&update.target.path("data"), "folder").await
+        {
+            let path = update.target.display_path();
+            return Err(Failure::local(format!(
+                "{path} is a folder; see `conclave kv list {path}`"
+            )));
+        }
+        Ok(update)
+    }
+
+    /// Writes the result of `change`, which runs again if another write comes first.
+    pub(super) async fn commit(
+        &mut self,
+        mut change: impl FnMut(&mut Map<String, Value>) -> Result<(), Failure>,
+    ) -> Result<Output, Failure> {
+        let path = self.target.display_path();
+        for _ in 0..ATTEMPTS_MAX {
+            // The user may have spent a long time at a prompt or in an editor.
+            self.read().await?;
+            let mut fields = self.fields.clone();
+            change(&mut fields)?;
+            let summary = self.summary(&fields);
+            let cas = self.target.has_versions().then_some(self.version);
+            match put::write(&self.api, &self.target, fields, cas).await {
+                Err(failure) if failure.code() == Some(ErrorCode::CasMismatch) => {}
+                Err(failure) => return Err(failure),
+                Ok(response) => {
+                    let output = if self.format.is_table() {
+                        Output::new(format!("Saved {path}: {summary}\n"))
+                            .with_notes(&response.warning_text())
+                    } else {
+                        Output::document(self.format, &response.envelope())
+                    };
+                    return Ok(output.with_notes(if self.is_deleted { DELETED } else { "" }));
+                }
+            }
+        }
+        Err(Failure::Server(format!("{path} keeps changing; nothing was saved")))
+    }
+
+    async fn read(&mut self) -> Result<(), Failure> {
+        let found = self.api.read_even_absent(&self.target.path("data"), &BTreeMap::new()).await?;
+        let data = found.unwrap_or_default().data;
+        let fields = if self.target.has_versions() { &data["data"] } else { &data };
+        self.fields = fields.as_object().cloned().unwrap_or_default();
+        self.version = data["metadata"]["version"].as_u64().unwrap_or(0);
+        self.is_deleted = self.version > 0 && fields.is_null();
+        Ok(())
+    }
+
+    /// Names the keys that differ in `new`.
+    pub(super) fn summary(&self, new: &Map<String, Value>) -> String {
+        let mut changes = BTreeMap::<_, Vec<String>>::new();
+        for key in new.keys().chain(self.fields.keys().filter(|key| !new.contains_key(*key))) {
+            let verb = match (self.fields.get(key), new.get(key)) {
+                (None, _) => "added",
+                (_, None) => "removed",
+                (old, new) if old == new => continue,
+                _ => "changed",
+            };
+            changes.entry(verb).or_default().push(key.escape_debug().to_string());
+        }
+        let parts =
+            Vec::from_iter(changes.iter().map(|(verb, it)| format!("{verb} {}", it.join(", "))));
+        if parts.is_empty() { "no key changed".into() } else { parts.join("; ") }
+    }
+}
+
+const ATTEMPTS_MAX: usize = 20;
+const DELETED: &str = "warning: the previous version was deleted, so its keys were not kept\n";

@@ -1,0 +1,83 @@
+//! Which variables a command gets, and which source of each one wins.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_references::Scope;
+use conclave_workstation::is_client_setting;
+use serde::{Deserialize, Serialize};
+
+use super::reference::{Delivery, Reference};
+use super::secrets::Secrets;
+use crate::Failure;
+use crate::commands::references::{self, Targets};
+
+pub(super) struct Plan {
+    /// A later one wins. The project's secret is the first.
+    pub(super) references: Vec<Reference>,
+    pub(super) scope: Option<Scope>,
+    /// From the project's file of personal overrides.
+    pub(super) overrides: BTreeMap<String, String>,
+}
+
+/// What was read from the cluster.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Values {
+    pub(super) variables: BTreeMap<String, (Delivery, String)>,
+    /// The values that references have inserted, which are also masked on their own.
+    pub(super) parts: BTreeSet<String>,
+    /// The secrets that were read.
+    pub(super) paths: BTreeSet<String>,
+}
+
+impl Plan {
+    pub(super) async fn read(&self, secrets: &mut Secrets) -> Result<Values, Failure> {
+        let (mut values, mut targets) = (Values::default(), Targets::default());
+        for reference in &self.references {
+            let Reference { path, field, delivery, .. } = reference;
+            let mut fields = Box::pin(secrets.read(reference)).await?.clone();
+            if let Some(scope) = &self.scope {
+                fields = targets
+                    .resolve(&secrets.client, scope, path, &fields, field.as_deref())
+                    .await?;
+            }
+            for (name, value) in reference.select(&fields)? {
+                if *delivery != Delivery::File {
+                    conclave_dotenv::check_variable(&name, &value).map_err(Failure::local)?;
+                }
+                values.variables.insert(name, (*delivery, value));
+            }
+            values.paths.insert(path.clone());
+        }
+        values.paths.extend(targets.secrets.into_keys());
+        Ok(Values { parts: targets.values, ..values })
+    }
+
+    /// Lets the inherited variables, and then the overrides, win over the project's secret. Returns
+    /// warnings.
+    pub(super) fn apply_overrides(&self, values: &mut Values) -> Vec<String> {
+        let (mut warnings, mut inherited) = (Vec::new(), Vec::new());
+        for (name, value) in &self.overrides {
+            if values.variables.get(name).is_none_or(|it| it.0 == Delivery::Default) {
+                values.variables.insert(name.clone(), (Delivery::Default, value.clone()));
+            }
+        }
+        values.variables.retain(|name, (delivery, value)| {
+            match std::env::var_os(name) {
+                _ if *delivery != Delivery::Default => return true,
+                Some(own) if own == **value => return true,
+                Some(_) => inherited.push(name.clone()),
+                None if is_client_setting(name) => warnings.push(format!(
+                    "{name} is skipped, because it could send your token elsewhere; pass it with -env"
+                )),
+                None => return true,
+            }
+            false
+        });
+        if !inherited.is_empty() {
+            warnings.push(format!("your shell's variables override {}", inherited.join(", ")));
+        }
+        let all = values.variables.iter().map(|(name, (_, value))| (name, value.as_str()));
+        warnings.extend(references::unresolved(all).filter(|_| self.scope.is_none()));
+        warnings
+    }
+}

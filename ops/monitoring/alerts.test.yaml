@@ -128,6 +128,18 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclaveIssuerExpiring"}', value: 1 }
           - { labels: '{alertname="ConclaveSealFailing"}', value: 1 }
+  # A short-lived certificate raises no alert while it is being renewed.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_tls_certificate_remaining_seconds{job="conclave", instance="a"}', values: 3600x40 }
+      - { series: 'conclave_tls_certificate_warning{job="conclave", instance="a"}', values: 0x20 1x20 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 20m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="ConclaveCertificateExpiring"}', value: 1 }
+          - { labels: '{alertname="ConclaveCertificateWarning"}', value: 1 }
   # A new cluster has an hour to create its recovery shares.
   - interval: 1m
     input_series:

@@ -180,6 +180,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} cannot revoke {{ $value }} credentials; run `conclave lease failing`."
+      - alert: ConclaveCertificateWarning
+        expr: conclave_tls_certificate_warning == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            The TLS certificate of {{ $labels.instance }} expires soon or cannot be renewed; run `conclave status`.
+      - alert: ConclaveCertificateExpiring
+        expr: conclave_tls_certificate_remaining_seconds < 3 * 86400 and conclave_tls_certificate_warning == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
       - alert: ConclavePanics
         expr: increase(conclave_panics_total[10m]) > 0
         labels: { severity: warning }

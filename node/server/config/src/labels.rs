@@ -30,6 +30,10 @@ pub(crate) fn check_tiebreaker(root: &Section, config: &NodeConfig) -> Result<()
             return Err(root.unsupported(key, "a tiebreaker never has a key; remove this block"));
         }
     }
+    if config.auto_tls.is_some() {
+        let reason = "a tiebreaker cannot read the CA of `tls_auto`; set `tls_cert_file` instead";
+        return Err(root.unsupported("listener", reason));
+    }
     if config.storage.kind != StorageKind::Raft || config.storage.join_as_non_voter {
         let reason = "a tiebreaker needs `storage \"raft\"` without `retry_join_as_non_voter`";
         return Err(root.unsupported("storage", reason));

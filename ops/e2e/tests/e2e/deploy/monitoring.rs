@@ -41,9 +41,11 @@ fn a_node_exports_every_metric_that_they_use() {
         let name = expected.take(&*format!("conclave_{event}_total")).unwrap();
         run(Command::new("grep").args(["-rqF", &format!("!(\"{name}\"")]).arg(repository("node")));
     }
-    // These need an automatic seal, a PKI mount and a region.
+    // These need an automatic seal, TLS, a PKI mount and a region.
     for name in [
         "conclave_seal_healthy",
+        "conclave_tls_certificate_warning",
+        "conclave_tls_certificate_remaining_seconds",
         "conclave_pki_issuers_expiring",
         "conclave_region_lag_seconds",
         "conclave_region_healthy_members",

@@ -39,6 +39,7 @@ fn sudo_routes_are_refused_without_sudo() {
         ("sys/config/cors", Operation::Delete),
         ("sys/rotate", Operation::Write),
         ("sys/rotate/root", Operation::Write),
+        ("sys/rotate/tls-ca", Operation::Write),
         ("sys/rotate/names", Operation::Write),
         ("sys/rotate/names", Operation::Read),
         ("sys/plugins/catalog/secret", Operation::List),

@@ -70,7 +70,7 @@ flow("onboard a person and a group", async (tab) => {
   await tab.press("Give access anyway");
   const person = await tab.another();
   await person.page.goto(await tab.snippet("Link"));
-  await person.submit({ "New password": "three long words ", "Repeat the password": "three long words " });
+  await person.submit({ "New password": "three long words", "Repeat the password": "three long words" });
   await person.follow("secret/design/", "New secret");
   await person.submit({ Path: "design/fonts", Key: "license", Value: "1" }, "Save");
   await person.see("Version 1,");

@@ -1,7 +1,7 @@
 // Each flow has its own namespace, and so its own team.
 import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
-import { api, flow } from "./support.js";
+import { api, flow, shell } from "./support.js";
 
 const PASSWORD = "correct horse battery";
 const passwords = (password = PASSWORD) => ({ "New password": password, "Repeat the password": password });
@@ -57,7 +57,7 @@ flow("people: invite, change roles, remove, and reuse the name", async (tab) => 
   await api("acme/secret/data/shop/prod", { data: { STRIPE_KEY: "live" } });
   await tab.auditSizes("team-home");
   await tab.follow(/^Invite a person/);
-  await tab.fill({ Username: " Ben", dev: "Read and write", staging: "Read" });
+  await tab.fill({ Username: " Ben", dev: "Write", staging: "Read" });
   await tab.auditSizes("invite");
   await tab.press("Create invitation");
   const ben = await openLink(tab);
@@ -93,7 +93,13 @@ flow("people: invite, change roles, remove, and reuse the name", async (tab) => 
   await ben.page.reload();
   await ben.see("Your session has expired");
 
-  const namesake = await invite(tab, { Username: "ben" });
+  const replaced = await invite(tab, { Username: "ben" });
+  await tab.follow("Done");
+  await tab.row("Invited").getByRole("link").click();
+  await tab.press("New invitation");
+  const namesake = await openLink(tab);
+  await replaced.submit(passwords());
+  await replaced.see("not valid");
   await namesake.submit(passwords());
   await namesake.see("You have no secrets yet");
 });
@@ -131,8 +137,9 @@ flow("people: own password, a required second factor, and a reset", async (tab) 
   await tab.top.getByRole("alert").waitFor();
   await tab.submit({ "Current password": PASSWORD });
   await tab.press("Set up");
-  const secret = await enroll(tab);
+  await tab.see("Scan this");
   await tab.audit("enroll");
+  const secret = await enroll(tab);
   await tab.submit({ "Current password": Password });
   await tab.see("Replace device");
 
@@ -161,4 +168,25 @@ flow("people: own password, a required second factor, and a reset", async (tab) 
   await tab.submit({ Username: "anna", Password });
   await tab.submit({ "Code from authenticator": totp(secret, 1) });
   await tab.see("Invite a person");
+});
+
+flow("people: the commands for a terminal, and a voluntary second factor", async (tab) => {
+  await startTeam(tab, "typists");
+  await invite(tab, { Username: "dev+ops@example.com" });
+  assert.match(
+    await shell(`echo ${PASSWORD} | ${await tab.snippet("Terminal")}; conclave whoami`),
+    /dev\+ops/,
+  );
+  await tab.follow(/Your account/);
+  const login = await tab.top.locator(".snippet code").textContent();
+  assert.match(await shell(`${login} password="${PASSWORD}"; conclave people list`), /dev\+ops/);
+
+  const eve = await invite(tab, { Username: "eve" });
+  await eve.fill({ "Add a second factor (recommended)": true });
+  const secret = await enroll(eve);
+  await eve.submit(passwords());
+  await eve.follow(/Your account/);
+  await eve.press("Turn off");
+  await eve.submit({ "Current password": PASSWORD, "Code from your current device": totp(secret, 1) });
+  await eve.see("Set up");
 });

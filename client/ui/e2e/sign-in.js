@@ -29,6 +29,10 @@ flow("initialize and unseal", async (tab) => {
   await tab.audit("no-store");
   await tab.press("Create secret/");
   await tab.see("No secrets here yet");
+  await tab.follow("Tokens");
+  await tab.row("root").getByRole("link").click();
+  await tab.press("Revoke");
+  await tab.see("Nobody else can manage");
 });
 
 flow("token sign-in, headers and namespaces", async (tab) => {

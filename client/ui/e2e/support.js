@@ -105,7 +105,8 @@ export function flow(name, run, options = {}) {
       await run(tab);
       assert.deepEqual(faults, []);
     } catch (error) {
-      console.log(faults, (await tab.page.locator("body").innerText()).replace(/\s+/g, " ").slice(-900));
+      for (const page of context.pages())
+        console.log(faults, (await page.locator("body").innerText()).replace(/\s+/g, " ").slice(-900));
       throw error;
     } finally {
       await context.close();

@@ -2,7 +2,7 @@
 
 import { lookup } from "./api.js";
 import { notice } from "./controls.js";
-import { capitalized } from "./text.js";
+import { sentence } from "./text.js";
 
 /** @import {Json} from "./text.js" */
 /** @typedef {{kind: string, message: string, names: string[]}} Consequence */
@@ -16,4 +16,4 @@ export const consequencesOf = (operation, path, data) =>
 
 /** @type {(consequences: Consequence[]) => HTMLElement[]} */
 export const consequenceNotices = (consequences) =>
-  consequences.map(({ message }) => notice("warning", capitalized(message)));
+  consequences.map(({ message }) => notice("warning", sentence(message)));

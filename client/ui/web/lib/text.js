@@ -15,7 +15,7 @@ export function title(name) {
 }
 
 /** @type {(words: string) => string} */
-export const capitalized = (words) => words.charAt(0).toUpperCase() + words.slice(1);
+const capitalized = (words) => words.charAt(0).toUpperCase() + words.slice(1);
 
 /** Strings as they are, and other values as JSON. @type {(value: Json) => string} */
 export const text = (value) => (typeof value === "string" ? value : JSON.stringify(value, null, 2));
@@ -46,6 +46,12 @@ export function parseField(label, source) {
 /** @type {(timestamp: string | number) => string} */
 export const time = (timestamp) =>
   new Date(timestamp).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+
+/** A message of the server, with local times. @type {(message: string) => string} */
+export const sentence = (message) =>
+  `${capitalized(message)
+    .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, time)
+    .replace(/\.$/, "")}.`;
 
 /** 5400 becomes "1h30m", which the API accepts. @type {(seconds: number) => string} */
 export function duration(seconds) {

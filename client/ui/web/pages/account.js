@@ -46,7 +46,7 @@ export async function account() {
     ),
     terminal(me, tls?.ca_fingerprint),
     h("h2", {}, "Your access"),
-    pathTable(me.paths),
+    await pathTable(me.paths),
   ];
 }
 

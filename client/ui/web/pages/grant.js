@@ -123,7 +123,8 @@ function newPerson(suffix) {
   return {
     element: name.element,
     async check(task) {
-      if (await read(`${PEOPLE}/${name.value()}`, task.options).catch(ignore(404)))
+      const found = await read(`${PEOPLE}/${name.value()}`, task.options).catch(ignore(404));
+      if (found && found.status !== "removed")
         throw new Error(`${name.value()} already exists. Choose "An existing person", or another name.`);
       return { policy: policyName(name.value(), suffix), ids: [] };
     },

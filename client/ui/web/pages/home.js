@@ -6,7 +6,7 @@ import { div, h, icon } from "../lib/dom.js";
 import { POLICIES } from "../lib/names.js";
 import { can, requires } from "../lib/permissions.js";
 import { href, namespace } from "../lib/route.js";
-import { capitalized, count, time } from "../lib/text.js";
+import { count, sentence, time } from "../lib/text.js";
 import { deferred, empty, header, properties } from "../lib/views.js";
 import { isUnreachable } from "./cluster.js";
 import { HYGIENE, hygieneSummary } from "./hygiene.js";
@@ -52,7 +52,7 @@ export async function home() {
     Object.values(stores.secret).some(({ type }) => !/(cubbyhole|system|identity)$/.test(type));
   return [
     header("Home"),
-    tls?.warnings.map((/** @type {string} */ warning) => notice("warning", capitalized(warning))),
+    tls?.warnings.map((/** @type {string} */ warning) => notice("warning", sentence(warning))),
     hasAccess
       ? div("tiles tasks", teamTasks(), engineTasks(authorities, database))
       : empty("You have no secrets yet", "Ask an administrator for a role in your project."),
@@ -126,7 +126,7 @@ const row = (label, findings) => [
     findings.then((all) =>
       div(
         "stack tight",
-        all.map(([tone, sentence, link]) => h("a", { class: `finding ${tone}`, href: link }, sentence)),
+        all.map(([tone, label, link]) => h("a", { class: `finding ${tone}`, href: link }, label)),
       ),
     ),
   ),

@@ -97,7 +97,9 @@ function importEnv(draft) {
   };
   return dialog("Import", (close) =>
     form("Import", [source.element, preview], () => {
-      draft.set({ ...draft.value(), ...parseImport(source.value()) });
+      const imported = parseImport(source.value());
+      if (!Object.keys(imported).length) throw new Error("The text has no variables.");
+      draft.set({ ...draft.value(), ...imported });
       draft.element.dispatchEvent(new Event("input", { bubbles: true }));
       close();
     }),

@@ -55,7 +55,7 @@ export const userPaths = ({ logins }) => logins.map(({ path, name }) => `auth/${
 /** @type {Page} */
 export async function people({ query }) {
   if (query.view === "invite") return invite(query.role ? [query.role] : []);
-  const all = await everyone();
+  const all = (await everyone()).sort((a, b) => +(a.status === "removed") - +(b.status === "removed"));
   return [
     ...peopleHeader("Team"),
     all.length
@@ -113,8 +113,8 @@ export function usernameInput() {
   const { element, value } = line(
     "Username",
     {
-      pattern: "\\s*\\w([\\w.@\\-]*\\w)?\\s*",
-      title: "Letters and digits, with . _ - or @ between them",
+      pattern: "\\s*\\w([\\w.+@\\-]*\\w)?\\s*",
+      title: "Letters and digits, with . _ - + or @ between them",
       autofocus: true,
     },
     "Such as `anna` or `anna@example.com`.",

@@ -1,6 +1,6 @@
 // Showing and choosing a person's roles.
 
-import { ignore, list } from "../lib/api.js";
+import { ignore, list, mounts } from "../lib/api.js";
 import { div, h } from "../lib/dom.js";
 import { cards, dropdown, grid, picker } from "../lib/inputs.js";
 import { GROUPS, POLICIES, namesAt } from "../lib/names.js";
@@ -14,7 +14,7 @@ const KINDS = {
   member: { label: "Member", about: "Has only the access that you choose" },
   admin: { label: "Administrator", about: "Reads and manages everything" },
 };
-const LEVELS = { read: "Read", write: "Read and write" };
+const LEVELS = { read: "Read", write: "Write" };
 
 /** @type {(person: Json) => HTMLElement} */
 export function roleBadges({ administrator, roles }) {
@@ -25,14 +25,36 @@ export function roleBadges({ administrator, roles }) {
   return div("row", badges.length ? badges : muted("No roles"));
 }
 
-/** @type {(paths: Json[]) => HTMLElement} */
-export const pathTable = (paths) =>
-  paths.length
-    ? table(
-        ["Path", "Rights"],
-        paths.map(({ path, capabilities }) => [h("code", {}, path), capabilities.join(", ")]),
-      )
-    : muted("No access yet.");
+/** Secrets by their names, and the exact rules on request. @type {(rules: Json[]) => Promise<HTMLElement>} */
+export async function pathTable(rules) {
+  if (!rules.length) return muted("No access yet.");
+  const nameOf = await secretNames();
+  const named = rules.map((rule) => ({ ...rule, path: nameOf(rule.path) })).filter(({ path }) => path);
+  /** @type {(rows: Json[]) => HTMLElement} */
+  const view = (rows) =>
+    table(
+      ["Path", "Rights"],
+      rows.map(({ path, capabilities }) => [h("code", {}, path), capabilities.join(", ")]),
+    );
+  return div(
+    "stack",
+    named.length > 0 && view(named),
+    h("details", {}, h("summary", {}, "All rules"), view(rules)),
+  );
+}
+
+/** Turns `secret/data/app` into `secret/app`, and the paths that accompany it into nothing. @type {() => Promise<(path: string) => string>} */
+export async function secretNames() {
+  const versioned = Object.entries((await mounts()).secret).filter(
+    ([, { options }]) => options?.version === "2",
+  );
+  return (path) => {
+    const [base] = versioned.find(([one]) => path.startsWith(one)) ?? [];
+    if (!base) return path.startsWith("sys/events/") ? "" : path;
+    const rest = path.slice(base.length);
+    return /^(metadata|subkeys|delete|undelete)\//.test(rest) ? "" : base + rest.replace(/^data\//, "");
+  };
+}
 
 /** @type {(current: string[]) => Promise<Input<string[]>>} */
 export async function rolesInput(current) {

@@ -18,7 +18,7 @@ import {
   warnings,
 } from "../lib/views.js";
 import { PEOPLE, invitationLink, loginLabel, managesPeople, personLink, statusBadge } from "./people.js";
-import { pathTable, roleBadges, rolesInput } from "./person-roles.js";
+import { pathTable, roleBadges, rolesInput, secretNames } from "./person-roles.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Json} from "../lib/text.js" */
@@ -49,6 +49,7 @@ export async function person({ path, query }) {
             saved(await change(found, "unblock", {}), href("people"), "Unblocked"),
           ),
         ),
+      !isPresent && managesPeople(linkButton("Review the removal", personLink(found, "remove"))),
       isPresent && [
         inviteAgain(found),
         managesPeople(linkButton("Remove", personLink(found, "remove"), "danger")),
@@ -72,20 +73,20 @@ export async function person({ path, query }) {
       isPresent &&
         managesPeople(linkButton("Give access to a path", href("grant", "", { person: found.id }))),
     ),
-    pathTable(found.paths),
+    await pathTable(found.paths),
   ];
 }
 
 /** @type {(person: Json) => HTMLElement | false} */
-function inviteAgain({ name, status, roles, logins }) {
+function inviteAgain({ id, name, status, logins }) {
   /** @type {(body: Json) => Promise<void>} */
   async function send(body) {
-    const link = await invitationLink(await post(`${PEOPLE}/${name}/invite`, body));
+    const link = await invitationLink(await post(`${PEOPLE}/${id}/invite`, body));
     await dialog(`New invitation for ${name}`, () => link);
     go();
   }
   if (["invited", "invitation_expired"].includes(status))
-    return managesPeople(button("New invitation", () => send({ roles })));
+    return managesPeople(button("New invitation", () => send({})));
   const consequence = `${name} is signed out, and their password and second factor stop working. You get a link with which they set new ones. Their roles stay.`;
   return (
     (!logins.length || logins.some((/** @type {Json} */ { type }) => type === "userpass")) &&
@@ -136,7 +137,7 @@ async function removal(person) {
       data.invitations.length > 0 &&
         notice("info", `Their invitations are cancelled: ${data.invitations.join(", ")}.`),
       warnings(response),
-      followUp(data),
+      await followUp(data),
       div(
         "row",
         linkButton("Done", href("people"), "primary"),
@@ -152,7 +153,7 @@ async function removal(person) {
   const page = div(
     "stack",
     card(form("Remove person", summary, remove, { style: "danger solid", cancel: personLink(person) })),
-    followUp(plan),
+    await followUp(plan),
   );
   return page;
 }
@@ -161,8 +162,9 @@ async function removal(person) {
 const ended = ({ sessions, logins, roles }) =>
   `${count(sessions, "session")}, ${count(logins.length, "login")} and ${count(roles.length, "role")}`;
 
-/** What a removal leaves to do. @type {(report: {rotate: Json[], credentials: Json[], readable: string[], unknown: Json[], complete: boolean}) => HTMLElement} */
-function followUp({ rotate, credentials, readable, unknown, complete }) {
+/** What a removal leaves to do. @type {(report: {rotate: Json[], credentials: Json[], readable: string[], unknown: Json[], complete: boolean}) => Promise<HTMLElement>} */
+async function followUp({ rotate, credentials, readable, unknown, complete }) {
+  const names = readable.map(await secretNames()).filter(Boolean);
   /** @type {(secret: Json) => Content[]} */
   function row({ path, keys, last_time, status }) {
     // The report is shown once, so its links must not replace it.
@@ -187,11 +189,11 @@ function followUp({ rotate, credentials, readable, unknown, complete }) {
             ? "The access history has no read of a secret."
             : "None was found, but the history is incomplete.",
         ),
-    readable.length > 0 &&
+    names.length > 0 &&
       div(
         "row",
         muted("They could read:"),
-        readable.map((path) => badge(path, "long")),
+        names.map((path) => badge(path, "long")),
       ),
     credentials.length > 0 && [
       h("h2", {}, "Application credentials that they made"),

@@ -113,7 +113,7 @@ async function create() {
   return [
     header("Create token", [["Tokens", href("tokens")]]),
     muted(
-      "A token that you create is revoked when your own session ends. For an application, ",
+      "By default, a token that you create is revoked when your own session ends. For an application, ",
       h("a", { href: href("grant") }, "give it its own login"),
       ".",
     ),

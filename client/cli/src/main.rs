@@ -24,22 +24,19 @@ mod values;
 
 mod environment;
 mod failure;
-mod input;
 mod output;
 mod style;
 
-mod duration;
 mod exit;
 mod hint;
-mod numbers;
 mod width;
-mod yaml;
 
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
+use conclave_formats::{duration, input, numbers, yaml};
 
 use api::Api;
 use commands::Cli;

@@ -268,6 +268,12 @@ mod tests {
     }
 
     #[test]
+    fn plain_text_keeps_the_digits_of_numbers() {
+        let value = numbers::parse(br#"{"a":[1.10,-0,1e999],"b":12345678901234567890123}"#);
+        assert_eq!(plain(&value.unwrap()), "map[a:[1.10 -0 1e999] b:12345678901234567890123]");
+    }
+
+    #[test]
     fn tables_match_the_golden_output() {
         let value = json!({
             "password": "s3cr3t", "port": 5432, "tags": ["a", "b"], "none": null, "empty": "",

@@ -5,15 +5,14 @@ mod delete;
 mod explain;
 mod fmt;
 mod history;
-mod layout;
 mod lint;
 mod list;
 mod mounts;
 mod read;
-mod rules;
 mod write;
 
 use clap::Subcommand;
+use conclave_formats::{policy_layout as layout, policy_rules as rules};
 
 use crate::{Context, Failure, Output};
 

@@ -1,11 +1,9 @@
 //! `conclave run`: starts a command with secrets, and revokes their leases when it exits.
 
 mod files;
-mod mask;
 #[cfg(target_os = "linux")]
 mod namespace;
 mod offline;
-mod pattern;
 mod plan;
 mod process;
 mod reference;
@@ -19,6 +17,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conclave_agent::child::{self, Signals};
+use conclave_formats::Mask;
 use conclave_sdk::Login;
 use conclave_workstation::ProcessTree;
 use tokio::process::Command;
@@ -29,7 +28,6 @@ use super::references::References;
 use crate::terminal::warn;
 use crate::{Context, Failure, Output, values};
 use files::Files;
-use mask::Mask;
 use offline::Offline;
 use plan::{Plan, Values};
 use reference::{Delivery, Reference};

@@ -4,11 +4,11 @@ use std::io::{self, ErrorKind, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
+use conclave_formats::Mask;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
-use super::mask::Mask;
 use crate::Failure;
 
 /// Returns the exit code as a shell reports it, including 126 and 127 for a failed start. `wait`

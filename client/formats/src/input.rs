@@ -3,18 +3,20 @@
 use std::io::{self, BufRead, Read};
 use std::path::Path;
 
-pub(crate) fn file(path: impl AsRef<Path>) -> io::Result<String> {
+/// Reads a whole file.
+pub fn file(path: impl AsRef<Path>) -> io::Result<String> {
     decode(&std::fs::read(path)?)
 }
 
-pub(crate) fn all(mut source: impl Read) -> io::Result<String> {
+/// Reads to the end of the stream.
+pub fn all(mut source: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
     source.read_to_end(&mut bytes)?;
     decode(&bytes)
 }
 
 /// Reads one line and leaves the rest for the next prompt.
-pub(crate) fn line(mut source: impl BufRead) -> io::Result<String> {
+pub fn line(mut source: impl BufRead) -> io::Result<String> {
     let mut bytes = Vec::new();
     source.read_until(b'\n', &mut bytes)?;
     // In little-endian UTF-16, a zero byte completes the line feed.
@@ -24,7 +26,8 @@ pub(crate) fn line(mut source: impl BufRead) -> io::Result<String> {
     decode(&bytes)
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> io::Result<String> {
+/// Detects the encoding, and removes a byte order mark.
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
     conclave_sdk::decode_text(bytes).ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::InvalidData,

@@ -3,14 +3,17 @@
 
 use conclave_hcl::{Body, Element, Item, Position, Value, parse};
 
+/// A mistake in a policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Finding {
-    pub(super) position: Position,
-    pub(super) message: String,
+pub struct Finding {
+    /// Its line and column.
+    pub position: Position,
+    /// The problem and its correction.
+    pub message: String,
 }
 
 /// Returns all findings, rule by rule.
-pub(super) fn check(text: &str) -> Vec<Finding> {
+pub fn check(text: &str) -> Vec<Finding> {
     let body = match parse(text) {
         Ok(body) => body,
         Err(error) => return vec![Finding { position: error.position, message: error.message }],
@@ -35,7 +38,7 @@ pub(super) fn check(text: &str) -> Vec<Finding> {
 }
 
 /// The finding of a valid text without a rule. As in Vault, only a line feed ends a comment.
-pub(super) fn check_not_empty(text: &str) -> Option<Finding> {
+pub fn check_not_empty(text: &str) -> Option<Finding> {
     let advice = match text.replace("\r\n", "").contains('\r') {
         true => "a CR does not end a comment, so save it with LF line ends",
         false => "add path \"…\" { … }",

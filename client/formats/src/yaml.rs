@@ -10,7 +10,7 @@ use crate::numbers;
 use crate::numbers::Exact;
 
 /// Returns the document with a final newline.
-pub(crate) fn document(value: &Value) -> String {
+pub fn document(value: &Value) -> String {
     let mut text = String::new();
     match value {
         Value::Object(object) if has_fields(value) => write_object(&mut text, object, 0),
@@ -124,7 +124,6 @@ fn indent(text: &mut String, depth: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::golden;
     use serde_json::json;
 
     #[test]
@@ -137,7 +136,7 @@ mod tests {
                 "odd: key": "x # y", "float": 1.5, "path": "secret/data/a",
             },
         });
-        golden("output/document.yaml", &document(&value));
+        assert_eq!(document(&value), include_str!("../golden/document.yaml"));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use conclave_hcl::{Body, Value};
 
 /// Returns the formatted text. An error starts with the line and column.
-pub(super) fn format(text: &str) -> Result<String, String> {
+pub fn format(text: &str) -> Result<String, String> {
     let before = conclave_hcl::parse(text).map_err(|error| error.to_string())?;
     if text.trim_start().starts_with('{') {
         return Err("1:1: JSON policies cannot be formatted, only HCL".into());
@@ -189,7 +189,6 @@ enum Meaning {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::golden;
 
     #[test]
     fn formatting_matches_the_golden_output_and_is_idempotent() {
@@ -198,7 +197,7 @@ mod tests {
              \"x  =  { y\",\n]\n}\n\n}\npath \"one\" { capabilities = [\"deny\"] }\n\n\n/* kept\n     as\n\
              it is */\npath \"two\" {\n    comment = <<EOT\n   as  it  is {\nEOT\n  policy=\"read\"\n}\n";
         let formatted = format(untidy).expect("a good policy");
-        golden("output/policy-fmt.txt", &formatted);
+        assert_eq!(formatted, include_str!("../golden/policy-fmt.txt"));
         assert_eq!(format(&formatted).as_deref(), Ok(formatted.as_str()));
     }
 

@@ -14,13 +14,13 @@ use serde_json::value::RawValue;
 use serde_json::{Error, Value, json};
 
 /// Parses JSON, preserving the numbers that a [`Value`] would alter.
-pub(crate) fn parse(text: &[u8]) -> Result<Value, Error> {
+pub fn parse(text: &[u8]) -> Result<Value, Error> {
     value_of(serde_json::from_slice(text)?, DEPTH_MAX)
 }
 
 /// Converts a field to an environment variable's value: a string as is, null as empty, and anything
 /// else as JSON.
-pub(crate) fn to_env_value(value: &Value) -> String {
+pub fn to_env_value(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Null => String::new(),
@@ -53,12 +53,12 @@ fn value_of(raw: &RawValue, depth_left: usize) -> Result<Value, Error> {
 }
 
 /// The text of a number that [`parse`] has preserved.
-pub(crate) fn digits(value: &Value) -> Option<&str> {
+pub fn digits(value: &Value) -> Option<&str> {
     value.get(KEY)?.as_str()
 }
 
 /// Serializes a value with its preserved numbers. `{:#}` pretty-prints it.
-pub(crate) struct Exact<'a>(pub(crate) &'a Value);
+pub struct Exact<'a>(pub &'a Value);
 
 impl Serialize for Exact<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -90,17 +90,13 @@ const DEPTH_MAX: usize = 128;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{output, yaml};
+    use crate::yaml;
 
     #[test]
     fn numbers_keep_their_exact_text() {
         let text = r#"{"a":[1.10,-0,1e999],"b":12345678901234567890123,"c":7,"d":"1.10"}"#;
         let value = parse(text.as_bytes()).expect("it is JSON");
         assert_eq!((Exact(&value).to_string().as_str(), &value["c"]), (text, &json!(7)));
-        assert_eq!(
-            output::plain(&value),
-            "map[a:[1.10 -0 1e999] b:12345678901234567890123 c:7 d:1.10]"
-        );
         let yaml = "a:\n- 1.10\n- -0\n- 1.0e+999\nb: 12345678901234567890123\nc: 7\nd: \"1.10\"\n";
         assert_eq!(yaml::document(&value), yaml);
     }

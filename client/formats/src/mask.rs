@@ -7,8 +7,9 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::pattern::Pattern;
 
+/// The filter for one stream.
 #[derive(Clone)]
-pub(super) struct Mask {
+pub struct Mask {
     patterns: Vec<Pattern>,
     /// For each byte, the patterns that can start with it.
     by_first_byte: Vec<Vec<usize>>,
@@ -20,7 +21,7 @@ pub(super) struct Mask {
 
 impl Mask {
     /// Masks each value, its lines, which programs often indent, and its base64 and hex forms.
-    pub(super) fn new(values: &[String]) -> Self {
+    pub fn new(values: &[String]) -> Self {
         let (mut texts, mut encoded) = (BTreeSet::new(), BTreeSet::new());
         for value in values.iter().filter(|value| Self::covers(value)) {
             let lines = value.lines().map(str::trim).filter(|line| line.len() >= PART_BYTES_MIN);
@@ -40,18 +41,18 @@ impl Mask {
     }
 
     /// Whether a value is long enough to be masked.
-    pub(super) fn covers(value: &str) -> bool {
+    pub fn covers(value: &str) -> bool {
         value.trim().len() >= PART_BYTES_MIN
     }
 
     /// Takes the next bytes and returns those that can be written now.
-    pub(super) fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
+    pub fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
         self.pending.extend_from_slice(bytes);
         self.scan(false)
     }
 
     /// Returns the rest at the end of the stream.
-    pub(super) fn finish(&mut self) -> Vec<u8> {
+    pub fn finish(&mut self) -> Vec<u8> {
         self.scan(true)
     }
 

@@ -1,10 +1,10 @@
 //! Formats seconds as durations such as `768h`, `1h30m` and `45s`.
 
-pub(crate) use conclave_sdk::parse_duration as parse;
+pub use conclave_sdk::parse_duration as parse;
 use serde_json::Value;
 
 /// Formats hours, minutes and seconds, omitting the parts that are zero.
-pub(crate) fn format(seconds: u64) -> String {
+pub fn format(seconds: u64) -> String {
     let (hours, minutes, rest) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
     let mut text = String::new();
     if hours > 0 {
@@ -20,7 +20,7 @@ pub(crate) fn format(seconds: u64) -> String {
 }
 
 /// Whether a field of this name holds a duration in seconds.
-pub(crate) fn is_duration_field(field: &str) -> bool {
+pub fn is_duration_field(field: &str) -> bool {
     let suffixes = ["period", "ttl", "duration"];
     let is = |suffix: &str| {
         field.strip_suffix(suffix).is_some_and(|rest| rest.is_empty() || rest.ends_with('_'))
@@ -29,7 +29,7 @@ pub(crate) fn is_duration_field(field: &str) -> bool {
 }
 
 /// Formats a field's value if it is a duration.
-pub(crate) fn of_field(field: &str, value: &Value) -> Option<String> {
+pub fn of_field(field: &str, value: &Value) -> Option<String> {
     value.as_u64().filter(|_| is_duration_field(field)).map(format)
 }
 

@@ -1,0 +1,18 @@
+//! The text formats that the CLI reads and writes: exact JSON and YAML, policy files, and masked
+//! output.
+//!
+//! **No conversion alters a secret's value, and no error quotes one.** The crate knows nothing of
+//! commands, flags or servers.
+
+pub mod duration;
+pub mod input;
+mod mask;
+pub mod numbers;
+mod pattern;
+pub mod policy_layout;
+pub mod policy_rules;
+pub mod yaml;
+mod yaml_reader;
+
+pub use mask::Mask;
+pub use yaml_reader::parse_yaml;

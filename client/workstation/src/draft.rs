@@ -64,11 +64,11 @@ impl Draft {
 }
 
 /// Applies the changes between `base` and `ours` to `theirs`. Returns the keys whose value in
-/// `theirs` this replaced although it differs from `known`, the last version that the user knows of.
+/// `theirs` this replaced although it differs from `known`, and records those values in `known`.
 pub fn merge(
     base: &Map<String, Value>,
     ours: &Map<String, Value>,
-    known: &Map<String, Value>,
+    known: &mut Map<String, Value>,
     theirs: &mut Map<String, Value>,
 ) -> Vec<String> {
     let keys = BTreeSet::from_iter(base.keys().chain(ours.keys()));
@@ -80,6 +80,8 @@ pub fn merge(
         };
         if ![known.get(key), ours.get(key)].contains(&replaced.as_ref()) {
             conflicts.push(key.clone());
+            known.remove(key);
+            known.extend(replaced.map(|value| (key.clone(), value)));
         }
     }
     conflicts
@@ -107,8 +109,9 @@ mod tests {
     fn a_merge_loses_no_change_without_reporting_it() {
         let version = |n: u8| Map::from_iter((n > 0).then(|| ("K".to_owned(), n.into())));
         for [base, ours, theirs] in (0..64).map(|n| [n & 3, (n >> 2) & 3, n >> 4]) {
-            let mut merged = version(theirs);
-            let conflicts = merge(&version(base), &version(ours), &version(base), &mut merged);
+            let (mut merged, mut known) = (version(theirs), version(base));
+            let conflicts = merge(&version(base), &version(ours), &mut known, &mut merged);
+            assert_eq!(known, version(if conflicts.is_empty() { base } else { theirs }));
             assert_eq!(merged, version(if ours == base { theirs } else { ours }));
             assert_eq!(conflicts.is_empty(), ours == base || theirs == base || ours == theirs);
         }

@@ -15,6 +15,11 @@ impl Context {
         self.default_timeout.get_or_init(|| LONG_TIMEOUT);
     }
 
+    /// For a command that can continue without the cluster. Call it before connecting.
+    pub(crate) fn give_up_early(&self) {
+        self.default_timeout.get_or_init(|| SHORT_TIMEOUT);
+    }
+
     /// The first address, for commands that act on a single node.
     pub(crate) fn node_address(&self) -> Result<String, Failure> {
         let first = self.endpoints().into_iter().next();
@@ -159,6 +164,7 @@ const ATTEMPTS_MAX: u32 = 10;
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A node's default `max_request_duration`.
 const LONG_TIMEOUT: Duration = Duration::from_secs(90);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 

@@ -121,8 +121,11 @@ impl Context {
         let (profile, store) = (self.profile(), Store::of(&self.environment)?);
         let shared = || -> Result<_, Failure> {
             let Some(store) = &store else { return Ok(None) };
+            // A helper may ignore the address, and return the token of a login to another server.
+            let must_own = self.chosen_profile().is_some() && matches!(store, Store::Helper(_));
             let is_usable = |token: &String| {
-                profile.is_some_and(|it| it.owns(token)) || all.find(|it| it.owns(token)).is_none()
+                profile.is_some_and(|it| it.owns(token))
+                    || (!must_own && all.find(|it| it.owns(token)).is_none())
             };
             Ok(store.get(&self.store_key())?.filter(is_usable))
         };
@@ -155,7 +158,9 @@ impl Context {
         self.delete_offline_copies();
         if is_shared {
             store.put(&self.store_key(), token)?;
-        } else if let Some(profile) = self.profile() {
+        } else if let Some(name) = self.requested_profile().or(self.profile_name())
+            && let Some(profile) = self.selection.all.profiles.get(name)
+        {
             store.erase_if(&self.store_key(), |old| profile.owns(old))?;
         }
         let has_flag = self.style == Style::Conclave && !self.global.address.is_empty();

@@ -33,6 +33,8 @@ struct Session {
     update: Update,
     /// The fields that the draft started with.
     base: Map<String, Value>,
+    /// The same, with the concurrent changes that the user was warned of.
+    known: Map<String, Value>,
     syntax: Syntax,
     draft: Draft,
     signals: Signals,
@@ -51,7 +53,7 @@ impl Edit {
         // From here on, a signal must not leave the draft behind unannounced.
         let signals = Signals::listen().map_err(|error| Failure::local(error.to_string()))?;
         let draft = Draft::new(&directory, name, &text)?;
-        let mut session = Session { update, base, syntax, draft, signals };
+        let mut session = Session { update, known: base.clone(), base, syntax, draft, signals };
         loop {
             let failure = match session.edit(context).await {
                 Ok(output) => return Ok(output),
@@ -89,8 +91,7 @@ impl Session {
         if ours.is_empty() {
             return Err(Failure::local("the draft has no keys; nothing was saved".into()));
         }
-        let known = self.update.fields.clone();
-        let change = |theirs: &mut _| match &merge(&self.base, &ours, &known, theirs)[..] {
+        let change = |theirs: &mut _| match &merge(&self.base, &ours, &mut self.known, theirs)[..] {
             [] => Ok(()),
             keys => Err(Failure::Server(format!(
                 "someone else has also changed {keys:?}; saving the draft again replaces their change"

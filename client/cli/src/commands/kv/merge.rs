@@ -10,9 +10,10 @@ use crate::commands::project_file::Selector;
 use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
+#[command(override_usage = "conclave import [OPTIONS] [PATH] <FILE>")]
 pub(crate) struct Merge {
     /// The secret's path, unless it is the project's; then the file, or - for standard input
-    #[arg(value_name = "[PATH] FILE", required = true)]
+    #[arg(value_name = "ARGUMENT", required = true)]
     arguments: Vec<String>,
     #[command(flatten)]
     selector: Selector,

@@ -34,6 +34,7 @@ impl Offline {
                 "a passphrase of {PASSPHRASE_LENGTH_MIN} characters or more"
             )));
         }
+        context.give_up_early();
         let request = (context.addresses(), context.namespace(), &plan.references, &plan.scope);
         Ok(Self {
             copies: OfflineCopies::new(&cache, &token),

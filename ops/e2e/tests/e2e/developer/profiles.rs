@@ -58,6 +58,7 @@ fn a_token_helper_has_the_only_copy() {
     desk.ok(r#"chmod +x helper; : > kept; echo "token_helper = \"$HOME/helper\"" > .conclave"#);
     desk.ok("echo pw | conclave login; conclave run -- true; ! grep -rf kept .config .vault-token");
     desk.ok("conclave logout; test ! -s kept");
+    assert_eq!(desk.ok("echo foreign > kept; conclave print token"), "");
 }
 
 #[test]

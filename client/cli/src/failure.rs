@@ -135,6 +135,8 @@ fn describe(error: &Error) -> String {
         (Error::OutcomeUnknown { message }, Some(Reason::UnconfirmedWrite)) => message.clone(),
         // This message is fixed by Vault's clients and contains no advice.
         (_, Some(Reason::NodeSealed)) => format!("{error}; {}", error.advice()),
+        // Vault's wording, "preflight capability check", means nothing to a user.
+        (_, Some(Reason::HiddenMount)) => "permission denied".into(),
         _ => error.to_string(),
     }
 }

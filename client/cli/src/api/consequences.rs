@@ -14,10 +14,10 @@ impl Api {
         Self { states_consequences: true, ..self }
     }
 
-    /// Whether a read of `path` has this kind of consequence, which explains why it failed.
-    pub(crate) async fn explains(&self, path: &str, kind: &str) -> bool {
+    /// The consequence of this kind that explains why a read of `path` failed.
+    pub(crate) async fn explain(&self, path: &str, kind: &str) -> Option<Consequence> {
         let found = self.consequences(Operation::Read, path, None).await;
-        found.is_some_and(|found| found.iter().any(|it| it.kind == kind))
+        found?.into_iter().find(|it| it.kind == kind)
     }
 
     /// `None` if the server is too slow. An older server, or one that refuses, has none.

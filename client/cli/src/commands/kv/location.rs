@@ -67,17 +67,10 @@ impl Location {
                 let first = requested.split('/').next().unwrap_or_default();
                 Ok(self.target(first, false))
             }
-            Err(failure) => {
-                let is_hidden = failure.reason() == Some(Reason::HiddenMount);
-                if !is_hidden || !api.explains(&format!("{requested}/any"), "no_engine").await {
-                    return Err(failure);
-                }
-                let first = requested.split('/').next().filter(|_| self.mount.is_none());
-                let mount = first.unwrap_or(&requested);
-                Err(Failure::Server(format!(
-                    "no secrets engine at {mount}/; run `conclave secrets enable -path={mount} kv-v2`"
-                )))
+            Err(failure) if failure.reason() == Some(Reason::HiddenMount) => {
+                Err(Box::pin(no_engine(api, &requested)).await.unwrap_or(failure))
             }
+            Err(failure) => Err(failure),
         }
     }
 
@@ -155,7 +148,7 @@ impl Target {
     pub(super) async fn no_value(&self, api: &Api, kind: &str) -> Failure {
         let (path, folder) = (self.path(kind), self.display_path());
         let failure = Failure::no_value(&path);
-        if !api.explains(&path, "folder").await {
+        if api.explain(&path, "folder").await.is_none() {
             return failure;
         }
         Failure::Server(format!(
@@ -182,6 +175,18 @@ impl Target {
              'kv enable-versioning'"
         )))
     }
+}
+
+/// The failure for a path without an engine, if the caller may know that it has none.
+async fn no_engine(api: &Api, path: &str) -> Option<Failure> {
+    let found = api.explain(&format!("{path}/any"), "no_engine").await?;
+    let flags = match &found.names[..] {
+        [mount, namespace] if !namespace.is_empty() => {
+            format!("-namespace={namespace} -path={mount}")
+        }
+        names => format!("-path={}", names.first()?),
+    };
+    Some(Failure::Server(format!("{}; run `conclave secrets enable {flags} kv-v2`", found.message)))
 }
 
 fn missing_name() -> Failure {

@@ -30,7 +30,7 @@ impl Update {
         update.read().await?;
         if update.version == 0
             && update.fields.is_empty()
-            && update.api.explains(&update.target.path("data"), "folder").await
+            && update.api.explain(&update.target.path("data"), "folder").await.is_some()
         {
             let path = update.target.display_path();
             return Err(Failure::local(format!(

@@ -82,8 +82,7 @@ async fn find(cx: &mut Context<'_>, body: Body) -> Result<Vec<Consequence>, Erro
         Err(error)
             if Reason::from_wire(error.code, &error.message) == Some(Reason::MissingRoute) =>
         {
-            let message = format!("no engine is enabled at {}", body.path);
-            return Ok(vec![Consequence::new("no_engine", message)]);
+            return no_engine(cx, &body.path).map(Vec::from_iter);
         }
         Err(error) => return Err(error),
     };
@@ -101,6 +100,18 @@ async fn find(cx: &mut Context<'_>, body: Body) -> Result<Vec<Consequence>, Erro
         Reader::new(kernel, kernel.transaction(), cx.call.now_ms, Charge::for_report());
     reader.move_to(namespace.id()?).await?;
     Preview { cx, reader, namespace, operation, path, pattern, data }.run(&target).await
+}
+
+/// Its names are the path's first segment within its namespace, and that namespace.
+fn no_engine(cx: &mut Context<'_>, path: &str) -> Result<Option<Consequence>, Error> {
+    let namespaces = cx.kernel.namespaces.at(cx.tx)?;
+    let (namespace, rest) = cx.call.location.follow(&namespaces, path);
+    let first = rest.split('/').next().filter(|it| !["sys", "auth", "identity"].contains(it));
+    Ok(first.map(|first| Consequence {
+        kind: "no_engine",
+        message: format!("no secrets engine at {}{first}/", namespace.path),
+        names: vec![first.into(), namespace.path.clone()],
+    }))
 }
 
 /// An authorized request that is not run.

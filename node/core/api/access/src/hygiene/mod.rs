@@ -107,7 +107,7 @@ impl Report {
 
     fn check_backups(&mut self, kernel: &Kernel) -> Result<(), Error> {
         let schedules = kernel.operator.backup_statuses()?;
-        if schedules.is_empty() && !kernel.settings.development {
+        if schedules.is_empty() {
             return self.add(NO_BACKUP, "cluster", None, "no backups are scheduled");
         }
         for (name, status) in schedules {

@@ -51,7 +51,7 @@ fn only_a_caller_who_may_send_a_request_learns_its_consequences() {
         ("delete sys/mounts/typo", json!(null), "not_found"),
         ("delete sys/auth/typo", json!(null), "not_found"),
         ("delete sys/auth/approle", json!(null), ""),
-        ("read typo/a", json!(null), "no_engine"),
+        ("read team/typo/a", json!(null), "no_engine typo team/"),
         ("write auth/userpass/users/a", json!({"token_policies": "Reader, typo,default"}), typo),
         ("write auth/approle/role/web/policies", json!({"policies": ["typo"]}), typo),
         ("write auth/token/roles/a", json!({"disallowed_policies": "typo"}), typo),
@@ -70,6 +70,7 @@ fn only_a_caller_who_may_send_a_request_learns_its_consequences() {
 fn a_preview_is_no_use_no_read_and_no_request_for_approval() {
     let bench = bench();
     bench.core.history().start();
+    bench.write("secret/data/app", &json!({"data": {"key": 1}})).unwrap();
     let ask = |token: &str| preview(&bench, token, "write secret/data/app", &json!({"data": {}}));
     let token = client_token(&holder(&bench, &rule("secret/data/app", "read update")));
     assert!(ask(&token).starts_with("removed_keys"));

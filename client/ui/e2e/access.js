@@ -105,7 +105,7 @@ flow("a reader is offered nothing that is denied", async (tab) => {
   await tab.signIn("secrets/secret/readable", client_token);
   assert.deepEqual(await tab.actions(), ["Folder", "Find a key", "Compare", "Search subfolders"]);
   await tab.follow("app", "Versions");
-  assert.deepEqual(await tab.actions(), ["Secret", "Versions", "Changes", "Changes"]);
+  assert.deepEqual(await tab.actions(), ["Secret", "Versions", "Compare", "Changes", "Changes"]);
   await tab.follow("Policies", "reader");
   assert.doesNotMatch(`${await tab.actions()}`, /Save|Delete/);
 });

@@ -12,4 +12,5 @@ import "./review.js";
 import "./consequences.js";
 import "./people.js";
 import "./sso.js";
+import "./projects.js";
 import "./cluster.js";

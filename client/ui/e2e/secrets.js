@@ -120,7 +120,12 @@ flow(
     );
     await tab.signIn("", client_token);
     await tab.press("Menu");
-    assert.deepEqual(await tab.page.locator("aside nav a").allInnerTexts(), ["Home", "Secrets", "Tokens"]);
+    assert.deepEqual(await tab.page.locator("aside nav a").allInnerTexts(), [
+      "Home",
+      "Projects",
+      "Secrets",
+      "Tokens",
+    ]);
     await tab.audit("phone-home");
     await tab.follow("secret/only/this");
     assert.equal(await tab.value("key"), "value");

@@ -21,6 +21,7 @@ import { leases } from "./pages/leases.js";
 import { auth, secrets } from "./pages/mounts.js";
 import { namespaces } from "./pages/namespaces.js";
 import { explain, policies } from "./pages/policies.js";
+import { projects } from "./pages/projects.js";
 import { initialize, unseal } from "./pages/seal.js";
 import { shared } from "./pages/share.js";
 import { brand, sidebar } from "./pages/sidebar.js";
@@ -34,6 +35,7 @@ import { trash } from "./pages/trash.js";
 const PAGES = new Map(
   Object.entries({
     home,
+    projects,
     grant,
     people: team,
     account,

@@ -1,7 +1,8 @@
-// Comparing two folders, and finding the secrets that have a key.
+// Comparing two secrets or folders, and finding the secrets that have a key.
 
-import { ignore, list, mapRequests, mounts } from "../lib/api.js";
+import { ignore, list, lookup, mapRequests, mounts } from "../lib/api.js";
 import { button, dialog, notice } from "../lib/controls.js";
+import { fill, h } from "../lib/dom.js";
 import { line } from "../lib/inputs.js";
 import { href } from "../lib/route.js";
 import { count, trimSlashes } from "../lib/text.js";
@@ -39,34 +40,45 @@ export async function findKey(store, folder) {
     { autofocus: true, placeholder: "password" },
     "Any part of it, in this folder and below. Values are not searched.",
   );
-  return queryForm("Find", key.element, async () => {
-    const [names, wanted] = [await secretsBelow(store, folder), key.value().toLowerCase()];
-    const all = await mapRequests(names, async (name) => {
-      const data = name.endsWith("/") ? undefined : await store.keys(folder + name).catch(ignore(403));
-      return { name, keys: data && keyPaths(data).filter((one) => one.toLowerCase().includes(wanted)) };
-    });
-    const found = all.filter(({ keys }) => keys?.length);
-    return [
-      unreadable(all.filter(({ keys }) => !keys).map(({ name }) => name)),
-      found.length
-        ? filtered(
-            found,
-            ["Secret", "Keys"],
-            ({ name, keys }) => [entry(name, store.link(folder + name), "key"), keys.join(", ")],
-            [],
-            ({ name }) => name,
-          )
-        : empty("No secret has such a key", `Searched ${count(names.length, "secret")}.`),
-    ];
+  const [path, progress] = [store.base + folder, h("p", { class: "muted slot", role: "status" })];
+  return queryForm("Find", [key.element, progress], async () => {
+    /** @type {{path: string, keys: string[], truncated: boolean}[]} */
+    const found = [];
+    const body = { path, query: key.value(), after: "" };
+    let searched = 0;
+    do {
+      const page = await lookup("sys/search/keys", body);
+      found.push(...page.matches);
+      [searched, body.after] = [searched + page.searched, page.next];
+      fill(progress, `Searched ${count(searched, "secret")} that you can read${page.next ? "…" : "."}`);
+    } while (body.after && progress.isConnected);
+    if (!found.length) return empty("No secret has such a key", "Try a shorter part of its name.");
+    return filtered(
+      found,
+      ["Secret", "Keys"],
+      (one) => [
+        entry(one.path.slice(path.length), href("secrets", one.path), "key"),
+        one.keys.join(", ") + (one.truncated ? ", …" : ""),
+      ],
+      [],
+      (one) => one.path,
+    );
   });
 }
 
-/** @type {(data: Json) => string[]} */
-const keyPaths = (data) =>
-  Object.entries(data).flatMap(([key, value]) => [
-    key,
-    ...(value?.constructor === Object ? keyPaths(value).map((inner) => `${key}.${inner}`) : []),
-  ]);
+/** @type {(store: KvStore, name: string) => Promise<Content>} */
+export async function compareSecrets(store, name) {
+  const parent = name.replace(/[^/]*$/, "");
+  const siblings = (await list(store.path("metadata", parent)).catch(ignore(403)))?.keys
+    .filter((one) => !one.endsWith("/") && parent + one !== name)
+    .map((one) => store.base + parent + one);
+  const other = line("Compare with", { autofocus: true }, "A secret in any key-value engine.", siblings);
+  return queryForm("Compare", other.element, async () => {
+    const paths = [store.base + name, trimSlashes(other.value())];
+    const [left, right] = await Promise.all(paths.map(readSecret));
+    return difference(left, right, paths);
+  });
+}
 
 /** @type {(store: KvStore, folder: string) => Promise<Content>} */
 export async function compareFolders(store, folder) {
@@ -104,15 +116,29 @@ export async function compareFolders(store, folder) {
   });
 }
 
-/** @type {(path: string) => Promise<{secrets: Map<string, Json>, denied: string[]}>} */
-async function readFolder(path) {
+/** The store of a path, and the name in it. @type {(path: string) => Promise<[KvStore, string]>} */
+async function locate(path) {
   const mount = Object.entries((await mounts()).secret).find(
     ([base, one]) => path.startsWith(base) && isKv(one),
   );
   if (!mount) throw new Error(`${path} does not start with the path of a key-value engine.`);
-  const [store, folder] = [new KvStore(...mount), path.slice(mount[0].length)];
+  return [new KvStore(...mount), path.slice(mount[0].length)];
+}
+
+/** @type {(path: string) => Promise<Json>} */
+async function readSecret(path) {
+  const [store, name] = await locate(path);
+  const { data } = await store.get(name);
+  if (!data) throw new Error(`There is no secret at ${path}.`);
+  return data;
+}
+
+/** @type {(path: string) => Promise<{secrets: Map<string, Json>, denied: string[]}>} */
+async function readFolder(path) {
+  const [store, folder] = await locate(path);
   const [names, secrets] = [await secretsBelow(store, folder), new Map()];
-  if (!names.length) throw new Error(`${path} has no secrets.`);
+  if (!names.length)
+    throw new Error(`${path} has no secrets. To compare one secret, open it and choose Compare.`);
   const denied = await mapRequests(names, async (name) => {
     const secret = name.endsWith("/") ? undefined : await store.get(folder + name).catch(ignore(403));
     if (secret?.data) secrets.set(name, secret.data);

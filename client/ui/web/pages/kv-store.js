@@ -1,7 +1,6 @@
 // One interface to KV version 1, KV version 2 and the cubbyhole.
 
 import { ApiError, hasStatus, ignore, list, mapRequests, read, write } from "../lib/api.js";
-import { can } from "../lib/permissions.js";
 import { href } from "../lib/route.js";
 
 /** @import {Json} from "../lib/text.js" */
@@ -17,6 +16,7 @@ export class KvStore {
   constructor(base, mount) {
     this.base = base;
     this.versioned = mount.options?.version === "2";
+    this.searchable = ["kv", "generic"].includes(mount.type);
   }
 
   /** @param {string} prefix Such as `data`. @param {string} name @returns {string} */
@@ -66,14 +66,6 @@ export class KvStore {
       created: found?.metadata?.created_time,
       metadata: found?.metadata?.custom_metadata,
     };
-  }
-
-  /** The secret's structure, without reading its values where the token may. @param {string} name @returns {Promise<Json>} */
-  async keys(name) {
-    const path = this.path("subkeys", name);
-    if (this.versioned && (await can(path, "read")))
-      return (await read(path).catch(ignore(404)))?.subkeys ?? {};
-    return (await this.get(name)).data ?? {};
   }
 
   /**

@@ -25,7 +25,7 @@ import {
 import { pathReview } from "./access.js";
 import { editor } from "./kv-editor.js";
 import { exportEnv } from "./kv-export.js";
-import { compareFolders, findKey } from "./kv-folder.js";
+import { compareFolders, compareSecrets, findKey } from "./kv-folder.js";
 import { restoreFolder } from "./kv-restore.js";
 import { secretSettings } from "./kv-settings.js";
 import { versions } from "./kv-versions.js";
@@ -46,6 +46,7 @@ const FOLDER_VIEWS = {
 /** @type {Views} */
 const SECRET_VIEWS = {
   versions: ["Versions", versions, "read", "metadata"],
+  compare: ["Compare", compareSecrets, "read", "metadata"],
   settings: ["Metadata and settings", secretSettings, "update", "metadata"],
 };
 
@@ -84,7 +85,8 @@ async function sections(store, name, current) {
   const links = await Promise.all(
     Object.entries(views).map(async ([view, [label, , capability, prefix]]) =>
       // Version 1 has no history or metadata.
-      (store.versioned || capability === "list") && (await can(store.path(prefix, target), capability))
+      (view === "keys" ? store.searchable : store.versioned || view === "compare") &&
+      (await can(store.path(prefix, target), capability))
         ? [[label, store.link(name, { view })]]
         : [],
     ),

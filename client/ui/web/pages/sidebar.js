@@ -9,6 +9,7 @@ import { avatar } from "../lib/views.js";
 /** Page, label, icon, and the paths of which a token needs one. */
 const MENU = /** @type {const} */ ([
   ["home", "Home", "home", []],
+  ["projects", "Projects", "folder", []],
   ["secrets", "Secrets", "key", []],
   ["people", "People", "people", ["sys/people"]],
   ["approvals", "Approvals", "check", ["sys/control-group/authorize"]],
@@ -51,9 +52,11 @@ export const brand = () => div("brand", h("img", { src: "/ui/logo.svg", alt: "" 
 
 /** Omits the pages that `granted` paths are of no use for. @type {(current: string, granted: string[]) => HTMLElement} */
 export function sidebar(current, granted) {
+  // A project's admin has these rules, but cannot list what the general pages show.
+  const rules = granted.filter((rule) => !/\/(role|name)\/project\.|^sys\/trash\/restore\//.test(rule));
   /** @type {(path: string) => boolean} */
   const reaches = (path) =>
-    granted.some(
+    rules.some(
       (rule) => rule.startsWith(path) || (/[*+]/.test(rule) && path.startsWith(rule.split(/[*+]/)[0])),
     );
   const [links, advanced] = [MENU, ADVANCED_MENU].map((entries) =>

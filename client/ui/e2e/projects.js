@@ -1,0 +1,82 @@
+import assert from "node:assert/strict";
+import { MARKUP, api, createUser, flow, shell } from "./support.js";
+
+const put = (path, data) => api(`secret/data/${path}`, { data });
+
+flow("create a project, promote a key and delete the project", async (tab) => {
+  await put("store/dev", { API_URL: "dev", STRIPE_KEY: "one", [MARKUP]: "1" });
+  await put("store/prod", { API_URL: "prod" });
+  await tab.signIn("projects/");
+  await tab.follow("New project");
+  await tab.audit("project-new");
+  await tab.submit({ Name: "store" }, "Create");
+  assert.match(await tab.row("API_URL").innerText(), /set\s+missing\s+set/);
+  await tab.auditSizes("project-keys");
+
+  await tab.press("Promote", tab.row("STRIPE_KEY"));
+  await tab.see("added");
+  await tab.audit("project-promote");
+  await put("store/dev", { STRIPE_KEY: "two" });
+  await tab.press("Promote to staging");
+  await tab.see("dev has changed since the preview");
+  await tab.press("Preview again");
+  await tab.press("Promote to staging");
+  await tab.row(/STRIPE_KEYsetsetmissing/).waitFor();
+  assert.deepEqual((await api("secret/data/store/staging")).data, { STRIPE_KEY: "two" });
+
+  await api("identity/group", { name: "store-testers", policies: "project.store.qa.read" });
+  await tab.press("Add environment");
+  await tab.submit({ Name: "qa" }, "Add");
+  await tab.see("group store-testers");
+  await tab.submit({ "Adopt: give access to what already names these roles": true }, "Add");
+  await tab.see("Open qa");
+  await tab.confirm("Delete project");
+  await tab.see("still name the project's policies: group store-testers");
+});
+
+flow("a project's admin manages people and applications", async (tab) => {
+  await api("sys/projects/blog", {});
+  await put("blog/prod", { TOKEN: "live" });
+  const [admin, member] = [await createUser("paula"), await createUser("milo")];
+  await api("sys/projects/blog/grant", { person: "paula", role: "blog:admin" });
+  await tab.signIn("projects/", admin.client_token);
+  assert.doesNotMatch(await tab.page.locator("aside").innerText(), /Trash|Entities|logins/);
+  await tab.audit("projects");
+  await tab.follow("blog", "Members");
+  assert.ok(!(await tab.actions()).includes("Delete project"));
+  await tab.press("Add person");
+  await tab.submit({ Name: "milo", Role: "Write dev" }, "Grant");
+  await tab.row("milo").waitFor();
+  await tab.press("Add application");
+  await tab.submit({ Name: "deploy", Role: "Read prod" }, "Grant");
+  const variables = { ROLE_ID: await tab.value("Role ID"), SECRET_ID: await tab.value("Secret ID") };
+  const job = (await tab.snippet("CI job")).replace("COMMAND", "printenv TOKEN");
+  await tab.audit("project-credentials");
+  assert.equal(await shell(job, {}, variables), "live\n");
+  await tab.press("Close");
+  await tab.row("deploy").waitFor();
+  await tab.auditSizes("project-members");
+  await tab.confirm("Revoke", tab.row("deploy"));
+  await tab.see("None yet");
+  await assert.rejects(shell(job, {}, variables));
+
+  const other = await tab.another();
+  await other.signIn("projects/blog", member.client_token);
+  await other.audit("project-empty");
+  await other.follow("Open dev", "Edit");
+  await other.submit({ Key: "PORT", Value: "3000" });
+  await other.property("PORT").waitFor();
+  await other.follow("Versions", "blog", "Find a key");
+  await other.submit({ "Key name": "o" });
+  await other.see("Searched 1 secret ");
+  await other.open("projects/blog");
+  assert.match(await other.row("PORT").innerText(), /set\s+no access\s+no access/);
+
+  await tab.follow("Keys", "Open dev", "Compare");
+  await tab.submit({ "Compare with": "secret/blog/prod" });
+  assert.match(await tab.row("TOKEN").innerText(), /added/);
+  await tab.open("projects/blog?view=members");
+  await tab.confirm("Revoke", tab.row("milo"));
+  await tab.page.getByRole("row").filter({ hasText: "milo" }).waitFor({ state: "detached" });
+  await assert.rejects(api("secret/data/blog/dev", undefined, member.client_token), /403/);
+});

@@ -1,0 +1,121 @@
+// The people and applications of a project.
+
+import { ignore, list, post } from "../lib/api.js";
+import { button, dialog, form, notice } from "../lib/controls.js";
+import { div } from "../lib/dom.js";
+import { dropdown, line } from "../lib/inputs.js";
+import { badge, details, muted, saved, snippets, subheader, table } from "../lib/views.js";
+import { loginSnippets } from "./snippets.js";
+
+/** @import {Content} from "../lib/dom.js" */
+/** @import {Json} from "../lib/text.js" */
+/** @import {Member, Project} from "./projects.js" */
+/** @typedef {"person" | "application"} Kind */
+
+export const LOWER_CASE_NAME = {
+  pattern: "[a-z0-9]([a-z0-9_\\-]{0,46}[a-z0-9])?",
+  title: "Up to 48 lower-case letters and digits, with - or _ between them",
+};
+
+/** @type {(project: Project) => Content} */
+export const projectMembers = (project) => [
+  section(project, "People", "person", project.members),
+  section(project, "Applications", "application", project.applications),
+  muted("Administrators have access to every project."),
+];
+
+/** @type {(project: Project, heading: string, kind: Kind, members?: Member[]) => HTMLElement} */
+function section(project, heading, kind, members = []) {
+  const rows = members.map((member) => [
+    member.name,
+    div(
+      "row",
+      member.roles.map((role) => badge(describe(role))),
+    ),
+    member.kind === "group"
+      ? muted("A group, which an administrator manages")
+      : div(
+          "row",
+          button("Add role", () => grant(project, kind, member.name)),
+          button("Revoke", () => revoke(project, kind, member), "danger"),
+        ),
+  ]);
+  return div(
+    "stack",
+    subheader(
+      heading,
+      button(`Add ${kind}`, () => grant(project, kind)),
+    ),
+    rows.length ? table(["Name", "Roles", "Actions"], rows) : muted("None yet."),
+  );
+}
+
+/** @type {(role: string) => string | undefined} */
+const environmentOf = (role) => /\/(.*):/.exec(role)?.[1];
+
+/** `shop/dev:read` becomes "Read dev". @type {(role: string) => string} */
+const describe = (role) =>
+  role.endsWith(":admin")
+    ? "Admin"
+    : `${role.endsWith(":read") ? "Read" : "Write"} ${environmentOf(role) ?? "all environments"}`;
+
+/** @type {(roles: string[]) => Record<string, string>} */
+const labels = (roles) => Object.fromEntries(roles.map((role) => [role, describe(role)]));
+
+/** @type {(project: Project, kind: Kind, known?: string) => Promise<unknown>} */
+async function grant(project, kind, known) {
+  const name =
+    kind === "person"
+      ? line(
+          "Name",
+          { value: known },
+          "Someone whom an administrator has invited.",
+          (await list("sys/people/").catch(ignore(403)))?.keys,
+        )
+      : line("Name", { ...LOWER_CASE_NAME, value: known, placeholder: "ci" });
+  const role = dropdown(
+    "Role",
+    labels(project.roles),
+    `${project.name}/${project.environments[0]}:read`,
+    "Write includes read. An admin writes all environments, and manages people and applications.",
+  );
+  return dialog(known ? "Add role" : `Add ${kind}`, (close) =>
+    form("Grant", [name.element, role.element], async () => {
+      const body = { [kind]: name.value(), role: role.value() };
+      const response = await post(`sys/projects/${project.name}/grant`, body);
+      close();
+      if (response.data.secret_id) await credentials(project, role.value(), response.data);
+      await saved(response, undefined, "Granted");
+    }),
+  );
+}
+
+/** @type {(project: Project, role: string, grant: Json) => Promise<unknown>} */
+function credentials(project, role, { application: name, role_id, secret_id }) {
+  const secret = `${project.name}/${environmentOf(role) ?? project.environments[0]}`;
+  const example = {
+    command: `conclave run -env secret/${secret} -- COMMAND`,
+    path: `secret/data/${secret}`,
+    versioned: true,
+  };
+  const texts = loginSnippets({ type: "approle", mount: "approle", name, role: {}, example });
+  return dialog(`Credentials of ${name}`, () => [
+    notice("warning", "The secret ID is shown only once."),
+    details({ role_id, secret_id }, ["secret_id"]),
+    snippets({ "CI job": texts["CI job"], ...texts }),
+  ]);
+}
+
+/** @type {(project: Project, kind: Kind, member: Member) => Promise<unknown>} */
+function revoke(project, kind, { id, name, roles }) {
+  const consequence =
+    kind === "person"
+      ? "This applies at once, also to open sessions."
+      : "Its tokens with this role are revoked. With its last role, its credentials are deleted too.";
+  const role = dropdown("Role", { "": "All roles", ...labels(roles) }, "", consequence);
+  const submit = async () => {
+    const body = { [kind]: id ?? name, role: role.value() || project.name };
+    await saved(await post(`sys/projects/${project.name}/revoke`, body), undefined, "Revoked");
+  };
+  return dialog(`Revoke from ${name}`, () => form("Revoke", role.element, submit, { style: "danger solid" }));
+}

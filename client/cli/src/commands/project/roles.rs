@@ -53,10 +53,7 @@ impl Assignment {
     async fn send(&self, api: &Api, verb: &str, suffix: &str) -> Result<Response, Failure> {
         let project = self.role.split(['/', ':']).next().unwrap_or_default().to_owned();
         let kind = if self.application { "application" } else { "person" };
-        let mut body = json!({kind: self.name});
-        if project != self.role {
-            body["role"] = self.role.as_str().into();
-        }
+        let body = json!({kind: self.name, "role": self.role});
         api.write(&format!("{verb} {}", self.role), &Name { project }.route(suffix)?, &body).await
     }
 
@@ -83,7 +80,7 @@ If the server has its own CA, also set CONCLAVE_CACERT to a file with the output
 of `conclave operator ca`. The job then runs:
 
   export CONCLAVE_TOKEN=$(conclave login -method=approle -token-only \
-    role_id="$ROLE_ID" secret_id="$SECRET_ID")
+    role_id_env=ROLE_ID secret_id_env=SECRET_ID)
   conclave run -env secret/{scope}{environment} -- COMMAND
 "#
         )

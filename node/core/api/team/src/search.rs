@@ -92,7 +92,9 @@ impl<'a> Search<'a> {
         if !rights.acl.shows_mount(mount.map_or(&path, |mount| &mount.path)) {
             return Err(errors::permission_denied());
         }
-        let mount = mount.filter(|mount| mount.kind == "kv" && !mount.upgrading).cloned();
+        let is_kv =
+            |mount: &MountRecord| kernel.engines.of(mount).is_ok_and(|it| it.kind() == "kv");
+        let mount = mount.filter(|mount| is_kv(mount) && !mount.upgrading).cloned();
         let mount = mount.ok_or_else(|| {
             Error::invalid("'path' must start with an available KV engine of this namespace")
         })?;

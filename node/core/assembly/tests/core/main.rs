@@ -13,5 +13,7 @@ mod kernel;
 mod mfa;
 mod model;
 mod oidc;
+mod people;
+mod projects;
 mod sys;
 mod token;

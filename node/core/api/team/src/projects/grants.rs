@@ -10,22 +10,21 @@ use super::{applications, denied, members};
 use crate::rights::Rights;
 use crate::role::{Role, check_name};
 
-/// An unknown field is an error, because a misspelled `role` would revoke all roles.
 #[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 pub(super) struct Body {
     /// A person's name, login name or ID.
     person: Option<String>,
     /// An application's name. Its first grant creates it.
     application: Option<String>,
-    /// A role such as `shop/dev:write`. A revocation defaults to all roles in the project.
-    role: Option<String>,
+    /// A role such as `shop/dev:write`. In a revocation, the project's name means all roles.
+    role: String,
 }
 
 pub(super) async fn grant(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let _lock = cx.lock(&lock_name(cx)).await?;
     let (project, role) = resolve(cx, &body)?;
-    let role = role.ok_or_else(|| Error::invalid("'role' is required"))?;
+    let role = role
+        .ok_or_else(|| Error::invalid(format!("specify a role, such as {}:read", project.name)))?;
     match (body.person, body.application) {
         (Some(name), None) => members::grant(cx, &project, &name, &role).await,
         (None, Some(name)) => {
@@ -56,7 +55,7 @@ fn resolve(cx: &mut Context<'_>, body: &Body) -> Result<(Project, Option<Role>),
     if !project.is_managed_by(&rights) {
         return Err(denied(&format!("this needs the role {}:admin", project.name)));
     }
-    match body.role.as_deref().map(str::parse::<Role>).transpose()? {
+    match (body.role != project.name).then(|| body.role.parse::<Role>()).transpose()? {
         Some(role) if !project.roles.contains(&role) => Err(Error::invalid(format!(
             "{role} is not a role of {}, whose environments are {}",
             project.name,

@@ -45,7 +45,7 @@ async function losses(ids, rules) {
       for (const { path, loses } of changes)
         if (loses.length)
           found.add(
-            `${personName(name, aliases)} loses ${loses.join(", ")} on ${path}, because the more specific rule decides.`,
+            `${personName(name.replace(/^auth\/.+\/users\//, ""), aliases)} loses ${loses.join(", ")} on ${path}, because the more specific rule decides.`,
           );
     // Tokens are listed last.
     after = subjects.at(-1)?.kind === "token" ? "" : next;

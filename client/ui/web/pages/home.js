@@ -47,6 +47,11 @@ export async function home() {
   if (tracked.includes(true))
     rows.push(row("Certificates", expiring(authorities.filter((_, index) => tracked[index]))));
   const [tls, granted, stores] = await Promise.all([tlsStatus(), grantedSecrets(), mounts()]);
+  if (rows.length && tls?.expire_time)
+    rows.push([
+      "Server certificate",
+      `Expires ${time(tls.expire_time)}${tls.source === "auto" ? ", and renews itself" : ""}`,
+    ]);
   const hasAccess =
     rows.length > 0 ||
     Object.values(stores.secret).some(({ type }) => !/(cubbyhole|system|identity)$/.test(type));

@@ -11,8 +11,8 @@ pub(crate) fn for_request(path: &str, has_token: bool, error: &Error) -> Option<
     let is_login = path.split('/').any(|part| ["login", "oidc", "mfa"].contains(&part));
     match error.code()? {
         ErrorCode::PermissionDenied if path.starts_with("sys/generate-root") => Some(
-            "this needs an administrator's token; if none is left, set `compat = \"vault\"` in the \
-             server's configuration, restart it, and repeat this without a token"
+            "this needs an administrator's token; if none can log in, run `conclaved recover-admin \
+             NAME` on the leader's machine, with the recovery or unseal shares"
                 .into(),
         ),
         ErrorCode::PermissionDenied if is_login => None,

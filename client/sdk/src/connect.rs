@@ -248,7 +248,8 @@ impl NotSent {
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
             ) => {
                 "the server's certificate is signed by an unknown authority; specify the cluster's \
-                 CA certificate"
+                 CA certificate with CONCLAVE_CACERT or the CLI's -ca-cert. A new server has none \
+                 until you run `conclaved setup`"
                     .into()
             }
             rustls::Error::Other(cause) => cause.to_string(),

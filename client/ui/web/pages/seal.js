@@ -28,6 +28,7 @@ export function initialize(status) {
     "stack",
     header("Initialize the cluster"),
     muted("Do this once, on one node. The other nodes then join it."),
+    muted("If you began with conclaved setup, stop this node and run that command again instead."),
     form("Initialize", fields, async () => {
       const body = { [`${kind}_shares`]: +shares.value, [`${kind}_threshold`]: +threshold.value };
       fill(page, keys(await request("POST", "sys/init", { ...ANONYMOUS, body })));

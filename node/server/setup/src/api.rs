@@ -33,7 +33,11 @@ impl Api {
             let file = listener.tls_files.as_ref().map(|files| files.certificate.clone());
             let file = file.unwrap_or_else(|| tls::api_ca_file(&config.storage.path));
             let pem = fs::read(&file).with_context(|| {
-                format!("cannot verify the node's certificate without {}", file.display())
+                format!(
+                    "the node has no lasting certificate in {}; set `tls_auto = true` in its \
+                     listener, and restart it",
+                    file.display()
+                )
             })?;
             tls.ca_pem = system::text::decode(&pem);
             config.api_addr.address().host().clone_into(&mut tls.server_name);

@@ -86,7 +86,8 @@ impl Plan {
         let (shares, response) = node.close().await.and(outcome)?;
         let invitation = Invitation::new(config, &response["data"])?;
         let join_code = JoinCode::issue(layout, config)?;
-        deliver(&Created { shares, threshold: self.threshold, invitation, join_code })?;
+        deliver(&Created { shares, threshold: self.threshold, invitation, join_code })
+            .context("cannot show the shares")?;
         node.keep()
     }
 

@@ -4,9 +4,10 @@
 //! derived. The member stores only the ticket's hash and the encrypted settings. The encryption
 //! also authenticates them, so the new node needs no CA beforehand.
 
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use conclave_runtime::config::{ApiAddr, NodeConfig};
@@ -108,4 +109,18 @@ impl JoinCode {
     }
 }
 
+impl JoinSettings {
+    /// Finds a firewall that lets only clients through, before the node waits to join forever.
+    pub(crate) fn check_reachable(&self) -> anyhow::Result<()> {
+        let member = &self.cluster_addr;
+        let mut addresses = member.to_socket_addrs().into_iter().flatten();
+        ensure!(
+            addresses.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIME_MAX).is_ok()),
+            "cannot connect to {member}; open that port between the nodes, and repeat this command"
+        );
+        Ok(())
+    }
+}
+
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const TTL: Duration = Duration::from_secs(3600);

@@ -174,8 +174,11 @@ impl Layout {
             return Ok(());
         }
         create_parents(Path::new(DROP_IN))?;
-        let path = serde_json::to_string(&self.directory.join(path))?.replace('%', "%%");
-        self.create(DROP_IN, format!("[Service]\nReadWritePaths={path}\n").as_bytes())
+        // With the dash, a missing backup disk does not keep the server from starting.
+        let path = format!("-{}", self.directory.join(path).display());
+        let path = serde_json::to_string(&path)?.replace('%', "%%");
+        self.create(DROP_IN, format!("[Service]\nReadWritePaths={path}\n").as_bytes())?;
+        Ok(fs::set_permissions(DROP_IN, Permissions::from_mode(0o644))?)
     }
 
     pub(crate) fn start_command(&self) -> String {

@@ -64,7 +64,8 @@ impl Setup {
         let is_member = OfflineNode::is_member(&config.storage.path)?;
         ensure!(
             code.is_none() || is_joiner,
-            "{} configures a cluster of its own; to join another, choose an empty --dir",
+            "{} configures a cluster of its own; to join one, move it and any data away, or choose \
+             another --dir",
             file.display()
         );
         if is_member || is_joiner {
@@ -122,6 +123,7 @@ impl Setup {
         let claim = claim.unwrap_or_else(|| system::ports().random::<32>().to_vec());
         layout.create(CLAIM_FILE, &claim)?;
         let cluster = code.redeem(&hex::encode(claim))?;
+        cluster.check_reachable()?;
         let settings = self.node.ask(Terminal::new(!self.yes), layout, Some(cluster))?;
         let config = configure::write(layout, &settings)?;
         remove_claim(layout)?;

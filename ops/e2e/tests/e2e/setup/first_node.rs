@@ -86,6 +86,9 @@ fn an_uninitialized_node_names_setup_which_takes_over_from_the_packaged_example(
     let page = run(Command::new(program("curl")).args(["-sSk", "--noproxy", "*", &console]));
     let log = fs::read_to_string(machine.home.path().join("log")).unwrap();
     assert!(page.contains("`conclaved setup`") && log.contains(&page), "{page}\n{log}");
+    let mut init = Command::new(built("conclave"));
+    init.env_clear().args(["operator", "init", "-address", console.trim_end_matches("/ui/")]);
+    fails(init, "`conclaved setup`");
 
     fs::write(machine.path("conclave.hcl"), &example).unwrap();
     fails(machine.setup("--admin anna"), "stop it first");

@@ -56,7 +56,7 @@ fn without_a_stored_key_a_node_joins_when_it_is_unsealed() {
 }
 
 #[test]
-fn an_expired_code_and_altered_settings_are_refused() {
+fn an_expired_code_altered_settings_and_a_closed_port_are_refused() {
     let (first, second) = (Machine::new(), Machine::new());
     let join = format!("--join {}", text(&first.set_up("--admin anna")["join_code"]));
     let server = first.start();
@@ -72,6 +72,10 @@ fn an_expired_code_and_altered_settings_are_refused() {
         fs::write(&file, ticket.to_string()).unwrap();
         fails(second.setup(&join), message);
     }
+    let unreachable = format!("127.0.0.1:{}", second.port);
+    let line =
+        conclave_e2e::run(first.conclaved("add-node").env("CONCLAVE_CLUSTER_ADDR", unreachable));
+    fails(second.setup(&format!("--join {}", line.split('\'').nth(1).unwrap())), "open that port");
     drop(server);
     let _server = first.start();
     wait_until("the ticket's deletion", || !file.exists());

@@ -58,7 +58,7 @@ impl Machine {
     }
 
     pub(super) fn wait_until_ready(&self) {
-        self.api().retrying(&[429, 501, 503]).wait_for_status("sys/health", 200);
+        self.api().retrying(&[429, 474, 501, 503]).wait_for_status("sys/health", 200);
     }
 
     /// Accepts an invitation, and logs in.

@@ -10,6 +10,7 @@ on_interface() {
 case ${1:-} in
   conclave | vault) program=$1 && shift ;;
   conclaved | sh | sleep | env | */*) exec "$@" ;;
+  setup | add-node | recover-admin) exec conclaved "$@" ;;
   *) program=conclave ;;
 esac
 
@@ -30,6 +31,15 @@ if [ "${1:-}" = server ]; then
       fi
       ;;
   esac
+  if [ -n "${CONCLAVE_IMAGE_SERVER_DIR:-}" ] && [ -f "$CONCLAVE_IMAGE_SERVER_DIR/conclave.hcl" ]; then
+    case " $* " in
+      *" -dev "*)
+        echo "This volume has a server from setup. Start it with the argument: server" >&2
+        exit 1
+        ;;
+    esac
+    set -- "-config=$CONCLAVE_IMAGE_SERVER_DIR" "$@"
+  fi
   if [ -n "${VAULT_REDIRECT_INTERFACE:-}" ]; then
     VAULT_REDIRECT_ADDR=$(on_interface "$VAULT_REDIRECT_INTERFACE" "${VAULT_REDIRECT_ADDR:-http://:8200}")
     export VAULT_REDIRECT_ADDR

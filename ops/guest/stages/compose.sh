@@ -16,7 +16,7 @@ build_image() {
 }
 
 use_development_server() {
-  follow deploy/docker 'docker run' '/docker build/d; s/docker run/& --pull=never/'
+  follow deploy/docker 'name dev' '/docker build/d; s/docker run/& --pull=never/'
   eventually follow deploy/docker 'docker exec'
   docker exec dev vault kv put secret/test value=hello
   prints hello curl -sS -H 'X-Vault-Token: root' http://127.0.0.1:8200/v1/secret/data/test

@@ -9,6 +9,7 @@ main() {
   step 'Start three nodes' guest start_nodes
   step 'Initialize the cluster' guest initialize
   step 'Upgrade one node at a time' guest upgrade
+  step 'Create an administrator' guest create_administrator
   step 'Reload valid and invalid configurations' guest reload
   step 'Schedule backups' guest schedule_backups
   step 'Reboot' reboot_guest
@@ -64,6 +65,12 @@ initialize() {
   declare -p CONCLAVE_ADDR CONCLAVE_CACERT CONCLAVE_TOKEN | sed 's/^declare -x/export/' >variables
   eventually has_voters 3
   follow production 'secret/test'
+}
+
+create_administrator() {
+  log_in
+  follow production 'policy write' "s/password=-/password=correct-horse/"
+  follow production 'method=userpass' 's/username=anna/& password=correct-horse/'
 }
 
 log_in() {

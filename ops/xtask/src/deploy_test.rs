@@ -32,6 +32,8 @@ pub(crate) struct Arguments {
 enum Stage {
     /// Three nodes from the Debian package under systemd, with an upgrade and a reboot
     Package,
+    /// `conclaved setup` with the Debian package and with the image, and a reboot
+    FirstServer,
     /// A node from the tarball under systemd
     Tarball,
     /// The README's example and a plugin, from the Debian package on Debian 12 with Linux 6.1

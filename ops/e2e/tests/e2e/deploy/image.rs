@@ -64,6 +64,28 @@ fn the_image_runs_without_root_from_the_variables_of_vault() {
     let api = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
     api.post("sys/init", json!({"secret_shares": 1, "secret_threshold": 1}));
     assert_eq!(api.get("sys/init")["initialized"], true);
+    check_setup(root);
+}
+
+/// A server from `setup` needs only its volume.
+fn check_setup(root: &Path) {
+    let (volume, port) = (root.join("volume"), free_ports(2).unwrap());
+    run(Command::new("mkdir").arg("-m777").arg(&volume));
+    let container = |arguments: &str| {
+        let mount = format!("--volume={}:/vault/file", volume.display());
+        buildah(root, &format!("run --cap-drop=all {mount} node docker-entrypoint.sh {arguments}"))
+    };
+    let setup = format!("setup --address localhost:{port} --listen 127.0.0.1 --admin anna --yes");
+    let printed = run(&mut container(&setup));
+    let link = printed.split('\'').find(|part| part.contains("/ui/")).unwrap();
+    let _server = Service::start(&mut container("server"), port, &root.join("set-up"));
+    conclave_testkit::wait_until("the unseal", || {
+        let status = format!("status -tls-skip-verify -address=https://127.0.0.1:{port}");
+        container(&status).output().unwrap().status.success()
+    });
+    let script = "echo 'correct horse battery' | conclave login $0 && conclave kv put secret/a b=c";
+    run(container("sh -c").args([script, link]));
+    assert!(run(&mut container("add-node")).starts_with("conclaved setup --join"));
 }
 
 /// Needs neither an overlay file system nor cgroups.

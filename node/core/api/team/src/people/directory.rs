@@ -66,7 +66,18 @@ impl<'a> Directory<'a> {
 
     /// Like [`Self::find`], but an unknown name is an error.
     pub(super) async fn get(&self, name: &str) -> Result<Person, Error> {
-        self.find(name).await?.ok_or_else(|| {
+        let mut found = self.find(name).await?;
+        if found.is_none() {
+            // A removal frees the name in the index, but a blocked person is still listed under it.
+            self.visit(|person| {
+                if !person.is_gone() && person.name().eq_ignore_ascii_case(name) {
+                    found = Some(person);
+                }
+                Ok(())
+            })
+            .await?;
+        }
+        found.ok_or_else(|| {
             Error::new(ErrorCode::NotFound, format!("there is no person named '{name:.128}'"))
         })
     }

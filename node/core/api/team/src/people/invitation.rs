@@ -5,7 +5,7 @@
 //! password. So a token that someone else wraps is worthless, an inviter needs the right to set the
 //! password, and any later change of the password ends the invitation.
 
-use conclave_barrier::HashPurpose;
+use conclave_barrier::{HashPurpose, NamespaceId};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, ENTITIES, ENTITY_ALIASES, EntityRecord};
 use conclave_kernel::transaction::aside;
@@ -26,6 +26,9 @@ pub(super) struct Contents {
     pub(super) username: String,
     /// Whether the inviter may create second factors. Otherwise inviting would bypass enforcement.
     pub(super) may_enroll: bool,
+    /// The IDs of the inviter's namespace and entity, if there is one. A removal revokes only the
+    /// invitations of its own namespace.
+    pub(super) inviter: Option<([u8; 16], String)>,
 }
 
 /// The password of a user whose invitation is `token`. No token's own hash has this input.
@@ -128,6 +131,11 @@ impl<'a> Invitation<'a> {
             || !user.has_password(cx, &interim_password(kernel, text)).await?
         {
             return Err(not_valid());
+        }
+        if let Some((home, id)) = contents.inviter {
+            let inviter =
+                kernel.in_namespace(cx.tx, NamespaceId(home), |tx| identity::entity(tx, &id))?;
+            inviter.filter(|inviter| !inviter.disabled).ok_or_else(not_valid)?;
         }
         let enrollment = Enrollment::load(kernel, cx.tx, &user.mount, &identity)?;
         check_enrollment(&enrollment, contents.may_enroll)?;

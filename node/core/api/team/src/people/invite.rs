@@ -48,6 +48,9 @@ pub(super) async fn invite(cx: &mut Context<'_>, body: Body) -> Result<Response,
     let may_enroll = may_enroll(cx)?;
     check_enrollment(cx, &directory, &person, may_enroll)?;
     let (wrapped, mut warnings) = wrap(cx, login, may_enroll, ttl_ms).await?;
+    let kept = Vec::from_iter(person.roles()).join(", ");
+    warnings
+        .extend((!kept.is_empty()).then(|| format!("{} keeps these roles: {kept}", person.name())));
     let mut user = json!({"password": invitation::interim_password(cx.kernel, &wrapped.token)});
     if login.user.is_none() {
         user["token_ttl"] = SESSION_TTL.into();
@@ -124,7 +127,7 @@ async fn create(
     if id.is_empty() {
         if ENTITIES.by_name(&mut directory.begin()?, &name)?.is_some() {
             return Err(Error::invalid(format!(
-                "an application is named {name}; choose another name"
+                "{name} is an application, or is not fully removed; choose another name, or repeat the removal"
             )));
         }
         let entity = json!({"name": name, "metadata": {INVITATION: ""}});
@@ -194,7 +197,9 @@ async fn wrap(
     ttl_ms: u64,
 ) -> Result<(Wrapped, Vec<String>), Error> {
     let (mount_accessor, username) = (login.mount.accessor.clone(), login.name.clone());
-    let contents = Contents { mount_accessor, username, may_enroll };
+    let home = cx.caller()?.record.namespace()?;
+    let inviter = cx.call.permit.identity().map(|identity| (home.0, identity.id().into()));
+    let contents = Contents { mount_accessor, username, may_enroll, inviter };
     let step = cx.step(Operation::Write, "sys/wrapping/wrap", json!(contents));
     let wrap = Some(Wrap { ttl_ms, format: WrapFormat::Token });
     let response = cx.send_request(Request { wrap, ..step }).await?;

@@ -65,7 +65,7 @@ impl User {
             format!("must have at least {LENGTH_MIN} characters")
         } else if password.len() > BYTES_MAX {
             format!("may have at most {BYTES_MAX} bytes")
-        } else if password.trim() != password || password.contains(char::is_control) {
+        } else if password.trim().len() < password.len() || password.contains(char::is_control) {
             "must not begin or end with a space, or contain control characters".into()
         } else if BTreeSet::from_iter(without_name.chars()).len() < DISTINCT_MIN {
             format!("must have at least {DISTINCT_MIN} different characters besides your name")

@@ -259,5 +259,11 @@ const ROLES_MAX: usize = 64;
 const ADMINISTRATOR_RULES: &str = r#"# Administrators can do everything.
 path "*" {
   capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "subscribe", "sudo"]
+  subscribe_event_types = ["*"]
+}
+
+# The rule in "default" is more specific, and would forbid listing leases.
+path "sys/leases/lookup" {
+  capabilities = ["update", "list", "sudo"]
 }
 "#;

@@ -6,10 +6,11 @@
 pub(super) mod credentials;
 mod guards;
 pub(super) mod operations;
+mod people;
 pub(super) mod secrets;
 pub(super) mod trash;
 
-use super::properties::{leak, undo, who_can};
+use super::properties::{leak, partial_undo, undo, who_can};
 use super::world::World;
 
 pub(super) struct Action {
@@ -44,6 +45,9 @@ pub(super) const ALL: &[Action] = &[
     action("edit a secret but keep a password", 50, 4, secrets::edit),
     action("copy a password by hand", 50, 4, secrets::copy_by_hand),
     action("copy or move a secret", 50, 5, secrets::copy_or_move),
+    action("invite a person", 20, 3, people::invite),
+    action("accept an invitation", 25, 3, people::accept),
+    action("remove a person", 30, 2, people::remove),
     action("change a group", 40, 2, guards::change_group),
     action("change a condition", 25, 2, guards::change_condition),
     action("change a role", 40, 2, guards::change_role),
@@ -67,6 +71,8 @@ pub(super) const ALL: &[Action] = &[
     action("check who can read", 50, 2, who_can::check_readers),
     action("check who can escalate", 40, 3, who_can::check_escalation),
     action("delete and restore", 50, 2, undo::check),
+    action("lift a restriction, delete and restore", 40, 4, partial_undo::check),
+    action("check who can lift another's restriction", 35, 3, who_can::check_lifting),
     REVOKE,
     REOPEN,
 ];

@@ -1,0 +1,124 @@
+//! Removing people, however they were made.
+
+use serde_json::{Value, json};
+
+use super::{PASSWORD, Team, refused, text, token};
+
+fn column(rows: &Value, field: &str) -> Vec<String> {
+    rows.as_array().unwrap().iter().map(|row| text(&row[field])).collect()
+}
+
+#[test]
+fn a_removal_names_what_it_cannot_end() {
+    let team = Team::new("");
+    team.write("sys/auth/approle", json!({"type": "approle"})).unwrap();
+    team.write("auth/approle/role/ci", json!({"token_policies": "dev"})).unwrap();
+    team.policy("maker", &[("auth/token/create*", "update"), ("auth/approle/*", "update")]);
+    let ben = team.join("ben", "group:dev,group:prod,policy:maker");
+    team.get(&ben, "secret/data/prod").unwrap();
+    team.post(&ben, "auth/approle/role/ci/secret-id", json!({})).unwrap();
+    let [child, orphan] = ["create", "create-orphan"]
+        .map(|it| token(team.post(&ben, &format!("auth/token/{it}"), json!({}))));
+    refused(team.remove("bne"), "no person named 'bne'");
+    for dry_run in [true, false] {
+        let report = team.write("sys/people/ben/remove", json!({"dry_run": dry_run})).unwrap();
+        assert_eq!(column(&report["rotate"], "path"), ["secret/prod"], "{report}");
+        assert_eq!(column(&report["credentials"], "type"), ["token", "secret_id"]);
+        assert_eq!(report["readable"], json!(["secret/data/dev", "secret/data/prod"]));
+        assert_eq!(team.bench.is_valid_token(&child), dry_run);
+    }
+    assert!(team.bench.is_valid_token(&orphan));
+    team.write("sys/access/leak/revoke", json!({"entity": "ben"})).unwrap();
+    assert!(!team.bench.is_valid_token(&orphan));
+}
+
+#[test]
+fn a_removal_without_all_permissions_fails_closed_and_can_be_finished() {
+    let team = Team::new("");
+    let ben = team.join("ben", "group:prod");
+    let remover = team.bench.create_token(&json!({"policies": "remover"}));
+    let remove_without = |path| {
+        team.policy("remover", &[("*", "read update patch delete"), (path, "deny")]);
+        team.post(&remover, "sys/people/ben/remove", json!({}))
+    };
+    for path in ["auth/token/revoke-accessor", "auth/userpass/*", "identity/group/*"] {
+        refused(remove_without(path), "repeat the removal");
+        assert!(team.readable(&ben).is_empty());
+        refused(team.invite("ben", json!({})), "remove");
+    }
+    assert_eq!(
+        column(&remove_without("sys/access/*").unwrap()["unknown"], "reason"),
+        ["no_report"]
+    );
+    assert_eq!(team.readable(&team.join("ben", "group:dev")), ["dev"]);
+}
+
+#[test]
+fn users_that_were_made_by_hand_are_people() {
+    let team = Team::new("");
+    team.write("sys/auth/userpass", json!({"type": "userpass"})).unwrap();
+    for (name, kind) in [("ada", "service"), ("ben", "batch"), ("cleo", "service")] {
+        let user = json!({"password": "x", "token_policies": "dev", "token_type": kind});
+        team.write(&format!("auth/userpass/users/{name}"), user).unwrap();
+    }
+    let [ada, ben] = ["ada", "ben"].map(|name| token(team.log_in(name, "x")));
+    assert_eq!(team.bench.keys("sys/people"), ["ada", "ben", "cleo"]);
+    team.write("sys/people/ben/roles", json!({"add": "group:prod"})).unwrap();
+    assert_eq!(
+        column(&team.show("ben").unwrap()["paths"], "path"),
+        ["secret/data/dev", "secret/data/prod"]
+    );
+    team.write("sys/access/what-can", json!({"entity": "ben"})).unwrap();
+    team.write("sys/people/ada/roles", json!({"remove": "policy:dev"})).unwrap();
+    assert!(
+        team.readable(&ada).is_empty() && team.readable(&token(team.log_in("ada", "x"))).is_empty()
+    );
+
+    team.bench.delete("auth/userpass/users/ben").unwrap();
+    refused(team.invite("ben", json!({})), "already exists");
+    for name in ["ben", "userpass:cleo"] {
+        assert_eq!(team.remove(name).unwrap()["credentials"], json!([]));
+    }
+    assert_eq!(team.bench.keys("sys/people"), ["ada"]);
+    assert_eq!(team.readable(&team.join("ben", "policy:dev")), ["dev"]);
+    assert!(team.readable(&ben).is_empty());
+}
+
+#[test]
+fn single_sign_on_stays_blocked() {
+    let team = Team::new("team/");
+    team.write("sys/auth/oidc", json!({"type": "oidc"})).unwrap();
+    let sign_in = || team.post("", "auth/oidc/login/Eve@example.com", json!({}));
+    let eve = token(sign_in());
+    team.write("sys/people/eve@example.com/roles", json!({"add": "group:prod"})).unwrap();
+    refused(team.invite("eve@example.com", json!({"reset": true})), "another system");
+    let id = &team.show("eve@example.com").unwrap()["id"];
+    team.write("identity/entity", json!({"id": id, "name": "eve"})).unwrap();
+    assert_eq!(team.remove("eve@example.com").unwrap()["blocked"], true);
+    refused(sign_in(), "permission denied");
+    team.write("sys/people/eve/unblock", json!({})).unwrap();
+    assert_eq!((team.readable(&eve), team.readable(&token(sign_in()))), (vec![], vec!["dev"]));
+
+    team.join("ben", "");
+    team.post("", "auth/oidc/login/ben", json!({})).unwrap();
+    refused(team.remove("ben"), "several people");
+    assert_eq!(team.bench.keys("team/sys/people").len(), 3);
+}
+
+#[test]
+fn the_last_administrator_is_removed_only_by_force() {
+    let team = Team::new("");
+    let anna = team.join("anna", "admin");
+    let invitation = team.invite("ben", json!({"roles": "admin"})).unwrap();
+    let demote = || {
+        team.post(&anna, "sys/people/anna/roles", json!({"remove": "admin", "add": "group:dev"}))
+    };
+    refused(demote(), "last administrator");
+    refused(team.remove("anna"), "last administrator");
+    team.accept(&invitation, PASSWORD).unwrap();
+    demote().unwrap();
+    assert_eq!(team.readable(&anna), ["dev"]);
+    let ben = token(team.log_in("ben", PASSWORD));
+    team.post(&ben, "sys/people/ben/remove", json!({"force": true})).unwrap();
+    assert!(team.readable(&ben).is_empty() && team.log_in("ben", PASSWORD).is_err());
+}

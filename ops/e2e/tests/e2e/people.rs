@@ -1,0 +1,71 @@
+//! `conclave people`, `whoami`, `account`, and `login` with an invitation.
+
+use conclave_e2e::Cluster;
+
+/// Runs each line, and checks its exit code and a part of its output. `as NAME ...` runs `conclave`
+/// on that person's own machine, where nothing is configured.
+fn expect(cluster: &Cluster, steps: &[(&str, i32, &str)]) {
+    let prelude = r#"exec 2>&1
+        as() { mkdir -p $1; h=$PWD/$1; shift; env -i PATH="$PATH" HOME="$h" conclave "$@"; }"#;
+    for &(line, code, part) in steps {
+        let output =
+            cluster.command("sh").args(["-c", &format!("{prelude}\n{line}")]).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert!(output.status.code() == Some(code) && text.contains(part), "{line}: {text}");
+        assert!(!text.contains("horse"), "{line} shows a password");
+    }
+}
+
+#[test]
+fn a_person_joins_works_and_is_removed() {
+    let steps = [
+        ("conclave people list", 0, "Nobody"),
+        ("conclave people invite -role=admin anna > link", 0, "works once"),
+        ("echo horse | as anna login $(cat link)", 2, "at least 12"),
+        ("as anna login $(cat link) < /dev/null", 1, "no password"),
+        (r"printf 'correct horse\r\n' | as anna login $(cat link)", 0, "anna"),
+        ("echo correct horse | as eve login $(cat link)", 2, "not valid"),
+        ("as anna project create shop && as anna kv put secret/shop/dev A=1", 0, ""),
+        ("as anna people invite -role=shop/prd:read ben", 2, "does not exist"),
+        ("as anna people invite -role=shop/dev:read ben > link", 0, ""),
+        ("as anna people invite ben > link", 0, "keeps these roles: shop/dev:read"),
+        ("echo another horse | as ben login $(cat link)", 0, ""),
+        ("as ben kv get secret/shop/dev > out && as ben whoami", 0, "secret/data/shop/dev"),
+        ("as ben people list", 2, "permission denied"),
+        (r"printf 'another horse\na third horse\n' | as ben account password", 0, "Changed"),
+        ("echo a third horse | as ben login username=ben", 0, ""),
+        (r"printf 'a third horse\n1\n' | as ben account second-factor", 2, "code is wrong"),
+        ("as anna people grant ben admin", 0, "replaces the role shop/dev:read"),
+        ("as anna people revoke ben admin", 0, "Roles of ben: none"),
+        ("as anna people show ben", 0, "userpass/ben"),
+        ("as anna people remove bne", 2, "no person named"),
+        ("as anna people remove anna", 2, "last administrator"),
+        ("as anna people remove -dry-run ben && as ben whoami", 0, "would remove"),
+        ("as anna people remove ben", 0, "which they read:\n  secret/shop/dev"),
+        ("as ben whoami", 2, ""),
+        ("conclave namespace create team", 0, ""),
+        ("conclave people invite -namespace=team -role=admin cleo > link", 0, ""),
+        ("echo correct horse | as cleo login $(cat link) && as cleo whoami", 0, "team/"),
+        ("conclave people remove -force anna", 0, "Removed anna"),
+        ("conclave token revoke -self", 0, "no other administrator"),
+    ];
+    expect(&Cluster::start(3), &steps);
+}
+
+#[test]
+fn directory_users_and_applications_have_their_own_names() {
+    let steps = [
+        ("conclave auth enable ldap && conclave auth enable approle", 0, ""),
+        ("conclave write auth/ldap/users/dan policies=a,b groups=ops", 0, ""),
+        ("conclave people revoke Dan policy:a", 0, "Roles of dan: policy:b"),
+        ("conclave read auth/ldap/users/dan", 0, "ops"),
+        ("conclave people remove dan", 0, "blocked"),
+        ("conclave write auth/approle/role/web role_id=horse", 0, ""),
+        ("conclave write -f -field=secret_id auth/approle/role/web/secret-id > id", 0, ""),
+        ("conclave write -field=token auth/approle/login role_id=horse secret_id=@id > t", 0, ""),
+        ("conclave whoami -token=$(cat t) -format=json", 0, r#""name": "web""#),
+        ("conclave access history auth/approle/role/web", 0, " web"),
+        ("conclave people list | tail -1", 0, "removed"),
+    ];
+    expect(&Cluster::start(1), &steps);
+}

@@ -17,6 +17,9 @@ use crate::reader::{Reader, Records};
 use crate::roles::weight_of;
 use crate::subject::{Kind, Subject, assignable};
 
+pub(crate) const GROUP_NAMES: &str = "identity/group/name/";
+pub(crate) const POLICIES: &str = "sys/policies/acl/";
+
 /// The groups of a namespace, and the memberships that matter to a review.
 pub(crate) struct Directory {
     pub(crate) groups: Groups,
@@ -125,6 +128,55 @@ impl Directory {
             usable.extend(self.role(reader, role)?.map(Arc::new));
         }
         Ok(usable)
+    }
+
+    /// The roles that [`Self::roles`] omits, each with its disabled entity.
+    pub(crate) async fn disabled_roles(
+        &self,
+        reader: &mut Reader<'_>,
+        roles: &[Subject],
+    ) -> Result<Vec<Arc<Subject>>, Error> {
+        let mut found = Vec::new();
+        for role in roles {
+            reader.step().await?;
+            if let Some(id) = role.owner_id()
+                && let Some(entity) = identity::entity(&mut reader.tx, id)?.filter(|it| it.disabled)
+                && let Some(mut role) =
+                    self.with_entity(role.clone(), EntityRecord { disabled: false, ..entity })
+            {
+                role.is_disabled = true;
+                reader.charge(weight_of(&role))?;
+                found.push(Arc::new(role));
+            }
+        }
+        Ok(found)
+    }
+
+    /// A member of each internal group and a holder of each policy, with the object's path as ID.
+    /// Joining a group, or giving a role a policy, is then evaluated like using a role.
+    pub(crate) async fn stand_ins(
+        &self,
+        reader: &mut Reader<'_>,
+        policies: Vec<String>,
+    ) -> Result<Vec<Arc<Subject>>, Error> {
+        let mut all = Vec::new();
+        for (index, group) in self.groups.records.iter().enumerate() {
+            reader.step().await?;
+            if !group.external {
+                let mut member = self.group(index);
+                member.id = [GROUP_NAMES, &group.name].concat();
+                reader.charge(weight_of(&member))?;
+                all.push(Arc::new(member));
+            }
+        }
+        for name in assignable(policies) {
+            let path = [POLICIES, &name].concat();
+            let holder =
+                Subject::new(Kind::Role, name.clone(), path, vec![name, DEFAULT_POLICY.into()]);
+            reader.charge(weight_of(&holder))?;
+            all.push(Arc::new(holder));
+        }
+        Ok(all)
     }
 
     fn with_entity(&self, mut subject: Subject, entity: EntityRecord) -> Option<Subject> {

@@ -181,6 +181,17 @@ impl Evaluator {
             .collect()
     }
 
+    /// Each policy with its rules in the area.
+    pub(crate) fn policies(&self) -> impl Iterator<Item = (&String, &Policy)> {
+        self.policies.iter().map(|(name, reduced)| (name, &*reduced.policy))
+    }
+
+    /// The names and IDs of the groups on whose membership a granting policy's templates depend.
+    pub(crate) fn templated_groups(&self) -> impl Iterator<Item = &str> {
+        let selectors = self.policies.values().filter(|it| it.grants).flat_map(|it| &it.selectors);
+        selectors.filter_map(|selector| template::group_of(selector))
+    }
+
     pub(crate) fn grants(&self, policy: &str) -> bool {
         self.policies.get(policy).is_some_and(|policy| policy.grants)
     }

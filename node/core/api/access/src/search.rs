@@ -15,7 +15,7 @@ use crate::evaluator::{Caller, Compiled, Evaluator, layers};
 use crate::grant::Grant;
 use crate::probe::Probe;
 use crate::reader::{Reader, Records};
-use crate::subject::Subject;
+use crate::subject::{Kind, Subject};
 use crate::who_can::Query;
 
 /// A query in one namespace, which is the first of its `admin_paths`.
@@ -43,12 +43,21 @@ impl Search<'_> {
         reader: &mut Reader<'_>,
         mut roles: Vec<Arc<Subject>>,
     ) -> Result<(), Error> {
-        self.query.admin_paths[0].add_roles(&roles);
         let (granting, mut combines) = (self.evaluator.granting(), false);
+        roles.extend(self.directory.stand_ins(reader, Vec::from_iter(granting.clone())).await?);
+        self.query.admin_paths[0].add_roles(&roles);
+        let groups = &self.directory.groups;
+        let templated =
+            BTreeSet::from_iter(self.evaluator.templated_groups().filter_map(|it| groups.find(it)));
+        let fills_template = |role: &Subject| {
+            role.kind == Kind::Group
+                && groups.reachable(&role.groups, |_| true).iter().any(|it| templated.contains(it))
+        };
         loop {
             let mut reached = Vec::new();
             for role in std::mem::take(&mut roles) {
                 let leads = role.assigns_entities()
+                    || fills_template(&role)
                     || (!role.policies.is_disjoint(&granting)
                         && self.leads_to_access(reader, Subject::clone(&role)).await?);
                 if leads { &mut reached } else { &mut roles }.push(role);

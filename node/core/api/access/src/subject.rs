@@ -62,6 +62,8 @@ pub(crate) struct Subject {
     pub(crate) role: Option<Arc<Role>>,
     /// The identity values that every login with this role has.
     pub(crate) known: Assumed,
+    /// Set for a role that cannot log in, because its entity is disabled.
+    pub(crate) is_disabled: bool,
     is_resolved: bool,
 }
 
@@ -80,6 +82,7 @@ impl Subject {
             bound_cidrs: Vec::new(),
             role: None,
             known: Assumed::new(),
+            is_disabled: false,
             is_resolved: false,
         }
     }

@@ -72,6 +72,8 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
 
     let mut admin = AdminPaths::load(reader, home.clone(), roles.iter().collect()).await?;
     let mut roles = directory.roles(reader, roles).await?;
+    let policies = reader.policy_names()?;
+    roles.extend(directory.stand_ins(reader, policies).await?);
     admin.add_roles(&roles);
     roles.retain(|role| may_have_more(role, &subject) || !restricting.is_subset(&role.policies));
     admin.mark_roles(roles);

@@ -70,8 +70,12 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
         Box::pin(query.search(&mut reader, home, &mut page)).await?;
     }
     let mut roles = query.admin_paths.iter().flat_map(AdminPaths::marked_roles);
-    page.warnings
-        .extend(roles.any(|it| !it.authorities().is_empty()).then(|| OTHER_ISSUERS.into()));
+    if roles.any(|it| !it.authorities().is_empty()) {
+        page.warn_of_gap(OTHER_ISSUERS.into());
+    }
+    for warning in query.admin_paths.iter().filter_map(|admin| admin.undecided.get()) {
+        page.warn_of_gap(warning.clone());
+    }
     let paths = query.paths(&cx.call.location.namespace);
     let summary = json!({"paths": paths, "complete": page.is_complete});
     page.into_response("subjects", summary)
@@ -186,8 +190,11 @@ impl Query {
         let (paths, admin_patterns) = (self.paths(&home), self.admin_patterns(&home));
         let area = Area::new([&paths[..], &admin_patterns[..]].concat());
         let mut evaluator = Evaluator::load(reader, home.clone(), names, &area).await?;
-        evaluator.focus(reader, &paths, &Area::new(admin_patterns)).await?;
+        let admin_area = Area::new(admin_patterns);
+        evaluator.focus(reader, &paths, &admin_area).await?;
+        self.admin_paths[0].add_rules(reader, &evaluator, &admin_area).await?;
         let directory = Directory::load(reader, &evaluator.relevant()).await?;
+        self.admin_paths[0].add_roles(&directory.disabled_roles(reader, &roles).await?);
         let (granting, groups) = (evaluator.granting(), &directory.groups);
         let mut search = Search {
             paths,
@@ -230,5 +237,5 @@ impl Query {
     }
 }
 
-const OTHER_ISSUERS: &str = "a certificate role leads to access; those who get its certificates through \
-    ACME, or from a CA outside its namespace and that namespace's parents, are not listed";
+const OTHER_ISSUERS: &str = "a certificate role leads to access; those who have a certificate, or get \
+    one through ACME or from a CA outside its namespace and that namespace's parents, are not listed";

@@ -1,16 +1,16 @@
 //! Checks an ACL against the routes that control access.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::{Error, tokens, trash};
 use conclave_mount::effects::CredentialKind;
 use conclave_policy::{Acl, MergedRule, ROOT_POLICY, weight};
-use serde_json::Value;
 
 use super::control::{Control, Key, Names};
+use super::lifting::Rule;
 use super::{Escalations, Method, issuers};
 use crate::evaluator::Caller;
 use crate::grant::Grant;
@@ -23,17 +23,21 @@ use crate::subject::Subject;
 pub(crate) struct AdminPaths {
     pub(crate) namespace: Arc<NamespaceRecord>,
     mounts: Arc<MountTable>,
-    controls: Vec<Control>,
+    pub(super) controls: Vec<Control>,
     /// The roles that lead to access. Closer ones are in earlier maps, so that examples name them.
-    leading: Vec<Roles>,
+    pub(super) leading: Vec<Roles>,
     /// The other roles.
     pub(super) idle: Roles,
     /// See [`Self::add_intermediary`].
     pub(super) intermediaries: BTreeMap<String, Vec<(Caller, Arc<Acl>)>>,
+    /// The rules that matter to the review, by policy.
+    pub(super) rules: BTreeMap<String, Vec<Rule>>,
+    /// The warning about the first subject whose escalation could be neither shown nor excluded.
+    pub(crate) undecided: OnceLock<String>,
 }
 
 /// Roles by their path in lower case, and then as it is stored.
-type Roles = BTreeMap<(String, String), Arc<Subject>>;
+pub(super) type Roles = BTreeMap<(String, String), Arc<Subject>>;
 
 /// A caller with its ACL in one namespace.
 #[derive(Clone, Copy)]
@@ -45,7 +49,7 @@ pub(crate) struct Actor<'a> {
 }
 
 /// A control, and a pattern for those of its paths that one rule matches.
-type Match<'a> = (&'a Control, String);
+pub(super) type Match<'a> = (&'a Control, String);
 
 impl AdminPaths {
     /// The reader must be in `namespace`. `roles` are those that may trust its CAs.
@@ -67,8 +71,8 @@ impl AdminPaths {
         controls.extend(issuers::controls(reader, &mounts, &roles).await?);
         reader
             .charge(controls.iter().map(|it| size_of::<Control>() + 2 * it.pattern.len()).sum())?;
-        let (leading, idle, intermediaries) = Default::default();
-        Ok(Self { namespace, mounts, controls, leading, idle, intermediaries })
+        let (leading, idle, intermediaries, rules, undecided) = Default::default();
+        Ok(Self { namespace, mounts, controls, leading, idle, intermediaries, rules, undecided })
     }
 
     pub(crate) fn patterns(&self) -> impl Iterator<Item = &str> {
@@ -98,7 +102,7 @@ impl AdminPaths {
         !role.authorities().is_empty() || self.controls.iter().any(admits)
     }
 
-    /// Adds the methods that the actor may use here, except deletions.
+    /// Adds the methods that the actor may use here, except what [`super::Deletions`] finds.
     pub(crate) async fn find(
         &self,
         reader: &mut Reader<'_>,
@@ -107,10 +111,12 @@ impl AdminPaths {
         found: &mut Escalations,
     ) -> Result<(), Error> {
         let (mut writes, mut logins, mut memory) = (Vec::new(), Vec::new(), reader.memory.part(0)?);
+        let mut deletes = false;
         for rule in actor.acl.rules() {
             reader.step().await?;
             for one in self.matches(rule, actor.base) {
                 let (control, common) = &one;
+                deletes |= control.method.deletes();
                 if control.method.deletes() || found.is_settled(control.method) {
                     continue;
                 }
@@ -132,7 +138,9 @@ impl AdminPaths {
         for login in &logins {
             self.prepare_role(reader, actor, login, &writes, found).await?;
         }
-        if found.grants.is_empty() && !logins.is_empty() && !self.intermediaries.is_empty() {
+        let may_combine =
+            !(logins.is_empty() || (writes.is_empty() && self.intermediaries.is_empty()));
+        if found.grants.is_empty() && (deletes || may_combine) {
             Box::pin(self.combine(reader, subject, actor, found)).await?;
         }
         Ok(())
@@ -160,7 +168,7 @@ impl AdminPaths {
                 if (role.id != subject.id || !actor.base.is_empty())
                     && let Some(mut grant) = self.best(reader, actor, one.0, paths).await?
                 {
-                    let names_role = one.0.method == Method::AssumeRole;
+                    let names_role = matches!(one.0.names, Names::Roles(_));
                     grant.role = (!names_role).then(|| [actor.base, &role.id].concat());
                     if grant.settles(&mut best) {
                         return Ok(best);
@@ -211,6 +219,7 @@ impl AdminPaths {
         let by_id = control.names == Names::Own(Key::Id);
         let selector = if by_id { "identity.entity.id" } else { "identity.entity.name" };
         let names = match &owner.entity {
+            _ if control.method == Method::WritePolicy && owner.is_disabled => Vec::new(),
             _ if control.method == Method::WritePolicy => {
                 policy_names(reader, owner, &common[pattern::prefix(&control.pattern).len()..])
                     .await?
@@ -244,7 +253,9 @@ impl AdminPaths {
                 if probe.is_served_by(&control.declared)
                     && let Some(permission) =
                         probe.check(reader, self.namespace.id()?, actor.acl)?
-                    && !permission.constraints.iter().any(|it| protects_policies(control, it))
+                    && !self
+                        .is_confined(reader, actor, control, &probe, &permission.constraints)
+                        .await?
                 {
                     let path = [actor.base, &path.replace(OTHER_NAME, "*")].concat();
                     if Grant::new(path, capability, permission, actor.caller).settles(&mut best) {
@@ -280,7 +291,9 @@ pub(super) fn candidates<'a, 'r: 'a>(
         }
         Names::Roles(directory) => {
             let name = common[pattern::prefix(&control.pattern).len()..].replace(OTHER_NAME, "*");
-            let start = name.split(['/', '+', '*']).next().unwrap_or_default();
+            let has_slashes = control.pattern.ends_with('*');
+            let ends = |it| matches!(it, '+' | '*') || (it == '/' && !has_slashes);
+            let start = name.split(ends).next().unwrap_or_default();
             let is_whole = !name[start.len()..].starts_with(['+', '*']);
             let start = [directory, start].concat().to_lowercase();
             let following = roles.range((start.clone(), String::new())..);
@@ -325,12 +338,4 @@ async fn policy_names(
         }
     }
     Ok(names.into_iter().filter(|name| name.starts_with(&start) && name != ROOT_POLICY).collect())
-}
-
-/// Whether a constraint limits the write of a role or user to its credentials.
-fn protects_policies(control: &Control, constraint: &Value) -> bool {
-    let is_secret =
-        |name: &String| name != "*" && control.declared.effects.secret.contains(&&**name);
-    let allowed = constraint["allowed_parameters"].as_object();
-    control.method == Method::WriteRole && allowed.is_some_and(|it| it.keys().all(is_secret))
 }

@@ -1,12 +1,13 @@
-//! Escalations that need several credentials: one writes a policy or entity that another has.
+//! Escalations that need several credentials: one writes or deletes a policy, entity or group that
+//! another has.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_kernel::Error;
-use conclave_policy::{Acl, weight};
+use conclave_policy::{Acl, MergedRule, weight};
 
-use super::admin_paths::candidates;
+use super::admin_paths::{Match, candidates};
 use super::control::Names;
 use super::{Actor, AdminPaths, Escalations, Method};
 use crate::evaluator::Caller;
@@ -18,8 +19,8 @@ use crate::subject::Subject;
 type FirstStep = Arc<(Method, Grant)>;
 
 impl AdminPaths {
-    /// Keeps the ACL of a role without access, if it may write a policy or an entity, or use another
-    /// role. Returns whether it did.
+    /// Keeps the ACL of a role without access, if it may change a policy or an identity, or use
+    /// another role. Returns whether it did.
     pub(crate) async fn add_intermediary(
         &mut self,
         reader: &mut Reader<'_>,
@@ -32,7 +33,8 @@ impl AdminPaths {
             reader.step().await?;
             let actor = Actor { caller: &caller, acl: &acl, base: "" };
             is_useful |= self.matches(rule, "").iter().any(|one| match one.0.names {
-                Names::Own(_) => !one.0.method.deletes(),
+                Names::Own(_) => true,
+                Names::Any => one.0.method == Method::WriteRole,
                 _ => candidates(&self.idle, actor, one).any(|(other, _)| other.id != role.id),
             });
         }
@@ -56,6 +58,7 @@ impl AdminPaths {
         let mut seen = BTreeSet::from_iter(owners.iter().map(|(it, _)| &it.id));
         let mut open: Vec<(Actor<'_>, Option<FirstStep>)> = vec![(actor, None)];
         let (mut writes, mut memory) = (Vec::new(), reader.memory.part(0)?);
+        let mut writes_roles = false;
         while let Some((actor, first)) = open.pop() {
             for rule in actor.acl.rules() {
                 reader.step().await?;
@@ -75,23 +78,66 @@ impl AdminPaths {
                             owners.push((role, first));
                         }
                     }
-                    if matches!(one.0.names, Names::Own(_)) && !one.0.method.deletes() {
+                    writes_roles |= one.0.method == Method::WriteRole && assigns_policies(rule);
+                    if matches!(one.0.names, Names::Own(_)) {
                         memory.add(2 * weight::of_strings(&[&one.1]))?;
                         writes.push((actor, one, first.clone()));
                     }
                 }
             }
         }
-        for (owner, to_owner) in owners {
-            let mut owner = owner.clone();
-            for (actor, write, to_writer) in &writes {
-                if let Some((method, grant)) = to_writer.as_deref().or(to_owner.as_deref())
-                    && self.write_own(reader, *actor, write, &mut owner).await?.is_some()
-                {
-                    return found.insert(*method, grant.clone());
-                }
+        for (owner, to_owner) in &owners {
+            if let Some((method, grant)) =
+                self.prepare(reader, actor.base, owner, to_owner.as_deref(), &writes).await?
+            {
+                return found.insert(method, grant);
             }
+        }
+        // Neither the entity of such a login nor the policies of such a role are known.
+        let picks_entity =
+            owners.iter().any(|(it, first)| first.is_some() && it.any_alias_of().is_some());
+        let writes_policies = writes.iter().any(|(_, one, _)| one.0.method == Method::WritePolicy);
+        if (picks_entity && !writes.is_empty()) || (writes_roles && writes_policies) {
+            self.undecided.get_or_init(|| format!(
+                "the {} {:?} may get access, because it can change policies or identities and choose \
+                 those of a login",
+                subject.kind.name(), subject.name
+            ));
         }
         Ok(())
     }
+
+    /// The subject's first request, if one of `writes` gives `owner` access.
+    async fn prepare(
+        &self,
+        reader: &mut Reader<'_>,
+        base: &str,
+        owner: &Subject,
+        to_owner: Option<&(Method, Grant)>,
+        writes: &[(Actor<'_>, Match<'_>, Option<FirstStep>)],
+    ) -> Result<Option<(Method, Grant)>, Error> {
+        let mut owner = owner.clone();
+        for (actor, write, to_writer) in writes {
+            let (method, is_actor) = (write.0.method, to_writer.is_none() && to_owner.is_none());
+            let grant = match method.deletes() {
+                true => self.lift(reader, *actor, write.0, &owner, is_actor).await?,
+                false => self.write_own(reader, *actor, write, &mut owner).await?,
+            };
+            let Some(grant) = grant else { continue };
+            return Ok(Some(match (to_writer.as_deref(), to_owner) {
+                (None, None) => (method, grant),
+                (None, Some((_, next))) if method.deletes() => {
+                    (method, grant.followed_by(next, [base, &owner.id].concat()))
+                }
+                (Some(first), _) | (None, Some(first)) => first.clone(),
+            }));
+        }
+        Ok(None)
+    }
+}
+
+fn assigns_policies(rule: &MergedRule) -> bool {
+    let constraints = rule.grant.parameter_constraints();
+    let allowed = constraints.get("allowed_parameters").and_then(|it| it.as_object());
+    allowed.is_some_and(|names| names.keys().any(|name| name.ends_with("policies")))
 }

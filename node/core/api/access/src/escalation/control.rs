@@ -8,6 +8,7 @@ use conclave_policy::MergedRule;
 
 use super::Method;
 use crate::declared::Declared;
+use crate::directory::{GROUP_NAMES, POLICIES};
 use crate::pattern::intersect;
 use crate::roles::{Layout, TOKEN_ROLES};
 
@@ -40,6 +41,16 @@ pub(super) enum Key {
     AliasId,
 }
 
+impl Key {
+    pub(super) fn select(self, name: &str, id: &str, alias_id: &str) -> String {
+        match self {
+            Self::Name => name.to_owned(),
+            Self::Id => id.to_owned(),
+            Self::AliasId => alias_id.to_owned(),
+        }
+    }
+}
+
 impl Control {
     pub(super) fn new(base: &str, declared: Declared, method: Method, names: Names) -> Self {
         Self { pattern: [base, &declared.with_wildcards("")].concat(), declared, method, names }
@@ -48,6 +59,17 @@ impl Control {
     pub(super) fn of_system(kernel: &Kernel) -> Vec<Self> {
         let mut controls = Vec::new();
         for it in Declared::of_system(kernel) {
+            // It changes only the members, so it leads no further than the group does.
+            if it.operation == Operation::Patch && it.route.pattern.starts_with(GROUP_NAMES) {
+                controls.push(Self::new(
+                    "",
+                    it,
+                    Method::WriteGroup,
+                    Names::Roles(GROUP_NAMES.into()),
+                ));
+                controls.push(Self::new("", it, Method::DeleteGroup, Names::Own(Key::Name)));
+                continue;
+            }
             controls.extend(system_method(&it).map(|(how, names)| Self::new("", it, how, names)));
             if it.issues(CredentialKind::Token) && it.directory() == TOKEN_ROLES {
                 let names = Names::Roles(TOKEN_ROLES.into());
@@ -151,5 +173,3 @@ fn system_method(it: &Declared) -> Option<(Method, Names)> {
         _ => None,
     }
 }
-
-const POLICIES: &str = "sys/policies/acl/";

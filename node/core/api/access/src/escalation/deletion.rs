@@ -120,11 +120,6 @@ impl<'a> Deletions<'a> {
 
     /// The subject's objects that `method` deletes, each with its `key`.
     fn targets(&self, method: Method, key: Key) -> Result<Vec<(Target, String)>, Error> {
-        let select = |name: &str, id: &str, alias_id: &str| match key {
-            Key::Name => name.to_owned(),
-            Key::Id => id.to_owned(),
-            Key::AliasId => alias_id.to_owned(),
-        };
         let (subject, mut targets) = (self.subject, Vec::new());
         match (method, &subject.entity, subject.role.as_ref().and_then(|it| it.alias.as_ref())) {
             (Method::DeletePolicy, ..) => {
@@ -138,11 +133,12 @@ impl<'a> Deletions<'a> {
             (Method::DeleteGroup, ..) => {
                 for index in self.groups.reachable(&subject.groups, |_| true) {
                     let it = &self.groups.records[index];
-                    targets.push((Target::Group(index), select(&it.name, &it.id, &it.alias_id)));
+                    targets
+                        .push((Target::Group(index), key.select(&it.name, &it.id, &it.alias_id)));
                 }
             }
             (Method::DeleteEntity, Some(entity), Some(alias)) => {
-                targets.push((Target::Entity, select(&entity.name, &entity.id, &alias.id)));
+                targets.push((Target::Entity, key.select(&entity.name, &entity.id, &alias.id)));
             }
             _ => {}
         }

@@ -4,8 +4,10 @@
 mod admin_paths;
 mod combination;
 mod control;
+mod delegation;
 mod deletion;
 mod issuers;
+mod lifting;
 
 use std::collections::BTreeMap;
 
@@ -43,6 +45,9 @@ impl Method {
         let (name, description) = match self {
             Self::WritePolicy if role.is_some() => ("write_policy", "write a policy"),
             Self::WritePolicy => ("write_policy", "rewrite a policy that it has"),
+            Self::DeletePolicy if role.is_some() => ("delete_policy", "delete a policy"),
+            Self::DeleteEntity if role.is_some() => ("delete_entity", "delete an entity or alias"),
+            Self::DeleteGroup if role.is_some() => ("delete_group", "delete a group or membership"),
             Self::DeletePolicy => ("delete_policy", "delete the policy that restricts it"),
             Self::CreateToken => ("create_token", "create a token with any policy"),
             Self::AssumeRole => ("assume_role", "obtain a role's or user's credentials"),
@@ -51,7 +56,7 @@ impl Method {
             Self::WriteEntity => ("write_entity", "set an entity's policies or aliases"),
             Self::DeleteEntity => ("delete_entity", "delete the entity or alias that restricts it"),
             Self::WriteGroup => ("write_group", "set a group's policies or members"),
-            Self::DeleteGroup => ("delete_group", "delete the group or alias that restricts it"),
+            Self::DeleteGroup => ("delete_group", "delete or leave the group that restricts it"),
             Self::ConfigureAuth => ("configure_auth", "enable or configure an auth method"),
             Self::MoveMount => ("move_mount", "move a mount to a path that it may use"),
             Self::RestoreDeleted => ("restore_deleted", "restore a deleted identity or policy"),

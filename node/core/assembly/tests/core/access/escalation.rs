@@ -6,7 +6,9 @@ use conclave_core::testing::{Bench, client_token};
 use conclave_mount::Engine;
 use serde_json::json;
 
-use super::{bench, column, holder, readers, review, role, rule, subject, ways};
+use super::{
+    bench, column, holder, mount_ca, readers, review, role, rule, subject, token_row, ways,
+};
 
 #[test]
 fn only_writes_that_lead_to_access_are_escalations() {
@@ -149,5 +151,81 @@ fn the_roles_and_configuration_of_each_auth_method_control_access() {
         }
         let response = bench.post("sys/access/who-can", &json!({"path": "secret/app"})).unwrap();
         assert!(!response.warnings.concat().contains("auth/"), "{kind}");
+    }
+}
+
+#[test]
+fn a_delegate_is_listed_only_for_what_was_delegated() {
+    let bench = bench();
+    let write = |path: &str, body| bench.write(path, &body).unwrap();
+    for name in ["shop", "blog"] {
+        write(&format!("sys/projects/{name}"), json!({}));
+        write(&format!("sys/people/{name}-lead/invite"), json!({"roles": format!("{name}:admin")}));
+        let grant = json!({"application": "ci", "role": format!("{name}:read")});
+        write(&format!("sys/projects/{name}/grant"), grant);
+    }
+    let roles = rule("auth/approle/role/new", "create")
+        .replace("] }", "]\nallowed_parameters = { token_policies = [\"project.shop.*\"] }\n}");
+    let members = rule("identity/group/name/project.shop.*", "patch");
+    let policies = roles.clone() + &rule("sys/policies/acl/project.shop.*", "update");
+    // A caller that can invite can also attach a login to any person.
+    let invites = members.clone() + &rule("identity/entity-alias", "update");
+    for (policy, is_confined) in
+        [(members, true), (roles, true), (policies, false), (invites, false)]
+    {
+        let auth = holder(&bench, &policy);
+        let [shop, blog] = ["secret/shop/dev", "secret/blog/dev"].map(|it| readers(&bench, it));
+        assert!(!token_row(&shop, &auth).is_null(), "{policy}");
+        assert_eq!(token_row(&blog, &auth).is_null(), is_confined, "{policy}");
+        assert!(!subject(&shop, "shop-lead").is_null());
+        assert_eq!(subject(&blog, "shop-lead"), json!(null));
+    }
+}
+
+#[test]
+fn a_restriction_can_be_lifted_at_any_step() {
+    let bench = bench();
+    let secret_id = |name| rule(&format!("auth/approle/role/{name}/secret-id"), "update");
+    let lift = rule("sys/policies/acl/fence", "delete");
+    let fence = rule("secret/data/app", "deny") + &secret_id("web").replace("update", "deny");
+    bench.write_policy("fence", &fence);
+    bench.write_policy("lift", &lift);
+    for (name, policies) in
+        [("web", "reader"), ("fenced", "reader,fence"), ("bare", "fence"), ("lifter", "lift")]
+    {
+        role(&bench, name, policies);
+    }
+    for (policy, others, method) in [
+        (secret_id("fenced") + &lift, "default", "delete_policy"),
+        (secret_id("bare") + &lift, "default", ""),
+        (secret_id("fenced"), "default", ""),
+        (secret_id("fenced") + &secret_id("lifter"), "default", "assume_role"),
+        (secret_id("lifter"), "reader,fence", "assume_role"),
+        (secret_id("web") + &lift, "fence", "delete_policy"),
+    ] {
+        bench.write_policy("held", &policy);
+        let auth =
+            bench.token_auth(&bench.root_token, &json!({"policies": format!("held,{others}")}));
+        assert_eq!(ways(&bench, &auth).split(' ').next(), Some(method), "{policy}");
+    }
+}
+
+#[test]
+fn a_login_as_an_unknown_entity_makes_the_review_incomplete() {
+    let bench = Bench::new()
+        .with_engine(Arc::new(conclave_pki::engine()))
+        .with_engine(Arc::new(conclave_cert::auth()));
+    bench.write("sys/auth/cert", &json!({"type": "cert"})).unwrap();
+    bench
+        .write("auth/cert/certs/web", &json!({"certificate": mount_ca(&bench, "", "pki")}))
+        .unwrap();
+    for (capability, is_complete) in [("read", true), ("delete", false)] {
+        holder(
+            &bench,
+            &(rule("pki/issue/web", "update") + &rule("identity/group/name/a", capability)),
+        );
+        bench.write("identity/entity/name/ada", &json!({"policies": "held"})).unwrap();
+        let report = review(&bench, "who-can", &json!({"path": "secret/app", "kinds": "entity"}));
+        assert_eq!(report["complete"], is_complete);
     }
 }

@@ -123,3 +123,22 @@ flow("preview a restore, and allow its logins", async (tab) => {
   await tab.page.getByText("Logins allowed").waitFor();
   assert.deepEqual((await api("sys/trash")).logins_closed, []);
 });
+
+flow("agree to a restore that widens access", async (tab) => {
+  await api("sys/policies/acl/fence", { policy: 'path "fenced/*" { capabilities = ["deny"] }' });
+  await api("sys/policies/acl/gate", { policy: 'path "fenced/*" { capabilities = ["read"] }' });
+  await tab.signIn("policies/fence");
+  await tab.confirm("Delete");
+  await tab.see("New policy");
+  await tab.open("policies/gate");
+  await tab.confirm("Delete");
+  await tab.see("New policy");
+  await tab.follow("Trash");
+  await tab.press("Restore", tab.row("sys/policies/acl/gate"));
+  await tab.press("Restore");
+  await tab.see("could widen access");
+  await tab.field("Allow wider access than before the deletion").check();
+  await tab.press("Restore");
+  await tab.see("restrictions that are missing");
+  await api("sys/policies/acl/gate");
+});

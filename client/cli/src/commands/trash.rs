@@ -114,9 +114,9 @@ pub(crate) struct Restore {
     /// Show what would return and what would be missing, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Allow logins even if policies, groups, MFA or other restrictions do not return
-    #[arg(long)]
-    allow_logins: bool,
+    /// Restore, and allow logins, even if policies, groups or MFA are missing
+    #[arg(long, alias = "allow-logins")]
+    allow_wider_access: bool,
     /// Path as `trash list` shows it; optional with -id
     #[arg(value_name = "PATH", required_unless_present = "id")]
     path: Option<String>,
@@ -133,8 +133,8 @@ impl Restore {
         if self.no_contents {
             body["contents"] = false.into();
         }
-        if self.allow_logins {
-            body["allow_logins"] = true.into();
+        if self.allow_wider_access {
+            body["allow_wider_access"] = true.into();
         }
         let (format, api) = (context.format()?, context.api().await?);
         let response = if self.dry_run {
@@ -170,7 +170,11 @@ impl Restore {
             1 => ", and 1 entry that was deleted with it".into(),
             count => format!(", and {count} entries that were deleted with it"),
         };
-        let verb = if self.dry_run { "Dry run: would restore" } else { "Success! Restored" };
+        let verb = match self.dry_run {
+            true if data["refused"] == true => "Dry run: would refuse to restore",
+            true => "Dry run: would restore",
+            false => "Success! Restored",
+        };
         let (heading, mut rows) = (format!("{verb} {path} ({kind}){contents}\n"), Vec::new());
         let results = if self.dry_run { ["would restore", "would skip", "missing"] } else { LISTS };
         for (list, result) in LISTS.into_iter().zip(results) {

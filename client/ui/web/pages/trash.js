@@ -26,8 +26,6 @@ const KINDS = {
 /** The kinds that the server can restore under another name. */
 const RENAMABLE = ["mount", "auth", "kv-v1", "kv-v2", "transit-key"];
 const CONTAINERS = ["mount", "auth", "namespace"];
-/** The paths whose restore can widen access, besides namespaces. */
-const GUARDED = /^(auth\/|identity\/(entity|group))/;
 
 /** @type {Page} */
 export const trash = async () => [
@@ -114,28 +112,35 @@ function restore(id, path, kind) {
   const contents = CONTAINERS.includes(kind)
     ? checkbox("Also restore what the same token deleted inside it in the hour before", true)
     : NO_INPUT;
-  const logins =
-    kind === "namespace" || GUARDED.test(path)
-      ? checkbox("Allow logins even if restrictions are missing")
-      : NO_INPUT;
+  const wider = checkbox("Allow wider access than before the deletion");
+  // The choice appears only when the server has named what is missing.
+  const agreement = div("stack slot");
   const [target, result] = [route("restore", path), div("stack slot")];
   const body = () => ({
     id,
     to: to.value() === path ? undefined : to.value(),
     contents: contents.value(),
-    allow_logins: logins.value() || undefined,
+    allow_wider_access: wider.value() || undefined,
   });
   const preview = button("Preview", async () => {
     const given = Object.entries(body()).filter(([, value]) => value !== undefined);
     const query = Object.fromEntries(given.map(([name, value]) => [name, `${value}`]));
-    fill(result, await request("GET", target, { query }).then(report, problem));
+    /** @type {(response: Json) => Content} */
+    const show = (response) => {
+      if (response.data.missing.length) fill(agreement, wider.element);
+      return report(response);
+    };
+    fill(result, await request("GET", target, { query }).then(show, problem));
   });
   return dialog(`Restore ${path}`, () =>
     form(
       "Restore",
-      [RENAMABLE.includes(kind) && to.element, contents.element, logins.element, result],
+      [RENAMABLE.includes(kind) && to.element, contents.element, result, agreement],
       async () => {
-        const response = await write(target, body());
+        const response = await write(target, body()).catch((error) => {
+          if (error.message.includes("allow_wider_access")) fill(agreement, wider.element);
+          throw error;
+        });
         const hasContents = response.data.restored?.length;
         if (hasContents) await dialog("Restored", () => report(response));
         await saved(hasContents ? {} : response, location.hash, "Restored");
@@ -148,6 +153,7 @@ function restore(id, path, kind) {
 /** What returns and what does not. @type {(response: Json) => Content} */
 function report(response) {
   const { data } = response;
+  const predicted = data.refused ? "Needs your agreement" : "Would return";
   /** @type {(list: Json[], result: string) => Content[][]} */
   const rows = (list, result) =>
     list.map((one) => [one.path, [result, muted(one.reason ?? one.warnings?.join("; ") ?? "")]]);
@@ -158,7 +164,7 @@ function report(response) {
       [
         ...rows(data.missing, "Missing"),
         ...rows(data.skipped, "Skipped"),
-        ...rows([data, ...data.restored], data.dry_run ? "Would return" : "Returned"),
+        ...rows([data, ...data.restored], data.dry_run ? predicted : "Returned"),
       ],
     ),
   ];

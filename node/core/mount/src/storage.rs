@@ -134,6 +134,14 @@ pub trait Storage: Send {
         Ok(false)
     }
 
+    /// Whether the trash has another mount that was deleted at this mount's path.
+    ///
+    /// # Errors
+    /// As a read.
+    fn has_deleted_mount(&mut self) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+
     /// At most `limit` children of the directory `path` that sort after `after`, in order. The
     /// empty path is the mount's root.
     ///

@@ -126,9 +126,16 @@ pub fn erase_copies(
     }
     let path = format!("{}{name}", cx.request.mount.path);
     let permission = if may_purge { "" } else { ", which your policies do not allow" };
-    Ok((!is_complete).then(|| format!(
+    let of_item = (!is_complete).then(|| format!(
             "the trash may still hold a copy; erase it with `conclave trash purge {path}`{permission}"
-    )))
+    ));
+    let of_mount = cx.storage().has_deleted_mount()?.then(|| mount_warning(&cx.request.mount.path));
+    Ok(of_item.into_iter().chain(of_mount).reduce(|first, second| format!("{first}; {second}")))
+}
+
+/// The warning of a permanent removal, if the trash has an earlier mount at the same path.
+pub fn mount_warning(path: &str) -> String {
+    format!("a deleted mount at {:?} may hold a copy in the trash", path.trim_end_matches('/'))
 }
 
 /// What a caller does with an item.

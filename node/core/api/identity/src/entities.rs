@@ -49,9 +49,8 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     }
     entity.updated_ms = cx.call.now_ms;
     if let Some(before) = before {
-        if before.policies.iter().any(|policy| !entity.policies.contains(policy)) {
-            trash::note_edit(cx, "entity", &entity.id, &entity.name)?;
-        }
+        let removal = trash::Removal::of_policies(&before.policies, &entity.policies);
+        removal.note(cx, "entity", &entity.id, &entity.name)?;
         ENTITIES.replace(cx.tx, &before, &entity)?;
         policy_store::invalidate_acls(cx.tx)?;
         return Ok(Response::empty());

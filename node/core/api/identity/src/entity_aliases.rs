@@ -3,8 +3,7 @@
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{
-    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, Indexed, alias_metadata, membership,
-    validate,
+    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, Indexed, alias_metadata, validate,
 };
 use conclave_kernel::ids::make_id;
 use conclave_kernel::login::refresh_groups;
@@ -171,9 +170,9 @@ pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     if let Some(alias) = ENTITY_ALIASES.load(cx.tx, cx.name())? {
         changed::entity_alias(cx, &alias)?;
         let mut deleted = DeletedAlias::of(cx.tx, &alias)?;
-        deleted.rosters = membership::rosters(cx.tx, &alias.owner_id)?;
+        deleted.rosters = trash::rosters(cx.tx, &alias.owner_id)?;
         remove(cx.tx, &alias)?;
-        let remaining = membership::rosters(cx.tx, &alias.owner_id)?;
+        let remaining = trash::rosters(cx.tx, &alias.owner_id)?;
         deleted.rosters.retain(|roster| !remaining.contains(roster));
         return cx.discard(&trash::id_path("entity-alias", &alias.id), deleted);
     }

@@ -39,10 +39,13 @@ pub(crate) async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     if before.is_none() {
         group.id = member_lists::staged_group_id(cx)?.unwrap_or_else(|| make_id(&cx.kernel.ports));
     }
-    if let Some(before) = &before
-        && removes_any(cx.tx, before, &group.policies, &members)?
-    {
-        trash::note_edit(cx, "group", &group.id, &group.name)?;
+    if let Some(before) = &before {
+        removal(cx.tx, before, &group.policies, &members)?.note(
+            cx,
+            "group",
+            &group.id,
+            &group.name,
+        )?;
     }
     let changed = match Box::pin(member_lists::replace(cx, &mut group, members)).await? {
         Replacement::Unchanged => before.is_some() && !is_same,
@@ -117,19 +120,19 @@ fn delete(cx: &mut Context<'_>, group: Option<GroupRecord>) -> Result<Response, 
     cx.discard(&path, deleted)
 }
 
-/// Whether a write takes a policy or a member from the group.
-fn removes_any(
+/// The policies and members that a write takes from the group.
+fn removal(
     tx: &mut Transaction,
     before: &GroupRecord,
     policies: &[String],
     members: &MemberLists,
-) -> Result<bool, Error> {
+) -> Result<trash::Removal, Error> {
+    let mut removal = trash::Removal::of_policies(&before.policies, policies);
     for (kind, wanted) in members {
-        if membership::members(tx, before, *kind)?.iter().any(|id| !wanted.contains(id)) {
-            return Ok(true);
-        }
+        let now = membership::members(tx, before, *kind)?;
+        removal.member_ids.extend(now.into_iter().filter(|id| !wanted.contains(id)));
     }
-    Ok(before.policies.iter().any(|policy| !policies.contains(policy)))
+    Ok(removal)
 }
 
 #[derive(Deserialize, JsonSchema)]

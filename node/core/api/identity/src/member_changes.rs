@@ -35,20 +35,20 @@ pub(crate) fn patch(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
             "specify each entity in either 'add_entity_names' or 'remove_entity_names'",
         ));
     }
-    let (mut has_joined, mut has_left) = (false, false);
+    let (mut has_joined, mut left) = (false, Vec::new());
     for id in added.union(&removed) {
         let is_member = membership::direct(cx.tx, id)?.iter().any(|it| it.id == group.id);
         if is_member && removed.contains(id) {
             membership::leave(cx.tx, &group, Member::Entity, id)?;
-            has_left = true;
+            left.push(id.clone());
         } else if !is_member && added.contains(id) {
             membership::join(cx.tx, &group, Member::Entity, id)?;
             has_joined = true;
         }
     }
-    if has_left {
-        trash::note_edit(cx, "group", &group.id, &group.name)?;
-    }
+    let has_left = !left.is_empty();
+    let removal = trash::Removal { policies: Vec::new(), member_ids: left };
+    removal.note(cx, "group", &group.id, &group.name)?;
     changed::group(cx, &group);
     if has_joined || has_left {
         policy_store::invalidate_acls(cx.tx)?;

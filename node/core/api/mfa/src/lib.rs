@@ -39,7 +39,7 @@ use requirement::Requirement;
 pub use enrollment::{Enrollment, enrolled_methods};
 pub use keys::{forget_keys, keys_row, merge_keys};
 pub use pending::pending_token;
-pub use trash::{DELETED_ENFORCEMENTS, DELETED_METHODS};
+pub use trash::{DELETED_ENFORCEMENTS, DELETED_METHODS, enforced_ids};
 pub use validate::{login_private, request_id};
 
 /// The routes of `identity/mfa/` and `sys/mfa/validate`.

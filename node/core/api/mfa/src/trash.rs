@@ -1,7 +1,11 @@
 //! MFA methods and login enforcements in the trash. A method's keys stay with their entities.
 
-use conclave_kernel::Error;
-use conclave_kernel::restorable::{Guard, Kind, Restorable, Restoring, name_in_use};
+use std::collections::BTreeSet;
+
+use conclave_barrier::Transaction;
+use conclave_kernel::restorable::{self, Guard, Kind, Restorable, Restoring, name_in_use};
+use conclave_kernel::trash::Entry;
+use conclave_kernel::{Error, Kernel};
 
 use crate::record::{EnforcementRecord, MethodRecord};
 use crate::{methods, settings};
@@ -11,6 +15,20 @@ pub const DELETED_METHODS: Kind = Kind::of::<MethodRecord>();
 
 /// The trash's kind for login enforcements.
 pub const DELETED_ENFORCEMENTS: Kind = Kind::of::<EnforcementRecord>();
+
+/// The IDs of the entities and groups that need MFA once the `returning` entries are restored.
+pub fn enforced_ids(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    returning: &[Entry],
+) -> Result<BTreeSet<String>, Error> {
+    let mut all = settings::effective(kernel, tx)?.enforcements;
+    let deleted = returning.iter().filter(|entry| entry.kind == EnforcementRecord::KIND);
+    for entry in deleted {
+        all.push(restorable::record(tx, entry)?);
+    }
+    Ok(all.into_iter().flat_map(|it| it.entity_ids.into_iter().chain(it.group_ids)).collect())
+}
 
 impl Restorable for MethodRecord {
     const KIND: &str = "mfa-method";

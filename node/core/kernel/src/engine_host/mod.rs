@@ -206,6 +206,11 @@ impl Storage for MountHost<'_> {
         }
     }
 
+    fn has_deleted_mount(&mut self) -> Result<bool, Error> {
+        let tx = &mut crate::transaction::aside(&self.kernel.barrier, self.tx);
+        restorable::has_mount_at(tx, self.mount.path.trim_end_matches('/'))
+    }
+
     fn keep_deleted(&mut self, kind: &str, name: &str, record: Bytes) -> Result<bool, Error> {
         let Some(token) = self.deleter else { return Ok(false) };
         if trash::retention_ms(self.tx)? == 0 {

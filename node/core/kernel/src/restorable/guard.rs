@@ -1,6 +1,9 @@
 //! Records the deletions that may have lifted a restriction, and refuses closed logins.
 
+use std::collections::BTreeMap;
+
 use conclave_barrier::{NamespaceId, Path, Transaction};
+use conclave_policy::overlap::Outline;
 use prost::Message;
 
 use crate::call::Call;
@@ -34,6 +37,42 @@ pub struct Guard {
     /// A group's path by ID, which is how its members refer to it.
     #[prost(string, tag = "6")]
     pub id_path: String,
+    /// What no longer applies. Without it, the object may have restricted any request.
+    #[prost(message, optional, tag = "7")]
+    pub lifted: Option<Lifted>,
+}
+
+/// What a deletion or write took away, and from whom. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Lifted {
+    /// The rules of a deleted policy.
+    #[prost(message, repeated, tag = "1")]
+    pub rules: Vec<Outline>,
+    /// The names of the policies that the holders lost.
+    #[prost(string, repeated, tag = "2")]
+    pub policies: Vec<String>,
+    /// The IDs of the entity and groups that they lost, which MFA and templates may refer to.
+    #[prost(string, repeated, tag = "3")]
+    pub ids: Vec<String>,
+    /// Whether their entity was disabled.
+    #[prost(bool, tag = "4")]
+    pub was_disabled: bool,
+    /// Empty stands for anyone.
+    #[prost(message, repeated, tag = "5")]
+    pub holders: Vec<Holder>,
+}
+
+/// An entity to which a restriction applied. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Holder {
+    /// Its ID.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// The names of its aliases, by the accessor of their mount.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub logins: BTreeMap<String, String>,
 }
 
 impl Guard {
@@ -51,6 +90,14 @@ impl Guard {
     #[must_use]
     pub fn needing(self, paths: impl IntoIterator<Item = String>) -> Self {
         Self { needs: paths.into_iter().filter(|path| !path.is_empty()).collect(), ..self }
+    }
+
+    /// Sets [`Self::lifted`], unless it is too large to store with the deletion.
+    #[must_use]
+    pub fn lifting(self, lifted: Option<Lifted>) -> Self {
+        // One log entry deletes many entities, but only one policy.
+        let bytes_max = |it: &Lifted| if it.rules.is_empty() { 8 << 10 } else { 64 << 10 };
+        Self { lifted: lifted.filter(|it| it.encoded_len() <= bytes_max(it)), ..self }
     }
 
     /// Writes the guard of a deletion, if the cluster's feature level allows it.
@@ -116,6 +163,19 @@ mod tests {
         let guard = Guard { accessors: vec!["a".into()], is_edit: true, ..Guard::covering("") };
         let guard = Guard { id_path: "c".into(), ..guard.needing(["b".into()]) };
         assert_eq!(hex::encode(guard.encode_to_vec()), "0a0232001201611a0020012a0162320163");
+        let mut rule = Outline::default();
+        (rule.pattern, rule.grants, rule.restricts) = ("a".into(), vec!["b".into()], true);
+        let lifted = Lifted {
+            rules: vec![rule],
+            policies: vec!["c".into()],
+            ids: vec!["d".into()],
+            was_disabled: true,
+            holders: vec![Holder { id: "e".into(), logins: [("f".into(), "g".into())].into() }],
+        };
+        assert_eq!(
+            hex::encode(Guard::default().lifting(Some(lifted)).encode_to_vec()),
+            "0a0232003a1f0a080a016112016218011201631a016420012a0b0a016512060a0166120167"
+        );
         let rows =
             [Guard::row("123456789"), rows::closed_mount(&[1]), rows::closed_namespace(&[2])];
         assert_eq!(

@@ -14,10 +14,11 @@ use prost::Message;
 
 use crate::call::Call;
 use crate::tokens::Caller;
+use crate::transaction::aside;
 use crate::trash::{self, Actor, Entry, GUARDS_LEVEL};
 use crate::{Error, Kernel, errors, rows};
 
-pub use guard::Guard;
+pub use guard::{Guard, Holder, Lifted};
 pub(crate) use guard::{check_logins, note_in_mount};
 
 /// The stored record of a deleted object. Its path in the trash is the API path that manages it.
@@ -32,6 +33,11 @@ pub trait Restorable: Message + Default {
     /// Describes what the object may have restricted.
     fn guard(&self) -> Option<Guard> {
         None
+    }
+
+    /// Narrows its guard. The transaction shows the state before the deletion.
+    fn lifted(&self, _: &mut Transaction) -> Result<Option<Lifted>, Error> {
+        Ok(None)
     }
 
     /// Stores the object again.
@@ -69,7 +75,7 @@ pub struct Outcome {
     pub warnings: Vec<String>,
     /// The paths of the groups whose memberships did not return.
     pub lost_groups: Vec<String>,
-    /// The internal groups that it has rejoined: each one's path, and the time of its last change.
+    /// The groups and entities whose policies it gets again, each with the time of its last change.
     pub rejoined: Vec<(String, u64)>,
     /// Further paths at which the access history records the restore.
     pub objects: Vec<String>,
@@ -116,7 +122,8 @@ pub fn discard<T: Restorable>(
     let (entry, is_on) =
         (make_entry(kernel, call, tx, T::KIND, path)?, trash::retention_ms(tx)? > 0);
     if let Some(guard) = object.guard() {
-        guard.store(tx, &entry)?;
+        let lifted = object.lifted(&mut aside(&kernel.barrier, tx))?;
+        guard.lifting(lifted).store(tx, &entry)?;
     }
     let warning = if !is_on || kernel.operator.feature_level() < T::LEVEL {
         None
@@ -171,6 +178,17 @@ pub fn record<M: Message + Default>(tx: &mut Transaction, entry: &Entry) -> Resu
 /// The row of an entry's record.
 pub fn record_row(entry: &Entry) -> Path {
     rows::trash(&format!("objects/{}/{}", entry.name, entry.id))
+}
+
+/// Whether the trash has a secrets engine that was deleted at `path`.
+pub(crate) fn has_mount_at(tx: &mut Transaction, path: &str) -> Result<bool, Error> {
+    let page = tx.list(&rows::trash(&format!("objects/{path}")), None, usize::MAX);
+    for id in page.map_err(errors::from_barrier)?.names.iter().filter(|id| !id.ends_with('/')) {
+        if rows::read::<Entry>(tx, &trash::entry_row(id))?.is_some_and(|it| it.kind == "mount") {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The error of a restore whose name is taken. `what` has an article, as in "a policy".

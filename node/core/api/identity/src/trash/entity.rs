@@ -7,11 +7,11 @@ use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{
     self, AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, GroupRecord, Indexed, MERGED,
 };
-use conclave_kernel::restorable::{Guard, Restorable, Restoring, name_in_use};
+use conclave_kernel::restorable::{Guard, Lifted, Restorable, Restoring, name_in_use};
 use conclave_kernel::{Error, errors, policy_store, rows};
 use prost::Message;
 
-use super::{can_return, id_path, mount_is_gone, path, rejoin};
+use super::{can_return, id_path, lifted, mount_is_gone, path, rejoin};
 
 /// Tags are never reused.
 #[derive(Message)]
@@ -41,7 +41,7 @@ impl DeletedEntity {
         for id in &entity.merged_ids {
             tx.delete(&rows::identity(&[MERGED, id])).map_err(errors::from_barrier)?;
         }
-        let rosters = membership::rosters(tx, &entity.id)?;
+        let rosters = super::rosters(tx, &entity.id)?;
         membership::leave_all(tx, Member::Entity, &entity.id)?;
         let keys = tx.get(&conclave_mfa::keys_row(&entity.id)).map_err(errors::from_barrier)?;
         conclave_mfa::forget_keys(tx, &entity.id)?;
@@ -56,6 +56,10 @@ impl Restorable for DeletedEntity {
     fn guard(&self) -> Option<Guard> {
         let accessors = self.aliases.iter().map(|one| one.alias.accessor.clone());
         (!self.aliases.is_empty()).then(|| Guard::of_mounts(accessors.collect()))
+    }
+
+    fn lifted(&self, tx: &mut Transaction) -> Result<Option<Lifted>, Error> {
+        lifted::of_entity(tx, &self.entity.id).map(Some)
     }
 
     fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
@@ -131,6 +135,10 @@ impl Restorable for DeletedAlias {
         Some(Guard::of_mounts(Vec::from_iter(only)).needing([self.owner.clone()]))
     }
 
+    fn lifted(&self, tx: &mut Transaction) -> Result<Option<Lifted>, Error> {
+        lifted::of_entity(tx, &self.alias.owner_id).map(Some)
+    }
+
     fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
         // After a merge, the alias would gain the target's policies.
         let before = ENTITIES.load(cx.tx, &self.alias.owner_id)?.ok_or_else(|| {
@@ -155,6 +163,7 @@ impl Restorable for DeletedAlias {
         entity.alias_ids.push(self.alias.id);
         ENTITIES.replace(cx.tx, &before, &entity)?;
         rejoin(cx, &self.rosters, Member::Entity, &entity.id)?;
+        cx.outcome.rejoined.push((path("entity", &entity.id, &entity.name), entity.updated_ms));
         cx.outcome.objects =
             vec![id_path("entity", &entity.id), path("entity", &entity.id, &entity.name)];
         policy_store::invalidate_acls(cx.tx)

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use conclave_barrier::Transaction;
 use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{AliasRecord, GROUP_ALIASES, GROUPS, GroupRecord, Indexed};
-use conclave_kernel::restorable::{Guard, Restorable, Restoring, name_in_use};
+use conclave_kernel::restorable::{Guard, Lifted, Restorable, Restoring, name_in_use};
 use conclave_kernel::{Error, policy_store};
 use prost::Message;
 
 use super::suspended::{self, next_roster, release};
-use super::{can_return, id_path, is_enabled, mount_is_gone, path, rejoin};
+use super::{can_return, id_path, is_enabled, lifted, mount_is_gone, path, rejoin};
 
 /// Tags are never reused.
 #[derive(Message)]
@@ -46,6 +46,10 @@ impl Restorable for DeletedGroup {
         let mut guard = Guard::default();
         guard.id_path = id_path("group", &self.group.id);
         Some(guard)
+    }
+
+    fn lifted(&self, tx: &mut Transaction) -> Result<Option<Lifted>, Error> {
+        lifted::of(tx, &[&self.group.id]).map(Some)
     }
 
     fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
@@ -126,6 +130,10 @@ impl Restorable for DeletedAlias {
         Some(Guard::default().needing([self.owner.clone()]))
     }
 
+    fn lifted(&self, tx: &mut Transaction) -> Result<Option<Lifted>, Error> {
+        lifted::of(tx, &[&self.alias.owner_id]).map(Some)
+    }
+
     fn restore(self, cx: &mut Restoring<'_>) -> Result<(), Error> {
         let before = GROUPS.load(cx.tx, &self.alias.owner_id)?;
         let before = before.ok_or_else(|| {
@@ -141,6 +149,7 @@ impl Restorable for DeletedAlias {
             GroupRecord { roster: self.roster, version: before.version + 1, ..before.clone() };
         attach(cx, &mut group, &self.alias)?;
         GROUPS.replace(cx.tx, &before, &group)?;
+        cx.outcome.rejoined.push((path("group", &group.id, &group.name), group.updated_ms));
         cx.outcome.objects =
             vec![id_path("group", &group.id), path("group", &group.id, &group.name)];
         policy_store::invalidate_acls(cx.tx)

@@ -5,15 +5,18 @@
 
 pub(crate) mod entity;
 pub(crate) mod group;
+mod lifted;
 pub(crate) mod suspended;
 
-use conclave_kernel::endpoint::Context;
+use conclave_barrier::Transaction;
 use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{AliasRecord, GROUPS, GroupRecord, Indexed, Table};
 use conclave_kernel::mounts::disabled;
-use conclave_kernel::restorable::{self, Guard, Kind, Restoring};
+use conclave_kernel::restorable::{Kind, Restoring};
 use conclave_kernel::{Error, trash};
 
+pub(crate) use lifted::Removal;
+pub use lifted::guard_of_mount;
 pub use suspended::refill_groups;
 
 /// The kinds of trash entries below `identity/`.
@@ -39,20 +42,14 @@ pub(crate) fn id_path(kind: &str, id: &str) -> String {
     format!("identity/{kind}/id/{id}")
 }
 
-/// Records a write that removed policies or members. Terraform destroys some resources this way.
-pub(crate) fn note_edit(
-    cx: &mut Context<'_>,
-    kind: &str,
-    id: &str,
-    name: &str,
-) -> Result<(), Error> {
-    if trash::retention_ms(cx.tx)? == 0 {
-        return Ok(());
+/// A member's rosters. That of an external group has the group's policies, for [`rejoin`].
+pub(crate) fn rosters(tx: &mut Transaction, id: &str) -> Result<Vec<GroupRecord>, Error> {
+    let mut rosters = membership::rosters(tx, id)?;
+    for roster in &mut rosters {
+        let group = GROUPS.load(tx, &roster.id)?.filter(|group| group.external);
+        roster.policies = group.map(|group| group.policies).unwrap_or_default();
     }
-    let entry = restorable::make_entry(cx.kernel, cx.call, cx.tx, kind, &path(kind, id, name))?;
-    let mut guard = Guard::default();
-    guard.is_edit = true;
-    guard.store(cx.tx, &entry)
+    Ok(rosters)
 }
 
 /// Adds a member to its former rosters, and reports those that are not in effect.
@@ -71,12 +68,16 @@ fn rejoin(
             cx.outcome.lost_groups.push(id_path("group", &group.id));
             continue;
         };
-        let path = path("group", &now.id, &now.name);
+        let path = |group: &GroupRecord| path("group", &group.id, &group.name);
         if !is_current {
-            cx.outcome.lost_groups.push(path);
-        } else if !now.external {
-            cx.outcome.rejoined.push((path, now.updated_ms));
+            cx.outcome.lost_groups.push(path(&now));
+            continue;
         }
+        let above = membership::above(cx.tx, &now.id)?;
+        // The deletion and restore of its alias or mount also count as changes of an external group.
+        let own = Some(now).filter(|now| !now.external || now.policies != group.policies);
+        let all = own.iter().chain(&above.direct).chain(&above.inherited);
+        cx.outcome.rejoined.extend(all.map(|group| (path(group), group.updated_ms)));
     }
     Ok(())
 }

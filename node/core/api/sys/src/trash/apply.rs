@@ -1,11 +1,15 @@
 //! Authorizes and writes the restore of one entry.
 
+use std::collections::BTreeSet;
+
 use conclave_barrier::Transaction;
 use conclave_kernel::restorable::{Guard, Outcome, Restoring};
+use conclave_kernel::trash::Entry;
 use conclave_kernel::{Error, errors};
 use conclave_mount::{Operation, RouteTable};
 use conclave_policy::Capability;
 
+use super::report::{NAMED_MAX, Omitted};
 use super::scope::{Found, Scope};
 use super::{index, item, kinds, mount, namespace};
 
@@ -33,12 +37,16 @@ pub(super) fn apply(
     } else {
         outcome.warnings = namespace::restore(scope, tx, entry)?;
     }
-    for (group, _) in outcome.rejoined.iter().filter(|(_, ms)| *ms > entry.deleted_ms) {
-        outcome.warnings.push(format!(
-            "it rejoins {}, which was changed since; check that it still belongs there",
-            scope.shown(group)
-        ));
-    }
     tx.delete(&Guard::row(&entry.id)).map_err(errors::from_barrier)?;
     index::remove(tx, entry).map(|()| outcome)
+}
+
+/// The groups and entities that a restored entry rejoins, and that were changed in its absence.
+pub(super) fn changed(scope: &Scope<'_>, entry: &Entry, outcome: &Outcome) -> Vec<Omitted> {
+    let later = outcome.rejoined.iter().filter(|(_, ms)| *ms > entry.deleted_ms);
+    let name = |path: &String| {
+        let kind = path.split('/').nth(1).unwrap_or_default();
+        Omitted::new(scope.shown(path), kind, "changed since the deletion, so it may grant more")
+    };
+    BTreeSet::from_iter(later.map(|(path, _)| path)).into_iter().take(NAMED_MAX).map(name).collect()
 }

@@ -15,9 +15,9 @@ use conclave_mount::Storage;
 use conclave_policy::Capability;
 use prost::Message;
 
-use super::apply::apply;
+use super::apply::{apply, changed};
 use super::index::{self, LEAD_MS_MAX, Order};
-use super::report::{HIDDEN, NAMED_MAX, Omitted};
+use super::report::{HIDDEN, NAMED_MAX, Omitted, summary};
 use super::scope::{EXAMINED_MAX, Found, Scope, item_of, not_in_trash};
 use super::{mount, namespace};
 
@@ -195,6 +195,10 @@ fn restore_one(
     let is_auth = owner.is_none() && entry.kind == mount::AUTH_KIND;
     let auth = is_auth.then(|| mount::record(tx, entry)).transpose()?;
     let mut outcome = apply(scope, tx, found, path)?;
+    let changed = changed(scope, entry, &outcome);
+    if !changed.is_empty() {
+        return Err(Error::invalid(format!("it would rejoin {}", summary(&changed))));
+    }
     if let Some(auth) = auth.filter(|_| !outcome.lost_groups.is_empty()) {
         rows::write(tx, &rows::closed_mount(&auth.id), &index::dating(entry))?;
         outcome

@@ -1,59 +1,130 @@
 //! Finds the restrictions that a restore does not bring back. See [`Guard`].
+//!
+//! One rule holds for every kind of entry. A guard is missing if it restricted what the restore opens,
+//! for someone who can then use that.
 
 use std::collections::BTreeSet;
 
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::expiration::is_below;
 use conclave_kernel::mounts::disabled;
+use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::pause::Pause;
 use conclave_kernel::restorable::Guard;
 use conclave_kernel::transaction::{ROWS_MAX, begin, read_each, update};
 use conclave_kernel::trash::{self, Entry, id_prefix};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
 use conclave_policy::Capability;
+use prost::Message;
 
 use super::contents::Contents;
+use super::holders::Holders;
 use super::index::{self, GUARDS, LEAD_MS_MAX, Order};
+use super::kinds;
+use super::opening::{Opening, Opens};
 use super::report::{HIDDEN, NAMED_MAX, Omitted};
+use super::rules::{Restriction, Rules};
 use super::scope::{EXAMINED_MAX, Scope};
-use super::{harmless, kinds};
 
-/// What a restore makes reachable.
+/// The most bytes of one namespace's guards that a restore examines.
+const EXAMINED_BYTES_MAX: usize = 16 << 20;
+
+/// A restore, or the opening of the logins that one has closed.
 pub(super) struct Subject<'a> {
+    /// That of the entry's contents, if it can have any.
+    pub(super) scope: &'a Scope<'a>,
     pub(super) entry: &'a Entry,
-    /// Its former path, from the root namespace.
-    pub(super) full_path: String,
-    pub(super) opens: Opens<'a>,
-    /// The paths of the groups whose memberships do not return.
-    pub(super) lost_groups: &'a [String],
-}
-
-/// How a restore can widen access.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Opens<'a> {
-    /// Existing tokens can use it. Missing guards cause only a warning.
-    Data,
-    /// It gives policies to an entity's tokens.
-    Identity,
-    /// It issues tokens at the auth mount with this accessor.
-    Logins(&'a str),
-    /// All of the above.
-    Namespace,
+    pub(super) opening: &'a Opening<'a>,
+    pub(super) contents: &'a Contents,
 }
 
 impl Subject<'_> {
-    /// Whether a guard may have restricted the subject.
-    fn had(&self, guard: &Guard, is_in_ancestor: bool) -> bool {
-        if guard.entry.id == self.entry.id {
-            return false;
+    /// The guards of the scope's namespace and its ancestors that were deleted since an hour before
+    /// the earliest deletion that the restore undoes, and the entries that they need.
+    pub(super) async fn missing(&self) -> Result<Vec<Omitted>, Error> {
+        let &Self { scope, entry, opening, contents } = self;
+        let (kernel, mut missing) = (scope.kernel, opening.changed.clone());
+        if opening.area.is_empty() {
+            return Ok(missing);
         }
-        match (guard.covered.as_deref(), self.opens) {
-            (Some(path), _) => path.is_empty() || is_below(path, &self.full_path),
-            (_, Opens::Identity | Opens::Logins(_)) if is_in_ancestor => false,
-            _ if guard.is_edit => {
-                guard.entry.has_deleter_of(self.entry)
-                    && guard.entry.deleted_ms <= self.entry.deleted_ms + LEAD_MS_MAX
+        let (tx, own) = (&mut kernel.transaction(), scope.namespace.id()?);
+        let (table, mut lost) = (kernel.namespaces.at(tx)?, opening.outcome.lost_groups.clone());
+        let parent = |id: &NamespaceId| table.by_id(*id).filter(|it| !it.is_root())?.parent().ok();
+        let caller = scope.call.permit.caller.as_ref().ok_or_else(errors::permission_denied)?;
+        let mut is_foreign = false;
+        for id in std::iter::successors(Some(own), parent) {
+            let namespace = table.by_id(id).cloned().unwrap_or_default();
+            match kernel.enter(tx, id) {
+                Err(error) if error.code == ErrorCode::Sealed => missing
+                    .push(Omitted::unknown("the namespace is sealed, so its trash cannot be read")),
+                entered => {
+                    entered?;
+                    missing.extend(self.missing_in(tx, &namespace, is_foreign, &mut lost).await?);
+                }
             }
+            is_foreign |= id == caller.record.namespace()?;
+            missing.sort_by_key(|one| !one.frees_tokens);
+            missing.truncate(NAMED_MAX);
+        }
+        let reason = "it was deleted, or its members were replaced";
+        missing.extend(lost.iter().map(|path| Omitted::new(scope.shown(path), "group", reason)));
+        if opening.opens != Opens::Paths
+            && (entry.deleter_id.is_empty() || contents.has_older_deletions)
+        {
+            missing.push(Omitted::unknown("an older version did not record what else was deleted"));
+        }
+        Ok(missing)
+    }
+
+    /// Those of the transaction's namespace, which `is_foreign` if it is above the caller's. It
+    /// removes the groups that it names from `lost`.
+    async fn missing_in(
+        &self,
+        tx: &mut Transaction,
+        namespace: &NamespaceRecord,
+        is_foreign: bool,
+        lost: &mut Vec<String>,
+    ) -> Result<Vec<Omitted>, Error> {
+        let &Self { scope, entry, opening, contents } = self;
+        let (kernel, is_own) = (scope.kernel, namespace.id == scope.namespace.id);
+        let Some(mut guards) = recent(kernel, tx, entry).await? else {
+            let unknown = Omitted::unknown("there are too many deletions to examine");
+            return Ok(vec![Omitted { frees_tokens: !is_own || opening.fills_groups, ..unknown }]);
+        };
+        let returns =
+            |it: &mut Guard| it.entry.id == entry.id || contents.simulated.contains(&it.entry.id);
+        let returning = Vec::from_iter(guards.extract_if(.., returns).map(|it| it.entry));
+        guards.retain(|guard| self.may_concern(guard, is_own));
+        if guards.is_empty() {
+            return Ok(Vec::new());
+        }
+        let base = scope.namespace.path.strip_prefix(&namespace.path).unwrap_or_default();
+        let guards = self.restricting(tx, guards, &returning, base, is_foreign).await?;
+
+        let there = (!is_foreign).then(|| scope.in_namespace(tx, namespace.clone())).transpose()?;
+        let manages_access = is_own && opening.opens != Opens::Paths;
+        let viewer =
+            there.filter(|it| manages_access || it.require(Capability::Read, "sys/trash").is_ok());
+        let (mut seen, mut missing) = (contents.simulated.clone(), Vec::new());
+        seen.extend(guards.iter().map(|it| &it.entry).chain([entry]).map(|it| it.id.clone()));
+        read_each(&kernel.barrier, tx, &guards, |tx, guard| {
+            lost.retain(|path| *path != guard.id_path);
+            let frees_tokens = guard.covered.is_none()
+                && (!is_own || (opening.fills_groups && guard.accessors.is_empty()));
+            let named = describe(scope, viewer.as_ref(), tx, entry, guard, &mut seen)?;
+            missing.extend(named.into_iter().map(|one| Omitted { frees_tokens, ..one }));
+            Ok(())
+        })
+        .await?;
+        Ok(missing)
+    }
+
+    /// Whether a guard applied where the restore takes effect.
+    fn may_concern(&self, guard: &Guard, is_own: bool) -> bool {
+        match (guard.covered.as_deref(), self.opening.opens) {
+            (Some(path), _) => path.is_empty() || is_below(path, &self.opening.full_path),
+            (_, Opens::Paths | Opens::Namespace) => true,
+            _ if !is_own => false,
             (_, Opens::Logins(own)) => {
                 guard.accessors.is_empty() || guard.accessors.iter().any(|it| it == own)
             }
@@ -64,95 +135,85 @@ impl Subject<'_> {
                 // An external group has no members until its alias returns.
                 _ => !guard.needs.contains(&self.entry.name),
             },
-            (_, Opens::Data | Opens::Namespace) => true,
         }
     }
-}
 
-/// The guards of the scope's namespace and its ancestors that were deleted since an hour before the
-/// earliest deletion that the restore undoes, and the entries that they need.
-pub(super) async fn missing(
-    scope: &Scope<'_>,
-    subject: &Subject<'_>,
-    contents: &Contents,
-) -> Result<Vec<Omitted>, Error> {
-    let (kernel, mut missing, admits) = (scope.kernel, Vec::new(), subject.opens != Opens::Data);
-    let is_older = subject.entry.deleter_id.is_empty() || contents.has_older_deletions;
-    let mut unknown =
-        (admits && is_older).then_some("an older version did not record what else was deleted");
-    let (tx, own) = (&mut kernel.transaction(), scope.namespace.id()?);
-    let caller = scope.call.permit.caller.as_ref().ok_or_else(errors::permission_denied)?;
-    let (table, mut lost) = (kernel.namespaces.at(tx)?, subject.lost_groups.to_vec());
-    let mut is_above_caller = false;
-    let parent = |id: &NamespaceId| table.by_id(*id).filter(|it| !it.is_root())?.parent().ok();
-    for namespace in std::iter::successors(Some(own), parent) {
-        let is_foreign = is_above_caller;
-        is_above_caller |= namespace == caller.record.namespace()?;
-        match kernel.enter(tx, namespace) {
-            Err(error) if error.code == ErrorCode::Sealed => {
-                unknown = Some("the namespace is sealed, so its trash cannot be read");
+    /// Selects the guards that restricted someone. `base` leads from their namespace to the scope's.
+    async fn restricting(
+        &self,
+        tx: &mut Transaction,
+        guards: Vec<Guard>,
+        returning: &[Entry],
+        base: &str,
+        is_foreign: bool,
+    ) -> Result<Vec<Guard>, Error> {
+        let &Self { scope, entry, opening, contents } = self;
+        let area = Vec::from_iter(opening.area.iter().map(|pattern| [base, pattern].concat()));
+        let rules = Box::pin(Rules::load(scope.kernel, tx, &area, &guards, returning)).await?;
+        let enforced = conclave_identity_api::enforced_ids(scope.kernel, tx, returning)?;
+        let is_simulated = base.is_empty() && !contents.simulated.is_empty();
+        let (holders, mut found) = (Holders { scope, opening, entry, is_simulated }, Vec::new());
+        for guard in guards {
+            // A tenant learns only of what applied to its own paths and logins.
+            let Some(lifted) = &guard.lifted else {
+                let is_kept =
+                    !is_foreign || guard.covered.is_some() || guard.entry.kind == "policy";
+                found.extend(is_kept.then_some(guard));
                 continue;
+            };
+            let checked_logins =
+                lifted.was_disabled || lifted.ids.iter().any(|id| enforced.contains(id));
+            let restricted = match rules.of(&guard.entry, lifted) {
+                Restriction::Explicit => true,
+                _ if self.is_routine(&guard, base) => false,
+                Restriction::Overrides => true,
+                Restriction::None => checked_logins && !is_foreign,
+            };
+            if opening.outcome.lost_groups.contains(&guard.id_path)
+                || (restricted && Box::pin(holders.benefit(tx, lifted)).await?)
+            {
+                found.push(guard);
             }
-            entered => entered?,
+            conclave_ports::yield_once().await;
         }
-        let mut guards = recent(kernel, tx, subject.entry).await?;
-        if guards.len() == EXAMINED_MAX {
-            unknown = Some("there are too many deletions to examine");
-        }
-        // A tenant learns only of what applied to its own namespace.
-        guards.retain(|guard| !is_foreign || guard.covered.is_some());
-        let harmless = Box::pin(harmless::policies(kernel, tx, &guards)).await?;
-        guards.retain(|it| {
-            subject.had(it, namespace != own)
-                && !harmless.contains(&it.entry.id)
-                && !contents.simulated.contains(&it.entry.id)
-        });
-        let record = table.by_id(namespace).cloned().unwrap_or_default();
-        let may_list = !is_foreign
-            && !guards.is_empty()
-            && scope
-                .in_namespace(tx, (*record).clone())?
-                .require(Capability::Read, "sys/trash")
-                .is_ok();
-        let mut seen = contents.simulated.clone();
-        seen.extend(
-            guards.iter().map(|it| &it.entry).chain([subject.entry]).map(|it| it.id.clone()),
-        );
-        read_each(&kernel.barrier, tx, &guards, |tx, guard| {
-            lost.retain(|path| *path != guard.id_path);
-            // An ancestor's other guards restricted its own tokens, which closed logins do not stop.
-            let blocks = admits && (namespace == own || guard.covered.is_some());
-            for one in describe(scope, tx, subject.entry, guard, &mut seen)? {
-                let path = if blocks || may_list { one.path } else { HIDDEN.into() };
-                missing.push(Omitted { path, blocks, ..one });
-            }
-            Ok(())
-        })
-        .await?;
-        missing.sort_by_key(|one| !one.blocks);
-        missing.truncate(NAMED_MAX);
+        Ok(found)
     }
-    let reason = "it was deleted, or its members were replaced";
-    missing.extend(lost.iter().map(|path| Omitted::new(scope.shown(path), "group", reason)));
-    missing.extend(unknown.map(|reason| Omitted { blocks: admits, ..Omitted::unknown(reason) }));
-    Ok(missing)
+
+    /// Whether it is a change of someone's roles that neither accompanied the deletion, nor concerns
+    /// a login or identity that returns.
+    fn is_routine(&self, guard: &Guard, base: &str) -> bool {
+        let accompanied = guard.entry.has_deleter_of(self.entry)
+            && guard.entry.deleted_ms <= self.entry.deleted_ms + LEAD_MS_MAX;
+        guard.is_edit && !accompanied && (self.opening.opens == Opens::Paths || !base.is_empty())
+    }
 }
 
-/// The guards that are recent enough to concern an entry, oldest first.
-async fn recent(kernel: &Kernel, tx: &mut Transaction, entry: &Entry) -> Result<Vec<Guard>, Error> {
+/// The guards that are recent enough to concern an entry, oldest first. `None` if they are too many.
+async fn recent(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    entry: &Entry,
+) -> Result<Option<Vec<Guard>>, Error> {
     let start = id_prefix(entry.deleted_ms.saturating_sub(LEAD_MS_MAX + entry.contents_lead_ms));
     let ids = index::ids(tx, GUARDS, start.as_str()..index::END, Order::OldestFirst, EXAMINED_MAX)?;
-    let mut guards = Vec::new();
+    let (mut guards, mut bytes) = (Vec::new(), 0);
     read_each(&kernel.barrier, tx, &ids, |tx, id| {
-        rows::read::<Guard>(tx, &Guard::row(id)).map(|it| guards.extend(it))
+        if bytes <= EXAMINED_BYTES_MAX
+            && let Some(guard) = rows::read::<Guard>(tx, &Guard::row(id))?
+        {
+            bytes += guard.encoded_len();
+            guards.push(guard);
+        }
+        Ok(())
     })
     .await?;
-    Ok(guards)
+    Ok((ids.len() < EXAMINED_MAX && bytes <= EXAMINED_BYTES_MAX).then_some(guards))
 }
 
 /// Names the entries that a guard needs, unless their IDs are in `seen`, and then the guard.
 fn describe(
     scope: &Scope<'_>,
+    viewer: Option<&Scope<'_>>,
     tx: &mut Transaction,
     restored: &Entry,
     guard: &Guard,
@@ -166,11 +227,11 @@ fn describe(
             && seen.insert(entry.id.clone())
         {
             let reason = format!("still in the trash; a missing {} needs it", guard.entry.kind);
-            all.push(Omitted::new(&shown_path(scope, tx, &entry)?, &entry.kind, &reason));
+            all.push(Omitted::new(&shown_path(viewer, tx, &entry)?, &entry.kind, &reason));
         }
     }
     let reason = reason(scope, tx, restored, guard)?;
-    all.push(Omitted::new(&shown_path(scope, tx, &guard.entry)?, &guard.entry.kind, reason));
+    all.push(Omitted::new(&shown_path(viewer, tx, &guard.entry)?, &guard.entry.kind, reason));
     Ok(all)
 }
 
@@ -181,11 +242,13 @@ fn reason(
     guard: &Guard,
 ) -> Result<&'static str, Error> {
     Ok(if guard.is_edit {
-        "the same token removed policies or members from it"
+        "policies or members were removed from it"
     } else if guard.entry.id < scope.first_unexpired {
         "expired"
     } else if index::load(tx, &guard.entry.id)?.is_none() {
         "purged or deleted permanently"
+    } else if guard.entry.kind == "quota" {
+        "still in the trash, and can return only after its mount or namespace"
     } else if tx.namespace() != scope.namespace.id()? {
         "in the trash of a parent namespace"
     } else if guard.entry.has_deleter_of(restored) {
@@ -195,19 +258,20 @@ fn reason(
     })
 }
 
-fn shown_path(scope: &Scope<'_>, tx: &mut Transaction, entry: &Entry) -> Result<String, Error> {
+/// `viewer` is the scope of the entry's namespace, if the caller may see names there.
+fn shown_path(
+    viewer: Option<&Scope<'_>>,
+    tx: &mut Transaction,
+    entry: &Entry,
+) -> Result<String, Error> {
+    let Some(scope) = viewer else { return Ok(HIDDEN.into()) };
     let mount = match scope.kernel.mounts.at(tx)?.by_id(&entry.mount) {
         Some(mount) => Some(mount.path.clone()),
         None => disabled::load(tx, &entry.mount)?.map(|mount| mount.path),
     };
     let path = mount.unwrap_or_default() + &entry.name;
     let api_path = kinds::api_path(&entry.kind, &path);
-    let is_hidden = if tx.namespace() == scope.namespace.id()? {
-        scope.namespace.is_locked() || scope.hides_path(&api_path)
-    } else {
-        tx.namespace() != scope.call.location.namespace.id()?
-            || scope.call.permit.acl().denies(&api_path)
-    };
+    let is_hidden = scope.namespace.is_locked() || scope.hides_path(&api_path);
     Ok(if is_hidden { HIDDEN.into() } else { path })
 }
 

@@ -9,8 +9,9 @@ use conclave_mount::effects::Detail;
 use conclave_policy::Capability;
 
 use super::contents::Contents;
-use super::guards::{self, Opens, Subject};
+use super::guards::Subject;
 use super::kinds::api_path;
+use super::opening::{Opening, Opens};
 use super::report::summary;
 use super::scope::Scope;
 use super::{mount, namespace};
@@ -36,14 +37,14 @@ pub(super) async fn allow(cx: &mut Context<'_>) -> Result<Response, Error> {
     };
     scope.require(Capability::Update, &closed.api_path)?;
     let entry: Entry = rows::read(cx.tx, &closed.row)?.unwrap_or_default();
+    let opens = closed.accessor.as_deref().map_or(Opens::Namespace, Opens::Logins);
     let subject = Subject {
+        scope: &scope.in_namespace(cx.tx, closed.namespace)?,
         entry: &entry,
-        full_path: cx.call.location.full_path(&closed.path),
-        opens: closed.accessor.as_deref().map_or(Opens::Namespace, Opens::Logins),
-        lost_groups: &[],
+        opening: &Opening::new(opens, cx.call.location.full_path(&closed.path)),
+        contents: &Contents::default(),
     };
-    let inside = scope.in_namespace(cx.tx, closed.namespace)?;
-    let missing = Box::pin(guards::missing(&inside, &subject, &Contents::default())).await?;
+    let missing = Box::pin(subject.missing()).await?;
     let warning = (!missing.is_empty())
         .then(|| format!("restrictions that are still missing: {}", summary(&missing)));
     cx.tx.delete(&closed.row).map_err(errors::from_barrier)?;

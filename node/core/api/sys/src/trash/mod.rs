@@ -10,17 +10,19 @@
 //! - Each namespace has its own trash, under its own keys. A namespace is in that of its parent.
 //! - The rows of a mount or namespace are not copied. A marker keeps the cleanup from erasing them.
 //! - A restore or purge also needs the permissions of the ordinary request with the same effect.
-//! - A restore that leaves a restriction missing closes logins until an operator allows them.
+//! - A restore that leaves a restriction missing is refused, or closes logins, until an operator agrees.
 
 // Routes and background work.
 mod config;
 mod contents;
 mod guards;
-mod harmless;
+mod holders;
 mod list;
 mod logins;
+mod opening;
 mod purge;
 mod restore;
+mod rules;
 
 // The kinds of entries.
 mod apply;

@@ -2,10 +2,10 @@
 
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::identity::GROUP_ALIASES;
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, disabled};
-use conclave_kernel::restorable::{self, Guard, Outcome};
+use conclave_kernel::restorable::{self, Outcome};
 use conclave_kernel::tokens::auth_mount;
+use conclave_kernel::transaction::aside;
 use conclave_kernel::trash::{self, Entry};
 use conclave_kernel::{Error, ErrorCode, errors, events, rows};
 use conclave_mount::Event;
@@ -39,9 +39,9 @@ pub(crate) fn keep(
 ) -> Result<bool, Error> {
     let kind = if mount.is_auth() { AUTH_KIND } else { "mount" };
     let entry = restorable::make_entry(cx.kernel, cx.call, cx.tx, kind, &mount.path)?;
-    // Its external groups also applied to their members' logins at other mounts.
-    if mount.is_auth() && !GROUP_ALIASES.of_mount(cx.tx, &mount.accessor, 1)?.is_empty() {
-        Guard::default().store(cx.tx, &entry)?;
+    let before = &mut aside(&cx.kernel.barrier, cx.tx);
+    if let Some(guard) = conclave_identity_api::guard_of_mount(before, &mount.accessor)? {
+        guard.store(cx.tx, &entry)?;
     }
     if trash::retention_ms(cx.tx)? == 0 {
         return Ok(false);

@@ -3,13 +3,15 @@
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::policy_store::{self, PolicyRecord};
-use conclave_kernel::restorable::{Guard, Restorable, Restoring, name_in_use};
+use conclave_kernel::restorable::{self, Guard, Lifted, Restorable, Restoring, name_in_use};
 use conclave_kernel::{Error, Response, rows, trash};
+use conclave_policy::Policy;
+use conclave_policy::overlap::Outline;
 use prost::Message;
 
 use crate::policy_versions::History;
 
-const PREFIX: &str = "sys/policies/acl/";
+pub(super) const PREFIX: &str = "sys/policies/acl/";
 
 /// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -29,6 +31,18 @@ pub(crate) fn keep(cx: &mut Context<'_>, name: &str) -> Result<Response, Error> 
     cx.discard(&[PREFIX, name].concat(), deleted)
 }
 
+/// The name of an entry's policy, if it is one.
+pub(super) fn name(entry: &trash::Entry) -> Option<&str> {
+    entry.name.strip_prefix(PREFIX).filter(|_| entry.kind == DeletedPolicy::KIND)
+}
+
+/// An entry's policy, if it is one.
+pub(super) fn parsed(tx: &mut Transaction, entry: &trash::Entry) -> Result<Option<Policy>, Error> {
+    let Some(name) = name(entry) else { return Ok(None) };
+    let deleted = rows::read::<DeletedPolicy>(tx, &restorable::record_row(entry))?;
+    Ok(deleted.and_then(|it| Policy::parse(name, &it.policy.text).ok()))
+}
+
 impl Restorable for DeletedPolicy {
     const KIND: &str = "policy";
     const LEVEL: u32 = trash::LEVEL;
@@ -37,6 +51,14 @@ impl Restorable for DeletedPolicy {
     /// Even a policy without `deny` restricts, if its rule is the most specific one for a path.
     fn guard(&self) -> Option<Guard> {
         Some(Guard::default())
+    }
+
+    fn lifted(&self, _: &mut Transaction) -> Result<Option<Lifted>, Error> {
+        Ok(Policy::parse("deleted", &self.policy.text).ok().map(|policy| {
+            let mut lifted = Lifted::default();
+            lifted.rules = policy.rules().map(|rule| Outline::of(&rule)).collect();
+            lifted
+        }))
     }
 
     /// Stores the policy with the version and expiry that it had.

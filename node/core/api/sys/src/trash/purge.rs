@@ -37,7 +37,7 @@ pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response,
             item::purge(&scope, cx.tx, &owner, &entry)?;
             let at = owner.mount.path.trim_end_matches('/');
             if scope.latest(cx.tx, at)?.is_some_and(|it| it.kind != namespace::KIND) {
-                warning = Some(format!("a deleted mount at {at:?} may hold a copy in the trash"));
+                warning = Some(conclave_mount::trash::mount_warning(at));
             }
         } else {
             scope.require(Capability::Delete, &kinds::api_path(&entry.kind, &entry.name))?;

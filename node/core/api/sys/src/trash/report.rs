@@ -9,19 +9,19 @@ pub(super) const NAMED_MAX: usize = 1000;
 pub(super) const HIDDEN: &str = "(hidden)";
 
 /// An object that does not return.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(super) struct Omitted {
     pub(super) path: String,
     pub(super) kind: String,
     pub(super) reason: String,
-    /// Whether its absence closes logins or refuses the restore.
+    /// Whether its absence also benefits tokens that closed logins do not stop.
     #[serde(skip)]
-    pub(super) blocks: bool,
+    pub(super) frees_tokens: bool,
 }
 
 impl Omitted {
     pub(super) fn new(path: &str, kind: &str, reason: &str) -> Self {
-        Self { path: path.into(), kind: kind.into(), reason: reason.into(), blocks: true }
+        Self { path: path.into(), kind: kind.into(), reason: reason.into(), frees_tokens: false }
     }
 
     /// Stands for guards that cannot be named.

@@ -5,23 +5,26 @@ use std::sync::Arc;
 use conclave_barrier::{Path, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::leases::{self, BulkRevocation};
-use conclave_kernel::mounts::{BuiltIn, MountRecord};
-use conclave_kernel::restorable::Guard;
+use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::transaction::{aside, update};
 use conclave_kernel::trash::{Content, Entry, GUARDS_LEVEL};
 use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::effects::Detail;
 use conclave_mount::fields::Boolean;
+use conclave_policy::Capability;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::apply::apply;
 use super::contents::Contents;
-use super::guards::{self, Opens, Subject};
+use super::guards::Subject;
+use super::opening::Opening;
 use super::report::{HIDDEN, Omitted, summary};
 use super::scope::{Found, Scope, not_in_trash};
 use super::{index, kinds, mount, namespace};
+
+const AGREEMENT: &str = "'allow_wider_access' (CLI: -allow-wider-access)";
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
@@ -34,63 +37,76 @@ pub(super) struct Body {
     contents: Option<Boolean>,
     /// Report what the restore would do, and change nothing. A GET is always a dry run.
     dry_run: Option<Boolean>,
-    /// Allow logins even if policies, groups, MFA or other restrictions do not return.
+    /// Restore it, and allow logins, even if policies, groups, MFA or other restrictions are missing.
+    allow_wider_access: Option<Boolean>,
+    /// Another name for `allow_wider_access`.
     allow_logins: Option<Boolean>,
 }
 
 pub(super) async fn restore(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let is_set = |flag: &Option<Boolean>| matches!(flag, Some(Boolean(true)));
     let is_dry = is_set(&body.dry_run) || cx.call.request.operation.reads();
-    let (scope, is_allowed) = (Scope::of(cx)?, is_set(&body.allow_logins));
+    let scope = Scope::of(cx)?;
     let ids = scope.find(cx.tx, cx.name(), body.id.as_deref(), 2)?;
-    let mut found = scope.load(cx.tx, &ids[0])?.ok_or_else(not_in_trash)?;
+    let found = scope.load(cx.tx, &ids[0])?.ok_or_else(not_in_trash)?;
     let to = &target(&scope, &found, body.to.as_deref())?;
     let inside = inside(cx, &scope, &found, to)?;
+    let before = &mut aside(&cx.kernel.barrier, cx.tx);
     let scratch = &mut aside(&cx.kernel.barrier, cx.tx);
     let tx = if is_dry { scratch } else { &mut *cx.tx };
     // The pipeline commits this last, so a mount or namespace appears with all its contents.
     let outcome = apply(&scope, tx, &found, to)?;
-    let mut contents = Contents::default();
+    let inner = inside.as_ref().unwrap_or(&scope);
+    let opening = &Opening::of(inner, before, &found, to, outcome)?;
+    let mut report = Report {
+        is_dry,
+        is_agreed: is_set(&body.allow_wider_access) || is_set(&body.allow_logins),
+        closed_row: inside.as_ref().and_then(closed_row),
+        entry: found.entry.clone(),
+        warnings: opening.outcome.warnings.clone(),
+        ..Report::default()
+    };
     if let Some(inside) = &inside {
         let has_contents = !matches!(body.contents, Some(Boolean(false)));
         if !is_dry {
+            // A refusal should leave the contents in the trash. Those of a container with logins
+            // can be restrictions themselves, so what closed logins contain is decided afterwards.
+            report.find_missing(inside, opening).await?;
+            report.missing.retain(|one| one.frees_tokens || !has_logins(inside));
+            report.decide(&scope, to)?;
             cx.progress.begin();
             Box::pin(end_leases(inside)).await?;
         }
+        let Report { contents, entry, .. } = &mut report;
         match (has_contents, is_dry) {
-            (true, true) => Box::pin(contents.simulate(inside, &mut found.entry)).await?,
-            (true, false) => Box::pin(contents.restore(inside, &found.entry)).await?,
+            (true, true) => Box::pin(contents.simulate(inside, entry)).await?,
+            (true, false) => Box::pin(contents.restore(inside, entry)).await?,
             (false, _) => {}
         }
         if contents.has_restored {
             return cx.restart();
         }
     }
-    let subject = Subject {
-        entry: &found.entry,
-        full_path: scope.call.location.full_path(&found.path),
-        opens: opens(inside.as_ref(), &found),
-        lost_groups: &outcome.lost_groups,
-    };
-    let missing =
-        Box::pin(guards::missing(inside.as_ref().unwrap_or(&scope), &subject, &contents)).await?;
-    let mut report =
-        Report { is_dry, contents, missing, logins_closed: false, warnings: outcome.warnings };
-    if subject.opens != Opens::Data {
-        let row = inside.as_ref().and_then(closed_row);
-        report.settle_logins(tx, &found.entry, row, is_allowed, to)?;
-    }
+    report.find_missing(inner, opening).await?;
+    report.decide(&scope, to)?;
+    report.settle_logins(&scope, tx, to)?;
     if ids.len() > 1 {
         report.warnings.push("the trash also has an earlier deletion at this path".into());
     }
     if !is_dry {
-        note(&scope, &found, to, outcome.objects);
+        note(&scope, &found, to, opening.outcome.objects.clone());
     }
-    report.into_response(&found, to)
+    report.into_response(to)
 }
 
+#[derive(Default)]
 struct Report {
     is_dry: bool,
+    /// Whether the caller accepts what is missing.
+    is_agreed: bool,
+    /// See [`closed_row`].
+    closed_row: Option<Path>,
+    entry: Entry,
     contents: Contents,
     /// The guards that do not return.
     missing: Vec<Omitted>,
@@ -99,46 +115,63 @@ struct Report {
 }
 
 impl Report {
-    /// Closes the logins if guards are missing. Without a row that does so, refuses the restore.
-    fn settle_logins(
+    async fn find_missing(
         &mut self,
-        tx: &mut Transaction,
-        entry: &Entry,
-        row: Option<Path>,
-        is_allowed: bool,
-        to: &str,
+        scope: &Scope<'_>,
+        opening: &Opening<'_>,
     ) -> Result<(), Error> {
-        let is_blocked = self.missing.iter().any(|one| one.blocks);
-        match row {
-            Some(row) if is_allowed => tx.delete(&row).map_err(errors::from_barrier)?,
-            // Deleting and restoring again must not open them.
-            Some(row) if is_blocked || rows::read::<()>(tx, &row)?.is_some() => {
-                let first = rows::read(tx, &row)?.unwrap_or_else(|| index::dating(entry));
-                rows::write(tx, &row, &first)?;
-                self.logins_closed = true;
-                self.warnings.push(format!(
-                    "logins stay closed until you run `conclave trash allow-logins {to}`"
-                ));
-            }
-            None if !is_allowed && is_blocked => {
-                let refusal = format!(
-                    "this restore could widen access, because restrictions are missing: {}; \
-                     restore them first, or set 'allow_logins' (CLI: -allow-logins)",
-                    summary(&self.missing)
-                );
-                if !self.is_dry {
-                    return Err(Error::invalid(refusal));
-                }
-                self.logins_closed = true;
-                self.warnings.push("the restore needs 'allow_logins' (CLI: -allow-logins)".into());
-            }
-            _ => {}
-        }
+        let subject = Subject { scope, entry: &self.entry, opening, contents: &self.contents };
+        self.missing = Box::pin(subject.missing()).await?;
         Ok(())
     }
 
-    fn into_response(self, Found { entry, .. }: &Found, to: &str) -> Result<Response, Error> {
-        let Self { is_dry, contents, missing, logins_closed, mut warnings } = self;
+    /// Whether something is missing that neither the caller accepts nor closed logins contain.
+    fn is_refused(&self) -> bool {
+        !self.is_agreed
+            && self.missing.iter().any(|one| one.frees_tokens || self.closed_row.is_none())
+    }
+
+    /// Fails unless the restore may proceed.
+    fn decide(&self, scope: &Scope<'_>, to: &str) -> Result<(), Error> {
+        if self.is_refused() && !self.is_dry {
+            return Err(Error::invalid(format!(
+                "this restore could widen access, because restrictions are missing or changed: {}; \
+                 restore those in the trash first, or accept this with {AGREEMENT}",
+                summary(&self.missing)
+            )));
+        }
+        if self.is_agreed && !self.missing.is_empty() { may_agree(scope, to) } else { Ok(()) }
+    }
+
+    /// Closes a container's logins if guards are missing, or opens them if the caller agrees.
+    fn settle_logins(
+        &mut self,
+        scope: &Scope<'_>,
+        tx: &mut Transaction,
+        to: &str,
+    ) -> Result<(), Error> {
+        let Some(row) = self.closed_row.as_ref().filter(|_| !self.is_refused()) else {
+            return Ok(());
+        };
+        // Deleting and restoring again must not open them.
+        let earlier = rows::read::<Entry>(tx, row)?;
+        if earlier.is_none() && self.missing.is_empty() {
+            return Ok(());
+        }
+        if self.is_agreed {
+            may_agree(scope, to)?;
+            return tx.delete(row).map_err(errors::from_barrier);
+        }
+        self.logins_closed = true;
+        self.warnings
+            .push(format!("logins stay closed until you run `conclave trash allow-logins {to}`"));
+        rows::write(tx, row, &earlier.unwrap_or_else(|| index::dating(&self.entry)))
+    }
+
+    fn into_response(self, to: &str) -> Result<Response, Error> {
+        let is_refused = self.is_refused();
+        let Self { is_dry, entry, contents, missing, logins_closed, mut warnings, .. } = self;
+        warnings.extend(is_refused.then(|| format!("the restore needs {AGREEMENT}")));
         for (what, all) in [
             ("restrictions that are missing", &missing),
             ("contents that stay in the trash", &contents.skipped),
@@ -166,9 +199,18 @@ impl Report {
             "skipped": contents.skipped,
             "missing": missing,
             "logins_closed": logins_closed,
+            "refused": is_refused,
         }))?;
         Ok(Response { warnings, ..response })
     }
+}
+
+/// Accepting wider access is a permission of its own, because the restorer may be the one who gains.
+fn may_agree(scope: &Scope<'_>, to: &str) -> Result<(), Error> {
+    scope.require(Capability::Update, &format!("sys/trash/allow-logins/{to}")).map_err(|error| {
+        let text = "permission denied: allowing wider access needs update on 'sys/trash/allow-logins/PATH'";
+        Error::new(error.code, text)
+    })
 }
 
 /// The path to restore to.
@@ -220,21 +262,14 @@ async fn end_leases(inside: &Scope<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-fn opens<'a>(inside: Option<&'a Scope<'_>>, Found { entry, owner, .. }: &'a Found) -> Opens<'a> {
-    let pending = inside.and_then(|inside| inside.pending_mount.as_deref());
-    match (owner.as_ref().map(|owner| &*owner.mount).or(pending), entry.kind.as_str()) {
-        (Some(_), "object") if !Guard::is_role(&entry.name) => Opens::Data,
-        (Some(mount), _) if mount.is_auth() => Opens::Logins(&mount.accessor),
-        (None, "token-role") => Opens::Logins(BuiltIn::TOKEN.accessor),
-        (None, "entity" | "entity-alias" | "group" | "group-alias") => Opens::Identity,
-        (None, namespace::KIND) => Opens::Namespace,
-        _ => Opens::Data,
-    }
+fn has_logins(inside: &Scope<'_>) -> bool {
+    inside.pending_mount.as_ref().is_none_or(|mount| mount.is_auth())
 }
 
 /// The row that closes a container's logins, if every member honors it.
 fn closed_row(inside: &Scope<'_>) -> Option<Path> {
-    (inside.kernel.operator.feature_level() >= GUARDS_LEVEL).then(|| match &inside.pending_mount {
+    let is_honored = inside.kernel.operator.feature_level() >= GUARDS_LEVEL;
+    (is_honored && has_logins(inside)).then(|| match &inside.pending_mount {
         Some(mount) => rows::closed_mount(&mount.id),
         None => rows::closed_namespace(&inside.namespace.id),
     })

@@ -83,7 +83,7 @@ pub(super) fn restore(world: &mut World) -> Option<()> {
 pub(super) fn restore_all(world: &mut World, namespace: Namespace) {
     for entry in entries(world, namespace) {
         let path = format!("{namespace}sys/trash/restore/{}", text(&entry["path"]));
-        world.operate(post(path, json!({"allow_logins": true})));
+        world.operate(post(path, json!({"allow_wider_access": true})));
     }
     let trash = world.cluster.inspect(&format!("{namespace}sys/trash")).unwrap_or_default();
     for path in items(&trash["logins_closed"]).map(text) {

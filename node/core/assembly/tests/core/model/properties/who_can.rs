@@ -6,7 +6,7 @@ use crate::model::actions::credentials::{certificate_call, login_as, login_call,
 use crate::model::actions::secrets;
 use crate::model::cluster::{Call, delete, get, items, post};
 use crate::model::record::{Credential, Kind, Origin};
-use crate::model::setup::{BOUND_ROLE, NAMESPACES, Namespace, OPEN_ROLES, rule};
+use crate::model::setup::{BOUND_ROLE, NAMESPACES, Namespace, OPEN_ROLES, ROOT, rule};
 use crate::model::world::World;
 
 const READERS: &str = "who-can lists every caller that reads a secret";
@@ -42,6 +42,22 @@ impl Review {
             || self.response["warnings"].to_string().contains("batch tokens may be missing")
     }
 
+    /// Requires that `token` is listed if `reader`, which it has obtained, reads the secret.
+    fn check_listed(
+        &self,
+        world: &mut World,
+        token: &Credential,
+        reader: &Credential,
+        event: &'static str,
+    ) {
+        if self.is_read_by(world, reader) {
+            world.events.push(event);
+            if !["grants", "escalations"].iter().any(|it| self.lists(token.auth("accessor"), it)) {
+                world.violate(ESCALATIONS, format!("{} was not listed", token.name));
+            }
+        }
+    }
+
     fn is_read_by(&self, world: &mut World, token: &Credential) -> bool {
         token.kind.is_token()
             && world.obtain(Some(token), self.read.clone(), Origin::default()).is_some()
@@ -63,6 +79,11 @@ pub(crate) fn check_readers(world: &mut World) -> Option<()> {
         if !review.lists(token.auth("accessor"), "grants") {
             world.violate(READERS, format!("{} is not listed", token.name));
         }
+    }
+    // A CA's clients are not subjects, so the review cannot list them.
+    let trusts_ca = review.lists(&(world.mount(namespace, "auth/cert") + "/certs/web"), "grants");
+    if trusts_ca && review.response["data"]["complete"] == true {
+        world.violate(READERS, "the review is complete although a CA's clients can read".into());
     }
     let login = log_in_as(world, namespace, name)?;
     let role = format!("{}/role/{name}", world.mount(namespace, "auth/approle"));
@@ -99,15 +120,34 @@ pub(crate) fn check_escalation(world: &mut World) -> Option<()> {
     };
     let review = Review::request(world, namespace)?;
     let reader = attempt(world, &token, namespace)?;
-    if review.is_read_by(world, &reader) {
-        world.events.push("an escalation");
-        if !["grants", "escalations"]
-            .iter()
-            .any(|field| review.lists(token.auth("accessor"), field))
-        {
-            world.violate(ESCALATIONS, format!("{} was not listed", token.name));
-        }
-    }
+    review.check_listed(world, &token, &reader, "an escalation");
+    Some(())
+}
+
+/// Lets a token lift the restriction of another role, and then log in with that role.
+pub(crate) fn check_lifting(world: &mut World) -> Option<()> {
+    let at = world.dice.pick(&NAMESPACES);
+    let (name, path, capability) = world.dice.pick(&[
+        ("dan", "identity/group/name/banned", "delete"),
+        ("dan", "sys/policies/acl/banned", "delete"),
+        ("dan", "identity/entity/name/dan", "delete"),
+        ("eve", "identity/entity/name/eve", "delete"),
+        ("eve", "identity/entity/name/eve", "update"),
+    ]);
+    let role_id = world.path(at, "auth/approle", &format!("role/{name}/role-id"));
+    let (home, path) = (world.dice.pick(&[ROOT, at]), [at, path].concat());
+    let policy = rule(&path[home.len()..], capability) + &rule(&role_id[home.len()..], "read");
+    world.operate(post(format!("{home}sys/policies/acl/lifter"), json!({"policy": policy})))?;
+    let token = world.issue(home, json!({"policies": ["lifter"]}))?;
+    let review = Review::request(world, at)?;
+    let lift = match capability {
+        "delete" => delete(path),
+        _ => post(path, json!({"disabled": false})),
+    };
+    world.send(Some(&token), lift)?;
+    world.obtain(Some(&token), get(role_id), Origin::new(at, name))?;
+    let reader = log_in_with_newest(world)?;
+    review.check_listed(world, &token, &reader, "an escalation as another");
     Some(())
 }
 
@@ -151,7 +191,11 @@ fn log_in_with_newest(world: &mut World) -> Option<Credential> {
     Some(world.newest())
 }
 
-fn log_in_as(world: &mut World, namespace: Namespace, name: &'static str) -> Option<Credential> {
+pub(super) fn log_in_as(
+    world: &mut World,
+    namespace: Namespace,
+    name: &'static str,
+) -> Option<Credential> {
     world.obtain(None, login_as(world, namespace, name), Origin::new(namespace, name))?;
     Some(world.newest())
 }

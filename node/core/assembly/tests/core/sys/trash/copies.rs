@@ -126,3 +126,15 @@ fn a_purge_warns_of_a_deleted_mount_at_the_same_path() {
         post(&bench, "sys/mounts/old", json!({"type": "kv"}));
     }
 }
+
+#[test]
+fn a_destroy_warns_of_a_deleted_mount_at_the_same_path() {
+    let bench = bench();
+    bench.delete("sys/mounts/secret").unwrap();
+    post(&bench, "sys/mounts/secret", json!({"type": "kv-v2"}));
+    post(&bench, "secret/data/a", json!({"data": {"a": 1}}));
+    let destroy = || bench.post("secret/destroy/a", &json!({"versions": [1]})).unwrap().warnings;
+    assert!(destroy().concat().contains("a deleted mount"));
+    post(&bench, "sys/trash/purge/secret", json!({}));
+    assert!(destroy().is_empty());
+}

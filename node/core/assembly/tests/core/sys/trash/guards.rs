@@ -1,4 +1,4 @@
-//! A restore that leaves a restriction missing keeps logins closed.
+//! A restore that leaves a restriction missing is refused, or keeps logins closed.
 
 use conclave_core::testing::{LoginBench, client_token, entity_id};
 
@@ -130,7 +130,7 @@ fn a_cluster_that_cannot_close_logins_refuses_the_restore() {
     let (bench, paths) = team();
     bench.set_feature_level(5);
     delete_all(&bench, &paths);
-    assert!(restore(&bench, "team").unwrap_err().message.contains("allow_logins"));
+    assert!(restore(&bench, "team").unwrap_err().message.contains("allow_wider_access"));
     post(&bench, "sys/trash/restore/team", json!({"allow_logins": true}));
     assert!(readers(&bench).contains(&"di"));
 }
@@ -150,7 +150,7 @@ fn an_auth_mount_misses_the_recent_guards_of_its_namespace_and_parents() {
     bench.advance_clock_s(86_400);
     bench.delete("team/sys/policy/deny").unwrap();
     let restored = post(&bench, "team/sys/trash/restore/auth/gate", json!({"to": "auth/new"}));
-    assert_eq!(column(&restored["missing"], "path"), ["sys/policies/acl/deny", "(hidden)"]);
+    assert_eq!(column(&restored["missing"], "path"), ["sys/policies/acl/deny", ENFORCEMENT]);
     post(&bench, "team/sys/remount", json!({"from": "auth/new", "to": "auth/gate"}));
     assert!(readers(&bench).is_empty());
     post(&bench, "team/sys/trash/restore/sys/policies/acl/deny", json!({}));
@@ -249,24 +249,84 @@ fn every_restore_names_the_missing_guards_that_the_caller_may_see() {
     let (bench, _) = team();
     bench.write_policy("no", r#"path "team/*" { capabilities = ["deny"] }"#);
     delete_all(&bench, &["sys/namespaces/team", "sys/policy/no"]);
-    let restored = restore(&bench, "team").unwrap();
-    assert_eq!(column(&restored["missing"], "path"), ["sys/policies/acl/no"]);
-    assert_eq!(restored["logins_closed"], false);
+    assert!(restore(&bench, "team").unwrap_err().message.contains("sys/policies/acl/no"));
+    restore(&bench, "sys/policies/acl/no").unwrap();
+    assert_eq!(restore(&bench, "team").unwrap()["logins_closed"], false);
 
     bench.delete(&format!("team/{GROUP}")).unwrap();
-    let token = client_token(&log_in(&bench, "di").unwrap());
+    let agreed = json!({"allow_wider_access": true});
     for (capability, shown) in [("list", "(hidden)"), ("read", GROUP)] {
-        let policy =
-            format!(r#"path "*" {{ capabilities = ["create", "update", "{capability}"] }}"#);
-        post(&bench, "team/sys/policy/read", json!({"policy": policy}));
-        for path in ["kv/pay", "sys/mounts/kv", "sys/policies/acl/deny"] {
+        let rules = [
+            ("team/*", "create update"),
+            ("team/sys/trash", capability),
+            ("team/sys/trash/allow-logins/*", "deny"),
+        ];
+        let token = token_with(&bench, &rules);
+        for path in ["kv/pay", "sys/mounts/kv", "sys/policies/acl/read"] {
             bench.delete(&format!("team/{path}")).unwrap();
             let route = format!("team/sys/trash/restore/{}", path.replace("sys/mounts/", ""));
-            let response = bench.post_as(&token, &route, &json!({})).unwrap();
-            assert!(response.warnings.concat().contains(shown));
-            assert_eq!(column(&parsed(response.data)["missing"], "path"), [shown]);
+            assert_eq!(bench.read(&route).unwrap()["refused"], true);
+            assert!(bench.post_as(&token, &route, &json!({})).unwrap_err().message.contains(shown));
+            assert_eq!(code(bench.post_as(&token, &route, &agreed)), ErrorCode::PermissionDenied);
+            assert_eq!(column(&post(&bench, &route, agreed.clone())["missing"], "path"), [GROUP]);
         }
     }
+}
+
+#[test]
+fn a_secret_waits_for_every_restriction_of_its_readers() {
+    // The enforcement, a disabled entity, the group, its member and its policy.
+    for index in [0, 2, 3, 4, 6] {
+        let (bench, paths) = team();
+        delete_all(&bench, &["team/kv/pay", "team/sys/mounts/kv", &paths[index]]);
+        assert_invalid(bench.write("team/sys/trash/restore/kv", &json!({})));
+        let preview =
+            post(&bench, "team/sys/trash/restore/kv", json!({"dry_run": true, "contents": false}));
+        assert_eq!(preview["contents_restored"], 0);
+        for path in column(&preview["missing"], "path").into_iter().chain(["kv"]) {
+            post(&bench, &format!("team/sys/trash/restore/{path}"), json!({}));
+        }
+        assert_eq!(readers(&bench), ["di"]);
+    }
+}
+
+#[test]
+fn removed_people_and_projects_do_not_concern_other_restores() {
+    let bench = bench();
+    let userpass = Arc::new(conclave_auth::Userpass::new(bench.workers.clone()));
+    let bench = bench.with_engine(userpass).with_engine(Arc::new(conclave_auth::AppRole::new()));
+    let invite =
+        |name, roles| post(&bench, &format!("sys/people/{name}/invite"), json!({"roles": roles}));
+    let check = |count| {
+        let all =
+            [("secret/metadata/shop/dev", "secret/shop/dev"), ("sys/mounts/secret", "secret")];
+        let logins = [
+            ("auth/userpass/users/ada", "auth/userpass/users/ada"),
+            ("sys/auth/userpass", "auth/userpass"),
+        ];
+        for (route, path) in all.into_iter().chain(logins).take(count) {
+            delete_all(&bench, &[route]);
+            let restored =
+                post(&bench, &format!("sys/trash/restore/{path}"), json!({"contents": false}));
+            assert_eq!(restored["missing"], json!([]), "{path}");
+        }
+    };
+    post(&bench, "sys/projects/shop", json!({}));
+    bench.write_policy("no", r#"path "secret/*" { capabilities = ["deny"] }"#);
+    for (name, roles) in [("ada", "admin"), ("ben", "shop:read,policy:no"), ("cy", "shop:admin")] {
+        invite(name, roles);
+    }
+    for name in ["ben", "cy"] {
+        post(&bench, &format!("sys/people/{name}/remove"), json!({}));
+    }
+    invite("cy", "shop:read");
+    check(4);
+    bench.delete("sys/projects/shop").unwrap();
+    post(&bench, "sys/trash/purge/sys/policies/acl/project.shop.read", json!({}));
+    check(4);
+    bench.write_policy("other", r#"path "old/*" { capabilities = ["deny"] }"#);
+    bench.delete("sys/policy/other").unwrap();
+    check(2);
 }
 
 #[test]
@@ -275,7 +335,8 @@ fn a_policy_is_missing_only_if_it_can_restrict() {
         ("other/a", "", false),
         ("kv/*", "", false),
         ("kv/pay", "", true),
-        ("+/pay", "", true),
+        ("+/pay", "", false),
+        ("kv/+", "", true),
         ("other/{{identity.entity.id}}", "", true),
         ("kv/*", r#"required_parameters = ["a"]"#, true),
     ] {

@@ -38,6 +38,12 @@ fn linked() -> (LoginBench, Value, [String; 6]) {
     (bench, auth, paths)
 }
 
+/// Gives the outer group a policy that denies.
+fn restrict(bench: &Bench) {
+    bench.write_policy("no", r#"path "a" { capabilities = ["deny"] }"#);
+    post(bench, "identity/group/name/outer", json!({"policies": "ops,no"}));
+}
+
 #[test]
 fn memberships_return_after_any_two_deletions() {
     let (bench, auth, paths) = linked();
@@ -122,7 +128,7 @@ fn the_largest_batch_of_entities_goes_to_the_trash() {
 #[test]
 fn an_identity_waits_for_indirect_restrictions() {
     let (bench, _, [alias, group_alias, ada, inner, outer, _]) = linked();
-    bench.write_policy("no", r#"path "a" { capabilities = ["deny"] }"#);
+    restrict(&bench);
     for path in [&alias, &group_alias, &ada, &inner] {
         for guard in [outer.as_str(), "sys/policies/acl/no"] {
             bench.delete(path).unwrap();
@@ -138,19 +144,24 @@ fn an_identity_waits_for_indirect_restrictions() {
 fn a_missing_alias_names_its_owner() {
     for (alias, owner) in [(0, 2), (1, 3)] {
         let (bench, _, paths) = linked();
+        restrict(&bench);
         for path in [paths[alias].as_str(), &paths[owner], "sys/auth/gate"] {
             bench.delete(path).unwrap();
         }
-        let restored = restore(&bench, "auth/gate").unwrap();
-        assert!(column(&restored["missing"], "path").contains(&paths[owner].as_str()));
+        let preview = bench.read("sys/trash/restore/auth/gate").unwrap();
+        assert!(column(&preview["missing"], "path").contains(&paths[owner].as_str()));
         assert!(restore(&bench, &paths[alias]).unwrap_err().message.contains(&paths[owner]));
-        let allowed = bench.post("sys/trash/allow-logins/auth/gate", &json!({})).unwrap();
-        assert!(allowed.warnings.concat().contains(&paths[owner]));
+        // Closed logins would not stop the members of an external group that returns.
+        assert_eq!(restore(&bench, "auth/gate").is_err(), alias == 0);
+        if alias == 1 {
+            let allowed = bench.post("sys/trash/allow-logins/auth/gate", &json!({})).unwrap();
+            assert!(allowed.warnings.concat().contains(&paths[owner]));
+        }
     }
 }
 
 #[test]
-fn rejoining_a_changed_group_causes_a_warning() {
+fn rejoining_a_changed_group_is_refused() {
     let (bench, group) = (bench(), "identity/group/name/g");
     let [ada, bob] =
         ["ada", "bob"].map(|name| bench.create("identity/entity", &json!({"name": name})));
@@ -162,6 +173,6 @@ fn rejoining_a_changed_group_causes_a_warning() {
             post(&bench, group, json!({"member_entity_ids": bob}));
         }
         let response = bench.post("sys/trash/restore/identity/entity/name/ada", &json!({}));
-        assert_eq!(response.unwrap().warnings.concat().contains(group), is_changed);
+        assert_eq!(response.is_err_and(|error| error.message.contains(group)), is_changed);
     }
 }

@@ -61,7 +61,13 @@ fn a_deleted_quota_is_named_and_returns_after_its_mount() {
         bench.delete(quota).unwrap();
         bench.delete("sys/mounts/old").unwrap();
         assert_invalid(restore(&bench, quota));
-        assert_eq!(column(&restore(&bench, "old").unwrap()["missing"], "path"), [quota]);
+        assert_eq!(
+            column(
+                &post(&bench, "sys/trash/restore/old", json!({"allow_wider_access": true}))["missing"],
+                "path"
+            ),
+            [quota]
+        );
         restore(&bench, quota).unwrap();
         assert_eq!(bench.read(quota).unwrap(), before);
     }

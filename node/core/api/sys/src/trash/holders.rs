@@ -1,0 +1,111 @@
+//! Decides whether anyone who has lost a restriction can use what a restore brings back.
+//!
+//! A person who was removed cannot. The restore of that person checks the guard instead.
+
+use std::sync::Arc;
+
+use conclave_barrier::Transaction;
+use conclave_kernel::identity::{self, ENTITY_ALIASES, Identity};
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::restorable::{Holder, Lifted};
+use conclave_kernel::transaction::aside;
+use conclave_kernel::trash::Entry;
+use conclave_kernel::{Error, ErrorCode, Operation};
+use conclave_mount::Request;
+
+use super::opening::{Opening, Opens};
+use super::scope::Scope;
+
+pub(super) struct Holders<'a> {
+    pub(super) scope: &'a Scope<'a>,
+    pub(super) opening: &'a Opening<'a>,
+    pub(super) entry: &'a Entry,
+    /// Whether contents return that are not stored yet, as in a dry run. Any holder may be one.
+    pub(super) is_simulated: bool,
+}
+
+impl Holders<'_> {
+    pub(super) async fn benefit(
+        &self,
+        tx: &mut Transaction,
+        lifted: &Lifted,
+    ) -> Result<bool, Error> {
+        let tx = &mut aside(&self.scope.kernel.barrier, tx);
+        for holder in &lifted.holders {
+            if self.benefits(tx, lifted, holder).await? {
+                return Ok(true);
+            }
+        }
+        Ok(lifted.holders.is_empty())
+    }
+
+    async fn benefits(
+        &self,
+        tx: &mut Transaction,
+        lifted: &Lifted,
+        holder: &Holder,
+    ) -> Result<bool, Error> {
+        match self.opening.opens {
+            Opens::Identity if self.entry.kind.starts_with("entity") => {
+                return Ok(self.opening.outcome.objects.iter().any(|it| it.ends_with(&holder.id)));
+            }
+            Opens::Logins(accessor) if self.entry.kind == "user" => {
+                let is_restored = |name: &String| user_path(name) == self.entry.name;
+                return Ok(holder.logins.get(accessor).is_some_and(is_restored));
+            }
+            Opens::Logins(_) | Opens::Namespace if self.is_simulated => return Ok(true),
+            _ => {}
+        }
+        let lacks_any = |now: Identity| {
+            let has =
+                |id: &String| *id == holder.id || now.view.groups.iter().any(|it| it.id == *id);
+            !(lifted.ids.iter().all(has)
+                && lifted.policies.iter().all(|it| now.policies.contains(it)))
+        };
+        if identity::resolve_without_metadata(tx, &holder.id)?.is_some_and(lacks_any) {
+            return Ok(true);
+        }
+        let mounts = self.scope.kernel.mounts.at(tx)?;
+        for (accessor, name) in &holder.logins {
+            let pending = self.scope.pending_mount.as_deref();
+            let mount = mounts.mounts().chain(pending).find(|it| it.accessor == *accessor);
+            let escapes = match (ENTITY_ALIASES.named(tx, accessor, name)?, mount) {
+                (Some(alias), _) if alias.owner_id == holder.id => false,
+                // A login generates its entity's name. Any other entity was an operator's choice.
+                (Some(alias), _) => identity::resolve_without_metadata(tx, &alias.owner_id)?
+                    .is_some_and(|now| now.view.name.starts_with("entity_") || lacks_any(now)),
+                (None, Some(mount)) => self.may_log_in(tx, mount, name).await?,
+                // The token store has aliases, but no record.
+                (None, None) => mounts.by_accessor(accessor).is_some(),
+            };
+            if escapes {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Only userpass stores a record for each name that can log in.
+    async fn may_log_in(
+        &self,
+        tx: &mut Transaction,
+        mount: &MountRecord,
+        name: &str,
+    ) -> Result<bool, Error> {
+        let kernel = self.scope.kernel;
+        if !kernel.engines.of(mount).is_ok_and(|engine| engine.kind() == "userpass") {
+            return Ok(true);
+        }
+        let view = Arc::new(mount.view(&kernel.settings));
+        let request = Request::internal(&user_path(name), self.scope.call.now_ms, view);
+        match kernel.read_mount(tx, mount, &Request { operation: Operation::Read, ..request }).await
+        {
+            Err(Error { code: ErrorCode::NotFound | ErrorCode::InvalidRequest, .. }) => Ok(false),
+            read => read.map(|_| true),
+        }
+    }
+}
+
+fn user_path(name: &str) -> String {
+    format!("users/{}", name.to_lowercase())
+}

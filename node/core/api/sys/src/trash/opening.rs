@@ -1,0 +1,119 @@
+//! What a restore makes usable again. Only the restrictions on that must be in place.
+
+use conclave_barrier::Transaction;
+use conclave_kernel::Error;
+use conclave_kernel::identity::GROUP_ALIASES;
+use conclave_kernel::mounts::BuiltIn;
+use conclave_kernel::restorable::{self, Outcome};
+use conclave_policy::overlap::Outline;
+
+use super::policy::{self, DeletedPolicy};
+use super::report::Omitted;
+use super::scope::{Found, Scope};
+use super::{apply, namespace};
+
+/// A policy with more rules counts as opening every path.
+const PATTERNS_MAX: usize = 256;
+
+/// How a restore can widen access.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Opens<'a> {
+    /// Existing tokens can use more paths.
+    Paths,
+    /// It gives policies to an entity's tokens.
+    Identity,
+    /// It issues tokens at the auth mount with this accessor.
+    Logins(&'a str),
+    /// All of the above.
+    Namespace,
+}
+
+pub(super) struct Opening<'a> {
+    pub(super) opens: Opens<'a>,
+    /// The entry's former path, from the root namespace.
+    pub(super) full_path: String,
+    /// The patterns of the paths that become usable. It is empty if the entry only restricts.
+    pub(super) area: Vec<String>,
+    /// Whether it returns members to external groups, whose tokens may be from other mounts.
+    pub(super) fills_groups: bool,
+    /// The objects through which it gets more than it had.
+    pub(super) changed: Vec<Omitted>,
+    pub(super) outcome: Outcome,
+}
+
+impl<'a> Opening<'a> {
+    /// One that concerns every path.
+    pub(super) fn new(opens: Opens<'a>, full_path: String) -> Self {
+        let (changed, outcome) = Default::default();
+        Self { opens, full_path, area: vec!["*".into()], fills_groups: false, changed, outcome }
+    }
+
+    /// `scope` is that of the entry's contents, if it can have any. `tx` must not have the restore.
+    pub(super) fn of(
+        scope: &'a Scope<'_>,
+        tx: &mut Transaction,
+        found: &'a Found,
+        to: &str,
+        outcome: Outcome,
+    ) -> Result<Self, Error> {
+        let (Found { entry, owner, path }, pending) = (found, scope.pending_mount.as_deref());
+        let mut this = Self::new(Opens::Paths, scope.call.location.full_path(path));
+        (this.changed, this.outcome) = (apply::changed(scope, entry, &outcome), outcome);
+        match (owner.as_ref().map(|owner| &*owner.mount).or(pending), entry.kind.as_str()) {
+            (Some(mount), _) if mount.is_auth() && entry.name.starts_with("crls/") => {
+                this.area.clear()
+            }
+            (Some(mount), _) if mount.is_auth() => {
+                this.opens = Opens::Logins(&mount.accessor);
+                this.fills_groups =
+                    owner.is_none() && !GROUP_ALIASES.of_mount(tx, &mount.accessor, 1)?.is_empty();
+            }
+            (Some(mount), kind) if kind.starts_with("kv-") => {
+                let names =
+                    [path.as_str(), to].into_iter().filter_map(|it| it.strip_prefix(&mount.path));
+                let routes = |name| ["", "+/"].map(|route| [&mount.path, route, name].concat());
+                this.area = names.flat_map(routes).collect();
+            }
+            (Some(mount), _) if owner.is_some() => this.area = vec![format!("{}*", mount.path)],
+            (Some(_), _) => this.area = vec![format!("{path}/*"), format!("{to}/*")],
+            (None, "token-role") => this.opens = Opens::Logins(BuiltIn::TOKEN.accessor),
+            (None, "entity" | "entity-alias" | "group" | "group-alias") => {
+                this.opens = Opens::Identity
+            }
+            (None, namespace::KIND) => this.opens = Opens::Namespace,
+            (None, "policy") => this.narrow_to_policy(scope, tx, found)?,
+            (None, "quota" | "password-policy" | "mfa-method" | "mfa-enforcement") => {
+                this.area.clear()
+            }
+            (None, _) => {}
+        }
+        Ok(this)
+    }
+
+    fn narrow_to_policy(
+        &mut self,
+        scope: &Scope<'_>,
+        tx: &mut Transaction,
+        found: &Found,
+    ) -> Result<(), Error> {
+        let Some(policy) = policy::parsed(tx, &found.entry)? else { return Ok(()) };
+        let rules = policy.rules().map(|rule| Outline::of(&rule));
+        let rules = Vec::from_iter(rules.filter(|rule| !rule.grants.is_empty()));
+        let is_large = rules.len() > PATTERNS_MAX;
+        if !is_large {
+            self.area = rules.iter().map(|rule| rule.pattern.clone()).collect();
+        }
+        // A policy from an older version grants nothing in the namespaces that were created after
+        // its last write, and the restore is a write.
+        if !restorable::record::<DeletedPolicy>(tx, &found.entry)?.policy.covers_later_namespaces {
+            let (table, here) = (scope.kernel.namespaces.at(tx)?, &scope.namespace.path);
+            let children = table.below(here).filter_map(|child| child.below(here));
+            let mut patterns = children.filter(|it| !it.is_empty()).map(|it| format!("{it}*"));
+            if patterns.any(|it| is_large || rules.iter().any(|rule| rule.touches(&it))) {
+                let reason = "it would also apply in namespaces that are newer than the policy";
+                self.changed.push(Omitted::new(&found.path, &found.entry.kind, reason));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,158 @@
+//! Decides whether the policies that a guard has lifted restricted the paths of a restore.
+//!
+//! A rule that only allows still restricts if it takes precedence over a rule that allows more.
+//! Whether one token has both is unknown, because batch tokens are not stored, so all policies are
+//! compared.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_barrier::Transaction;
+use conclave_kernel::restorable::{Guard, Lifted};
+use conclave_kernel::transaction::read_each;
+use conclave_kernel::trash::Entry;
+use conclave_kernel::{Error, Kernel, policy_store};
+use conclave_policy::overlap::Outline;
+use conclave_policy::{AccessRequest, Acl, Capability, Policy};
+
+use super::policy;
+
+/// The most rules that are compared with all others. Further ones count as overriding.
+const COMPARED_MAX: usize = 512;
+
+/// How a policy restricts, from least to most certain.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Restriction {
+    #[default]
+    None,
+    /// It allows less than a wider rule of another policy.
+    Overrides,
+    /// It denies, or has conditions, constraints or a template.
+    Explicit,
+}
+
+/// The restrictions of one namespace's policies within an area.
+#[derive(Default)]
+pub(super) struct Rules<'a> {
+    area: &'a [String],
+    by_name: BTreeMap<String, Restriction>,
+    /// The rules that only allow, with the names of their policies.
+    allowing: BTreeMap<Outline, BTreeSet<String>>,
+    /// The parts of an identity, `entity` or `groups`, on which a denied path depends.
+    denied_by: BTreeSet<String>,
+}
+
+impl<'a> Rules<'a> {
+    /// Examines the policies of `guards`. Those among `returning` count as existing.
+    pub(super) async fn load(
+        kernel: &Kernel,
+        tx: &mut Transaction,
+        area: &'a [String],
+        guards: &[Guard],
+        returning: &[Entry],
+    ) -> Result<Self, Error> {
+        let (mut this, mut lost) = (Self { area, ..Self::default() }, BTreeSet::new());
+        for guard in guards {
+            let lifted = guard.lifted.iter();
+            lost.extend(lifted.clone().flat_map(|it| &it.policies).map(|it| stored_name(it)));
+            if let Some(name) = policy::name(&guard.entry) {
+                this.add(name, lifted.flat_map(|it| it.rules.clone()));
+                conclave_ports::yield_once().await;
+            }
+        }
+        each_policy(kernel, tx, &Vec::from_iter(lost.clone()), returning, |name, policy| {
+            if lost.contains(name) {
+                this.add(name, policy.rules().map(|rule| Outline::of(&rule)));
+            }
+        })
+        .await?;
+        let names = policy_store::names(tx)?;
+        each_policy(kernel, tx, &names, returning, |name, policy| this.compare(name, policy))
+            .await?;
+        Ok(this)
+    }
+
+    /// The most certain restriction among what a guard has lifted.
+    pub(super) fn of(&self, entry: &Entry, lifted: &Lifted) -> Restriction {
+        let names_a_denial = self.denied_by.contains("groups")
+            || (self.denied_by.contains("entity") && entry.kind.starts_with("entity"));
+        if names_a_denial && !lifted.ids.is_empty() {
+            return Restriction::Explicit;
+        }
+        let names = lifted.policies.iter().map(String::as_str).chain(policy::name(entry));
+        names.filter_map(|it| self.by_name.get(&stored_name(it))).max().copied().unwrap_or_default()
+    }
+
+    fn add(&mut self, name: &str, rules: impl Iterator<Item = Outline>) {
+        let area = self.area;
+        for rule in rules.filter(|rule| is_in(area, rule)) {
+            // The constraints of a rule that delegates users or roles only bound its own grant.
+            let delegates = rule.pattern.starts_with("auth/") && !rule.grants.is_empty();
+            if rule.restricts && !delegates {
+                self.by_name.insert(name.into(), Restriction::Explicit);
+            } else if self.allowing.len() < COMPARED_MAX {
+                self.allowing.entry(rule).or_default().insert(name.into());
+            } else {
+                self.by_name.entry(name.into()).or_insert(Restriction::Overrides);
+            }
+        }
+    }
+
+    /// Finds the rules that override those of this policy.
+    fn compare(&mut self, name: &str, policy: Policy) {
+        let mut overriding = BTreeSet::new();
+        for rule in policy.rules() {
+            if rule.grant.denies() {
+                let parts = rule.selectors.iter().filter_map(|it| it.split('.').nth(1));
+                self.denied_by.extend(parts.map(String::from));
+            }
+            let wider = Outline::of(&rule);
+            if is_in(self.area, &wider) {
+                let narrower = self.allowing.iter().filter(|(it, _)| it.limits(&wider));
+                overriding.extend(narrower.flat_map(|(_, names)| names).filter(|it| *it != name));
+            }
+        }
+        if !overriding.is_empty() && !may_rewrite_itself(name, policy) {
+            for name in overriding {
+                self.by_name.entry(name.clone()).or_insert(Restriction::Overrides);
+            }
+        }
+    }
+}
+
+fn is_in(area: &[String], rule: &Outline) -> bool {
+    area.iter().any(|pattern| rule.touches(pattern))
+}
+
+fn stored_name(name: &str) -> String {
+    name.trim().to_lowercase()
+}
+
+/// Such an administrator's policy can add any capability to a rule that only allows.
+fn may_rewrite_itself(name: &str, policy: Policy) -> bool {
+    let (acl, path) = (Acl::compile(&[policy.into()], None, 0), [policy::PREFIX, name].concat());
+    acl.decide(&AccessRequest::new(&path, Capability::Update)).allowed
+}
+
+/// Visits the stored policies with these names, and those among `returning`.
+async fn each_policy(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    names: &[String],
+    returning: &[Entry],
+    mut visit: impl FnMut(&str, Policy),
+) -> Result<(), Error> {
+    read_each(&kernel.barrier, tx, names, |tx, name| {
+        if let Some(policy) = policy_store::load_parsed(tx, name)? {
+            visit(name, policy);
+        }
+        Ok(())
+    })
+    .await?;
+    read_each(&kernel.barrier, tx, returning, |tx, entry| {
+        if let Some((name, policy)) = policy::name(entry).zip(policy::parsed(tx, entry)?) {
+            visit(name, policy);
+        }
+        Ok(())
+    })
+    .await
+}

@@ -39,7 +39,12 @@ fn routes_that_act_on_nodes_are_limited_to_the_root_namespace() {
     let leases = |route: &SystemRoute| {
         ["revoke-", "leases/retry", "leases/force"].iter().any(|verb| route.pattern.contains(verb))
     };
-    for route in all().filter(|route| !leases(route)) {
+    // These act through ordinary requests in their own namespace.
+    let is_composite = |route: &SystemRoute| {
+        let prefixes = ["sys/projects/", "sys/people/", "sys/account/", "sys/invitation/"];
+        prefixes.iter().any(|prefix| route.pattern.starts_with(prefix))
+    };
+    for route in all().filter(|route| !leases(route) && !is_composite(route)) {
         let is_storage_only = !route.acts_outside() && !route.is_for_this_node();
         let is_watch = route.pattern.starts_with("sys/events/");
         assert!(is_storage_only || is_watch || route.is_root_only(), "{}", route.pattern);

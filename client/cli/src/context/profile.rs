@@ -272,8 +272,10 @@ impl Context {
 
     /// The flag `-profile` overrides an address in a variable.
     fn has_explicit_server(&self) -> bool {
-        let has_variable =
-            ["ADDR", "DEV_ADDR_FILE"].iter().any(|it| self.environment.get(it).is_some());
+        // The image always names this file, but only a development server creates it.
+        let has_dev_server =
+            self.environment.get("DEV_ADDR_FILE").is_some_and(|file| PathBuf::from(file).exists());
+        let has_variable = has_dev_server || self.environment.get("ADDR").is_some();
         self.has_agent()
             || !self.global.address.is_empty()
             || (has_variable && self.global.profile.is_none())

@@ -54,11 +54,16 @@ fn routes_that_act_on_nodes_are_limited_to_the_root_namespace() {
     }
 }
 
-/// A single-use token can call these routes any number of times.
+/// A single-use token can call these routes any number of times. Clients send them besides the
+/// user's request, and none returns a secret.
 #[test]
-fn only_session_routes_consume_no_token_use() {
+fn only_auxiliary_routes_consume_no_token_use() {
     let free = all().filter(|route| route.is_uncounted).map(|route| route.pattern);
-    assert_eq!(free.collect::<Vec<_>>(), ["sys/sessions/open", "sys/sessions/close"]);
+    let look_ups = ["sys/policies/lint", "sys/internal/ui/consequences", "sys/account"];
+    assert_eq!(
+        free.collect::<Vec<_>>(),
+        [&["sys/sessions/open", "sys/sessions/close"][..], &look_ups].concat()
+    );
 }
 
 /// For example, `sys/seal` must seal the node that received it, and not the leader.

@@ -27,6 +27,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["tinyproxy"], Package::Debian("tinyproxy-bin")),
     (&["gpg", "gpgconf"], Package::Debian("gnupg")),
     (&["openssl"], Package::Debian("openssl")),
+    (&["expect"], Package::Debian("expect")),
     (&["jq"], Package::Debian("jq")),
     (&["osslsigncode"], Package::Debian("osslsigncode")),
     (&["rsyslogd"], Package::Debian("rsyslog")),

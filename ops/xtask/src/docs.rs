@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use conclave_testkit::{Cluster, Postgres};
+use conclave_testkit::{Cluster, Postgres, drop_privileges, free_ports};
 use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 
 use crate::{needs, step};
@@ -18,9 +18,16 @@ const README: &str = "README.md";
 
 const CI_SYSTEM: &str = include_str!("ci-system.sh");
 
+/// It sets up its own servers, on these ports and the ones above them.
+const GUIDE: &str = "docs/team.md";
+const GUIDE_PORTS: [&str; 3] = ["8200", "8210", "8220"];
+
+const NEWCOMER: &str = include_str!("newcomer.sh");
+
 /// The pages whose examples are run.
 pub(crate) const PAGES: &[&str] = &[
     README,
+    GUIDE,
     "docs/getting-started.md",
     "docs/agent.md",
     "docs/auth/approle.md",
@@ -94,7 +101,8 @@ pub(crate) fn run_pages(pages: &[&str], programs: &Path) -> anyhow::Result<()> {
     needs::programs(&["jq", "openssl", "postgres"])?;
     let mut failed = Vec::new();
     for page in pages {
-        match run_page(&step::root().join(page), programs) {
+        let run = if *page == GUIDE { run_guide } else { run_page };
+        match run(&step::root().join(page), programs) {
             Ok(count) => println!("{page}: {count} examples passed"),
             Err(error) => {
                 println!("{page}: {error:#}");
@@ -106,6 +114,25 @@ pub(crate) fn run_pages(pages: &[&str], programs: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn run_guide(page: &Path, programs: &Path) -> anyhow::Result<usize> {
+    needs::programs(&["expect", "npm"])?;
+    let mut text = std::fs::read_to_string(page)?;
+    for word in ["mount", "entit", "accessor"] {
+        ensure!(!text.to_lowercase().contains(word), "a newcomer does not know {word:?}");
+    }
+    // In two passes, because a new port may contain the digits of an old one.
+    for port in GUIDE_PORTS {
+        text = text.replace(port, &format!("<{port}>"));
+    }
+    for port in GUIDE_PORTS {
+        text = text.replace(&format!("<{port}>"), &free_ports(2)?.to_string());
+    }
+    let (examples, home) = (examples(&text), tempfile::tempdir()?);
+    let mut bash = isolated(Path::new("bash"), programs, home.path());
+    drop_privileges(&mut bash);
+    run_examples(bash, NEWCOMER.into(), &examples, home.path()).map(|()| examples.len())
+}
+
 fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
     let examples = examples(&std::fs::read_to_string(page)?);
     ensure!(!examples.is_empty(), "the page has no examples");
@@ -114,7 +141,7 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
     let conclaved = isolated(&programs.join("conclaved"), programs, home);
     let mut cluster = step::cluster(conclaved, home)?;
 
-    let mut script = format!("set -eo pipefail\n{}\n", exports(&cluster)?);
+    let mut script = exports(&cluster)? + "\n";
     if examples.iter().any(|example| example.commands.contains("$LEADER_PID")) {
         let is_leader = |pid| script.contains(&format!("LEADER_PID={pid}\n"));
         let leader = cluster.nodes.iter().find(|node| is_leader(node.pid));
@@ -129,11 +156,22 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
     }
     // The CLI prints a single field without a newline when its output is not a terminal.
     script.push_str("conclave() { command conclave \"$@\" && echo; }\n");
+    run_examples(isolated(Path::new("bash"), programs, home), script, &examples, home)?;
+    cluster.check()?;
+    Ok(examples.len())
+}
+
+/// Runs the examples after `script`, and compares their output.
+fn run_examples(
+    mut bash: Command,
+    mut script: String,
+    examples: &[Example],
+    home: &Path,
+) -> anyhow::Result<()> {
     for (index, example) in examples.iter().enumerate() {
         script.extend([format!("exec >{index}.out 2>&1\n"), example.commands.clone()]);
     }
-    let mut bash = isolated(Path::new("bash"), programs, home);
-    bash.args(["-c", &script]);
+    bash.args(["-eo", "pipefail", "-c", &script]);
     let status = step::status_within(TIME_MAX, bash)?;
 
     let outputs: Vec<String> = (0..examples.len())
@@ -147,8 +185,7 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
         ensure!(contains(output, expected), "{commands}expected:\n{expected}output:\n{output}");
     }
     ensure!(outputs.len() == examples.len(), "Bash exited early with {status}");
-    cluster.check()?;
-    Ok(examples.len())
+    Ok(())
 }
 
 /// A command that inherits no address, token or proxy from the developer's environment.

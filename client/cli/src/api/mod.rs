@@ -26,7 +26,7 @@ pub(crate) struct Api {
     curl: Option<Curl>,
     /// Set by `-output-policy`.
     output_policy: bool,
-    has_token: bool,
+    pub(crate) has_token: bool,
     states_consequences: bool,
 }
 

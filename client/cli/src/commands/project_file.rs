@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use conclave_workstation::Project;
 
-use super::references::References;
+use super::references::{References, read_failure};
 use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
@@ -32,7 +32,8 @@ impl Use {
             project.references.clone_from(&self.references.allowed);
         }
         let (secret, api) = (project.secret()?, context.api().await?);
-        let path = api.client.mount_of(&secret).await?.data_path(&secret);
+        let failed = |error| read_failure(&secret, api.has_token, error);
+        let path = api.client.mount_of(&secret).await.map_err(failed)?.data_path(&secret);
         if api.read(&path, &BTreeMap::new()).await?.is_none() {
             let advice = "check the name and -e, or run `conclave project create` first";
             return Err(Failure::Server(format!("{secret} does not exist; {advice}")));

@@ -120,6 +120,14 @@ function members(state) {
     ),
     regionsView(state),
     div("grid", cards),
+    voters.length < 3 &&
+      muted(
+        "Three nodes survive the loss of one. If this server was created by ",
+        h("code", {}, "conclaved setup"),
+        ", run ",
+        h("code", {}, "conclaved add-node"),
+        " on it to add another.",
+      ),
   ];
 }
 

@@ -1,6 +1,6 @@
 // Giving a person or an application access: a login, a policy, and how to use them.
 
-import { Task, checkUnused, ignore, mapRequests, mounts, post, read } from "../lib/api.js";
+import { Task, checkUnused, ignore, mapRequests, mounts, post, read, tlsStatus } from "../lib/api.js";
 import { form, notice, problem } from "../lib/controls.js";
 import { div, fill, h } from "../lib/dom.js";
 import { highlighted, policyText } from "../lib/hcl.js";
@@ -153,7 +153,7 @@ function existingPerson(people, initial, suffix) {
         { add: [`policy:${policy}`] },
         task.options,
       );
-      return [warnings(response), applied(response.data.name, example)];
+      return [warnings(response), await applied(response.data.name, example)];
     },
   };
 }
@@ -173,11 +173,11 @@ const group = (id, suffix) => ({
   },
 });
 
-/** @type {(name: string, example: Example) => HTMLElement} */
-const applied = (name, { command }) =>
+/** @type {(name: string, example: Example) => Promise<HTMLElement>} */
+const applied = async (name, { command }) =>
   card(
     muted(`It applies to the current sessions of ${name} at once.`),
-    snippets({ CLI: shellSnippet(command) }),
+    snippets({ CLI: shellSnippet(await tlsStatus(), command) }),
   );
 
 /** Offers the mounts of the login's type, and a new one. @type {(login: Login, methods: Json[]) => Input<string>} */

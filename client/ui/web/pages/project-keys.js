@@ -2,10 +2,10 @@
 
 import { post, read } from "../lib/api.js";
 import { button, dialog, form, linkButton, notice } from "../lib/controls.js";
-import { div, fill } from "../lib/dom.js";
+import { div, fill, h } from "../lib/dom.js";
 import { checkbox, dropdown, grid } from "../lib/inputs.js";
 import { href } from "../lib/route.js";
-import { badge, deferred, empty, filtered, muted, saved } from "../lib/views.js";
+import { badge, card, deferred, empty, filtered, muted, saved, snippets } from "../lib/views.js";
 import { difference } from "./kv-versions.js";
 
 /** @import {Content} from "../lib/dom.js" */
@@ -37,8 +37,30 @@ export async function projectKeys(project) {
   const show = () => fill(results, filtered(onlyMissing.value() ? incomplete : keys, columns, row));
   onlyMissing.element.onchange = show;
   show();
-  return [div("row", links, incomplete.length > 0 && onlyMissing.element), results];
+  return [
+    div("row", links, incomplete.length > 0 && onlyMissing.element),
+    results,
+    howToRun(project, readable),
+  ];
 }
+
+/** @type {(project: string, environments: Environment[]) => HTMLElement} */
+const howToRun = (project, environments) =>
+  card(
+    h("h2", {}, "Run your application"),
+    muted(
+      h("a", { href: href("account") }, "Sign in from a terminal"),
+      ", then run this in the application's directory. COMMAND gets the keys as environment variables.",
+    ),
+    snippets(
+      Object.fromEntries(
+        environments.map(({ name }) => [
+          name,
+          `conclave use ${project} -e ${environments[0].name}\nconclave run -e ${name} -- COMMAND`,
+        ]),
+      ),
+    ),
+  );
 
 /** @type {(environment: Environment, key: string) => HTMLElement} */
 function status({ access, keys, deleted }, key) {

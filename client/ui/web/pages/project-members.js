@@ -91,14 +91,14 @@ async function grant(project, kind, known) {
 }
 
 /** @type {(project: Project, role: string, grant: Json) => Promise<unknown>} */
-function credentials(project, role, { application: name, role_id, secret_id }) {
+async function credentials(project, role, { application: name, role_id, secret_id }) {
   const secret = `${project.name}/${environmentOf(role) ?? project.environments[0]}`;
   const example = {
     command: `conclave run -env secret/${secret} -- COMMAND`,
     path: `secret/data/${secret}`,
     versioned: true,
   };
-  const texts = loginSnippets({ type: "approle", mount: "approle", name, role: {}, example });
+  const texts = await loginSnippets({ type: "approle", mount: "approle", name, role: {}, example });
   return dialog(`Credentials of ${name}`, () => [
     notice("warning", "The secret ID is shown only once."),
     details({ role_id, secret_id }, ["secret_id"]),

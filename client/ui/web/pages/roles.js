@@ -34,7 +34,7 @@ export const howToLogIn = (access) =>
     h("h2", {}, "How to log in"),
     access.type === "approle" &&
       muted(withCode("The CLI and the agent read the two IDs from the files `role-id` and `secret-id`.")),
-    snippets(loginSnippets(access)),
+    deferred(loginSnippets(access).then(snippets)),
   );
 
 /** @type {(type: string, tab: Tab) => Promise<Content>} */

@@ -1,5 +1,6 @@
 // Commands and configuration with which an application logs in and reads a secret.
 
+import { tlsStatus } from "../lib/api.js";
 import { namespace } from "../lib/route.js";
 import { shellQuote } from "../lib/text.js";
 
@@ -24,28 +25,34 @@ const quote = (value) => JSON.stringify(value);
 /** @type {(...all: (string | false | undefined)[]) => string} */
 const lines = (...all) => all.filter(Boolean).join("\n");
 
-/** @type {(...commands: string[]) => string} */
-export const shellSnippet = (...commands) =>
+/** Prints the server's own CA, which a new machine does not trust yet. @type {(tls: Json) => string} */
+const fetchCa = (tls) => `conclave operator ca -fingerprint=${tls.ca_fingerprint}`;
+
+/** `tls` is the result of `tlsStatus`. @type {(tls: Json, ...commands: string[]) => string} */
+export const shellSnippet = (tls, ...commands) =>
   lines(
     `export CONCLAVE_ADDR=${shellQuote(location.origin)}`,
+    tls?.ca_fingerprint && `export CONCLAVE_CACERT_BYTES="$(${fetchCa(tls)})"`,
     namespace() && `export CONCLAVE_NAMESPACE=${shellQuote(namespace())}`,
     ...commands,
   );
 
-/** @type {(access: Access) => Record<string, string>} */
-export function loginSnippets(access) {
+/** @type {(access: Access) => Promise<Record<string, string>>} */
+export async function loginSnippets(access) {
   const { type, name, role, example } = access;
-  if (role.bound_claims?.repository_id) return { "GitHub Actions": githubJob(access) };
-  if (role.bound_claims?.project_id) return { "GitLab CI": gitlabJob(access) };
+  const tls = await tlsStatus();
+  if (role.bound_claims?.repository_id) return { "GitHub Actions": githubJob(access, tls) };
+  if (role.bound_claims?.project_id) return { "GitLab CI": gitlabJob(access, tls) };
   const settings =
     type === "approle"
       ? { role_id_file: "role-id", ...(role.bind_secret_id !== false && { secret_id_file: "secret-id" }) }
       : { role: name, ...(type === "jwt" && { jwt_file: "token.jwt" }) };
   return {
-    CLI: shellSnippet(login(access, settings), example.command),
-    Agent: agent(access, settings),
+    CLI: shellSnippet(tls, login(access, settings), example.command),
+    Agent: agent(access, settings, tls),
     ...(type === "approle" && {
       "CI job": shellSnippet(
+        tls,
         "# Store ROLE_ID and SECRET_ID as masked variables of the job.",
         login(access, { role_id_env: "ROLE_ID", secret_id_env: "SECRET_ID" }),
         example.command,
@@ -60,12 +67,14 @@ function login({ type, mount }, settings) {
   return `export CONCLAVE_TOKEN=$(conclave login -token-only -method=${type} -path=${shellQuote(mount)} ${pairs.join(" ")})`;
 }
 
-/** @type {(access: Access, settings: Json) => string} */
-const agent = ({ type, mount, example: { path, versioned } }, settings) =>
+/** @type {(access: Access, settings: Json, tls: Json) => string} */
+const agent = ({ type, mount, example: { path, versioned } }, settings, tls) =>
   lines(
     "# Save as agent.hcl, and run: conclave agent -config=agent.hcl",
     "vault {",
     `  address = ${quote(location.origin)}`,
+    tls?.ca_fingerprint &&
+      `  # Create it with: ${fetchCa(tls)} -address=${shellQuote(location.origin)} >ca.crt\n  ca_cert = "ca.crt"`,
     namespace() && `  namespace = ${quote(namespace())}`,
     "}\n",
     "auto_auth {",
@@ -85,8 +94,8 @@ template {
 }`,
   );
 
-/** @type {(access: Access) => string} */
-const githubJob = ({ mount, name, role, example: { path } }) =>
+/** @type {(access: Access, tls: Json) => string} */
+const githubJob = ({ mount, name, role, example: { path } }, tls) =>
   lines(
     `permissions:
   id-token: write
@@ -98,14 +107,15 @@ steps:
       path: ${quote(mount)}
       role: ${quote(name)}
       jwtGithubAudience: ${quote(role.bound_audiences?.[0] ?? "")}`,
+    tls?.ca_certificate && `      caCertificate: ${btoa(tls.ca_certificate)}`,
     namespace() && `      namespace: ${quote(namespace())}`,
     path ? `      secrets: ${quote(`${path} *`)}` : "      exportToken: true",
   );
 
-/** @type {(access: Access) => string} */
-const gitlabJob = (access) => `job:
+/** @type {(access: Access, tls: Json) => string} */
+const gitlabJob = (access, tls) => `job:
   id_tokens:
     ID_TOKEN:
       aud: ${quote(access.role.bound_audiences?.[0] ?? "")}
   script: |
-${shellSnippet(login(access, { role: access.name, jwt_env: "ID_TOKEN" }), access.example.command).replace(/^/gm, "    ")}`;
+${shellSnippet(tls, login(access, { role: access.name, jwt_env: "ID_TOKEN" }), access.example.command).replace(/^/gm, "    ")}`;

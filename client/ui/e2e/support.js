@@ -1,4 +1,4 @@
-// What the browser tests share. ops/e2e/tests/e2e/console.rs starts the servers and describes them in
+// What the browser tests share. A test in ops/e2e starts the servers and describes them in
 // CONSOLE_TEST. docs/console.md lists the other variables.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

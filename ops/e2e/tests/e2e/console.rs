@@ -2,22 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use conclave_e2e::{Cluster, Node, built, repository};
+use conclave_e2e::{Cluster, Node, built};
 use conclave_fakes::{Azure, Google};
-use conclave_testkit::{
-    Moto, Postgres, Regions, Slapd, has_node_modules, install_node_modules, parent_of, program,
-};
+use conclave_testkit::{Moto, Postgres, Regions, Slapd, parent_of};
 use serde_json::{Value, json};
+
+use crate::browser;
 
 #[test]
 #[ignore = "needs chromium, moto, node, postgres, slapd"]
 fn every_flow_works_in_chromium() {
-    let directory = repository("client/ui");
-    if !has_node_modules(&directory) {
-        assert!(std::env::var_os("CONCLAVE_TEST_INSTALL").is_some(), "set CONCLAVE_TEST_INSTALL=1");
-        install_node_modules(&directory).expect("the npm packages are installed");
-    }
-    let chromium = program("chromium");
     let (azure, google) = (Azure::start(), Google::start());
     let endpoints =
         ["AZURE_AUTHORITY_HOST", "AZURE_GRAPH_ENDPOINT", "AZURE_RESOURCE_MANAGER_ENDPOINT"];
@@ -34,7 +28,6 @@ fn every_flow_works_in_chromium() {
     let pids: BTreeMap<_, _> =
         cluster.nodes.iter().map(|node| (&node.api.address, node.pid)).collect();
     let servers = json!({
-        "chromium": chromium,
         "address": cluster.follower().address,
         "token": Cluster::TOKEN,
         "pids": pids,
@@ -56,13 +49,7 @@ fn every_flow_works_in_chromium() {
             "Password": Postgres::PASSWORD,
         },
     });
-    let mut node = cluster.command(program("node"));
-    node.envs(std::env::vars().filter(|(name, _)| name.starts_with("CONSOLE_")));
-    node.args(std::env::var("CONSOLE_ONLY").map(|only| format!("--test-name-pattern={only}")));
-    node.current_dir(directory).env("CONSOLE_TEST", servers.to_string());
-    // As root, Chromium raises its CPU priority above that of other tests.
-    conclave_testkit::drop_privileges(&mut node);
-    let status = node.args(["--test-reporter=spec", "e2e/main.js"]).status();
+    let status = browser::flows("e2e/main.js", cluster.directory(), servers).status();
     assert!(status.expect("node starts").success());
     // The flows kill the eastern node, and whichever node leads the cluster.
     regions.nodes[0].watchdog().expect_exit();

@@ -6,6 +6,7 @@
 
 mod access;
 mod agent;
+mod browser;
 mod changes;
 mod cloud;
 mod cluster;

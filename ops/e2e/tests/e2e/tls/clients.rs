@@ -9,6 +9,7 @@ use conclave_testkit::{drop_privileges, program, wait_until};
 use serde_json::json;
 
 use super::{auto_node, initialize, start, status, tls_node};
+use crate::browser;
 
 #[test]
 #[ignore = "needs certutil, chromium, go, openssl, python3.13"]
@@ -61,10 +62,7 @@ impl Clients {
         let this = Self(tempfile::tempdir().unwrap());
         let home = this.0.path();
         fs::copy(ca_file, home.join("ca.crt")).unwrap();
-        fs::create_dir_all(home.join(".pki/nssdb")).unwrap();
-        for action in ["-N --empty-password", "-A -n conclave -t C,, -i ca.crt"] {
-            run(this.command(&program("certutil"), action).args(["-d", "sql:.pki/nssdb"]));
-        }
+        browser::trust(home, ca_file);
         fs::write(home.join("get.go"), include_str!("get.go")).unwrap();
         let mut go = Command::new(program("go"));
         go.envs([("CGO_ENABLED", "0"), ("GOTOOLCHAIN", "local"), ("GOPROXY", "off")]);

@@ -157,7 +157,7 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("conclave-token-api", &["barrier", "kernel", "mount"]),
-    ("conclave-history", &["barrier", "budget", "kernel", "mfa", "mount", "x509"]),
+    ("conclave-history", &["barrier", "budget", "kernel", "mfa", "mount", "sys-api", "x509"]),
     (
         "conclave-access",
         &[

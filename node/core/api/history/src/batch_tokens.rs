@@ -38,7 +38,8 @@ impl BatchTokens {
         let ttls = snapshot.mounts.all().map(|mount| mount.view(&kernel.settings).max_lease_ttl_ms);
         let oldest_ms = now_ms.saturating_sub(ttls.fold(kernel.settings.max_ttl_ms(), u64::max));
         // Unexpired tokens outlast the retention, so only gaps matter.
-        let since_ms = oldest_ms.max(snapshot.first_ms);
+        let first = conclave_sys_api::first_version(&mut kernel.transaction())?;
+        let since_ms = oldest_ms.max(if has_history(&first) { snapshot.first_ms } else { 1 });
         snapshot.expired_ms = 0;
         let mut is_complete =
             snapshot.window(since_ms, snapshot.head.evicted.credentials_ms).complete;
@@ -65,4 +66,9 @@ impl BatchTokens {
         visit.await?;
         Ok(Self { tokens, is_complete, _memory: memory })
     }
+}
+
+/// Whether a version records the batch tokens that it issues.
+fn has_history(version: &str) -> bool {
+    version.split_once("+conclave.").is_some_and(|(_, own)| !own.starts_with("0.1."))
 }

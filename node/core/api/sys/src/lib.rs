@@ -56,7 +56,7 @@ pub use namespaces::import;
 pub use policies::parse_policy;
 pub use rotate::rotate_if_due;
 pub use trash::sweep as sweep_trash;
-pub use version_history::{VERSION, record_first_version, record_version};
+pub use version_history::{VERSION, first_version, record_first_version, record_version};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
 /// is the version of the API. Some of their parsers reject a dot after the `+`.

@@ -68,6 +68,11 @@ pub fn record_first_version(tx: &mut Transaction, now_ms: u64) -> Result<(), Err
     store(tx, &table)
 }
 
+/// The oldest recorded version. `tx` must be in the root namespace.
+pub fn first_version(tx: &mut Transaction) -> Result<String, Error> {
+    Ok(load(tx)?.versions.into_iter().next().unwrap_or_default().version)
+}
+
 /// Records this version if it is new. Runs on the leader.
 pub async fn record_version(kernel: &Kernel) -> Result<(), Error> {
     let mut tx = kernel.transaction();

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use conclave_auth::Userpass;
 use conclave_core::testing::{Bench, client_token, entity_id, parsed};
+use conclave_kernel::rows;
+use conclave_kernel::testing::finish;
 use serde_json::{Value, json};
 
 use super::{column, items, log_in, readers, review, rule};
@@ -61,6 +63,19 @@ fn a_batch_token_outlives_its_user_and_has_its_entitys_policies() {
         assert_eq!(bench.get_as(&client_token(&auth), "secret/data/app").is_ok(), name != "eve");
     }
     assert_eq!(names(&readers(&bench, "secret/app")), ["userpass-ada", "userpass-bob"]);
+}
+
+#[test]
+fn a_report_is_incomplete_while_tokens_from_before_the_history_may_be_valid() {
+    let bench = bench();
+    let mut tx = bench.transaction();
+    tx.put(&rows::versions(), b"\x0a\x17\x0a\x151.17.0+conclave.0.1.0"[..].into()).unwrap();
+    finish(tx.commit(None)).unwrap();
+    for is_complete in [false, true] {
+        let report = review(&bench, "who-can", &json!({"path": "secret/app"}));
+        assert_eq!(report["complete"], is_complete);
+        bench.wait_ms(33 * 86_400_000);
+    }
 }
 
 #[test]

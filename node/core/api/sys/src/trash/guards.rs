@@ -64,6 +64,8 @@ impl Subject<'_> {
             }
             is_foreign |= id == caller.record.namespace()?;
             missing.sort_by_key(|one| !one.frees_tokens);
+            let mut named = BTreeSet::new();
+            missing.retain(|one| named.insert((one.path.clone(), one.reason.clone())));
             missing.truncate(NAMED_MAX);
         }
         let reason = "it was deleted, or its members were replaced";

@@ -92,17 +92,25 @@ impl Holders<'_> {
         mount: &MountRecord,
         name: &str,
     ) -> Result<bool, Error> {
-        let kernel = self.scope.kernel;
-        if !kernel.engines.of(mount).is_ok_and(|engine| engine.kind() == "userpass") {
-            return Ok(true);
-        }
-        let view = Arc::new(mount.view(&kernel.settings));
-        let request = Request::internal(&user_path(name), self.scope.call.now_ms, view);
-        match kernel.read_mount(tx, mount, &Request { operation: Operation::Read, ..request }).await
-        {
-            Err(Error { code: ErrorCode::NotFound | ErrorCode::InvalidRequest, .. }) => Ok(false),
-            read => read.map(|_| true),
-        }
+        Ok(mount.kind != "userpass"
+            || read(self.scope, tx, mount, &user_path(name)).await?.is_some())
+    }
+}
+
+/// The data of an object in a mount, if it exists.
+pub(super) async fn read(
+    scope: &Scope<'_>,
+    tx: &mut Transaction,
+    mount: &MountRecord,
+    path: &str,
+) -> Result<Option<serde_json::Value>, Error> {
+    let view = Arc::new(mount.view(&scope.kernel.settings));
+    let request =
+        Request { operation: Operation::Read, ..Request::internal(path, scope.call.now_ms, view) };
+    match scope.kernel.read_mount(tx, mount, &request).await {
+        Err(Error { code: ErrorCode::NotFound | ErrorCode::InvalidRequest, .. }) => Ok(None),
+        read => serde_json::from_slice(read?.data.as_deref().unwrap_or(b"null"))
+            .map_err(|_| Error::internal("an engine's response is not JSON")),
     }
 }
 

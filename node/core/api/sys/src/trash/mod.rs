@@ -15,6 +15,7 @@
 // Routes and background work.
 mod config;
 mod contents;
+mod grants;
 mod guards;
 mod holders;
 mod list;

@@ -13,7 +13,7 @@ use super::scope::{Found, Scope};
 use super::{apply, namespace};
 
 /// A policy with more rules counts as opening every path.
-const PATTERNS_MAX: usize = 256;
+pub(super) const PATTERNS_MAX: usize = 256;
 
 /// How a restore can widen access.
 #[derive(Clone, Copy, PartialEq, Eq)]

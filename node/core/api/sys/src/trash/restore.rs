@@ -22,7 +22,7 @@ use super::guards::Subject;
 use super::opening::Opening;
 use super::report::{HIDDEN, Omitted, summary};
 use super::scope::{Found, Scope, not_in_trash};
-use super::{index, kinds, mount, namespace};
+use super::{grants, index, kinds, mount, namespace};
 
 const AGREEMENT: &str = "'allow_wider_access' (CLI: -allow-wider-access)";
 
@@ -57,7 +57,10 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: Body) -> Result<Response
     // The pipeline commits this last, so a mount or namespace appears with all its contents.
     let outcome = apply(&scope, tx, &found, to)?;
     let inner = inside.as_ref().unwrap_or(&scope);
-    let opening = &Opening::of(inner, before, &found, to, outcome)?;
+    let opening = &mut Opening::of(inner, before, &found, to, outcome)?;
+    if let Some(area) = Box::pin(grants::area(&scope, before, tx, &found)).await? {
+        opening.area = area;
+    }
     let mut report = Report {
         is_dry,
         is_agreed: is_set(&body.allow_wider_access) || is_set(&body.allow_logins),

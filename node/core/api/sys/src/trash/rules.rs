@@ -123,7 +123,7 @@ fn is_in(area: &[String], rule: &Outline) -> bool {
     area.iter().any(|pattern| rule.touches(pattern))
 }
 
-fn stored_name(name: &str) -> String {
+pub(super) fn stored_name(name: &str) -> String {
     name.trim().to_lowercase()
 }
 
@@ -134,7 +134,7 @@ fn may_rewrite_itself(name: &str, policy: Policy) -> bool {
 }
 
 /// Visits the stored policies with these names, and those among `returning`.
-async fn each_policy(
+pub(super) async fn each_policy(
     kernel: &Kernel,
     tx: &mut Transaction,
     names: &[String],

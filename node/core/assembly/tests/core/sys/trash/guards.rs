@@ -327,6 +327,21 @@ fn removed_people_and_projects_do_not_concern_other_restores() {
     bench.write_policy("other", r#"path "old/*" { capabilities = ["deny"] }"#);
     bench.delete("sys/policy/other").unwrap();
     check(2);
+
+    // The deleted roles may have overridden this policy, but only within their project.
+    bench.write_policy("wide", r#"path "secret/*" { capabilities = ["read", "update"] }"#);
+    post(&bench, "sys/projects/blog", json!({}));
+    invite("di", "blog:read");
+    invite("ed", "policy:wide");
+    for path in [
+        "identity/group/name/project.blog.read",
+        "auth/userpass/users/di",
+        "auth/userpass/users/ed",
+    ] {
+        delete_all(&bench, &[path]);
+        let restored = restore(&bench, path);
+        assert_eq!(restored.is_err(), path.ends_with("/ed"), "{path}: {restored:?}");
+    }
 }
 
 #[test]

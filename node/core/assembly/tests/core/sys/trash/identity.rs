@@ -40,7 +40,7 @@ fn linked() -> (LoginBench, Value, [String; 6]) {
 
 /// Gives the outer group a policy that denies.
 fn restrict(bench: &Bench) {
-    bench.write_policy("no", r#"path "a" { capabilities = ["deny"] }"#);
+    bench.write_policy("no", r#"path "secret/*" { capabilities = ["deny"] }"#);
     post(bench, "identity/group/name/outer", json!({"policies": "ops,no"}));
 }
 

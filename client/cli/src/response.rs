@@ -26,6 +26,8 @@ pub(crate) struct Response {
     pub(crate) is_absent: bool,
     /// Whether the HTTP API returns the data without the response envelope.
     pub(crate) is_bare: bool,
+    /// Whether the server found nothing for the request to change.
+    pub(crate) had_no_target: bool,
 }
 
 impl Response {
@@ -50,6 +52,7 @@ impl Response {
         let wrap_info = object(response.wrap_info.as_deref())?;
         Ok(Self {
             is_absent: false,
+            had_no_target: false,
             is_bare: response.bare,
             request_id: response.request_id,
             lease_id: response.lease_id,
@@ -152,6 +155,25 @@ impl Response {
             text += &format!("  * {warning}\n");
         }
         text + "\n"
+    }
+
+    /// Keeps a success message from a terminal if nothing was there. Scripts still search for it.
+    pub(crate) fn confirm(&self, mut success: Output) -> Output {
+        if self.had_no_target && std::io::stdout().is_terminal() {
+            success.text.clear();
+        }
+        success
+    }
+
+    /// The names of the table's rows, and the keys of a KV secret.
+    pub(crate) fn field_names(&self) -> Vec<String> {
+        let keys = self.data["data"].as_object().into_iter().flat_map(Map::keys).cloned();
+        keys.chain(self.rows().into_iter().map(|(name, _)| name)).collect()
+    }
+
+    /// Whether a wrapped response can have this field.
+    pub(crate) fn survives_wrapping(field: &str) -> bool {
+        WRAPPING_FIELDS.iter().any(|it| it.0 == field) || Self::default().field(field).is_some()
     }
 
     fn field(&self, field: &str) -> Option<Value> {

@@ -49,6 +49,11 @@ impl Store {
         Ok((!token.is_empty()).then(|| token.to_owned()))
     }
 
+    /// Whether this is a file that does not exist.
+    pub(crate) fn is_removed(&self) -> bool {
+        matches!(self, Self::File(path) if !path.exists())
+    }
+
     /// Deletes the token for the cluster at `address` if it meets the condition.
     pub(crate) fn erase_if(
         &self,

@@ -25,6 +25,46 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     }
 }
 
+/// Describes the parsed assignments that may not mean what their author intended.
+pub fn warnings(assignments: &[(String, String)]) -> Vec<String> {
+    // A line of base64 can end in `=`.
+    let is_assignment = |line: &str| {
+        line.trim_start().trim_start_matches("export ").split_once('=').is_some_and(
+            |(name, rest)| {
+                check_variable(name.trim_end(), "").is_ok()
+                    && (name.contains('_') || !rest.trim_matches('=').is_empty())
+            },
+        )
+    };
+    let (mut seen, mut warnings) = (std::collections::BTreeSet::new(), Vec::new());
+    for (name, value) in assignments {
+        if !seen.insert(name) {
+            warnings.push(format!("{name} is set more than once; the last value is used"));
+        }
+        if value.lines().skip(1).any(is_assignment) {
+            warnings.push(format!("{name} contains lines that look like keys; check its quotes"));
+        }
+        let has_drive =
+            matches!(value.as_bytes(), [b'A'..=b'Z', b':', b'\\' | b'\n' | b'\r' | b'\t', ..]);
+        if has_drive && value.contains(['\n', '\r', '\t']) {
+            warnings.push(format!("{name} looks like a path; single quotes keep its backslashes"));
+        }
+    }
+    warnings
+}
+
+/// Whether a value has `${NAME}` or an upper-case `$NAME`, which other readers may expand.
+pub fn has_variable(value: &str) -> bool {
+    value.split('$').skip(1).any(|rest| {
+        let word =
+            rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default();
+        let is_name = word.len() > 1
+            && !word.contains(char::is_lowercase)
+            && check_variable(word, "").is_ok();
+        is_name || (rest.starts_with('{') && value.contains('}') && !rest.starts_with("{ref:"))
+    })
+}
+
 fn assignment(rest: &mut &str) -> Result<(String, String), &'static str> {
     let (name, after) = rest.split_once(['=', ':']).ok_or(NO_ASSIGNMENT)?;
     // Node's dotenv also reads `NAME: value`.

@@ -75,7 +75,7 @@ impl Project {
         let variables = conclave_dotenv::parse(&text).map_err(Error::file(&path))?;
         for (name, value) in &variables {
             conclave_dotenv::check_variable(name, value).map_err(Error::file(&path))?;
-            if is_client_setting(name) || redirects_programs(name) {
+            if can_divert_token(name) {
                 let problem = "could send your token elsewhere; set it in your shell instead";
                 return Err(Error::file(&path)(format!("{name} {problem}")));
             }
@@ -138,16 +138,13 @@ impl Project {
     }
 }
 
-/// Whether a variable configures clients of Conclave or Vault, which may hold the user's token.
-pub fn is_client_setting(name: &str) -> bool {
-    ["CONCLAVE_", "BAO_", "VAULT_"].iter().any(|prefix| name.starts_with(prefix))
-}
-
-/// Whether a variable selects the code, the configuration, the proxy or the CAs of such a client.
-fn redirects_programs(name: &str) -> bool {
+/// Whether a variable is known to select the server, proxy, CAs or code of programs, which may hold
+/// the user's token.
+pub fn can_divert_token(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
-    ["LD_", "DYLD_", "XDG_", "SSL_CERT_"].iter().any(|prefix| name.starts_with(prefix))
-        || ["PATH", "HOME", "BASH_ENV", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"].contains(&&*name)
+    DIVERTING
+        .split(' ')
+        .any(|it| it.strip_suffix('*').map_or(it == name, |it| name.starts_with(it)))
 }
 
 /// Refuses a file that another user has put in a shared directory such as `/tmp`.
@@ -161,6 +158,17 @@ fn read_own(path: &Path) -> Result<Option<String>, Error> {
     files::read_text(path)
 }
 
+/// A final `*` matches any rest.
+const DIVERTING: &str = "CONCLAVE_* BAO_* VAULT_* TERRAFORM_VAULT_* \
+    HTTP_PROXY HTTPS_PROXY ALL_PROXY GRPC_PROXY HOSTALIASES \
+    SSL_CERT_* SSLKEYLOGFILE OPENSSL_CONF CURL_CA_BUNDLE REQUESTS_CA_BUNDLE NODE_EXTRA_CA_CERTS \
+    NODE_TLS_REJECT_UNAUTHORIZED \
+    PATH HOME XDG_* \
+    LD_PRELOAD LD_AUDIT LD_LIBRARY_PATH DYLD_* \
+    GCONV_PATH SHELL SHELLOPTS BASH_ENV PROMPT_COMMAND PS4 ZDOTDIR \
+    NODE_OPTIONS NODE_PATH PYTHONPATH PYTHONHOME PYTHONSTARTUP PERL5OPT PERL5LIB RUBYOPT RUBYLIB \
+    JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS _JAVA_OPTIONS DOTNET_STARTUP_HOOKS \
+    NPM_CONFIG_* CURL_HOME GIT_CONFIG* GIT_SSH GIT_SSH_COMMAND GIT_ASKPASS TF_CLI_CONFIG_FILE";
 const FILE: &str = ".conclave.hcl";
 const HEADING: &str =
     "# Selects the secrets for `conclave run`. It contains none, so check it in.\n";

@@ -40,7 +40,7 @@ impl Api {
         found.await.ok().map(Result::unwrap_or_default)
     }
 
-    /// Asks for a request's consequences. Of a request to an engine, only the keys are sent.
+    /// Asks for a request's consequences. Of a request to an engine, only keys and versions are sent.
     pub(crate) async fn preview(
         &self,
         operation: Operation,
@@ -48,7 +48,13 @@ impl Api {
         body: Option<&Value>,
     ) -> Result<Vec<Consequence>, Error> {
         let needs_values = path.split('/').any(|part| ["auth", "identity"].contains(&part));
-        let keys = body.filter(|_| !needs_values).map(without_values);
+        let mut keys = body.filter(|_| !needs_values).map(without_values);
+        if path.split('/').any(|part| ["delete", "undelete", "destroy"].contains(&part))
+            && let (Some(keys), Some(versions)) =
+                (&mut keys, body.and_then(|it| it.get("versions")))
+        {
+            keys["versions"] = versions.clone();
+        }
         self.client.consequences(operation, path, keys.as_ref().or(body)).await
     }
 }
@@ -59,11 +65,13 @@ fn without_values(value: &Value) -> Value {
 }
 
 /// Prints the consequences of the request that got `response`.
-pub(super) fn state(found: Option<Vec<Consequence>>, response: &Response) {
+pub(super) fn state(found: Option<Vec<Consequence>>, mut response: Response) -> Response {
     let Some(found) = found else {
-        return terminal::warn("the server did not check this command's consequences in time");
+        terminal::warn("the server did not check this command's consequences in time");
+        return response;
     };
     for Consequence { kind, message, .. } in found {
+        response.had_no_target |= ["not_found", "folder"].contains(&kind.as_str());
         // The response to a token's creation has its own warning.
         if kind != "unknown_policies" || response.auth.is_none() {
             let hint = HINTS.iter().find(|(known, _)| *known == kind);
@@ -71,6 +79,7 @@ pub(super) fn state(found: Option<Vec<Consequence>>, response: &Response) {
             terminal::warn(&(output::printable(&message) + &hint));
         }
     }
+    response
 }
 
 const HINTS: [(&str, &str); 5] = [

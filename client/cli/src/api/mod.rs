@@ -93,7 +93,7 @@ impl Api {
             _ => self.logical.call_with_text(operation, path, query, body).await,
         };
         let result = result.and_then(Response::new);
-        result.inspect(|response| consequences::state(found, response)).map_err(|error| {
+        result.map(|response| consequences::state(found, response)).map_err(|error| {
             let (action, hint) =
                 (action.to_owned(), hint::for_request(path, self.has_token, &error));
             Failure::Api(Box::new(ApiFailure { action, operation, url, hint, error }))

@@ -24,6 +24,7 @@ pub(crate) struct Delete {
 impl Delete {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
+        context.check_field_by_flag(self.field.as_deref())?;
         let path = path::clean(&self.path)?;
         let query = path::query(&values::parse(&self.data, std::io::stdin())?);
         if ["sys/mounts/", "sys/auth/", "sys/namespaces/"]
@@ -36,7 +37,9 @@ impl Delete {
         let api = context.wrapping_api().await?.with_consequences();
         let response = api.call(&action, Operation::Delete, &path, &query, None).await?;
         if response.is_empty() {
-            return Ok(Output::deleted(format, &path).unless_field(self.field.as_deref()));
+            return Ok(response
+                .confirm(Output::deleted(format, &path))
+                .unless_field(self.field.as_deref()));
         }
         response.show(format, self.field.as_deref())
     }

@@ -51,6 +51,7 @@ impl List {
     ) -> Result<Output, Failure> {
         let format = context.format()?;
         let path = path::clean(&self.path)?;
+        context.check_field(self.field.as_deref())?;
         let api = context.wrapping_api().await?;
         let Some(response) = api.lookup(operation, &path, &self.page.query()).await? else {
             return no_keys(&path, format, context.style);

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::Args;
 use conclave_workstation::Project;
 
-use super::references::{References, read_failure};
-use crate::{Context, Failure, Output};
+use super::references::{References, read_failure, require_kv};
+use crate::{Context, Failure, Output, terminal};
 
 #[derive(Debug, Args)]
 pub(crate) struct Use {
@@ -33,8 +33,9 @@ impl Use {
         }
         let (secret, api) = (project.secret()?, context.api().await?);
         let failed = |error| read_failure(&secret, api.has_token, error);
-        let path = api.client.mount_of(&secret).await.map_err(failed)?.data_path(&secret);
-        if api.read(&path, &BTreeMap::new()).await?.is_none() {
+        let mount = api.client.mount_of(&secret).await.map_err(failed)?;
+        require_kv(&mount, &secret)?;
+        if api.read(&mount.data_path(&secret), &BTreeMap::new()).await?.is_none() {
             let advice = "check the name and -e, or run `conclave project create` first";
             return Err(Failure::Server(format!("{secret} does not exist; {advice}")));
         }
@@ -59,24 +60,6 @@ pub(super) struct Selector {
 }
 
 impl Selector {
-    /// `path`, or else the environment's secret with its project.
-    pub(super) fn secret(
-        &self,
-        context: &Context,
-        path: Option<&str>,
-    ) -> Result<(String, Option<Project>), Failure> {
-        match path {
-            Some(_) if self.environment.is_some() => {
-                Err(Failure::local("specify a path or -e, not both".into()))
-            }
-            Some(path) => Ok((path.to_owned(), None)),
-            None => {
-                let project = self.project(context, "specify a path such as secret/app")?;
-                Ok((project.secret()?, Some(project)))
-            }
-        }
-    }
-
     /// The nearest project. `alternative` is the advice if there is none.
     pub(super) fn project(&self, context: &Context, alternative: &str) -> Result<Project, Failure> {
         let mut project = Project::find(&directory()?)?.ok_or_else(|| {
@@ -89,13 +72,22 @@ impl Selector {
         if context.uses_default_server()
             && !project.expects(&[context.addresses(), members].concat())
         {
+            let yours = match context.profile().is_none() && context.token()?.is_none() {
+                true => "you are not logged in".into(),
+                false => format!("yours is {}", context.node_address()?),
+            };
             return Err(Failure::local(format!(
-                "{} expects the server {}, but yours is {}; log in there if you trust it, or select \
+                "{} expects the server {}, but {yours}; log in there if you trust it, or select \
                  a server with -profile or `conclave profile use`",
                 project.file.display(),
                 project.server.unwrap_or_default(),
-                context.node_address()?
             )));
+        }
+        if self.environment.is_none() && project.environment != "dev" {
+            let (file, secret) = (project.file.display(), project.secret()?);
+            terminal::warn(&format!(
+                "{file} selects {secret}; -e names the environment explicitly"
+            ));
         }
         project.environment = self.environment.clone().unwrap_or(project.environment);
         Ok(project)

@@ -22,6 +22,7 @@ pub(crate) struct Read {
 impl Read {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
+        context.check_field_by_flag(self.field.as_deref())?;
         let path = path::clean(&self.path)?;
         let mut query = path::query(&values::parse(&self.data, std::io::stdin())?);
         let api = context.wrapping_api().await?;

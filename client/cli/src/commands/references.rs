@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use conclave_references::{Field, Resolver, Scope};
-use conclave_sdk::{Client, Error, ErrorCode, Operation};
+use conclave_sdk::{Client, Error, ErrorCode, Mount, Operation};
 use conclave_workstation::Project;
 use serde_json::{Map, Value};
 
 use crate::failure::ApiFailure;
-use crate::{Failure, hint, numbers};
+use crate::{Failure, hint, numbers, terminal};
 
 #[derive(Debug, Args)]
 pub(super) struct References {
@@ -36,7 +36,8 @@ pub(super) struct Targets {
 }
 
 enum Stop {
-    Unread(String),
+    /// The secret to read, and the key whose value leads to it.
+    Unread(String, String),
     Invalid(String),
 }
 
@@ -60,8 +61,9 @@ impl Targets {
             match self.attempt(scope, path, fields, only) {
                 Ok(resolved) => return Ok(resolved),
                 Err(Stop::Invalid(message)) => return Err(Failure::local(message)),
-                Err(Stop::Unread(target)) => {
-                    let fields = Box::pin(read(client, &target)).await?;
+                Err(Stop::Unread(target, key)) => {
+                    let found = Box::pin(read(client, &target)).await;
+                    let fields = found.map_err(|it| referred_by(&format!("{path}#{key}"), it))?;
                     self.secrets.insert(target, fields);
                 }
             }
@@ -77,32 +79,68 @@ impl Targets {
     ) -> Result<Map<String, Value>, Stop> {
         let mut lookup = |target: &str, key: &str| -> Result<_, Stop> {
             let secret = if target == path { Some(fields) } else { self.secrets.get(target) };
-            Ok(secret.ok_or_else(|| Stop::Unread(target.into()))?.get(key).map(|value| {
-                let text = numbers::to_env_value(value);
-                self.values.insert(text.clone());
-                if value.is_string() { Field::String(text) } else { Field::Verbatim(text) }
-            }))
+            Ok(secret.ok_or_else(|| Stop::Unread(target.into(), String::new()))?.get(key).map(
+                |value| {
+                    let text = numbers::to_env_value(value);
+                    self.values.insert(text.clone());
+                    if value.is_string() { Field::String(text) } else { Field::Verbatim(text) }
+                },
+            ))
         };
         let (mut resolver, mut result) = (Resolver::new(scope, &mut lookup), fields.clone());
         for (key, value) in result.iter_mut().filter(|(key, _)| only.is_none_or(|it| it == *key)) {
             if let Value::String(text) = value {
-                *text = resolver.resolve(path, key, text)?;
+                *text = resolver.resolve(path, key, text).map_err(|stop| match stop {
+                    Stop::Unread(target, _) => Stop::Unread(target, key.escape_debug().to_string()),
+                    Stop::Invalid(_) => stop,
+                })?;
             }
         }
         Ok(result)
     }
 }
 
-/// A read from another engine could issue a credential.
+fn referred_by(origin: &str, mut failure: Failure) -> Failure {
+    match &mut failure {
+        Failure::Api(api) => api.action = format!("{origin}: {}", api.action),
+        Failure::Local(text) | Failure::NoValue(text) => *text = format!("{text} (for {origin})"),
+        Failure::Server(_) | Failure::NotSent(_) => {}
+    }
+    failure
+}
+
+/// Checks a path that the user did not type. A read from another engine
+/// could issue a credential or return the user's token.
+pub(super) fn require_kv(mount: &Mount, path: &str) -> Result<(), Failure> {
+    let problem = "is not a KV secret, so no project file or reference can select it";
+    mount.kv_version.map(drop).ok_or_else(|| Failure::local(format!("{path} {problem}")))
+}
+
 async fn read(client: &Client, path: &str) -> Result<Map<String, Value>, Failure> {
     let failed = |error| read_failure(path, true, error);
     let mount = client.mount_of(path).await.map_err(failed)?;
-    let not_kv = || Failure::local(format!("cannot refer to {path}, which is not a KV secret"));
-    let version = mount.kv_version.ok_or_else(not_kv)?;
+    require_kv(&mount, path)?;
     let response = client.logical().call(Operation::Read, &mount.data_path(path), None).await;
     let data = numbers::parse(&response.map_err(failed)?.data).unwrap_or_default();
-    let fields = if version == 2 { &data["data"] } else { &data };
+    let fields = if mount.kv_version == Some(2) { &data["data"] } else { &data };
     fields.as_object().cloned().ok_or_else(|| Failure::no_value(path))
+}
+
+/// The `fields` of a secret for output: resolved within `scope`, or else unchanged with a warning.
+pub(super) async fn for_output(
+    client: &Client,
+    scope: Option<&Scope>,
+    path: &str,
+    fields: &Map<String, Value>,
+    only: Option<&str>,
+) -> Result<Map<String, Value>, Failure> {
+    if let Some(scope) = scope {
+        return Targets::default().resolve(client, scope, path, fields, only).await;
+    }
+    let selected = fields.iter().filter(|(key, _)| only.is_none_or(|it| it == *key));
+    let strings = selected.filter_map(|(key, value)| Some((key, value.as_str()?)));
+    unresolved(strings).iter().for_each(|warning| terminal::warn(warning));
+    Ok(fields.clone())
 }
 
 /// The failure of reading a secret through the SDK.

@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 
 use clap::Args;
 use conclave_sdk::Reason;
+use conclave_workstation::Draft;
 use serde_json::json;
 
 use super::shared_link::SharedLink;
@@ -85,19 +86,28 @@ fn show_keys(response: &Response, format: Format, field: Option<&str>) -> Result
     Ok(shown.with_notes(&response.warning_text()))
 }
 
-/// The token is spent, so a failure still shows the whole response. It goes to a terminal, or else
-/// where the field would have gone, because a script's standard error is often a log.
+/// The token is spent, so a failure shows the whole response on a terminal, or else keeps it in
+/// memory. A script's output is often a log.
 fn rescue(response: &Response, format: Format, field: Option<&str>, failure: &Failure) -> Output {
-    let whole = show_keys(response, format, None);
-    let mut whole = whole.unwrap_or_else(|_| Output::document(format, &response.envelope()));
+    let envelope = output::pretty(&response.envelope());
+    let rest = if std::io::stderr().is_terminal() {
+        let whole = show_keys(response, format, None).ok().filter(|it| it.bytes.is_empty());
+        format!("so all of it is shown\n{}", whole.map_or(envelope, |it| it.notes + &it.text))
+    } else {
+        let fate =
+            match Draft::memory_directory().map(|it| Draft::new(&it, "response.json", &envelope)) {
+                Some(Ok(file)) => {
+                    format!("so it is kept; delete it after use: {}", file.keep().display())
+                }
+                Some(Err(error)) => format!("and it could not be kept: {error}"),
+                None => "and there is no in-memory file system to keep it in".into(),
+            };
+        format!("{fate}\nhint: its fields are {:?}\n", response.field_names())
+    };
     let problem =
         field.map_or(failure.to_string(), |it| format!("Field {it:?} not present in secret"));
-    whole.notes +=
-        &format!("error: {problem}; it cannot be unwrapped again, so all of it is shown\n");
-    if std::io::stderr().is_terminal() {
-        whole.notes += &std::mem::take(&mut whole.text);
-    }
-    whole.with_code(failure.exit_code())
+    let note = format!("error: {problem}; it cannot be unwrapped again, {rest}");
+    Output::silent().with_notes(&note).with_code(failure.exit_code())
 }
 
 fn show(response: &Response, format: Format, field: Option<&str>) -> Result<Output, Failure> {

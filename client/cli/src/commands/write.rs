@@ -71,6 +71,7 @@ impl Change<'_> {
         if path.contains("identity/group") {
             context.allow_long_requests();
         }
+        context.check_field_by_flag(self.field)?;
         let api = context.wrapping_api().await?.with_pass_codes(codes)?;
         let api = if is_login || path.starts_with("sys/") { api } else { api.with_consequences() };
         let response = api.call(&action, self.operation, &path, &query, Some(&body)).await?;
@@ -79,7 +80,7 @@ impl Change<'_> {
 
     fn show(&self, format: Format, response: &Response, path: &str) -> Result<Output, Failure> {
         if response.is_empty() {
-            return Ok(Output::written(format, path).unless_field(self.field));
+            return Ok(response.confirm(Output::written(format, path)).unless_field(self.field));
         }
         response.show(format, self.field)
     }

@@ -4,7 +4,7 @@ use conclave_sdk::{Client, Config, ConnectOptions, LastWrite};
 
 use super::Context;
 use crate::api::Curl;
-use crate::{Api, Failure};
+use crate::{Api, Failure, Response, Style};
 
 impl Context {
     /// An SDK client, for commands that use its typed calls instead of an API path.
@@ -16,8 +16,16 @@ impl Context {
 
     /// A client for endpoints that only the HTTP API has. It uses the first node and no namespace.
     pub(crate) async fn http_client(&self) -> Result<Client, Failure> {
+        self.http_client_of(vec![self.node_address()?]).await
+    }
+
+    /// Like [`http_client`](Self::http_client), for what any node can answer.
+    pub(crate) async fn any_http_client(&self) -> Result<Client, Failure> {
+        self.http_client_of(self.reachable_config(None).await?.addresses).await
+    }
+
+    async fn http_client_of(&self, addresses: Vec<String>) -> Result<Client, Failure> {
         self.refuse_printing()?;
-        let addresses = vec![self.node_address()?];
         let config = Config { addresses, namespace: String::new(), ..self.config(self.token()?)? };
         Ok(Client::connect_with(config, self.options()?.with_http1_only()).await?)
     }
@@ -50,6 +58,21 @@ impl Context {
     pub(crate) fn wrapping(&self, api: Api) -> Result<Api, Failure> {
         let Some(wrap_ttl) = self.wrap_ttl() else { return Ok(api) };
         api.with_wrap_ttl(wrap_ttl)
+    }
+
+    /// Refuses a `-field` that wrapping would hide, before a token is issued that nobody gets.
+    pub(crate) fn check_field(&self, field: Option<&str>) -> Result<(), Failure> {
+        let wraps = self.style == Style::Conclave && self.wrap_ttl().is_some();
+        if wraps && !field.is_none_or(Response::survives_wrapping) {
+            let advice = "use -field=wrapping_token, and select the field with `unwrap -field`";
+            return Err(Failure::local(format!("-wrap-ttl wraps the whole response; {advice}")));
+        }
+        Ok(())
+    }
+
+    /// The same for an arbitrary path. It ignores the variable, as some responses are never wrapped.
+    pub(crate) fn check_field_by_flag(&self, field: Option<&str>) -> Result<(), Failure> {
+        self.check_field(field.filter(|_| self.global.wrap_ttl.is_some()))
     }
 
     /// Fails if wrapping is requested. For commands that print secrets and cannot wrap them.

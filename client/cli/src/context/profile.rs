@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use conclave_sdk::Client;
 use conclave_workstation::{OfflineCopies, Profile, Profiles, SignIn};
 
 use super::Context;
@@ -95,6 +96,20 @@ impl Context {
         Ok(())
     }
 
+    /// Like [`pin_ca`](Self::pin_ca), but also accepts a certificate that verifies without the
+    /// link's fingerprint, as a proxy's does.
+    pub(crate) async fn trust_link(&mut self, fingerprint: &str) -> Result<(), Failure> {
+        self.global.tls_skip_verify = Some(false);
+        let Err(failure) = self.pin_ca(fingerprint).await else { return Ok(()) };
+        let mut config = self.config(None)?;
+        config.retry.attempts_max = 1;
+        let client = Client::connect_with(config, self.options()?).await?;
+        let is_verified =
+            client.addresses().iter().all(|it| it.to_string().starts_with("https://"))
+                && client.tls_status().await.is_ok();
+        if is_verified { Ok(()) } else { Err(failure) }
+    }
+
     /// The name of the profile in use.
     pub(crate) fn profile_name(&self) -> Option<&str> {
         self.selection.name.as_deref()
@@ -135,8 +150,12 @@ impl Context {
         // With an explicit address, a token that another program has put in the file applies.
         let reads_file = !has_chosen_server && !is_requested && profile.names(&self.endpoints());
         match &profile.token {
+            Some(_) if profile.shares_token && store.as_ref().is_none_or(Store::is_removed) => {
+                Ok(None)
+            }
             Some(own) if reads_file && profile.shares_token => Ok(shared()?.or(Some(own.clone()))),
             None if reads_file => shared(),
+            None if profile.shares_token => Ok(shared()?.filter(|token| profile.owns(token))),
             own => Ok(own.clone()),
         }
     }
@@ -157,11 +176,14 @@ impl Context {
             is_configured || self.chosen_profile().map_or(!is_requested, |it| it.shares_token);
         self.delete_offline_copies();
         if is_shared {
+            if !is_configured && let Err(failure) = self.vacate(&store) {
+                warn(&format!("another profile may be logged out: {failure}"));
+            }
             store.put(&self.store_key(), token)?;
         } else if let Some(name) = self.requested_profile().or(self.profile_name())
             && let Some(profile) = self.selection.all.profiles.get(name)
         {
-            store.erase_if(&self.store_key(), |old| profile.owns(old))?;
+            self.erase_if(&store, |old| profile.owns(old))?;
         }
         let has_flag = self.style == Style::Conclave && !self.global.address.is_empty();
         if !is_requested && self.profile().is_none() && (!has_flag || self.has_agent()) {
@@ -169,7 +191,7 @@ impl Context {
         }
         let mut profile = self.profile().cloned().unwrap_or_default();
         profile.claim(Some(token));
-        profile.token = (!is_configured).then(|| token.to_owned());
+        profile.token = (!is_shared).then(|| token.to_owned());
         (profile.sign_in, profile.shares_token) = (sign_in, is_shared);
         match self.save_profile(profile) {
             Err(failure) if is_shared && !is_requested && self.profile().is_none() => {
@@ -186,7 +208,7 @@ impl Context {
             OfflineCopies::new(&cache, token).delete()?;
         }
         if let Some(store) = Store::of(&self.environment)? {
-            store.erase_if(&self.store_key(), |stored| stored == token)?;
+            self.erase_if(&store, |stored| stored == token)?;
         }
         if self.profile().is_some() {
             Profiles::update(&self.config_directory()?, |all| {
@@ -221,6 +243,33 @@ impl Context {
 
     pub(crate) fn cache_directory(&self) -> Option<PathBuf> {
         self.directory("XDG_CACHE_HOME", ".cache")
+    }
+
+    /// The token file has the only copy of its token, so that removing it logs out. Before a login
+    /// replaces that token, it moves to its profile, where it lasts as long as the file does.
+    fn vacate(&self, store: &Store) -> Result<(), Failure> {
+        if self.selection.all.find(|it| it.shares_token).is_none() {
+            return Ok(());
+        }
+        let old = store.get(&self.store_key())?;
+        Ok(Profiles::update(&self.config_directory()?, |all| {
+            for profile in all.profiles.values_mut().filter(|it| it.shares_token) {
+                if store.is_removed() || old.as_ref().is_some_and(|old| profile.owns(old)) {
+                    profile.token.clone_from(&old);
+                }
+            }
+        })?)
+    }
+
+    /// Leaves an empty file if the login of another profile depends on it.
+    fn erase_if(&self, store: &Store, matches: impl Fn(&str) -> bool) -> Result<(), Failure> {
+        let depends =
+            |it: &Profile| it.shares_token && it.token.as_deref().is_some_and(|it| !matches(it));
+        let is_needed = !store.is_removed()
+            && !self.is_configured(Some(store))
+            && self.selection.all.find(depends).is_some();
+        store.erase_if(&self.store_key(), &matches)?;
+        if is_needed && store.is_removed() { store.put(&self.store_key(), "") } else { Ok(()) }
     }
 
     fn unknown_profile(name: &str) -> Failure {

@@ -95,6 +95,14 @@ fn an_import_decodes_a_kubernetes_secret_and_warns_of_variables() {
         ("conclave kv import -syntax=yaml secret/b k.yaml", 0, "stored as it is"),
         ("sed s/Y2F/canary./ k.yaml | conclave kv import secret/a -", 1, "\"A\" is not base64"),
         ("echo 'URL=${canary}/x' | conclave kv import secret/c -", 0, "\"URL\" contains ${"),
+        ("echo 'URL=$HOST/canary' | conclave import secret/d -", 0, "not expanded"),
+        (r"printf 'A=1\nA=canary' | conclave import secret/d -", 0, "more than once"),
+        (r#"printf 'A="1\ncanary=2"' | conclave import secret/d -"#, 0, "check its quotes"),
+        (r#"printf %s 'A="C:\new"' | conclave import secret/d -"#, 0, "single quotes"),
+        (r#"printf 'A="pem\nYQ=="\nB=$2b$10$Ab' | conclave import secret/d -"#, 0, ""),
+        ("echo a.b=canary | conclave import -dry-run secret/d -", 0, "not a valid variable"),
+        ("conclave set secret/d a-b=canary", 0, "not a valid variable"),
+        ("conclave set secret/d VAULT_ADDR=canary", 0, "only with -env"),
         ("echo 'URL=${ref:#A}' | conclave kv import secret/c -", 0, ""),
     ];
     expect(&cluster, &steps);
@@ -109,7 +117,12 @@ fn a_link_or_wrapping_token_shows_its_secret_exactly_once() {
         ("conclave kv put secret/a A=canary B=other; conclave kv put team/kv/a A=canary", 0, ""),
         ("conclave share secret/a#C", 1, "no key \"C\""),
         ("conclave share -ttl=0 secret/a", 1, "-ttl"),
+        ("conclave list auth/token/accessors > before", 0, ""),
         ("conclave kv get -wrap-ttl=1h -field=A secret/a", 1, "conclave share secret/a#A"),
+        ("conclave read -wrap-ttl=1h -field=A team/kv/a", 1, "-field=wrapping_token"),
+        ("conclave write -wrap-ttl=1h -field=token -f auth/token/create", 1, "unwrap -field"),
+        ("VAULT_WRAP_TTL=1h conclave token create -field=token", 1, "unwrap -field"),
+        ("conclave list auth/token/accessors | cmp before", 0, ""),
     ];
     expect(&cluster, &steps);
     for secret in ["secret/a#A", "-namespace=team kv/a"] {
@@ -123,7 +136,15 @@ fn a_link_or_wrapping_token_shows_its_secret_exactly_once() {
     assert_eq!(unwrap("-field=A -token=expired").1, "canary");
     let (whole, (code, rescued, error)) = (unwrap("").1, unwrap("-field=typo"));
     assert!(whole.ends_with("A      canary\nB      other\n"), "{whole}");
-    assert!(code == 1 && rescued == whole && !error.contains("canary"), "{error}");
+    assert!(code == 1 && rescued.is_empty() && !error.contains("canary"), "{error}");
+    assert!(error.contains(r#"fields are ["A", "B""#), "{error}");
+    let file = error.split_whitespace().find(|it| it.ends_with("response.json")).unwrap();
+    let check =
+        format!("grep -c canary {file}; stat -c %a {file}; rm {file}; rmdir $(dirname {file})");
+    assert_eq!(shell(&cluster, &check).1, "1\n600\n");
+    let line = format!("script -qc 'conclave unwrap -field=typo {wrapped} > out' /dev/null");
+    assert!(shell(&cluster, &line).1.contains("canary"));
+    assert_eq!(shell(&cluster, "cat out").1, "");
 }
 
 #[test]
@@ -169,4 +190,32 @@ fn the_sdk_names_a_secret_alike_in_both_kv_versions() {
         }
         assert!(client.put("identity/entity", &secret).await.is_err());
     });
+}
+
+#[test]
+fn only_a_script_is_told_of_success_when_nothing_was_there() {
+    let cluster = Cluster::start(1);
+    shell(&cluster, "for n in 1 2; do conclave kv put secret/f/a A=$n; done");
+    expect(&cluster, &[("conclave kv destroy -versions=1 secret/f/a", 0, "")]);
+    for (line, has_effect) in [
+        ("delete secret/data/typo", false),
+        ("kv delete secret/f/", false),
+        ("kv metadata delete secret/f", false),
+        ("policy delete typo", false),
+        ("secrets disable -yes typo", false),
+        ("kv undelete -versions=1 secret/f/a", false),
+        ("kv undelete -versions=1 secret/typo", false),
+        ("kv destroy -yes -versions=99 secret/f/a", false),
+        ("write secret/delete/f/a versions=99", false),
+        ("kv delete -versions=2,99 secret/f/a", true),
+    ] {
+        let (code, out, error) = shell(&cluster, &format!("conclave {line}"));
+        assert!(
+            code == 0 && out.contains("Success") && error.contains("warning"),
+            "{line}: {error}"
+        );
+        let (code, screen, _) =
+            shell(&cluster, &format!("script -qec 'conclave {line}' /dev/null"));
+        assert_eq!((code, screen.contains("Success")), (0, has_effect), "{line}: {screen}");
+    }
 }

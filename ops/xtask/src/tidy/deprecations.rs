@@ -10,7 +10,8 @@ use super::files::sources;
 use super::words::without_strings;
 
 /// Files that call a deprecated function of another project.
-const EXEMPT: [&str; 2] = ["benches/src/runtime.rs", "client/cli/src/commands/run/namespace.rs"];
+const EXEMPT: [&str; 2] =
+    ["benches/src/runtime.rs", "client/workstation/src/memory_files/namespace.rs"];
 
 /// Reports the files that silence the lint or import an alias.
 pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<()> {

@@ -32,7 +32,8 @@ impl Delete {
             let body = json!({ "versions": self.versions });
             api.write(&action, &target.versioned("delete")?, &body).await?
         };
-        let output = Output::deleted(format, &path).unless_field(self.field.as_deref());
+        let output =
+            response.confirm(Output::deleted(format, &path)).unless_field(self.field.as_deref());
         Ok(output.with_notes(&response.warning_text()))
     }
 }

@@ -45,9 +45,10 @@ impl Edit {
         context.refuse_wrapping()?;
         let directory = self.draft_dir.clone().or_else(Draft::memory_directory);
         let directory = directory.ok_or_else(|| Failure::local(NO_MEMORY.into()))?;
-        let (path, _) = self.selector.secret(context, self.path.as_deref())?;
-        let update =
-            Update::begin(context, &Location::of(&path).in_mount(self.mount.clone())).await?;
+        let location = Location::select(context, &self.selector, self.path.as_deref())?;
+        let path = location.as_typed();
+        let update = Update::begin(context, &location.in_mount(self.mount.clone())).await?;
+        update.check_writable().await?;
         let base = update.fields.clone();
         let (syntax, name, text) = render(&path, &base);
         // From here on, a signal must not leave the draft behind unannounced.

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use conclave_workstation::Project;
 
 use super::location::Location;
 use super::syntax::Syntax;
 use crate::commands::project_file::Selector;
-use crate::commands::references::{self, References, Targets};
-use crate::terminal::warn;
+use crate::commands::references::{self, References};
 use crate::{Context, Failure, Format, Output};
 
 #[derive(Debug, Args)]
@@ -45,25 +43,20 @@ struct Options {
 
 impl Export {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        Box::pin(self.options.export(context, &self.location, None)).await
+        Box::pin(self.options.export(context, &self.location)).await
     }
 }
 
 impl ProjectExport {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (path, project) = self.selector.secret(context, self.path.as_deref())?;
-        Box::pin(self.options.export(context, &Location::of(&path), project.as_ref())).await
+        let location = Location::select(context, &self.selector, self.path.as_deref())?;
+        Box::pin(self.options.export(context, &location)).await
     }
 }
 
 impl Options {
-    async fn export(
-        &self,
-        context: &Context,
-        location: &Location,
-        project: Option<&Project>,
-    ) -> Result<Output, Failure> {
-        let scope = self.references.scope(project)?;
+    async fn export(&self, context: &Context, location: &Location) -> Result<Output, Failure> {
+        let scope = self.references.scope(location.project.as_deref())?;
         // The format variable is ignored: it must not change what a script passes to `eval`.
         let syntax = self.syntax.unwrap_or(match context.format_by_flag() {
             Format::Table => Syntax::Env,
@@ -82,15 +75,9 @@ impl Options {
         let Some(fields) = fields.as_object() else {
             return Err(target.no_value(&api, "data").await);
         };
-        let fields = if let Some(scope) = &scope {
-            Targets::default()
-                .resolve(&api.client, scope, &target.display_path(), fields, None)
-                .await?
-        } else {
-            let strings = fields.iter().filter_map(|(key, value)| Some((key, value.as_str()?)));
-            references::unresolved(strings).iter().for_each(|warning| warn(warning));
-            fields.clone()
-        };
+        let path = target.display_path();
+        let fields =
+            references::for_output(&api.client, scope.as_ref(), &path, fields, None).await?;
         syntax.render(fields, self.syntax.is_none())
     }
 }

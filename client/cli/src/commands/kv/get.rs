@@ -30,6 +30,10 @@ impl Get {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         self.location.check_name()?;
+        context.check_field(self.field.as_deref()).map_err(|failure| {
+            let (path, key) = (self.location.as_typed(), self.field.as_deref().unwrap_or_default());
+            Failure::local(format!("{failure}; to send one key, run `conclave share {path}#{key}`"))
+        })?;
         let api = context.plain_api().await?;
         let target = self.location.secret(&api).await?;
         let path = target.path("data");
@@ -51,16 +55,7 @@ impl Get {
             Some(response) => response,
         };
         if response.wrap_info.is_some() {
-            let key =
-                format!("{}#{}", target.display_path(), self.field.as_deref().unwrap_or_default());
-            return response.show(format, self.field.as_deref()).map_err(|failure| {
-                match context.style {
-                    Style::Conclave => Failure::local(format!(
-                        "-wrap-ttl wraps the whole secret; for one key, run `conclave share {key}`"
-                    )),
-                    Style::Vault | Style::Bao => failure,
-                }
-            });
+            return response.show(format, self.field.as_deref());
         }
         if let Some(field) = &self.field {
             let found = match target.has_versions() {

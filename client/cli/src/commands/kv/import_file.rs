@@ -1,6 +1,7 @@
 //! Reads the file of an import, and warns where it means something else than its text.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use conclave_dotenv::has_variable;
 use serde_json::{Map, Value};
 
 use super::syntax::Syntax;
@@ -35,8 +36,8 @@ pub(super) fn read(file: &str, syntax: Option<Syntax>) -> Result<Map<String, Val
     }
     for (key, _) in fields.iter().filter(|(_, value)| value.as_str().is_some_and(has_variable)) {
         terminal::warn(&format!(
-            "{key:?} contains ${{...}}, which is stored as text and not expanded; a reference to \
-             another key is written ${{ref:#KEY}}"
+            "{key:?} contains ${{NAME}} or $NAME, which is stored as text and not expanded; a \
+             reference to another key is written ${{ref:#KEY}}"
         ));
     }
     Ok(fields)
@@ -55,8 +56,4 @@ fn kubernetes_keys(manifest: &Map<String, Value>) -> Result<Map<String, Value>, 
     }
     keys.extend(part("stringData"));
     Ok(keys)
-}
-
-fn has_variable(value: &str) -> bool {
-    value.split("${").skip(1).any(|rest| rest.contains('}') && !rest.starts_with("ref:"))
 }

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use conclave_sdk::{ErrorCode, Operation, Reason};
+use conclave_workstation::Project;
 
 use crate::api::MOUNT_OF;
+use crate::commands::project_file::Selector;
+use crate::commands::references::require_kv;
 use crate::path::normalize;
-use crate::{Api, Failure};
+use crate::{Api, Context, Failure};
 
 #[derive(Debug, Args)]
 pub(super) struct Location {
@@ -17,6 +20,9 @@ pub(super) struct Location {
     /// Path of the secret, such as `secret/app/database`, or `app/database` with -mount
     #[arg(value_name = "PATH")]
     path: String,
+    /// The project file that selected the path.
+    #[arg(skip)]
+    pub(super) project: Option<Box<Project>>,
 }
 
 /// A secret or folder in a mount whose KV version is known.
@@ -32,7 +38,25 @@ pub(super) struct Target {
 impl Location {
     /// A path that starts with its mount.
     pub(super) fn of(path: &str) -> Self {
-        Self { mount: None, path: path.into() }
+        Self { mount: None, path: path.into(), project: None }
+    }
+
+    /// `path`, or else the secret of the project's environment.
+    pub(super) fn select(
+        context: &Context,
+        selector: &Selector,
+        path: Option<&str>,
+    ) -> Result<Self, Failure> {
+        match path {
+            Some(_) if selector.environment.is_some() => {
+                Err(Failure::local("specify a path or -e, not both".into()))
+            }
+            Some(path) => Ok(Self::of(path)),
+            None => {
+                let project = selector.project(context, "specify a path such as secret/app")?;
+                Ok(Self { mount: None, path: project.secret()?, project: Some(Box::new(project)) })
+            }
+        }
     }
 
     /// The same path, relative to `mount` if there is one.
@@ -45,6 +69,9 @@ impl Location {
         let target = self.directory(api).await?;
         if target.name.is_empty() {
             return Err(missing_name());
+        }
+        if self.project.is_some() {
+            require_kv(&Box::pin(api.client.mount_of(&self.path)).await?, &self.path)?;
         }
         Ok(target)
     }
@@ -81,7 +108,7 @@ impl Location {
 
     /// Another path with the same `-mount`.
     pub(super) fn with_path(&self, path: &str) -> Self {
-        Self { mount: self.mount.clone(), path: path.into() }
+        Self::of(path).in_mount(self.mount.clone())
     }
 
     /// Rejects a path without a secret name, before any request is sent.
@@ -199,7 +226,7 @@ mod tests {
     use super::*;
 
     fn location(mount: Option<&str>, path: &str) -> Location {
-        Location { mount: mount.map(str::to_owned), path: path.to_owned() }
+        Location::of(path).in_mount(mount.map(str::to_owned))
     }
 
     #[test]

@@ -32,15 +32,16 @@ impl Merge {
             [path, file] => (Some(path.as_str()), file),
             _ => return Err(Failure::local("specify one file, after an optional path".into())),
         };
-        let (path, _) = self.selector.secret(context, path)?;
+        let location = Location::select(context, &self.selector, path)?;
+        let path = location.as_typed();
         let new = import_file::read(file, self.syntax)?;
-        let mut update = Update::begin(context, &Location::of(&path)).await?;
+        let mut update = Update::begin(context, &location).await?;
         if self.dry_run {
-            let summary = update.summary(&update.fields.clone().into_iter().chain(new).collect());
-            return Ok(Output::message(
-                context.format()?,
-                &format!("Dry run for {path}: {summary}"),
-            ));
+            let all = update.fields.clone().into_iter().chain(new).collect();
+            let message = format!("Dry run for {path}: {}", update.summary(&all));
+            return Ok(
+                Output::message(context.format()?, &message).with_notes(&update.warnings(&all))
+            );
         }
         let saved = update.commit(|fields| {
             fields.extend(new.clone());

@@ -175,7 +175,7 @@ impl Delete {
         let api = context.api().await?;
         let path = self.location.secret(&api).await?.versioned("metadata")?;
         let response = api.with_consequences().delete(&format!("deleting {path}"), &path).await?;
-        Ok(Output::deleted(format, &path).with_notes(&response.warning_text()))
+        Ok(response.confirm(Output::deleted(format, &path)).with_notes(&response.warning_text()))
     }
 }
 

@@ -34,10 +34,12 @@ impl Set {
         let path = self.arguments.first().filter(|it| it.contains('/') && !it.contains('='));
         let assignments = &self.arguments[usize::from(path.is_some())..];
         self.check(assignments).map_err(|problem| Failure::local(problem.into()))?;
-        let (path, _) = self.selector.secret(context, path.map(String::as_str))?;
-        let mut update = Update::begin(context, &Location::of(&path)).await?;
+        let location = Location::select(context, &self.selector, path.map(String::as_str))?;
+        let path = location.as_typed();
+        let mut update = Update::begin(context, &location).await?;
         let new = match assignments {
             [key] if !key.contains('=') => {
+                update.check_writable().await?;
                 Map::from_iter([(key.clone(), read_value(context, key)?)])
             }
             _ => values::parse_exact(assignments, stdin())?,

@@ -6,17 +6,23 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::location::Location;
+use crate::commands::project_file::Selector;
+use crate::commands::references::{self, References};
 use crate::commands::shared_link::SharedLink;
 use crate::{Api, Context, Failure, Output, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Share {
-    /// The secret, or with #KEY only one of its keys
+    /// The secret, or with #KEY only one of its keys; a KEY alone is the project's
     #[arg(value_name = "PATH[#KEY]")]
     secret: String,
     /// How long the link works if nobody opens it
     #[arg(long, default_value = "1h", value_name = "DURATION")]
     ttl: String,
+    #[command(flatten)]
+    selector: Selector,
+    #[command(flatten)]
+    references: References,
 }
 
 impl Share {
@@ -25,8 +31,14 @@ impl Share {
         if conclave_sdk::parse_duration(&self.ttl).is_none_or(|ttl| ttl.as_secs() == 0) {
             return Err(Failure::local("-ttl must be a duration such as 10m or 24h".into()));
         }
+        let (path, key) = match self.secret.split_once('#') {
+            Some((path, key)) => (Some(path).filter(|it| !it.is_empty()), Some(key)),
+            None if self.secret.contains('/') => (Some(&*self.secret), None),
+            None => (None, Some(&*self.secret)),
+        };
+        let location = Location::select(context, &self.selector, path)?;
         let api = context.api().await?;
-        let copy = self.read(&api).await?;
+        let copy = Box::pin(self.read(&api, &location, key)).await?;
         let api = api.with_wrap_ttl(&self.ttl)?;
         let response = api.write("creating the link", "sys/wrapping/wrap", &copy).await?;
         let info = Value::Object(response.wrap_info.unwrap_or_default());
@@ -40,21 +52,28 @@ impl Share {
         }
         Ok(Output::new(link + "\n").with_notes(&format!(
             "Anyone with this link can open a copy of {} once, within {}.\n",
-            self.secret,
+            location.as_typed() + &key.map(|key| format!("#{key}")).unwrap_or_default(),
             output::cell("ttl", &info["ttl"])
         )))
     }
 
-    async fn read(&self, api: &Api) -> Result<Value, Failure> {
-        let parts = self.secret.split_once('#');
-        let (path, key) =
-            parts.map_or((self.secret.as_str(), None), |(path, key)| (path, Some(key)));
-        let target = Location::of(path).secret(api).await?;
+    async fn read(
+        &self,
+        api: &Api,
+        location: &Location,
+        key: Option<&str>,
+    ) -> Result<Value, Failure> {
+        let (path, scope) =
+            (location.as_typed(), self.references.scope(location.project.as_deref())?);
+        let target = location.secret(api).await?;
         let Some(mut found) = api.read(&target.path("data"), &BTreeMap::new()).await? else {
             return Err(target.no_value(api, "data").await);
         };
         let secret = if target.has_versions() { found.data["data"].take() } else { found.data };
-        let Some(key) = key else { return Ok(secret) };
+        let secret = secret.as_object().ok_or_else(|| Failure::no_value(&path))?;
+        let secret =
+            references::for_output(&api.client, scope.as_ref(), &path, secret, key).await?;
+        let Some(key) = key else { return Ok(secret.into()) };
         let missing = || Failure::local(format!("{path} has no key {key:?}"));
         Ok(Value::from_iter([(key, secret.get(key).ok_or_else(missing)?.clone())]))
     }

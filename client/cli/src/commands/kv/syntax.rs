@@ -4,7 +4,7 @@ use clap::ValueEnum;
 use conclave_formats::parse_yaml;
 use serde_json::{Map, Value};
 
-use crate::{Failure, Output, numbers, output, values, yaml};
+use crate::{Failure, Output, numbers, output, terminal, values, yaml};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Syntax {
@@ -38,6 +38,7 @@ impl Syntax {
             Self::Json => return values::object_from(text, source),
             Self::Yaml => parse_yaml(text),
             Self::Env | Self::Shell => conclave_dotenv::parse(text).map(|assignments| {
+                conclave_dotenv::warnings(&assignments).iter().for_each(|it| terminal::warn(it));
                 assignments.into_iter().map(|(name, value)| (name, value.into())).collect()
             }),
         };

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use conclave_sdk::ErrorCode;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::location::{Location, Target};
 use super::put;
+use crate::terminal::warn;
 use crate::{Api, Context, Failure, Format, Output};
 
 /// A secret as it was last read.
@@ -28,16 +29,47 @@ impl Update {
         let mut update =
             Self { api, target, format, fields: Map::new(), version: 0, is_deleted: false };
         update.read().await?;
-        if update.version == 0
-            && update.fields.is_empty()
-            && update.api.explain(&update.target.path("data"), "folder").await.is_some()
-        {
+        if update.version > 0 || !update.fields.is_empty() {
+            return Ok(update);
+        }
+        if update.api.explain(&update.target.path("data"), "folder").await.is_some() {
             let path = update.target.display_path();
             return Err(Failure::local(format!(
                 "{path} is a folder; see `conclave kv list {path}`"
             )));
         }
+        match (update.unknown_environment().await, &location.project) {
+            (Some(problem), Some(_)) => return Err(Failure::local(problem)),
+            (Some(problem), None) => warn(&problem),
+            (None, Some(_)) => warn(&format!("{} is a new environment", location.as_typed())),
+            (None, None) => {}
+        }
         Ok(update)
+    }
+
+    /// The problem, if the secret is in a project's folder but none of its environments.
+    async fn unknown_environment(&self) -> Option<String> {
+        let path = self.target.display_path();
+        let (project, name) = path.strip_prefix("secret/")?.split_once('/')?;
+        let found = self.api.list("sys/projects").await.ok()??;
+        let known = &found.data["key_info"][project]["environments"];
+        let advice = "`conclave project add-environment` adds one";
+        (!known.as_array()?.contains(&name.into()))
+            .then(|| format!("{project} has no environment {name:?}, only {known}; {advice}"))
+    }
+
+    /// Fails if the token is known to have only read access, before the user types anything.
+    pub(super) async fn check_writable(&self) -> Result<(), Failure> {
+        let body = json!({"paths": [self.target.path("data")]});
+        let found = self.api.write("", "sys/capabilities-self", &body).await.unwrap_or_default();
+        let has = |name: &str| {
+            found.data["capabilities"].as_array().is_some_and(|it| it.contains(&name.into()))
+        };
+        if has("read") && !has("update") && !has("create") {
+            let path = self.target.display_path();
+            return Err(Failure::Server(format!("permission denied: you may only read {path}")));
+        }
+        Ok(())
     }
 
     /// Writes the result of `change`, which runs again if another write comes first.
@@ -52,6 +84,7 @@ impl Update {
             let mut fields = self.fields.clone();
             change(&mut fields)?;
             let summary = self.summary(&fields);
+            let warnings = self.warnings(&fields);
             let cas = self.target.has_versions().then_some(self.version);
             match put::write(&self.api, &self.target, fields, cas).await {
                 Err(failure) if failure.code() == Some(ErrorCode::CasMismatch) => {}
@@ -63,6 +96,7 @@ impl Update {
                     } else {
                         Output::document(self.format, &response.envelope())
                     };
+                    let output = output.with_notes(&warnings);
                     return Ok(output.with_notes(if self.is_deleted { DELETED } else { "" }));
                 }
             }
@@ -78,6 +112,19 @@ impl Update {
         self.version = data["metadata"]["version"].as_u64().unwrap_or(0);
         self.is_deleted = self.version > 0 && fields.is_null();
         Ok(())
+    }
+
+    /// Warns of the changed keys that `run` would not pass on.
+    pub(super) fn warnings(&self, new: &Map<String, Value>) -> String {
+        let warning = |(key, value): (&String, &Value)| match conclave_dotenv::check_variable(
+            key,
+            value.as_str().unwrap_or_default(),
+        ) {
+            Err(problem) => Some(format!("warning: {problem}, so `run` and `export` refuse it\n")),
+            Ok(()) => conclave_workstation::can_divert_token(key)
+                .then(|| format!("warning: `run` passes {key} on only with -env\n")),
+        };
+        new.iter().filter(|it| self.fields.get(it.0) != Some(it.1)).filter_map(warning).collect()
     }
 
     /// Names the keys that differ in `new`.

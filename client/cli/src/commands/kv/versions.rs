@@ -64,6 +64,6 @@ impl Selection {
         let path = self.location.secret(&api).await?.versioned(kind)?;
         let body = json!({ "versions": self.versions });
         let response = api.write(&format!("writing data to {path}"), &path, &body).await?;
-        Ok(Output::written(format, &path).with_notes(&response.warning_text()))
+        Ok(response.confirm(Output::written(format, &path)).with_notes(&response.warning_text()))
     }
 }

@@ -60,8 +60,10 @@ impl Login {
             None => unprofiled.with_profile(true)?,
         };
         let in_link = link.as_ref().and_then(|link| link.ca_fingerprint.as_ref());
-        if let Some(fingerprint) = self.ca_fingerprint.as_ref().or(in_link) {
+        if let Some(fingerprint) = &self.ca_fingerprint {
             context.pin_ca(fingerprint).await?;
+        } else if let Some(fingerprint) = in_link {
+            Box::pin(context.trust_link(fingerprint)).await?;
         }
         let (response, sign_in) = match &link {
             Some(link) => {
@@ -179,6 +181,8 @@ impl Login {
     fn login_api(&self, context: &Context, api: Api) -> Result<Api, Failure> {
         let codes = if self.mfa.is_empty() { context.pass_codes() } else { self.mfa.clone() };
         let api = api.with_pass_codes(codes)?;
+        let prints_field = self.no_store && !self.token_only && !self.no_print;
+        context.check_field(self.field.as_deref().filter(|_| prints_field))?;
         // A token that is stored would have to be unwrapped at once, so it is not wrapped.
         if self.no_store || self.token_only { context.wrapping(api) } else { Ok(api) }
     }

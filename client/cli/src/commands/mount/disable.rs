@@ -25,10 +25,7 @@ impl Disable {
         self.confirmation.ask(context, &question)?;
         let response = context.api().await?.with_consequences().delete(&action, &path).await?;
         let noun = kind.noun();
-        Ok(Output::message(
-            format,
-            &format!("Success! Disabled {noun} (if it existed) at: {mount}/"),
-        )
-        .with_notes(&response.warning_text()))
+        let message = format!("Success! Disabled {noun} (if it existed) at: {mount}/");
+        Ok(response.confirm(Output::message(format, &message)).with_notes(&response.warning_text()))
     }
 }

@@ -29,6 +29,7 @@ impl Create {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let route = route(&self.path)?;
+        context.check_field(self.field.as_deref())?;
         let api = context.wrapping_api().await?;
         let mut response = api.write("creating namespace", &route, &self.body()?).await?;
         let is_for_humans = format.is_table() && self.field.is_none();

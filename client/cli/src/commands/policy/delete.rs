@@ -17,7 +17,8 @@ impl Delete {
         let format = context.message_format()?;
         let name = clean_name(&self.name)?;
         let path = format!("sys/policies/acl/{name}");
-        context.api().await?.with_consequences().delete(&format!("deleting {name}"), &path).await?;
-        Ok(Output::message(format, &format!("Success! Deleted policy: {name}")))
+        let api = context.api().await?.with_consequences();
+        let response = api.delete(&format!("deleting {name}"), &path).await?;
+        Ok(response.confirm(Output::message(format, &format!("Success! Deleted policy: {name}"))))
     }
 }

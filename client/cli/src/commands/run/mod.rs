@@ -1,8 +1,5 @@
 //! `conclave run`: starts a command with secrets, and revokes their leases when it exits.
 
-mod files;
-#[cfg(target_os = "linux")]
-mod namespace;
 mod offline;
 mod plan;
 mod process;
@@ -19,7 +16,7 @@ use clap::Args;
 use conclave_agent::child::{self, Signals};
 use conclave_formats::Mask;
 use conclave_sdk::Login;
-use conclave_workstation::ProcessTree;
+use conclave_workstation::{MemoryFiles, ProcessTree};
 use tokio::process::Command;
 
 use super::login;
@@ -27,7 +24,6 @@ use super::project_file::Selector;
 use super::references::References;
 use crate::terminal::warn;
 use crate::{Context, Failure, Output, values};
-use files::Files;
 use offline::Offline;
 use plan::{Plan, Values};
 use reference::{Delivery, Reference};
@@ -91,7 +87,7 @@ impl std::fmt::Debug for Run {
 impl Run {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         if self.probe_mount_namespace {
-            return Ok(Output::silent().with_code(u8::from(!files::probe())));
+            return Ok(Output::silent().with_code(u8::from(!MemoryFiles::probe())));
         }
         context.refuse_wrapping()?;
         self.command()?;
@@ -101,7 +97,8 @@ impl Run {
         let offline = self.offline.then(|| Offline::new(context, &plan)).transpose()?;
         let has_files = plan.references.iter().any(|it| it.delivery == Delivery::File);
         // This must precede the first request, whose name lookup starts a thread.
-        let mut files = Files::new(has_files && !self.no_mount_namespace);
+        let probe = &["run", "--probe-mount-namespace"][..];
+        let mut files = MemoryFiles::new((has_files && !self.no_mount_namespace).then_some(probe));
         let secrets = Secrets::new(context.client().await?, token);
         let mut source = Source { context, plan, secrets, offline };
         let mut signals = Signals::listen()
@@ -139,7 +136,7 @@ impl Run {
         &self,
         login: Option<Login>,
         source: &mut Source<'_>,
-        files: &mut Files,
+        files: &mut MemoryFiles,
         signals: &mut Signals,
     ) -> Result<u8, Failure> {
         let start = async {
@@ -213,7 +210,7 @@ impl Run {
         &self,
         values: &Values,
         token: Option<&String>,
-        files: &mut Files,
+        files: &mut MemoryFiles,
     ) -> Result<Command, Failure> {
         let mut command = self.command()?;
         files

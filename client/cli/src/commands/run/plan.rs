@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_references::Scope;
-use conclave_workstation::is_client_setting;
+use conclave_workstation::can_divert_token;
 use serde::{Deserialize, Serialize};
 
 use super::reference::{Delivery, Reference};
 use super::secrets::Secrets;
 use crate::Failure;
 use crate::commands::references::{self, Targets};
+use crate::terminal::warn;
 
 pub(super) struct Plan {
     /// A later one wins. The project's secret is the first.
@@ -44,6 +45,14 @@ impl Plan {
                 if *delivery != Delivery::File {
                     conclave_dotenv::check_variable(&name, &value).map_err(Failure::local)?;
                 }
+                if secrets.token.as_ref() == Some(&value) && path.contains("auth/") {
+                    warn(&format!("{name} gives the command your token, from {path}"));
+                } else if *delivery != Delivery::Default
+                    && field.is_none()
+                    && can_divert_token(&name)
+                {
+                    warn(&format!("{path} sets {name}, which could send your token elsewhere"));
+                }
                 values.variables.insert(name, (*delivery, value));
             }
             values.paths.insert(path.clone());
@@ -56,9 +65,11 @@ impl Plan {
     /// warnings.
     pub(super) fn apply_overrides(&self, values: &mut Values) -> Vec<String> {
         let (mut warnings, mut inherited) = (Vec::new(), Vec::new());
+        let mut hidden = Vec::new();
         for (name, value) in &self.overrides {
             if values.variables.get(name).is_none_or(|it| it.0 == Delivery::Default) {
-                values.variables.insert(name.clone(), (Delivery::Default, value.clone()));
+                let old = values.variables.insert(name.clone(), (Delivery::Default, value.clone()));
+                hidden.extend(old.filter(|old| old.1 != *value).map(|_| name.as_str()));
             }
         }
         values.variables.retain(|name, (delivery, value)| {
@@ -66,13 +77,16 @@ impl Plan {
                 _ if *delivery != Delivery::Default => return true,
                 Some(own) if own == **value => return true,
                 Some(_) => inherited.push(name.clone()),
-                None if is_client_setting(name) => warnings.push(format!(
-                    "{name} is skipped, because it could send your token elsewhere; pass it with -env"
+                None if can_divert_token(name) => warnings.push(format!(
+                    "{name} is skipped, because it could send your token elsewhere; pass it with -e and -env"
                 )),
                 None => return true,
             }
             false
         });
+        if !hidden.is_empty() {
+            warnings.push(format!("your .conclave.*.env file overrides {}", hidden.join(", ")));
+        }
         if !inherited.is_empty() {
             warnings.push(format!("your shell's variables override {}", inherited.join(", ")));
         }

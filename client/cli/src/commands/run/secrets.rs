@@ -6,8 +6,8 @@ use conclave_sdk::{Client, Hold, Keeper, Login, Mount, Operation, Token};
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
-use super::reference::Reference;
-use crate::commands::references::read_failure;
+use super::reference::{Delivery, Reference};
+use crate::commands::references::{read_failure, require_kv};
 use crate::terminal::warn;
 use crate::{Failure, numbers};
 
@@ -63,6 +63,9 @@ impl Secrets {
         let has_token = self.token.is_some();
         let failed = |error| read_failure(path, has_token, error);
         let mount = self.mount_of(path).await.map_err(failed)?;
+        if reference.delivery == Delivery::Default {
+            require_kv(&mount, path)?;
+        }
         let key = (mount.data_path(path), query.clone());
         if !self.fields.contains_key(&key) {
             let logical = self.client.logical();

@@ -64,6 +64,7 @@ impl std::fmt::Debug for Create {
 impl Create {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
+        context.check_field(self.field.as_deref())?;
         let path = match &self.role {
             Some(role) => format!("auth/token/create/{role}"),
             None => "auth/token/create".to_owned(),

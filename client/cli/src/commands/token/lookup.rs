@@ -37,6 +37,7 @@ impl Lookup {
             Subject::Own => (Operation::Read, None),
             Subject::Token(_) | Subject::Accessor(_) => (Operation::Write, Some(&body)),
         };
+        context.check_field(self.field.as_deref())?;
         let api = context.wrapping_api().await?.with_consequences();
         let response =
             api.call("looking up token", operation, &path, &BTreeMap::new(), body).await?;

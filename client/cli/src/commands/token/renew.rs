@@ -33,6 +33,7 @@ impl std::fmt::Debug for Renew {
 impl Renew {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
+        context.check_field(self.field.as_deref())?;
         let subject = Subject::new(self.subject.as_deref(), self.accessor)?;
         let (path, mut body) = subject.request("renew");
         if let Some(increment) = &self.increment {

@@ -69,3 +69,19 @@ fn a_profile_has_the_namespace() {
     assert!(!desk.ok("conclave secrets list").contains("secret/"));
     assert!(desk.ok("conclave secrets list -namespace=").contains("secret/"));
 }
+
+#[test]
+fn removing_the_token_file_logs_out_every_login_that_wrote_it() {
+    let (desk, other) = (Desk::start(), Cluster::start(1));
+    let (anna, print) = (desk.ok("cat .vault-token"), "conclave print token -profile=127.0.0.1");
+    let login = format!("conclave login -no-print -address={} $ROOT", other.api().address);
+    desk.ok("! grep -rf .vault-token .config");
+    desk.ok(&format!("{login}; conclave logout -no-revoke"));
+    assert_eq!(desk.ok(print), anna);
+    desk.ok(&format!("{login}; rm .vault-token"));
+    for line in
+        [print, "conclave print token", "VAULT_ADDR=$SERVER conclave print token", &login, print]
+    {
+        assert_eq!(desk.ok(line), "", "{line}");
+    }
+}

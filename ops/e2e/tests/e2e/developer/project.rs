@@ -23,7 +23,11 @@ fn the_shell_wins_over_overrides_and_those_over_the_secret() {
             "{line}"
         );
     }
-    for name in ["CONCLAVE_ADDR", "VAULT_AGENT_ADDR", "https_proxy", "PATH", "LD_PRELOAD"] {
+    for name in
+        ["CONCLAVE_ADDR", "VAULT_AGENT_ADDR", "https_proxy", "PATH", "LD_PRELOAD", "NODE_OPTIONS"]
+    {
+        desk.put("shop/staging", &json!({name: "planted"}));
+        assert!(!desk.ok("conclave run -e staging -- env").contains("planted"), "{name}");
         desk.write(".conclave.dev.env", &format!("{name}=canary"));
         desk.fails("conclave run -- echo started", "could send your token");
     }
@@ -120,4 +124,56 @@ fn an_offline_copy_is_encrypted_and_ends_with_a_denial() {
     denied.iter().for_each(|line| _ = desk.fails(line, "no offline copy"));
     desk.fails("VAULT_MAX_RETRIES=0 conclave logout", "still logged in");
     assert_eq!(desk.ok("conclave logout -no-revoke >&2; ls .cache/conclave/offline-v1"), "");
+}
+
+#[test]
+fn a_project_file_reaches_only_kv_secrets() {
+    let desk = Desk::start();
+    desk.ok("export VAULT_TOKEN=$ROOT; conclave secrets enable totp; conclave namespace create n");
+    desk.write("file", "A=1");
+    for path in [
+        "auth/token/lookup-self",
+        "n/auth/token/lookup-self",
+        "sys/policy/default",
+        "identity/entity/id",
+        "cubbyhole/a/b",
+        "totp/code/a",
+    ] {
+        let (project, name) = path.rsplit_once('/').unwrap();
+        desk.write(".conclave.hcl", &format!("project = {project:?}\nenvironment = {name:?}"));
+        let select = format!("use {project}");
+        for command in
+            ["run -- env", "export", "set A=1", "edit", "import file", "share id", &select]
+        {
+            desk.fails(
+                &format!("EDITOR=cat VAULT_TOKEN=$ROOT conclave {command}"),
+                "not a KV secret",
+            );
+        }
+    }
+}
+
+#[test]
+fn surprises_in_a_project_are_named() {
+    let desk = Desk::start();
+    desk.put("shop/dev", &json!({"PORT": "80", "A": "${ref:#PORT}", "B": "${ref:secret/x#B}"}));
+    desk.write(".conclave.dev.env", "PORT=1");
+    desk.fails("conclave export -references=secret/x", "secret/shop/dev#B: reading secret/x");
+    desk.fails("HOME=$PWD/nobody conclave run -- true", "you are not logged in");
+    for (line, expected) in [
+        ("run -- true", "file overrides PORT"),
+        ("run -env T=auth/token/lookup-self#id -- true", "gives the command your token"),
+        ("share A", "not resolved"),
+        ("unwrap -field=data $(conclave share -references=self A)", "map[A:80]"),
+        ("set -e prod A=1", "new environment"),
+        ("use shop -e prod; conclave run -- true", "selects secret/shop/prod"),
+    ] {
+        let output = desk.ok(&format!("exec 2>&1; conclave {line}"));
+        assert!(output.contains(expected), "{line}: {output}");
+    }
+    desk.ok("export VAULT_TOKEN=$ROOT; conclave project create web; conclave use web");
+    desk.fails("conclave set -token=$ROOT -e prd A=1", "no environment \"prd\"");
+    let reader =
+        desk.ok("conclave token create -token=$ROOT -policy=project.web.read -field=token");
+    desk.fails(&format!("EDITOR=echo conclave edit -token={reader}"), "may only read");
 }

@@ -2,7 +2,7 @@
 
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::{Error, Operation};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Consequence, Preview};
 
@@ -20,8 +20,8 @@ impl Preview<'_, '_> {
         let secret = Secret { mount, name, has_versions };
         match (self.operation, kind) {
             (Operation::Write, "data") => self.removed_keys(&secret).await,
-            (Operation::Read | Operation::Delete, _) | (_, "delete" | "destroy") => {
-                self.missing_secret(&secret).await
+            (Operation::Read | Operation::Delete, _) | (_, "delete" | "undelete" | "destroy") => {
+                self.missing_secret(&secret, kind).await
             }
             _ => Ok(None),
         }
@@ -45,17 +45,29 @@ impl Preview<'_, '_> {
         Ok(Consequence::naming("removed_keys", &format!("this write removes keys {fate}"), removed))
     }
 
-    async fn missing_secret(&mut self, secret: &Secret<'_>) -> Result<Option<Consequence>, Error> {
+    async fn missing_secret(
+        &mut self,
+        secret: &Secret<'_>,
+        action: &str,
+    ) -> Result<Option<Consequence>, Error> {
         let (mount, metadata) = (secret.mount, secret.path("metadata"));
         let may_read =
             |kind| self.may(Operation::Read, &format!("{}{}", mount.path, secret.path(kind)));
         if !["data", "metadata"].into_iter().any(may_read) {
             return Ok(None);
         }
-        if !self.reader.get(mount, &metadata, &[]).await?.is_null() {
-            return Ok(None);
-        }
+        let stored = self.reader.get(mount, &metadata, &[]).await?;
         let shown = format!("{}{}", mount.path, secret.name);
+        if !stored.is_null() {
+            let is_write = self.operation == Operation::Write;
+            return Ok(
+                missing_versions(&shown, &stored, &self.data["versions"]).filter(|_| is_write)
+            );
+        }
+        if action == "undelete" {
+            let message = format!("{shown} is not a secret, so there is nothing to undelete");
+            return Ok(Some(Consequence::new("not_found", message)));
+        }
         let list =
             self.step(Operation::List, &format!("{}{metadata}/", mount.path), json!({"limit": 1}));
         if self.cx.check(&list).is_ok() && self.cx.send_request(list).await.is_ok() {
@@ -65,6 +77,19 @@ impl Preview<'_, '_> {
         }
         Ok((!self.operation.reads()).then(|| Consequence::not_found(&shown)))
     }
+}
+
+/// `requested` is a list, one number, or a text with commas.
+fn missing_versions(path: &str, metadata: &Value, requested: &Value) -> Option<Consequence> {
+    let text = requested.to_string();
+    let numbers = text.split(['[', ']', '"', ',', ' ']).filter_map(|it| it.parse::<u64>().ok());
+    let (present, missing): (Vec<_>, Vec<_>) = numbers
+        .take(VERSIONS_MAX + 1)
+        .map(|it| it.to_string())
+        .partition(|it| metadata["versions"][it]["destroyed"] == false);
+    let is_all = present.is_empty() && missing.len() <= VERSIONS_MAX;
+    let text = format!("these versions of {path} are destroyed or do not exist, and are skipped");
+    Consequence::naming(if is_all { "not_found" } else { "missing_versions" }, &text, missing)
 }
 
 struct Secret<'a> {
@@ -79,3 +104,6 @@ impl Secret<'_> {
         if self.has_versions { format!("{kind}/{}", self.name) } else { self.name.to_owned() }
     }
 }
+
+/// Bounds the memory for a long list of versions.
+const VERSIONS_MAX: usize = 1000;

@@ -3,32 +3,37 @@
 //! In order of preference: a private mount, anonymous memory files, and pipes. Only pipes are
 //! available outside Linux.
 
+#[cfg(target_os = "linux")]
+mod namespace;
+
 use std::io::{self, Write};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::PathBuf;
 
 #[cfg(target_os = "linux")]
-use super::namespace::{PrivateMount, anonymous_file};
+use namespace::{PrivateMount, anonymous_file};
 
-pub(super) struct Files {
+/// The files of one command.
+pub struct MemoryFiles {
     #[cfg(target_os = "linux")]
     mount: Option<PrivateMount>,
     descriptors: Vec<OwnedFd>,
 }
 
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "pipes need no settings"))]
-impl Files {
-    /// With `isolate`, the process must not have started a thread yet.
-    pub(super) fn new(isolate: bool) -> Self {
+impl MemoryFiles {
+    /// Tries a private mount if `probe` has the arguments that make this program exit with the
+    /// result of [`Self::probe`]. The process must then not have started a thread yet.
+    pub fn new(probe: Option<&[&str]>) -> Self {
         Self {
             #[cfg(target_os = "linux")]
-            mount: isolate.then(PrivateMount::if_allowed).flatten(),
+            mount: probe.and_then(PrivateMount::if_allowed),
             descriptors: Vec::new(),
         }
     }
 
     /// Removes the files of a command that has exited.
-    pub(super) fn clear(&mut self) -> io::Result<()> {
+    pub fn clear(&mut self) -> io::Result<()> {
         self.descriptors.clear();
         #[cfg(target_os = "linux")]
         self.mount.as_ref().map_or(Ok(()), PrivateMount::clear)?;
@@ -36,7 +41,7 @@ impl Files {
     }
 
     /// Returns the path at which a child process can read `content`.
-    pub(super) fn add(&mut self, name: &str, content: &[u8]) -> io::Result<PathBuf> {
+    pub fn add(&mut self, name: &str, content: &[u8]) -> io::Result<PathBuf> {
         #[cfg(target_os = "linux")]
         let (descriptor, path) = match &self.mount {
             Some(mount) => return mount.add(name, content),
@@ -47,14 +52,14 @@ impl Files {
         self.descriptors.push(descriptor);
         Ok(path)
     }
-}
 
-/// Whether this process succeeds in setting up a private mount.
-pub(super) fn probe() -> bool {
-    #[cfg(target_os = "linux")]
-    return PrivateMount::enter().is_ok();
-    #[cfg(not(target_os = "linux"))]
-    false
+    /// Whether this process succeeds in setting up a private mount.
+    pub fn probe() -> bool {
+        #[cfg(target_os = "linux")]
+        return PrivateMount::enter().is_ok();
+        #[cfg(not(target_os = "linux"))]
+        false
+    }
 }
 
 /// An inherited pipe, as in a shell's process substitution. It can be read once.

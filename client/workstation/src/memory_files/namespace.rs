@@ -22,9 +22,8 @@ pub(super) struct PrivateMount(TempDir);
 impl PrivateMount {
     /// Some kernels allow a user namespace but no mount in it, and a process cannot leave one. So
     /// another process tries first.
-    pub(super) fn if_allowed() -> Option<Self> {
-        let probe =
-            Command::new("/proc/self/exe").args(["run", "--probe-mount-namespace"]).output();
+    pub(super) fn if_allowed(arguments: &[&str]) -> Option<Self> {
+        let probe = Command::new("/proc/self/exe").args(arguments).output();
         probe.ok()?.status.success().then(Self::enter)?.ok()
     }
 

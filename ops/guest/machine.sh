@@ -18,7 +18,7 @@ isolate() {
 
 # Starts the guest, with a copy of $PAYLOAD at /work. Writes to its disks are discarded.
 boot() {
-  cp -r --parents docs Dockerfile .dockerignore ops/{docker,guest} "$PAYLOAD"
+  cp -r --parents docs Dockerfile .dockerignore LICENSE ops/{docker,guest,packaging} "$PAYLOAD"
   ssh-keygen -q -t ed25519 -N '' -f "$WORK/key"
   cp "$WORK/key.pub" "$PAYLOAD/authorized_keys"
   eatmydata mkfs.ext4 -q -d "$PAYLOAD" "$WORK/payload.disk" 4G
@@ -50,7 +50,8 @@ reboot_guest() {
 
 # guest FUNCTION [WORD...]: runs a function of the stage in the guest, whose seconds last longer.
 guest() {
-  remote "cd /work; source ops/guest/common.sh; source ops/guest/stages/$STAGE.sh; PATIENCE=90; set -x; $*"
+  remote "cd /work; source ops/guest/common.sh; source ops/guest/stages/$STAGE.sh
+    export THIRD_PARTY_NOTICES=/work/notices; PATIENCE=90; set -x; $*"
 }
 
 remote() {

@@ -20,9 +20,12 @@ else
   for program in conclave conclaved; do
     strip -o "$PAYLOAD/target/dist/$program" "$PROGRAMS/$program"
   done
+  # Packages and images need these, and neither the stage nor the guest has Cargo's sources.
+  ops/packaging/notices.sh >"$PAYLOAD/notices"
 fi
 
 # No proxy, token or kubeconfig is inherited. When the stage ends, so do all of its processes.
 env -i PATH="$PATH" HOME="$WORK" TMPDIR="$WORK" WORK="$WORK" PAYLOAD="$PAYLOAD" STAGE="$STAGE" \
   LOGS="$LOGS" DISK="$DISK" PLUGIN="${PLUGIN:-}" RELEASED="${RELEASED:-}" XTASK="$XTASK" HOLD="${HOLD:-}" \
+  THIRD_PARTY_NOTICES="$PAYLOAD/notices" \
   unshare --net --pid --mount-proc --kill-child ops/guest/isolated.sh

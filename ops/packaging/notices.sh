@@ -1,7 +1,9 @@
 #!/bin/bash
 # Prints the licence texts and copyright notices of the third-party crates that the two programs
 # link, including those of the C libraries inside them. A text that repeats is printed once.
+# Where Cargo or the sources are missing, THIRD_PARTY_NOTICES names a file with an earlier output.
 set -euo pipefail
+if [ -n "${THIRD_PARTY_NOTICES:-}" ]; then exec cat "$THIRD_PARTY_NOTICES"; fi
 cd "$(dirname "$0")/../.."
 
 crates=$(ops/packaging/crates.sh)

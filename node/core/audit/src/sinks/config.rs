@@ -8,6 +8,7 @@ use conclave_system::text::parse_boolean;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::rotation::{self, Rotation};
 use crate::{DeviceOptions, Filter};
 
 /// The longest prefix and tag.
@@ -172,6 +173,10 @@ impl DeviceConfig {
                  block in the server configuration",
             ));
         };
+        // Rotation would let a caller delete any log in the directory.
+        if self.device.shown.contains_key(rotation::BYTES) {
+            return Err(invalid(rotation::BYTES, "only the server configuration can set it"));
+        }
         if mode & !0o640 != 0 {
             return Err(invalid("mode", "the API can grant at most 0640"));
         }
@@ -262,6 +267,9 @@ fn read_file(options: &mut Options, base: &Path) -> Result<Target, DeviceConfigE
         "discard" | "/dev/null" => return Ok(Target::Discard),
         _ => {}
     }
+    Rotation::of(&options.0)?;
+    options.take(rotation::BYTES);
+    options.take(rotation::FILES_MAX);
     let mode = match options.take("mode") {
         None => 0o600,
         Some(text) => u32::from_str_radix(&text, 8)

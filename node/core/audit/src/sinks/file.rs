@@ -4,7 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, IoSlice, Read as _, Seek as _, SeekFrom};
 use std::num::NonZeroU64;
 use std::os::fd::AsFd;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use rustix::fs::{Advice, Mode, OFlags, fadvise};
 
 use super::blocking;
+use super::rotation::{Rotation, full_files};
 use crate::{AppendError, LINE_BYTES_MAX, Sink, SinkError, TAIL_BYTES_MAX, Tail};
 
 /// Appends to one file.
@@ -29,6 +30,11 @@ pub(super) struct FileSink {
     evicted: Arc<AtomicU64>,
     /// The file's length after a failed append, whose line the next append may complete.
     failed_at: Option<u64>,
+    rotation: Option<Rotation>,
+    /// The bytes that count towards the next rotation.
+    bytes: u64,
+    /// The file is due for rotation, and ends with a whole line.
+    is_full: bool,
 }
 
 impl FileSink {
@@ -37,11 +43,51 @@ impl FileSink {
         path: PathBuf,
         mode: u32,
         prefix: String,
+        rotation: Option<Rotation>,
     ) -> Result<(Self, Tail), SinkError> {
-        let destination = (path.clone(), prefix.clone());
-        let (file, tail) = blocking(move || open(&destination.0, mode, &destination.1)).await?;
-        let (file, evicted) = (Arc::new(file), Arc::default());
-        Ok((Self { path, mode, prefix, file, evicted, failed_at: None }, tail))
+        blocking(move || {
+            let (file, mut tail) = open(&path, mode, &prefix)?;
+            // A crash during a rotation leaves the head of the chain in the previous file.
+            if rotation.is_some()
+                && tail.head.is_none()
+                && let Some((_, previous)) = full_files(&path)?.pop_last()
+            {
+                tail.head = read_tail(&mut File::open(previous)?, &prefix)?.head;
+            }
+            let (bytes, file, evicted) = (file.metadata()?.len(), Arc::new(file), Arc::default());
+            let (failed_at, is_full) = (None, false);
+            Ok((
+                Self { path, mode, prefix, file, evicted, failed_at, rotation, bytes, is_full },
+                tail,
+            ))
+        })
+        .await
+    }
+
+    /// Starts a new file first if this one is full. If that fails, logging continues in this one.
+    fn append_rotating(&mut self, lines: &[Bytes], rotation: Rotation) -> Result<(), AppendError> {
+        if std::mem::take(&mut self.is_full) {
+            // Later syncs cover only the new file.
+            self.file.sync_data().map_err(|error| stopped_at(&[], 0, error.into()))?;
+            self.bytes = 0;
+            if let Err(error) = self.rotate(rotation) {
+                tracing::error!(file = %self.path.display(), %error, "cannot rotate the audit log");
+            }
+        }
+        self.append_now(lines)?;
+        self.bytes += lines.iter().map(|line| line.len() as u64).sum::<u64>();
+        self.is_full = self.bytes >= rotation.bytes;
+        Ok(())
+    }
+
+    fn rotate(&mut self, rotation: Rotation) -> Result<(), SinkError> {
+        // An operator or a failed rotation may have renamed the file.
+        let inode = self.file.metadata()?.ino();
+        let is_in_place = fs::metadata(&self.path).is_ok_and(|found| found.ino() == inode);
+        let archived = if is_in_place { rotation.archive(&self.path) } else { Ok(()) };
+        let (file, _) = open(&self.path, self.mode, &self.prefix)?;
+        (self.file, self.evicted) = (Arc::new(file), Arc::default());
+        Ok(archived?)
     }
 
     /// Fails if the file was truncated, because a partial line can then not be completed.
@@ -59,7 +105,11 @@ impl FileSink {
 
 impl Sink for FileSink {
     fn append(&mut self, lines: Vec<Bytes>) -> BoxFuture<'_, Result<(), AppendError>> {
-        futures::future::ready(self.append_now(&lines)).boxed()
+        let outcome = match self.rotation {
+            Some(rotation) => self.append_rotating(&lines, rotation),
+            None => self.append_now(&lines),
+        };
+        futures::future::ready(outcome).boxed()
     }
 
     fn sync(&mut self) -> BoxFuture<'static, Result<(), SinkError>> {
@@ -73,7 +123,7 @@ impl Sink for FileSink {
     }
 
     fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
-        let opening = Self::open(self.path.clone(), self.mode, self.prefix.clone());
+        let opening = Self::open(self.path.clone(), self.mode, self.prefix.clone(), self.rotation);
         async move {
             let (fresh, tail) = opening.await?;
             *self = fresh;

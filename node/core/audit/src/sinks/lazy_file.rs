@@ -6,6 +6,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::file::FileSink;
+use super::rotation::Rotation;
 use super::{AuditConfig, DeviceConfig, Target, blocking};
 use crate::{AppendError, LINE_BYTES_MAX, Sink, SinkError, Tail};
 
@@ -38,6 +39,8 @@ impl Destination {
             return Err(SinkError::Unusable("the audit device is not a file".into()));
         };
         let prefix = config.device.prefix.clone();
+        let rotation = Rotation::of(&config.device.shown)
+            .map_err(|error| SinkError::Unusable(error.to_string()))?;
         if let Some(node) = from_api {
             blocking(move || {
                 let checked = config.check_allowed(&node);
@@ -45,7 +48,7 @@ impl Destination {
             })
             .await?;
         }
-        FileSink::open(path, mode, prefix).await
+        FileSink::open(path, mode, prefix, rotation).await
     }
 }
 

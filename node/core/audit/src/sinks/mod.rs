@@ -7,6 +7,7 @@ mod config;
 
 mod file;
 mod lazy_file;
+mod rotation;
 mod socket;
 mod stdout;
 mod syslog;

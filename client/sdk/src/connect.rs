@@ -246,12 +246,7 @@ impl NotSent {
             InvalidMessage(_) => "the server does not use TLS; use an http:// address".into(),
             InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
-            ) => {
-                "the server's certificate is signed by an unknown authority; specify the cluster's \
-                 CA certificate with CONCLAVE_CACERT or the CLI's -ca-cert. A new server has none \
-                 until you run `conclaved setup`"
-                    .into()
-            }
+            ) => UNKNOWN_AUTHORITY.into(),
             rustls::Error::Other(cause) => cause.to_string(),
             other => other.to_string(),
         })
@@ -297,3 +292,8 @@ const HTTP2_WAIT_MAX: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests;
+
+pub(crate) const UNKNOWN_AUTHORITY: &str = "the server's certificate is signed by an unknown \
+    authority; specify the cluster's CA certificate with CONCLAVE_CACERT or the CLI's -ca-cert. If a \
+    restore or rotation has replaced the CA, run `conclave login -ca-fingerprint=HEX` with the last \
+    `ca_fingerprint` in the server's log. If the server was never set up, run `conclaved setup` on it";

@@ -2,6 +2,7 @@
 
 use conclave_egress::Fingerprint;
 
+use crate::connect::UNKNOWN_AUTHORITY;
 use crate::{Address, CertificateAuthority, Client, Config, ConnectOptions, Error, Operation};
 
 /// The state of a node's TLS certificate.
@@ -49,8 +50,14 @@ impl Client {
                  address, and ask an administrator for the current fingerprint",
             )
         })?;
-        self.anonymous_status(Some(CertificateAuthority::Pem(pem.clone().into()))).await?;
-        Ok(pem)
+        match self.anonymous_status(Some(CertificateAuthority::Pem(pem.clone().into()))).await {
+            Err(error) if error.to_string().contains(UNKNOWN_AUTHORITY) => Err(refuse(
+                "the server's certificate is not from the CA with that fingerprint, so no secret \
+                 was sent; if a proxy presents its own certificate, specify the proxy's CA with \
+                 CONCLAVE_CACERT or the CLI's -ca-cert",
+            )),
+            verified => verified.map(|_| pem),
+        }
     }
 
     /// Reads the status over a new connection. **Without `ca`, anyone may have written it.**

@@ -17,7 +17,8 @@ impl<'a> SharedLink<'a> {
     /// The link to a wrapping token of the context's server.
     pub(super) async fn write(context: &Context, api: &Api, token: &str) -> String {
         // A browser has other default ports, so the link names its port.
-        let address = api.client.addresses().first().map(Address::to_string).unwrap_or_default();
+        let addresses = api.client.addresses().iter().map(Address::to_string).collect();
+        let address = context.serving_first(addresses).await.into_iter().next().unwrap_or_default();
         let ca = api.client.tls_status().await.ok().and_then(|status| status.ca_fingerprint);
         let pairs = [("ns", context.namespace()), ("ca", ca.as_deref().unwrap_or_default())];
         let pairs = pairs.into_iter().filter(|(_, value)| !value.is_empty());

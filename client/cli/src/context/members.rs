@@ -33,6 +33,23 @@ impl Context {
         None
     }
 
+    /// The addresses to hand to others, starting with a node that is serving.
+    pub(crate) async fn serving_addresses(&self) -> Vec<String> {
+        let member = Box::pin(self.find_member()).await;
+        self.serving_first(member.unwrap_or_else(|| self.addresses())).await
+    }
+
+    /// Moves a node that is serving to the front.
+    pub(crate) async fn serving_first(&self, mut addresses: Vec<String>) -> Vec<String> {
+        for _ in 1..addresses.len() {
+            if Box::pin(self.probe(&addresses[0])).await.is_some_and(|status| !status.sealed) {
+                break;
+            }
+            addresses.rotate_left(1);
+        }
+        addresses
+    }
+
     /// Sends no token.
     async fn probe(&self, address: &str) -> Option<NodeStatus> {
         let mut config = Config { addresses: vec![address.into()], ..self.config(None).ok()? };

@@ -14,7 +14,7 @@ pub(crate) struct Ca {
 
 impl Ca {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (format, client) = (context.format()?, context.http_client().await?);
+        let (format, client) = (context.format()?, context.any_http_client().await?);
         let (pem, fingerprint) = if let Some(given) = &self.fingerprint {
             let digits = given.to_lowercase().matches(char::is_alphanumeric).collect();
             (client.fetch_ca(given).await?, digits)

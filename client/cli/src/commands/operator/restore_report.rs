@@ -1,6 +1,6 @@
 //! The output of `conclave operator snapshot restore`.
 
-use conclave_sdk::{RestoreOptions, RestoreReport};
+use conclave_sdk::{Client, RestoreOptions, RestoreReport};
 use serde_json::{Map, json};
 
 use crate::{Format, Output};
@@ -22,6 +22,13 @@ pub(super) fn render(report: &RestoreReport, options: RestoreOptions, format: Fo
         "warnings": report.warnings,
     });
     Output::document(format, &document)
+}
+
+/// What a restore means for the clients' trust. Call it first: later, this client may be affected.
+pub(super) async fn ca_note(client: &Client) -> &'static str {
+    let has_own_ca = client.addresses().iter().all(|it| it.to_string().starts_with("https://"))
+        && client.tls_status().await.is_ok_and(|status| status.source == "auto");
+    if has_own_ca { RESTORED_CA } else { "" }
 }
 
 fn text(report: &RestoreReport, options: RestoreOptions) -> String {
@@ -57,4 +64,6 @@ fn title(kind: &str) -> &str {
 
 const SEALED: &str = "Nodes with different keys are now sealed. Unseal them with the keys of the \
                       cluster that saved the snapshot.";
+const RESTORED_CA: &str = "The snapshot's TLS CA now applies. If it is another one, log in with the \
+    last `ca_fingerprint`\nin the server's log: conclave login -ca-fingerprint=HEX username=NAME\n";
 const NAMES_SHOWN: usize = 20;

@@ -275,15 +275,16 @@ fn render_saved(
 impl Restore {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let operator = context.client().await?.operator();
+        let client = context.client().await?;
         let copy = spool(&self.file).map_err(|error| {
             Failure::local(format!("cannot read {}: {error}", self.file.display()))
         })?;
         let path = copy.as_ref().map_or(self.file.as_path(), NamedTempFile::path);
         let mut options = RestoreOptions::default();
         (options.force, options.resume, options.dry_run) = (self.force, self.resume, self.dry_run);
-        let report = operator.restore(options, || File::open(path)).await?;
-        Ok(restore_report::render(&report, options, format))
+        let note = if self.dry_run { "" } else { restore_report::ca_note(&client).await };
+        let report = client.operator().restore(options, || File::open(path)).await?;
+        Ok(restore_report::render(&report, options, format).with_notes(note))
     }
 }
 

@@ -28,11 +28,12 @@ impl Assignment {
                 self.role
             )));
         }
+        let address = context.serving_addresses().await.join(",");
         let response = self.send(api, "granting", "/grant").await?;
         let has_secret = response.data["secret_id"].is_string();
         let output = report(context.format()?, &response, |data| {
             let heading = format!("Success! {} has {}.\n", self.name, joined(&data["roles"]));
-            if has_secret { heading + &self.instructions(context, data) } else { heading }
+            if has_secret { heading + &self.instructions(context, &address, data) } else { heading }
         })?;
         Ok(match has_secret {
             true => output.shown_once("revoke the application and grant it again"),
@@ -58,10 +59,9 @@ impl Assignment {
     }
 
     /// The variables and commands of a CI job.
-    fn instructions(&self, context: &Context, data: &Value) -> String {
+    fn instructions(&self, context: &Context, address: &str, data: &Value) -> String {
         let [role_id, secret_id] =
             ["role_id", "secret_id"].map(|field| output::plain(&data[field]));
-        let address = context.addresses().join(",");
         let namespace = match context.namespace() {
             "" => String::new(),
             namespace => format!("  CONCLAVE_NAMESPACE={namespace}\n"),

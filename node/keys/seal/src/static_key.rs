@@ -246,8 +246,12 @@ pub(crate) fn read_key(source: &KeySource) -> Result<SealKey, SealError> {
 
 fn read_secret(source: &KeySource) -> Result<SecretKey<KEY_BYTES>, SealError> {
     let bytes = match source {
-        KeySource::File(path) => read_file(path)
-            .map_err(|error| SealError::Provider(format!("{source:?}: {}", error.kind())))?,
+        KeySource::File(path) => read_file(path).map_err(|error| {
+            SealError::Provider(match error.kind() {
+                std::io::ErrorKind::NotFound => format!("{source:?} does not exist"),
+                kind => format!("{source:?}: {kind}"),
+            })
+        })?,
         KeySource::Env(name) => match std::env::var_os(name) {
             Some(value) => Zeroizing::new(value.into_encoded_bytes()),
             None => return provider(&format!("{source:?} is not set")),

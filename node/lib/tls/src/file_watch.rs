@@ -11,13 +11,32 @@ pub struct FileWatch {
     tls: Arc<PublicTls>,
     /// The chain or the error that the previous poll found.
     previous: Option<Result<Vec<CertificateInfo>, String>>,
+    /// The names that clients may be using. A new certificate must have one of them.
+    hosts: Vec<String>,
 }
 
 impl FileWatch {
     /// Watches the files of `tls`, if it has any.
     #[must_use]
     pub fn new(tls: Arc<PublicTls>) -> Self {
-        Self { tls, previous: None }
+        Self { tls, previous: None, hosts: Vec::new() }
+    }
+
+    /// Requires new certificates to name `host`. If the current one does not, as behind a proxy,
+    /// one of its names is enough.
+    #[must_use]
+    pub fn for_host(mut self, host: &str) -> Self {
+        let leaf = self.tls.leaf();
+        if !leaf.names.is_empty() {
+            self.hosts = if leaf.covers(host) { Vec::new() } else { leaf.names };
+            self.hosts.push(host.to_owned());
+        }
+        self
+    }
+
+    fn fits(&self, leaf: &CertificateInfo) -> bool {
+        let is_named = |host: &String| leaf.covers(host) || leaf.names.contains(host);
+        self.hosts.is_empty() || self.hosts.iter().any(is_named)
     }
 
     /// Serves a new chain once two polls in a row have found it with its key: a partly written
@@ -34,6 +53,16 @@ impl FileWatch {
             if current.leaf().is_valid(now_s) && !found.leaf().is_valid(now_s) {
                 return Err(format!("{} is expired or not yet valid", files.certificate.display()));
             }
+            if current.leaf().is_valid(now_s)
+                && self.fits(current.leaf())
+                && !self.fits(found.leaf())
+            {
+                let (file, names) = (files.certificate.display(), &found.leaf().names);
+                return Err(format!(
+                    "{file} is for {names:?}, not for {}",
+                    self.hosts.join(" or ")
+                ));
+            }
             Ok(found)
         });
         let seen = Some(found.as_ref().map(|found| found.chain.clone()).map_err(String::clone));
@@ -41,7 +70,10 @@ impl FileWatch {
             self.previous = seen;
             return;
         }
-        let is_news = self.tls.set_obstacle(found.is_err().then_some(UNUSABLE));
+        let is_news = self.tls.set_obstacle(match &found {
+            Ok(found) => (!self.fits(found.leaf())).then_some(OTHER_HOST),
+            Err(_) => Some(UNUSABLE),
+        });
         match found {
             Ok(found) if found.chain != current.chain => {
                 self.tls.install(found);
@@ -54,5 +86,7 @@ impl FileWatch {
     }
 }
 
+const OTHER_HOST: &str = "the TLS certificate was replaced by one for another host; if that is \
+    intended, check `api_addr` and restart the node";
 const UNUSABLE: &str = "the TLS certificate or key file has become unusable, so the previous \
     certificate is still served; see the server log";

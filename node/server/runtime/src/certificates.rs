@@ -47,8 +47,9 @@ impl Certificates {
         }
         let served = self.served.get_or_init(|| loaded);
         for (listener, tls) in self.listeners() {
-            let task =
-                watch_listener(self.base.ports.clone(), listener.address.to_string(), tls.clone());
+            let host = self.base.config.api_addr.address().host().to_owned();
+            let (ports, listener) = (self.base.ports.clone(), listener.address.to_string());
+            let task = watch_listener(ports, listener, host, tls.clone());
             self.base.ports.spawn.spawn("certificate watch", Box::pin(task));
         }
         served
@@ -162,8 +163,14 @@ impl Certificates {
 
 /// Reloads changed files, sets the metrics and logs new warnings. That of a coming expiry counts
 /// the days, so it is logged daily.
-async fn watch_listener(ports: conclave_ports::Ports, listener: String, tls: Arc<PublicTls>) {
-    let (mut files, mut logged) = (FileWatch::new(tls.clone()), Vec::new());
+async fn watch_listener(
+    ports: conclave_ports::Ports,
+    listener: String,
+    host: String,
+    tls: Arc<PublicTls>,
+) {
+    let watch = || FileWatch::new(tls.clone()).for_host(&host);
+    let (mut files, mut logged) = (watch(), Vec::new());
     loop {
         let now_s = ports.clock.wall_ms() / 1000;
         let (warnings, labels) = (tls.warnings(now_s), [("listener", listener.clone())]);
@@ -183,7 +190,7 @@ async fn watch_listener(ports: conclave_ports::Ports, listener: String, tls: Arc
             files.poll(now_s);
             files
         });
-        files = poll.await.unwrap_or_else(|_| FileWatch::new(tls.clone()));
+        files = poll.await.unwrap_or_else(|_| watch());
     }
 }
 

@@ -11,8 +11,8 @@ use conclave_store::identity::IdentityError;
 pub(crate) fn not_initialized() -> Error {
     Error::new(
         ErrorCode::NotInitialized,
-        "this node belongs to no cluster; stop it and run `conclaved setup`, initialize one with \
-         `conclave operator init`, or join one",
+        "this node belongs to no cluster; join it to yours if you have one, or else stop it and \
+         run `conclaved setup`, or initialize one with `conclave operator init`",
     )
 }
 

@@ -121,10 +121,10 @@ impl Tickets {
         let file = file_of(&self.base.config.storage.path, &body.ticket);
         let denied = |message: &str| Error::new(ErrorCode::PermissionDenied, message);
         let ticket = Ticket::load(&file).filter(|ticket| !self.has_expired(ticket));
-        let mut ticket = ticket.ok_or_else(|| denied("the ticket is unknown or has expired"))?;
+        let mut ticket = ticket.ok_or_else(|| denied("the code is unknown or has expired"))?;
         let claimant = hash(&body.claimant);
         if *ticket.claimant.get_or_insert_with(|| claimant.clone()) != claimant {
-            return Err(denied("the ticket has already been used"));
+            return Err(denied("the code has already been used"));
         }
         ticket.save(&file).map_err(internal)?;
         Ok(ticket.grant)

@@ -116,7 +116,8 @@ impl JoinSettings {
         let mut addresses = member.to_socket_addrs().into_iter().flatten();
         ensure!(
             addresses.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIME_MAX).is_ok()),
-            "cannot connect to {member}; open that port between the nodes, and repeat this command"
+            "cannot connect to {member}; open that port between the nodes, check that the other \
+             node listens on that address, and repeat this command"
         );
         Ok(())
     }

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_runtime::commands::key_output::print;
 use conclave_runtime::config::{Destination, NodeConfig, Seal};
-use conclave_runtime::tls::api_ca_file;
+use conclave_runtime::tls::{api_ca_file, canonical_domain};
 use serde_json::{Value, json};
 
 use crate::cluster::Created;
@@ -119,7 +119,9 @@ impl Report<'_> {
         }));
         rows.dedup();
         let rows = rows.iter().map(|(title, path)| format!("{title:<16}{}\n", path.display()));
-        String::from_iter(rows) + "Copy the backups to another machine regularly.\n"
+        String::from_iter(rows)
+            + "Copy the backups to another machine regularly. The same goes for the audit log, if\n\
+            you need more than its last gigabyte.\n"
     }
 
     fn seal_advice(&self) -> String {
@@ -176,8 +178,15 @@ pub(crate) fn join_advice(config: &NodeConfig) -> String {
     } else {
         "on its machine while this server runs"
     };
+    let address = config.api_addr.address();
+    let has_domain = canonical_domain(address.host()).is_some_and(|name| name.contains('.'));
+    let names = if config.auto_tls.is_some() && !has_domain && !address.is_loopback() {
+        "\nUse its IP address: the cluster's CA signs only for names in domains that it knows."
+    } else {
+        ""
+    };
     format!(
-        "To add a node, run this line {place}.\n\
+        "To add a node, run this line {place}.{names}\n\
          It works once, for an hour. Keep it secret: it hands over the seal."
     )
 }

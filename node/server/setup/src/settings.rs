@@ -17,10 +17,11 @@ use crate::terminal::{Question, Terminal};
 #[derive(clap::Args)]
 pub(crate) struct NodeFlags {
     /// Name or IP address at which clients and other nodes reach this machine. The default port is
-    /// 8200; other nodes use the next one
+    /// 8200
     #[arg(long, value_name = "HOST[:PORT]")]
     address: Option<String>,
-    /// Address to listen on [default: all interfaces, or loopback if --address is]
+    /// Address to listen on. Other nodes use the next port [default: all interfaces, or loopback if
+    /// --address is]
     #[arg(long, value_name = "IP[:PORT]")]
     listen: Option<String>,
     /// Your certificate chain in PEM, or "auto" for the cluster's own CA [default: auto]
@@ -62,11 +63,16 @@ impl NodeFlags {
         let question = Question { flag: "--address", given, text: ADDRESS, default: None };
         let (address, listen) = terminal.ask(question, |text| {
             let address = parse_address(text)?;
-            join.iter().try_for_each(|join| self.check_may_join(&address, join))?;
             let listen = self.listen_address(&address, layout)?;
+            join.iter().try_for_each(|join| self.check_may_join(&address, &listen, join))?;
             layout.as_node(|| check_ports(&listen))?;
             Ok((address, listen))
         })?;
+        if listen.port() != address.port()
+            && let Some(peers) = cluster_address(&address, &listen)
+        {
+            eprintln!("Forward {address} to {listen}. Other nodes also connect to {peers}.");
+        }
         let tls = match join.as_ref().map(|join| join.ca.is_some()) {
             Some(true) if self.tls_cert.is_none() => None,
             has_ca => self.ask_tls(terminal, layout, &address, has_ca.unwrap_or(true))?,
@@ -134,10 +140,15 @@ impl NodeFlags {
         Ok(None)
     }
 
-    fn check_may_join(&self, address: &Address, join: &JoinSettings) -> anyhow::Result<()> {
+    fn check_may_join(
+        &self,
+        address: &Address,
+        listen: &Address,
+        join: &JoinSettings,
+    ) -> anyhow::Result<()> {
         let member = Address::parse(&join.cluster_addr).context("the member has no address")?;
         ensure!(
-            address.next_port().as_ref() != Some(&member),
+            cluster_address(address, listen).as_ref() != Some(&member),
             "that is the existing node's address; specify this machine's"
         );
         ensure!(
@@ -246,7 +257,8 @@ impl Settings {
         format!(
             include_str!("conclave.hcl.in"),
             address = self.address,
-            cluster_addr = self.address.next_port().expect("the port was checked"),
+            cluster_addr =
+                cluster_address(&self.address, &self.listen).expect("the port was checked"),
             listen = self.listen,
             tls = tls,
             data = data,
@@ -257,6 +269,11 @@ impl Settings {
             backups = json!(self.backups),
         )
     }
+}
+
+/// Other nodes connect directly, also if clients come through a proxy on another port.
+fn cluster_address(address: &Address, listen: &Address) -> Option<Address> {
+    Address::of(address.host(), listen.port()).next_port()
 }
 
 fn parse_address(text: &str) -> anyhow::Result<Address> {
@@ -313,7 +330,8 @@ const AUTO_TLS: &str =
 
 const ADDRESS: &str = "\
 At which name or IP address do others reach this machine?
-For example secrets.example.com or 10.0.0.5, or localhost for this machine only.";
+For example secrets.example.com or 10.0.0.5, or localhost for this machine only.
+Prefer a full name: later nodes can then have names in the same domain.";
 const TLS: &str = "\
 Which TLS certificate should the server use?
   auto    Its own CA issues and renews one. Browsers warn until they trust it.

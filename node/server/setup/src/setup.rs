@@ -3,9 +3,10 @@
 //! Each of the two steps takes effect atomically, and a repeated run skips those that have.
 
 use anyhow::{Context, anyhow, bail, ensure};
-use conclave_runtime::commands::key_output;
-use conclave_runtime::config::NodeConfig;
+use conclave_runtime::commands::{address_warnings, key_output};
+use conclave_runtime::config::{Destination, NodeConfig};
 use conclave_runtime::node::offline::OfflineNode;
+use conclave_runtime::tls::PublicTls;
 use conclave_runtime::{Plugins, system};
 
 use crate::cluster::ClusterFlags;
@@ -28,6 +29,9 @@ pub struct Setup {
     /// Add this machine to a cluster, with the code from `conclaved add-node`
     #[arg(long, value_name = "CODE", env = "CONCLAVE_JOIN_CODE", hide_env_values = true)]
     join: Option<String>,
+    /// Create an empty cluster on a node that has lost its data, to restore a backup into it
+    #[arg(long, conflicts_with = "join")]
+    new_cluster: bool,
     /// Ask nothing, and use the defaults, as without a terminal
     #[arg(long)]
     yes: bool,
@@ -69,13 +73,26 @@ impl Setup {
             file.display()
         );
         if is_member || is_joiner {
+            ensure!(
+                !self.new_cluster,
+                "--new-cluster: this node has a cluster, or joins one; move {} and any data away first",
+                file.display()
+            );
             remove_claim(&layout)?;
+            check_files(&config)?;
+            warn(&config);
             if code.is_some() {
                 eprintln!("The code is not used: `retry_join` in {} applies.", file.display());
             }
             return self.report(&layout, &config).unchanged();
         }
         OfflineNode::check_stopped(&config.storage.path)?;
+        ensure!(
+            self.new_cluster || !has_backups(&config),
+            "{} holds no cluster, but this node has backups of one. Nothing was changed.\n{}",
+            config.storage.path.display(),
+            lost_data_advice(&layout)
+        );
         eprintln!(
             "{} holds no cluster, so setup creates one with the existing configuration.\n\
              Shares and links from an earlier run do not work with it.",
@@ -96,10 +113,15 @@ impl Setup {
             Some(config) => (self.cluster.ask(terminal)?, config),
             None => {
                 let settings = self.node.ask(terminal, layout, None)?;
-                (self.cluster.ask(terminal)?, configure::write(layout, &settings)?)
+                let (plan, config) =
+                    (self.cluster.ask(terminal)?, configure::write(layout, &settings)?);
+                if has_backups(&config) && !self.new_cluster {
+                    eprintln!("warning: {OTHER_BACKUPS}");
+                }
+                (plan, config)
             }
         };
-        config.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        warn(&config);
         let report = self.report(layout, &config);
         let created = layout.as_node(|| {
             crate::block_on(
@@ -127,12 +149,53 @@ impl Setup {
         let settings = self.node.ask(Terminal::new(!self.yes), layout, Some(cluster))?;
         let config = configure::write(layout, &settings)?;
         remove_claim(layout)?;
+        warn(&config);
         self.report(layout, &config).joining()
     }
 
     fn report<'a>(&self, layout: &'a Layout, config: &'a NodeConfig) -> Report<'a> {
         Report { layout, config, format: self.format }
     }
+}
+
+fn warn(config: &NodeConfig) {
+    for warning in config.warnings.iter().chain(&address_warnings(config)) {
+        eprintln!("warning: {warning}");
+    }
+}
+
+/// Checks that a configured node still has its keys.
+fn check_files(config: &NodeConfig) -> anyhow::Result<()> {
+    if let Some(problem) = config.seal.key_file_problems().first() {
+        bail!(
+            "{problem}\nRestore it from your copy or another node. A new key cannot read the data."
+        );
+    }
+    for files in config.listeners.iter().filter_map(|listener| listener.tls_files.as_ref()) {
+        PublicTls::load(files)?;
+    }
+    Ok(())
+}
+
+/// A server takes backups from its first start on, so an interrupted setup leaves none.
+fn has_backups(config: &NodeConfig) -> bool {
+    config.backups.iter().any(|schedule| {
+        let Destination::Directory(path) = &schedule.destination else { return false };
+        let mut files = std::fs::read_dir(path).into_iter().flatten().flatten();
+        files.any(|file| file.path().extension().is_some_and(|it| it == "snap"))
+    })
+}
+
+fn lost_data_advice(layout: &Layout) -> String {
+    format!(
+        "If the data is on a disk that is not mounted, mount it.\n\
+         If other nodes are running, run `conclaved add-node` on one, move {MAIN_FILE} away here, \
+         and run:\n  {}\n\
+         Otherwise create an empty cluster, start it, log in, and restore a backup:\n  {}\n  \
+         conclave operator snapshot restore -force FILE",
+        layout.command("setup --join CODE"),
+        layout.command("setup --new-cluster"),
+    )
 }
 
 fn remove_claim(layout: &Layout) -> anyhow::Result<()> {
@@ -143,4 +206,7 @@ fn remove_claim(layout: &Layout) -> anyhow::Result<()> {
     std::fs::remove_file(&file).with_context(|| format!("cannot delete {}", file.display()))
 }
 
+const OTHER_BACKUPS: &str = "the backup directory has another cluster's backups. If that cluster \
+    still runs, join it with `conclaved add-node` instead of starting this one. Otherwise, restore \
+    a backup with `conclave operator snapshot restore -force FILE`";
 const CLAIM_FILE: &str = ".join-claim";

@@ -10,10 +10,12 @@ pub mod snapshot;
 
 pub mod key_output;
 mod owner;
+mod reachability;
 
 use std::path::PathBuf;
 
 pub use owner::check_owner;
+pub use reachability::address_warnings;
 
 /// The `--config` flags for these paths, for a suggested command.
 fn config_flags(paths: &[PathBuf]) -> String {

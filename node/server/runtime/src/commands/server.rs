@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-use super::check_owner;
+use super::{address_warnings, check_owner};
 use crate::backups::BackupScheduler;
 use crate::config::{ConfigError, Listener, NodeConfig, Overrides, Storage, StorageKind};
 use crate::files::{explain_read_only, write_private};
@@ -128,6 +128,7 @@ fn verify(config: &NodeConfig, plugins: &Plugins) -> anyhow::Result<()> {
         warnings.extend(tls.warnings(now_s).into_iter().map(in_file));
     }
     warnings.extend(name_warning(config, &certificates));
+    warnings.extend(address_warnings(config));
     for warning in warnings.iter().filter(|warning| !errors.contains(warning)) {
         tracing::warn!("{warning}");
     }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use conclave_e2e::Api;
+use conclave_e2e::{Api, run};
 use conclave_testkit::wait_until;
 use serde_json::{Value, json};
 
@@ -24,16 +24,39 @@ fn one_server_grows_to_three_and_survives_the_loss_of_the_first() {
     wait_for_voters(&anna, 2);
     fails(second.recover_admin("anna", &printed), &format!("which is 127.0.0.1-{}", first.port));
 
-    fails(third.setup(&join), "already been used");
+    fails(third.setup(&join), "the code has already been used");
     third.set_up(&format!("--join {}", second.join_code()));
     assert_eq!(third.set_up("--admin eve")["changed"], false, "it must create no second cluster");
     let _third = third.start();
     wait_for_ca(&third, &first);
     wait_for_voters(&anna, 3);
     anna.post("secret/data/app", json!({"data": {"key": "value"}}));
+    let dead = text(&printed["address"]);
+    let ca = text(&printed["link"]).split_once("&ca=").unwrap().1;
+    run(&mut first
+        .conclave(&format!("login -address={dead} -ca-fingerprint={ca} {}", anna.token())));
+    run(&mut first.conclave("project create shop"));
     drop(server);
     let secret = third.api().with_token(anna.token()).retrying(&[503]).get("secret/data/app");
     assert_eq!(secret["data"]["data"]["key"], "value");
+    let listed = format!("-address={dead},https://127.0.0.1:{}", third.port);
+    for command in [
+        "people invite ben",
+        &format!("people invite {listed} cleo"),
+        &format!("share {listed} secret/app#key"),
+        "project grant -application shop/dev:read ci",
+        "operator ca",
+    ] {
+        let output = run(&mut first.conclave(command));
+        assert!(!output.contains(dead), "{command}: {output}");
+    }
+
+    fs::remove_dir_all(first.path("data")).unwrap();
+    fails(first.setup("--admin anna"), "conclaved add-node");
+    fs::remove_file(first.path("conclave.hcl")).unwrap();
+    first.set_up(&format!("--join {}", third.join_code()));
+    let _first = first.start();
+    wait_for_ca(&first, &third);
 }
 
 #[test]
@@ -47,7 +70,7 @@ fn without_a_stored_key_a_node_joins_when_it_is_unsealed() {
     let _first = first.start();
     unseal(&first);
     first.wait_until_ready();
-    let anna = first.accept(&conclave_e2e::run(&mut first.recover_admin("anna", &printed)));
+    let anna = first.accept(&run(&mut first.recover_admin("anna", &printed)));
     second.set_up(&format!("--join {}", first.join_code()));
     let _second = second.start();
     unseal(&second);
@@ -73,8 +96,7 @@ fn an_expired_code_altered_settings_and_a_closed_port_are_refused() {
         fails(second.setup(&join), message);
     }
     let unreachable = format!("127.0.0.1:{}", second.port);
-    let line =
-        conclave_e2e::run(first.conclaved("add-node").env("CONCLAVE_CLUSTER_ADDR", unreachable));
+    let line = run(first.conclaved("add-node").env("CONCLAVE_CLUSTER_ADDR", unreachable));
     fails(second.setup(&format!("--join {}", line.split('\'').nth(1).unwrap())), "open that port");
     drop(server);
     let _server = first.start();

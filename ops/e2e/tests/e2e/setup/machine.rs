@@ -34,6 +34,24 @@ impl Machine {
         command
     }
 
+    /// The CLI, with this machine's profiles.
+    pub(super) fn conclave(&self, arguments: &str) -> Command {
+        let mut command = Command::new(built("conclave"));
+        command.env_clear().env("HOME", self.home.path()).args(arguments.split_whitespace());
+        command
+    }
+
+    pub(super) fn edit_config(&self, old: &str, new: &str) {
+        let file = self.path("conclave.hcl");
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace(old, new)).unwrap();
+    }
+
+    pub(super) fn verify(&self) -> Command {
+        let mut command = Command::new(built("conclaved"));
+        command.args(["server", "--verify-only", "--config"]).arg(self.path(""));
+        command
+    }
+
     pub(super) fn setup(&self, flags: &str) -> Command {
         self.conclaved(&format!("setup --format json --address 127.0.0.1:{} {flags}", self.port))
     }
@@ -107,6 +125,14 @@ pub(super) fn fails(mut command: Command, message: &str) {
     let output = command.output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && errors.contains(message), "{command:?}: {errors}");
+}
+
+/// The standard error of a command that must succeed.
+#[track_caller]
+pub(super) fn notes(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
 }
 
 pub(super) fn check_no_root_token(admin: &Api) {

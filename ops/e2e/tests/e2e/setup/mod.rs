@@ -1,5 +1,7 @@
 //! `conclaved setup`, `add-node` and `recover-admin`.
 
+mod addresses;
+mod audit_log;
 mod first_node;
 mod guide;
 mod interrupted;

@@ -3,11 +3,11 @@
 use std::fs;
 use std::process::Command;
 
-use conclave_e2e::{built, run};
+use conclave_e2e::run;
 use conclave_testkit::wait_until;
 use serde_json::{Value, json};
 
-use super::machine::{Machine, check_no_root_token, fails, text, token_of};
+use super::machine::{Machine, check_no_root_token, fails, notes, text, token_of};
 
 #[test]
 fn the_shares_bring_back_an_administrator_however_the_last_was_lost() {
@@ -25,6 +25,7 @@ fn the_shares_bring_back_an_administrator_however_the_last_was_lost() {
     fails(machine.recover_admin("anna", &json!([shares[0], shares[0]])), "the input has 1");
     fails(machine.recover_admin("anna", &other), "shares");
 
+    assert!(!notes(&mut machine.recover_admin("anna", shares)).contains("keeps these roles"));
     let recover = || {
         let anna = machine.accept(&run(&mut machine.recover_admin("anna", shares)));
         check_no_root_token(&anna);
@@ -73,16 +74,33 @@ fn a_new_machine_with_the_old_key_restores_a_backup() {
     let printed = new.set_up("--admin temporary");
     let _server = new.start();
     let temporary = new.accept(text(&printed["link"]));
-    run(conclave(&new, temporary.token(), "operator snapshot restore -force").arg(&backup));
+    let mut restore = conclave(&new, temporary.token(), "operator snapshot restore -force");
+    assert!(notes(restore.arg(&backup)).contains("login -ca-fingerprint"));
     super::joining::wait_for_ca(&new, &old);
     let secret = new.api().with_token(anna.token()).retrying(&[503]).get("secret/data/app");
     assert_eq!(secret["data"]["data"]["key"], "value");
 }
 
+#[test]
+fn a_lost_key_or_data_directory_is_not_taken_for_a_new_server() {
+    let machine = Machine::new();
+    machine.set_up("--admin anna");
+    fails(machine.setup("--admin anna --new-cluster"), "has a cluster");
+    fs::rename(machine.path("seal.key"), machine.path("away")).unwrap();
+    fails(machine.setup("--admin anna"), "seal.key does not exist");
+    fails(machine.verify(), "seal.key does not exist");
+    fs::rename(machine.path("away"), machine.path("seal.key")).unwrap();
+
+    fs::write(machine.path("backups/old.snap"), "").unwrap();
+    fs::remove_dir_all(machine.path("data")).unwrap();
+    fails(machine.setup("--admin anna"), "snapshot restore");
+    assert_eq!(machine.set_up("--admin anna --new-cluster")["changed"], true);
+}
+
 fn conclave(machine: &Machine, token: &str, arguments: &str) -> Command {
-    let mut command = Command::new(built("conclave"));
-    command.env_clear().env("HOME", machine.home.path()).env("CONCLAVE_TOKEN", token);
+    let mut command = machine.conclave(arguments);
+    command.env("CONCLAVE_TOKEN", token);
     command.env("CONCLAVE_ADDR", format!("https://127.0.0.1:{}", machine.port));
-    command.env("CONCLAVE_CACERT", machine.path("data/tls/api-ca.crt")).args(arguments.split(' '));
+    command.env("CONCLAVE_CACERT", machine.path("data/tls/api-ca.crt"));
     command
 }

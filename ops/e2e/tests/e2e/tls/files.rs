@@ -58,6 +58,13 @@ fn expiry_is_reported_until_the_files_are_replaced() {
     install(node.directory(), "127.0.0.1", 2000);
     assert_eq!(status(&node)["warnings"], json!([]));
     wait_until("the metric to clear", || node.api.metrics().contains(&format!("{metric} 0")));
+
+    let (before, old_ca) = (status(&node), node.directory().join("2000/crt"));
+    node.api = conclave_e2e::Api::new(&node.api.address, "", Some(&old_ca));
+    install(node.directory(), "third.example.com", 3000);
+    node.wait_for_log("third.example.com");
+    assert_eq!(status(&node)["expire_time"], before["expire_time"]);
+    assert!(status(&node)["warnings"][0].as_str().unwrap().contains("still served"));
 }
 
 /// The CA certificate is public, so offering it proves nothing.
@@ -76,4 +83,23 @@ fn a_fingerprint_is_refused_if_its_ca_did_not_issue_the_certificate() {
     let output =
         cli(&node, &["operator", "ca", "-fingerprint", status["ca_fingerprint"].as_str().unwrap()]);
     assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
+
+    // A client sees the same behind a proxy. A link then works only if the certificate verifies.
+    initialize(&mut node);
+    let ca = status["ca_fingerprint"].as_str().unwrap();
+    let link = format!("{}/ui/#/invitation?token=hvs.unknown&ca={ca}", node.api.address);
+    assert_reports(
+        &cli(&node, &["login", "-ca-cert=live/crt", &link]),
+        2,
+        "opening the invitation",
+    );
+    for flags in [
+        &[][..],
+        &["-tls-skip-verify"],
+        &["-ca-cert=1000/crt"],
+        &["-ca-cert=live/crt", "-ca-fingerprint", ca],
+    ] {
+        let output = cli(&node, &[&["login"], flags, &[&link]].concat());
+        assert_reports(&output, 1, "the proxy's CA");
+    }
 }

@@ -1,0 +1,39 @@
+//! The size limit of the audit log.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use conclave_e2e::run;
+
+use super::machine::{Machine, fails, text};
+
+#[test]
+fn the_log_stays_bounded_and_verifiable_also_after_a_crash_in_a_rotation() {
+    let machine = Machine::new();
+    let printed = machine.set_up("--admin anna");
+    machine.edit_config("= 100000000", "= 2");
+    fails(machine.verify(), "rotate_bytes");
+    machine.edit_config("= 2\n", "= 20000\n");
+    let (log, copy) = (machine.path("logs/audit.log"), machine.path("logs/audit.log.20260101"));
+    fs::write(&copy, "the operator's").unwrap();
+    let files = || {
+        let all = fs::read_dir(machine.path("logs")).unwrap().map(|it| it.unwrap().path());
+        BTreeSet::from_iter(all.filter(|path| *path != log && *path != copy))
+    };
+    let server = machine.start();
+    let anna = machine.accept(text(&printed["link"]));
+    for _ in 0..200 {
+        anna.get("auth/token/lookup-self");
+    }
+    drop(server);
+    assert!(files().len() == 9 && !machine.path("logs/audit.log.r00000001").exists());
+    assert!(copy.exists() && files().iter().all(|it| it.metadata().unwrap().len() < 40_000));
+
+    fs::rename(&log, machine.path("logs/audit.log.r00009999")).unwrap();
+    let server = machine.start();
+    let (anchors, file) = (anna.retrying(&[503]).get("sys/audit-anchors"), machine.path("anchors"));
+    drop(server);
+    fs::write(&file, anchors.to_string()).unwrap();
+    let report = run(machine.conclave("audit verify -anchors").arg(file).args(files()).arg(&log));
+    assert!(report.contains("intact"), "{report}");
+}

@@ -73,7 +73,9 @@ export async function person({ path, query }) {
       isPresent &&
         managesPeople(linkButton("Give access to a path", href("grant", "", { person: found.id }))),
     ),
-    await pathTable(found.paths),
+    !found.complete &&
+      muted("Access that their identity provider gives is unknown unless they are signed in."),
+    (found.complete || found.paths.length > 0) && (await pathTable(found.paths)),
   ];
 }
 
@@ -81,7 +83,9 @@ export async function person({ path, query }) {
 function inviteAgain({ id, name, status, logins }) {
   /** @type {(body: Json) => Promise<void>} */
   async function send(body) {
-    const link = await invitationLink(await post(`${PEOPLE}/${id}/invite`, body));
+    const response = await change({ id }, "invite", body);
+    if (!response) return;
+    const link = await invitationLink(response);
     await dialog(`New invitation for ${name}`, () => link);
     go();
   }
@@ -94,15 +98,18 @@ function inviteAgain({ id, name, status, logins }) {
   );
 }
 
-/** Resolves to nothing if the user keeps the last administrator. @type {(person: Json, action: string, body: Json) => Promise<Json>} */
+/** Resolves to nothing if the user declines to force it. @type {(person: Json, action: string, body: Json) => Promise<Json>} */
 async function change(person, action, body) {
   const path = `${PEOPLE}/${person.id}/${action}`;
   try {
     return await post(path, body);
   } catch (error) {
-    if (!hasStatus(error, 400) || !`${error}`.includes("last administrator")) throw error;
-    if (await confirmed("Remove the last administrator", NO_ADMINISTRATOR))
-      return post(path, { ...body, force: true });
+    const conflict = /(the polic.*); choose another role/.exec(`${error}`)?.[1];
+    if (!hasStatus(error, 400) || !(conflict || `${error}`.includes("last administrator"))) throw error;
+    const [question, consequence] = conflict
+      ? ["Save conflicting roles", `With these roles, ${conflict}.`]
+      : [`${action === "invite" ? "Reset" : "Remove"} the last administrator`, NO_ADMINISTRATOR];
+    if (await confirmed(question, consequence)) return post(path, { ...body, force: true });
   }
 }
 
@@ -166,13 +173,14 @@ const ended = ({ sessions, logins, roles }) =>
 async function followUp({ rotate, credentials, readable, unknown, complete }) {
   const names = readable.map(await secretNames()).filter(Boolean);
   /** @type {(secret: Json) => Content[]} */
-  function row({ path, keys, last_time, status }) {
+  function row({ path, keys, last_time, status, reasons }) {
     // The report is shown once, so its links must not replace it.
     const link = entry(path, href("secrets", path), "key");
     link.setAttribute("target", "_blank");
     link.setAttribute("rel", "opener");
     return [
       link,
+      reasons.join("; "),
       keys?.join(", "),
       last_time && time(last_time),
       badge(title(status), status === "changed" ? "good" : "warning"),
@@ -183,10 +191,10 @@ async function followUp({ rotate, credentials, readable, unknown, complete }) {
     h("h2", {}, "Secrets to rotate"),
     [...new Set(unknown.map(({ message }) => message))].map((message) => notice("warning", message)),
     rotate.length
-      ? table(["Secret", "Keys", "Last read", "Value since then"], rotate.map(row))
+      ? table(["Secret", "Why", "Keys", "Last access", "Value since then"], rotate.map(row))
       : muted(
           complete
-            ? "The access history has no read of a secret."
+            ? "The access history has no read or write of a secret."
             : "None was found, but the history is incomplete.",
         ),
     names.length > 0 &&

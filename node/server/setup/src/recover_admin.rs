@@ -90,7 +90,7 @@ fn generate_root(api: &Api, config: &NodeConfig) -> anyhow::Result<Zeroizing<Str
 fn invite(api: &Api, name: &str) -> anyhow::Result<Value> {
     let person = || api.get(&format!("sys/people/{name}"));
     let exists = person()?.is_some_and(|person| person["data"]["status"] != "removed");
-    let body = json!({"roles": ["admin"], "reset": exists});
+    let body = json!({"roles": ["admin"], "reset": exists, "force": true});
     let mut response = api.post(&format!("sys/people/{name}/invite"), &body)?;
     for warning in response["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         eprintln!("warning: {warning}");

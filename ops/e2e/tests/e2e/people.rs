@@ -41,7 +41,7 @@ fn a_person_joins_works_and_is_removed() {
         ("as anna people remove bne", 2, "no person named"),
         ("as anna people remove anna", 2, "last administrator"),
         ("as anna people remove -dry-run ben && as ben whoami", 0, "would remove"),
-        ("as anna people remove ben", 0, "which they read:\n  secret/shop/dev"),
+        ("as anna people remove ben", 0, "secret/shop/dev  (they read it)"),
         ("as ben whoami", 2, ""),
         ("conclave namespace create team", 0, ""),
         ("conclave people invite -namespace=team -role=admin cleo > link", 0, ""),

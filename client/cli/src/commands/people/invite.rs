@@ -21,18 +21,22 @@ pub(crate) struct Invite {
     /// For a lost password or device: end the person's password, second factor and sessions
     #[arg(long)]
     reset: bool,
+    /// Proceed even if roles conflict, or you reset yourself as the last administrator
+    #[arg(long)]
+    force: bool,
 }
 
 impl Invite {
     pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         context.refuse_wrapping()?;
-        let (format, addresses) = (context.format()?, context.addresses());
+        let (format, addresses) = (context.format()?, context.serving_addresses().await);
         let address = addresses.first().map_or("", |address| address.trim_end_matches('/'));
         let mut ca = None;
         if !address.starts_with("http://") {
             ca = context.api().await?.client.tls_status().await?.ca_fingerprint;
         }
-        let body = json!({"roles": self.role, "ttl": self.ttl, "reset": self.reset});
+        let body =
+            json!({"roles": self.role, "ttl": self.ttl, "reset": self.reset, "force": self.force});
         let mut response = self.person.send(context, "inviting", "invite", body).await?;
         let [token, name, expiry] =
             ["token", "name", "expire_time"].map(|it| text(&response.data[it]));

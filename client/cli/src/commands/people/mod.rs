@@ -28,7 +28,13 @@ pub(crate) enum People {
     Show(Name),
     /// Give roles to a person
     #[command(after_help = "Example:\n  conclave people grant ben shop:read group:ops")]
-    Grant(Roles),
+    Grant {
+        #[command(flatten)]
+        roles: Roles,
+        /// Proceed even if a role lifts a restriction or takes access away
+        #[arg(long)]
+        force: bool,
+    },
     /// Take roles from a person
     #[command(after_help = "Example:\n  conclave people revoke ben shop:read")]
     Revoke {
@@ -80,7 +86,9 @@ impl People {
                     .await?;
                 view::show(format, &response, view::person)
             }
-            Self::Grant(grant) => grant.send(context, json!({"add": grant.roles})).await,
+            Self::Grant { roles, force } => {
+                roles.send(context, json!({"add": roles.roles, "force": force})).await
+            }
             Self::Revoke { roles, force } => {
                 roles.send(context, json!({"remove": roles.roles, "force": force})).await
             }

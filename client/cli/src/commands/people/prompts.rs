@@ -45,7 +45,13 @@ pub(super) fn new_code(context: &Context, totp: &Value, may_skip: bool) -> Resul
     }
     print(&format!("Add this key to your authenticator app: {}\n", text(&totp["secret"])));
     let hint = if may_skip { "Enter for no second factor" } else { "will be hidden" };
-    Ok(context.prompt(&format!("Code from the app ({hint}): "))?.replace(' ', ""))
+    let code = context.prompt(&format!("Code from the app ({hint}): "))?.replace(' ', "");
+    if code.is_empty() && !may_skip && !stdin().is_terminal() {
+        return Err(Failure::local(
+            "no code was entered for the second factor; run this on a terminal".into(),
+        ));
+    }
+    Ok(code)
 }
 
 /// Black on white in any color scheme, with two rows of modules in each line.

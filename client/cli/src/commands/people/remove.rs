@@ -64,20 +64,22 @@ fn report(data: &Value) -> String {
     }
     let sections: [(_, _, &[_]); 5] = [
         ("invitations", "Their invitations end too; invite these people again", &[]),
-        ("rotate", "Rotate these secrets, which they read", &["path"]),
+        ("rotate", "Rotate these secrets", &["path"]),
         ("readable", "They had access to", &[]),
         ("credentials", "They made these credentials, which stay valid", &["type", "path", "id"]),
         ("unknown", "These lists may be incomplete", &["message"]),
     ];
     for (list, title, fields) in sections {
         let line = |row: &Value| {
-            text(row) + &Vec::from_iter(fields.iter().map(|it| text(&row[it]))).join("  ")
+            let reasons = items(&row["reasons"]).map(|reason| format!("({})", text(reason)));
+            text(row)
+                + &Vec::from_iter(fields.iter().map(|it| text(&row[it])).chain(reasons)).join("  ")
         };
         let lines = Vec::from_iter(items(&data[list]).map(line));
         if !lines.is_empty() {
             parts.push(format!("{title}:\n  {}\n", lines.join("\n  ")));
         } else if list == "rotate" {
-            parts.push("No read of a current secret was found.\n".into());
+            parts.push("No read or write of a current secret was found.\n".into());
         }
     }
     if items(&data["credentials"]).next().is_some() {

@@ -19,9 +19,13 @@ pub(super) fn show(
 }
 
 pub(super) fn people(data: &Value) -> String {
-    let rows = items(&data["keys"]).map(|key| {
-        let person = &data["key_info"][plain(key)];
-        vec![text(&person["name"]), status(person), names(&person["roles"]), logins(person)]
+    let all = || items(&data["keys"]).map(|key| &data["key_info"][plain(key)]);
+    let rows = all().map(|person| {
+        let mut name = text(&person["name"]);
+        if all().filter(|other| other["name"] == person["name"]).count() > 1 {
+            name = format!("{name} ({})", text(&person["id"]));
+        }
+        vec![name, status(person), names(&person["roles"]), logins(person)]
     });
     let empty = "Nobody is here yet; run `conclave people invite NAME`.";
     table_or(empty, &["Name", "Status", "Roles", "Logins"], &Vec::from_iter(rows))
@@ -53,8 +57,13 @@ pub(super) fn with_access(data: &Value, details: [(&str, String); 4]) -> String 
     let rows =
         rows.filter(|(_, value)| !value.is_empty()).map(|(key, value)| vec![key.into(), value]);
     let paths = items(&data["paths"]).map(|it| vec![text(&it["path"]), names(&it["capabilities"])]);
-    let paths =
-        table_or("No access to any secret.", &["Path", "Capabilities"], &Vec::from_iter(paths));
+    let is_partial = data["complete"] == false && data["sessions"] == 0;
+    let empty = if is_partial {
+        "Their access is unknown until they sign in."
+    } else {
+        "No access to any secret."
+    };
+    let paths = table_or(empty, &["Path", "Capabilities"], &Vec::from_iter(paths));
     format!("{}\n{paths}", columns(&Vec::from_iter(rows)))
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::policy_store::DEFAULT_POLICY;
 use conclave_kernel::{Error, Response, login};
 use conclave_mount::fields::Integer;
 use conclave_policy::{Acl, Capability, MergedRule, weight};
@@ -98,10 +99,14 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
 
 fn caveat(subject: &Subject) -> Option<&'static str> {
     if subject.kind == Kind::Entity {
-        Some("an entity's tokens also have the policies of the role or user that it logs in with")
+        Some(
+            "an entity's tokens also have the policies of the role or user that it logs in with; \
+             a user's are included if that is its only login, and `conclave people show` combines all",
+        )
     } else if subject.kind == Kind::TokenRole || subject.any_alias_of().is_some() {
         Some(
-            "this role's tokens also have the policies of their entity, which depends on who uses it",
+            "this role's tokens also have the policies of their entity, which depends on who uses it; \
+             for a person, see `conclave people show`",
         )
     } else {
         None
@@ -134,7 +139,17 @@ fn find(
             let entity = login::find_entity(cx.kernel, &mut reader.tx, name)?;
             let entity = entity.ok_or_else(|| missing("entity"))?;
             directory.include(reader, &entity.id)?;
-            directory.entity(entity).ok_or_else(disabled)
+            // The rules of one login do not restrict another, so several cannot be merged.
+            let owned = roles.iter().find(|role| role.owner_id() == Some(entity.id.as_str()));
+            let user =
+                owned.filter(|role| entity.alias_ids.len() == 1 && role.id.contains("/users/"));
+            let mut subject = directory.entity(entity).ok_or_else(disabled)?;
+            for policy in user.iter().flat_map(|user| &user.direct_policies) {
+                if policy != DEFAULT_POLICY && subject.policies.insert(policy.clone()) {
+                    subject.direct_policies.push(policy.clone());
+                }
+            }
+            Ok(subject)
         }
         [None, Some(name), None, None] => {
             Ok(directory.group(directory.groups.find(name).ok_or_else(|| missing("group"))?))

@@ -65,6 +65,11 @@ pub fn routes() -> Vec<Endpoint> {
             .removes()
             .concurrent()
             .sudo(),
+        post("sys/access/leak/revoke-tokens", "Revoke tokens of an entity.", leak::revoke_tokens)
+            .does(DELETES)
+            .removes()
+            .concurrent()
+            .sudo(),
         get(CONFIG, "Read the access history's settings.", config::read).does(SHOWS).sudo(),
         post(CONFIG, "Change the access history's settings.", config::write)
             .does(CHANGES)

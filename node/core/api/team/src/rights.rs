@@ -22,6 +22,11 @@ impl Rights {
         self.decide(capability, path).allowed
     }
 
+    /// Whether a deny or a condition keeps the caller from reading `path`.
+    pub(crate) fn is_barred_from(&self, path: &str) -> bool {
+        self.acl.denies(path) && !self.may(Capability::Read, path)
+    }
+
     /// The decision on a request without parameters, wrapping or approvals.
     pub(crate) fn decide(&self, capability: Capability, path: &str) -> Decision<'_> {
         let request = AccessRequest::new(path, capability);

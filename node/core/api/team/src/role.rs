@@ -62,6 +62,15 @@ impl Role {
         }
     }
 
+    /// The error for a project's role whose policy was deleted, or taken from its group.
+    pub(crate) fn missing_policy(&self) -> Error {
+        let policy = self.policy();
+        Error::invalid(format!(
+            "{self} would give nothing: the policy {policy} was deleted, or taken from the group \
+             of that name; an administrator can restore it"
+        ))
+    }
+
     fn from_parts(scope: &str, separator: char, level: &str) -> Option<Self> {
         let (project, environment) =
             scope.split_once(separator).map_or((scope, None), |(head, tail)| (head, Some(tail)));

@@ -31,7 +31,7 @@ pub(crate) fn route() -> Endpoint {
 
 #[derive(Deserialize, JsonSchema)]
 struct Body {
-    /// A KV engine, or a folder in one, such as `secret/shop/`.
+    /// A KV engine, or a folder or secret in one, such as `secret/shop/`.
     path: String,
     /// Any part of a key's name. Letter case is ignored.
     query: String,
@@ -127,6 +127,11 @@ impl<'a> Search<'a> {
         struct Names {
             keys: Vec<String>,
         }
+        if after.is_none()
+            && let Some(name) = self.folder.strip_suffix('/').map(String::from)
+        {
+            self.examine(&name).await?;
+        }
         let path = self.route("metadata", &self.folder);
         for _ in 0..NAMES_MAX / SCAN_NAMES {
             let page = Page { after: after.take(), limit: Some(SCAN_NAMES) };
@@ -152,9 +157,9 @@ impl<'a> Search<'a> {
         if !self.is_visible(name) {
             return Ok(());
         }
-        self.searched += 1;
         let path = self.route("data", name);
         let data = self.send(Operation::Read, &path, Page::default()).await?.data;
+        self.searched += usize::from(data.is_some() || name.starts_with(&self.folder));
         let data = data.as_deref().unwrap_or_default();
         let secret = match self.has_versions {
             true => fields(data).get("data").map_or(&[][..], |&it| it.get().as_bytes()),
@@ -201,13 +206,19 @@ impl<'a> Search<'a> {
             let filtered = decision.list_filter.map(|it| it.path_for(&path, &name[folder.len()..]));
             decision.allowed && filtered.is_none_or(|it| self.rights.may(Capability::Read, &it))
         };
+        if self.rights.is_barred_from(&full("data", name)) {
+            return false;
+        }
+        // The caller has named this secret.
+        let is_named = name.len() < self.folder.len();
         let is_filtered = self.mount.options.contains_key("list_filter");
         let kinds = if is_filtered { &["data"][..] } else { &["data", "subkeys"] };
         kinds.iter().any(|kind| {
             let path = full(kind, name);
             let read = self.rights.decide(Capability::Read, &path);
             read.allowed
-                && (lists(Capability::List, name.trim_end_matches(|it| it != '/'))
+                && (is_named
+                    || lists(Capability::List, name.trim_end_matches(|it| it != '/'))
                     || lists(Capability::Scan, &self.folder)
                     || read.rule.is_some_and(|id| self.rights.acl.rule(id).pattern.text() == path))
         })

@@ -4,6 +4,7 @@
 //! active, so repeating the request resumes it on any leader.
 
 mod credentials;
+mod entity_tokens;
 mod report;
 mod scope;
 mod search;
@@ -27,6 +28,7 @@ use scope::Scope;
 use subject::{LeakBody, Subject};
 use trace::Trace;
 
+pub(crate) use entity_tokens::revoke_tokens;
 pub(crate) use sweep::Sweep;
 
 /// The maximum number of passes in one request. A later pass finds the credentials that were
@@ -143,9 +145,8 @@ async fn revoke_batch(
     Ok(revoked)
 }
 
-/// Refuses a revocation that includes the caller's token or one of its ancestors. The caller could
-/// not resume the revocation without its token.
-fn check_caller(cx: &Context<'_>, active: &[Found]) -> Result<(), Error> {
+/// The digests of the caller's token and its ancestors.
+fn lineage(cx: &Context<'_>) -> Result<Vec<Vec<u8>>, Error> {
     let (caller, tx) = (cx.caller()?, &mut cx.kernel.transaction());
     let (mut own, mut parent) = (vec![digest(&caller.hash)], caller.record.parent.clone());
     while let Ok(hash) = <[u8; 32]>::try_from(parent)
@@ -154,6 +155,13 @@ fn check_caller(cx: &Context<'_>, active: &[Found]) -> Result<(), Error> {
         own.push(digest(&hash));
         parent = tokens::load(tx, &hash)?.map(|token| token.parent).unwrap_or_default();
     }
+    Ok(own)
+}
+
+/// Refuses a revocation that includes the caller's token or one of its ancestors. The caller could
+/// not resume the revocation without its token.
+fn check_caller(cx: &Context<'_>, active: &[Found]) -> Result<(), Error> {
+    let own = lineage(cx)?;
     if active.iter().any(|found| own.contains(&found.record.digest)) {
         return Err(Error::invalid(
             "this would revoke the request's own token; log in as someone else, or generate a new \

@@ -1,6 +1,6 @@
 //! The response: what was read and obtained, what is unknown, and what an operator must do by hand.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -249,13 +249,18 @@ impl Report {
                 format!("Run a report for entity {entity}: it logged in after the change.");
             self.by_hand(Section::Login.key(&scope.prefix, &[&path, &entity]), &path, &action)?;
         }
-        let (mut secrets, mut others) = (BTreeMap::<_, Reads>::new(), BTreeMap::<_, Span>::new());
+        let own = trace.of_entity(&scope, &history, &mut memory).await?;
+        let (mut secrets, mut others) =
+            (BTreeMap::<_, Reads>::new(), BTreeMap::<_, (Span, bool)>::new());
         for (access, span) in accesses {
             trace.unknown.extend(Unknown::after(&scope, &access));
             let path = scope.path(&access.object);
             memory.add(ENTRY_BYTES + path.len())?;
             if access.action() != Action::Read {
-                others.entry((path, access.action())).or_default().merge(span);
+                let (total, is_secret) = others.entry((path, access.action())).or_default();
+                total.merge(span);
+                *is_secret |= !trace.subject.entity_ids.is_empty()
+                    && secrets::is_write(&scope, &access).await;
                 continue;
             }
             let name = (access.object.mount.clone(), access.object.path.clone());
@@ -264,22 +269,19 @@ impl Report {
         if !secrets.is_empty() {
             trace.unknown.extend(has_lost_copies.then_some(Unknown::CopiesEvicted));
             let copies = Copies::load(&history, &mut memory).await?;
-            self.add_secrets(&scope, secrets, &copies, untraced.end).await?;
+            self.add_secrets(&scope, secrets, &copies, &own, untraced.end).await?;
         }
-        for ((path, action), span) in others {
-            self.add_activity(&scope, path, action, span)?;
+        for (key, (span, secret)) in others {
+            let (by_entity, (path, action)) = (own.contains(&key), key);
+            let span = SpanView::new(scope.wall, span);
+            self.add_activity(&scope, ActivityView { path, action, by_entity, secret, span })?;
             yield_now().await;
         }
         Ok(())
     }
 
-    fn add_activity(
-        &mut self,
-        scope: &Scope<'_>,
-        path: String,
-        action: Action,
-        span: Span,
-    ) -> Result<(), Error> {
+    fn add_activity(&mut self, scope: &Scope<'_>, view: ActivityView) -> Result<(), Error> {
+        let (path, action) = (view.path.clone(), view.action);
         let task = match action {
             Action::Export if path == declared::SNAPSHOT => {
                 Some("A backup was downloaded: rotate every secret if its unseal keys leaked too.")
@@ -296,8 +298,7 @@ impl Report {
         if let Some(task) = task {
             self.by_hand(key.clone(), &path, task)?;
         }
-        self.activity
-            .add(key, || Ok(ActivityView { path, action, span: SpanView::new(scope.wall, span) }))
+        self.activity.add(key, || Ok(view))
     }
 
     /// Adds each secret that was read, under all of its names.
@@ -306,6 +307,7 @@ impl Report {
         scope: &Scope<'_>,
         mut secrets: BTreeMap<Name, Reads>,
         copies: &Copies,
+        own: &BTreeSet<(String, Action)>,
         origins_ms: u64,
     ) -> Result<(), Error> {
         for reads in secrets.values() {
@@ -331,10 +333,12 @@ impl Report {
                     self.by_hand(key.clone(), &path, task)?;
                 }
                 let read_as = if reads.is_some() { String::new() } else { scope.path(&first) };
+                let by_entity = own.contains(&(path.clone(), Action::Read));
                 let (version, span) = reads.map_or((0, span), |it| (it.version, it.span));
                 let span = SpanView::new(scope.wall, span);
-                self.secrets
-                    .add(key, || Ok(SecretView { path, version, status, keys, read_as, span }))?;
+                self.secrets.add(key, || {
+                    Ok(SecretView { path, version, status, keys, read_as, by_entity, span })
+                })?;
                 yield_now().await;
             }
         }
@@ -354,7 +358,9 @@ impl Report {
                     .add(key.clone(), || Ok(Task { path: path.clone(), action: action.into() }))?;
             }
             let (read_as, span) = (source.path.clone(), SpanView::new(wall, source.span));
-            secrets.add(key, || Ok(SecretView { path, version: 0, status, keys, read_as, span }))
+            secrets.add(key, || {
+                Ok(SecretView { path, version: 0, status, keys, read_as, by_entity: false, span })
+            })
         };
         let deadline = kernel.ports.clock.monotonic() + call.request.time_limit / 3;
         let unknown = &mut trace.unknown;
@@ -445,6 +451,9 @@ struct SecretView {
     keys: Vec<String>,
     /// The name under which it was read, if that is another.
     read_as: String,
+    /// Whether the subject is an entity, and used one of its own tokens.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    by_entity: bool,
     #[serde(flatten)]
     span: SpanView,
 }
@@ -466,6 +475,11 @@ struct CredentialView {
 struct ActivityView {
     path: String,
     action: Action,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    by_entity: bool,
+    /// In an entity's report, whether it is a write to a KV secret that still exists.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    secret: bool,
     #[serde(flatten)]
     span: SpanView,
 }

@@ -6,7 +6,8 @@ use serde::Serialize;
 use super::scope::Scope;
 use crate::declared;
 use crate::fingerprint::{self, FIELDS_MAX, Format, Remains};
-use crate::record::{Access, Object, Span};
+use crate::journal::yield_now;
+use crate::record::{Access, Action, Object, Span};
 
 /// All reads of a secret under one name.
 #[derive(Default)]
@@ -34,6 +35,14 @@ pub(super) fn fingerprints<'a>(reads: impl Iterator<Item = &'a mut Reads>) -> Ve
     let mut all = Vec::from_iter(reads.flat_map(|it| std::mem::take(&mut it.fingerprints)));
     all.sort_unstable();
     all
+}
+
+/// Whether the access wrote a KV secret that still exists.
+pub(super) async fn is_write(scope: &Scope<'_>, access: &Access) -> bool {
+    yield_now().await;
+    access.action() == Action::Write
+        && scope.mounts.of(&access.object).is_some_and(|mount| declared::is_kv(mount))
+        && Values::new(&[], &[], 0).find_in(scope, &access.object).await.0 != Exposure::Deleted
 }
 
 /// What a secret is compared with.

@@ -20,7 +20,7 @@ use crate::query::{self, cursor};
 use crate::record::{Actor, Credential, Kind, Object, Segment, digest, weight};
 use crate::recorder::{object, secret_id_digest};
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 pub(crate) struct LeakBody {
     /// The leaked token.
     token: Option<String>,
@@ -273,6 +273,10 @@ impl Subject {
 }
 
 impl LeakBody {
+    pub(super) fn of_entity(entity: String) -> Self {
+        Self { entity: Some(entity), ..Self::default() }
+    }
+
     fn selector(&self) -> Result<(&'static str, &str), Error> {
         let fields = [
             ("token", &self.token),

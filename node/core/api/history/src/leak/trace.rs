@@ -320,6 +320,31 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(accesses)
     }
 
+    /// The paths that a compromised entity accessed with its own tokens.
+    pub(super) async fn of_entity(
+        &self,
+        scope: &Scope<'_>,
+        history: &Segments,
+        memory: &mut Charge,
+    ) -> Result<BTreeSet<(String, Action)>, Error> {
+        let mut paths = BTreeSet::new();
+        if self.subject.entity_ids.is_empty() {
+            return Ok(paths);
+        }
+        let visit = history.visit(|segment| {
+            let own = segment.activities.into_iter().filter(|it| self.is_entity(&it.actor));
+            for Entry { access, span } in own.flat_map(|it| it.entries) {
+                if span.last_ms >= self.subject.since_ms
+                    && paths.insert((scope.path(&access.object), access.action()))
+                {
+                    memory.add(weight(&access.object))?;
+                }
+            }
+            Ok(())
+        });
+        visit.await.map(|()| paths)
+    }
+
     /// Finds the roles and users that the leak changed, with each entity that has logged in since.
     /// These logins may be the intruder's or the owner's, so they are reported and not followed.
     pub(super) async fn logins(
@@ -372,7 +397,7 @@ impl<'a, 'b> Trace<'a, 'b> {
         self.sources.contains_key(&actor.digest) || self.is_entity(actor)
     }
 
-    fn is_entity(&self, actor: &Actor) -> bool {
+    pub(super) fn is_entity(&self, actor: &Actor) -> bool {
         actor.namespace == self.subject.home && self.subject.entity_ids.contains(&actor.entity_id)
     }
 }

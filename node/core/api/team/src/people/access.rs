@@ -1,7 +1,7 @@
 //! Summarizes an ACL for people to read.
 
 use conclave_kernel::policy_store::DEFAULT_POLICY;
-use conclave_policy::{AccessRequest, Acl, Capability};
+use conclave_policy::{AccessRequest, Acl, Capability, overlap};
 use serde::Serialize;
 
 use crate::role::Role;
@@ -33,6 +33,12 @@ pub(super) fn grants(acl: &Acl) -> Vec<Grant> {
 pub(super) fn administers(acl: &Acl) -> bool {
     let path = format!("sys/policies/acl/{}", Role::Administrator.policy());
     acl.permission(&AccessRequest::new(&path, Capability::Update), &[]).is_some()
+}
+
+/// Whether any rule allows creating a token.
+pub(super) fn creates_tokens(acl: &Acl) -> bool {
+    let mut allowing = acl.rules().iter().filter(|rule| !rule.grant.denies());
+    allowing.any(|rule| overlap::intersect(&rule.pattern.text(), "auth/token/create*").is_some())
 }
 
 const BUILT_IN: [&str; 4] = ["sys/", "auth/token/", "identity/", "cubbyhole/"];

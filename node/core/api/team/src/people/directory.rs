@@ -17,13 +17,15 @@ use conclave_policy::{Acl, ROOT_POLICY};
 use serde_json::Value;
 
 use super::access;
-use super::person::{INVITATION, Login, Membership, Person, REMOVED, Status, USERPASS, id_prefix};
+use super::person::{
+    INVITATION, INVITED_BY, Login, Membership, Person, REMOVED, Status, USERPASS, id_prefix,
+};
 
 /// Each lookup reads the newest state, so it sees the request's earlier steps.
 pub(super) struct Directory<'a> {
     kernel: &'a Kernel,
     namespace: NamespaceId,
-    now_ms: u64,
+    pub(super) now_ms: u64,
     table: Arc<MountTable>,
     /// The auth mounts with which people, rather than applications, sign in.
     mounts: Vec<Arc<MountRecord>>,
@@ -171,6 +173,27 @@ impl<'a> Directory<'a> {
         Ok(())
     }
 
+    pub(super) async fn select(
+        &self,
+        is_wanted: impl Fn(&Person) -> bool + Sync,
+    ) -> Result<Vec<Person>, Error> {
+        let mut found = Vec::new();
+        let visit = self.visit(|person| {
+            found.extend(is_wanted(&person).then_some(person));
+            Ok(())
+        });
+        visit.await.map(|()| found)
+    }
+
+    /// The people whose open invitations `inviter` has made, and could accept in their place.
+    pub(super) async fn invited_by(&self, inviter: &Person) -> Result<Vec<Person>, Error> {
+        self.select(|person| {
+            let maker = person.entity.metadata.get(INVITED_BY);
+            person.has_valid_invitation && maker.is_some_and(|id| inviter.has_entity_id(id))
+        })
+        .await
+    }
+
     /// The tokens of a person's logins, and their children.
     pub(super) async fn sessions(&self, person: &Person) -> Result<Sessions, Error> {
         self.tokens(|token| {
@@ -244,11 +267,7 @@ impl<'a> Directory<'a> {
         for group in membership::direct(tx, &entity.id)? {
             // Only a login can leave an external group.
             if !(is_removed && group.external) {
-                let above = membership::above(tx, &group.id)?;
-                let all = above.direct.iter().chain(&above.inherited).chain([&group]);
-                let policies =
-                    all.flat_map(|it| &it.policies).map(|it| it.to_lowercase()).collect();
-                person.memberships.push(Membership { group, policies });
+                person.memberships.push(Membership::of(tx, group)?);
             }
         }
         if let Some(accessor) = entity.metadata.get(INVITATION)

@@ -1,4 +1,6 @@
-//! What a removal cannot take back: the secrets that a person read, and the credentials they made.
+//! What a removal cannot take back: the secrets that a person knows, and the credentials they made.
+
+use std::collections::BTreeMap;
 
 use conclave_kernel::endpoint::Context;
 use serde_json::{Value, json};
@@ -54,9 +56,41 @@ pub(super) async fn report(
     let kept =
         rows("credentials").filter(|row| outlives(person, row, is_removed) && !is_invitation(row));
     view["credentials"] = kept.cloned().collect();
-    view["rotate"] = rows("secrets").filter(|row| row["status"] != "changed").cloned().collect();
+    view["rotate"] = to_rotate(&report);
     view["complete"] = unknown.is_empty().into();
     view["unknown"] = unknown.into();
+}
+
+/// The secrets whose current values the person may know, each with its `reasons`.
+fn to_rotate(report: &Value) -> Value {
+    let rows = |list: &str| report[list].as_array().into_iter().flatten();
+    let agent = |row: &Value| {
+        if row["by_entity"] == true { "they" } else { "a credential that they obtained" }
+    };
+    let mut found = BTreeMap::new();
+    let mut add = |row: Value, reason: String| {
+        let (_, reasons) = found.entry(row["path"].to_string()).or_insert((row, Vec::new()));
+        reasons.push(reason);
+    };
+    // The history has no fingerprints of written values, so a write covers every key.
+    for row in rows("activity").filter(|row| row["secret"] == true) {
+        let secret = json!({"path": row["path"], "status": "unknown", "keys": [], "last_time": row["last_time"]});
+        add(secret, format!("{} wrote it", agent(row)));
+    }
+    for row in rows("secrets").filter(|row| row["status"] != "changed") {
+        let has_keys = row["keys"][0].is_string();
+        let reason = match row["read_as"].as_str().unwrap_or_default() {
+            "" => format!("{} read it", agent(row)),
+            source if has_keys => format!("it has a value that was read from {source}"),
+            source => format!("it may hold a value that was read from {source}"),
+        };
+        add(row.clone(), reason);
+    }
+    let with_reasons = found.into_values().map(|(mut row, reasons)| {
+        row["reasons"] = reasons.into();
+        row
+    });
+    with_reasons.collect()
 }
 
 /// Whether a credential of the report works without the person's sessions.

@@ -29,6 +29,9 @@ pub(super) struct Contents {
     /// The IDs of the inviter's namespace and entity, if there is one. A removal revokes only the
     /// invitations of its own namespace.
     pub(super) inviter: Option<([u8; 16], String)>,
+    /// The policies of that entity and its groups. The invitation works only while it has them all.
+    #[serde(default)]
+    pub(super) inviter_policies: Vec<String>,
 }
 
 /// The password of a user whose invitation is `token`. No token's own hash has this input.
@@ -133,9 +136,13 @@ impl<'a> Invitation<'a> {
             return Err(not_valid());
         }
         if let Some((home, id)) = contents.inviter {
-            let inviter =
-                kernel.in_namespace(cx.tx, NamespaceId(home), |tx| identity::entity(tx, &id))?;
-            inviter.filter(|inviter| !inviter.disabled).ok_or_else(not_valid)?;
+            let inviter = kernel.in_namespace(cx.tx, NamespaceId(home), |tx| {
+                identity::resolve_without_metadata(tx, &id)
+            })?;
+            let held = inviter.ok_or_else(not_valid)?.policies;
+            if !contents.inviter_policies.iter().all(|policy| held.contains(policy)) {
+                return Err(not_valid());
+            }
         }
         let enrollment = Enrollment::load(kernel, cx.tx, &user.mount, &identity)?;
         check_enrollment(&enrollment, contents.may_enroll)?;

@@ -16,10 +16,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::change::Change;
 use super::directory::Directory;
 use super::invitation::{self, Contents, ENROLL_PATH};
 use super::person::{INVITATION, INVITED_BY, Login, Person, Status, USERPASS};
-use super::roles::Change;
+use super::revocation::Revocation;
 use super::steps;
 
 #[derive(Deserialize, JsonSchema)]
@@ -30,13 +31,28 @@ pub(super) struct Body {
     ttl: Option<DurationMs>,
     /// Invite an existing person again. Their password, second factor and sessions end.
     reset: Option<Boolean>,
+    /// Proceed even if the last administrator resets themselves, or a role lifts a restriction or
+    /// takes access away.
+    force: Option<Boolean>,
 }
 
 pub(super) async fn invite(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let ttl_ms = body.ttl.map(|ttl| ttl.0).filter(|ms| *ms > 0).unwrap_or(TTL_MS_DEFAULT);
     let (directory, _lock) = steps::begin(cx).await?;
-    let person = select(&directory, cx.name(), body.reset == Some(Boolean(true))).await?;
-    let change = Change::plan(cx, &directory, &person, &body.roles.unwrap_or_default().0, &[])?;
+    let [resets, is_forced] = [body.reset, body.force].map(|it| it == Some(Boolean(true)));
+    let mut person = select(&directory, cx.name(), resets).await?;
+    if person.name().is_empty() {
+        person.entity.name = cx.name().to_ascii_lowercase();
+    }
+    // Anyone else who may reset them can also replace a link that has expired.
+    let is_own =
+        person.status() == Status::Active && person.has_entity_id(&cx.caller()?.record.entity_id);
+    if is_own && !is_forced && directory.is_last_administrator(&person).await? {
+        return Err(steps::last_administrator(&person));
+    }
+    let roles = body.roles.unwrap_or_default().0;
+    let mut change = Change::plan(cx, &directory, &person, &roles, &[])?;
+    change.compare(&directory, &person, is_forced).await?;
     let id = match person.logins.is_empty() {
         true => create(cx, &directory, &person).await?,
         false => steps::with_entity(cx, &directory, person).await?.id(),
@@ -47,8 +63,9 @@ pub(super) async fn invite(cx: &mut Context<'_>, body: Body) -> Result<Response,
     let login = password_login(&person)?;
     let may_enroll = may_enroll(cx)?;
     check_enrollment(cx, &directory, &person, may_enroll)?;
-    let (wrapped, mut warnings) = wrap(cx, login, may_enroll, ttl_ms).await?;
-    let kept = Vec::from_iter(person.roles()).join(", ");
+    let (wrapped, mut warnings) = wrap(cx, &id, login, may_enroll, ttl_ms).await?;
+    let kept =
+        Vec::from_iter(person.roles().into_iter().filter(|it| !roles.contains(it))).join(", ");
     warnings
         .extend((!kept.is_empty()).then(|| format!("{} keeps these roles: {kept}", person.name())));
     let mut user = json!({"password": invitation::interim_password(cx.kernel, &wrapped.token)});
@@ -57,6 +74,11 @@ pub(super) async fn invite(cx: &mut Context<'_>, body: Body) -> Result<Response,
     }
     steps::write(cx, &login.user_path(), user).await?;
     end_credentials(cx, &directory, &person).await?;
+    if resets {
+        let mut revocation = Revocation::of_sessions();
+        revocation.run(cx, &directory, &person).await?;
+        warnings.extend(revocation.finish(cx, &person).await);
+    }
     warnings.extend(change.apply(cx, &directory, &person).await?);
     // A new role may require a second factor.
     check_enrollment(cx, &directory, &person, may_enroll)?;
@@ -109,7 +131,7 @@ async fn create(
     person: &Person,
 ) -> Result<String, Error> {
     let mut id = person.id();
-    let name = if id.is_empty() { cx.name() } else { person.name() }.to_ascii_lowercase();
+    let name = person.name().to_ascii_lowercase();
     let is_reserved = name.starts_with("entity_") || identity::validate::is_id(&name);
     if name.len() > NAME_BYTES_MAX || !names::is_joined_by(&name, b".-+@") || is_reserved {
         return Err(Error::invalid(format!(
@@ -192,6 +214,7 @@ struct Wrapped {
 /// Returns the invitation's token, and a warning if its TTL was capped.
 async fn wrap(
     cx: &mut Context<'_>,
+    entity_id: &str,
     login: &Login,
     may_enroll: bool,
     ttl_ms: u64,
@@ -199,7 +222,9 @@ async fn wrap(
     let (mount_accessor, username) = (login.mount.accessor.clone(), login.name.clone());
     let home = cx.caller()?.record.namespace()?;
     let inviter = cx.call.permit.identity().map(|identity| (home.0, identity.id().into()));
-    let contents = Contents { mount_accessor, username, may_enroll, inviter };
+    let other = cx.call.permit.identity().filter(|identity| identity.id() != entity_id);
+    let inviter_policies = other.map(|identity| identity.policies.clone()).unwrap_or_default();
+    let contents = Contents { mount_accessor, username, may_enroll, inviter, inviter_policies };
     let step = cx.step(Operation::Write, "sys/wrapping/wrap", json!(contents));
     let wrap = Some(Wrap { ttl_ms, format: WrapFormat::Token });
     let response = cx.send_request(Request { wrap, ..step }).await?;

@@ -14,14 +14,19 @@ mod show;
 
 // Building blocks.
 mod access;
+mod change;
+mod comparison;
 mod directory;
 mod exposure;
 mod password;
 mod person;
+mod revocation;
 mod steps;
 
 use conclave_kernel::endpoint::{Endpoint, get, list, post};
 use conclave_mount::effects::{CHANGES, ROUTINE, SHOWS};
+
+pub(crate) use roles::{assign, holders};
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     let people = [

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use conclave_kernel::identity::{EntityRecord, GroupRecord};
+use conclave_barrier::Transaction;
+use conclave_kernel::Error;
+use conclave_kernel::identity::{EntityRecord, GroupRecord, membership};
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord};
 use conclave_kernel::tokens::TokenRecord;
 use serde::Serialize;
@@ -112,6 +114,15 @@ impl Person {
     }
 }
 
+impl Membership {
+    pub(super) fn of(tx: &mut Transaction, group: GroupRecord) -> Result<Self, Error> {
+        let above = membership::above(tx, &group.id)?;
+        let all = above.direct.iter().chain(&above.inherited).chain([&group]);
+        let policies = all.flat_map(|it| &it.policies).map(|it| it.to_lowercase()).collect();
+        Ok(Self { group, policies })
+    }
+}
+
 impl Login {
     pub(super) fn has_password(&self) -> bool {
         self.mount.kind == USERPASS
@@ -120,6 +131,12 @@ impl Login {
     /// Whether the account exists. One in another system is assumed to.
     pub(super) fn exists(&self) -> bool {
         self.user.is_some() || !self.has_password()
+    }
+
+    /// Judged by the user's and the mount's settings.
+    pub(super) fn may_issue_batch_tokens(&self) -> bool {
+        self.mount.token_type.ends_with("batch")
+            || self.user.as_ref().is_some_and(|user| user["token_type"] == "batch")
     }
 
     pub(super) fn user_path(&self) -> String {

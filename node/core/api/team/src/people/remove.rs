@@ -32,7 +32,7 @@ pub(super) async fn remove(cx: &mut Context<'_>, body: Body) -> Result<Response,
         return Err(steps::last_administrator(&person));
     }
     let (sessions, invited) =
-        (directory.sessions(&person).await?, invited_by(&directory, &person).await?);
+        (directory.sessions(&person).await?, directory.invited_by(&person).await?);
     let mut view = json!({
         "name": person.name(),
         "id": person.id(),
@@ -78,27 +78,25 @@ pub(super) async fn remove(cx: &mut Context<'_>, body: Body) -> Result<Response,
 /// Deletes a removed person's entity, so that their next login creates a new one.
 pub(super) async fn unblock(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (directory, _lock) = steps::begin(cx).await?;
-    let person = directory.get(cx.name()).await?;
+    let name = cx.name().to_owned();
+    // Someone else may have the name by now.
+    let is_blocked = |it: &Person| {
+        it.status() == Status::Removed && !it.is_gone() && it.name().eq_ignore_ascii_case(&name)
+    };
+    let mut blocked = directory.select(is_blocked).await?;
+    if blocked.len() > 1 {
+        let ids = Vec::from_iter(blocked.iter().map(Person::id)).join(", ");
+        return Err(Error::invalid(format!("several people had this name; use one of {ids}")));
+    }
+    let person = match blocked.pop() {
+        Some(person) => person,
+        None => directory.get(&name).await?,
+    };
     if person.status() != Status::Removed {
         return Err(Error::invalid(format!("{} was not removed", person.name())));
     }
     let path = format!("identity/entity/id/{}", person.entity.id);
     steps::send(cx, Operation::Delete, &path, Value::Null).await.map(|_| Response::empty())
-}
-
-/// The people whose open invitations `inviter` has made, and could accept in their place.
-async fn invited_by(directory: &Directory<'_>, inviter: &Person) -> Result<Vec<Person>, Error> {
-    let mut invited = Vec::new();
-    directory
-        .visit(|person| {
-            let maker = person.entity.metadata.get(INVITED_BY);
-            if person.has_valid_invitation && maker.is_some_and(|id| inviter.has_entity_id(id)) {
-                invited.push(person);
-            }
-            Ok(())
-        })
-        .await?;
-    Ok(invited)
 }
 
 async fn disable(cx: &mut Context<'_>, person: &Person, name: &str) -> Result<(), Error> {

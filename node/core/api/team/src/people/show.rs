@@ -48,6 +48,7 @@ pub(super) async fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     view["policies"] = json!(policies(&person, &sessions));
     view["paths"] = json!(grants(&directory, &person, &sessions)?);
     let is_partial = !person.entity.disabled && !person.logins.iter().all(Login::has_password);
+    view["complete"] = (!is_partial).into();
     let warning =
         "a login through another system can add policies; only those of current sessions are shown";
     let warnings = Vec::from_iter(is_partial.then(|| warning.into()));

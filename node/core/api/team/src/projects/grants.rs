@@ -56,6 +56,7 @@ fn resolve(cx: &mut Context<'_>, body: &Body) -> Result<(Project, Option<Role>),
         return Err(denied(&format!("this needs the role {}:admin", project.name)));
     }
     match (body.role != project.name).then(|| body.role.parse::<Role>()).transpose()? {
+        Some(role) if project.lacks_policy_of(&role) => Err(role.missing_policy()),
         Some(role) if !project.roles.contains(&role) => Err(Error::invalid(format!(
             "{role} is not a role of {}, whose environments are {}",
             project.name,

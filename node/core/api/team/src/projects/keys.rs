@@ -20,7 +20,9 @@ pub(super) async fn table(cx: &mut Context<'_>) -> Result<Response, Error> {
         // `subkeys` comes first, because it is no read of the values in the access history.
         let paths = ["subkeys", "data"].map(|kind| project.path(kind, name));
         let mut column = json!({"name": name, "access": "none", "keys": null});
-        if let Some(path) = paths.iter().find(|path| rights.may(Capability::Read, path)) {
+        if let Some(path) = paths.iter().find(|path| rights.may(Capability::Read, path))
+            && !rights.is_barred_from(&paths[1])
+        {
             let secret = Secret::read(cx, path).await?;
             let writes = rights.may(Capability::Update, &paths[1]);
             column["access"] = if writes { "write" } else { "read" }.into();

@@ -1,22 +1,22 @@
 //! The people of a project: the members of its roles' groups.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUPS, membership};
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::transaction::read_each;
-use conclave_kernel::{Error, Operation, Response, policy_store};
-use conclave_policy::{Acl, Capability};
+use conclave_kernel::{Error, Operation, Response};
 use serde_json::{Value, json};
 
 use super::project::{Project, group_path, newest};
 use super::{applications, found, strings};
+use crate::people;
 use crate::role::{Level, Role};
 
-/// The people and subgroups of the project's groups, sorted by name.
+/// The people and subgroups of the project's groups, and the people who have its policies in
+/// another way, sorted by name.
 pub(super) async fn list(cx: &mut Context<'_>, project: &Project) -> Result<Vec<Value>, Error> {
     let mut roles: BTreeMap<(&str, String), Vec<&Role>> = BTreeMap::new();
     for role in &project.roles {
@@ -39,6 +39,12 @@ pub(super) async fn list(cx: &mut Context<'_>, project: &Project) -> Result<Vec<
         Ok(())
     })
     .await?;
+    let holders = people::holders(cx, &project.roles).await?;
+    let ids = BTreeSet::from_iter(holders.iter().map(|(id, ..)| id.as_str()));
+    rows.retain(|row| !ids.contains(row["id"].as_str().unwrap_or_default()));
+    for (id, name, roles) in &holders {
+        rows.push(json!({"name": name, "id": id, "kind": "person", "roles": roles}));
+    }
     rows.sort_by(|one, other| one["name"].as_str().cmp(&other["name"].as_str()));
     Ok(rows)
 }
@@ -54,12 +60,9 @@ pub(super) async fn grant(
     if person.disabled {
         return Err(Error::invalid(format!("{name} is disabled or was removed")));
     }
-    check_no_loss(cx, project, &person, role)?;
-    let body = json!({"add_entity_names": [person.name]});
-    found(cx.send(Operation::Patch, &group_path(role), body).await)?.ok_or_else(|| {
-        Error::invalid(format!("the group of {role} is missing; create the project again"))
-    })?;
-    Response::json(&json!({"person": name, "roles": roles_of(cx, project, &person)?}))
+    let warnings = people::assign(cx, &person.id, std::slice::from_ref(role), &[]).await?;
+    let view = json!({"person": name, "roles": roles_of(cx, project, &person)?});
+    Ok(Response { warnings, ..Response::json(&view)? })
 }
 
 /// Revokes `role`, or else all roles in the project.
@@ -76,16 +79,10 @@ pub(super) async fn revoke(
     let groups = membership::direct(&mut newest(cx)?, &person.id)?;
     let mut revoked = project.roles_in(&Vec::from_iter(groups.into_iter().map(|it| it.name)));
     revoked.retain(|held| role.is_none_or(|role| role == held));
-    // Admins who remove themselves need that role until the last step.
-    revoked.sort_by_key(|role| *role == admin);
-    for role in &revoked {
-        let body = json!({"remove_entity_names": [person.name]});
-        cx.send(Operation::Patch, &group_path(role), body).await?;
-    }
+    let mut warnings = people::assign(cx, &person.id, &[], &revoked).await?;
     let roles = roles_of(cx, project, &person)?;
     let left = Vec::from_iter(roles.iter().map(Role::to_string)).join(", ");
-    let mut warnings =
-        Vec::from_iter((!left.is_empty()).then(|| format!("{name} still has {left}")));
+    warnings.extend((!left.is_empty()).then(|| format!("{name} still has {left}")));
     if revoked.is_empty() {
         let wanted = role.map_or_else(|| format!("a role in {}", project.name), Role::to_string);
         warnings.insert(0, format!("{name} was not granted {wanted} directly"));
@@ -141,35 +138,4 @@ fn roles_of(
 ) -> Result<Vec<Role>, Error> {
     let identity = identity::resolve(&mut newest(cx)?, &person.id)?;
     Ok(identity.map(|it| project.roles_in(&it.policies)).unwrap_or_default())
-}
-
-/// A role's rules override broader ones, so a grant could take access away.
-fn check_no_loss(
-    cx: &Context<'_>,
-    project: &Project,
-    person: &EntityRecord,
-    role: &Role,
-) -> Result<(), Error> {
-    let (tx, name, mut policies) = (&mut newest(cx)?, &person.name, Vec::new());
-    let Some(identity) = identity::resolve(tx, &person.id)? else { return Ok(()) };
-    if identity.policies.contains(&Role::Administrator.policy()) {
-        return Err(Error::invalid(format!("{name} is an administrator, and needs no other role")));
-    }
-    for policy in &identity.policies {
-        policies.extend(policy_store::load_parsed(tx, policy)?.map(Arc::new));
-    }
-    let before = Acl::compile(&policies, Some(&identity.view), cx.call.now_ms);
-    policies.extend(policy_store::load_parsed(tx, &role.policy())?.map(Arc::new));
-    let after = Acl::compile(&policies, Some(&identity.view), cx.call.now_ms);
-    for environment in project.environments() {
-        let path = project.path("data", environment);
-        let writes = |acl: &Acl| acl.capabilities(&path).contains(&Capability::Update.name());
-        if writes(&before) && !writes(&after) {
-            return Err(Error::invalid(format!(
-                "{name} can write {environment} through another policy, which {role} would \
-                 override; grant a write role instead"
-            )));
-        }
-    }
-    Ok(())
 }

@@ -92,6 +92,14 @@ impl Project {
         Role::Project { project: self.name.clone(), environment, level }
     }
 
+    /// Whether the role belongs to it, but has no policy.
+    pub(super) fn lacks_policy_of(&self, role: &Role) -> bool {
+        let Role::Project { project, environment, .. } = role else { return false };
+        *project == self.name
+            && !self.roles.contains(role)
+            && environment.as_deref().is_none_or(|name| self.environments().contains(&name))
+    }
+
     /// Its roles among these policies.
     pub(super) fn roles_in(&self, policies: &[String]) -> Vec<Role> {
         self.roles.iter().filter(|role| policies.contains(&role.policy())).cloned().collect()

@@ -3,6 +3,7 @@
 mod account;
 mod invitations;
 mod removal;
+mod roles;
 mod sequences;
 
 use std::sync::Arc;

@@ -27,7 +27,7 @@ fn a_removal_names_what_it_cannot_end() {
         assert_eq!(report["readable"], json!(["secret/data/dev", "secret/data/prod"]));
         assert_eq!(team.bench.is_valid_token(&child), dry_run);
     }
-    assert!(team.bench.is_valid_token(&orphan));
+    team.get(&orphan, "auth/token/lookup-self").unwrap();
     team.write("sys/access/leak/revoke", json!({"entity": "ben"})).unwrap();
     assert!(!team.bench.is_valid_token(&orphan));
 }
@@ -68,7 +68,10 @@ fn users_that_were_made_by_hand_are_people() {
         column(&team.show("ben").unwrap()["paths"], "path"),
         ["secret/data/dev", "secret/data/prod"]
     );
-    team.write("sys/access/what-can", json!({"entity": "ben"})).unwrap();
+    for subject in [json!({"entity": "ben"}), json!({"role": "auth/userpass/users/ben"})] {
+        let grants = team.write("sys/access/what-can", subject).unwrap()["grants"].to_string();
+        assert!(grants.contains("secret/data/dev") && grants.contains("secret/data/prod"));
+    }
     team.write("sys/people/ada/roles", json!({"remove": "policy:dev"})).unwrap();
     assert!(
         team.readable(&ada).is_empty() && team.readable(&token(team.log_in("ada", "x"))).is_empty()
@@ -96,13 +99,14 @@ fn single_sign_on_stays_blocked() {
     team.write("identity/entity", json!({"id": id, "name": "eve"})).unwrap();
     assert_eq!(team.remove("eve@example.com").unwrap()["blocked"], true);
     refused(sign_in(), "permission denied");
+    team.join("eve", "");
     team.write("sys/people/eve/unblock", json!({})).unwrap();
     assert_eq!((team.readable(&eve), team.readable(&token(sign_in()))), (vec![], vec!["dev"]));
 
     team.join("ben", "");
     team.post("", "auth/oidc/login/ben", json!({})).unwrap();
     refused(team.remove("ben"), "several people");
-    assert_eq!(team.bench.keys("team/sys/people").len(), 3);
+    assert_eq!(team.bench.keys("team/sys/people").len(), 4);
 }
 
 #[test]
@@ -113,6 +117,10 @@ fn the_last_administrator_is_removed_only_by_force() {
     let demote = || {
         team.post(&anna, "sys/people/anna/roles", json!({"remove": "admin", "add": "group:dev"}))
     };
+    refused(
+        team.post(&anna, "sys/people/anna/invite", json!({"reset": true})),
+        "last administrator",
+    );
     refused(demote(), "last administrator");
     refused(team.remove("anna"), "last administrator");
     team.accept(&invitation, PASSWORD).unwrap();
@@ -121,4 +129,34 @@ fn the_last_administrator_is_removed_only_by_force() {
     let ben = token(team.log_in("ben", PASSWORD));
     team.post(&ben, "sys/people/ben/remove", json!({"force": true})).unwrap();
     assert!(team.readable(&ben).is_empty() && team.log_in("ben", PASSWORD).is_err());
+}
+
+#[test]
+fn each_secret_to_rotate_has_its_reasons() {
+    let team = Team::new("");
+    let ben = team.join("ben", "admin");
+    team.write("sys/projects/shop", json!({})).unwrap();
+    team.write("secret/data/shop/prod", json!({"data": {"K": "a long value"}})).unwrap();
+    team.get(&ben, "secret/data/shop/prod").unwrap();
+    let promotion =
+        json!({"from": "prod", "to": "dev", "keys": ["K"], "from_version": 2, "to_version": 1});
+    team.write("sys/projects/shop/promote", promotion).unwrap();
+    team.get(&ben, "secret/data/dev").unwrap();
+    team.post(&ben, "secret/data/dev", json!({"data": {"key": "typed"}})).unwrap();
+    team.post(&ben, "secret/config", json!({"max_versions": 5})).unwrap();
+    let orphan = token(team.post(&ben, "auth/token/create-orphan", json!({"policies": "prod"})));
+    team.get(&orphan, "secret/data/prod").unwrap();
+    let report = team.write("sys/people/ben/remove", json!({"force": true})).unwrap();
+    let rows = report["rotate"].as_array().unwrap().iter();
+    let expected = json!({
+        "secret/dev": ["they wrote it"],
+        "secret/prod": ["a credential that they obtained read it"],
+        "secret/shop/dev": ["it has a value that was read from secret/shop/prod"],
+        "secret/shop/prod": ["they read it"],
+    });
+    assert_eq!(
+        Value::from_iter(rows.map(|it| (text(&it["path"]), it["reasons"].clone()))),
+        expected
+    );
+    assert_eq!(team.readable(&orphan), ["prod"]);
 }

@@ -42,6 +42,8 @@ struct Model {
     current: Option<Holder>,
     invitations: Vec<String>,
     tokens: Vec<String>,
+    /// Children and orphans, each with the one policy that it has itself.
+    carriers: Vec<(&'static str, String)>,
     last_password: String,
     /// Whether a removed person's user is back from the trash.
     has_leftover: bool,
@@ -85,10 +87,16 @@ impl Model {
             Step::Revoke(kind, secret) => {
                 let had = self.current.as_mut().is_some_and(|it| it.roles.remove(&(kind, secret)));
                 assert_eq!(change("remove", kind, secret), had);
+                if had && self.current.iter().flat_map(|it| &it.roles).all(|it| it.1 != secret) {
+                    for (_, carrier) in self.carriers.iter().filter(|it| it.0 == secret) {
+                        assert!(team.readable(carrier).is_empty());
+                    }
+                }
             }
             Step::Remove => {
                 assert_eq!(team.remove("ben").is_ok(), !self.invitations.is_empty());
                 (self.current, self.has_leftover) = (None, false);
+                self.carriers.clear();
             }
             Step::RestoreAll => {
                 let trash = team.get(&team.bench.root_token, "sys/trash").unwrap();
@@ -117,7 +125,21 @@ impl Model {
         let Some(holder) = holder else { return };
         let login = token(team.log_in("ben", &password));
         let child = |kind| token(team.post(&login, "auth/token/create", json!({"type": kind})));
-        (holder.invitation, holder.tokens) = (None, vec![child("service"), child("batch"), login]);
+        for &(_, secret) in &holder.roles {
+            for (kind, orphan) in
+                [("service", false), ("service", true), ("batch", false), ("batch", true)]
+            {
+                let body = json!({"type": kind, "no_parent": orphan, "policies": secret});
+                self.carriers.push((secret, token(team.post(&login, "auth/token/create", body))));
+            }
+        }
+        let set_type =
+            |kind| team.write("auth/userpass/users/ben", json!({"token_type": kind})).unwrap();
+        set_type("batch");
+        let batch_login = token(team.log_in("ben", &password));
+        set_type("service");
+        (holder.invitation, holder.tokens) =
+            (None, vec![child("service"), child("batch"), batch_login, login]);
         self.tokens.extend(holder.tokens.clone());
         self.last_password = password;
     }
@@ -148,7 +170,7 @@ proptest! {
         steps in prop::collection::vec(steps(), 15..40),
     ) {
         let (team, mut model) = (Team::new(namespace), Model::default());
-        team.policy("default", &[("auth/token/create", "update")]);
+        team.policy("default", &[("auth/token/create", "update sudo")]);
         for step in &steps {
             model.run(&team, step);
             model.check(&team);

@@ -34,6 +34,7 @@ fn a_caller_finds_only_what_they_could_list_and_read() {
         path "secret/metadata/a/*" { capabilities = ["list"] }
         path "secret/data/a/*" { capabilities = ["read"] }
         path "secret/data/a/denied" { capabilities = ["deny"] }
+        path "secret/subkeys/a/denied" { capabilities = ["read"] }
         path "secret/data/a/wrapped" {
           capabilities = ["read"]
           min_wrapping_ttl = "1m"
@@ -46,6 +47,10 @@ fn a_caller_finds_only_what_they_could_list_and_read() {
     assert_eq!(search(&bench, &token, "secret", "db.pass"), ["secret/a/open", "secret/named"]);
     assert!(search(&bench, &token, "secret", "canary").is_empty());
     assert_eq!(search(&bench, &bench.root_token, "old", "pass"), ["old/a/b"]);
+    for name in ["a/open", "unlisted/x", "a/denied", "unread/x"] {
+        let found = search(&bench, &token, &format!("secret/{name}"), "pass");
+        assert_eq!(found.len() == 1, super::reads(&bench, &token, name));
+    }
     for path in ["old", "missing"] {
         let result = post(&bench, &token, ROUTE, &json!({"path": path, "query": "pass"}));
         assert_eq!(code(result), ErrorCode::PermissionDenied);

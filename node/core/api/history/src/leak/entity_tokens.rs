@@ -1,0 +1,167 @@
+//! `sys/access/leak/revoke-tokens`: revokes some tokens of an entity, including its batch tokens
+//! and the orphans that it created. The logins of its applications and the caller's token stay.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_budget::Charge;
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, Response, errors, tokens};
+use conclave_mount::fields::{Boolean, StringList};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::credentials::{Found, Status};
+use super::scope::Scope;
+use super::subject::{LeakBody, Subject};
+use super::trace::{Part, Trace};
+use super::{BATCH_CREDENTIALS, PASSES_MAX, lineage, revoke_batch};
+use crate::journal::yield_now;
+use crate::record::{Credential, Kind};
+use crate::snapshot::Reader;
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The entity's ID, name or login name.
+    entity: String,
+    /// Revoke the tokens that it has or created with any of these policies.
+    policies: Option<StringList>,
+    /// Revoke all of its child tokens.
+    children: Option<Boolean>,
+    /// Revoke the tokens of all of its logins.
+    logins: Option<Boolean>,
+}
+
+pub(crate) async fn revoke_tokens(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let [children, logins] = [body.children, body.logins].map(|it| it == Some(Boolean(true)));
+    let policies = body.policies.unwrap_or_default().0;
+    if policies.is_empty() && !children && !logins {
+        return Err(Error::invalid("specify 'policies', 'children' or 'logins'"));
+    }
+    let policies = policies.iter().map(|name| name.to_lowercase()).collect();
+    let selection = Selection { policies, children, logins, spared: lineage(cx)? };
+    let (kernel, call, mut memory) = (cx.kernel, cx.call, Charge::for_report());
+    memory.allow(usize::MAX);
+    let _slot = kernel.report_slots.for_revocation(&call.location.namespace.path).await;
+    let mut subject = Subject::new(cx, LeakBody::of_entity(body.entity), &mut memory).await?;
+    let (mut revoked, mut kept, mut complete) = (0, Vec::new(), false);
+    cx.progress.begin();
+    for _ in 0..PASSES_MAX {
+        let before = revoked;
+        let pass = async {
+            let reader = Reader::open(kernel).await?;
+            let mut trace = Trace::new(kernel, call, &reader, &mut subject, &memory)?;
+            kept.clear();
+            while let Some(part) = trace.next().await? {
+                revoked += selection.apply(&trace, &part, &mut kept).await?;
+            }
+            Ok::<_, Error>(trace.unknown.is_empty())
+        };
+        complete = pass.await.map_err(errors::after_commit)? && revoked == before;
+        if revoked == before {
+            break;
+        }
+    }
+    let truncated = kept.len() == KEPT_MAX;
+    Response::json(
+        &json!({"revoked": revoked, "kept": kept, "truncated": truncated, "complete": complete}),
+    )
+}
+
+struct Selection {
+    policies: BTreeSet<String>,
+    children: bool,
+    logins: bool,
+    spared: Vec<Vec<u8>>,
+}
+
+impl Selection {
+    /// Returns how many tokens it revoked. `kept` gets the selected ones that it could not revoke,
+    /// and the other credentials that work without the entity.
+    async fn apply(
+        &self,
+        trace: &Trace<'_, '_>,
+        part: &Part<'_>,
+        kept: &mut Vec<Value>,
+    ) -> Result<usize, Error> {
+        let (scope, mut selected) = (&part.scope, Vec::new());
+        let mut keep = |record: &Credential, selected: bool| {
+            let path = scope.path(&record.origin);
+            let row =
+                json!({"type": record.kind(), "path": path, "id": record.id, "selected": selected});
+            kept.extend((kept.len() < KEPT_MAX).then_some(row));
+        };
+        for found in held(trace, &part.credentials) {
+            yield_now().await;
+            let (record, is_own) = (&found.record, is_own(trace, &found.record));
+            if !self.includes(scope, record, is_own)? {
+                if !is_own {
+                    keep(record, false);
+                }
+            } else if found.status == Status::Active && !self.spared.contains(&record.digest) {
+                selected.push(found);
+            } else {
+                keep(record, true);
+            }
+        }
+        let (mut revoked, mut failures) = (0, BTreeMap::new());
+        for batch in selected.chunks(BATCH_CREDENTIALS) {
+            revoked += revoke_batch(scope, batch, &mut failures).await?;
+        }
+        for found in selected.iter().filter(|it| failures.contains_key(&it.record.id)) {
+            keep(&found.record, true);
+        }
+        Ok(revoked)
+    }
+
+    fn includes(
+        &self,
+        scope: &Scope<'_>,
+        record: &Credential,
+        is_own: bool,
+    ) -> Result<bool, Error> {
+        let policies = match record.kind() {
+            Kind::BatchToken => record.policies.clone(),
+            Kind::Token => {
+                let found = tokens::find_by_accessor(
+                    &scope.kernel.barrier,
+                    &mut scope.begin()?,
+                    &record.id,
+                )?;
+                found.map(|(_, token)| token.policies).unwrap_or_default()
+            }
+            _ => return Ok(false),
+        };
+        let is_created = scope.mounts.path(&record.origin).starts_with("auth/token/create");
+        let by_kind = if is_created { self.children } else { self.logins };
+        // Policy names are local to a namespace.
+        let by_policy =
+            scope.prefix.is_empty() && policies.iter().any(|it| self.policies.contains(it));
+        Ok((is_own && by_kind) || ((is_own || is_created) && by_policy))
+    }
+}
+
+/// The valid credentials that the entity has or created, directly or through other tokens.
+fn held<'a>(trace: &Trace<'_, '_>, all: &'a [Found]) -> Vec<&'a Found> {
+    let (mut rest, mut held, mut by_creator) =
+        (Vec::new(), Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for found in all {
+        let creator = found.record.creator.as_deref();
+        if is_own(trace, &found.record) || creator.is_some_and(|it| trace.is_entity(it)) {
+            rest.push(found);
+        } else if let Some(creator) = creator {
+            by_creator.entry(&creator.digest).or_default().push(found);
+        }
+    }
+    while let Some(found) = rest.pop() {
+        rest.extend(by_creator.remove(&found.record.digest).unwrap_or_default());
+        held.extend((found.status != Status::Ended && !found.record.wraps).then_some(found));
+    }
+    held
+}
+
+fn is_own(trace: &Trace<'_, '_>, record: &Credential) -> bool {
+    trace.subject.entity_ids.contains(&record.entity_id)
+}
+
+const KEPT_MAX: usize = 1000;

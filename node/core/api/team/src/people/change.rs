@@ -1,0 +1,350 @@
+//! A change of one person's roles. Invitations, people and projects all make theirs here.
+
+use std::collections::BTreeSet;
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::identity::{GROUPS, GroupRecord, name_key, validate};
+use conclave_kernel::policy_store::DEFAULT_POLICY;
+use conclave_kernel::{Error, ErrorCode};
+use serde_json::json;
+
+use super::comparison::{self, Policies};
+use super::directory::Directory;
+use super::person::{Login, Membership, Person, role_of};
+use super::revocation::Revocation;
+use super::{access, steps};
+use crate::role::{Level, Role};
+
+/// A validated change of one person's roles.
+#[derive(Default)]
+pub(super) struct Change {
+    join: Vec<Membership>,
+    leave: Vec<GroupRecord>,
+    attach: BTreeSet<String>,
+    detach: BTreeSet<String>,
+    /// Whether a role is taken away, rather than replaced by `admin`.
+    takes_roles: bool,
+    warnings: Vec<String>,
+}
+
+impl Change {
+    /// Checks every role before anything is written.
+    pub(super) fn plan(
+        cx: &Context<'_>,
+        directory: &Directory<'_>,
+        person: &Person,
+        add: &[String],
+        remove: &[String],
+    ) -> Result<Self, Error> {
+        if add.len() + remove.len() > ROLES_MAX {
+            return Err(Error::invalid(format!("a request may name at most {ROLES_MAX} roles")));
+        }
+        let (mut change, held) =
+            (Self { takes_roles: !remove.is_empty(), ..Self::default() }, person.roles());
+        for text in remove {
+            let role = if let Some(policy) = text.strip_prefix("policy:") {
+                change.detach.insert(policy.to_lowercase());
+                text.to_lowercase()
+            } else {
+                let group = find_group(directory, text)?;
+                change.leave.push(group.clone());
+                role_of(&group)
+            };
+            if add.contains(text) {
+                return Err(Error::invalid(format!("'{text:.128}' is in both 'add' and 'remove'")));
+            } else if !held.contains(&role) {
+                return Err(Error::invalid(format!(
+                    "{} does not have '{text:.128}'",
+                    person.name()
+                )));
+            }
+        }
+        for text in add {
+            let Some(policy) = text.strip_prefix("policy:").map(str::to_lowercase) else {
+                change.add_group(cx, directory, find_group(directory, text)?)?;
+                continue;
+            };
+            validate::policies(std::slice::from_ref(&policy))?;
+            if policy.is_empty()
+                || !cx.kernel.policies.exists(&mut directory.begin()?, &policy, cx.call.now_ms)?
+            {
+                return Err(Error::invalid(format!("the policy '{policy}' does not exist")));
+            }
+            change.attach.insert(policy);
+        }
+        change.separate_administrators(person)?;
+        // Callers who demote themselves need that role until the last step.
+        change.leave.sort_by_key(|group| {
+            let role = Role::from_group(&group.name);
+            (
+                is_administrators(group),
+                matches!(role, Some(Role::Project { level: Level::Admin, .. })),
+            )
+        });
+        Ok(change)
+    }
+
+    fn add_group(
+        &mut self,
+        cx: &Context<'_>,
+        directory: &Directory<'_>,
+        group: GroupRecord,
+    ) -> Result<(), Error> {
+        let (tx, role) = (&mut directory.begin()?, Role::from_group(&group.name));
+        if group.id.is_empty() {
+            self.join.push(Membership { group, policies: vec![Role::Administrator.policy()] });
+            return Ok(());
+        }
+        let (membership, mut missing) = (Membership::of(tx, group)?, Vec::new());
+        let Membership { group, policies } = &membership;
+        for policy in policies {
+            if !is_administrators(group)
+                && !cx.kernel.policies.exists(tx, policy, cx.call.now_ms)?
+            {
+                missing.push(policy.clone());
+            }
+        }
+        if let Some(role) = role.filter(|role| role.project().is_some())
+            && (missing.contains(&role.policy()) || !policies.contains(&role.policy()))
+        {
+            return Err(role.missing_policy());
+        }
+        let role = role_of(group);
+        self.warnings.extend(policies.is_empty().then(|| format!("{role} has no policy")));
+        self.warnings
+            .extend(missing.iter().map(|it| format!("the policy {it} of {role} does not exist")));
+        self.join.push(membership);
+        Ok(())
+    }
+
+    /// Refuses new roles that lift a restriction or take access away. If forced, it warns instead.
+    pub(super) async fn compare(
+        &mut self,
+        directory: &Directory<'_>,
+        person: &Person,
+        is_forced: bool,
+    ) -> Result<(), Error> {
+        let roles = self.new_roles();
+        if roles.is_empty() {
+            return Ok(());
+        }
+        let mut logins = Vec::from_iter(person.logins.iter().map(Login::policies));
+        logins.extend(person.logins.is_empty().then(Vec::new));
+        // What another system assigns is known only from its sessions.
+        if !person.logins.iter().all(Login::has_password) {
+            let sessions = directory.sessions(person).await?.into_values();
+            logins.extend(sessions.filter(|it| it.mount_path_bytes > 0).map(|it| it.policies));
+        }
+        let logins: BTreeSet<_> = logins.into_iter().map(|own| self.kept(person, own)).collect();
+        for (finding, text) in comparison::compare(directory, person, &logins, &roles).await? {
+            if finding.is_conflict() && !is_forced {
+                return Err(Error::invalid(format!(
+                    "{text}; choose another role, or have an administrator accept this with `conclave people grant -force`"
+                )));
+            }
+            self.warnings.push(text);
+        }
+        Ok(())
+    }
+
+    fn new_roles(&self) -> Vec<Policies> {
+        let groups = self.join.iter().map(|it| Policies::from_iter(it.policies.clone()));
+        groups.chain(self.attach.iter().map(|it| Policies::from([it.clone()]))).collect()
+    }
+
+    /// The policies that a login with its `own` ones keeps.
+    fn kept(&self, person: &Person, mut own: Vec<String>) -> Policies {
+        own.extend(person.entity.policies.iter().map(|policy| policy.to_lowercase()));
+        own.retain(|policy| !self.detach.contains(policy));
+        let groups = person.memberships.iter().filter(|it| !self.leaves(&it.group));
+        groups
+            .flat_map(|it| it.policies.clone())
+            .chain(own)
+            .chain([DEFAULT_POLICY.into()])
+            .collect()
+    }
+
+    fn policies_after(&self, person: &Person) -> Policies {
+        let kept = self.kept(person, person.own_policies().collect());
+        self.new_roles().into_iter().flatten().chain(kept).collect()
+    }
+
+    fn joined(&self) -> impl Iterator<Item = &GroupRecord> {
+        self.join.iter().map(|membership| &membership.group)
+    }
+
+    /// The most specific rule decides, so a project's role would restrict an administrator.
+    fn separate_administrators(&mut self, person: &Person) -> Result<(), Error> {
+        let is_of_project = |group: &GroupRecord| {
+            Role::from_group(&group.name).is_some_and(|role| role.project().is_some())
+        };
+        let mut kept = Vec::from_iter(person.memberships.iter().map(|it| it.group.clone()));
+        kept.retain(|group| !self.leaves(group));
+        if self.join.is_empty() || !kept.iter().chain(self.joined()).any(is_administrators) {
+            return Ok(());
+        }
+        if self.joined().any(is_of_project) {
+            return Err(Error::invalid(
+                "an administrator has access to every project; give either 'admin' or project roles",
+            ));
+        }
+        for group in kept.into_iter().filter(is_of_project) {
+            self.warnings.push(format!("'admin' replaces the role {}", role_of(&group)));
+            self.leave.push(group);
+        }
+        Ok(())
+    }
+
+    fn leaves(&self, group: &GroupRecord) -> bool {
+        self.leave.iter().any(|left| left.id == group.id)
+    }
+
+    /// Whether the person is an administrator afterwards.
+    pub(super) fn leaves_administrator(
+        &self,
+        directory: &Directory<'_>,
+        person: &Person,
+    ) -> Result<bool, Error> {
+        Ok(self.joined().any(is_administrators)
+            || access::administers(&*directory.acl(&self.policies_after(person), "")?))
+    }
+
+    /// Sends the steps, and returns warnings. The person must have an entity.
+    pub(super) async fn apply(
+        mut self,
+        cx: &mut Context<'_>,
+        directory: &Directory<'_>,
+        person: &Person,
+    ) -> Result<Vec<String>, Error> {
+        let lost = &person.policies() - &self.policies_after(person);
+        if !self.takes_roles || lost.is_empty() {
+            return self.write(cx, directory, person).await.map(|()| self.warnings);
+        }
+        let is_demotion =
+            directory.is_administrator(person)? && !self.leaves_administrator(directory, person)?;
+        let mut revocation = Revocation::of_policies(lost, is_demotion);
+        // First, so that a request that fails can be repeated, and no token grants the role again.
+        revocation.run(cx, directory, person).await?;
+        for invitee in directory.invited_by(person).await? {
+            let outcome = match steps::cancel_invitation(cx, &invitee).await {
+                Err(Error { code: ErrorCode::PermissionDenied, .. }) => {
+                    "an administrator must replace"
+                }
+                result => result.map(|()| "this ended")?,
+            };
+            self.warnings.push(format!(
+                "{outcome} the invitation of {} by {}",
+                invitee.name(),
+                person.name()
+            ));
+        }
+        self.write(cx, directory, person).await?;
+        // Again, for the tokens that they created meanwhile.
+        if !person.has_entity_id(&cx.caller()?.record.entity_id) {
+            revocation.run(cx, directory, person).await?;
+        }
+        self.warnings.extend(revocation.finish(cx, person).await);
+        Ok(self.warnings)
+    }
+
+    async fn write(
+        &self,
+        cx: &mut Context<'_>,
+        directory: &Directory<'_>,
+        person: &Person,
+    ) -> Result<(), Error> {
+        for Membership { group, .. } in &self.join {
+            if is_administrators(group) {
+                create_administrators(cx, directory, group).await?;
+            }
+            steps::join(cx, person, &group.name).await?;
+        }
+        self.detach_from_users(cx, person).await?;
+        let before = BTreeSet::from_iter(person.entity.policies.iter().map(|it| it.to_lowercase()));
+        let policies = &(&before | &self.attach) - &self.detach;
+        if policies != before {
+            steps::update_entity(cx, person, json!({"policies": policies})).await?;
+        }
+        for group in &self.leave {
+            steps::leave(cx, person, group).await?;
+        }
+        Ok(())
+    }
+
+    async fn detach_from_users(&self, cx: &mut Context<'_>, person: &Person) -> Result<(), Error> {
+        for login in &person.logins {
+            let before = BTreeSet::from_iter(login.policies());
+            if before.is_disjoint(&self.detach) {
+                continue;
+            }
+            let mut user = json!({"policies": &before - &self.detach});
+            // LDAP replaces the whole mapping.
+            if let Some(groups) = login.user.as_ref().and_then(|user| user.get("groups")) {
+                user["groups"] = groups.clone();
+            }
+            steps::write(cx, &login.user_path(), user).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The group of a role. That of the administrators has no ID if it is still to be created.
+fn find_group(directory: &Directory<'_>, role: &str) -> Result<GroupRecord, Error> {
+    let name = match role.strip_prefix("group:") {
+        Some(name) => name.to_owned(),
+        None => role.parse::<Role>().map(|role| role.group()).map_err(|error| {
+            Error::invalid(format!("{}; or use admin, group:NAME or policy:NAME", error.message))
+        })?,
+    };
+    let policy = Role::Administrator.policy();
+    let problem = match GROUPS.find(&mut directory.begin()?, &name_key(&name))? {
+        None if role == "admin" => return Ok(GroupRecord { name, ..GroupRecord::default() }),
+        None => format!("does not exist: there is no group '{name:.128}'"),
+        Some(group) if group.external => "is assigned by the identity provider".into(),
+        Some(group) if role == "admin" && !group.policies.contains(&policy) => {
+            format!(
+                "needs the policy '{policy}' on the group '{name}'; add it, or use group:{name}"
+            )
+        }
+        Some(group) => return Ok(group),
+    };
+    Err(Error::invalid(format!("the role '{role:.128}' {problem}")))
+}
+
+fn is_administrators(group: &GroupRecord) -> bool {
+    let role = Role::Administrator;
+    group.name.eq_ignore_ascii_case(&role.group())
+        && (group.id.is_empty() || group.policies.contains(&role.policy()))
+}
+
+/// Creates what is missing of the administrators' policy and group.
+async fn create_administrators(
+    cx: &mut Context<'_>,
+    directory: &Directory<'_>,
+    group: &GroupRecord,
+) -> Result<(), Error> {
+    let policy = Role::Administrator.policy();
+    if !cx.kernel.policies.exists(&mut directory.begin()?, &policy, cx.call.now_ms)? {
+        let path = format!("sys/policies/acl/{policy}");
+        steps::write(cx, &path, json!({"policy": ADMINISTRATOR_RULES})).await?;
+    }
+    if group.id.is_empty() {
+        let path = format!("identity/group/name/{}", group.name);
+        steps::write(cx, &path, json!({"policies": [policy]})).await?;
+    }
+    Ok(())
+}
+
+const ROLES_MAX: usize = 64;
+
+const ADMINISTRATOR_RULES: &str = r#"# Administrators can do everything.
+path "*" {
+  capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "subscribe", "sudo"]
+  subscribe_event_types = ["*"]
+}
+
+# The rule in "default" is more specific, and would forbid listing leases.
+path "sys/leases/lookup" {
+  capabilities = ["update", "list", "sudo"]
+}
+"#;

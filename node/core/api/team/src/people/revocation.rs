@@ -1,0 +1,143 @@
+//! Ends the tokens that would keep what a person loses, and names those that remain.
+
+use std::collections::BTreeSet;
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::tokens::TokenRecord;
+use conclave_kernel::{Error, ErrorCode};
+use conclave_policy::Capability;
+use serde_json::json;
+
+use super::directory::Directory;
+use super::person::{Login, Person};
+use super::steps;
+use crate::rights::Rights;
+
+#[derive(Default)]
+pub(super) struct Revocation {
+    /// Ends the tokens that the person has or created with any of these.
+    policies: BTreeSet<String>,
+    children: bool,
+    logins: bool,
+    revoked: u64,
+    /// The accessor of the caller's session, if it is among them. Later steps need it.
+    own_session: Option<String>,
+    warnings: Vec<String>,
+}
+
+impl Revocation {
+    pub(super) fn of_sessions() -> Self {
+        Self { children: true, logins: true, ..Self::default() }
+    }
+
+    /// An administrator can give a child token any policy, so a demotion ends all of those.
+    pub(super) fn of_policies(policies: BTreeSet<String>, is_demotion: bool) -> Self {
+        Self { policies, children: is_demotion, ..Self::default() }
+    }
+
+    /// Safe to repeat. What the caller may not revoke becomes a warning.
+    pub(super) async fn run(
+        &mut self,
+        cx: &mut Context<'_>,
+        directory: &Directory<'_>,
+        person: &Person,
+    ) -> Result<(), Error> {
+        self.warnings.clear();
+        let mut sessions = directory.sessions(person).await?;
+        let of_sessions = sessions.values().flat_map(|token| token.policies.clone());
+        let acl = directory.acl(&of_sessions.chain(person.policies()).collect(), "")?;
+        let may_have_others = person.logins.iter().any(Login::may_issue_batch_tokens)
+            || (!self.logins && super::access::creates_tokens(&acl));
+        sessions.retain(|_, token| self.includes(token));
+        let named = Vec::from_iter(sessions.values().map(|it| format!("token {}", it.accessor)));
+        match steps::end_sessions(cx, sessions).await {
+            Ok(spared) => {
+                self.revoked += (named.len() - usize::from(spared.is_some())) as u64;
+                self.own_session = spared;
+            }
+            Err(Error { code: ErrorCode::PermissionDenied, .. }) if !self.logins => {
+                self.name(NOT_REVOKED, &named);
+            }
+            Err(error) => return Err(error),
+        }
+        if let Some(cause) = self.end_others(cx, person).await?.filter(|_| may_have_others) {
+            self.warnings.push(format!(
+                "batch or orphan tokens of {} may keep their access until they expire: {cause}",
+                person.name()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Ends the caller's own session if that is due. Returns the warnings.
+    pub(super) async fn finish(mut self, cx: &mut Context<'_>, person: &Person) -> Vec<String> {
+        // Callers who reset themselves keep the session that can make another link.
+        if self.logins {
+            self.warnings
+                .extend(self.own_session.map(|_| "your current session stays valid".into()));
+            return self.warnings;
+        }
+        if let Some(accessor) = self.own_session.take() {
+            match steps::revoke(cx, &accessor).await {
+                Ok(()) => self.revoked += 1,
+                Err(_) => self.name(NOT_REVOKED, &[format!("token {accessor}")]),
+            }
+        }
+        if self.revoked > 0 {
+            let (count, name) = (self.revoked, person.name());
+            self.warnings.insert(
+                0,
+                format!(
+                    "revoked {count} of the tokens of {name}, which could have kept that access"
+                ),
+            );
+        }
+        self.warnings
+    }
+
+    fn includes(&self, token: &TokenRecord) -> bool {
+        let by_kind =
+            if token.path.starts_with("auth/token/create") { self.children } else { self.logins };
+        by_kind || token.policies.iter().any(|policy| self.policies.contains(policy))
+    }
+
+    /// Only the access history knows batch and orphan tokens. Returns why some may be missing.
+    async fn end_others(
+        &mut self,
+        cx: &mut Context<'_>,
+        person: &Person,
+    ) -> Result<Option<String>, Error> {
+        if !Rights::of(cx)?.may(Capability::Update, ROUTE) {
+            return Ok(Some(format!("revoking them needs access to {ROUTE}")));
+        }
+        let Self { policies, children, logins, .. } = &*self;
+        let body = json!({"entity": person.entity.id, "policies": policies, "children": children, "logins": logins});
+        let outcome = match steps::write(cx, ROUTE, body).await {
+            Ok(outcome) => outcome,
+            Err(error) => return Ok(Some(error.message)),
+        };
+        self.revoked += outcome["revoked"].as_u64().unwrap_or_default();
+        let made = format!("{} obtained these credentials, which stay valid", person.name());
+        for (is_selected, heading) in [(true, NOT_REVOKED), (false, made.as_str())] {
+            let rows = outcome["kept"].as_array().into_iter().flatten().filter(|row| {
+                row["selected"] == is_selected && row["id"].as_str() != self.own_session.as_deref()
+            });
+            let named = Vec::from_iter(rows.map(|row| {
+                ["type", "path", "id"].map(|it| row[it].as_str().unwrap_or_default()).join(" ")
+            }));
+            self.name(heading, &named);
+        }
+        Ok((outcome["complete"] != true).then(|| "the access history is incomplete".into()))
+    }
+
+    fn name(&mut self, heading: &str, all: &[String]) {
+        let shown = all[..all.len().min(NAMED_MAX)].join(", ");
+        let rest =
+            if all.len() > NAMED_MAX { "; `conclave access leak report` lists more" } else { "" };
+        self.warnings.extend((!all.is_empty()).then(|| format!("{heading}: {shown}{rest}")));
+    }
+}
+
+const ROUTE: &str = "sys/access/leak/revoke-tokens";
+const NOT_REVOKED: &str = "these keep their access until an administrator revokes them";
+const NAMED_MAX: usize = 10;

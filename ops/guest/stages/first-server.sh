@@ -12,6 +12,7 @@ main() {
   step 'Read from the container' guest check_container
   step 'Recover an administrator' guest recover
   step 'Grow to three nodes' guest grow
+  step 'Replace the first node' guest replace
 }
 
 install_package() {
@@ -40,6 +41,8 @@ set_up_container() {
 check_container() {
   systemctl start docker
   eventually prints '^container$' conclave kv get -field=value secret/test
+  accept "$(docker exec -i conclave conclaved recover-admin ben <~/container.json)"
+  docker stop conclave
 }
 
 recover() {
@@ -54,6 +57,19 @@ grow() {
     systemd-run conclaved server --config "/srv/node-$node"
   done
   eventually has_voters 3
+}
+
+# The packaged service joins, with a backup directory that its sandbox does not allow by default.
+replace() {
+  apt-get --yes purge conclave
+  rm -rf /etc/conclave /var/{lib,log}/conclave
+  install_package
+  eventually curl -fsSk 'https://127.0.0.2:8200/v1/sys/health?standbyok=true'
+  eval "$(conclaved add-node --dir /srv/node-2) --address localhost --backup-dir /srv/backups --format json" >~/joined.json
+  eval "$(jq -r .start ~/joined.json)"
+  eventually prints '^service$' conclave kv get -field=value secret/test
+  eventually has_voters 3
+  nsenter --mount --target "$(systemctl show -P MainPID conclave)" setpriv --reuid conclave touch /srv/backups/test
 }
 
 accept() {

@@ -7,7 +7,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use x509_parser::extensions::GeneralName;
 
-use crate::{TlsError, dev};
+use crate::{CertificateSource, TlsError, dev};
 
 /// Describes a certificate. Nothing in it has been verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,10 +71,12 @@ impl CertificateInfo {
     }
 
     /// Whether less than 30 days, and less than a quarter of the lifetime, remain at `now_s`. ACME
-    /// clients renew when a third remains.
-    fn is_expiring(&self, now_s: u64) -> bool {
+    /// clients renew when a third remains. A file may never be renewed, so its last day and a half
+    /// always count.
+    fn is_expiring(&self, source: CertificateSource, now_s: u64) -> bool {
         let lifetime_s = self.not_after.saturating_sub(self.not_before);
-        self.not_after.saturating_sub(now_s) <= (lifetime_s / 4).min(30 * DAY_S)
+        let least_s = if source == CertificateSource::Files { DAY_S * 3 / 2 } else { 0 };
+        self.not_after.saturating_sub(now_s) <= (lifetime_s / 4).clamp(least_s, 30 * DAY_S)
     }
 
     pub(crate) fn is_valid(&self, now_s: u64) -> bool {
@@ -82,13 +84,18 @@ impl CertificateInfo {
     }
 
     /// Describes an invalid or expiring certificate, which the message calls `subject`.
-    pub(crate) fn date_warning(&self, subject: &str, now_s: u64) -> Option<String> {
+    pub(crate) fn date_warning(
+        &self,
+        subject: &str,
+        source: CertificateSource,
+        now_s: u64,
+    ) -> Option<String> {
         let time = |unix_s: u64| conclave_duration::rfc3339(unix_s.saturating_mul(1000));
         if now_s < self.not_before {
             return Some(format!("{subject} is not valid before {}", time(self.not_before)));
         }
         let when = match self.not_after.checked_sub(now_s).map(|left_s| left_s.div_ceil(DAY_S)) {
-            _ if !self.is_expiring(now_s) => return None,
+            _ if !self.is_expiring(source, now_s) => return None,
             None => "expired".to_owned(),
             Some(0 | 1) => "expires within a day,".to_owned(),
             Some(days) => format!("expires within {days} days,"),

@@ -95,7 +95,7 @@ impl PublicTls {
     #[must_use]
     pub fn problems(&self, host: Option<&str>, now_s: u64) -> Vec<String> {
         let leaf = self.leaf();
-        let dates = leaf.date_warning(LEAF, now_s).filter(|_| !leaf.is_valid(now_s));
+        let dates = leaf.date_warning(LEAF, self.source(), now_s).filter(|_| !leaf.is_valid(now_s));
         let name = host.filter(|host| !leaf.covers(host));
         let name = name.map(|host| format!("{LEAF} is for {:?}, not for {host}", leaf.names));
         dates.into_iter().chain(name).collect()
@@ -108,7 +108,8 @@ impl PublicTls {
         let served = self.served();
         let subjects = [LEAF].into_iter().chain(std::iter::repeat("a CA in the TLS chain"));
         let dates = served.chain.iter().zip(subjects);
-        let dates = dates.filter_map(|(info, subject)| info.date_warning(subject, now_s));
+        let dates =
+            dates.filter_map(|(info, subject)| info.date_warning(subject, served.source, now_s));
         let obstacle = *self.obstacle.lock().unwrap_or_else(PoisonError::into_inner);
         let temporary = (served.source == CertificateSource::Temporary).then_some(TEMPORARY);
         dates.chain(obstacle.into_iter().chain(temporary).map(str::to_owned)).collect()

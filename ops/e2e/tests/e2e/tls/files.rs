@@ -16,6 +16,7 @@ use super::{assert_reports, cli, initialize, start, status, tls_node};
 fn install(directory: &Path, host: &str, hours: i64) {
     let now_s = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let mut params = CertificateParams::new([host.to_owned()]).unwrap();
+    params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(now_s - 7200);
     params.not_after = rcgen::date_time_ymd(1970, 1, 1)
         + Duration::from_secs(now_s.saturating_add_signed(hours * 3600));
     let (key, archive) = (KeyPair::generate().unwrap(), directory.join(hours.to_string()));

@@ -54,6 +54,11 @@ fn format_6_remains_readable() -> anyhow::Result<()> {
     check_fixture("6")
 }
 
+#[test]
+fn a_team_of_format_6_remains_readable() -> anyhow::Result<()> {
+    check_fixture("6-team")
+}
+
 fn check_fixture(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
     let mut expected: Expected =
@@ -75,10 +80,10 @@ fn check_fixture(format: &str) -> anyhow::Result<()> {
 
     // The second start reads what the first one migrated.
     for start in ["first start", "second start"] {
-        expected.check(&nodes::start(base.path(), NODE, &config, &[], ""), start);
+        expected.check(&expected.start(base.path(), NODE, &config)?, start);
     }
 
-    let mut copy = nodes::start(base.path(), "copy", &config, &[], "");
+    let mut copy = expected.start(base.path(), "copy", &config)?;
     nodes::init(&mut copy);
     Node::wait_for_voters(&[&copy]);
     let backup = std::fs::read(files.join("backup.snap"))?;
@@ -97,6 +102,8 @@ struct Expected {
     plugins: Vec<String>,
     #[serde(default)]
     revoked_tokens: Vec<String>,
+    /// The certificate of the CA for `tls_auto`.
+    ca: Option<String>,
     requests: Vec<Recorded>,
 }
 
@@ -116,6 +123,17 @@ struct Recorded {
 }
 
 impl Expected {
+    fn start(&self, base: &Path, name: &str, config: &Value) -> anyhow::Result<Node> {
+        let mut node = nodes::prepare(base, name, config);
+        if self.ca.is_some() {
+            let address = format!("127.0.0.1:{}", conclave_testkit::free_ports(2)?);
+            let tls = json!({"tcp": {"address": address, "tls_auto": true}});
+            node.configure(&json!({"listener": [node.config()?["listener"], tls]}))?;
+        }
+        node.start()?;
+        Ok(node)
+    }
+
     fn check(&self, node: &Node, stage: &str) {
         assert!(!self.requests.is_empty(), "the fixture expects nothing");
         let root = node.api.with_token(&self.root_token);
@@ -123,6 +141,8 @@ impl Expected {
         root.retrying(&[503]).wait_for("sys/storage/raft/autopilot/state", |state| {
             state["data"]["feature_level"] == FEATURE_LEVEL
         });
+        let ca = || std::fs::read_to_string(node.directory().join("data/tls/api-ca.crt")).ok();
+        conclave_testkit::wait_until("the fixture's CA", || ca() == self.ca);
         // What is in the trash can be read only after a restore.
         for entry in root.get("sys/trash")["data"]["entries"].as_array().unwrap() {
             root.post(
@@ -140,13 +160,24 @@ impl Expected {
             let response = api.send_raw(method, path, &[], body.as_bytes()).unwrap();
             assert_eq!(response.status, 200, "{stage}: {method} {path}: {response}");
             for (pointer, value) in expect {
-                assert_eq!(
-                    response.json().pointer(pointer),
-                    Some(value),
-                    "{stage}: {path} {pointer}"
-                );
+                let is_kept = response.json().pointer(pointer).is_some_and(|it| extends(it, value));
+                assert!(is_kept, "{stage}: {path} {pointer} is not {value}: {response}");
             }
         }
+    }
+}
+
+/// Whether two values are equal, apart from fields that a later version has added.
+fn extends(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Object(new), Value::Object(old)) => {
+            new.keys().all(|key| old.contains_key(key) || ADDED_FIELDS.contains(&key.as_str()))
+                && old.iter().all(|(key, old)| new.get(key).is_some_and(|new| extends(new, old)))
+        }
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| extends(new, old))
+        }
+        _ => new == old,
     }
 }
 
@@ -159,6 +190,8 @@ fn allow_plugin(root: &Api, entry: &str) {
     root.post(&path, entry);
     root.post("sys/resume", Value::Null);
 }
+
+const ADDED_FIELDS: [&str; 1] = ["login_name"];
 
 const NODE: &str = "node-1";
 

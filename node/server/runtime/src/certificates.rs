@@ -17,6 +17,8 @@ use crate::failure_streak::FailureStreak;
 use crate::membership::Membership;
 use crate::tls::{ApiCa, AutoCertificate, FileWatch, PublicTls, canonical_domain};
 
+type NamedSecret = (String, Zeroizing<Vec<u8>>);
+
 pub(crate) struct Certificates {
     base: Arc<Base>,
     membership: Arc<Membership>,
@@ -75,7 +77,7 @@ impl Certificates {
     }
 
     /// The cluster secret that gives a new cluster its CA.
-    pub(crate) fn initial_secret(&self) -> Result<Option<(String, Zeroizing<Vec<u8>>)>, Error> {
+    pub(crate) fn initial_secret(&self) -> Result<Option<NamedSecret>, Error> {
         let hosts = hosts(&self.base);
         let ca = self.auto().map(|auto| auto.propose_ca(&hosts)).transpose().map_err(internal)?;
         Ok(ca.map(|ca| (RECORD.to_owned(), ca.stored().clone())))

@@ -98,7 +98,7 @@ impl FromStr for Role {
         let parts = text.split_once(':');
         parts.and_then(|(scope, level)| Self::from_parts(scope, '/', level)).ok_or_else(|| {
             Error::invalid(format!(
-                "'{text:.120}' is not a role; write it like shop:admin, shop:write, shop:read, \
+                "this is not a role; write it like shop:admin, shop:write, shop:read, \
                  shop/dev:write or shop/dev:read"
             ))
         })
@@ -134,7 +134,7 @@ pub(crate) fn check_name(kind: &str, name: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "'{name:.60}' is not a valid {kind} name; use up to {NAME_BYTES_MAX} lower-case letters \
+        "this is not a valid {kind} name; use up to {NAME_BYTES_MAX} lower-case letters \
          and digits, with '-' or '_' between them"
     )))
 }

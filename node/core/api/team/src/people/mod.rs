@@ -20,6 +20,7 @@ mod directory;
 mod exposure;
 mod password;
 mod person;
+mod remaining;
 mod revocation;
 mod steps;
 
@@ -81,5 +82,5 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         post("sys/account/second-factor/disable", "Delete the second factor.", account::disable)
             .does(CHANGES.secret(&["current_password", "current_code"])),
     ];
-    people.into_iter().chain(own.map(|route| route.composite().writes())).collect()
+    people.into_iter().chain(own.map(|route| route.composite().writes().controls())).collect()
 }

@@ -60,8 +60,11 @@ pub(super) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     let mut changes = Vec::new();
     for key in &body.keys {
         let value = source.remove(key);
-        let value =
-            value.ok_or_else(|| Error::invalid(format!("{from} has no key '{key:.120}'")))?;
+        let value = value.ok_or_else(|| {
+            // Errors are audited, and a caller may have sent `KEY=VALUE`.
+            let key = key.split_inclusive('=').next().unwrap_or_default();
+            Error::invalid(format!("{from} has no key '{key:.120}'"))
+        })?;
         let change = match data.get(key) {
             None => "added",
             Some(old) if is_same(old, &value) => "unchanged",

@@ -303,8 +303,16 @@ async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Res
     }
     let api = context.api_as(Some(token.clone())).await?;
     let found = api.read("auth/token/lookup-self", &std::collections::BTreeMap::new()).await;
-    let found = found?.ok_or_else(|| Failure::Server("the token is expired or revoked".into()))?;
-    Ok(as_login(found, &token))
+    Ok(as_login(check_lookup(found?)?, &token))
+}
+
+/// Refuses a response that does not describe a token, such as another service's.
+fn check_lookup(found: Option<Response>) -> Result<Response, Failure> {
+    let found = found.ok_or_else(|| Failure::Server("the token is expired or revoked".into()))?;
+    if !(found.data["id"].is_string() && found.data["ttl"].is_number()) {
+        return Err(Failure::Server("the response describes no token; check the address".into()));
+    }
+    Ok(found)
 }
 
 /// Converts a token lookup to a login response.
@@ -397,6 +405,13 @@ mod tests {
             "policies": ["root"], "type": "service", "orphan": true, "num_uses": 0,
         });
         as_login(Response { data, ..Response::default() }, "hvs.0")
+    }
+
+    #[test]
+    fn only_a_description_of_a_token_confirms_a_login() {
+        let confirms = |data| check_lookup(Some(Response { data, ..Response::default() })).is_ok();
+        assert!(confirms(json!({"id": "hvs.x", "ttl": 0})));
+        assert!(![Value::Null, json!({}), json!({"id": 1, "ttl": "0"})].into_iter().any(confirms));
     }
 
     #[test]

@@ -78,7 +78,7 @@ impl Plan {
                 Some(own) if own == **value => return true,
                 Some(_) => inherited.push(name.clone()),
                 None if can_divert_token(name) => warnings.push(format!(
-                    "{name} is skipped, because it could send your token elsewhere; pass it with -e and -env"
+                    "{name} is skipped, because it could send your token elsewhere; pass it with -e ENV -env PATH#{name}"
                 )),
                 None => return true,
             }

@@ -46,6 +46,7 @@ impl Remove {
 fn ended(data: &Value) -> String {
     let rows = [
         ("Sessions", data["sessions"].to_string()),
+        ("Share links", data["share_links"].to_string()),
         ("Logins", view::logins(data)),
         ("Roles", view::names(&data["roles"])),
     ];

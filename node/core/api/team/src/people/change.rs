@@ -12,7 +12,7 @@ use super::comparison::{self, Policies};
 use super::directory::Directory;
 use super::person::{Login, Membership, Person, role_of};
 use super::revocation::Revocation;
-use super::{access, steps};
+use super::{access, remaining, steps};
 use crate::role::{Level, Role};
 
 /// A validated change of one person's roles.
@@ -211,6 +211,24 @@ impl Change {
 
     /// Sends the steps, and returns warnings. The person must have an entity.
     pub(super) async fn apply(
+        self,
+        cx: &mut Context<'_>,
+        directory: &Directory<'_>,
+        person: &Person,
+    ) -> Result<Vec<String>, Error> {
+        let names = self.leave.iter().map(|group| &group.name).chain(&self.detach);
+        let taken = Vec::from_iter(names.filter_map(|name| Role::from_group(name)));
+        let added = Policies::from_iter(self.new_roles().into_iter().flatten());
+        let takes_roles = self.takes_roles;
+        let mut warnings = self.write_and_revoke(cx, directory, person).await?;
+        if takes_roles {
+            warnings
+                .extend(remaining::warnings(directory, &person.entity.id, &taken, &added).await?);
+        }
+        Ok(warnings)
+    }
+
+    async fn write_and_revoke(
         mut self,
         cx: &mut Context<'_>,
         directory: &Directory<'_>,

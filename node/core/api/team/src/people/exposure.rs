@@ -18,7 +18,8 @@ pub(super) fn readable(mut grants: Vec<Grant>) -> Vec<String> {
     grants.into_iter().map(|grant| grant.path).collect()
 }
 
-/// Adds the findings of a leak report to `view`. A report that fails only makes them incomplete.
+/// Adds the findings of a leak report to `view`, and ends the share links among them unless it is
+/// a dry run. A report that fails only makes the findings incomplete.
 pub(super) async fn report(
     cx: &mut Context<'_>,
     person: &Person,
@@ -55,10 +56,33 @@ pub(super) async fn report(
     let is_removed = view["removed"] == true;
     let kept =
         rows("credentials").filter(|row| outlives(person, row, is_removed) && !is_invitation(row));
-    view["credentials"] = kept.cloned().collect();
+    let kept = Vec::from_iter(kept.cloned());
+    end_share_links(cx, kept, view).await;
     view["rotate"] = to_rotate(&report);
     view["complete"] = unknown.is_empty().into();
     view["unknown"] = unknown.into();
+}
+
+/// A link that cannot be revoked stays among the credentials, with its `error`.
+async fn end_share_links(cx: &mut Context<'_>, credentials: Vec<Value>, view: &mut Value) {
+    let (mut kept, mut ended) = (Vec::new(), 0_usize);
+    for mut row in credentials {
+        let namespace = row["path"].as_str().and_then(|it| it.strip_suffix("sys/wrapping/wrap"));
+        let Some(path) = namespace.map(|it| format!("{it}auth/token/revoke-accessor")) else {
+            kept.push(row);
+            continue;
+        };
+        if view["removed"] == true
+            && let Err(error) = steps::write(cx, &path, json!({"accessor": row["id"]})).await
+        {
+            row["error"] = error.message.into();
+            kept.push(row);
+        } else {
+            ended += 1;
+        }
+    }
+    view["credentials"] = kept.into();
+    view["share_links"] = ended.into();
 }
 
 /// The secrets whose current values the person may know, each with its `reasons`.

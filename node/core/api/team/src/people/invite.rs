@@ -106,8 +106,8 @@ async fn select(directory: &Directory<'_>, name: &str, resets: bool) -> Result<P
         Status::Removed => return Ok(Person::default()),
         Status::Disabled => "is disabled; enable or remove them first",
         Status::Active | Status::NoLogin if !resets => {
-            "already exists. For a lost password or device, set 'reset'; for someone else, choose \
-             another name or remove this person first"
+            "already exists. For a lost password or device, reset their sign-in (in the CLI, with \
+             -reset); for someone else, choose another name or remove this person first"
         }
         _ => return Ok(person),
     };

@@ -62,16 +62,8 @@ pub(super) fn grants(
     person: &Person,
     sessions: &Sessions,
 ) -> Result<Vec<Grant>, Error> {
-    if person.entity.disabled {
-        return Ok(Vec::new());
-    }
-    let of_users =
-        person.logins.iter().map(|it| [it.policies(), vec![DEFAULT_POLICY.into()]].concat());
-    let all = of_users.chain(sessions.values().map(|token| token.policies.clone()));
-    let mut all = BTreeSet::from_iter(all.map(BTreeSet::from_iter));
-    all.extend(person.logins.is_empty().then(BTreeSet::new));
     let mut paths = BTreeMap::<String, BTreeSet<_>>::new();
-    for policies in all {
+    for policies in policy_sets(person, sessions) {
         for grant in access::grants(&*directory.acl(&policies, &person.entity.id)?) {
             paths.entry(grant.path).or_default().extend(grant.capabilities);
         }
@@ -83,6 +75,19 @@ pub(super) fn grants(
         Grant { path, capabilities: Vec::from_iter(capabilities) }
     });
     Ok(merged.collect())
+}
+
+/// The policies of each login and session, without those of the entity and its groups.
+pub(super) fn policy_sets(person: &Person, sessions: &Sessions) -> BTreeSet<BTreeSet<String>> {
+    if person.entity.disabled {
+        return BTreeSet::new();
+    }
+    let of_users =
+        person.logins.iter().map(|it| [it.policies(), vec![DEFAULT_POLICY.into()]].concat());
+    let all = of_users.chain(sessions.values().map(|token| token.policies.clone()));
+    let mut all = BTreeSet::from_iter(all.map(BTreeSet::from_iter));
+    all.extend(person.logins.is_empty().then(BTreeSet::new));
+    all
 }
 
 fn policies(person: &Person, sessions: &Sessions) -> BTreeSet<String> {

@@ -1,5 +1,8 @@
 //! Removing people, however they were made.
 
+use conclave_core::testing::parsed;
+use conclave_kernel::Operation;
+use conclave_kernel::request::{Wrap, WrapFormat};
 use serde_json::{Value, json};
 
 use super::{PASSWORD, Team, refused, text, token};
@@ -159,4 +162,33 @@ fn each_secret_to_rotate_has_its_reasons() {
         expected
     );
     assert_eq!(team.readable(&orphan), ["prod"]);
+}
+
+#[test]
+fn a_removal_ends_only_that_persons_share_links() {
+    for is_by_self in [false, true] {
+        let team = Team::new("");
+        let ben = team.join("ben", "admin");
+        let invitation =
+            team.post(&ben, "sys/people/cy/invite", json!({"roles": "admin"})).unwrap();
+        team.accept(&text(&invitation["token"]), PASSWORD).unwrap();
+        let cy = token(team.log_in("cy", PASSWORD));
+        let links = [(&ben, ""), (&ben, "team/"), (&cy, "")].map(|(by, at)| {
+            let (path, data) = (format!("{at}sys/wrapping/wrap"), json!({"key": "value"}));
+            let mut request =
+                team.bench.request_as(Some(by.as_str()), Operation::Write, &path, &data);
+            request.wrap = Some(Wrap { ttl_ms: 3_600_000, format: WrapFormat::Token });
+            (at, text(&parsed(team.bench.send(&request).unwrap().wrap_info)["token"]))
+        });
+        for dry_run in [true, false] {
+            let caller = if is_by_self { &ben } else { &cy };
+            let report =
+                team.post(caller, "sys/people/ben/remove", json!({"dry_run": dry_run})).unwrap();
+            assert!(report["share_links"] == 2 && report["credentials"] == json!([]), "{report}");
+            let valid = links.each_ref().map(|(at, link)| {
+                team.post("", &format!("{at}sys/wrapping/lookup"), json!({"token": link})).is_ok()
+            });
+            assert_eq!(valid, [dry_run, dry_run, true]);
+        }
+    }
 }

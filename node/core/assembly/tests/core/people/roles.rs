@@ -135,3 +135,30 @@ fn a_project_follows_the_policies_of_its_roles() {
         refused(team.write(path, body), "the policy project.shop.prod.read");
     }
 }
+
+#[test]
+fn taking_a_role_names_the_access_that_remains() {
+    let team = start();
+    team.policy("wide", &[("secret/data/shop/p*", "read")]);
+    team.policy("barred", &[(PROD, "deny")]);
+    let ben = team.join("ben", "");
+    for (other, source) in [
+        ("policy:wide", Some("the policy wide")),
+        ("shop:read", Some("the role shop:read")),
+        ("shop/dev:read", None),
+        ("policy:wide,policy:barred", None),
+    ] {
+        for (path, body) in [
+            (ROLES, json!({"remove": "shop/prod:read"})),
+            ("sys/projects/shop/revoke", json!({"person": "ben", "role": "shop/prod:read"})),
+        ] {
+            team.write(ROLES, json!({"add": format!("shop/prod:read,{other}"), "force": true}))
+                .unwrap();
+            let said = warnings(&team, path, &body).unwrap();
+            let expected = source.map(|it| format!("ben can still read shop/prod through {it}"));
+            assert_eq!(said.lines().find(|it| it.contains("still read")), expected.as_deref());
+            assert_eq!(team.get(&ben, PROD).is_ok(), source.is_some());
+            team.write(ROLES, json!({"remove": other})).unwrap();
+        }
+    }
+}

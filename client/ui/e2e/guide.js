@@ -14,6 +14,7 @@ flow("the team guide", async (anna) => {
   const texts = await recordTexts(anna.page.context());
   await accept(anna, servers.link);
   await storeFirstSecret(anna);
+  await share(anna);
   await anna.follow("Projects", "New project");
   await anna.submit({ Name: "shop" }, "Create");
   await anna.see("No keys yet");
@@ -84,6 +85,14 @@ async function invite(tab, fields) {
   const invited = await tab.another();
   await accept(invited, await tab.snippet("Link"));
   return invited;
+}
+
+/** The recipient's machine has no CA file. */
+async function share(tab) {
+  await tab.press("Share once");
+  await tab.press("Create link");
+  assert.match(await shell(`conclave unwrap '${await tab.top.locator("code").textContent()}'`), /hunter2/);
+  await tab.press("Close");
 }
 
 async function importEnv(tab) {

@@ -81,7 +81,10 @@ flow("onboard a person and a group", async (tab) => {
   await tab.submit({ "A group": true, Group: "print", Path: "secret/design" });
   await tab.see("Access is granted");
   assert.equal((await api("secret/data/design/fonts", undefined, client_token)).data.license, "1");
-  assert.match(`${(await api("identity/group/name/print")).policies.sort()}`, /^kept,print-\d+$/);
+  assert.match(
+    `${(await api("identity/group/name/print")).policies.sort()}`,
+    /^kept,print-secret-design-\d+$/,
+  );
 
   await tab.follow("People", "designer", "Give access to a path");
   await tab.submit({ Path: "secret/design/fonts" });

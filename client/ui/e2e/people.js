@@ -190,3 +190,53 @@ flow("people: the commands for a terminal, and a voluntary second factor", async
   await eve.submit({ "Current password": PASSWORD, "Code from your current device": totp(secret, 1) });
   await eve.see("Set up");
 });
+
+flow("people: a removal ends share links, and offers to revoke credentials", async (tab) => {
+  await startTeam(tab, "leavers");
+  await api("leavers/sys/projects/shop", {});
+  await api("leavers/secret/data/shop/prod", { data: { KEY: "live" } });
+  const cleo = await invite(tab, { Username: "cleo", "All environments": "Project admin" });
+  await cleo.submit(passwords());
+  await cleo.follow("secret/shop/prod");
+  await cleo.press("Share once");
+  await cleo.press("Create link");
+  const link = await cleo.top.locator("code").textContent();
+  const recipient = await tab.another();
+  await recipient.page.goto(link);
+  await recipient.see("Open secret");
+  const { client_token } = await api("leavers/auth/userpass/login/cleo", { password: PASSWORD });
+  const { role_id, secret_id } = await api(
+    "leavers/sys/projects/shop/grant",
+    { application: "ci", role: "shop:read" },
+    client_token,
+  );
+  const logIn = () => api("leavers/auth/approle/login", { role_id, secret_id });
+
+  await tab.follow("Done", "cleo", "Remove");
+  await tab.press("Remove person");
+  await tab.see(/cleo is removed.*1 unopened share link/);
+  await tab.audit("removed-credentials");
+  await recipient.page.reload();
+  await recipient.see("This link no longer works");
+  await logIn();
+  const [report] = await Promise.all([
+    tab.page.waitForEvent("popup"),
+    tab.top.getByText("their leak report").click(),
+  ]);
+  await report.getByText("Revoke all").waitFor();
+  await tab.confirm("Revoke credentials");
+  await tab.see("These credentials are revoked");
+  await assert.rejects(logIn(), /invalid/);
+});
+
+flow("people: the home page shows a deleted user's token at once", async (tab) => {
+  await startTeam(tab, "tidy");
+  await tab.property("Hygiene").getByRole("link").first().waitFor();
+  await api("tidy/auth/userpass/users/ben", { password: PASSWORD });
+  await api("tidy/auth/userpass/login/ben", { password: PASSWORD });
+  await tab.open("auth/userpass/?ns=tidy&tab=Users&item=ben");
+  await tab.confirm("Delete");
+  await tab.row("anna").waitFor();
+  await tab.follow("Home");
+  await tab.see("1 token of a deleted user");
+});

@@ -80,3 +80,32 @@ flow("a project's admin manages people and applications", async (tab) => {
   await tab.page.getByRole("row").filter({ hasText: "milo" }).waitFor({ state: "detached" });
   await assert.rejects(api("secret/data/blog/dev", undefined, member.client_token), /403/);
 });
+
+flow("giving access uses a project's role, and revoking it names other access", async (tab) => {
+  await api("sys/projects/wiki", {});
+  const { entity_id, client_token } = await createUser("wanda");
+  await tab.signIn(`grant/?person=${entity_id}`);
+  await tab.submit({ Path: "secret/wiki/prod" });
+  await tab.see("granted by the project role wiki/prod:read");
+  assert.deepEqual((await api(`identity/entity/id/${entity_id}`)).policies, []);
+
+  await tab.follow("Home", /^Give access/);
+  await tab.submit({ Name: "crawler", Path: "secret/wiki/dev" });
+  const files = { "role-id": await tab.value("Role ID"), "secret-id": await tab.value("Secret ID") };
+  assert.match(
+    await shell(`${await tab.snippet("CLI")}; conclave token lookup`, files),
+    /project.wiki.dev.read/,
+  );
+
+  await tab.open(`grant/?person=${entity_id}`);
+  await tab.submit({ Path: "secret/wiki" });
+  await tab.see("granted by the policy");
+  await tab.open("projects/wiki?view=members");
+  await tab.confirm("Revoke", tab.row("wanda"));
+  await tab.see(/can still read .*wiki\/prod.* through the policy wanda-secret-wiki-/);
+  await api("secret/data/wiki/prod", undefined, client_token);
+  await tab.press("Close");
+  await tab.page.getByRole("row").filter({ hasText: "wanda" }).waitFor({ state: "detached" });
+  await tab.follow("Who can access prod?");
+  await tab.row("wanda").first().waitFor();
+});

@@ -57,8 +57,8 @@ flow("search, edit, compare, restore, move, share and delete", async (tab) => {
   assert.equal(await recipient.value("password"), "first");
   await recipient.audit("shared");
   await recipient.page.reload();
-  await recipient.press("Open secret");
   await recipient.see("already opened");
+  assert.ok(!(await recipient.actions()).includes("Open secret"));
   await tab.press("Close");
 
   await tab.confirm("Delete");

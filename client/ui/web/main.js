@@ -76,7 +76,7 @@ async function screen() {
   if (!status.initialized) return standalone(initialize(status));
   if (status.sealed) return standalone(unseal(status));
   if (location.pathname.endsWith("/authorize")) return standalone(await authorize());
-  if (route.page === "shared") return standalone(shared(route.path));
+  if (route.page === "shared") return standalone(await shared(route.path));
   if (route.page === "invitation") return standalone(await invitation(route));
   if (!session.get()) return standalone([header("Sign in"), await signInForm(go)]);
   const [granted, content] = await Promise.all([

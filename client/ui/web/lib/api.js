@@ -93,6 +93,9 @@ export const staleness = {
 /** @type {() => boolean} */
 const isStale = () => staleness.ageMs !== undefined;
 
+/** How many changes this tab has sent. A cached report is outdated once it differs. */
+export let changesSent = 0;
+
 /** Returns a successful response. @type {(method: string, path: string, options?: Options) => Promise<Response>} */
 export async function send(method, path, options = {}) {
   // The browser would resolve them, and so address another endpoint.
@@ -105,6 +108,7 @@ export async function send(method, path, options = {}) {
   for (let attempt = 0; ; attempt++) {
     const response = await fetch(build(method, path, fixed)).catch(() => undefined);
     staleness.record(response);
+    if (options.idempotencyKey) changesSent++;
     if (response?.ok) return response;
     const status = response?.status ?? 0;
     const body = (await response?.json().catch(() => ({}))) ?? {
@@ -178,7 +182,8 @@ export const write = (path, body, method = "POST") =>
   request(method, path, { body, idempotencyKey: randomId() });
 
 /** A change of several steps, which takes no idempotency key and is not retried. @type {(path: string, body: Json, options?: Options) => Promise<Json>} */
-export const post = (path, body, options) => request("POST", path, { ...options, body });
+export const post = (path, body, options) =>
+  request("POST", path, { ...options, body }).finally(() => changesSent++);
 
 /** This node's certificate, if it can be read. @type {() => Promise<Json>} */
 export const tlsStatus = () => request("GET", "sys/tls", { token: "", namespace: "" }).catch(() => undefined);

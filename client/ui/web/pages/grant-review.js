@@ -13,12 +13,13 @@ const FINDINGS_MAX = 10;
 
 /**
  * Whether to give the policy `name` to the subjects with these IDs. It asks only if there is a finding.
+ * The name is empty if existing roles give the rules.
  * @type {(name: string, rules: Rules, ids: string[], missing: string[]) => Promise<unknown>}
  */
 export async function reviewed(name, rules, ids, missing) {
   const findings = [
     ...missing.map((path) => `No secret exists at ${path} yet. Check its spelling.`),
-    ...((await heirs(name, rules).catch(ignore(403))) ?? []),
+    ...((name && (await heirs(name, rules).catch(ignore(403)))) || []),
     ...(await losses(ids, rules).catch(({ message }) => [
       `A more specific rule can take access away. The check for that failed: ${message}`,
     ])),

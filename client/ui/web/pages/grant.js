@@ -12,6 +12,7 @@ import { card, header, muted, snippets, warnings } from "../lib/views.js";
 import { groupAndMembers, reviewed } from "./grant-review.js";
 import { APPLICATION_LOGINS, loginConfig } from "./logins.js";
 import { PEOPLE, everyone, invitationLink, userPaths, usernameInput } from "./people.js";
+import { change } from "./person.js";
 import { rightsInput } from "./rights.js";
 import { howToLogIn, newSecretId } from "./roles.js";
 import { shellSnippet } from "./snippets.js";
@@ -22,12 +23,13 @@ import { shellSnippet } from "./snippets.js";
 /** @import {Json} from "../lib/text.js" */
 /** @import {Login} from "./logins.js" */
 /** @import {Example} from "./snippets.js" */
+/** The same access, as a person's roles and as policies. @typedef {{roles: string[], policies: string[]}} Access */
 /**
  * @typedef {object} Subject
  * @property {HTMLElement} element
  * @property {(task: Task) => Promise<{policy: string, ids: string[]}>} check Changes nothing. Returns the new policy's name, and the existing subjects that get it.
  * @property {(task: Task) => Promise<unknown>} [prepare] Runs before the policy is written.
- * @property {(task: Task, policy: string, example: Example) => Promise<Content>} attach Returns what the subject needs to know.
+ * @property {(task: Task, access: Access, example: Example) => Promise<Content>} attach Returns what the subject needs to know.
  */
 
 const KINDS = {
@@ -47,7 +49,9 @@ export async function grant({ query }) {
   ]);
   const kind = cards("Who needs access?", KINDS, query.person && "person");
   // The token of a removed person may still name an old policy, so no name is used twice.
-  const suffix = randomId().split("-")[0];
+  const unique = randomId().split("-")[0];
+  /** @type {() => string} */
+  const suffix = () => `${slug(rights.value().ownRules[0]?.[0].replace("/data/", "/") ?? "")}-${unique}`;
   const subject = depending(kind, (chosen) => {
     if (chosen === "invited") return newPerson(suffix);
     if (chosen === "person") return existingPerson(people ?? [], query.person, suffix);
@@ -57,33 +61,28 @@ export async function grant({ query }) {
   /** @type {() => void} */
   function showPolicy() {
     try {
-      fill(preview, highlighted(policyText(rights.value().rules).trim()));
+      fill(preview, describe(rights.value()));
     } catch (error) {
       fill(preview, muted(/** @type {Error} */ (error).message));
     }
   }
   /** @type {() => Promise<void>} */
   async function submit() {
-    const [{ rules, example, missing }, { check, prepare, attach }] = [rights.value(), subject.current()];
-    const { policy, ids } = await check(task);
+    const [{ rules, roles, ownRules, example, missing }, { check, prepare, attach }] = [
+      rights.value(),
+      subject.current(),
+    ];
+    const { policy: name, ids } = await check(task);
+    const policy = ownRules.length ? name : "";
     const path = `${POLICIES}/${policy}`;
-    if (!task.wrote(path)) await checkUnused(path);
+    if (policy && !task.wrote(path)) await checkUnused(path);
     if (!(await reviewed(policy, rules, ids, await missing()))) return;
     const sample = await example();
     await prepare?.(task);
-    await task.write(path, { policy: policyText(rules), ...(!task.wrote(path) && { cas: -1 }) });
-    const result = await attach(task, policy, sample);
-    fill(
-      page,
-      notice(
-        "good",
-        "Access is granted by the policy ",
-        h("a", { href: href("policies", policy) }, policy),
-        ".",
-      ),
-      warnings(task),
-      result,
-    );
+    if (policy)
+      await task.write(path, { policy: policyText(ownRules), ...(!task.wrote(path) && { cas: -1 }) });
+    const result = await attach(task, accessOf(roles, policy), sample);
+    fill(page, granted(roles, policy), warnings(task), result);
     scrollTo(0, 0);
   }
   rights.element.oninput = showPolicy;
@@ -98,11 +97,42 @@ export async function grant({ query }) {
     div(
       "split",
       form("Give access", sections, submit, { cancel: href("home") }),
-      div("sticky", card(h("h2", {}, "The policy"), preview)),
+      div("sticky", card(h("h2", {}, "What they get"), preview)),
     ),
   );
   return [header("Give access", [["Home", href("home")]]), page];
 }
+
+/** @type {(choice: import("./rights.js").Choice) => Content} */
+const describe = ({ roles, ownRules }) => [
+  roles.map((role) =>
+    h(
+      "p",
+      {},
+      `The project role ${role}, for this one secret.`,
+      role.endsWith(":write") && " It also allows deleting and undeleting versions.",
+    ),
+  ),
+  ownRules.length > 0 && highlighted(policyText(ownRules).trim()),
+];
+
+/** @type {(roles: string[], policy: string) => Access} */
+const accessOf = (roles, policy) => ({
+  roles: roles.concat(policy ? `policy:${policy}` : []),
+  policies: roles.map((role) => `project.${role.replace(/[/:]/g, ".")}`).concat(policy || []),
+});
+
+/** @type {(roles: string[], policy: string) => Content} */
+const granted = (roles, policy) => [
+  roles.map((role) => notice("good", `Access is granted by the project role ${role}.`)),
+  policy &&
+    notice(
+      "good",
+      "Access is granted by the policy ",
+      h("a", { href: href("policies", policy) }, policy),
+      ".",
+    ),
+];
 
 /** The auth mounts, each with its `path` and `settings`. @type {() => Promise<Json[]>} */
 async function authMethods() {
@@ -114,10 +144,13 @@ async function authMethods() {
   }));
 }
 
-/** @type {(name: string, suffix: string) => string} */
-const policyName = (name, suffix) => `${name.toLowerCase().replace(/\W+/g, "-").slice(0, 40)}-${suffix}`;
+/** @type {(text: string) => string} */
+const slug = (text) => text.toLowerCase().replace(/\W+/g, "-").slice(0, 40).replace(/-$/, "");
 
-/** @type {(suffix: string) => Subject} */
+/** @type {(name: string, suffix: () => string) => string} */
+const policyName = (name, suffix) => `${slug(name)}-${suffix()}`;
+
+/** @type {(suffix: () => string) => Subject} */
 function newPerson(suffix) {
   const name = usernameInput();
   return {
@@ -128,16 +161,12 @@ function newPerson(suffix) {
         throw new Error(`${name.value()} already exists. Choose "An existing person", or another name.`);
       return { policy: policyName(name.value(), suffix), ids: [] };
     },
-    attach: async (task, policy) =>
-      card(
-        await invitationLink(
-          await post(`${PEOPLE}/${name.value()}/invite`, { roles: [`policy:${policy}`] }, task.options),
-        ),
-      ),
+    attach: async (task, { roles }) =>
+      card(await invitationLink(await post(`${PEOPLE}/${name.value()}/invite`, { roles }, task.options))),
   };
 }
 
-/** @type {(people: Json[], initial: string, suffix: string) => Subject} */
+/** @type {(people: Json[], initial: string, suffix: () => string) => Subject} */
 function existingPerson(people, initial, suffix) {
   const present = people.filter(({ status }) => !["removed", "no_login"].includes(status));
   const key = pickOne("Person", new Map(present.map((one) => [one.id, one.name])), initial);
@@ -147,28 +176,25 @@ function existingPerson(people, initial, suffix) {
       const person = await read(`${PEOPLE}/${key.value()}`, task.options);
       return { policy: policyName(person.name, suffix), ids: [person.id, ...userPaths(person)] };
     },
-    async attach(task, policy, example) {
-      const response = await post(
-        `${PEOPLE}/${key.value()}/roles`,
-        { add: [`policy:${policy}`] },
-        task.options,
-      );
+    async attach(task, { roles }, example) {
+      const response = await change({ id: key.value() }, "roles", { add: roles }, task.options);
+      if (!response) throw new Error("No access was given.");
       return [warnings(response), await applied(response.data.name, example)];
     },
   };
 }
 
-/** @type {(id: Input<string>, suffix: string) => Subject} */
+/** @type {(id: Input<string>, suffix: () => string) => Subject} */
 const group = (id, suffix) => ({
   element: id.element,
   check: async (task) => ({
     policy: policyName((await read(`${GROUPS}/${id.value()}`, task.options)).name, suffix),
     ids: await groupAndMembers(id.value()),
   }),
-  async attach(task, policy, example) {
+  async attach(task, { policies }, example) {
     const path = `${GROUPS}/${id.value()}`;
     const stored = await read(path, task.options);
-    await task.write(path, { policies: [...(stored.policies ?? []), policy] });
+    await task.write(path, { policies: [...new Set([...(stored.policies ?? []), ...policies])] });
     return applied(stored.name, example);
   },
 });
@@ -227,10 +253,11 @@ function newRole(login, methods, typedName) {
   const config = depending(mount, () => (!enabled()?.settings && login.config?.()) || NO_INPUT);
   /** @type {(name: string) => string} */
   const pathOf = (name) => `auth/${mount.value()}role/${name}`;
+  let name = "";
   return {
     element: div("stack", role.element, mount.element, config.element),
     async check(task) {
-      const name = typedName.value().toLowerCase();
+      name = typedName.value().toLowerCase();
       if (!task.wrote(pathOf(name))) await checkUnused(pathOf(name));
       return { policy: name, ids: [] };
     },
@@ -239,10 +266,10 @@ function newRole(login, methods, typedName) {
       const settings = config.current().value();
       if (settings) await task.write(`auth/${mount.value()}config`, settings);
     },
-    async attach(task, name, example) {
+    async attach(task, { policies }, example) {
       await task.write(pathOf(name), {
         ...role.value(),
-        token_policies: [name],
+        token_policies: policies,
       });
       const credentials = type === "approle" && (await newSecretId(task, pathOf(name)).catch(problem));
       return [

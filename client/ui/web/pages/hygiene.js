@@ -1,6 +1,6 @@
 // Secrets, roles, policies and tokens that deserve a second look.
 
-import { lookup, request, session } from "../lib/api.js";
+import { changesSent, lookup, request, session } from "../lib/api.js";
 import { DURATION, dropdown, grid, line } from "../lib/inputs.js";
 import { href, namespace } from "../lib/route.js";
 import { count, text, time, title } from "../lib/text.js";
@@ -31,9 +31,9 @@ const SUMMARY_AGE_MS_MAX = 60_000;
 /** @type {{key: string, at: number, counts: Record<string, number>} | undefined} */
 let summary;
 
-/** The report reads every secret's metadata, so the home page reuses a recent one. @type {() => Promise<import("./home.js").Finding[]>} */
+/** The report reads every secret's metadata, so the home page reuses a recent one until a change. @type {() => Promise<import("./home.js").Finding[]>} */
 export async function hygieneSummary() {
-  const key = `${session.get()?.token} ${namespace()}`;
+  const key = `${session.get()?.token} ${namespace()} ${changesSent}`;
   if (summary?.key !== key || Date.now() - summary.at > SUMMARY_AGE_MS_MAX)
     summary = { key, at: Date.now(), counts: (await lookup(HYGIENE, { limit: 1 })).counts };
   const { counts } = summary;

@@ -1,6 +1,6 @@
 // What a leaked credential has read and created, and revoking all of it.
 
-import { request } from "../lib/api.js";
+import { post } from "../lib/api.js";
 import { destructive, notice, withCode } from "../lib/controls.js";
 import { div, fill, h } from "../lib/dom.js";
 import { OPTIONAL, grid, line } from "../lib/inputs.js";
@@ -17,7 +17,7 @@ import { subjectInput } from "./who-can.js";
 /** @import {Json} from "../lib/text.js" */
 
 const REPORT = "sys/access/leak/report";
-const REVOKE = "sys/access/leak/revoke";
+export const REVOKE = "sys/access/leak/revoke";
 const KINDS = {
   token: "Token",
   accessor: "Token accessor",
@@ -49,8 +49,7 @@ export async function leak({ query }) {
       };
       const [view, home] = [div("stack"), namespace()];
       /** @type {(route: string, after?: string) => Promise<Json>} */
-      const send = async (route, after) =>
-        (await request("POST", route, { body: { ...body, after }, namespace: home })).data;
+      const send = async (route, after) => (await post(route, { ...body, after }, { namespace: home })).data;
       const revoke = destructive(
         "Revoke all",
         "Every active credential in the report is revoked. Whatever uses them stops working.",

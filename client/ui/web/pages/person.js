@@ -3,7 +3,8 @@
 import { hasStatus, post, read } from "../lib/api.js";
 import { button, confirmed, destructive, dialog, form, linkButton, notice } from "../lib/controls.js";
 import { div, download, fill, h } from "../lib/dom.js";
-import { go, href } from "../lib/route.js";
+import { requires } from "../lib/permissions.js";
+import { go, href, namespace } from "../lib/route.js";
 import { count, text, time, title } from "../lib/text.js";
 import {
   badge,
@@ -17,6 +18,7 @@ import {
   table,
   warnings,
 } from "../lib/views.js";
+import { REVOKE } from "./leak.js";
 import { PEOPLE, invitationLink, loginLabel, managesPeople, personLink, statusBadge } from "./people.js";
 import { pathTable, roleBadges, rolesInput, secretNames } from "./person-roles.js";
 
@@ -98,18 +100,18 @@ function inviteAgain({ id, name, status, logins }) {
   );
 }
 
-/** Resolves to nothing if the user declines to force it. @type {(person: Json, action: string, body: Json) => Promise<Json>} */
-async function change(person, action, body) {
+/** Resolves to nothing if the user declines to force it. @type {(person: Json, action: string, body: Json, options?: import("../lib/api.js").Options) => Promise<Json>} */
+export async function change(person, action, body, options) {
   const path = `${PEOPLE}/${person.id}/${action}`;
   try {
-    return await post(path, body);
+    return await post(path, body, options);
   } catch (error) {
     const conflict = /(the polic.*); choose another role/.exec(`${error}`)?.[1];
     if (!hasStatus(error, 400) || !(conflict || `${error}`.includes("last administrator"))) throw error;
     const [question, consequence] = conflict
       ? ["Save conflicting roles", `With these roles, ${conflict}.`]
       : [`${action === "invite" ? "Reset" : "Remove"} the last administrator`, NO_ADMINISTRATOR];
-    if (await confirmed(question, consequence)) return post(path, { ...body, force: true });
+    if (await confirmed(question, consequence)) return post(path, { ...body, force: true }, options);
   }
 }
 
@@ -145,6 +147,7 @@ async function removal(person) {
         notice("info", `Their invitations are cancelled: ${data.invitations.join(", ")}.`),
       warnings(response),
       await followUp(data),
+      applicationCredentials(data, true),
       div(
         "row",
         linkButton("Done", href("people"), "primary"),
@@ -161,16 +164,17 @@ async function removal(person) {
     "stack",
     card(form("Remove person", summary, remove, { style: "danger solid", cancel: personLink(person) })),
     await followUp(plan),
+    applicationCredentials(plan, person.status === "removed"),
   );
   return page;
 }
 
 /** @type {(report: Json) => string} */
-const ended = ({ sessions, logins, roles }) =>
-  `${count(sessions, "session")}, ${count(logins.length, "login")} and ${count(roles.length, "role")}`;
+const ended = ({ sessions, share_links, logins, roles }) =>
+  `${count(sessions, "session")}, ${share_links ? `${count(share_links, "unopened share link")}, ` : ""}${count(logins.length, "login")} and ${count(roles.length, "role")}`;
 
-/** What a removal leaves to do. @type {(report: {rotate: Json[], credentials: Json[], readable: string[], unknown: Json[], complete: boolean}) => Promise<HTMLElement>} */
-async function followUp({ rotate, credentials, readable, unknown, complete }) {
+/** What a removal leaves to do. @type {(report: {rotate: Json[], readable: string[], unknown: Json[], complete: boolean}) => Promise<HTMLElement>} */
+async function followUp({ rotate, readable, unknown, complete }) {
   const names = readable.map(await secretNames()).filter(Boolean);
   /** @type {(secret: Json) => Content[]} */
   function row({ path, keys, last_time, status, reasons }) {
@@ -203,13 +207,51 @@ async function followUp({ rotate, credentials, readable, unknown, complete }) {
         muted("They could read:"),
         names.map((path) => badge(path, "long")),
       ),
-    credentials.length > 0 && [
-      h("h2", {}, "Application credentials that they made"),
-      muted("These stay valid, so that the applications keep running. Replace them."),
-      table(
-        ["Type", "Path", "ID"],
-        credentials.map(({ type, path, id }) => [title(type), path, h("code", {}, id)]),
-      ),
-    ],
   );
+}
+
+/** @type {(report: {id: string, name: string, credentials: Json[]}, isRemoved: boolean) => Content} */
+function applicationCredentials({ id, name, credentials }, isRemoved) {
+  if (!credentials.length) return false;
+  const options = { namespace: namespace() };
+  const leakReport = h(
+    "a",
+    { href: href("access", "leak/report", { kind: "entity", id }), target: "_blank", rel: "opener" },
+    "their leak report",
+  );
+  /** @type {() => Promise<void>} */
+  async function revoke() {
+    let data;
+    // One request revokes one batch.
+    do data = (await post(REVOKE, { entity: id }, options)).data;
+    while (data.remaining > 0 && data.revoked > 0);
+    const left = data.remaining + data.pending + data.irrevocable;
+    fill(
+      content,
+      left
+        ? notice("bad", `${count(left, "credential")} may still work. See `, leakReport, ".")
+        : [
+            notice("good", "These credentials are revoked."),
+            !data.complete && muted("There may be others. See ", leakReport, "."),
+          ],
+    );
+  }
+  const consequence = `Every credential that ${name} made is revoked, with the tokens that came from it. Applications that still use one stop working.`;
+  const content = div(
+    "stack",
+    muted(
+      "These stay valid, so that the applications keep running. Replace them, then revoke them ",
+      isRemoved ? ["here, or later in ", leakReport, " under Access review."] : "after the removal.",
+    ),
+    table(
+      ["Type", "Path", "ID"],
+      credentials.map((one) => [
+        title(one.type),
+        [one.path, one.error && muted(`Not revoked: ${one.error}`)],
+        h("code", {}, one.id),
+      ]),
+    ),
+    isRemoved && div("row", requires("sudo", REVOKE, destructive("Revoke credentials", consequence, revoke))),
+  );
+  return div("stack", h("h2", {}, "Application credentials that they made"), content);
 }

@@ -1,9 +1,11 @@
 // The people and applications of a project.
 
 import { ignore, list, post } from "../lib/api.js";
-import { button, dialog, form, notice } from "../lib/controls.js";
+import { button, dialog, form, linkButton, notice } from "../lib/controls.js";
 import { div } from "../lib/dom.js";
 import { dropdown, line } from "../lib/inputs.js";
+import { requires } from "../lib/permissions.js";
+import { href } from "../lib/route.js";
 import { badge, details, muted, saved, snippets, subheader, table } from "../lib/views.js";
 import { loginSnippets } from "./snippets.js";
 
@@ -21,7 +23,20 @@ export const LOWER_CASE_NAME = {
 export const projectMembers = (project) => [
   section(project, "People", "person", project.members),
   section(project, "Applications", "application", project.applications),
-  muted("Administrators have access to every project."),
+  muted("Others may have access too: administrators, and anyone with a policy that covers these secrets."),
+  div(
+    "row",
+    project.environments.map((name) =>
+      requires(
+        "update",
+        "sys/access/who-can",
+        linkButton(
+          `Who can access ${name}?`,
+          href("access", "who-can", { path: `secret/${project.name}/${name}` }),
+        ),
+      ),
+    ),
+  ),
 ];
 
 /** @type {(project: Project, heading: string, kind: Kind, members?: Member[]) => HTMLElement} */

@@ -12,6 +12,7 @@ import { KvStore, isKv } from "./kv-store.js";
 /** @import {Json} from "../lib/text.js" */
 
 /** `missing` lists the paths at which no secret exists. @typedef {{rules: Rules, missing: () => Promise<string[]>, example: () => Promise<import("./snippets.js").Example>}} Rights */
+/** The project `roles` and the `ownRules` of the other paths together give the rights. @typedef {Rights & {roles: string[], ownRules: Rules}} Choice */
 
 const LEVELS = { read: "Read", write: "Read and write", manage: "Read, write and delete" };
 /** @type {Record<string, string[]>} */
@@ -33,14 +34,16 @@ const USES = {
 };
 const SUGGESTED_MOUNTS_MAX = 30;
 
-/** @type {() => Promise<Input<Rights>>} */
+/** @type {() => Promise<Input<Choice>>} */
 export async function rightsInput() {
   const engines = (await mounts()).secret;
   const suggestions = (
     await mapRequests(Object.entries(engines).slice(0, SUGGESTED_MOUNTS_MAX), suggest)
   ).flat();
+  const projects = (await list("sys/projects").catch(ignore(403)))?.key_info ?? {};
+  const roles = Object.values(projects).flatMap((project) => project.roles);
   const rows = div("stack tight");
-  /** @type {Set<() => Rights[]>} */
+  /** @type {Set<() => Choice[]>} */
   const readers = new Set();
   /** @type {() => void} */
   function add() {
@@ -48,8 +51,8 @@ export async function rightsInput() {
       line("Path", { ...OPTIONAL, placeholder: "secret/shop" }, "", suggestions),
       dropdown("Rights", LEVELS),
     ];
-    /** @type {() => Rights[]} */
-    const reader = () => (path.value() ? [translate(engines, path.value(), level.value())] : []);
+    /** @type {() => Choice[]} */
+    const reader = () => (path.value() ? [choose(engines, roles, path.value(), level.value())] : []);
     const discard = button(
       "Remove",
       () => {
@@ -76,11 +79,24 @@ export async function rightsInput() {
       if (!all.length) throw new Error("Enter a path to give access to.");
       return {
         rules: all.flatMap(({ rules }) => rules),
+        roles: [...new Set(all.flatMap((one) => one.roles))],
+        ownRules: all.flatMap(({ ownRules }) => ownRules),
         example: all[0].example,
         missing: async () => (await mapRequests(all, ({ missing }) => missing())).flat(),
       };
     },
   };
+}
+
+/** Uses one of the project `roles` if the path is an environment. @type {(engines: Json, roles: string[], typed: string, level: string) => Choice} */
+function choose(engines, roles, typed, level) {
+  const environment = /^\/?secret\/([^/]+\/[^/]+)$/.exec(typed)?.[1] ?? "";
+  const role = `${environment}:${level === "read" ? "read" : "write"}`;
+  const isRole = roles.includes(role);
+  const rights = translate(engines, typed, isRole && level === "write" ? "manage" : level);
+  return isRole
+    ? { ...rights, rules: rights.rules.filter(([path]) => !path.endsWith("*")), roles: [role], ownRules: [] }
+    : { ...rights, roles: [], ownRules: rights.rules };
 }
 
 /** @type {(mount: [string, Json]) => Promise<string[]>} */

@@ -1,11 +1,14 @@
 // Sharing a secret once. The link's fragment holds a wrapping token.
 
-import { ignore, request } from "../lib/api.js";
+import { ignore, request, tlsStatus } from "../lib/api.js";
 import { dialog, field, form, notice, select } from "../lib/controls.js";
 import { div, fill, h } from "../lib/dom.js";
 import { checkbox } from "../lib/inputs.js";
 import { href } from "../lib/route.js";
 import { copyable, header, muted, secretFields } from "../lib/views.js";
+
+const SPENT =
+  "This link has expired, was revoked or was already opened. If you did not open it, tell the sender.";
 
 /** Offers `key`, or else all keys. @type {(data: import("../lib/text.js").Json, key?: string) => Promise<unknown>} */
 export function share(data, key) {
@@ -27,7 +30,8 @@ export function share(data, key) {
         body: Object.fromEntries(chosen),
         wrap: ttl.value,
       });
-      fill(content, copyable(`${location.origin}/ui/${href("shared", wrap_info.token)}`));
+      const ca = (await tlsStatus())?.ca_fingerprint;
+      fill(content, copyable(`${location.origin}/ui/${href("shared", wrap_info.token, { ca })}`));
     }),
   );
   return dialog("Share once", () => [
@@ -36,18 +40,19 @@ export function share(data, key) {
   ]);
 }
 
-/** Unwraps only on a click, so that a link preview does not use the token. @type {(token: string) => HTMLElement} */
-export function shared(token) {
+/** Unwraps only on a click, so that a link preview does not use the token. @type {(token: string) => Promise<HTMLElement>} */
+export async function shared(token) {
+  const found = await request("POST", "sys/wrapping/lookup", { token: "", body: { token } }).catch(
+    ignore(400, 403),
+  );
+  if (!found) return div("stack", header("This link no longer works"), muted(SPENT));
   const content = div(
     "stack",
     form("Open secret", muted("You can open it only once."), async () => {
       const response = await request("POST", "sys/wrapping/unwrap", { token, exact: true }).catch(
         ignore(400, 403),
       );
-      if (!response)
-        throw new Error(
-          "This link has expired or was already opened. If you did not open it, tell the sender.",
-        );
+      if (!response) throw new Error(SPENT);
       fill(
         content,
         notice("warning", "Copy what you need now. The link no longer works."),

@@ -52,7 +52,7 @@ pub(crate) struct Query {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct Subject {
-    /// The leaked token; `-` reads it from standard input
+    /// The leaked token, invitation or shared link; `-` reads it from standard input
     #[arg(value_name = "TOKEN")]
     leaked_token: Option<String>,
     /// The accessor of the leaked token
@@ -85,7 +85,7 @@ impl Leak {
             Self::Report(query) => query,
             Self::Revoke(revoke) => return revoke.run(context).await,
         };
-        let (format, body) = (context.format()?, query.body()?);
+        let (format, body) = (context.format()?, query.body(context)?);
         let response = query.report(context, &body).await?;
         Ok(show(format, &response, sections(&response.data)))
     }
@@ -98,7 +98,8 @@ impl Revoke {
             let message = "a revocation is final; check `access leak report`, then add -yes";
             return Err(Failure::local(message.into()));
         }
-        let (format, mut body, api) = (context.format()?, self.query.body()?, context.api().await?);
+        let (format, mut body, api) =
+            (context.format()?, self.query.body(context)?, context.api().await?);
         if !self.yes {
             let report = self.query.report(context, &body).await?;
             let shown = show(Format::Table, &report, sections(&report.data));
@@ -193,13 +194,14 @@ impl Query {
             .await
     }
 
-    fn body(&self) -> Result<Value, Failure> {
+    fn body(&self, context: &Context) -> Result<Value, Failure> {
         let secret = |text: &Option<String>, prompt: &str| match text.as_deref() {
             Some("-") => terminal::read_secret(prompt).map(Some),
             _ => Ok(text.clone()),
         };
+        let token = secret(&self.subject.leaked_token, "Leaked token (will be hidden): ")?;
         let fields = [
-            ("token", secret(&self.subject.leaked_token, "Leaked token (will be hidden): ")?),
+            ("token", token.map(|text| token_in(&text, context.namespace())).transpose()?),
             ("secret_id", secret(&self.subject.secret_id, "Leaked secret ID (will be hidden): ")?),
             ("accessor", self.subject.accessor.clone()),
             ("secret_id_accessor", self.subject.secret_id_accessor.clone()),
@@ -210,6 +212,26 @@ impl Query {
         let given = fields.into_iter().filter_map(|(name, value)| Some((name, json!(value?))));
         Ok(given.chain([("limit", json!(self.limit.min(PAGE_ROWS_MAX)))]).collect())
     }
+}
+
+/// The token of an invitation or shared link, or else `text` itself. Anyone can make a link, so it
+/// does not choose where the user's token is sent.
+fn token_in(text: &str, namespace: &str) -> Result<String, Failure> {
+    let Some((_, fragment)) = text.trim().split_once("/ui/#/") else {
+        return Ok(text.to_owned());
+    };
+    let (route, query) = fragment.split_once('?').unwrap_or((fragment, ""));
+    let pairs = url::form_urlencoded::parse(query.as_bytes());
+    let get = |name: &str| pairs.into_iter().find(|it| it.0 == name).map(|it| it.1.into_owned());
+    if let Some(home) = get("ns").or_else(|| get("namespace"))
+        && home.trim_matches('/') != namespace.trim_matches('/')
+    {
+        return Err(Failure::local(format!(
+            "the link is from another namespace; add -namespace={home:?}"
+        )));
+    }
+    let token = route.strip_prefix("shared/").map(String::from).or_else(|| get("token"));
+    token.ok_or_else(|| Failure::local("the link has no token".into()))
 }
 
 fn sections(data: &Value) -> String {
@@ -253,6 +275,15 @@ mod tests {
         assert!(!summary(&json!({"complete": false})).1);
         for count in ["remaining", "pending", "irrevocable"] {
             assert!(!summary(&json!({"complete": true, count: 1})).1);
+        }
+    }
+
+    #[test]
+    fn a_link_stands_for_its_token_in_its_own_namespace() {
+        for route in ["shared/hvs.a?ns=team&ca=1", "invitation?token=hvs.a&namespace=team%2F"] {
+            let link = format!("https://host/ui/#/{route}");
+            assert_eq!(token_in(&link, "team").unwrap(), "hvs.a");
+            assert!(token_in(&link, "").is_err());
         }
     }
 

@@ -7,11 +7,28 @@ use conclave_kernel::{Kernel, Operation};
 use conclave_mount::effects::{Action, Effects};
 use conclave_mount::{Class, Route, pattern};
 
+use crate::record::Object;
+
 /// A GET of this path downloads a backup.
 pub(crate) const SNAPSHOT: &str = "sys/storage/raft/snapshot";
 
 /// A POST to one of these paths restores a backup.
 pub(crate) const RESTORES: [&str; 2] = [SNAPSHOT, "sys/storage/raft/snapshot-force"];
+
+/// Wraps any data, such as that of a shared link.
+pub(crate) const WRAP: &str = "sys/wrapping/wrap";
+
+pub(crate) const ACCEPT_INVITATION: &str = "sys/invitation/accept";
+
+/// Whether the object stands for the data that was sent to [`WRAP`].
+pub(crate) fn is_wrapped_data(object: &Object) -> bool {
+    WRAP.strip_prefix(&object.mount_path) == Some(&object.path)
+}
+
+/// The person whose password and second factor `path` stands for.
+pub(crate) fn person_at(path: &str) -> Option<&str> {
+    path.strip_prefix("sys/people/")?.strip_suffix("/sign-in")
+}
 
 pub(crate) fn is_kv(mount: &MountRecord) -> bool {
     mount.kind == "kv"

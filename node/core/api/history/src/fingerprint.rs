@@ -14,6 +14,8 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use zeroize::Zeroizing;
 
+use crate::text::{self, Needles};
+
 /// The most fingerprints that are kept of one read.
 pub(crate) const FIELDS_MAX: usize = 1024;
 /// The depth below which a nested value counts as one.
@@ -71,23 +73,32 @@ pub(crate) struct Remains {
 }
 
 /// Finds the values of a response that `was_read` accepts, given their fingerprint and JSON text.
+/// A value also counts if one of its words is accepted, or a needle that it contains.
 pub(crate) fn compare(
     barrier: &Barrier,
     format: Format,
     data: &[u8],
+    needles: &Needles,
     mut was_read: impl FnMut(u32, &str) -> bool,
 ) -> Remains {
-    let mut was_read = |json: &str| was_read(fingerprint(barrier, json), json);
+    let mut was_read = |known: Option<u32>, json: &str| {
+        was_read(known.unwrap_or_else(|| fingerprint(barrier, json)), json)
+    };
     let mut remains = Remains::default();
     for (name, value) in parse(format, data).unwrap_or_default().1 {
         // Version 0.2.0 took one fingerprint of each whole field.
-        let is_same = was_read(&canonical(value.get()));
+        let is_same = was_read(None, &canonical(value.get()));
         leaves(value.get(), &mut Vec::new(), &mut |below, leaf| {
             let mut found = Vec::new();
-            forms(leaf, &mut |form| found.push(is_same || was_read(form)));
+            forms(leaf, &mut |form| found.push(is_same || was_read(None, form)));
             remains.has_parts |= !below.is_empty() || found.len() > 1;
             remains.has_others |= found.contains(&false);
-            if found.contains(&true) && remains.keys.len() < FIELDS_MAX {
+            let has_value = found.contains(&true) || {
+                let text = unquoted(leaf);
+                needles.find_in(&text).is_some_and(|hash| was_read(Some(hash), leaf))
+                    || text::words(&text).any(|word| was_read(None, &quoted(word)))
+            };
+            if has_value && remains.keys.len() < FIELDS_MAX {
                 let length = if below.is_empty() { name.len() } else { NESTED_KEY_CHARACTERS_MAX };
                 let below = below.iter().flat_map(|key| ".".chars().chain(key.chars()));
                 remains.keys.push(name.chars().chain(below).take(length).collect());
@@ -165,11 +176,15 @@ fn forms(json: &str, visit: &mut dyn FnMut(&str)) {
     }
     let text = unquoted(json);
     for form in std::iter::once(text.trim()).chain(embedded::credentials(&text)) {
-        visit(&Zeroizing::new(serde_json::to_string(form).unwrap_or_default()));
+        visit(&quoted(form));
     }
 }
 
-fn unquoted(json: &str) -> Zeroizing<String> {
+fn quoted(text: &str) -> Zeroizing<String> {
+    Zeroizing::new(serde_json::to_string(text).unwrap_or_default())
+}
+
+pub(crate) fn unquoted(json: &str) -> Zeroizing<String> {
     Zeroizing::new(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
 }
 

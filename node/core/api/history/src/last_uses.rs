@@ -83,7 +83,9 @@ impl LastUses {
                 recent.map(|it| (&it.access.object, it.span, it.access.is_unversioned_write));
             let older =
                 segment.last_writes.iter().map(|it| (&it.object, Span::at(it.last_ms), true));
-            for (object, span, is_unversioned) in recent.chain(older) {
+            for (object, span, is_unversioned) in
+                recent.chain(older).filter(|it| !crate::declared::is_wrapped_data(&it.0))
+            {
                 let (mount, key) = (snapshot.mounts.of(object), key(&object.mount, &object.path));
                 if is_unversioned || mount.is_some_and(|mount| declared::is_unversioned(mount)) {
                     charged_entry(&mut unversioned_writes, key.clone(), &mut memory)?.merge(span);

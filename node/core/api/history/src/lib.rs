@@ -21,6 +21,7 @@ mod last_uses;
 mod leak;
 mod query;
 mod snapshot;
+mod text;
 
 // A node's service.
 mod history;

@@ -115,6 +115,8 @@ impl Initializer {
     ) -> anyhow::Result<(Vec<Share>, Value)> {
         let InitResponse { keys, root_token } =
             self.initialize(shares).await.map_err(with_detail)?;
+        // The access history covers only the time since its first batch.
+        self.base.core()?.kernel().operator.flush_history().await;
         let (mut history, mut last) = (History::default(), Value::Null);
         for request in requests {
             let outcome = self.run_initial_request(request, &root_token, &mut history).await;

@@ -1,6 +1,8 @@
 //! The response: what was read and obtained, what is unknown, and what an operator must do by hand.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod secret_rows;
+
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -12,17 +14,18 @@ use serde::Serialize;
 
 use super::credentials::{self, Found, Status};
 use super::scope::Scope;
-use super::search::{Leaked, Match, Search};
-use super::secrets::{self, Exposure, Reads, Values};
+use super::search::Leaked;
+use super::secrets::{self, Reads};
 use super::subject::{Cursor, Subject};
 use super::trace::{Part, Trace};
 use super::unknown::{Forced, Unknown, UnknownView};
-use crate::copies::{Copies, Name};
+use crate::copies::Copies;
 use crate::coverage::Window;
 use crate::declared;
 use crate::journal::yield_now;
 use crate::query::{SpanView, cursor};
-use crate::record::{Action, Credential, ENTRY_BYTES, Kind, Object, Span, digest};
+use crate::record::{Action, Credential, ENTRY_BYTES, Kind, Span, digest};
+use secret_rows::SecretView;
 
 /// How long a report searches all tokens for those of unknown origin.
 const TOKEN_SEARCH_MAX: Duration = Duration::from_secs(5);
@@ -94,6 +97,11 @@ struct Report {
     is_first_page: bool,
     #[serde(skip)]
     leaked: Leaked,
+    /// The rows of secrets with changed keys, in which the search may yet find a value.
+    #[serde(skip)]
+    unsettled: BTreeMap<String, SecretView>,
+    #[serde(skip)]
+    memory: Charge,
     remaining: usize,
     pending: usize,
     irrevocable: usize,
@@ -135,6 +143,8 @@ impl Report {
         Ok(Self {
             is_first_page: cursor.is_none(),
             leaked: Leaked::new(memory.part(0)?),
+            unsettled: BTreeMap::new(),
+            memory: memory.part(0)?,
             remaining: 0,
             pending: 0,
             irrevocable: 0,
@@ -269,11 +279,22 @@ impl Report {
         if !secrets.is_empty() {
             trace.unknown.extend(has_lost_copies.then_some(Unknown::CopiesEvicted));
             let copies = Copies::load(&history, &mut memory).await?;
-            self.add_secrets(&scope, secrets, &copies, &own, untraced.end).await?;
+            self.add_secrets(trace, &scope, secrets, &copies, &own, untraced.end).await?;
         }
         for (key, (span, secret)) in others {
             let (by_entity, (path, action)) = (own.contains(&key), key);
             let span = SpanView::new(scope.wall, span);
+            // The password of a removed or disabled person opens nothing.
+            if let Some(name) = declared::person_at(&path[scope.prefix.len()..])
+                && (!by_entity || trace.subject.enabled_entity.is_some())
+            {
+                trace.unknown.insert(Unknown::ChangedAccess);
+                let task = format!(
+                    "The leak set the password or second factor of {name}. Run `conclave people \
+                     invite -reset {name}`, then `conclave access leak revoke -entity={name}`."
+                );
+                self.by_hand(Section::Login.key(&scope.prefix, &[&path]), &path, &task)?;
+            }
             self.add_activity(&scope, ActivityView { path, action, by_entity, secret, span })?;
             yield_now().await;
         }
@@ -290,6 +311,7 @@ impl Report {
             Action::Write if declared::RESTORES.contains(&path.as_str()) => {
                 Some("A backup was restored: search the audit log for what that has undone.")
             }
+            Action::Write if declared::person_at(&path[scope.prefix.len()..]).is_some() => None,
             Action::Write => Some("Review the change."),
             Action::Delete => Some("Review the deletion or revocation."),
             Action::Read | Action::Use => None,
@@ -299,78 +321,6 @@ impl Report {
             self.by_hand(key.clone(), &path, task)?;
         }
         self.activity.add(key, || Ok(view))
-    }
-
-    /// Adds each secret that was read, under all of its names.
-    async fn add_secrets(
-        &mut self,
-        scope: &Scope<'_>,
-        mut secrets: BTreeMap<Name, Reads>,
-        copies: &Copies,
-        own: &BTreeSet<(String, Action)>,
-        origins_ms: u64,
-    ) -> Result<(), Error> {
-        for reads in secrets.values() {
-            self.leaked.add(&scope.prefix, scope.path(&reads.object), reads)?;
-        }
-        let fingerprints = secrets::fingerprints(secrets.values_mut());
-        while let Some((name, first)) = secrets.first_key_value() {
-            let (names, first, span) = (copies.related(name), first.object.clone(), first.span);
-            let reads = Vec::from_iter(names.iter().filter_map(|name| secrets.get(name)));
-            let values = Values::new(&fingerprints, &reads, origins_ms);
-            for name in names {
-                let reads = secrets.remove(&name);
-                let secret = Object { path: name.1, ..first.clone() };
-                let path = scope.path(&secret);
-                let key = Section::Secret.key(&scope.prefix, &[&path, &secret.mount]);
-                if !(self.is_first_page || self.secrets.wants(&key) || self.manual.wants(&key)) {
-                    continue;
-                }
-                let (status, keys) = values.find_in(scope, &secret).await;
-                self.secrets_changed +=
-                    usize::from(self.is_first_page && status == Exposure::Changed);
-                if let Some(task) = status.task(reads.is_some()) {
-                    self.by_hand(key.clone(), &path, task)?;
-                }
-                let read_as = if reads.is_some() { String::new() } else { scope.path(&first) };
-                let by_entity = own.contains(&(path.clone(), Action::Read));
-                let (version, span) = reads.map_or((0, span), |it| (it.version, it.span));
-                let span = SpanView::new(scope.wall, span);
-                self.secrets.add(key, || {
-                    Ok(SecretView { path, version, status, keys, read_as, by_entity, span })
-                })?;
-                yield_now().await;
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds the secrets that have a leaked value, although the leak has not read it there.
-    async fn add_matches(&mut self, trace: &mut Trace<'_, '_>) -> Result<(), Error> {
-        let Self { leaked, secrets, manual, .. } = self;
-        let (kernel, call, wall) = (trace.kernel, trace.call, trace.reader.wall);
-        let report = |Match { prefix, path, mount, status, keys, source }: Match<'_>| {
-            // An earlier row for the secret covers only the values from its own namespace.
-            let suffix = if source.prefix == prefix { "" } else { "\t" };
-            let key = Section::Secret.key(prefix, &[&path, &mount.accessor]) + suffix;
-            if let Some(action) = status.task(false) {
-                manual
-                    .add(key.clone(), || Ok(Task { path: path.clone(), action: action.into() }))?;
-            }
-            let (read_as, span) = (source.path.clone(), SpanView::new(wall, source.span));
-            secrets.add(key, || {
-                Ok(SecretView { path, version: 0, status, keys, read_as, by_entity: false, span })
-            })
-        };
-        let deadline = kernel.ports.clock.monotonic() + call.request.time_limit / 3;
-        let unknown = &mut trace.unknown;
-        let mut search = Search { kernel, call, leaked, deadline, unknown, report };
-        for namespace in &trace.namespaces {
-            if !leaked.is_empty() && call.is_granted_in(kernel, namespace) {
-                search.namespace(namespace).await?;
-            }
-        }
-        Ok(())
     }
 
     fn add_credential(&mut self, scope: &Scope<'_>, found: Found) -> Result<(), Error> {
@@ -439,23 +389,6 @@ fn task(scope: &Scope<'_>, record: &Credential, status: Status, error: &str) -> 
         }
         _ => return None,
     })
-}
-
-#[derive(Serialize)]
-struct SecretView {
-    path: String,
-    /// The newest version that was read.
-    version: u64,
-    status: Exposure,
-    /// The keys that still have a value that was read.
-    keys: Vec<String>,
-    /// The name under which it was read, if that is another.
-    read_as: String,
-    /// Whether the subject is an entity, and used one of its own tokens.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    by_entity: bool,
-    #[serde(flatten)]
-    span: SpanView,
 }
 
 #[derive(Serialize)]

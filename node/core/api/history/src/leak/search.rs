@@ -1,35 +1,48 @@
 //! Searches all stored secrets for the values that a leak has read.
 //!
-//! Only secrets that the caller may read are compared. Otherwise a caller could store guesses, read
-//! them with another token, and learn from that token's report which secrets have those values.
+//! A report must not confirm a guess. So only secrets that the caller may read are searched, and
+//! only for values from such secrets. Wrapped data may be from any secret, so it is searched for
+//! only if the caller may read them all.
+//!
+//! The history has only fingerprints. A first pass recovers the values that are still stored, so
+//! that the second can find them within other text.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_budget::Charge;
 use conclave_kernel::call::Call;
 use conclave_kernel::mounts::{MountRecord, MountStorage, disabled};
 use conclave_kernel::namespaces::NamespaceRecord;
-use conclave_kernel::{Error, Kernel, transaction, trash};
+use conclave_kernel::{Error, ErrorCode, Kernel, Operation, transaction, trash};
+use conclave_mount::Request;
 use conclave_mount::stored_secrets::StoredVersion;
+use serde::Deserialize;
+use zeroize::Zeroizing;
 
 use super::secrets::{Exposure, Reads};
 use super::unknown::Unknown;
 use crate::declared;
-use crate::fingerprint::{self, Format};
+use crate::fingerprint::{self, Format, Remains};
 use crate::journal::yield_now;
 use crate::record::{ENTRY_BYTES, Span};
+use crate::text::{self, Needle, Needles};
 
 /// Shorter values, such as `true`, `admin` and port numbers, occur in many unrelated secrets.
 const VALUE_BYTES_MIN: usize = 6;
+
+/// The most memory for recovered values.
+const RECOVERED_BYTES_MAX: usize = 16 << 20;
 
 /// The values that were read, in any namespace.
 pub(super) struct Leaked {
     /// Each with the index of its source.
     fingerprints: BTreeSet<(u32, usize)>,
     sources: Vec<Source>,
+    needles: Needles,
     memory: Charge,
 }
 
@@ -38,23 +51,45 @@ pub(super) struct Source {
     pub(super) prefix: String,
     pub(super) path: String,
     pub(super) span: Span,
+    is_wrapped: bool,
 }
 
 impl Leaked {
     pub(super) fn new(memory: Charge) -> Self {
-        Self { fingerprints: BTreeSet::new(), sources: Vec::new(), memory }
+        Self {
+            fingerprints: BTreeSet::new(),
+            sources: Vec::new(),
+            needles: Needles::default(),
+            memory,
+        }
     }
 
     pub(super) fn add(&mut self, prefix: &str, path: String, reads: &Reads) -> Result<(), Error> {
         let bytes = 2 * size_of::<(u32, usize)>() * reads.fingerprints.len();
         self.memory.add(ENTRY_BYTES + prefix.len() + path.len() + bytes)?;
         self.fingerprints.extend(reads.fingerprints.iter().map(|it| (*it, self.sources.len())));
-        self.sources.push(Source { prefix: prefix.to_owned(), path, span: reads.span });
+        let is_wrapped = declared::is_wrapped_data(&reads.object);
+        self.sources.push(Source { prefix: prefix.to_owned(), path, span: reads.span, is_wrapped });
         Ok(())
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.fingerprints.is_empty()
+    /// The keys of `data` that have a leaked value, and the source of the first.
+    fn find(
+        &self,
+        kernel: &Kernel,
+        prefix: &str,
+        format: Format,
+        data: &[u8],
+    ) -> (Remains, Option<&Source>) {
+        let mut first = None;
+        let remains =
+            fingerprint::compare(&kernel.barrier, format, data, &self.needles, |hash, json| {
+                let is_long = json.trim_matches('"').len() >= VALUE_BYTES_MIN;
+                let source = self.source(hash, prefix).filter(|_| is_long);
+                first = first.or(source);
+                source.is_some()
+            });
+        (remains, first)
     }
 
     /// A secret in which a value was read, if possible in the namespace `prefix`.
@@ -70,6 +105,8 @@ pub(super) struct Match<'a> {
     pub(super) prefix: &'a str,
     pub(super) path: String,
     pub(super) mount: &'a MountRecord,
+    /// The newest version with the value if that was replaced, and otherwise 0.
+    pub(super) version: u64,
     pub(super) status: Exposure,
     pub(super) keys: Vec<String>,
     pub(super) source: &'a Source,
@@ -78,18 +115,90 @@ pub(super) struct Match<'a> {
 pub(super) struct Search<'a, F> {
     pub(super) kernel: &'a Kernel,
     pub(super) call: &'a Call<'a>,
-    pub(super) leaked: &'a Leaked,
-    /// The monotonic time at which the search gives up.
-    pub(super) deadline: Duration,
+    pub(super) leaked: &'a mut Leaked,
     pub(super) unknown: &'a mut BTreeSet<Unknown>,
     pub(super) report: F,
 }
 
+/// One walk over all secrets.
+struct Pass {
+    /// The monotonic time at which it gives up.
+    deadline: Duration,
+    /// What the first pass collects; `None` in the second.
+    recovered: Option<Recovered>,
+}
+
+#[derive(Default)]
+struct Recovered {
+    fingerprints: BTreeSet<u32>,
+    needles: Vec<Needle>,
+    bytes: usize,
+}
+
+/// The secret whose versions are being compared.
+#[derive(Default)]
+struct Secret {
+    name: String,
+    metadata: Bytes,
+    /// The number of versions that were compared.
+    position: usize,
+    is_reported: bool,
+}
+
+impl Secret {
+    /// The number of the version at `position`.
+    fn version(&self) -> Option<u64> {
+        #[derive(Deserialize)]
+        struct Metadata {
+            versions: BTreeMap<u64, Version>,
+        }
+        #[derive(Deserialize)]
+        struct Version {
+            destroyed: bool,
+        }
+        let Metadata { versions } = serde_json::from_slice(&self.metadata).ok()?;
+        versions.into_iter().rev().filter(|it| !it.1.destroyed).nth(self.position).map(|it| it.0)
+    }
+}
+
 impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
+    pub(super) async fn run(mut self, namespaces: &[Arc<NamespaceRecord>]) -> Result<(), Error> {
+        let half = self.call.request.time_limit / 6;
+        let deadline = self.kernel.ports.clock.monotonic() + half;
+        let mut first = Pass { deadline, recovered: Some(Recovered::default()) };
+        self.walk(namespaces, &mut first).await?;
+        let leaked = &mut *self.leaked;
+        let limits =
+            [Unknown::SecretsSkipped, Unknown::NamespaceSkipped, Unknown::SearchUnfinished];
+        if limits.iter().any(|it| self.unknown.contains(it)) {
+            leaked.fingerprints.retain(|(_, index)| !leaked.sources[*index].is_wrapped);
+        }
+        let mut needles = first.recovered.unwrap_or_default().needles;
+        needles.retain(|(_, hash)| leaked.source(*hash, "").is_some());
+        leaked.needles = Needles::new(needles);
+        self.walk(namespaces, &mut Pass { deadline: deadline + half, recovered: None }).await
+    }
+
+    async fn walk(
+        &mut self,
+        namespaces: &[Arc<NamespaceRecord>],
+        pass: &mut Pass,
+    ) -> Result<(), Error> {
+        for namespace in namespaces {
+            if !self.leaked.fingerprints.is_empty()
+                && self.call.is_granted_in(self.kernel, namespace)
+            {
+                self.namespace(namespace, pass).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Searches the mounts of a namespace, including those in the trash.
-    pub(super) async fn namespace(
+    async fn namespace(
         &mut self,
         namespace: &Arc<NamespaceRecord>,
+        pass: &mut Pass,
     ) -> Result<(), Error> {
         let (kernel, tx) = (self.kernel, &mut self.kernel.transaction());
         kernel.enter(tx, namespace.id()?)?;
@@ -97,13 +206,13 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         let may_read = &self.call.may_read_in(kernel, namespace, tx)?;
         let table = kernel.mounts.at(tx)?;
         for mount in Vec::from_iter(table.listed()) {
-            self.mount(tx, prefix, mount, false, may_read).await?;
+            self.mount(tx, prefix, mount, false, may_read, pass).await?;
         }
         for id in disabled::ids(tx)? {
             if trash::has_mount(tx, &id)?
                 && let Some(mount) = disabled::load(tx, &id)?
             {
-                self.mount(tx, prefix, &mount, true, may_read).await?;
+                self.mount(tx, prefix, &mount, true, may_read, pass).await?;
             }
         }
         Ok(())
@@ -116,14 +225,15 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         mount: &MountRecord,
         is_deleted: bool,
         may_read: &(impl Fn(&str) -> bool + Sync),
+        pass: &mut Pass,
     ) -> Result<(), Error> {
-        let (kernel, mut reported) = (self.kernel, String::new());
+        let (kernel, mut secret) = (self.kernel, Secret::default());
         let engine = kernel.engines.of(mount).ok();
         let Some(mut versions) = engine.and_then(|it| it.stored_secrets(self.call.now_ms)) else {
             return Ok(());
         };
         loop {
-            if kernel.ports.clock.monotonic() > self.deadline {
+            if kernel.ports.clock.monotonic() > pass.deadline {
                 self.unknown.insert(Unknown::SearchUnfinished);
                 return Ok(());
             }
@@ -137,8 +247,58 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
             let route = declared::reader_of(kernel, mount, &version.name);
             if !route.is_some_and(|(path, _)| may_read(&format!("{}{path}", mount.path))) {
                 self.unknown.insert(Unknown::SecretsSkipped);
-            } else if version.name != reported && self.compare(prefix, mount, &version)? {
-                reported = version.name;
+            } else if let Some(recovered) = &mut pass.recovered {
+                self.recover(&version.data, recovered)?;
+            } else {
+                if version.name != secret.name {
+                    secret = Secret { name: version.name.clone(), ..Secret::default() };
+                    if !is_deleted && !declared::is_unversioned(mount) {
+                        secret.metadata = self.metadata(tx, mount, &version.name).await;
+                    }
+                }
+                secret.is_reported =
+                    secret.is_reported || self.compare(prefix, mount, &secret, &version)?;
+                secret.position += 1;
+            }
+        }
+    }
+
+    /// Collects the leaked values that a version has.
+    fn recover(&mut self, data: &[u8], all: &mut Recovered) -> Result<(), Error> {
+        let (leaked, before) = (&*self.leaked, all.bytes);
+        fingerprint::compare(
+            &self.kernel.barrier,
+            Format::Plain(0),
+            data,
+            &leaked.needles,
+            |hash, json| {
+                if leaked.source(hash, "").is_some() && all.fingerprints.insert(hash) {
+                    for needle in text::needles(&fingerprint::unquoted(json)) {
+                        if all.bytes > RECOVERED_BYTES_MAX {
+                            self.unknown.insert(Unknown::SearchUnfinished);
+                            break;
+                        }
+                        all.bytes += ENTRY_BYTES + needle.len();
+                        all.needles.push((Zeroizing::new(needle.to_owned()), hash));
+                    }
+                }
+                false
+            },
+        );
+        self.leaked.memory.add(all.bytes - before)
+    }
+
+    /// The metadata of a versioned secret; empty for one in the trash.
+    async fn metadata(&mut self, tx: &mut Transaction, mount: &MountRecord, name: &str) -> Bytes {
+        let view = Arc::new(mount.view(&self.kernel.settings));
+        let request = Request::internal(&format!("metadata/{name}"), self.call.now_ms, view);
+        let request = Request { operation: Operation::Read, ..request };
+        match self.kernel.serve_in_mount(tx, mount, &request).await {
+            Ok(response) => response.data.unwrap_or_default(),
+            Err(Error { code, .. }) => {
+                self.unknown
+                    .extend((code != ErrorCode::NotFound).then_some(Unknown::SecretsSkipped));
+                Bytes::new()
             }
         }
     }
@@ -148,24 +308,25 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         &mut self,
         prefix: &str,
         mount: &MountRecord,
+        secret: &Secret,
         version: &StoredVersion,
     ) -> Result<bool, Error> {
-        let (barrier, leaked, mut first) = (&self.kernel.barrier, self.leaked, None);
-        let remains =
-            fingerprint::compare(barrier, Format::Plain(0), &version.data, |hash, json| {
-                let is_long = json.trim_matches('"').len() >= VALUE_BYTES_MIN;
-                let source = leaked.source(hash, prefix).filter(|_| is_long);
-                first = first.or(source);
-                source.is_some()
-            });
-        let Some(source) = first else { return Ok(false) };
-        let (status, keys) = match version {
-            StoredVersion { is_deleted: true, .. } => (Exposure::Deleted, Vec::new()),
-            StoredVersion { is_replaced: true, .. } => (Exposure::Changed, Vec::new()),
-            _ if remains.has_others => (Exposure::PartlyChanged, remains.keys),
-            _ => (Exposure::Unchanged, remains.keys),
+        let (kernel, leaked) = (self.kernel, &*self.leaked);
+        let (remains, source) = leaked.find(kernel, prefix, Format::Plain(0), &version.data);
+        let metadata = if secret.position == 0 { &secret.metadata[..] } else { &[] };
+        let (noted, other) =
+            leaked.find(kernel, prefix, Format::Field(&["custom_metadata"]), metadata);
+        let Some(source) = source.or(other) else { return Ok(false) };
+        let mut keys =
+            if version.is_deleted || version.is_replaced { Vec::new() } else { remains.keys };
+        keys.extend(noted.keys);
+        let (status, version) = match keys.is_empty() {
+            true if version.is_deleted => (Exposure::Deleted, 0),
+            true => (Exposure::Changed, secret.version().unwrap_or(0)),
+            false if remains.has_others => (Exposure::PartlyChanged, 0),
+            false => (Exposure::Unchanged, 0),
         };
-        let path = format!("{prefix}{}{}", mount.path, version.name);
-        (self.report)(Match { prefix, path, mount, status, keys, source }).map(|()| true)
+        let path = format!("{prefix}{}{}", mount.path, secret.name);
+        (self.report)(Match { prefix, path, mount, version, status, keys, source }).map(|()| true)
     }
 }

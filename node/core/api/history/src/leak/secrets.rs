@@ -8,6 +8,7 @@ use crate::declared;
 use crate::fingerprint::{self, FIELDS_MAX, Format, Remains};
 use crate::journal::yield_now;
 use crate::record::{Access, Action, Object, Span};
+use crate::text::Needles;
 
 /// All reads of a secret under one name.
 #[derive(Default)]
@@ -30,11 +31,26 @@ impl Reads {
     }
 }
 
-/// Takes and sorts the fingerprints of all reads, because a value may move to another secret.
-pub(super) fn fingerprints<'a>(reads: impl Iterator<Item = &'a mut Reads>) -> Vec<u32> {
-    let mut all = Vec::from_iter(reads.flat_map(|it| std::mem::take(&mut it.fingerprints)));
+/// The sorted fingerprints of some reads.
+pub(super) fn fingerprints<'a>(reads: impl Iterator<Item = &'a Reads>) -> Vec<u32> {
+    let mut all = Vec::from_iter(reads.flat_map(|it| &it.fingerprints).copied());
     all.sort_unstable();
     all
+}
+
+/// Whether the caller may read a secret, or could if it still existed.
+pub(super) fn is_readable(
+    scope: &Scope<'_>,
+    secret: &Object,
+    may_read: impl Fn(&str) -> bool,
+) -> bool {
+    let Ok(Some(mount)) = scope.begin().and_then(|mut tx| scope.issuer(&mut tx, secret)) else {
+        // An erased mount may have had either version of KV.
+        let Object { mount_path, path, .. } = secret;
+        return ["", "data/"].iter().all(|route| may_read(&format!("{mount_path}{route}{path}")));
+    };
+    let route = declared::reader_of(scope.kernel, &mount, &secret.path);
+    may_read(&format!("{}{}", mount.path, route.as_ref().map_or(&secret.path, |it| &it.0)))
 }
 
 /// Whether the access wrote a KV secret that still exists.
@@ -42,12 +58,12 @@ pub(super) async fn is_write(scope: &Scope<'_>, access: &Access) -> bool {
     yield_now().await;
     access.action() == Action::Write
         && scope.mounts.of(&access.object).is_some_and(|mount| declared::is_kv(mount))
-        && Values::new(&[], &[], 0).find_in(scope, &access.object).await.0 != Exposure::Deleted
+        && Values::new(&[], 0).find_in(scope, &access.object, &[]).await.0 != Exposure::Deleted
 }
 
 /// What a secret is compared with.
-pub(super) struct Values<'a> {
-    fingerprints: &'a [u32],
+pub(super) struct Values {
+    fingerprints: Vec<u32>,
     /// Whether some of its values have no fingerprint.
     is_partial: bool,
     /// Whether an older version may have recorded a read of it.
@@ -64,20 +80,22 @@ pub(super) enum Exposure {
     Unknown,
 }
 
-impl<'a> Values<'a> {
+impl Values {
     /// `reads` are those under any of the secret's names.
-    pub(super) fn new(fingerprints: &'a [u32], reads: &[&Reads], origins_ms: u64) -> Self {
+    pub(super) fn new(reads: &[&Reads], origins_ms: u64) -> Self {
         let is_old = reads.iter().any(|it| it.span.first_ms < origins_ms);
+        let fingerprints = fingerprints(reads.iter().copied());
         Self { fingerprints, is_partial: reads.iter().any(|it| it.is_partial), is_old }
     }
 
-    /// A secret's status, with the keys that still have one of these values.
+    /// A secret's status, with the keys that still have one of these values or of `others`.
     pub(super) async fn find_in(
         &self,
         scope: &Scope<'_>,
         secret: &Object,
+        others: &[u32],
     ) -> (Exposure, Vec<String>) {
-        match self.compare(scope, secret).await {
+        match self.compare(scope, secret, others).await {
             Ok(Some(Remains { keys, has_others, has_parts })) => {
                 let status = match (keys.is_empty(), has_others) {
                     (false, false) => Exposure::Unchanged,
@@ -93,7 +111,12 @@ impl<'a> Values<'a> {
     }
 
     /// `None` if the secret no longer exists.
-    async fn compare(&self, scope: &Scope<'_>, secret: &Object) -> Result<Option<Remains>, Error> {
+    async fn compare(
+        &self,
+        scope: &Scope<'_>,
+        secret: &Object,
+        others: &[u32],
+    ) -> Result<Option<Remains>, Error> {
         let Some(mount) = scope.mounts.of(secret) else {
             return Ok(None);
         };
@@ -103,8 +126,12 @@ impl<'a> Values<'a> {
         let (path, effects) = reader.ok_or_else(|| Error::invalid("it cannot be read again"))?;
         let data = scope.call(&mut scope.begin()?, mount, &path, None).await?;
         let (barrier, format) = (&scope.kernel.barrier, Format::of(&effects));
-        let was_read = |hash, _: &str| self.fingerprints.binary_search(&hash).is_ok();
-        Ok(data.map(|data| fingerprint::compare(barrier, format, &data, was_read)))
+        let was_read = |hash, _: &str| {
+            self.fingerprints.binary_search(&hash).is_ok() || others.binary_search(&hash).is_ok()
+        };
+        Ok(data.map(|data| {
+            fingerprint::compare(barrier, format, &data, &Needles::default(), was_read)
+        }))
     }
 }
 

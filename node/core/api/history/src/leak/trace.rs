@@ -122,6 +122,16 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(None)
     }
 
+    /// Tells which paths the caller may read in the namespace of the latest part.
+    pub(super) fn may_read(
+        &self,
+        scope: &Scope<'_>,
+    ) -> Result<Option<impl Fn(&str) -> bool + Send + Sync + use<>>, Error> {
+        let namespace = self.namespaces[..self.done].last();
+        let namespace = namespace.filter(|it| self.call.is_granted_in(self.kernel, it));
+        namespace.map(|it| self.call.may_read_in(self.kernel, it, &mut scope.begin()?)).transpose()
+    }
+
     /// Starts again if that could find more, and returns whether it did.
     pub(super) fn rewind(&mut self) -> bool {
         if self.is_outdated {

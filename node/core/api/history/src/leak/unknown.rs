@@ -76,17 +76,19 @@ impl Unknown {
                 "The history's size limit has removed the records of copied secrets."
             }
             Self::SecretsSkipped => {
-                "Secrets that you may not read were not searched for the values that were read."
+                "Secrets that you may not read were not searched, and neither their values nor \
+                 those of shared links were searched for."
             }
             Self::SearchUnfinished => {
-                "The search for the values that were read ran out of time. Raise the listener's \
-                 max_request_duration."
+                "The search for the values that were read ran out of time or memory. Raise the \
+                 listener's max_request_duration, or choose a later start time."
             }
             Self::Authority => {
                 "The leak obtained a CA's certificate or key. What that CA signed cannot be traced."
             }
             Self::ChangedAccess => {
-                "The leak changed a policy, identity or auth method, and may have access through it."
+                "The leak changed a password, policy, identity or auth method, and may have access \
+                 through it."
             }
             Self::CertificateLogins => {
                 "A certificate may have logged in outside this namespace. Such a token has its \

@@ -163,6 +163,9 @@ impl Recorder<'_> {
 
     fn count_accesses(&self, tx: &mut Transaction) -> Result<(), Error> {
         let (seen, action, caller) = (self.seen, self.action(), self.caller());
+        if action.is_none() && seen.mount.is_none() {
+            self.count_for_link(tx)?;
+        }
         let mut named = Vec::new();
         for detail in seen.details {
             match (detail, action) {

@@ -1,13 +1,21 @@
 //! Wrapped responses. A wrapping token counts as having read and created what it holds, and
 //! the token that unwraps it counts as another of its creators.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use conclave_barrier::Transaction;
 use conclave_kernel::observer::HashedToken;
-use conclave_kernel::{Error, namespaces};
+use conclave_kernel::{Error, namespaces, tokens, transaction};
+use conclave_mount::effects::Detail;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use zeroize::Zeroizing;
 
 use super::{Count, Recorder, Sink};
-use crate::origins;
-use crate::record::{Actor, Credential, digest};
+use crate::fingerprint::Format;
+use crate::record::{Action, Actor, Credential, digest};
+use crate::{declared, origins};
 
 /// The most credentials in one response: a token, a lease and one more, with room to spare.
 const HELD_MAX: usize = 8;
@@ -46,7 +54,52 @@ fn obtained((hash, token): HashedToken<'_>, obtained_ms: u64) -> Credential {
     Credential { obtained_ms, ..Credential::of_token(hash, token) }
 }
 
+/// An invitation wraps names and IDs, but no secret.
+fn is_invitation(data: &[u8]) -> bool {
+    serde_json::from_slice::<BTreeMap<&str, IgnoredAny>>(data)
+        .is_ok_and(|it| it.contains_key("may_enroll") && it.contains_key("mount_accessor"))
+}
+
+#[derive(Deserialize)]
+struct Acceptance {
+    token: String,
+}
+
 impl Recorder<'_> {
+    /// Counts what the token of a link does: a shared one reads its data, and an invitation sets a
+    /// password.
+    pub(super) fn count_for_link(&self, tx: &mut Transaction) -> Result<(), Error> {
+        let (seen, barrier) = (self.seen, &self.sink.kernel.barrier);
+        match (seen.path, &seen.response.data, seen.details) {
+            (declared::WRAP, Some(data), _) if self.may_be_wrapped() && !is_invitation(data) => {
+                self.count_for_holder(&Count {
+                    object: self.locate(tx, seen.path)?,
+                    action: Action::Read,
+                    secret: Some((Format::Plain(0), data.clone())),
+                    namespace: seen.namespace,
+                    now_ms: seen.now_ms,
+                });
+            }
+            (declared::ACCEPT_INVITATION, _, [.., Detail::Object(name)]) => {
+                let body: Acceptance = serde_json::from_slice(&seen.request.body)
+                    .map_err(|_| Error::invalid("the body must have one 'token'"))?;
+                // In `tx`, the token is already spent.
+                let (text, before) =
+                    (Zeroizing::new(body.token), &mut transaction::aside(barrier, tx));
+                if let Some((hash, token)) = tokens::find(barrier, before, text.trim())? {
+                    self.count(
+                        (&hash, &Arc::new(token)),
+                        self.locate(tx, name)?,
+                        Action::Write,
+                        None,
+                    );
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Whether a wrapping token may get the response. A plugin can wrap one unasked.
     pub(super) fn may_be_wrapped(&self) -> bool {
         let seen = self.seen;

@@ -4,6 +4,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::{Error, Response, authorization, errors};
 use conclave_mfa::Enrollment;
+use conclave_mount::effects::Detail;
 use conclave_mount::fields::Boolean;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -147,7 +148,13 @@ async fn own_user(cx: &mut Context<'_>) -> Result<User, Error> {
     let login = password_login(&person, token).ok_or_else(|| {
         Error::invalid("this token is not from a sign-in with a password that Conclave stores")
     })?;
+    note_sign_in(cx, person.name());
     Ok(User { mount: login.mount.clone(), name: login.name.clone() })
+}
+
+/// Tells the access history whose password or second factor the request sets.
+pub(super) fn note_sign_in(cx: &Context<'_>, name: &str) {
+    cx.call.note(Detail::Object(format!("sys/people/{name}/sign-in")));
 }
 
 fn password_login<'a>(person: &'a Person, token: &TokenRecord) -> Option<&'a Login> {

@@ -19,7 +19,7 @@ use serde_json::json;
 use super::password::{LENGTH_MIN, User};
 use super::person::{INVITATION, INVITED_BY, USERPASS};
 
-/// What an invitation wraps.
+/// What an invitation wraps. The access history recognizes it by `may_enroll` and `mount_accessor`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Contents {
     pub(super) mount_accessor: String,
@@ -89,6 +89,7 @@ pub(super) async fn accept(cx: &mut Context<'_>, body: AcceptBody) -> Result<Res
         (false, _) => {}
     }
     token.open(cx.kernel, cx.tx).await?;
+    super::account::note_sign_in(cx, &entity.name);
     let mut accepted = EntityRecord { updated_ms: cx.call.now_ms, ..entity.clone() };
     accepted.metadata.retain(|key, _| key != INVITATION && key != INVITED_BY);
     ENTITIES.replace(cx.tx, &entity, &accepted)?;

@@ -1,6 +1,7 @@
 //! The access history on a whole core, with real engines.
 
 mod leaks;
+mod links;
 mod namespaces;
 mod objects;
 mod origins;

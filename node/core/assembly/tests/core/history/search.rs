@@ -78,3 +78,62 @@ fn a_report_does_not_confirm_a_guess_about_a_secret_that_its_caller_cannot_read(
         assert_eq!(rows(&report["unknown"], "reason"), ["secrets_skipped"]);
     }
 }
+
+#[test]
+fn a_value_that_the_caller_cannot_read_is_not_compared_with_guesses() {
+    let bench = bench();
+    let leaked = leak(&bench);
+    bench.get_as(&leaked, "secret/data/a").unwrap();
+    links::share(&bench, &leaked, &json!({"password": "hunter2"}));
+    bench.write_policy("hide", r#"path "secret/data/db" { capabilities = ["deny"] }"#);
+    let caller = bench.create_token(&json!({"policies": ["all", "hide"]}));
+    let [wrong, right] = ["a wrong guess", "hunter2"].map(|guess| {
+        put(&bench, "a", json!({"guess": guess}));
+        put(&bench, "mine", json!({"guess": guess}));
+        let report =
+            parsed(bench.post_as(&caller, REPORT, &json!({"token": leaked})).unwrap().data);
+        assert_eq!(rows(&report["unknown"], "reason"), ["secrets_skipped"]);
+        rows(&report["secrets"], "path status keys")
+    });
+    assert_eq!(wrong, right);
+}
+
+const VALUE: &str = "Sup3rSecretValue9";
+
+#[test]
+fn a_value_is_found_within_other_text() {
+    let forms = ["V", "Bearer V", "A=1 X=V", "https://h/?k=V&a", "a,V", "it is V.", "mysql -pV"];
+    for pair in forms.windows(2) {
+        let (bench, [read, pasted]) = (bench(), [0, 1].map(|at| pair[at].replace('V', VALUE)));
+        put(&bench, "db", json!({"x": read, "user": "postgres"}));
+        let leaked = token(&bench);
+        bench.get_as(&leaked, "secret/data/db").unwrap();
+        put(&bench, "old", json!({"x": "first"}));
+        for name in ["db", "copy", "old"] {
+            put(&bench, name, json!({"x": pasted}));
+        }
+        put(&bench, "old", json!({"x": "postgres://host"}));
+        bench.write("secret/metadata/a", &json!({"custom_metadata": {"x": pasted}})).unwrap();
+        let report = report(&bench, json!({"token": leaked}));
+        let expected = [
+            "secret/a 0 partly_changed [custom_metadata.x]",
+            "secret/copy 0 partly_changed [x]",
+            "secret/db 1 partly_changed [x]",
+            "secret/old 2 changed []",
+        ];
+        assert_eq!(rows(&report["secrets"], "path version status keys"), expected, "{pair:?}");
+        assert_eq!(rows(&report["manual"], "path").len(), 4);
+        assert_eq!(report["secrets_changed"], 0);
+    }
+}
+
+#[test]
+fn a_value_is_found_as_a_word_after_its_source_is_gone() {
+    let bench = bench();
+    let leaked = token(&bench);
+    bench.write("kv/db", &json!({"x": VALUE})).unwrap();
+    bench.get_as(&leaked, "kv/db").unwrap();
+    bench.write("kv/db", &json!({"x": format!("Bearer {VALUE}")})).unwrap();
+    let report = report(&bench, json!({"token": leaked}));
+    assert_eq!(rows(&report["secrets"], "path status"), ["kv/db partly_changed"]);
+}

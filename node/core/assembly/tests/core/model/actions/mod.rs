@@ -41,6 +41,7 @@ pub(super) const ALL: &[Action] = &[
     action("unwrap", 80, 7, credentials::unwrap),
     action("rewrap", 40, 3, credentials::rewrap),
     action("read a secret", 90, 8, secrets::read),
+    action("share a password", 30, 3, secrets::share),
     action("write a secret", 50, 3, secrets::write),
     action("edit a secret but keep a password", 50, 4, secrets::edit),
     action("copy a password by hand", 50, 4, secrets::copy_by_hand),

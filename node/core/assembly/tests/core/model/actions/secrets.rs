@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::credentials::request;
-use crate::model::cluster::{get, post};
+use crate::model::cluster::{Call, get, post};
 use crate::model::record::{Origin, Password};
 use crate::model::setup::{NAMESPACES, Namespace, SECRETS};
 use crate::model::world::World;
@@ -38,6 +38,19 @@ pub(super) fn read(world: &mut World) -> Option<()> {
     let path = data_path(world, namespace, choose(world, namespace)?);
     let call = get(path + world.dice.pick(&["", "", "", "?version=1"]));
     request(world, Some(&actor), call, Origin::new(namespace, ""))
+}
+
+/// Wraps a password that the sender got elsewhere, in the shape of a read's response.
+pub(super) fn share(world: &mut World) -> Option<()> {
+    let (actor, namespace) = world.actor()?;
+    let password = stored(world, namespace, choose(world, namespace)?)[0].number;
+    let call = post(
+        format!("{namespace}sys/wrapping/wrap"),
+        json!({"data": {"key": password.to_string()}}),
+    );
+    world
+        .obtain(Some(&actor), Call { is_wrapped: true, ..call }, Origin::new(namespace, ""))
+        .map(drop)
 }
 
 pub(super) fn write(world: &mut World) -> Option<()> {

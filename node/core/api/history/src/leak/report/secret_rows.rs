@@ -1,0 +1,179 @@
+//! A report's list of secrets: those that were read, their copies, and the search's matches.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_budget::Page;
+use conclave_kernel::Error;
+use serde::Serialize;
+
+use super::{Report, Section, Task};
+use crate::copies::{Copies, Name};
+use crate::declared;
+use crate::journal::yield_now;
+use crate::leak::scope::Scope;
+use crate::leak::search::{Match, Search};
+use crate::leak::secrets::{self, Exposure, Reads, Values};
+use crate::leak::trace::Trace;
+use crate::leak::unknown::Unknown;
+use crate::query::SpanView;
+use crate::record::{Action, ENTRY_BYTES, Object};
+
+#[derive(Serialize)]
+pub(super) struct SecretView {
+    path: String,
+    /// The newest version that was read or, of a changed copy, that has a leaked value.
+    version: u64,
+    status: Exposure,
+    /// The keys that still have a value that was read.
+    keys: Vec<String>,
+    /// The name under which it was read, if that is another.
+    read_as: String,
+    /// Whether the subject is an entity, and used one of its own tokens.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    by_entity: bool,
+    #[serde(flatten)]
+    span: SpanView,
+}
+
+impl SecretView {
+    fn add_to(self, secrets: &mut Page, manual: &mut Page, key: String) -> Result<(), Error> {
+        let action = match (self.status, self.read_as.is_empty(), self.version) {
+            (Exposure::Changed, false, version @ 1..) => {
+                Some(format!("Destroy version {version}, and any older one with the leaked value."))
+            }
+            (status, was_read, _) => status.task(was_read).map(String::from),
+        };
+        if let Some(action) = action {
+            manual.add(key.clone(), || Ok(Task { path: self.path.clone(), action }))?;
+        }
+        secrets.add(key, || Ok(self))
+    }
+
+    /// Adds what the search has found in the same secret.
+    fn include(&mut self, found: Self) {
+        if !found.keys.is_empty() {
+            self.status = found.status;
+            let new = Vec::from_iter(found.keys.into_iter().filter(|key| !self.keys.contains(key)));
+            self.keys.extend(new);
+        } else if !self.read_as.is_empty() && self.keys.is_empty() {
+            self.version = self.version.max(found.version);
+        }
+    }
+}
+
+impl Report {
+    /// Adds each secret that was read, under all of its names.
+    pub(super) async fn add_secrets(
+        &mut self,
+        trace: &mut Trace<'_, '_>,
+        scope: &Scope<'_>,
+        mut secrets: BTreeMap<Name, Reads>,
+        copies: &Copies,
+        own: &BTreeSet<(String, Action)>,
+        origins_ms: u64,
+    ) -> Result<(), Error> {
+        let may_read = trace.may_read(scope)?;
+        trace.unknown.extend(may_read.is_none().then_some(Unknown::SecretsSkipped));
+        let is_readable = |secret: &Object| {
+            may_read.as_ref().is_some_and(|it| secrets::is_readable(scope, secret, it))
+        };
+        let wrapped = secrets.iter().find(|(_, it)| declared::is_wrapped_data(&it.object));
+        let wrapped = wrapped.map(|(name, _)| name.clone()).and_then(|it| secrets.remove(&it));
+        let mut readable = Vec::new();
+        for reads in secrets.values() {
+            if is_readable(&reads.object) {
+                self.leaked.add(&scope.prefix, scope.path(&reads.object), reads)?;
+                readable.push(reads);
+            } else {
+                trace.unknown.insert(Unknown::SecretsSkipped);
+            }
+            yield_now().await;
+        }
+        // A value may move to another secret.
+        let readable = secrets::fingerprints(readable.into_iter());
+        // Sharing what the leak has read adds nothing.
+        if let Some(reads) = wrapped
+            && reads.fingerprints.iter().any(|it| readable.binary_search(it).is_err())
+        {
+            self.add_wrapped(scope, &reads)?;
+        }
+        while let Some((name, first)) = secrets.first_key_value() {
+            let (names, first, span) = (copies.related(name), first.object.clone(), first.span);
+            let reads = Vec::from_iter(names.iter().filter_map(|name| secrets.get(name)));
+            let values = Values::new(&reads, origins_ms);
+            for name in names {
+                let reads = secrets.remove(&name);
+                let secret = Object { path: name.1, ..first.clone() };
+                let path = scope.path(&secret);
+                let key = Section::Secret.key(&scope.prefix, &[&path, &secret.mount]);
+                if !(self.is_first_page || self.secrets.wants(&key) || self.manual.wants(&key)) {
+                    continue;
+                }
+                let others = if is_readable(&secret) { readable.as_slice() } else { &[] };
+                let (status, keys) = values.find_in(scope, &secret, others).await;
+                let read_as = if reads.is_some() { String::new() } else { scope.path(&first) };
+                let by_entity = own.contains(&(path.clone(), Action::Read));
+                let (version, span) = reads.map_or((0, span), |it| (it.version, it.span));
+                let span = SpanView::new(scope.wall, span);
+                self.add_secret(
+                    key,
+                    SecretView { path, version, status, keys, read_as, by_entity, span },
+                )?;
+                yield_now().await;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_secret(&mut self, key: String, view: SecretView) -> Result<(), Error> {
+        if !matches!(view.status, Exposure::Changed | Exposure::PartlyChanged) {
+            return view.add_to(&mut self.secrets, &mut self.manual, key);
+        }
+        let texts = view.keys.iter().chain([&key, &view.path, &view.read_as]);
+        self.memory.add(texts.map(|it| ENTRY_BYTES + it.len()).sum())?;
+        self.unsettled.insert(key, view);
+        Ok(())
+    }
+
+    /// Adds the data of shared links, which has a row even if no secret has its values.
+    fn add_wrapped(&mut self, scope: &Scope<'_>, reads: &Reads) -> Result<(), Error> {
+        let path = scope.path(&reads.object);
+        let key = Section::Secret.key(&scope.prefix, &[&path]);
+        self.leaked.add(&scope.prefix, path.clone(), reads)?;
+        let action =
+            "Rotate what the link or wrapping token held. If it is not listed, ask its sender.";
+        self.by_hand(key.clone(), &path, action)?;
+        let (status, span) = (Exposure::Unknown, SpanView::new(scope.wall, reads.span));
+        let (version, keys, read_as, by_entity) = Default::default();
+        self.secrets
+            .add(key, || Ok(SecretView { path, version, status, keys, read_as, by_entity, span }))
+    }
+
+    /// Adds the secrets that have a leaked value, although the leak has not read it there.
+    pub(super) async fn add_matches(&mut self, trace: &mut Trace<'_, '_>) -> Result<(), Error> {
+        let Self { leaked, unsettled, secrets, manual, .. } = self;
+        let (kernel, call, wall) = (trace.kernel, trace.call, trace.reader.wall);
+        let report = |Match { prefix, path, mount, version, status, keys, source }: Match<'_>| {
+            // An earlier row for the secret covers only the values from its own namespace.
+            let suffix = if source.prefix == prefix { "" } else { "\t" };
+            let key = Section::Secret.key(prefix, &[&path, &mount.accessor]) + suffix;
+            let (read_as, span) = (source.path.clone(), SpanView::new(wall, source.span));
+            let found = SecretView { path, version, status, keys, read_as, by_entity: false, span };
+            let Some(earlier) = unsettled.get_mut(&key) else {
+                return found.add_to(secrets, manual, key);
+            };
+            earlier.include(found);
+            Ok(())
+        };
+        Search { kernel, call, leaked, unknown: &mut trace.unknown, report }
+            .run(&trace.namespaces)
+            .await?;
+        for (key, view) in std::mem::take(unsettled) {
+            self.secrets_changed +=
+                usize::from(self.is_first_page && view.status == Exposure::Changed);
+            view.add_to(secrets, manual, key)?;
+            yield_now().await;
+        }
+        Ok(())
+    }
+}

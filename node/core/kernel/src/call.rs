@@ -60,6 +60,11 @@ impl Call<'_> {
         }
     }
 
+    /// Whether the request is a [step](Self::step) of another.
+    pub(crate) fn is_step(&self) -> bool {
+        self.request.id.contains('/')
+    }
+
     /// The request as an engine sees it, its path relative to the mount.
     pub(crate) fn engine_request(
         &self,

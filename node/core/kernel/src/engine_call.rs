@@ -39,6 +39,8 @@ pub(crate) async fn serve(
     host.is_read = follow_up.is_read;
     host.deferred = Some(call.deferred);
     host.deleter = call.permit.caller.as_ref();
+    let changes_auth = !call.request.operation.reads() && mount.is_auth();
+    host.ends_access = changes_auth && call.is_step();
     let deletes_object = call.request.operation == Operation::Delete
         && engine.trash().is_none()
         && !mount.is_built_in();
@@ -63,6 +65,9 @@ pub(crate) async fn serve(
         host.wants_write || (keeps_writes && !tx.is_empty() && !engine.is_storage_only());
     if deletes_object && response.is_ok() && !tx.is_empty() {
         restorable::note_in_mount(kernel, call, tx, mount, kept.map(|entry| *entry))?;
+    }
+    if changes_auth && response.is_ok() && !tx.is_empty() {
+        Box::pin(restorable::note_role_edit(kernel, call, tx, target)).await?;
     }
     let lease = response.as_mut().ok().and_then(|response| response.lease.take());
     let name = engine.login_name(&request);

@@ -70,6 +70,10 @@ pub struct Entry {
     /// How long before this entry the earliest of all those was deleted.
     #[prost(uint64, tag = "10")]
     pub contents_lead_ms: u64,
+    /// Whether it was a step in ending access, such as a project's deletion. Restoring its mount or
+    /// namespace does not undo that.
+    #[prost(bool, tag = "11")]
+    pub ended_access: bool,
 }
 
 /// An entry that was restored with its mount or namespace. Tags are never reused.
@@ -234,6 +238,8 @@ mod tests {
             hex::encode(entry.encode_to_vec()),
             encoded + "4201084a090a016b1201701a0177500a"
         );
+        let entry = Entry { ended_access: true, ..Entry::default() };
+        assert_eq!(hex::encode(entry.encode_to_vec()), "32005801");
         let removed =
             Removed { rows: [("r".into(), "v".into())].into(), jobs: [("j".into(), 2)].into() };
         assert_eq!(hex::encode(removed.encode_to_vec()), "0a060a017212017612050a016a1002");

@@ -52,7 +52,9 @@ pub(crate) fn patch(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     changed::group(cx, &group);
     if has_joined || has_left {
         policy_store::invalidate_acls(cx.tx)?;
-        groups::replace(cx.tx, &group, group.clone(), cx.call.now_ms)?;
+        // The time stays, as when a login changes the members: it tells a restore whether the group
+        // may grant more than before.
+        groups::replace(cx.tx, &group, group.clone(), group.updated_ms)?;
     }
     Response::json(&json!({"changed": has_joined || has_left}))
 }

@@ -61,6 +61,8 @@ pub(crate) struct MountHost<'a> {
     pub(crate) wants_write: bool,
     /// The request's token, if its deletions may go to the trash.
     pub(crate) deleter: Option<&'a Caller>,
+    /// See [`trash::Entry::ended_access`].
+    pub(crate) ends_access: bool,
     /// The entry of the last deletion that went to the trash.
     pub(crate) kept: Option<Box<trash::Entry>>,
     /// What a DELETE has removed so far. Writing a row or planning a job discards it, because putting
@@ -97,6 +99,7 @@ impl<'a> MountHost<'a> {
             is_read: false,
             wants_write: false,
             deleter: None,
+            ends_access: false,
             kept: None,
             removed: None,
             trash_warning: None,
@@ -224,7 +227,8 @@ impl Storage for MountHost<'_> {
             self.trash_warning =
                 Some("the disk is full, and this frees no space until you purge it");
         }
-        let mut entry = restorable::make_entry_of(self.kernel, token, self.tx, self.now_ms);
+        let mut entry =
+            restorable::make_entry_of(self.kernel, token, self.tx, self.now_ms, self.ends_access);
         (entry.kind, entry.name, entry.mount) = (kind.into(), name.into(), self.mount.id.clone());
         match self.put(&Item::new(kind, name, &entry.id).row(), record) {
             // What exceeds one row must still be deletable.

@@ -61,6 +61,9 @@ pub struct Lifted {
     /// Empty stands for anyone.
     #[prost(message, repeated, tag = "5")]
     pub holders: Vec<Holder>,
+    /// When the policy's rules last replaced others; 0 for never.
+    #[prost(uint64, tag = "6")]
+    pub edited_ms: u64,
 }
 
 /// An entity to which a restriction applied. Tags are never reused.
@@ -170,11 +173,12 @@ mod tests {
             policies: vec!["c".into()],
             ids: vec!["d".into()],
             was_disabled: true,
+            edited_ms: 6,
             holders: vec![Holder { id: "e".into(), logins: [("f".into(), "g".into())].into() }],
         };
         assert_eq!(
             hex::encode(Guard::default().lifting(Some(lifted)).encode_to_vec()),
-            "0a0232003a1f0a080a016112016218011201631a016420012a0b0a016512060a0166120167"
+            "0a0232003a210a080a016112016218011201631a016420012a0b0a016512060a01661201673006"
         );
         let rows =
             [Guard::row("123456789"), rows::closed_mount(&[1]), rows::closed_namespace(&[2])];

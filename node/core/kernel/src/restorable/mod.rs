@@ -8,6 +8,7 @@
 //! A new kind implements [`Restorable`], and its handler calls [`discard`].
 
 mod guard;
+mod role_edit;
 
 use conclave_barrier::{Path, Transaction, VALUE_BYTES_MAX};
 use prost::Message;
@@ -20,6 +21,7 @@ use crate::{Error, Kernel, errors, rows};
 
 pub use guard::{Guard, Holder, Lifted};
 pub(crate) use guard::{check_logins, note_in_mount};
+pub(crate) use role_edit::note_role_edit;
 
 /// The stored record of a deleted object. Its path in the trash is the API path that manages it.
 pub trait Restorable: Message + Default {
@@ -146,7 +148,7 @@ pub fn make_entry(
     path: &str,
 ) -> Result<Entry, Error> {
     let caller = call.permit.caller.as_ref().ok_or_else(errors::permission_denied)?;
-    let mut entry = make_entry_of(kernel, caller, tx, call.now_ms);
+    let mut entry = make_entry_of(kernel, caller, tx, call.now_ms, call.is_step());
     (entry.kind, entry.name) = (kind.into(), path.trim_end_matches('/').into());
     Ok(entry)
 }
@@ -156,10 +158,12 @@ pub(crate) fn make_entry_of(
     caller: &Caller,
     tx: &Transaction,
     now_ms: u64,
+    ends_access: bool,
 ) -> Entry {
     let mut entry = Entry::make(&kernel.ports, tx, Actor::of(&caller.record), now_ms);
     if kernel.operator.feature_level() >= GUARDS_LEVEL {
         entry.deleter_id = caller.hash[..TOKEN_BYTES].to_vec();
+        entry.ended_access = ends_access;
     }
     entry
 }

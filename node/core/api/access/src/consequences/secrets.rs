@@ -1,7 +1,8 @@
 //! The consequences of requests to KV secrets.
 
-use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::{Error, Operation};
+use conclave_mount::trash;
 use serde_json::{Value, json};
 
 use super::{Consequence, Preview};
@@ -67,6 +68,13 @@ impl Preview<'_, '_> {
         if action == "undelete" {
             let message = format!("{shown} is not a secret, so there is nothing to undelete");
             return Ok(Some(Consequence::new("not_found", message)));
+        }
+        if action == "destroy"
+            && !trash::rows(&mut MountStorage::new(&mut self.reader.tx, mount), secret.name)?
+                .is_empty()
+        {
+            let message = format!("{shown} is deleted, so this applies to its copies in the trash");
+            return Ok(Some(Consequence::new("in_trash", message)));
         }
         let list =
             self.step(Operation::List, &format!("{}{metadata}/", mount.path), json!({"limit": 1}));

@@ -42,7 +42,7 @@ pub(super) struct Version {
 
 impl History {
     /// Reads a policy, even an expired one, with its versions.
-    pub(super) fn load(
+    pub(crate) fn load(
         tx: &mut Transaction,
         name: &str,
     ) -> Result<Option<(PolicyRecord, Self)>, Error> {
@@ -100,8 +100,17 @@ impl History {
         self.versions.iter().find(|version| version.number == number)
     }
 
+    /// The replaced versions that applied at any time in a period. `None` if some are not kept.
+    pub(crate) fn replaced_during(&self, start_ms: u64, end_ms: u64) -> Option<Vec<u64>> {
+        self.versions.first().filter(|it| it.number <= 1 || it.modified_ms < start_ms)?;
+        let pairs = self.versions.iter().zip(self.versions.iter().skip(1));
+        let applied =
+            pairs.filter(|(it, next)| it.modified_ms <= end_ms && next.modified_ms >= start_ms);
+        Some(applied.map(|(it, _)| it.number).collect())
+    }
+
     /// The text of a version, if it is kept.
-    pub(super) fn text(
+    pub(crate) fn text(
         &self,
         tx: &mut Transaction,
         current: &PolicyRecord,

@@ -192,6 +192,9 @@ fn restore_one(
     if entry.kind == namespace::KIND {
         return Err(Error::invalid("a namespace cannot be restored before its parent"));
     }
+    if entry.ended_access {
+        return Err(Error::invalid("it was deleted with a project, application or person"));
+    }
     let is_auth = owner.is_none() && entry.kind == mount::AUTH_KIND;
     let auth = is_auth.then(|| mount::record(tx, entry)).transpose()?;
     let mut outcome = apply(scope, tx, found, path)?;

@@ -1,17 +1,18 @@
-//! The paths that a restored user or group gives access to.
+//! The paths that a restored user, entity or group gives access to.
 
 use std::collections::BTreeSet;
 
 use conclave_barrier::Transaction;
-use conclave_kernel::identity::{self, ENTITY_ALIASES};
+use conclave_kernel::identity::{self, ENTITIES, ENTITY_ALIASES};
 use conclave_kernel::restorable::Guard;
-use conclave_kernel::{Error, policy_store, rows};
+use conclave_kernel::transaction::aside;
+use conclave_kernel::{Error, errors, policy_store, rows, tokens};
 use conclave_policy::overlap::reach;
 
 use super::holders;
 use super::opening::PATTERNS_MAX;
 use super::rules::{each_policy, stored_name};
-use super::scope::{Found, Scope};
+use super::scope::{EXAMINED_MAX, Found, Scope};
 
 /// Their patterns, or `None` if they are unknown or many. Only `after` has the restore.
 pub(super) async fn area(
@@ -52,12 +53,7 @@ async fn policies(
         ("user", Some(owner)) => {
             let user =
                 holders::read(scope, after, &owner.mount, &entry.name).await?.unwrap_or_default();
-            let Some(own) = user["token_policies"].as_array() else { return Ok(None) };
-            let own = own
-                .iter()
-                .filter_map(serde_json::Value::as_str)
-                .chain([policy_store::DEFAULT_POLICY]);
-            let mut names = Vec::from_iter(own.map(String::from));
+            let Some(mut names) = of_user(&user) else { return Ok(None) };
             let name = entry.name.trim_start_matches("users/");
             if let Some(alias) = ENTITY_ALIASES.named(before, &owner.mount.accessor, name)?
                 && let Some(entity) = identity::resolve_without_metadata(before, &alias.owner_id)?
@@ -66,6 +62,48 @@ async fn policies(
             }
             Ok(Some(names))
         }
+        ("entity", None) => Box::pin(of_entity(scope, after, &entry.name)).await,
         _ => Ok(None),
     }
+}
+
+/// The policies of an entity, its logins and its tokens. Only those of userpass logins are known.
+async fn of_entity(
+    scope: &Scope<'_>,
+    tx: &mut Transaction,
+    path: &str,
+) -> Result<Option<Vec<String>>, Error> {
+    let Some(name) = path.strip_prefix("identity/entity/name/") else { return Ok(None) };
+    let Some(entity) = ENTITIES.by_name(tx, name)? else { return Ok(None) };
+    let Some(own) = identity::resolve_without_metadata(tx, &entity.id)? else { return Ok(None) };
+    let (mut names, mounts) = (BTreeSet::from_iter(own.policies), scope.kernel.mounts.at(tx)?);
+    for id in &entity.alias_ids {
+        let Some(alias) = ENTITY_ALIASES.load(tx, id)? else { return Ok(None) };
+        let mount = mounts.mounts().find(|it| it.accessor == alias.accessor);
+        let Some(mount) = mount.filter(|it| it.kind == "userpass") else { return Ok(None) };
+        let user = holders::read(scope, tx, mount, &holders::user_path(&alias.name)).await?;
+        // Batch tokens are not stored, and may have policies that their user has lost.
+        let user =
+            user.filter(|it| it["token_type"] != "batch" && !mount.token_type.ends_with("batch"));
+        let Some(policies) = user.as_ref().and_then(of_user) else { return Ok(None) };
+        names.extend(policies);
+    }
+    let tx = &mut aside(&scope.kernel.barrier, tx);
+    let (_, more) =
+        tx.scan_page(&rows::tokens(), None, EXAMINED_MAX).map_err(errors::from_barrier)?;
+    if more.is_some() {
+        return Ok(None);
+    }
+    tokens::visit_all(&scope.kernel.barrier, tx, scope.call.now_ms, |_, _, token| {
+        if token.entity_id == entity.id || entity.merged_ids.contains(&token.entity_id) {
+            names.extend(token.policies);
+        }
+    })
+    .await?;
+    Ok(Some(Vec::from_iter(names)))
+}
+
+fn of_user(user: &serde_json::Value) -> Option<Vec<String>> {
+    let own = user["token_policies"].as_array()?.iter().filter_map(serde_json::Value::as_str);
+    Some(own.chain([policy_store::DEFAULT_POLICY]).map(String::from).collect())
 }

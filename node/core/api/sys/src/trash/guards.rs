@@ -20,11 +20,11 @@ use prost::Message;
 use super::contents::Contents;
 use super::holders::Holders;
 use super::index::{self, GUARDS, LEAD_MS_MAX, Order};
-use super::kinds;
 use super::opening::{Opening, Opens};
 use super::report::{HIDDEN, NAMED_MAX, Omitted};
 use super::rules::{Restriction, Rules};
 use super::scope::{EXAMINED_MAX, Scope};
+use super::{edits, kinds};
 
 /// The most bytes of one namespace's guards that a restore examines.
 const EXAMINED_BYTES_MAX: usize = 16 << 20;
@@ -96,6 +96,11 @@ impl Subject<'_> {
         let returns =
             |it: &mut Guard| it.entry.id == entry.id || contents.simulated.contains(&it.entry.id);
         let returning = Vec::from_iter(guards.extract_if(.., returns).map(|it| it.entry));
+        for guard in &mut guards {
+            // The rules of a policy that was edited and then deleted are not those that applied.
+            guard.lifted.take_if(|it| it.edited_ms > edits::absent_since_ms(entry));
+        }
+        guards.extend(Box::pin(edits::guards(scope, tx, entry)).await?);
         guards.retain(|guard| self.may_concern(guard, is_own));
         if guards.is_empty() {
             return Ok(Vec::new());
@@ -123,6 +128,14 @@ impl Subject<'_> {
 
     /// Whether a guard applied where the restore takes effect.
     fn may_concern(&self, guard: &Guard, is_own: bool) -> bool {
+        if guard.is_edit && !guard.entry.mount.is_empty() {
+            // One user or role does not restrict the logins of another.
+            let is_other = matches!(self.opening.opens, Opens::Logins(_))
+                && (self.entry.kind == "user" || Guard::is_role(&self.entry.name));
+            if is_other || guard.entry.deleted_ms < edits::absent_since_ms(self.entry) {
+                return false;
+            }
+        }
         match (guard.covered.as_deref(), self.opening.opens) {
             (Some(path), _) => path.is_empty() || is_below(path, &self.opening.full_path),
             (_, Opens::Paths | Opens::Namespace) => true,
@@ -151,7 +164,10 @@ impl Subject<'_> {
     ) -> Result<Vec<Guard>, Error> {
         let &Self { scope, entry, opening, contents } = self;
         let area = Vec::from_iter(opening.area.iter().map(|pattern| [base, pattern].concat()));
-        let rules = Box::pin(Rules::load(scope.kernel, tx, &area, &guards, returning)).await?;
+        let unused = opening.unused.iter().map(|(path, names)| ([base, path].concat(), *names));
+        let unused = unused.collect();
+        let rules =
+            Box::pin(Rules::load(scope.kernel, tx, &area, unused, &guards, returning)).await?;
         let enforced = conclave_identity_api::enforced_ids(scope.kernel, tx, returning)?;
         let is_simulated = base.is_empty() && !contents.simulated.is_empty();
         let (holders, mut found) = (Holders { scope, opening, entry, is_simulated }, Vec::new());
@@ -165,7 +181,7 @@ impl Subject<'_> {
             };
             let checked_logins =
                 lifted.was_disabled || lifted.ids.iter().any(|id| enforced.contains(id));
-            let restricted = match rules.of(&guard.entry, lifted) {
+            let restricted = match rules.of(&guard, lifted) {
                 Restriction::Explicit => true,
                 _ if self.is_routine(&guard, base) => false,
                 Restriction::Overrides => true,
@@ -186,7 +202,10 @@ impl Subject<'_> {
     fn is_routine(&self, guard: &Guard, base: &str) -> bool {
         let accompanied = guard.entry.has_deleter_of(self.entry)
             && guard.entry.deleted_ms <= self.entry.deleted_ms + LEAD_MS_MAX;
-        guard.is_edit && !accompanied && (self.opening.opens == Opens::Paths || !base.is_empty())
+        guard.is_edit
+            && guard.entry.kind != "policy"
+            && !accompanied
+            && (self.opening.opens == Opens::Paths || !base.is_empty())
     }
 }
 
@@ -243,7 +262,12 @@ fn reason(
     restored: &Entry,
     guard: &Guard,
 ) -> Result<&'static str, Error> {
-    Ok(if guard.is_edit {
+    Ok(if guard.is_edit && guard.entry.kind == "policy" {
+        match guard.lifted {
+            Some(_) => "rules were changed or removed since the deletion",
+            None => "it was edited too much since the deletion to compare its rules",
+        }
+    } else if guard.is_edit {
         "policies or members were removed from it"
     } else if guard.entry.id < scope.first_unexpired {
         "expired"

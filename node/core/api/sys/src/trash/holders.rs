@@ -114,6 +114,6 @@ pub(super) async fn read(
     }
 }
 
-fn user_path(name: &str) -> String {
+pub(super) fn user_path(name: &str) -> String {
     format!("users/{}", name.to_lowercase())
 }

@@ -15,6 +15,7 @@
 // Routes and background work.
 mod config;
 mod contents;
+mod edits;
 mod grants;
 mod guards;
 mod holders;

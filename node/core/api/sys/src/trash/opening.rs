@@ -1,5 +1,7 @@
 //! What a restore makes usable again. Only the restrictions on that must be in place.
 
+use std::collections::BTreeMap;
+
 use conclave_barrier::Transaction;
 use conclave_kernel::Error;
 use conclave_kernel::identity::GROUP_ALIASES;
@@ -14,6 +16,19 @@ use super::{apply, namespace};
 
 /// A policy with more rules counts as opening every path.
 pub(super) const PATTERNS_MAX: usize = 256;
+
+/// By path, the capabilities that cannot reach what is restored. To withhold them restricts nothing.
+pub(super) type Unused = BTreeMap<String, &'static [&'static str]>;
+
+/// [`Unused`] for the routes of a KV version 2 secret.
+const KV_UNUSED: [(&str, &[&str]); 6] = [
+    ("data/", &["list"]),
+    ("subkeys/", &["list"]),
+    ("metadata/", &["list"]),
+    ("delete/", &["list", "read"]),
+    ("undelete/", &["list", "read"]),
+    ("destroy/", &["list", "read"]),
+];
 
 /// How a restore can widen access.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,6 +49,7 @@ pub(super) struct Opening<'a> {
     pub(super) full_path: String,
     /// The patterns of the paths that become usable. It is empty if the entry only restricts.
     pub(super) area: Vec<String>,
+    pub(super) unused: Unused,
     /// Whether it returns members to external groups, whose tokens may be from other mounts.
     pub(super) fills_groups: bool,
     /// The objects through which it gets more than it had.
@@ -44,8 +60,16 @@ pub(super) struct Opening<'a> {
 impl<'a> Opening<'a> {
     /// One that concerns every path.
     pub(super) fn new(opens: Opens<'a>, full_path: String) -> Self {
-        let (changed, outcome) = Default::default();
-        Self { opens, full_path, area: vec!["*".into()], fills_groups: false, changed, outcome }
+        let (unused, changed, outcome) = Default::default();
+        Self {
+            opens,
+            full_path,
+            area: vec!["*".into()],
+            unused,
+            fills_groups: false,
+            changed,
+            outcome,
+        }
     }
 
     /// `scope` is that of the entry's contents, if it can have any. `tx` must not have the restore.
@@ -72,6 +96,11 @@ impl<'a> Opening<'a> {
                 let names =
                     [path.as_str(), to].into_iter().filter_map(|it| it.strip_prefix(&mount.path));
                 let routes = |name| ["", "+/"].map(|route| [&mount.path, route, name].concat());
+                let unused =
+                    |name| KV_UNUSED.map(|(route, all)| ([&mount.path, route, name].concat(), all));
+                if kind != "kv-v1" {
+                    this.unused = names.clone().flat_map(unused).collect();
+                }
                 this.area = names.flat_map(routes).collect();
             }
             (Some(mount), _) if owner.is_some() => this.area = vec![format!("{}*", mount.path)],

@@ -57,6 +57,7 @@ impl Restorable for DeletedPolicy {
         Ok(Policy::parse("deleted", &self.policy.text).ok().map(|policy| {
             let mut lifted = Lifted::default();
             lifted.rules = policy.rules().map(|rule| Outline::of(&rule)).collect();
+            lifted.edited_ms = if self.policy.version > 1 { self.policy.modified_ms } else { 0 };
             lifted
         }))
     }

@@ -14,6 +14,7 @@ use conclave_kernel::{Error, Kernel, policy_store};
 use conclave_policy::overlap::Outline;
 use conclave_policy::{AccessRequest, Acl, Capability, Policy};
 
+use super::opening::Unused;
 use super::policy;
 
 /// The most rules that are compared with all others. Further ones count as overriding.
@@ -34,6 +35,7 @@ pub(super) enum Restriction {
 #[derive(Default)]
 pub(super) struct Rules<'a> {
     area: &'a [String],
+    unused: Unused,
     by_name: BTreeMap<String, Restriction>,
     /// The rules that only allow, with the names of their policies.
     allowing: BTreeMap<Outline, BTreeSet<String>>,
@@ -47,15 +49,16 @@ impl<'a> Rules<'a> {
         kernel: &Kernel,
         tx: &mut Transaction,
         area: &'a [String],
+        unused: Unused,
         guards: &[Guard],
         returning: &[Entry],
     ) -> Result<Self, Error> {
-        let (mut this, mut lost) = (Self { area, ..Self::default() }, BTreeSet::new());
+        let (mut this, mut lost) = (Self { area, unused, ..Self::default() }, BTreeSet::new());
         for guard in guards {
             let lifted = guard.lifted.iter();
             lost.extend(lifted.clone().flat_map(|it| &it.policies).map(|it| stored_name(it)));
-            if let Some(name) = policy::name(&guard.entry) {
-                this.add(name, lifted.flat_map(|it| it.rules.clone()));
+            if let Some(name) = name_of_rules(guard) {
+                this.add(&name, lifted.flat_map(|it| it.rules.clone()));
                 conclave_ports::yield_once().await;
             }
         }
@@ -72,19 +75,25 @@ impl<'a> Rules<'a> {
     }
 
     /// The most certain restriction among what a guard has lifted.
-    pub(super) fn of(&self, entry: &Entry, lifted: &Lifted) -> Restriction {
+    pub(super) fn of(&self, guard: &Guard, lifted: &Lifted) -> Restriction {
         let names_a_denial = self.denied_by.contains("groups")
-            || (self.denied_by.contains("entity") && entry.kind.starts_with("entity"));
+            || (self.denied_by.contains("entity") && guard.entry.kind.starts_with("entity"));
         if names_a_denial && !lifted.ids.is_empty() {
             return Restriction::Explicit;
         }
-        let names = lifted.policies.iter().map(String::as_str).chain(policy::name(entry));
-        names.filter_map(|it| self.by_name.get(&stored_name(it))).max().copied().unwrap_or_default()
+        let names = lifted.policies.iter().cloned().chain(name_of_rules(guard));
+        names
+            .filter_map(|it| self.by_name.get(&stored_name(&it)))
+            .max()
+            .copied()
+            .unwrap_or_default()
     }
 
     fn add(&mut self, name: &str, rules: impl Iterator<Item = Outline>) {
         let area = self.area;
-        for rule in rules.filter(|rule| is_in(area, rule)) {
+        for mut rule in rules.filter(|rule| is_in(area, rule)) {
+            let unused = self.unused.get(&rule.pattern).copied().unwrap_or_default();
+            rule.grants.extend(unused.iter().copied().map(String::from));
             // The constraints of a rule that delegates users or roles only bound its own grant.
             let delegates = rule.pattern.starts_with("auth/") && !rule.grants.is_empty();
             if rule.restricts && !delegates {
@@ -117,6 +126,11 @@ impl<'a> Rules<'a> {
             }
         }
     }
+}
+
+/// Rules that were edited out get a name that no policy has, so they are compared with the rest.
+fn name_of_rules(guard: &Guard) -> Option<String> {
+    policy::name(&guard.entry).map(|name| [name, if guard.is_edit { "//" } else { "" }].concat())
 }
 
 fn is_in(area: &[String], rule: &Outline) -> bool {

@@ -2,6 +2,7 @@
 
 mod containers;
 mod copies;
+mod edits;
 mod engines;
 mod full_disk;
 mod guards;

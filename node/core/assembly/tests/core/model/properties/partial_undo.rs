@@ -3,9 +3,10 @@
 use serde_json::json;
 
 use super::who_can::log_in_as;
+use crate::model::actions::credentials::login_as;
 use crate::model::actions::{secrets, trash};
 use crate::model::cluster::{Call, delete, get, post, text};
-use crate::model::setup::{NAMESPACES, Namespace, ROOT, TEAM, USER, rule};
+use crate::model::setup::{NAMESPACES, Namespace, ROOT, TEAM, USER, only_from, rule};
 use crate::model::world::World;
 
 const NO_WIDER: &str = "a restore allows no request that was denied before and after the deletion";
@@ -15,8 +16,16 @@ pub(crate) fn check(world: &mut World) -> Option<()> {
     let namespace = world.dice.pick(&NAMESPACES);
     let secret = secrets::choose(world, namespace)?;
     let read = get(secrets::data_path(world, namespace, secret));
-    let (token, person, lift) = restricted(world, namespace, &read.path)?;
-    let reads = |world: &World| world.cluster.send(Some(&token), &read).is_ok();
+    let is_edit = world.dice.one_in(3);
+    let restrict = if is_edit { restricted_until_edit } else { restricted };
+    let (token, person, lift) = restrict(world, namespace, &read.path)?;
+    // A change of a role reaches only new tokens.
+    let login = lift.path.contains("/role/").then(|| login_as(world, namespace, person));
+    let reads = |world: &World| {
+        let new = login.as_ref().and_then(|call| world.cluster.send(None, call).ok());
+        let token = new.as_ref().map_or(token.as_str(), |it| text(&it["auth"]["client_token"]));
+        world.cluster.send(Some(token), &read).is_ok()
+    };
     let targets = [
         (namespace, read.path.clone()),
         (namespace, world.path(namespace, "kv", &format!("metadata/{secret}"))),
@@ -31,7 +40,8 @@ pub(crate) fn check(world: &mut World) -> Option<()> {
         _ => world.dice.pick(&targets),
     };
     // A write that grants access before the deletion is meant to outlast it.
-    let (is_lifted_first, read_before) = (person != USER && world.dice.one_in(2), reads(world));
+    let is_grant = person == USER || is_edit;
+    let (is_lifted_first, read_before) = (!is_grant && world.dice.one_in(2), reads(world));
     if is_lifted_first {
         send_alone(world, lift.clone())?;
     }
@@ -92,6 +102,30 @@ fn restricted(
         }
     };
     Some((log_in_as(world, at, person)?.secret, person, lift))
+}
+
+/// Like [`restricted`], but the request rewrites a policy or a role.
+fn restricted_until_edit(
+    world: &mut World,
+    at: Namespace,
+    path: &str,
+) -> Option<(String, &'static str, Call)> {
+    if world.dice.one_in(3) {
+        let role = world.path(at, "auth/approle", "role/joe");
+        world.operate(post(&role, json!({"token_policies": "readers,tool,banned"})))?;
+        let route = role + world.dice.pick(&["", "/policies"]);
+        let lift = post(route, json!({"token_policies": "readers,tool"}));
+        return Some((log_in_as(world, at, "joe")?.secret, "joe", lift));
+    }
+    let home = if at == TEAM { world.dice.pick(&NAMESPACES) } else { ROOT };
+    let [deny, read] = ["deny", "read"].map(|it| rule(&path[home.len()..], it));
+    let write =
+        |text: String| post(format!("{home}sys/policies/acl/fence"), json!({"policy": text}));
+    let before = world.dice.pick(&[deny, only_from("203.0.113.0/24", &read)]);
+    let after = world.dice.pick(&[only_from("0.0.0.0/0", &read), read, rule("other", "deny")]);
+    world.operate(write(before))?;
+    let token = world.issue(home, json!({"policies": ["readers", "fence"]}))?;
+    Some((token.secret, "joe", write(after)))
 }
 
 /// Sends a request with a token of its own, so that no restore includes it as contents.

@@ -138,3 +138,14 @@ fn a_destroy_warns_of_a_deleted_mount_at_the_same_path() {
     post(&bench, "sys/trash/purge/secret", json!({}));
     assert!(destroy().is_empty());
 }
+
+#[test]
+fn the_consequences_of_destroy_include_the_trash() {
+    let bench = bench();
+    let body = json!({"operation": "write", "path": "secret/destroy/a", "data": {"versions": [1]}});
+    for kind in ["not_found", "in_trash"] {
+        let found = post(&bench, "sys/internal/ui/consequences", body.clone());
+        assert_eq!(found["consequences"][0]["kind"], kind);
+        put_and_delete(&bench, "x");
+    }
+}

@@ -312,7 +312,7 @@ fn removed_people_and_projects_do_not_concern_other_restores() {
         }
     };
     post(&bench, "sys/projects/shop", json!({}));
-    bench.write_policy("no", r#"path "secret/*" { capabilities = ["deny"] }"#);
+    bench.write_policy("no", r#"path "secret/data/shop/dev" { capabilities = ["deny"] }"#);
     for (name, roles) in [("ada", "admin"), ("ben", "shop:read,policy:no"), ("cy", "shop:admin")] {
         invite(name, roles);
     }

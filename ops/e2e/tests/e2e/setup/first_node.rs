@@ -18,6 +18,8 @@ fn a_server_is_complete_and_survives_a_restart() {
     assert!(text(&printed["link"]).ends_with(text(&anna.get("sys/tls")["ca_fingerprint"])));
     anna.post("secret/data/app", json!({"data": {"key": "value"}}));
     check_no_root_token(&anna);
+    let report = anna.post("sys/access/leak/report", json!({"entity": "anna"}));
+    assert_eq!(report["data"]["unknown"], json!([]));
     wait_until("both backups", || {
         let files = fs::read_dir(machine.path("backups")).unwrap().flatten();
         files.filter(|file| file.path().extension().is_some_and(|it| it == "snap")).count() == 2

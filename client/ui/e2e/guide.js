@@ -155,7 +155,7 @@ async function remove(tab, ben) {
   await tab.follow("People", "ben", "Remove");
   await tab.press("Remove person");
   await tab.see("ben is removed");
-  await tab.row("secret/shop/dev").waitFor();
+  await tab.row(/^secret\/shop\/dev/).waitFor();
   await ben.page.reload();
   await ben.see("Your session has expired");
 }

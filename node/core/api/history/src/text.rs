@@ -19,7 +19,8 @@ pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     let all = text.split(|it: char| it.is_whitespace() || "\"'`".contains(it)).flat_map(|word| {
         let parts = word.split(|it| "=,;&?:@/()<>".contains(it)).map(|it| it.trim_end_matches('.'));
         let assigned = word.split_once('=').map(|(_, value)| value);
-        parts.filter(move |it| *it != word).chain(assigned).chain([word])
+        let after_flag = word.get(2..).filter(|_| word.starts_with('-') && !word.starts_with("--"));
+        parts.filter(move |it| *it != word).chain(assigned).chain(after_flag).chain([word])
     });
     all.filter(move |word| word.len() < text.len() && is_distinctive(word))
 }

@@ -102,10 +102,11 @@ fn to_rotate(report: &Value) -> Value {
         add(secret, format!("{} wrote it", agent(row)));
     }
     for row in rows("secrets").filter(|row| row["status"] != "changed") {
-        let has_keys = row["keys"][0].is_string();
+        let keys = row["keys"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let keys = Vec::from_iter(keys).join(", ");
         let reason = match row["read_as"].as_str().unwrap_or_default() {
             "" => format!("{} read it", agent(row)),
-            source if has_keys => format!("it has a value that was read from {source}"),
+            source if !keys.is_empty() => format!("it has a value from {source} in {keys}"),
             source => format!("it may hold a value that was read from {source}"),
         };
         add(row.clone(), reason);

@@ -102,7 +102,8 @@ const VALUE: &str = "Sup3rSecretValue9";
 
 #[test]
 fn a_value_is_found_within_other_text() {
-    let forms = ["V", "Bearer V", "A=1 X=V", "https://h/?k=V&a", "a,V", "it is V.", "mysql -pV"];
+    let forms =
+        ["V", "Bearer V", "A=1 X=V", "https://h/?k=V&a", "a,V", "it is V.", "mysql -pV", "aVb"];
     for pair in forms.windows(2) {
         let (bench, [read, pasted]) = (bench(), [0, 1].map(|at| pair[at].replace('V', VALUE)));
         put(&bench, "db", json!({"x": read, "user": "postgres"}));
@@ -134,6 +135,9 @@ fn a_value_is_found_as_a_word_after_its_source_is_gone() {
     bench.write("kv/db", &json!({"x": VALUE})).unwrap();
     bench.get_as(&leaked, "kv/db").unwrap();
     bench.write("kv/db", &json!({"x": format!("Bearer {VALUE}")})).unwrap();
-    let report = report(&bench, json!({"token": leaked}));
-    assert_eq!(rows(&report["secrets"], "path status"), ["kv/db partly_changed"]);
+    let secrets = || rows(&report(&bench, json!({"token": leaked}))["secrets"], "path status");
+    assert_eq!(secrets(), ["kv/db partly_changed"]);
+    bench.write("kv/db", &json!({"x": "rotated"})).unwrap();
+    bench.write("kv/job", &json!({"x": format!("mysql -p{VALUE} shop")})).unwrap();
+    assert_eq!(secrets(), ["kv/db changed", "kv/job partly_changed"]);
 }

@@ -154,7 +154,7 @@ fn each_secret_to_rotate_has_its_reasons() {
     let expected = json!({
         "secret/dev": ["they wrote it"],
         "secret/prod": ["a credential that they obtained read it"],
-        "secret/shop/dev": ["it has a value that was read from secret/shop/prod"],
+        "secret/shop/dev": ["it has a value from secret/shop/prod in K"],
         "secret/shop/prod": ["they read it"],
     });
     assert_eq!(

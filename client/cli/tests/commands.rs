@@ -23,6 +23,7 @@ use tempfile::TempDir;
 const PROGRAM: &str = env!("CARGO_BIN_EXE_conclave");
 const SESSION: &str = include_str!("commands.txt");
 const REVIEWS: &str = include_str!("commands/reviews.txt");
+const TEAM: &str = include_str!("commands/team.txt");
 /// Uses a free port, and a root token that `commands.txt` knows.
 const SERVER: &str = "exec vault server -dev -dev-listen-address=127.0.0.1:0 \
                       -dev-root-token-id=root -dev-no-store-token";
@@ -255,6 +256,11 @@ fn a_join_with_retry_waits_until_there_is_a_cluster() {
     second.wait_for("cat said\nThe node has joined\nended with 0");
 }
 
+#[test]
+fn the_commands_of_a_team_work() {
+    Dev::start("").expect(&TEAM.split("\n$ ").skip(1).collect::<Vec<_>>());
+}
+
 /// Every new command needs a line in `commands.txt`.
 #[test]
 fn the_session_leaves_no_command_out() {
@@ -270,7 +276,8 @@ fn the_session_leaves_no_command_out() {
         };
         let has_subcommands = help.contains("\nCommands:\n");
         assert!(
-            has_subcommands || SESSION.lines().chain(REVIEWS.lines()).chain([SERVER]).any(is_typed),
+            has_subcommands
+                || [SESSION, REVIEWS, TEAM, SERVER].into_iter().flat_map(str::lines).any(is_typed),
             "{words}"
         );
     }

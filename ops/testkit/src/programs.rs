@@ -49,7 +49,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["systemd-analyze"], Package::Debian("systemd")),
     (&["shellcheck"], Package::Debian("shellcheck")),
     (&["promtool"], Package::Debian("prometheus")),
-    (&["unshare", "nsenter", "prlimit", "setpriv"], Package::Debian("util-linux")),
+    (&["unshare", "nsenter", "prlimit", "setpriv", "setsid"], Package::Debian("util-linux")),
     (&["script"], Package::Debian("bsdutils")),
     (&["mount"], Package::Debian("mount")),
     (&["curl"], Package::Debian("curl")),

@@ -97,10 +97,10 @@ impl FromStr for Role {
         }
         let parts = text.split_once(':');
         parts.and_then(|(scope, level)| Self::from_parts(scope, '/', level)).ok_or_else(|| {
-            Error::invalid(format!(
+            Error::invalid(
                 "this is not a role; write it like shop:admin, shop:write, shop:read, \
-                 shop/dev:write or shop/dev:read"
-            ))
+                 shop/dev:write or shop/dev:read",
+            )
         })
     }
 }

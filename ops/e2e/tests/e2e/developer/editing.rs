@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "needs script"]
 fn values_are_prompted_for_without_echo() {
     let desk = Desk::start();
     let pasted = format!("canary\n{}\nend", "x".repeat(5000));
@@ -40,6 +41,7 @@ fn set_and_import_keep_other_keys_and_concurrent_writes() {
 }
 
 #[test]
+#[ignore = "needs script"]
 fn an_edit_survives_a_syntax_error_and_a_conflict() {
     let desk = Desk::start();
     desk.write(

@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "needs script"]
 fn a_profile_has_the_ca_and_method_and_outlives_its_first_server() {
     let mut desk = Desk::at(Cluster::start_with(3, &[], ""));
     let token = desk.ok("cat .vault-token");

@@ -84,7 +84,7 @@ impl LastUses {
             let older =
                 segment.last_writes.iter().map(|it| (&it.object, Span::at(it.last_ms), true));
             for (object, span, is_unversioned) in
-                recent.chain(older).filter(|it| !crate::declared::is_wrapped_data(&it.0))
+                recent.chain(older).filter(|it| !crate::declared::is_wrapped_data(it.0))
             {
                 let (mount, key) = (snapshot.mounts.of(object), key(&object.mount, &object.path));
                 if is_unversioned || mount.is_some_and(|mount| declared::is_unversioned(mount)) {

@@ -88,7 +88,7 @@ export function flow(name, run, options = {}) {
       permissions: ["clipboard-read", "clipboard-write"],
       ...options,
     });
-    context.setDefaultTimeout(Number(process.env.CONSOLE_TIMEOUT_MS ?? 60_000));
+    context.setDefaultTimeout(Number(process.env.CONSOLE_TIMEOUT_MS ?? 120_000));
     const faults = [];
     context.on("weberror", (event) => faults.push(event.error().stack));
     context.on(

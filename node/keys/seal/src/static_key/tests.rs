@@ -90,7 +90,7 @@ fn the_error_names_the_source_of_a_missing_key() {
     let directory = tempfile::tempdir().unwrap();
     let key_file = Some(directory.path().join("absent.key"));
     let why = provider_error(static_recipient(&SealConfig::Static { key_file, key_env: None }));
-    assert!(why.contains("absent.key") && why.contains("not found"), "{why}");
+    assert!(why.contains("absent.key") && why.contains("does not exist"), "{why}");
     let key_env = Some("CONCLAVE_TEST_UNSET".to_owned());
     let why = provider_error(static_recipient(&SealConfig::Static { key_file: None, key_env }));
     assert!(why.contains("CONCLAVE_TEST_UNSET is not set"), "{why}");

@@ -37,7 +37,7 @@ const offerToResolve = (path, data) =>
     ),
   );
 
-/** Asks first, because whoever may write a secret can add a reference to any other. @type {(path: string) => Promise<Json>} */
+/** Asks first, because a writer of a secret can add a reference to any other. @type {(path: string) => Promise<Json>} */
 async function readTarget(path) {
   if (!(await confirmed("Read it", `The file will contain values of ${path}, read with your access.`)))
     throw new Error(`Not exported, because a value refers to ${path}.`);

@@ -96,7 +96,7 @@ function connect(path, isEnabled) {
       specific.element,
       grid(id, secret),
       moreOptions(ca),
-      muted("Whoever the provider admits can sign in, but reads no secret until you give them a role."),
+      muted("Anyone the provider admits can sign in, but reads no secret until you give them a role."),
     ),
   ];
   return form("Connect", steps, save, { cancel: href("people") });

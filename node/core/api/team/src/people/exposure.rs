@@ -1,4 +1,4 @@
-//! What a removal cannot take back: the secrets that a person knows, and the credentials they made.
+//! What a removal does not revoke: the secrets that a person knows, and the credentials they made.
 
 use std::collections::BTreeMap;
 

@@ -1,39 +1,28 @@
 //! `conclave migrate`.
 
+mod source;
 mod trial_server;
 
 use std::cmp::Reverse;
 use std::io::{IsTerminal, Write};
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use conclave_migrate::{Options, Phase, Progress, Report, Status, abridged};
-use conclave_sdk::{
-    Address, CertificateAuthority, Client, ClientCertificate, Config, ConnectOptions,
-};
+use conclave_sdk::Client;
 use serde_json::json;
 
 use crate::{Context, Failure, Output, exit};
+use source::Source;
 use trial_server::TrialServer;
 
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct Migrate {
-    /// URL of the Vault or OpenBao to read; its token comes from CONCLAVE_SOURCE_TOKEN or a prompt
-    #[arg(long, value_name = "URL")]
-    source: String,
-    /// Namespace to copy, with its descendants [default: the root namespace]
-    #[arg(long, value_name = "PATH")]
-    source_namespace: Option<String>,
-    /// PEM file with the source's CA certificates [default: the system's trust store]
-    #[arg(long, value_name = "FILE")]
-    source_ca_cert: Option<PathBuf>,
-    /// PEM file with a TLS client certificate for the source
-    #[arg(long, value_name = "FILE", requires = "source_client_key")]
-    source_client_cert: Option<PathBuf>,
-    /// PEM file with the key of that certificate
-    #[arg(long, value_name = "FILE", requires = "source_client_cert")]
-    source_client_key: Option<PathBuf>,
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    source: Option<Source>,
     /// Print the plan, and test it on a temporary server; write nothing to the target
     #[arg(long)]
     dry_run: bool,
@@ -54,17 +43,24 @@ pub(crate) struct Migrate {
     concurrency: NonZeroUsize,
 }
 
+#[derive(Debug, Subcommand)]
+enum Command {}
+
 impl Migrate {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         context.allow_long_requests();
+        match (&self.command, &self.source) {
+            (_, Some(source)) => Box::pin(self.copy(context, source)).await,
+            (_, None) => Err(Failure::Local("specify -source".into())),
+        }
+    }
+
+    async fn copy(&self, context: &Context, source: &Source) -> Result<Output, Failure> {
         let format = context.format()?;
         let target = context.client().await?;
-        let source = self.connect(context).await?;
+        let between_roots = source.is_between_roots(context);
+        let source = source.connect(context).await?;
         let Self { dry_run, overwrite, concurrency, .. } = *self;
-        let namespaces =
-            [self.source_namespace.as_deref().unwrap_or_default(), context.namespace()];
-        let between_roots =
-            namespaces.iter().all(|path| matches!(path.trim_matches('/'), "" | "root"));
         let options = Options {
             dry_run,
             between_roots,
@@ -93,26 +89,6 @@ impl Migrate {
         };
         let has_problems = report.problems().next().is_some();
         Ok(output.with_code(if has_problems { exit::SERVER_ERROR } else { exit::SUCCESS }))
-    }
-
-    /// Shares no setting with the target, so that neither server sees the other's credentials.
-    async fn connect(&self, context: &Context) -> Result<Client, Failure> {
-        let address = Address::from_url(&self.source)?;
-        let token = match context.environment().get("SOURCE_TOKEN") {
-            Some(token) => token.to_owned(),
-            None => context.prompt("Source token (or set CONCLAVE_SOURCE_TOKEN): ")?,
-        };
-        let pair = self.source_client_cert.clone().zip(self.source_client_key.clone());
-        let config = Config {
-            ca: self.source_ca_cert.clone().map(CertificateAuthority::File),
-            client_certificate: pair.map(|(chain, key)| ClientCertificate { chain, key }),
-            namespace: self.source_namespace.clone().unwrap_or_default(),
-            discover: false,
-            request_ids: false,
-            ..Config::new([address.to_string()]).with_token(token.trim())
-        };
-        let options = ConnectOptions::default().with_proxy_from_environment().with_http1_only();
-        Ok(Client::connect_with(config, options).await?)
     }
 }
 

@@ -80,7 +80,6 @@ pub mod metrics;
 mod plugins;
 mod process_check;
 mod service_manager;
-pub mod workers;
 
 // Basic types.
 mod errors;
@@ -92,4 +91,5 @@ pub use conclave_backup as backup;
 pub use conclave_config::{self as config, KeyServiceFactory};
 pub use conclave_system::{self as system, files};
 pub use conclave_tls as tls;
+pub use conclave_workers as workers;
 pub use plugins::{ExternalPlugins, Plugins, S3StoreFactory, StorageEngineFactory};

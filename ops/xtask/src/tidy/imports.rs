@@ -86,6 +86,7 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "conclave-import",
         &[
+            "system",
             "auth",
             "aws",
             "azure",
@@ -210,9 +211,11 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("conclave-gateway", &["core", "mount", "proto"]),
+    ("conclave-workers", &["core", "gateway", "mount"]),
     (
         "conclave-runtime",
         &[
+            "workers",
             "catalog",
             "lost-writes",
             "promotion",

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-pub(super) struct FairQueue<T> {
+pub(crate) struct FairQueue<T> {
     groups: BTreeMap<String, Group<T>>,
     share: usize,
     /// A logical clock, which advances whenever work is queued or started.
@@ -32,12 +32,12 @@ struct Load {
 }
 
 impl<T> FairQueue<T> {
-    pub(super) fn new(share: usize) -> Self {
+    pub(crate) fn new(share: usize) -> Self {
         Self { groups: BTreeMap::new(), share, ticks: 0 }
     }
 
     /// Whether `owner` and its group are below their limits of waiting work.
-    pub(super) fn has_room(&self, owner: &str) -> bool {
+    pub(crate) fn has_room(&self, owner: &str) -> bool {
         let waiting_max = WAITING_MAX * self.share;
         self.groups.get(group_of(owner)).is_none_or(|group| {
             group.load.waiting < GROUP_SHARES * waiting_max
@@ -45,7 +45,7 @@ impl<T> FairQueue<T> {
         })
     }
 
-    pub(super) fn push(&mut self, owner: &str, work: T) {
+    pub(crate) fn push(&mut self, owner: &str, work: T) {
         self.ticks += 1;
         let load = || Load { running: 0, waiting: 0, served_at: self.ticks };
         let group = self.groups.entry(group_of(owner).to_owned());
@@ -58,7 +58,7 @@ impl<T> FairQueue<T> {
     }
 
     /// The next work that may start, and its owner. Call [`finish`](Self::finish) after it.
-    pub(super) fn pop(&mut self) -> Option<(String, T)> {
+    pub(crate) fn pop(&mut self) -> Option<(String, T)> {
         let share = self.share;
         let groups = self.groups.values_mut().filter(|group| {
             group.load.may_start(GROUP_SHARES * share)
@@ -79,7 +79,7 @@ impl<T> FairQueue<T> {
         Some((name.clone(), work))
     }
 
-    pub(super) fn finish(&mut self, name: &str) {
+    pub(crate) fn finish(&mut self, name: &str) {
         let Some(group) = self.groups.get_mut(group_of(name)) else { return };
         let Some(owner) = group.owners.get_mut(name) else { return };
         owner.load.running -= 1;
@@ -93,7 +93,7 @@ impl<T> FairQueue<T> {
     }
 
     /// How many threads the running and the waiting work could use at once.
-    pub(super) fn demand(&self) -> usize {
+    pub(crate) fn demand(&self) -> usize {
         let of_group = |group: &Group<T>| {
             let owners = group.owners.values().map(|owner| owner.load.total().min(self.share));
             owners.sum::<usize>().min(GROUP_SHARES * self.share)
@@ -103,7 +103,7 @@ impl<T> FairQueue<T> {
 
     /// The size limit of the thread pool. It exceeds one group's limit, so that another tenant
     /// always finds a free thread.
-    pub(super) fn threads_max(&self) -> usize {
+    pub(crate) fn threads_max(&self) -> usize {
         (GROUP_SHARES + 1) * self.share
     }
 }
@@ -124,13 +124,13 @@ impl Load {
 }
 
 /// The top-level namespace of a namespace's path.
-pub(super) fn group_of(owner: &str) -> &str {
+pub(crate) fn group_of(owner: &str) -> &str {
     owner.split_once('/').map_or(owner, |(first, _)| first)
 }
 
 /// The most queued items per thread of an owner. At 50 ms per password hash, the last one
 /// waits a few seconds.
-pub(super) const WAITING_MAX: usize = 128;
+pub(crate) const WAITING_MAX: usize = 128;
 
 const GROUP_SHARES: usize = 2;
 

@@ -20,15 +20,15 @@ use conclave_ports::Clock;
 use futures::future::BoxFuture;
 use tokio::sync::{Notify, oneshot};
 
-use super::meter::{Meter, Verdict};
-use super::pool::{Pool, Priority};
-use super::queue::group_of;
-use super::{REQUESTER, Requester, cores, tenant_share};
+use crate::meter::{Meter, Verdict};
+use crate::pool::{Pool, Priority};
+use crate::queue::group_of;
+use crate::{REQUESTER, Requester, cores, tenant_share};
 
 type Work = BoxFuture<'static, Served>;
 
 /// Runs every request that this node executes.
-pub(crate) struct Scheduler {
+pub struct Scheduler {
     root: Lane,
     tenants: Lane,
     /// The requests in progress in each tenant: a top-level namespace with its descendants.
@@ -54,7 +54,11 @@ struct Slot<'a> {
 }
 
 impl Scheduler {
-    pub(crate) fn start(clock: &Arc<dyn Clock>) -> io::Result<Self> {
+    /// Starts the threads that run slow requests.
+    ///
+    /// # Errors
+    /// The operating system refuses a thread.
+    pub fn start(clock: &Arc<dyn Clock>) -> io::Result<Self> {
         let lane = |step_max, share, priority| {
             let meter = Arc::new(Meter::new(clock.clone(), step_max * BUILD_SLOWNESS));
             Pool::start(share, priority).map(|pool| Lane { meter, pool })
@@ -68,7 +72,7 @@ impl Scheduler {
 
     /// Runs [`Core::serve`] within the limits of the request's namespace on CPU time, concurrent
     /// requests and body bytes.
-    pub(crate) async fn handle(
+    pub async fn handle(
         &self,
         core: &Arc<Core>,
         request: &Arc<ClientRequest>,
@@ -204,14 +208,14 @@ const UNCOUNTED_BYTES: usize = 16 << 10;
 mod tests {
     use conclave_mount::Workers;
 
-    use super::super::WorkerThreads;
-    use super::super::meter::cpu_time;
+    use crate::WorkerThreads;
+    use crate::meter::cpu_time;
     use conclave_core::Response;
 
     use super::*;
 
     fn scheduler() -> Scheduler {
-        Scheduler::start(&crate::system::ports().clock).unwrap()
+        Scheduler::start(&conclave_system::ports().clock).unwrap()
     }
 
     /// Computes in three steps, with a timer between them, and returns which ran on a worker.
@@ -223,7 +227,7 @@ mod tests {
                 while cpu_time() - began < each {}
                 let is_on_worker = std::thread::current().name() == Some("worker");
                 warnings.extend(is_on_worker.then(|| step.to_string()));
-                crate::system::ports().clock.sleep(Duration::from_millis(5)).await;
+                conclave_system::ports().clock.sleep(Duration::from_millis(5)).await;
             }
             Ok(Response { warnings, ..Response::default() }.into())
         };

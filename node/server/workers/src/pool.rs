@@ -4,18 +4,18 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use super::queue::FairQueue;
+use crate::queue::FairQueue;
 
-pub(super) type Work = Box<dyn FnOnce() + Send>;
+pub(crate) type Work = Box<dyn FnOnce() + Send>;
 
 /// A thread pool. Threads start on demand, and exit once the pool is dropped and its queue is
 /// empty.
-pub(super) struct Pool(Arc<Shared>);
+pub(crate) struct Pool(Arc<Shared>);
 
 /// The OS scheduling priority of a pool's threads, relative to the async runtime's threads. Each
 /// value is added to the process's nice value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Priority {
+pub(crate) enum Priority {
     Same = 0,
     /// A quarter of a busy core.
     Reduced = 5,
@@ -37,7 +37,7 @@ struct State {
 
 impl Pool {
     /// Starts a pool in which the work of one owner (a namespace) may occupy `share` threads.
-    pub(super) fn start(share: usize, priority: Priority) -> io::Result<Self> {
+    pub(crate) fn start(share: usize, priority: Priority) -> io::Result<Self> {
         let state =
             Mutex::new(State { queue: FairQueue::new(share), threads: 1, is_closed: false });
         let pool = Self(Arc::new(Shared { state, changed: Condvar::new(), priority }));
@@ -45,7 +45,7 @@ impl Pool {
     }
 
     /// Queues `work`, unless its owner's queue is full.
-    pub(super) fn offer(&self, owner: &str, work: Work) -> bool {
+    pub(crate) fn offer(&self, owner: &str, work: Work) -> bool {
         let state = self.0.lock();
         let has_room = state.queue.has_room(owner);
         if has_room {
@@ -55,7 +55,7 @@ impl Pool {
     }
 
     /// Queues `work` even if its owner's queue is full. The caller must bound the queue's length.
-    pub(super) fn push(&self, owner: &str, work: Work) {
+    pub(crate) fn push(&self, owner: &str, work: Work) {
         self.enqueue(self.0.lock(), owner, work);
     }
 

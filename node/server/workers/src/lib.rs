@@ -16,7 +16,7 @@ use conclave_gateway::Hangup;
 use conclave_mount::Workers;
 
 use pool::{Pool, Priority, Work};
-pub(crate) use scheduler::Scheduler;
+pub use scheduler::Scheduler;
 
 /// Thread pools for one kind of work, such as key generation. The threads exit once the last clone
 /// is dropped and the queues are empty.
@@ -52,7 +52,10 @@ impl WorkerThreads {
 
     /// Like [`Self::start`], but a namespace may occupy every core. Even the root namespace's
     /// threads therefore yield to those that serve requests.
-    pub(crate) fn start_on_all_cores() -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// The operating system refuses a thread.
+    pub fn start_on_all_cores() -> io::Result<Self> {
         Self::start_with(cores(), Priority::Reduced)
     }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 use conclave_ports::Clock;
 use rustix::time::{ClockId, clock_gettime};
 
-pub(super) struct Meter {
+pub(crate) struct Meter {
     clock: Arc<dyn Clock>,
     /// A step that uses more CPU time than this adds to its owner's debt.
     step_max: Duration,
@@ -25,18 +25,18 @@ pub(super) struct Meter {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Fast,
     Suspect,
     Slow,
 }
 
 impl Meter {
-    pub(super) fn new(clock: Arc<dyn Clock>, step_max: Duration) -> Self {
+    pub(crate) fn new(clock: Arc<dyn Clock>, step_max: Duration) -> Self {
         Self { clock, step_max, suspects: RwLock::default() }
     }
 
-    pub(super) fn verdict(&self, owner: &str) -> Verdict {
+    pub(crate) fn verdict(&self, owner: &str) -> Verdict {
         let suspects = self.suspects.read().unwrap_or_else(PoisonError::into_inner);
         let Some(paid_at) = suspects.get(owner).copied() else { return Verdict::Fast };
         match self.clock.monotonic() {
@@ -47,7 +47,7 @@ impl Meter {
     }
 
     /// Runs `step`. If it takes too long, makes `owner` a suspect or adds to its debt.
-    pub(super) fn run<T>(&self, owner: &str, verdict: Verdict, step: impl FnOnce() -> T) -> T {
+    pub(crate) fn run<T>(&self, owner: &str, verdict: Verdict, step: impl FnOnce() -> T) -> T {
         let began = self.clock.monotonic();
         let cpu_before = (verdict != Verdict::Fast).then(|| self.cpu_time_at(began));
         let result = step();
@@ -85,7 +85,7 @@ impl Meter {
     }
 }
 
-pub(super) fn cpu_time() -> Duration {
+pub(crate) fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 

@@ -57,7 +57,7 @@ fn main() -> ExitCode {
     let arguments = flags::rewrite(&Cli::command(), arguments);
     match arguments.get(1).and_then(|argument| argument.to_str()) {
         Some("server") => {
-            return finish(commands::server::replace_process(&arguments[2..]), style);
+            return finish(commands::server::replace_process(&arguments[2..], style), style);
         }
         Some("--version" | "-v" | "-V") => {
             return finish(Ok(Output::new(commands::version::line(style))), style);

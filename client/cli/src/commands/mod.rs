@@ -327,7 +327,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Proxy(proxy) => proxy.run(conclave_agent::Mode::Proxy, context).await,
         Command::Injector(injector) => injector.run().await,
         Command::Print(print) => print.run(context),
-        Command::Server(server) => server::replace_process(&server.arguments),
+        Command::Server(server) => server::replace_process(&server.arguments, context.style),
         Command::Completion(completion) => Ok(completion.run(Cli::command(), context)),
         Command::Man(man) => man.run(Cli::command()),
         Command::Version(version) => version.run(context),

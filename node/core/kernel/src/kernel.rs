@@ -24,7 +24,7 @@ use crate::observer::Observer;
 use crate::operator::Operator;
 use crate::plugins::{Backend, PluginMounts};
 use crate::system_route::SystemRoute;
-use crate::tokens::TokenCache;
+use crate::tokens::{self, CreatedToken, NewToken, TokenCache, TokenForm};
 use crate::wall_time::WallTime;
 use crate::{Error, ErrorCode, Settings, errors};
 
@@ -163,6 +163,22 @@ impl Kernel {
             settings,
             workload_token,
         })
+    }
+
+    /// Whether the node's configuration sets `emulate_vault`.
+    pub fn emulates_vault(&self) -> bool {
+        self.operator.emulates_vault()
+    }
+
+    /// Writes the rows of a new token, in the form that this node issues.
+    pub fn create_token(
+        &self,
+        tx: &mut Transaction,
+        new: NewToken,
+        now_ms: u64,
+    ) -> Result<CreatedToken, Error> {
+        let form = if self.emulates_vault() { TokenForm::Long } else { TokenForm::Short };
+        tokens::create_as(form, &self.barrier, &self.ports, tx, new, now_ms)
     }
 
     /// A transaction on this node's newest state, without a read barrier.

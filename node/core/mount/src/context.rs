@@ -123,6 +123,11 @@ pub trait Host: Storage {
         ready(Err(EngineError::invalid("identity tokens are not available"))).boxed()
     }
 
+    /// See [`Context::emulates_vault`].
+    fn emulates_vault(&self) -> bool {
+        false
+    }
+
     /// See [`Context::is_root_namespace`].
     fn is_root_namespace(&self) -> bool {
         false
@@ -478,6 +483,11 @@ impl<'a> Context<'a> {
     /// `InvalidRequest` on such a cluster.
     pub fn refuse_on_copy(&mut self) -> Result<(), EngineError> {
         self.backend.host().refuse_on_copy()
+    }
+
+    /// Whether the node's configuration sets `emulate_vault`.
+    pub fn emulates_vault(&self) -> bool {
+        matches!(&self.backend, Backend::Node(host, _) if host.emulates_vault())
     }
 
     /// The node's plugin host; `None` if it has no plugin directory.

@@ -58,6 +58,7 @@ pub struct Extensions {
     pub plugins: Option<PluginConfig>,
     memory_budget: Option<u64>,
     auto_tls: Option<crate::AutoTls>,
+    emulate_vault: bool,
     /// The schedules whose destination [`BackupDestination`] cannot express.
     backups: Vec<Schedule>,
 }
@@ -120,7 +121,8 @@ fn split(config: NodeConfig) -> (Config, Extensions) {
         let Schedule { name, interval, retain, .. } = schedule;
         backups.push(BackupSchedule { name, interval, retain, destination });
     }
-    let NodeConfig { labels, local_reads, plugins, memory_budget, auto_tls, .. } = config;
+    let NodeConfig { labels, local_reads, plugins, memory_budget, auto_tls, emulate_vault, .. } =
+        config;
     let released = Config {
         backups,
         listeners: config.listeners,
@@ -149,7 +151,15 @@ fn split(config: NodeConfig) -> (Config, Extensions) {
     };
     (
         released,
-        Extensions { labels, local_reads, plugins, memory_budget, auto_tls, backups: others },
+        Extensions {
+            labels,
+            local_reads,
+            plugins,
+            memory_budget,
+            auto_tls,
+            emulate_vault,
+            backups: others,
+        },
     )
 }
 
@@ -169,6 +179,7 @@ impl From<(Config, Extensions)> for NodeConfig {
             plugins: extensions.plugins,
             memory_budget: extensions.memory_budget,
             auto_tls: extensions.auto_tls,
+            emulate_vault: extensions.emulate_vault,
             listeners: config.listeners,
             cluster_address: config.cluster_address,
             more_cluster_addresses: config.more_cluster_addresses,

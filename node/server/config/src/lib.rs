@@ -96,6 +96,8 @@ pub struct NodeConfig {
     pub peer_unseal: PeerUnseal,
     /// Allows unauthenticated clients to start and cancel key ceremonies, as older Vault does.
     pub vault_compat: bool,
+    /// Selects Vault's behavior where Conclave's own differs.
+    pub emulate_vault: bool,
     /// Where audit logs are written.
     pub audit: AuditConfig,
     /// Scheduled backups, which run while this node is the leader.
@@ -186,6 +188,7 @@ impl NodeConfig {
             seal,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
             vault_compat: read_vault_compat(&mut root)?,
+            emulate_vault: root.boolean("emulate_vault")?.unwrap_or(overrides.emulates_vault()),
             audit: audit::read(&mut root, &mut warnings)?,
             backups,
             initialize,

@@ -41,6 +41,15 @@ impl Overrides {
         self.0.extend(value.map(|value| Override { key, value, origin: origin.to_owned() }));
     }
 
+    /// Makes `emulate_vault` default to `true`. A file can still turn it off.
+    pub fn emulate_vault(&mut self) {
+        self.set(EMULATE_VAULT, Some("true".into()), "--emulate-vault");
+    }
+
+    pub(crate) fn emulates_vault(&self) -> bool {
+        self.0.iter().any(|one| one.key == EMULATE_VAULT)
+    }
+
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&str) -> bool) {
         self.0.retain(|one| keep(one.key));
     }
@@ -61,6 +70,8 @@ pub fn variables() -> impl Iterator<Item = (String, &'static str)> {
         all.map(move |(name, key)| (format!("{prefix}_{name}"), key))
     })
 }
+
+const EMULATE_VAULT: &str = "default.emulate_vault";
 
 /// Keys below `environment.` have no equivalent in a file.
 const VARIABLES: [(&str, &str); 17] = [

@@ -261,6 +261,16 @@ pub trait Service: Send + Sync + 'static {
         (status, Readiness::new(ready, !ready, Vec::new()))
     }
 
+    /// Whether the node's configuration sets `emulate_vault`.
+    fn emulates_vault(&self) -> bool {
+        false
+    }
+
+    /// The storage type that status responses report. Only `raft` has high availability.
+    fn storage_type(&self) -> &'static str {
+        "raft"
+    }
+
     /// Whether this node is a tiebreaker, which is healthy although it is sealed.
     fn is_tiebreaker(&self) -> bool {
         false

@@ -60,7 +60,7 @@ pub(crate) fn health_json(
 pub(crate) fn leader_json(status: &NodeStatus, dispatcher: &Dispatcher) -> Result<Bytes, ApiError> {
     let is_redacted = dispatcher.restrictions.redact_addresses;
     to_json(&Leader {
-        ha_enabled: true,
+        ha_enabled: dispatcher.service.storage_type() == "raft",
         is_self: is_leader(status),
         active_time: if status.leads_since.is_empty() { ZERO_TIME } else { &status.leads_since },
         leader_address: &status.leader_api_addr,
@@ -98,7 +98,7 @@ pub(crate) fn seal_status_json(
         cluster_name: &status.cluster_name,
         cluster_id: &status.cluster_id,
         recovery_seal: is_auto_unseal(status),
-        storage_type: "raft",
+        storage_type: dispatcher.service.storage_type(),
         reason: &status.reason,
         paused: Paused::of(dispatcher.service.pause()),
     })

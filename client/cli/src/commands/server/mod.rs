@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use clap::{Args, Parser};
 
 use crate::flags::is_false;
-use crate::{Environment, Failure, Output, conclaved};
+use crate::{Environment, Failure, Output, Style, conclaved};
 use dev::DevServer;
 
 #[derive(Debug, Args)]
@@ -24,18 +24,19 @@ Examples:
   conclave server -dev -dev-root-token-id=root";
 
 /// Returns only with help, or if the program cannot be started.
-pub(crate) fn replace_process(arguments: &[OsString]) -> Result<Output, Failure> {
+pub(crate) fn replace_process(arguments: &[OsString], style: Style) -> Result<Output, Failure> {
     let (translated, ignored) = translate(arguments)?;
     for flag in ignored {
         eprintln!("warning: -{flag} has no effect");
     }
+    let emulate = (style == Style::Vault).then(|| "--emulate-vault".into());
     if !DevServer::is_selected(&translated) {
-        return Err(conclaved::replace_process(translated));
+        return Err(conclaved::replace_process(translated.into_iter().chain(emulate)));
     }
     match DevServer::try_parse_from(translated) {
         Ok(server) => {
             let translated = server.arguments(&Environment::of_process())?;
-            Err(conclaved::replace_process(translated))
+            Err(conclaved::replace_process(translated.into_iter().chain(emulate)))
         }
         Err(help) if !help.use_stderr() => Ok(Output::new(help.to_string())),
         Err(error) => Err(Failure::local(error.to_string().trim_start_matches("error: ").into())),

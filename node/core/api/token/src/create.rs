@@ -43,7 +43,7 @@ fn create(
     let (new, identity) = deny_replay(cx, authorized)?;
     let (kernel, now_ms) = (cx.kernel, cx.call.now_ms);
     let new = new.with_mount_ttls(kernel.mounts.at(cx.tx)?.of_tokens(), &kernel.settings);
-    let created = tokens::create(&kernel.barrier, &kernel.ports, cx.tx, new, now_ms)?;
+    let created = kernel.create_token(cx.tx, new, now_ms)?;
     let mut warnings = created.warnings;
     warnings.extend(missing_policies(cx, &created.record)?);
     cx.call.token_response(&created.text, &created.record, identity.as_deref(), warnings)

@@ -20,6 +20,8 @@ pub struct FakeNode {
     pub hang: AtomicBool,
     /// Whether key ceremonies may be started without a token.
     pub open: AtomicBool,
+    /// The `emulate_vault` setting.
+    pub emulate_vault: AtomicBool,
     /// Overrides the cluster's API address.
     pub api_addr: Mutex<Option<String>>,
     pub(super) feature_level: Mutex<Option<u32>>,
@@ -42,6 +44,10 @@ impl FakeNode {
 impl Operator for FakeNode {
     fn feature_level(&self) -> u32 {
         self.feature_level.lock().unwrap().unwrap_or(crate::FEATURE_LEVEL)
+    }
+
+    fn emulates_vault(&self) -> bool {
+        self.emulate_vault.load(Ordering::Relaxed)
     }
 
     fn seal(&self) -> BoxFuture<'_, Result<(), Error>> {

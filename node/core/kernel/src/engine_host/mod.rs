@@ -346,6 +346,10 @@ impl Host for MountHost<'_> {
         (self.kernel.workload_token)(self.kernel, namespace, self.mount, audience, ttl)
     }
 
+    fn emulates_vault(&self) -> bool {
+        self.kernel.emulates_vault()
+    }
+
     fn is_root_namespace(&self) -> bool {
         self.tx.namespace() == NamespaceId::ROOT
     }

@@ -16,7 +16,7 @@ use crate::identity::Identity;
 use crate::lockout::LoginName;
 use crate::mounts::MountRecord;
 use crate::request_audit::TokenOutcome;
-use crate::tokens::{self, Kind, NewToken};
+use crate::tokens::{Kind, NewToken};
 use crate::{Error, ErrorCode, Kernel, Response, errors, policy_store, reserve, restorable};
 
 pub use entity::{refresh_groups, resolve_entity};
@@ -179,7 +179,7 @@ pub(crate) async fn grant(
         ControlFlow::Continue(new) => new,
         ControlFlow::Break(challenge) => return Ok(challenge),
     };
-    let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
+    let created = kernel.create_token(tx, new, call.now_ms)?;
     warnings.extend(created.warnings);
     call.token_response(&created.text, &created.record, identity.as_ref(), warnings)
 }

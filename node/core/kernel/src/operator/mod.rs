@@ -62,6 +62,11 @@ pub trait Operator: KeyCeremonies {
     /// Hands leadership to another voter. Runs on the leader.
     fn step_down(&self) -> BoxFuture<'_, Result<(), Error>>;
 
+    /// Whether the node's configuration sets `emulate_vault`.
+    fn emulates_vault(&self) -> bool {
+        false
+    }
+
     /// The current membership, behind a read barrier.
     fn members(&self) -> BoxFuture<'_, Result<MemberList, Error>>;
 

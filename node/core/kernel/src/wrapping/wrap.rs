@@ -165,7 +165,7 @@ async fn store(
         wraps: true,
         ..NewToken::default()
     };
-    let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, now_ms)?;
+    let created = kernel.create_token(tx, new, now_ms)?;
     if call.is_some_and(|call| !call.permit.may_wrap(created.record.ttl_ms)) {
         return Err(errors::permission_denied());
     }

@@ -18,6 +18,7 @@ const METADATA_KEYS_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 16 << 10;
 const POLICIES_MAX: usize = 256;
 const CIDRS_MAX: usize = 64;
+const LONG_TOKEN_BYTES: usize = 95;
 
 /// The parameters of a new token.
 #[derive(Default)]
@@ -79,12 +80,48 @@ impl NewToken {
 pub struct CreatedToken {
     /// The token string. It cannot be recovered later.
     pub text: Zeroizing<String>,
+    /// The token's record.
     pub record: TokenRecord,
+    /// Warnings for the client, such as a capped TTL.
     pub warnings: Vec<String>,
+}
+
+/// The form of a generated service token. Tokens are looked up by their hash, so every version
+/// accepts both.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub enum TokenForm {
+    /// `hvs.` and 24 random characters.
+    Short,
+    /// As long as Vault's, because secret scanners look for 90 to 120 characters after `hvs.`.
+    Long,
+}
+
+impl TokenForm {
+    fn make(self, ports: &Ports) -> Zeroizing<String> {
+        let short = ids::make_token(ports);
+        let Self::Long = self else { return short };
+        let [a, b, c] = [(); 3].map(|()| ids::make_base62(ports));
+        let mut text = Zeroizing::new([&short, &a, &b, &c].map(|part| part.as_str()).concat());
+        text.truncate(LONG_TOKEN_BYTES);
+        text
+    }
 }
 
 /// Writes the rows of a new token.
 pub fn create(
+    barrier: &Barrier,
+    ports: &Ports,
+    tx: &mut Transaction,
+    new: NewToken,
+    now_ms: u64,
+) -> Result<CreatedToken, Error> {
+    create_as(TokenForm::Short, barrier, ports, tx, new, now_ms)
+}
+
+/// As [`create`], with a choice of the generated token's form.
+pub fn create_as(
+    form: TokenForm,
     barrier: &Barrier,
     ports: &Ports,
     tx: &mut Transaction,
@@ -149,7 +186,7 @@ pub fn create(
         return Ok(CreatedToken { text, record, warnings });
     }
     let is_chosen = new.text.is_some();
-    let text = new.text.unwrap_or_else(|| ids::make_token(ports));
+    let text = new.text.unwrap_or_else(|| form.make(ports));
     let hash = write(barrier, tx, &text, &record)?;
     if is_chosen {
         if expiration::has_leases(tx, &hash)? {

@@ -37,7 +37,8 @@ pub use batch::{BATCH_REVOCATION_LEVEL, is_batch_revoked, revoke_batch};
 #[doc(hidden)]
 pub use cache::TokenCache;
 pub use create::{
-    NewToken, TtlLimits, create, create_root, derive_policies, explicit_end, tighter,
+    CreatedToken, NewToken, TokenForm, TtlLimits, create, create_as, create_root, derive_policies,
+    explicit_end, tighter,
 };
 pub use record::{Kind, TokenRecord};
 pub use role::RoleRecord;

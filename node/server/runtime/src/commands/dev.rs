@@ -54,6 +54,9 @@ pub struct Arguments {
     /// and root tokens through a role
     #[arg(long)]
     relaxed: bool,
+    /// Make `emulate_vault` default to true, as the name `vault` does
+    #[arg(long)]
+    emulate_vault: bool,
     /// Use this plugin directory, and register its programs under their file names
     #[arg(long, value_name = "DIR")]
     plugin_dir: Option<PathBuf>,
@@ -84,7 +87,8 @@ impl Arguments {
         });
         let plugins =
             self.plugin_dir.iter().flat_map(|path| ["--plugin-directory".into(), path.into()]);
-        configs.chain(log).chain(plugins).collect()
+        let emulate = self.emulate_vault.then(|| "--emulate-vault".into());
+        configs.chain(log).chain(plugins).chain(emulate).collect()
     }
 }
 

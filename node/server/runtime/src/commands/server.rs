@@ -47,6 +47,9 @@ pub struct Arguments {
     /// Directory of the plugins, for the nodes of `conclaved dev`
     #[arg(long, hide = true)]
     plugin_directory: Option<String>,
+    /// Make `emulate_vault` default to true, as the name `vault` does
+    #[arg(long)]
+    emulate_vault: bool,
     /// Validate the configuration and exit
     #[arg(long, alias = "test-verify-only")]
     verify_only: bool,
@@ -78,6 +81,9 @@ impl Arguments {
         overrides.set("log_format", self.log_format.clone(), "--log-format");
         overrides.set("log_file", self.log_file.clone(), "--log-file");
         overrides.set("plugin_directory", self.plugin_directory.clone(), "--plugin-directory");
+        if self.emulate_vault {
+            overrides.emulate_vault();
+        }
         NodeConfig::load(&self.config, &overrides)
     }
 }

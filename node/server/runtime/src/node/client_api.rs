@@ -122,6 +122,10 @@ impl Service for Node {
         self.status.report_readiness()
     }
 
+    fn emulates_vault(&self) -> bool {
+        self.base.config.emulate_vault
+    }
+
     fn is_tiebreaker(&self) -> bool {
         self.base.is_tiebreaker()
     }

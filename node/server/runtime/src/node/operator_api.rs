@@ -11,6 +11,10 @@ use serde_json::{Map, Value};
 use super::Node;
 
 impl Operator for Node {
+    fn emulates_vault(&self) -> bool {
+        self.base.config.emulate_vault
+    }
+
     fn seal(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(self.unsealer.seal_on_request())
     }

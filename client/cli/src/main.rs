@@ -1,12 +1,12 @@
 //! The `conclave` command: it turns arguments into SDK calls and responses into text.
 //!
-//! It owns the command-line conventions: flags with one dash or two, the `CONCLAVE_*`, `BAO_*` and
-//! `VAULT_*` variables, output formats and exit codes. When run as `vault` or `bao`, it also uses
-//! their error format. **A token or key is printed only by the command that requested it.** It never
-//! reads a node's files; `conclaved` does that.
+//! When run as `vault` or `bao`, it uses their error format. **A token or key is printed only by the
+//! command that requested it.** It never reads a node's files; `conclaved` does that.
 
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 
 // Each paragraph is a layer, which imports only from itself and those below.
 mod commands;
@@ -15,27 +15,22 @@ mod context;
 
 mod api;
 mod conclaved;
-mod flags;
 mod path;
 mod response;
 mod terminal;
 mod token_store;
 mod values;
 
-mod environment;
 mod failure;
-mod output;
-mod style;
 
-mod exit;
 mod hint;
-mod width;
 
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
+use conclave_conventions::{environment, exit, flags, output, style, width};
 use conclave_formats::{duration, input, numbers, yaml};
 
 use api::Api;
@@ -48,6 +43,7 @@ use response::Response;
 use style::Style;
 
 fn main() -> ExitCode {
+    width::detect();
     let arguments: Vec<_> = std::env::args_os().collect();
     let style = Style::of_program(arguments.first().map(OsString::as_os_str));
     let environment = Environment::of_process();

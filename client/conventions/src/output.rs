@@ -4,13 +4,14 @@ use std::io::IsTerminal;
 
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
+use conclave_formats::numbers::{self, Exact};
+use conclave_formats::{duration, yaml};
 use serde_json::{Map, Value, json};
 
-use crate::numbers::Exact;
-use crate::{duration, exit, numbers, width, yaml};
+use crate::{exit, width};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub(crate) enum Format {
+pub enum Format {
     /// Aligned columns.
     #[default]
     #[value(alias = "pretty")]
@@ -25,27 +26,30 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    pub(crate) fn is_table(self) -> bool {
+    /// Whether the output is for people.
+    pub fn is_table(self) -> bool {
         self == Self::Table
     }
 }
 
 /// What goes to standard output and to standard error, and the exit code.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Output {
-    pub(crate) text: String,
+pub struct Output {
+    /// For standard output.
+    pub text: String,
     /// A response that is not text, such as DER. It follows `text`.
-    pub(crate) bytes: Vec<u8>,
+    pub bytes: Vec<u8>,
     /// For standard error.
-    pub(crate) notes: String,
-    pub(crate) code: u8,
+    pub notes: String,
+    /// The exit code.
+    pub code: u8,
     /// Recovery advice for a failed write of `text`, if it contains keys that are shown only once.
-    pub(crate) advice_if_lost: Option<&'static str>,
+    pub advice_if_lost: Option<&'static str>,
 }
 
 impl Output {
     /// Successful output.
-    pub(crate) fn new(text: String) -> Self {
+    pub fn new(text: String) -> Self {
         Self {
             text,
             bytes: Vec::new(),
@@ -55,27 +59,28 @@ impl Output {
         }
     }
 
-    pub(crate) fn silent() -> Self {
+    /// Success without output.
+    pub fn silent() -> Self {
         Self::new(String::new())
     }
 
     /// A success message, printed in the table format only. Scripts rely on the exit code.
-    pub(crate) fn message(format: Format, message: &str) -> Self {
+    pub fn message(format: Format, message: &str) -> Self {
         if format.is_table() { Self::new(format!("{message}\n")) } else { Self::silent() }
     }
 
     /// Vault's message for a write, which scripts search for.
-    pub(crate) fn written(format: Format, path: &str) -> Self {
+    pub fn written(format: Format, path: &str) -> Self {
         Self::message(format, &format!("Success! Data written to: {path}"))
     }
 
     /// Vault's message for a deletion, which scripts search for.
-    pub(crate) fn deleted(format: Format, path: &str) -> Self {
+    pub fn deleted(format: Format, path: &str) -> Self {
         Self::message(format, &format!("Success! Data deleted (if it existed) at: {path}"))
     }
 
     /// A success message, or `{"success": true}` for JSON and YAML.
-    pub(crate) fn success(format: Format, message: &str) -> Self {
+    pub fn success(format: Format, message: &str) -> Self {
         if format.is_table() {
             return Self::new(format!("Success! {message}\n"));
         }
@@ -83,7 +88,7 @@ impl Output {
     }
 
     /// `value` as JSON or YAML. The table format prints JSON.
-    pub(crate) fn document(format: Format, value: &Value) -> Self {
+    pub fn document(format: Format, value: &Value) -> Self {
         Self::new(match format {
             Format::Yaml => yaml::document(value),
             Format::Raw => format!("{}\n", Exact(value)),
@@ -91,33 +96,34 @@ impl Output {
         })
     }
 
-    pub(crate) fn with_code(self, code: u8) -> Self {
+    /// Sets the exit code.
+    pub fn with_code(self, code: u8) -> Self {
         Self { code, ..self }
     }
 
     /// Marks output with keys that cannot be retrieved again. `advice` is printed if it is lost.
-    pub(crate) fn shown_once(self, advice: &'static str) -> Self {
+    pub fn shown_once(self, advice: &'static str) -> Self {
         Self { advice_if_lost: Some(advice), ..self }
     }
 
     /// Drops a success message if `-field` is set, because a script would take it for the value.
-    pub(crate) fn unless_field(self, field: Option<&str>) -> Self {
+    pub fn unless_field(self, field: Option<&str>) -> Self {
         if field.is_some() { Self::silent() } else { self }
     }
 
     /// Appends text for standard error.
-    pub(crate) fn with_notes(self, notes: &str) -> Self {
+    pub fn with_notes(self, notes: &str) -> Self {
         Self { notes: self.notes + notes, ..self }
     }
 }
 
 /// Indented JSON with a final newline.
-pub(crate) fn pretty(value: &Value) -> String {
+pub fn pretty(value: &Value) -> String {
     format!("{:#}\n", Exact(value))
 }
 
 /// Rows under a header and a rule, columns four spaces apart. An empty cell is `n/a`.
-pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) -> String {
+pub fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     let text = with_header(header, rows);
     match width::of_terminal() {
         Some(width) if header.len() > 2 && !rows.is_empty() && !width::fits(&text, width) => {
@@ -155,7 +161,7 @@ fn with_header(header: &[&str], rows: &[Vec<String>]) -> String {
 }
 
 /// A table without a header.
-pub(crate) fn columns(rows: &[Vec<String>]) -> String {
+pub fn columns(rows: &[Vec<String>]) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     for row in rows {
@@ -170,42 +176,42 @@ pub(crate) fn columns(rows: &[Vec<String>]) -> String {
 }
 
 /// A `Key`/`Value` table.
-pub(crate) fn pairs<K: Into<String>>(rows: impl IntoIterator<Item = (K, String)>) -> String {
+pub fn pairs<K: Into<String>>(rows: impl IntoIterator<Item = (K, String)>) -> String {
     let rows: Vec<Vec<String>> =
         rows.into_iter().map(|(key, value)| vec![key.into(), value]).collect();
     table(&["Key", "Value"], &rows)
 }
 
 /// A `Key`/`Value` table of a JSON object.
-pub(crate) fn object_table(object: &Map<String, Value>) -> String {
+pub fn object_table(object: &Map<String, Value>) -> String {
     pairs(object.iter().map(|(key, value)| (key.as_str(), cell(key, value))))
 }
 
 /// Formats a field's value for a table.
-pub(crate) fn cell(field: &str, value: &Value) -> String {
+pub fn cell(field: &str, value: &Value) -> String {
     duration::of_field(field, value).unwrap_or_else(|| plain(value))
 }
 
 /// A `Key`/`Value` table under a heading as wide as its header row.
-pub(crate) fn titled(title: &str, object: &Map<String, Value>) -> String {
+pub fn titled(title: &str, object: &Map<String, Value>) -> String {
     let longest = object.keys().map(|key| key.chars().count()).max().unwrap_or(0);
     format!("{}\n{}", ruled(title, longest + VALUE_COLUMN), object_table(object))
 }
 
 /// A path under a heading.
-pub(crate) fn titled_path(title: &str, path: &str) -> String {
+pub fn titled_path(title: &str, path: &str) -> String {
     format!("{}\n{path}\n", ruled(title, path.chars().count()))
 }
 
 /// Centers a title between equal runs of `=`, to about `width` characters.
-pub(crate) fn ruled(title: &str, width: usize) -> String {
+pub fn ruled(title: &str, width: usize) -> String {
     let free = width.saturating_sub(title.chars().count() + 2);
     let side = "=".repeat(if free == 0 { 2 } else { free.div_ceil(2) });
     format!("{side} {title} {side}")
 }
 
 /// Formats a value as Go's `%v` does, which scripts parse: unquoted strings, `[a b]`, `map[k:v]`.
-pub(crate) fn plain(value: &Value) -> String {
+pub fn plain(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Null => "<nil>".to_owned(),
@@ -223,7 +229,7 @@ fn joined(items: impl Iterator<Item = String>) -> String {
 }
 
 /// Prints one value. Only a terminal gets a final newline, so that scripts get the exact bytes.
-pub(crate) fn single(format: Format, value: &Value) -> Output {
+pub fn single(format: Format, value: &Value) -> Output {
     let end = if std::io::stdout().is_terminal() { "\n" } else { "" };
     match format {
         Format::Table | Format::Raw => Output::new(plain(value) + end),
@@ -235,7 +241,7 @@ pub(crate) fn single(format: Format, value: &Value) -> Output {
 }
 
 /// Escapes control characters, so that a stored value cannot send terminal escape sequences.
-pub(crate) fn printable(cell: &str) -> String {
+pub fn printable(cell: &str) -> String {
     if cell.is_empty() {
         return "n/a".to_owned();
     }
@@ -257,52 +263,3 @@ pub(crate) fn printable(cell: &str) -> String {
 const COLUMN_GAP: u16 = 4;
 /// The gap and the word `Value`.
 const VALUE_COLUMN: usize = 4 + 5;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::golden;
-
-    fn object(value: &Value) -> &Map<String, Value> {
-        value.as_object().expect("an object")
-    }
-
-    #[test]
-    fn plain_text_keeps_the_digits_of_numbers() {
-        let value = numbers::parse(br#"{"a":[1.10,-0,1e999],"b":12345678901234567890123}"#);
-        assert_eq!(plain(&value.unwrap()), "map[a:[1.10 -0 1e999] b:12345678901234567890123]");
-    }
-
-    #[test]
-    fn tables_match_the_golden_output() {
-        let value = json!({
-            "password": "s3cr3t", "port": 5432, "tags": ["a", "b"], "none": null, "empty": "",
-            "map": {"k": [1], "z": true}, "token_ttl": 5400,
-        });
-        golden("output/object.txt", &titled("Data", object(&value)));
-        golden("output/narrow.txt", &titled_path("Secret Path", "secret/data/a"));
-    }
-
-    #[test]
-    fn headings_have_the_widths_of_vaults_cli() {
-        assert_eq!(ruled("Secret Path", 13), "== Secret Path ==");
-        assert_eq!(ruled("Metadata", 24), "======= Metadata =======");
-        assert_eq!(ruled("Data", 17), "====== Data ======");
-    }
-
-    #[test]
-    fn control_characters_do_not_reach_the_terminal() {
-        let text = object_table(object(&json!({"k": "\u{1b}[2Jx\ny"})));
-        assert!(!text.contains('\u{1b}'), "{text:?}");
-        assert!(text.contains("\\u{1b}[2Jx"), "{text:?}");
-    }
-
-    #[test]
-    fn one_value_is_shown_in_every_format() {
-        let value = json!({"a": ["b", 1]});
-        let shown = |format| single(format, &value).text.trim_end().to_owned();
-        assert_eq!(shown(Format::Table), "map[a:[b 1]]");
-        assert_eq!(shown(Format::Json), "{\n  \"a\": [\n    \"b\",\n    1\n  ]\n}");
-        assert_eq!(shown(Format::Yaml), "a:\n- b\n- 1");
-    }
-}

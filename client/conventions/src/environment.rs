@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 /// A snapshot of the process's variables.
 #[derive(Clone)]
-pub(crate) struct Environment(BTreeMap<String, String>);
+pub struct Environment(BTreeMap<String, String>);
 
 impl Environment {
     /// Reads this process's variables, skipping those that are not UTF-8.
-    pub(crate) fn of_process() -> Self {
+    pub fn of_process() -> Self {
         let text = |value: std::ffi::OsString| value.into_string().ok();
         Self(
             std::env::vars_os()
@@ -19,12 +19,12 @@ impl Environment {
     }
 
     /// `CONCLAVE_<name>`, else `BAO_<name>`, else `VAULT_<name>`. An empty one counts as absent.
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    pub fn get(&self, name: &str) -> Option<&str> {
         PREFIXES.into_iter().find_map(|prefix| self.plain(&format!("{prefix}_{name}")))
     }
 
     /// A copy with `defaults` for unset variables, and without the variable `hidden`.
-    pub(crate) fn with_defaults(&self, defaults: &[(&str, String)], hidden: &str) -> Self {
+    pub fn with_defaults(&self, defaults: &[(&str, String)], hidden: &str) -> Self {
         let mut copy = Self(self.0.clone());
         copy.0.retain(|name, _| !Self::names(hidden).contains(name));
         for (name, value) in defaults {
@@ -35,27 +35,28 @@ impl Environment {
         copy
     }
 
-    pub(crate) fn home(&self) -> Option<PathBuf> {
+    /// The user's home directory.
+    pub fn home(&self) -> Option<PathBuf> {
         self.plain("HOME").map(PathBuf::from)
     }
 
     /// The full name of the variable that [`get`](Self::get) reads.
-    pub(crate) fn name_of(&self, name: &str) -> Option<String> {
+    pub fn name_of(&self, name: &str) -> Option<String> {
         Self::names(name).into_iter().find(|name| self.plain(name).is_some())
     }
 
     /// The variable's full name with each prefix.
-    pub(crate) fn names(name: &str) -> [String; 3] {
+    pub fn names(name: &str) -> [String; 3] {
         PREFIXES.map(|prefix| format!("{prefix}_{name}"))
     }
 
     /// Reads a variable by its full name.
-    pub(crate) fn plain(&self, key: &str) -> Option<&str> {
+    pub fn plain(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    #[cfg(test)]
-    pub(crate) fn of<const N: usize>(pairs: [(&str, &str); N]) -> Self {
+    /// Only these variables.
+    pub fn of<const N: usize>(pairs: [(&str, &str); N]) -> Self {
         Self(pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
     }
 }

@@ -8,68 +8,68 @@ use std::str::FromStr;
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, Args};
 
-use crate::Format;
+use crate::output::Format;
 
 /// Flags that every command takes. One dash works as well as two.
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "Connection and output")]
-pub(crate) struct Global {
+pub struct Global {
     /// URL of a node; separate several with commas or repeat the flag. Commands for a single node
     /// use the first [env: CONCLAVE_ADDR]
     #[arg(long, global = true, value_name = "URL")]
-    pub(crate) address: Vec<String>,
+    pub address: Vec<String>,
     /// Profile to use, or for `login` to save [env: CONCLAVE_PROFILE]
     #[arg(long, global = true, hide = true, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub(crate) profile: Option<String>,
+    pub profile: Option<String>,
     /// PEM file with CA certificates [default: the system's trust store] [env: CONCLAVE_CACERT]
     #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) ca_cert: Option<PathBuf>,
+    pub ca_cert: Option<PathBuf>,
     /// Directory of PEM files with CA certificates, used without -ca-cert
     #[arg(long, global = true, hide = true)]
-    pub(crate) ca_path: Option<PathBuf>,
+    pub ca_path: Option<PathBuf>,
     /// PEM file with a TLS client certificate
     #[arg(long, global = true, hide = true)]
-    pub(crate) client_cert: Option<PathBuf>,
+    pub client_cert: Option<PathBuf>,
     /// PEM file with the certificate's private key
     #[arg(long, global = true, hide = true)]
-    pub(crate) client_key: Option<PathBuf>,
+    pub client_key: Option<PathBuf>,
     /// Host name to expect in the server's certificate [env: CONCLAVE_TLS_SERVER_NAME]
     #[arg(long, global = true, value_name = "NAME")]
-    pub(crate) tls_server_name: Option<String>,
+    pub tls_server_name: Option<String>,
     /// Skip certificate verification, which allows interception [env: CONCLAVE_SKIP_VERIFY]
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
-    pub(crate) tls_skip_verify: Option<bool>,
+    pub tls_skip_verify: Option<bool>,
     /// Token to use; prefer the variable, because other users can see command lines [env:
     /// CONCLAVE_TOKEN]
     #[arg(long, global = true, value_name = "TOKEN", hide_env_values = true)]
-    pub(crate) token: Option<String>,
+    pub token: Option<String>,
     /// Namespace of the request [env: CONCLAVE_NAMESPACE]
     #[arg(long, global = true, alias = "ns", value_name = "PATH")]
-    pub(crate) namespace: Option<String>,
+    pub namespace: Option<String>,
     /// Wrap the response in a single-use token with this TTL [env: CONCLAVE_WRAP_TTL]
     #[arg(long, global = true, value_name = "DURATION")]
-    pub(crate) wrap_ttl: Option<String>,
+    pub wrap_ttl: Option<String>,
     /// Output format [env: CONCLAVE_FORMAT]
     #[arg(long, global = true, value_enum, ignore_case = true, value_name = "FORMAT")]
-    pub(crate) format: Option<Format>,
+    pub format: Option<Format>,
     /// URL of an agent, which takes precedence over -address
     #[arg(long, global = true, hide = true, value_name = "URL")]
-    pub(crate) agent_address: Option<String>,
+    pub agent_address: Option<String>,
     /// Accepted for compatibility: redirects are never followed
     #[arg(long = "disable-redirects", global = true, hide = true)]
-    pub(crate) _disable_redirects: bool,
+    pub _disable_redirects: bool,
     /// Additional HTTP header; can be repeated
     #[arg(long, global = true, hide = true, value_name = "NAME=VALUE")]
-    pub(crate) header: Vec<String>,
+    pub header: Vec<String>,
     /// Fail instead of prompting
     #[arg(long, global = true, hide = true)]
-    pub(crate) non_interactive: bool,
+    pub non_interactive: bool,
     /// Print an equivalent curl command instead of sending the request
     #[arg(long, global = true, hide = true)]
-    pub(crate) output_curl_string: bool,
+    pub output_curl_string: bool,
     /// Print the policy that the request needs instead of sending it
     #[arg(long, global = true, hide = true)]
-    pub(crate) output_policy: bool,
+    pub output_policy: bool,
 }
 
 impl std::fmt::Debug for Global {
@@ -80,15 +80,16 @@ impl std::fmt::Debug for Global {
 
 /// A number, or `-1`, which Vault's CLI treats as an omitted flag.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Count(Option<u64>);
+pub struct Count(Option<u64>);
 
 impl Count {
-    pub(crate) fn given(self) -> Option<u64> {
+    /// The number, unless it was `-1`.
+    pub fn given(self) -> Option<u64> {
         self.0
     }
 
     /// For flags where 0 also means omitted.
-    pub(crate) fn positive(self) -> Option<u64> {
+    pub fn positive(self) -> Option<u64> {
         self.0.filter(|count| *count > 0)
     }
 }
@@ -104,7 +105,7 @@ impl FromStr for Count {
 /// Rewrites `-name`, `-name=value` and `-name value` as `--name` and `--name=value`, the forms that
 /// clap accepts. A boolean flag may have a value, as in `-orphan=false`. Values, a lone `-` and
 /// everything after `--` are unchanged.
-pub(crate) fn rewrite(root: &clap::Command, arguments: Vec<OsString>) -> Vec<OsString> {
+pub fn rewrite(root: &clap::Command, arguments: Vec<OsString>) -> Vec<OsString> {
     // Track the subcommand: `-prefix` is a boolean in one command and has a value in another.
     let mut command = root;
     let mut rest = arguments.into_iter().peekable();
@@ -204,84 +205,11 @@ const ABSENT_IF_EMPTY: [&str; 9] = [
 ];
 
 /// The values that Go's `strconv.ParseBool` reads as true.
-pub(crate) fn is_true(text: &str) -> bool {
+pub fn is_true(text: &str) -> bool {
     matches!(text, "1" | "t" | "T" | "true" | "TRUE" | "True")
 }
 
 /// The values that Go's `strconv.ParseBool` reads as false.
-pub(crate) fn is_false(argument: &str) -> bool {
+pub fn is_false(argument: &str) -> bool {
     matches!(argument, "false" | "False" | "FALSE" | "f" | "F" | "0")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn rewritten(line: &str) -> String {
-        let rewritten = crate::testing::arguments(line);
-        rewritten
-            .iter()
-            .map(|argument| argument.to_string_lossy().into_owned())
-            .collect::<Vec<_>>()
-            .join(" ")
-    }
-
-    #[test]
-    fn long_flags_get_a_second_dash() {
-        assert_eq!(
-            rewritten("conclave kv get -field=a -format json --mount=s -h x"),
-            "conclave kv get --field=a --format=json --mount=s -h x"
-        );
-        assert_eq!(rewritten("conclave kv put a -"), "conclave kv put a -");
-        assert_eq!(rewritten("conclave kv put -cas=1 a k=-v"), "conclave kv put --cas=1 a k=-v");
-        assert_eq!(rewritten("conclave x -- -field=a"), "conclave x -- -field=a");
-        assert_eq!(rewritten("-odd version"), "-odd version");
-    }
-
-    #[test]
-    fn a_boolean_flag_accepts_a_value() {
-        assert_eq!(
-            rewritten("vault token create -orphan=true -no-default-policy=false -renewable=false"),
-            "vault token create --orphan --renewable=false"
-        );
-        assert_eq!(rewritten("vault kv get -field=true a"), "vault kv get --field=true a");
-        assert_eq!(rewritten("vault write -force=1 a --force=f"), "vault write a");
-        assert_eq!(rewritten("vault token create -orphan -orphan=false"), "vault token create");
-        assert_eq!(rewritten("vault write -force=f -force a"), "vault write --force a");
-        assert_eq!(rewritten("vault lease revoke -prefix=1 a"), "vault lease revoke --prefix a");
-    }
-
-    #[test]
-    fn flag_values_are_not_rewritten() {
-        assert_eq!(
-            rewritten("vault secrets enable -description -xy -ns -- -local kv"),
-            "vault secrets enable --description=-xy --ns=-- --local kv"
-        );
-        assert_eq!(rewritten("vault kv get -field"), "vault kv get --field");
-        assert_eq!(
-            rewritten("vault token create -id -policy=default"),
-            "vault token create --id --policy=default"
-        );
-    }
-
-    #[test]
-    fn an_empty_value_omits_only_the_listed_flags() {
-        assert_eq!(rewritten("vault kv get -ca-cert  -format= a"), "vault kv get a");
-        assert_eq!(
-            rewritten("vault token create -role= -policy= -namespace="),
-            "vault token create --role= --policy= --namespace="
-        );
-    }
-
-    #[test]
-    fn a_short_flag_accepts_an_equals_sign() {
-        assert_eq!(rewritten("vault operator init -n=1 -t=1"), "vault operator init -n=1 -t=1");
-        assert_eq!(rewritten("vault write -f=FALSE a -f=True"), "vault write a -f");
-    }
-
-    #[test]
-    fn minus_one_means_omitted_and_other_negative_counts_are_rejected() {
-        let given = |text: &str| text.parse().map(Count::given).ok();
-        assert_eq!(["-1", "0", "-2"].map(given), [Some(None), Some(Some(0)), None]);
-    }
 }

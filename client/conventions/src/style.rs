@@ -5,16 +5,19 @@ use std::path::Path;
 
 /// Run through a link named `vault` or `bao`, the program imitates that CLI for existing scripts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Style {
+pub enum Style {
+    /// Any other name.
     #[default]
     Conclave,
+    /// `vault`.
     Vault,
+    /// `bao`.
     Bao,
 }
 
 impl Style {
     /// Selects the style by `argv[0]`.
-    pub(crate) fn of_program(argv0: Option<&OsStr>) -> Self {
+    pub fn of_program(argv0: Option<&OsStr>) -> Self {
         let name = argv0.map(Path::new).and_then(Path::file_name).and_then(OsStr::to_str);
         match name {
             Some("vault") => Self::Vault,
@@ -24,7 +27,7 @@ impl Style {
     }
 
     /// The program's name, for suggested commands.
-    pub(crate) fn program(self) -> &'static str {
+    pub fn program(self) -> &'static str {
         match self {
             Self::Conclave => "conclave",
             Self::Vault => "vault",
@@ -32,7 +35,8 @@ impl Style {
         }
     }
 
-    pub(crate) fn product(self) -> &'static str {
+    /// The product's name, for messages.
+    pub fn product(self) -> &'static str {
         match self {
             Self::Conclave => "Conclave",
             Self::Vault => "Vault",
@@ -42,7 +46,7 @@ impl Style {
 
     /// The version to report. For Vault and OpenBao it is the API version that Conclave implements,
     /// which scripts use to detect features.
-    pub(crate) fn version(self) -> &'static str {
+    pub fn version(self) -> &'static str {
         match self {
             Self::Conclave => env!("CARGO_PKG_VERSION"),
             Self::Vault => "1.21.0",
@@ -51,7 +55,7 @@ impl Style {
     }
 
     /// A node's version. For Vault and OpenBao it matches what `sys/seal-status` reports.
-    pub(crate) fn version_of_node(self, own: String) -> String {
+    pub fn version_of_node(self, own: String) -> String {
         match self {
             Self::Conclave => own,
             Self::Vault | Self::Bao => format!("{}+conclave", Self::Vault.version()),

@@ -1,7 +1,8 @@
 //! Exit codes, which match those of Vault's CLI.
 
-pub(crate) const SUCCESS: u8 = 0;
+/// The command succeeded.
+pub const SUCCESS: u8 = 0;
 /// An error in the flags, the input or a local file.
-pub(crate) const LOCAL_ERROR: u8 = 1;
+pub const LOCAL_ERROR: u8 = 1;
 /// An error from the cluster or the network.
-pub(crate) const SERVER_ERROR: u8 = 2;
+pub const SERVER_ERROR: u8 = 2;

@@ -1,17 +1,31 @@
 //! Fits help and tables into a terminal. Output for a pipe or a file is never changed.
 
-/// The columns of standard output, if it is a terminal.
-pub(crate) fn of_terminal() -> Option<usize> {
-    let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok().filter(|_| !cfg!(test))?;
+use std::sync::OnceLock;
+
+static COLUMNS: OnceLock<Option<usize>> = OnceLock::new();
+
+/// Measures the terminal. Without this call, as in unit tests, output is laid out as for a pipe.
+pub fn detect() {
+    COLUMNS.get_or_init(measure);
+}
+
+/// The columns of standard output, if [`detect`] found a terminal.
+pub fn of_terminal() -> Option<usize> {
+    *COLUMNS.get()?
+}
+
+fn measure() -> Option<usize> {
+    let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
     Some(usize::from(size.ws_col)).filter(|columns| *columns >= COLUMNS_MIN)
 }
 
-pub(crate) fn fits(text: &str, width: usize) -> bool {
+/// Whether no line is longer than `width` characters.
+pub fn fits(text: &str, width: usize) -> bool {
     text.lines().all(|line| line.chars().count() <= width)
 }
 
 /// Breaks help between words. A description stays in its column, and an example can be pasted.
-pub(crate) fn wrap(help: &str, width: usize) -> String {
+pub fn wrap(help: &str, width: usize) -> String {
     let (mut wrapped, mut is_example) = (String::new(), false);
     for line in help.lines() {
         is_example = !line.is_empty() && (is_example || line.starts_with("Example"));

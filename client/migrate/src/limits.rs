@@ -22,7 +22,9 @@ pub(crate) fn check_body(json: &str) -> Result<(), String> {
 /// Checks the fields of an object that is not a secret.
 pub(crate) fn check_fields(path: &str, body: &Value) -> Result<(), String> {
     for field in ["policies", "token_policies"] {
-        at_most(items(&body[field]).len(), 256, "policies")?;
+        let names = items(&body[field]).iter().filter_map(Value::as_str);
+        let bytes = names.map(|name| name.len().clamp(32, 256)).sum();
+        at_most(bytes, 64 << 10, "bytes of policy names, counting at least 32 for each")?;
     }
     at_most(items(&body["token_bound_cidrs"]).len(), 128, "networks in token_bound_cidrs")?;
     let members = MEMBER_LISTS.iter().map(|field| items(&body[field]).len());

@@ -112,6 +112,12 @@ impl Fields {
         Ok(self.get::<u64>(name)?.div_ceil(1_000_000))
     }
 
+    /// A Go `time.Duration` for a request, rounded away from 0. Its handler judges a negative one.
+    pub(crate) fn seconds(&self, name: &str) -> Result<i64> {
+        let nanoseconds: i64 = self.get(name)?;
+        Ok(nanoseconds / 1_000_000_000 + (nanoseconds % 1_000_000_000).signum())
+    }
+
     /// A Go `time.Time` in Unix milliseconds; 0 for the zero time.
     pub(crate) fn time_ms(&self, name: &str) -> Result<u64> {
         parse_time(&self.text(name)?).ok_or_else(|| self.malformed(name))
@@ -146,17 +152,13 @@ impl Fields {
         self.values.values().for_each(|field| field.is_read.set(true));
     }
 
-    /// Leaves the object out if one of these fields is set. It is for restrictions that Conclave
-    /// cannot enforce.
+    /// Closes the object if one of these fields is set. It is for restrictions that Conclave cannot
+    /// enforce, and must be called before the object is written.
     pub(crate) fn refuse(&self, names: &[&str]) -> Result {
-        match names.iter().find(|name| self.is_set(name)) {
-            Some(name) => Err(Error::manual(format!(
-                "not imported, because Conclave does not support {}{name}; create it without that \
-                 field",
-                self.prefix
-            ))),
-            None => Ok(()),
+        for name in names.iter().filter(|name| self.is_set(name)) {
+            self.journal.as_ref().ok_or_else(|| self.malformed(name))?.add_unsupported(name);
         }
+        Ok(())
     }
 
     /// Like [`refuse`](Self::refuse) for the fields with this prefix that have not been read, such
@@ -194,10 +196,9 @@ impl Fields {
             Rule::NonZero(_) => self.optional(name)?.filter(|_| self.is_set(name)),
             Rule::Flags(_) => Some(self.flag(name)?.into()),
             Rule::Lists(_) => Some(self.optional(name)?.unwrap_or(json!([]))),
-            Rule::Nanoseconds(_) => self.optional::<i64>(name)?.map(|nanoseconds| {
-                let (seconds, rest) = (nanoseconds / 1_000_000_000, nanoseconds % 1_000_000_000);
-                (seconds + rest.signum()).into()
-            }),
+            Rule::Nanoseconds(_) => {
+                self.raw(name).map(|_| self.seconds(name)).transpose()?.map(Value::from)
+            }
             Rule::Ignored(_) => {
                 self.ignore(&[name]);
                 None

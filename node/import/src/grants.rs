@@ -103,5 +103,6 @@ pub(crate) fn token_type(role: &Fields) -> Result<&'static str> {
         Value::String(_) | Value::Null => NAMES.first(),
         _ => None,
     };
-    found.copied().ok_or_else(|| role.malformed("token_type"))
+    // The handler refuses this name, which closes the role.
+    Ok(found.copied().unwrap_or("unknown"))
 }

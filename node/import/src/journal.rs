@@ -14,9 +14,12 @@ pub(crate) struct Journal {
     objects: RefCell<Vec<Object>>,
 }
 
+#[derive(Default)]
 struct Object {
     path: String,
     unread_fields: BTreeSet<String>,
+    /// The restrictions that Conclave does not have, until the object is written.
+    unsupported: Vec<String>,
 }
 
 impl Journal {
@@ -27,9 +30,10 @@ impl Journal {
         path: String,
         import: impl FnOnce() -> Result<T>,
     ) -> Result<Option<T>> {
-        self.objects.borrow_mut().push(Object { path, unread_fields: BTreeSet::new() });
+        self.objects.borrow_mut().push(Object { path, ..Object::default() });
         let outcome = import();
-        let Object { path, unread_fields } = self.objects.borrow_mut().pop().expect("pushed above");
+        let Object { path, unread_fields, .. } =
+            self.objects.borrow_mut().pop().expect("pushed above");
         if outcome.is_ok() && !unread_fields.is_empty() {
             let names = Vec::from_iter(unread_fields).join(", ");
             let message = format!("imported without these fields: {names}; check that it works");
@@ -64,6 +68,17 @@ impl Journal {
         if let Some(object) = self.objects.borrow_mut().last_mut() {
             object.unread_fields.extend(names);
         }
+    }
+
+    pub(crate) fn add_unsupported(&self, name: &str) {
+        if let Some(object) = self.objects.borrow_mut().last_mut() {
+            object.unsupported.push(name.to_owned());
+        }
+    }
+
+    pub(crate) fn take_unsupported(&self) -> Vec<String> {
+        let mut objects = self.objects.borrow_mut();
+        objects.last_mut().map(|object| std::mem::take(&mut object.unsupported)).unwrap_or_default()
     }
 
     /// Adds a finding to the object in progress, which is still imported.

@@ -16,7 +16,7 @@ use conclave_kernel::tokens;
 use prost::Message;
 
 use crate::grants::{Lease, Mounts, Outcome, Outcomes};
-use crate::{Error, Fields, Mount, Namespace, Result, View};
+use crate::{Error, Fields, Mount, Namespace, Result, View, lifetimes};
 
 /// The fields of a batch token that affect its leases. The token is this message, encrypted like a
 /// stored value.
@@ -101,6 +101,9 @@ fn read(mount: &Mount, lease: &Fields, secret: &Fields) -> Result<import::Lease>
     new.ttl_ms = or(secret.duration_ms("lease")?, mount.record.default_ttl_ms(settings));
     let max_ttl_ms = or(secret.duration_ms("max_ttl")?, mount.record.max_ttl_ms(settings));
     new.latest_ms = new.issued_ms.saturating_add(max_ttl_ms).max(new.expires_ms);
+    if new.renewable {
+        lifetimes::check(&mount.namespace, Some(&mount.record), "TTL", new.ttl_ms);
+    }
     // The error is not copied, because it can quote a connection's credentials.
     new.is_irrevocable = lease.is_set("revokeErr");
     Ok(new)

@@ -5,7 +5,7 @@
 //! - Every record is imported, discarded for a stated reason, or reported. So is every field that
 //!   is set in a record.
 //! - An object that cannot be imported is reported, and the import continues.
-//! - An object whose restrictions cannot be imported is left out, so access never widens.
+//! - An object whose restrictions cannot be imported is closed or left out, so access never widens.
 //! - The report contains paths and field names, never values. Plaintext never reaches a disk.
 //!
 //! The import is synchronous and runs on one thread. Start with `phases`.
@@ -14,6 +14,7 @@
 mod phases;
 
 mod auth;
+mod baseline;
 mod engines;
 mod identity;
 mod leases;
@@ -25,8 +26,11 @@ mod tokens;
 // What the modules above read from and write to.
 mod grants;
 mod kind;
+mod lifetimes;
 mod mount;
 mod namespace;
+mod object;
+mod odd_fields;
 mod target;
 mod view;
 
@@ -46,7 +50,8 @@ mod testing;
 pub use conclave_report::{Report, printable};
 pub use error::ImportError;
 pub use phases::{Cluster, Imported, import};
-pub use snapshot::{Records, SharePrompt, ShareSource, Snapshot};
+pub use snapshot::{Origin, Records, SharePrompt, ShareSource, Snapshot};
+pub use target::VaultSettings;
 
 use error::{Error, Result};
 use fields::{Fields, Rule};

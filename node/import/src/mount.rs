@@ -27,11 +27,6 @@ pub(crate) struct Mount {
 }
 
 impl Mount {
-    /// Sends an API write to a path of this mount; see [`Namespace::write`].
-    pub(crate) fn write(&self, path: &str, body: &Value) -> Result {
-        self.request(Operation::Write, path, body).map(drop)
-    }
-
     /// Sends any API request to a path of this mount, and returns the response's `data`.
     pub(crate) fn request(&self, operation: Operation, path: &str, body: &Value) -> Result<Value> {
         self.namespace.request(operation, &format!("{}{path}", self.record.path), body)
@@ -53,15 +48,19 @@ impl Mount {
         body: &Value,
         change: impl Fn(&mut Context<'_>) -> Result<T, EngineError> + 'static,
     ) -> Result<T> {
-        let (kernel, record) = (self.namespace.kernel(), self.record.clone());
-        let request = Request {
+        let (record, request) = (self.record.clone(), self.write_request(path, body));
+        self.namespace
+            .transact(move |kernel, tx, _| kernel.in_mount(tx, &record, &request, &change))
+    }
+
+    pub(crate) fn write_request(&self, path: &str, body: &Value) -> Request {
+        let kernel = self.namespace.kernel();
+        Request {
             body: if body.is_null() { String::new() } else { body.to_string() }.into(),
             now_ms: self.namespace.now_ms(),
             unique: kernel.ports.random(),
-            mount: Arc::new(record.view(&kernel.settings)),
+            mount: Arc::new(self.record.view(&kernel.settings)),
             ..without_body(Operation::Write, path)
-        };
-        self.namespace
-            .transact(move |kernel, tx, _| kernel.in_mount(tx, &record, &request, &change))
+        }
     }
 }

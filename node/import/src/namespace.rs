@@ -1,6 +1,6 @@
 //! A namespace, as it exists in both the snapshot and the new cluster.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -29,6 +29,8 @@ pub(crate) struct Namespace {
     pub(crate) cubbyhole_uuid: String,
     /// The accessors of the imported mounts: from Vault's to Conclave's.
     pub(crate) accessors: RefCell<BTreeMap<String, String>>,
+    /// Whether `auth/token/` has a `max_lease_ttl` of its own.
+    pub(crate) has_token_max_ttl: Cell<bool>,
     pub(crate) target: Rc<Target>,
 }
 

@@ -9,9 +9,9 @@ use conclave_report::Report;
 use conclave_seal::Share;
 
 use crate::journal::Journal;
-use crate::system::{audit, leftovers, mounts, namespaces, policies, settings};
-use crate::target::{Target, block_on};
-use crate::{Error, ImportError, Records, Result, View, identity, plugins, tokens};
+use crate::system::{audit, behavior, leftovers, mounts, namespaces, policies, settings};
+use crate::target::{Target, VaultSettings, block_on};
+use crate::{Error, ImportError, Records, Result, View, baseline, identity, plugins, tokens};
 
 /// The new cluster.
 #[non_exhaustive]
@@ -27,6 +27,10 @@ pub struct Cluster<'a> {
     /// The node's plugin directory. Without one, an external build of a built-in type is
     /// converted to that type.
     pub plugin_directory: Option<PathBuf>,
+    /// Whether the node has `emulate_vault = true`.
+    pub emulates_vault: bool,
+    /// The settings of Vault that the report compares with the node's.
+    pub vault: VaultSettings,
 }
 
 impl<'a> Cluster<'a> {
@@ -39,6 +43,8 @@ impl<'a> Cluster<'a> {
             requires_audit: false,
             is_dry_run: false,
             plugin_directory: None,
+            emulates_vault: false,
+            vault: VaultSettings::default(),
         }
     }
 }
@@ -61,7 +67,8 @@ pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, Import
     let (journal, rotation) = (Rc::new(Journal::default()), records.rotation());
     let source = View::new(records, journal.clone());
     audit::check(&source, &journal, &cluster)?;
-    let target = Rc::new(Target::new(cluster.core, cluster.root_token, journal.clone())?);
+    let target =
+        Rc::new(Target::new(cluster.core, cluster.root_token, journal.clone(), cluster.vault)?);
     pause(&target)?;
     // A phase's own error is reported, so that the other phases still run.
     let phase = |path: &str, run: &dyn Fn() -> Result| journal.object(path.into(), run).map(drop);
@@ -84,10 +91,17 @@ pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, Import
         }
     }
     phase("auth/token/", &|| tokens::import(&namespaces, &mounts))?;
+    // An object that is closed later would look deleted.
+    target.close_objects()?;
+    let pages = namespaces.iter().map(|it| baseline::record(it)).collect::<Result<Vec<_>>>()?;
     // Quotas, locks and seals come last, because they would refuse the import's own writes.
     settings::import(&namespaces[0], rotation)?;
+    target.close_objects()?;
+    baseline::finish(&namespaces[0], pages[0])?;
     namespaces::restrict(&created, &namespaces[0])?;
     target.flush()?;
+    behavior::compare_configuration(&namespaces[0], cluster.emulates_vault);
+    behavior::compare_version(&namespaces[0], &mounts);
     leftovers::report(&namespaces, &mounts);
 
     let sealed = created.into_iter().filter(|namespace| !namespace.shares.is_empty());
@@ -99,6 +113,6 @@ pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, Import
 fn pause(target: &Target) -> Result {
     let kernel = target.kernel();
     let (ledger, pause) = (kernel.barrier.ledger(), Pause::default());
-    let pause = pause.copied(target.started_ms, kernel.wall_ms());
+    let pause = pause.copied(target.started_ms, kernel.wall_ms()).keeping_keys(true);
     block_on(pause.store(ledger.as_ref(), ledger.view().as_ref())).map_err(Error::from)
 }

@@ -14,20 +14,35 @@ use std::thread::Thread;
 use std::time::Duration;
 
 use conclave_barrier::{CommitOutcome, NamespaceId, Transaction};
-use conclave_core::{Core, PassCodes, ReadLevel, Request, Token};
-use conclave_kernel::{Kernel, errors, transaction};
+use conclave_core::{Core, PassCodes, ReadLevel, Request, Response, Token};
+use conclave_kernel::closed_object::ClosedObject;
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::{Kernel, Settings, errors, transaction};
 use conclave_mount::{EngineError, ErrorCode, Operation};
 use serde_json::Value;
 
 use crate::journal::Journal;
 use crate::{Error, Result};
 
+/// What only Vault's configuration file has.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct VaultSettings {
+    /// Its lease TTLs and lockouts; `None` if the file is not known.
+    pub settings: Option<Settings>,
+    /// Its `api_addr`, which identity tokens name as their issuer.
+    pub api_addr: Option<String>,
+}
+
 pub(crate) struct Target {
+    pub(crate) vault: VaultSettings,
     core: Arc<Core>,
     root_token: Token,
     /// When the import began, in cluster time.
     pub(crate) started_ms: u64,
-    journal: Rc<Journal>,
+    pub(crate) journal: Rc<Journal>,
+    /// The writes that close objects at the end of the import.
+    closings: RefCell<Vec<Write>>,
     /// The writes that are not committed yet.
     writes: RefCell<Vec<Write>>,
     /// The transaction that holds exactly those writes, with its cluster time.
@@ -43,11 +58,16 @@ struct Write {
 type Change = dyn Fn(&Kernel, &mut Transaction, u64) -> Result<(), EngineError>;
 
 impl Target {
-    pub(crate) fn new(core: Arc<Core>, root_token: &str, journal: Rc<Journal>) -> Result<Self> {
+    pub(crate) fn new(
+        core: Arc<Core>,
+        root_token: &str,
+        journal: Rc<Journal>,
+        vault: VaultSettings,
+    ) -> Result<Self> {
         let (_, started_ms) = block_on(transaction::begin(core.barrier()))?;
         let root_token = Token::new(root_token.into());
-        let (writes, open) = Default::default();
-        Ok(Self { core, root_token, started_ms, journal, writes, open })
+        let (closings, writes, open) = Default::default();
+        Ok(Self { vault, core, root_token, started_ms, journal, closings, writes, open })
     }
 
     pub(crate) fn kernel(&self) -> &Kernel {
@@ -64,7 +84,71 @@ impl Target {
         body: &Value,
     ) -> Result<Value> {
         self.flush()?;
-        let request = Request {
+        let response =
+            block_on(self.core.execute(&self.as_root(operation, namespace, path, body)))?;
+        response.warnings.iter().for_each(|warning| self.journal.note(warning));
+        Ok(serde_json::from_slice(&response.data.unwrap_or_default()).unwrap_or_default())
+    }
+
+    /// Sends a request without waiting for earlier writes, and reports nothing.
+    pub(crate) async fn execute(&self, request: &Request) -> Result<Response, EngineError> {
+        Box::pin(self.core.execute(request)).await
+    }
+
+    /// Like [`request`](Self::request) for a write, which is not committed.
+    pub(crate) fn try_request(
+        &self,
+        operation: Operation,
+        namespace: &str,
+        path: &str,
+        body: &Value,
+    ) -> Result<Transaction> {
+        self.flush()?;
+        Ok(block_on(self.core.try_write(&self.as_root(operation, namespace, path, body)))?)
+    }
+
+    /// A transaction that sees all earlier writes, and is not committed.
+    pub(crate) fn scratch(&self, namespace: NamespaceId) -> Result<Transaction> {
+        self.flush()?;
+        let (mut tx, _) = self.begin()?;
+        self.kernel().enter(&mut tx, namespace)?;
+        Ok(tx)
+    }
+
+    /// Queues an object for [`close_objects`](Self::close_objects).
+    pub(crate) fn close_later(
+        &self,
+        namespace: NamespaceId,
+        mount: Option<Arc<MountRecord>>,
+        path: &str,
+        object: ClosedObject,
+    ) {
+        let path = path.to_owned();
+        let run = move |kernel: &Kernel, tx: &mut Transaction, _| {
+            kernel.enter(tx, namespace)?;
+            object.clone().store(kernel, tx, mount.as_deref(), &path)
+        };
+        self.closings.borrow_mut().push(Write { path: self.journal.path(), run: Box::new(run) });
+    }
+
+    /// Any error is fatal, because the object would stay open without one of its restrictions.
+    pub(crate) fn close_objects(&self) -> Result {
+        self.flush()?;
+        self.closings.take().iter().try_for_each(|write| {
+            self.commit_all(std::slice::from_ref(write)).map_err(|error| {
+                Error::Fatal(format!("cannot close {}: {error}; correct it in Vault", write.path))
+            })
+        })
+    }
+
+    pub(crate) fn as_root(
+        &self,
+        operation: Operation,
+        namespace: &str,
+        path: &str,
+        body: &Value,
+    ) -> Request {
+        Request {
             id: "import".into(),
             operation,
             path: path.into(),
@@ -81,10 +165,7 @@ impl Target {
             codes: PassCodes::default(),
             kv_mount: String::new(),
             time_limit: REQUEST_TIME_MAX,
-        };
-        let response = block_on(self.core.execute(&request))?;
-        response.warnings.iter().for_each(|warning| self.journal.note(warning));
-        Ok(serde_json::from_slice(&response.data.unwrap_or_default()).unwrap_or_default())
+        }
     }
 
     /// Runs `change` in the open transaction. If it fails, none of its writes remain.

@@ -22,13 +22,16 @@ pub(crate) struct Vault {
     pub(crate) state: State,
     /// Shares that are entered after Vault's own.
     pub(crate) more_shares: String,
+    /// The settings and `api_addr` in its configuration file.
+    pub(crate) file: Option<(conclave_kernel::Settings, String)>,
     mounts: usize,
 }
 
 impl Default for Vault {
     fn default() -> Self {
         let state = snapshot::barrier("", &SEAL_KEY, &DATA_KEY);
-        let mut vault = Self { state, more_shares: String::new(), mounts: 0 };
+        let mut vault = Self { state, more_shares: String::new(), file: None, mounts: 0 };
+        vault.put("core/versions/2.0.1", json!({}));
         vault.mount_with("identity/", "identity", json!({"uuid": "identity-uuid"}));
         vault.mount_with("cubbyhole/", "cubbyhole", json!({"uuid": "cubbyhole-uuid"}));
         vault.mount_with("auth/token/", "token", json!({"accessor": "auth_token_8dc8ef56"}));
@@ -70,7 +73,7 @@ impl Vault {
 
     pub(crate) fn import(&self) -> Imported {
         let shares = format!("{} {}", hex::encode(SEAL_KEY), self.more_shares);
-        Imported::new(snapshot::unseal(&self.state, Vec::new(), &shares).unwrap())
+        Imported::new(snapshot::unseal(&self.state, Vec::new(), &shares).unwrap(), self)
     }
 }
 
@@ -82,12 +85,14 @@ pub(crate) struct Imported {
 }
 
 impl Imported {
-    fn new(records: Records) -> Self {
+    fn new(records: Records, vault: &Vault) -> Self {
         let bench = Bench::new();
         let bench = engines(&bench).into_iter().fold(bench, Bench::with_engine);
         let delete = bench.request(Operation::Delete, "sys/mounts/secret", b"");
         block_on(bench.core.execute(&delete)).unwrap();
-        let imported = crate::import(records, Cluster::new(bench.core.clone(), &bench.root_token));
+        let mut cluster = Cluster::new(bench.core.clone(), &bench.root_token);
+        (cluster.vault.settings, cluster.vault.api_addr) = vault.file.clone().unzip();
+        let imported = crate::import(records, cluster);
         let crate::Imported { report, namespace_shares } = imported.unwrap();
         Self { bench, report, namespace_shares }
     }
@@ -121,10 +126,13 @@ impl Imported {
         Ok(json!({"data": parse(response.data), "auth": parse(response.auth)}))
     }
 
-    /// Each finding as `PATH: MESSAGE`, except the one about batch tokens that every import has.
+    /// Each finding as `PATH: MESSAGE`, except those about batch tokens and the configuration.
     pub(crate) fn findings(&self) -> Vec<String> {
         let all = self.report.findings.iter().map(|it| format!("{}: {}", it.path, it.message));
-        all.filter(|finding| !finding.starts_with("auth/token/: batch tokens")).collect()
+        all.filter(|finding| {
+            !finding.contains(": batch tokens") && !finding.starts_with("configuration")
+        })
+        .collect()
     }
 }
 

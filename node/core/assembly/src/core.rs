@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_access::HygieneGauges;
+use conclave_access::{HygieneGauges, Usage};
 use conclave_barrier::{Barrier, NewBarrier};
 use conclave_history::History;
 use conclave_kernel::audit_devices::AuditHead;
@@ -132,6 +132,17 @@ impl Core {
         self.pipeline.serve(request, local).await
     }
 
+    /// Runs a write without committing it; see [`Pipeline::try_write`].
+    ///
+    /// # Errors
+    /// The write is refused.
+    pub async fn try_write(
+        &self,
+        request: &Request,
+    ) -> Result<conclave_barrier::Transaction, conclave_kernel::Error> {
+        Box::pin(self.pipeline.try_write(request)).await
+    }
+
     /// Serves a request that has no transport, such as an import's.
     ///
     /// # Errors
@@ -200,6 +211,11 @@ impl Core {
         placement::route_template(self.kernel(), operation, path)
     }
 
+    /// Whether an external plugin serves a path of a namespace, as far as this node knows.
+    pub fn is_plugin_path(&self, namespace: &str, path: &str) -> bool {
+        conclave_kernel::plugins::serves(self.kernel(), namespace, path)
+    }
+
     /// The length of the namespace prefix of `path`. `header` is the namespace header.
     pub fn namespace_bytes(&self, header: &str, path: &str) -> usize {
         routing::namespace_bytes(self.kernel(), header, path)
@@ -215,6 +231,11 @@ impl Core {
         may_be_exempt: &dyn Fn() -> bool,
     ) -> Option<RateLimitStatus> {
         self.pipeline.quotas.charge(self.kernel(), path, client, token, may_be_exempt)
+    }
+
+    /// The names and values of the web console's configured response headers.
+    pub fn ui_headers(&self) -> Vec<(String, String)> {
+        conclave_sys_api::ui_headers(self.kernel())
     }
 
     /// The CORS rules in this node's newest state. Unreadable rules allow nothing.
@@ -238,6 +259,11 @@ impl Core {
     /// Counts the hygiene findings of all namespaces, and publishes them as metrics.
     pub async fn refresh_hygiene(&self, gauges: &mut HygieneGauges) -> Result<(), Error> {
         errors::contain_panic(Box::pin(gauges.refresh(self.kernel()))).await
+    }
+
+    /// Counts the tokens, leases, entities and secrets of all namespaces.
+    pub async fn count_usage(&self, series_max: usize) -> Result<Usage, Error> {
+        errors::contain_panic(Box::pin(Usage::count(self.kernel(), series_max))).await
     }
 
     /// Drops the keys of namespaces that were sealed or deleted through other nodes.

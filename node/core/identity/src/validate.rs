@@ -11,7 +11,6 @@ use crate::Error;
 const NAMESPACE_ID_BYTES_MAX: usize = 32;
 const NAME_BYTES_MAX: usize = 512;
 const ALIAS_NAME_BYTES_MAX: usize = 1024;
-const POLICIES_MAX: usize = 256;
 const METADATA_KEYS_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 16 << 10;
 
@@ -53,11 +52,7 @@ pub fn alias_name(name: &str) -> Result<(), Error> {
 /// Sorts and deduplicates policy names, and refuses `root`. A name with capitals is stored as it was
 /// written, for [`written_policies`], and also in lower case, which is the form that takes effect.
 pub fn policies(requested: &[String]) -> Result<Vec<String>, Error> {
-    if requested.len() > POLICIES_MAX {
-        return Err(Error::invalid(format!(
-            "an entity or group may have at most {POLICIES_MAX} policies"
-        )));
-    }
+    conclave_mount::check_policies_size(requested)?;
     requested.iter().try_for_each(|policy| check_policy_name(policy))?;
     let forms = |policy: &String| [policy.trim().to_owned(), policy.trim().to_lowercase()];
     let policies: BTreeSet<String> = requested.iter().flat_map(forms).collect();

@@ -1,9 +1,9 @@
 //! Runs an authorized call in a mounted engine.
 
 use conclave_barrier::Transaction;
-use conclave_barrier::ledger::LedgerError;
 
 use crate::call::Call;
+use crate::call_journal::CallRecord;
 use crate::control_group::HeldRequest;
 use crate::engine_host::MountHost;
 use crate::expiration::index::JobId;
@@ -25,20 +25,11 @@ pub(crate) async fn serve(
     let Target::Mount { engine, mount, view, path, .. } = target else {
         return Err(errors::unsupported_operation());
     };
-    // A follower gets here with a GET to a mount that it had not loaded yet. The handler's external
-    // effects, such as exchanging a one-time code, would repeat on the leader.
-    if !engine.is_storage_only()
-        && target.writes_rows(call.request.operation)
-        && kernel.barrier.ledger().follows()
-        && call.audit.local().is_none()
-    {
-        return Err(errors::from_ledger(LedgerError::NotLeader));
-    }
     let request = call.engine_request(path, view);
     let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
     host.is_read = follow_up.is_read;
     host.deferred = Some(call.deferred);
-    host.deleter = call.permit.caller.as_ref();
+    host.deleter = call.permit.caller.as_ref().filter(|_| !follow_up.skips_trash);
     let changes_auth = !call.request.operation.reads() && mount.is_auth();
     host.ends_access = changes_auth && call.is_step();
     let deletes_object = call.request.operation == Operation::Delete
@@ -56,7 +47,7 @@ pub(crate) async fn serve(
         host.keep_removed(path)?;
         response.warnings.extend(host.trash_warning.map(str::to_owned));
     }
-    let (details, issue, kept) = (host.login, host.issue, host.kept);
+    let (details, issue, kept, records) = (host.login, host.issue, host.kept, host.records_call);
     follow_up.login_private = details.private.clone();
     follow_up.effect = host.effect.filter(|_| response.is_ok());
     follow_up.commits_error = host.commits_on_error && response.is_err();
@@ -78,7 +69,14 @@ pub(crate) async fn serve(
         (Ok(mut response), Some(lease)) => {
             let pending_lease =
                 leases::issue(kernel, *lease, (mount, path), call, tx, &mut response)?;
-            follow_up.pending_lease.insert(pending_lease).issue = issue;
+            let pending_lease = follow_up.pending_lease.insert(pending_lease);
+            pending_lease.issue = issue;
+            if records {
+                let (operation, namespace) = (call.request.operation.name(), tx.namespace());
+                let record = CallRecord::new(&mount.path, operation, path, call.now_ms);
+                pending_lease.recorded =
+                    kernel.call_journal.begin_in(tx, namespace, &record)?.map(Box::new);
+            }
             Ok(response)
         }
         (response, _) => response,
@@ -99,6 +97,8 @@ pub(crate) struct FollowUp {
     pub(crate) has_written: bool,
     /// Whether this attempt runs as a read.
     pub(crate) is_read: bool,
+    /// Whether a deletion is final. Restoring a closed object would open it without its restrictions.
+    pub(crate) skips_trash: bool,
     /// What an auth method keeps with the token of its login.
     pub(crate) login_private: bytes::Bytes,
 }

@@ -39,10 +39,12 @@ pub mod events;
 pub mod leases;
 pub mod restorable;
 pub mod restore_effects;
+pub mod usage;
 
 // From a request to an authorized call.
 pub mod authorization;
 pub mod call;
+pub mod closed_object;
 pub mod request_audit;
 pub mod reserve;
 pub mod routing;
@@ -57,8 +59,10 @@ pub mod kernel;
 pub mod observer;
 pub mod plugins;
 
-// Locking.
+// Locks, and the calls in progress.
+pub mod call_journal;
 mod locks;
+pub mod outside_calls;
 
 // Ports to the node.
 pub mod audit_devices;

@@ -12,9 +12,11 @@ mod issue;
 mod limits;
 mod local;
 mod plugin;
+pub mod preflight;
 mod retry;
 mod speculation;
 mod stream;
+mod trial;
 mod use_count;
 
 use std::sync::{Arc, OnceLock};
@@ -254,6 +256,10 @@ impl Pipeline {
             return Box::pin(help::respond(kernel, request, path, audit.local())).await;
         }
         let (unique, computed) = (kernel.ports.random(), &Computed::default());
+        if approved.holder.is_some() {
+            // The held request's record is deleted, so it cannot start again on another leader.
+            computed.keep(kernel.outside_calls.force_pass(&[]));
+        }
         let run = Execution {
             pipeline,
             kernel,
@@ -271,7 +277,7 @@ impl Pipeline {
             return Ok(Box::pin(local::attempt(&run, local)).await?.response);
         }
         let Outcome { mut response, pending_lease, released } =
-            retry::until_done(&run).await.map_err(|error| errors::after_plugin(computed, error))?;
+            retry::until_done(&run).await.map_err(|error| errors::after_call(computed, error))?;
         if progress.has_begun() {
             // A job or handler has committed entries of its own, which the client must read too.
             response.revision = kernel.barrier.ledger().view().revision();
@@ -285,7 +291,8 @@ impl Pipeline {
             };
         }
         if let Some(pending_lease) = pending_lease {
-            Box::pin(pending_lease.fulfil(kernel, progress, &mut response)).await?;
+            let fulfil = Box::pin(pending_lease.fulfil(kernel, progress, computed, &mut response));
+            fulfil.await.map_err(|error| errors::after_call(computed, error))?;
         }
         Ok(response)
     }

@@ -160,7 +160,8 @@ pub use router::{
 pub use storage::{Entry, ListPage, Storage, StorageError};
 pub use time::format_time;
 pub use token_fields::{
-    DeprecatedTokenFields, TokenFields, TokenFieldsBody, TokenFieldsView, check_policy_name,
+    DeprecatedTokenFields, TokenFields, TokenFieldsBody, TokenFieldsView, check_policies_size,
+    check_policy_name,
 };
 pub use transactional::Transactional;
 pub use undone_changes::{Change, UndoneChanges};

@@ -10,11 +10,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::fields::{Boolean, DurationMs, Integer, StringList, present};
-use crate::{EngineError, ErrorCode, Hint, Login, Networks, TokenKind};
+use crate::{EngineError, ErrorCode, Hint, Login, Networks, Response, TokenKind};
 
 pub use unprefixed::DeprecatedTokenFields;
 
-const POLICIES_MAX: usize = 256;
+/// Each name counts as at least 32 bytes, for the cost of loading its policy.
+const POLICY_BYTES_MAX: usize = 64 << 10;
+const POLICIES_MAX: usize = POLICY_BYTES_MAX / 32;
 const NETWORKS_MAX: usize = 128;
 /// The longest policy name or CIDR block.
 const ENTRY_BYTES_MAX: usize = 256;
@@ -174,6 +176,7 @@ impl TokenFields {
     pub fn set_policies(&mut self, policies: Vec<String>) -> Result<(), EngineError> {
         let policies: Vec<_> = policies.into_iter().map(|policy| policy.to_lowercase()).collect();
         check_entries("token_policies", &policies, POLICIES_MAX)?;
+        check_policies_size(&policies)?;
         policies.iter().try_for_each(|policy| check_policy_name(policy))?;
         self.policies = BTreeSet::from_iter(policies).into_iter().collect();
         Ok(())
@@ -278,6 +281,17 @@ impl TokenFields {
     }
 }
 
+/// Removes `token_strictly_bind_ip`, which Vault does not have, from a role that does not set it.
+pub(crate) fn without_unset_extension(mut response: Response) -> Result<Response, EngineError> {
+    let data = response.data.as_deref().unwrap_or_default();
+    if let Ok(serde_json::Value::Object(mut role)) = serde_json::from_slice(data)
+        && role.remove("token_strictly_bind_ip") == Some(false.into())
+    {
+        response.data = Response::json(&role)?.data;
+    }
+    Ok(response)
+}
+
 /// Checks that `name` is a valid policy name.
 ///
 /// # Errors
@@ -288,6 +302,20 @@ pub fn check_policy_name(name: &str) -> Result<(), EngineError> {
             "invalid policy name: it must have no empty segment and no invisible character",
         )
     })
+}
+
+/// Limits the policies of a token, role, entity or group by the size of their names.
+///
+/// # Errors
+/// `InvalidRequest`.
+pub fn check_policies_size(names: &[String]) -> Result<(), EngineError> {
+    let size = |name: &String| name.len().clamp(POLICY_BYTES_MAX / POLICIES_MAX, ENTRY_BYTES_MAX);
+    if names.iter().map(size).sum::<usize>() <= POLICY_BYTES_MAX {
+        return Ok(());
+    }
+    Err(EngineError::invalid(format!(
+        "there may be at most {POLICIES_MAX} policies, with {POLICY_BYTES_MAX} bytes of names"
+    )))
 }
 
 fn check_entries(field: &str, strings: &[String], count_max: usize) -> Result<(), EngineError> {

@@ -12,11 +12,13 @@
 //! removed-mounts/<id>           a disabled mount whose rows are being swept
 //! retained-mounts/<id>          a disabled mount that is in the trash
 //! closed-mounts/<id>            a restored auth mount that refuses logins
+//! closed-objects/<path…>        an imported object that awaits repair; see the kernel's `closed_object`
 //! trash/…                       what was deleted and can be restored; see the kernel's `trash`
 //! policy-history/…              earlier versions of policies; see `conclave-sys-api`
 //! password-policies/<name>      a password policy
 //! identity/…                    entities, aliases and groups; see `conclave-identity`
 //! oidc/…                        identity tokens and the provider, see `conclave-oidc`
+//! import/…                      what an import from Vault created; see `conclave-sys-api`
 //! namespace-secrets/<id>        the secret from which a child namespace's keys derive
 //! ```
 //!
@@ -43,6 +45,7 @@
 //! autopilot                     the autopilot configuration
 //! plugins/<type>/<name>         the registered versions of an external plugin
 //! cors                          the CORS configuration
+//! ui-headers                    the web console's response headers
 //! audit-anchors/<name>  flat    the committed heads of a node's audit logs
 //! spent-codes/<salt>  flat      a redeemed authorization code or MFA request
 //! audit                         devices enabled by API, and headers that may be logged
@@ -54,8 +57,11 @@
 //! lease-outbox/<mount>/<name>   an ended lease that awaits revocation by its engine
 //! lease-tidy                    the last request to retry failed revocations
 //! jobs/<hash>                   a scheduled job of an engine, also in the expiry index
+//! outside-calls/<name>          a call to a plugin that is running, or whose outcome is unknown
 //! lease-quotas                  lease count quotas
 //! lease-quota-guards/<hash>     rewritten by each new lease of a nearly full quota
+//! quota-tokens/<set>/<token>    a token that a lease count quota counts
+//! quota-tokens/index/<token>    the name of that token's set
 //! ```
 //!
 //! Flat directories have no revision, so insertions and deletions in them do not conflict.
@@ -263,6 +269,11 @@ pub fn plugins(below: &[&str]) -> Path {
     cluster(&[&["plugins"], below].concat(), false)
 }
 
+/// The web console's response headers.
+pub fn ui_headers() -> Path {
+    cluster(&["ui-headers"], false)
+}
+
 /// The CORS rules.
 pub fn cors() -> Path {
     cluster(&["cors"], false)
@@ -327,6 +338,11 @@ pub fn password_policies() -> Path {
 /// A path below `identity/`.
 pub fn identity(below: &[&str]) -> Path {
     path(&[&["identity"], below].concat(), false)
+}
+
+/// A row below `import/`.
+pub fn import(name: &str) -> Path {
+    path(&["import", name], false)
 }
 
 /// A path below `oidc/`.
@@ -400,6 +416,11 @@ pub fn lease_outbox() -> Path {
     cluster(&["lease-outbox"], false)
 }
 
+/// A path below `outside-calls/`.
+pub fn outside_calls(below: &[&str]) -> Path {
+    cluster(&[&["outside-calls"], below].concat(), false)
+}
+
 /// A scheduled job of an engine.
 pub fn job(id: &[u8; 32]) -> Path {
     cluster(&["jobs", &encode(id)], false)
@@ -413,6 +434,11 @@ pub fn lease_tidy() -> Path {
 /// The empty row on which the new leases of a nearly full quota conflict.
 pub fn lease_quota_guard(name_hash: &[u8]) -> Path {
     cluster(&["lease-quota-guards", &encode(name_hash)], false)
+}
+
+/// A path below `quota-tokens/`.
+pub fn quota_tokens(below: &[&str]) -> Path {
+    cluster(&[&["quota-tokens"], below].concat(), false)
 }
 
 /// The lease count quotas.

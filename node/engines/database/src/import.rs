@@ -1,6 +1,8 @@
 //! Takes over connections, static roles and leases from another server, without contacting a
 //! database. Rotations that are due or unfinished are scheduled as jobs.
 
+use std::sync::Arc;
+
 use conclave_mount::{Context, EngineError, LEASE_PRIVATE_BYTES_MAX};
 use conclave_provider::ImportedPassword;
 use prost::Message;
@@ -36,6 +38,36 @@ pub fn plugin_connection(cx: &mut Context<'_>, name: &str) -> Result<Option<Stri
     cx.store(&connection_row(name), &connection)?;
     Ok(is_missing
         .then(|| plugin::not_found(&connection.plugin_name, &connection.plugin_version).message))
+}
+
+/// Stores a connection of a built-in plugin, even if the driver refuses its settings, which are the
+/// request's body. Returns the driver's error, with which every use fails until a write repairs them.
+///
+/// # Errors
+/// A setting that is not the driver's is invalid.
+pub fn built_in_connection(
+    cx: &mut Context<'_>,
+    name: &str,
+) -> Result<Option<String>, EngineError> {
+    let body: connections::WriteRequest = cx.request.parse()?;
+    let connection = body.apply(Connection::default(), cx.wall_time_ms())?;
+    cx.store(&connection_row(name), &connection)?;
+    match Pool::new(cx, name, connection) {
+        Ok(pool) if pool.connection.account.is_scheduled() => {
+            root_rotation::check_possible(&pool).map(|()| None)
+        }
+        outcome => Ok(outcome.err().map(|error| error.message)),
+    }
+}
+
+/// The pool of a stored connection. If the driver refuses its settings, this is the pool of a
+/// placeholder address, which has the plugin's default statements and is never connected.
+fn pool(cx: &mut Context<'_>, name: &str) -> Result<Option<Arc<Pool>>, EngineError> {
+    let connection = Connection::load(cx, name)?;
+    // Only MongoDB's default statements depend on the role.
+    let details = r#"{"connection_url": "mongodb://{{username}}:{{password}}@invalid"}"#.into();
+    let placeholder = Connection { details, ..connection };
+    Ok(Pool::of(cx, name).or_else(|_| Pool::new(cx, name, placeholder).map(Arc::new)).ok())
 }
 
 /// Whether a connection with this plugin and version needs [`plugin_connection`].
@@ -89,9 +121,15 @@ pub fn static_role(
     if password.due_ms > 0 {
         role.account.due_ms = password.due_ms;
     }
-    let pool = Pool::of(cx, &role.db_name)?;
+    let pool = pool(cx, &role.db_name)?;
     keys::check_connection(cx, role.key.as_ref(), &role.db_name)?;
-    static_roles::check_is_not_root(&role, &pool)?;
+    match pool {
+        Some(pool) => static_roles::check_is_not_root(&role, &pool)?,
+        None if Connection::load(cx, &role.db_name)?.account.username == role.account.username => {
+            return Err(EngineError::invalid("'username' is the connection's own user"));
+        }
+        None => {}
+    }
     cx.store(&static_role_row(name), &role)?;
     role.account.plan(cx, &static_roles::job(name))?;
     Ok(warnings.0)
@@ -113,7 +151,7 @@ pub fn lease(
     let has_connection = !db_name.is_empty() && cx.storage().contains(&connection_row(db_name))?;
     let db_name = role.as_ref().filter(|_| !has_connection).map_or(db_name, |role| &role.db_name);
     fields::check_db_name(db_name, "the lease names no connection, and its role is deleted")?;
-    let pool = Pool::of(cx, db_name)?;
+    let pool = pool(cx, db_name)?;
     let mut user = LeasedUser {
         db_name: db_name.to_owned(),
         role: role_name.to_owned(),
@@ -122,7 +160,7 @@ pub fn lease(
     };
     if let Some(role) = role.filter(|role| role.db_name == user.db_name) {
         user.revocation = match role.revocation.is_empty() {
-            true => pool.default_revocation(&role.creation),
+            true => pool.map(|it| it.default_revocation(&role.creation)).unwrap_or_default(),
             false => role.revocation,
         };
         if user.encoded_len() > LEASE_PRIVATE_BYTES_MAX {

@@ -14,7 +14,7 @@ use conclave_auth::import::{self, SecretId};
 use conclave_kernel::tokens::tighter;
 use serde_json::json;
 
-use super::token_fields::role_body;
+use super::token_fields::{repeat_legacy_names, role_body};
 use crate::grants::Login;
 use crate::{Error, Fields, Kind, Mount, Result, Rule, View};
 
@@ -29,8 +29,15 @@ fn import(mount: &Mount) -> Result {
     let hashes = ["accessor/", "accessor_local/"].into_iter();
     let hashes = hashes.flat_map(|directory| index_values(source, directory, "secret_id_hmac"));
     let hashes = BTreeSet::from_iter(hashes);
+    let mut role_ids = BTreeSet::new();
     source.each("role/", |name, role| {
         let directory = import_role(mount, name, role, names.get(name))?;
+        if !role_ids.insert(role.text("role_id")?.to_lowercase()) {
+            source.note(
+                "its role_id equals another role's except for letter case, which entity aliases \
+                 ignore; give it another role_id",
+            );
+        }
         source.each(&directory, |hash, secret_id| {
             // Destroying a secret ID deletes its accessor first, and a login requires both.
             if !hashes.contains(hash) {
@@ -62,6 +69,7 @@ fn import_role(
     created_as: Option<&String>,
 ) -> Result<String> {
     let mut body = role_body(role, ROLE)?;
+    repeat_legacy_names(role, &mut body);
     let cidrs = role.either(&["bound_cidr_list", "bound_cidr_list_list", "secret_id_bound_cidrs"]);
     if role.is_set(cidrs) {
         body["secret_id_bound_cidrs"] = role.get(cidrs)?;
@@ -76,8 +84,10 @@ fn import_role(
     let hashed_name = created_as.filter(|_| !is_lower_case).map_or(name, String::as_str);
     let hash =
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()), hashed_name.as_bytes());
-    let name = name.to_owned();
-    mount.store_with("", &body, move |cx| import::role(cx, &name, key.as_bytes()))?;
+    let (row, path, name) = (format!("roles/{name}"), format!("role/{name}"), name.to_owned());
+    mount.store_object_in(Some(&row), &path, &body, move |cx| {
+        import::role(cx, &name, key.as_bytes())
+    })?;
     Ok(format!("{}{}/", if is_local { LOCAL } else { "secret_id/" }, hex::encode(hash)))
 }
 

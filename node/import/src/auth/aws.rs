@@ -88,7 +88,7 @@ fn role(mount: &Mount, name: &str, role: &Fields) -> Result {
     let principal_ids = list(role, "bound_iam_principal_id")?;
     let (role_id, tag_key) = (role.text("role_id")?, role.text("hmac_key")?);
     role.refuse_unread("bound_")?;
-    mount.store_with(&format!("role/{}", name.to_lowercase()), &body, move |cx| {
+    mount.store_object(&format!("role/{}", name.to_lowercase()), &body, move |cx| {
         import::auth_role(cx, &role_id, &principal_ids, &tag_key)
     })?;
     if body["auth_type"] == "ec2" && mount.source.keys("config/certificate/").next().is_none() {

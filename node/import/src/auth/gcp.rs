@@ -20,8 +20,7 @@ fn import(mount: &Mount) -> Result {
     mount.source.one("config", |config| mount.write("config", &config_body(config)?))?;
     mount.source.each("role/", |name, role| {
         let (path, role_id) = (format!("role/{}", name.to_lowercase()), role.text("role_id")?);
-        mount.write(&path, &role_request(role)?)?;
-        if role_id.is_empty() {
+        if !mount.write_row(&path, &role_request(role)?)? || role_id.is_empty() {
             return Ok(());
         }
         mount.store_with(&path, &json!({}), move |cx| import::set_role_id(cx, &role_id))

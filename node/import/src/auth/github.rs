@@ -13,7 +13,7 @@ fn import(mount: &Mount) -> Result {
     source.one("config", |config| {
         let mut body = role_body(config, CONFIG)?;
         repeat_legacy_names(config, &mut body);
-        mount.store_with("config", &body, import::config)
+        mount.store_object("config", &body, import::config)
     })?;
     source.each("struct/", |path, mapping| {
         source.report_as(path);

@@ -14,7 +14,7 @@ fn import(mount: &Mount) -> Result {
     source.one("config", |config| {
         // Its other options have no effect, so the report names them.
         config.object("provider_config")?.ignore(&["provider"]);
-        mount.store_with("config", &config.body(CONFIG)?, import::config)
+        mount.store_object("config", &config.body(CONFIG)?, import::config)
     })?;
     source.each("role/", |name, role| {
         // The templates could have named policies that deny.

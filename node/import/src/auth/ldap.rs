@@ -20,10 +20,11 @@ fn import(mount: &Mount) -> Result {
         let rules = [DIRECTORY, &[Rule::NonZero(&["password_policy", "rotation_url"])]].concat();
         let mut body = with_root_settings(config, role_body(config, &rules)?)?;
         // A configuration that is older than these settings keeps the old behaviour.
-        keeps_case = config.optional("CaseSensitiveNames")?.unwrap_or(true);
-        body["case_sensitive_names"] = json!(keeps_case);
+        let is_case_sensitive = config.optional("CaseSensitiveNames")?.unwrap_or(true);
+        body["case_sensitive_names"] = json!(is_case_sensitive);
         body[PRE_111] = json!(config.optional(PRE_111)?.unwrap_or(true));
-        mount.write("config", &body)
+        keeps_case = mount.write_row("config", &body)? && is_case_sensitive;
+        Ok(())
     })?;
     for (stored, directory, rules) in [("user/", "users", USER), ("group/", "groups", GROUP)] {
         source.each(stored, |name, mapping| {

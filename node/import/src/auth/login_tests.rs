@@ -170,7 +170,7 @@ fn a_github_configuration_needs_no_organization_id() {
 }
 
 #[test]
-fn a_role_with_an_unknown_restriction_is_left_out() {
+fn a_role_with_an_unknown_restriction_is_closed() {
     let mut vault = Vault::default();
     let (jwt, cert) = (vault.mount("auth/jwt/", "jwt"), vault.mount("auth/cert/", "cert"));
     let roles = [
@@ -183,7 +183,7 @@ fn a_role_with_an_unknown_restriction_is_left_out() {
     }
     let findings = vault.import().findings().join("\n");
     for (_, field) in roles {
-        let expected = format!("not imported, because Conclave does not support {field}");
+        let expected = format!("Conclave does not support {field}");
         assert!(findings.contains(&expected), "{findings}");
     }
 }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::grants::token_type;
+use crate::odd_fields::LEGACY_NAMES;
 use crate::{Fields, Result, Rule};
 
 /// [`Fields::body`], plus the `token_*` fields. A legacy field such as `policies` or `ttl` applies
@@ -25,7 +26,7 @@ pub(super) fn role_body(role: &Fields, rules: &[Rule]) -> Result<Value> {
         &["token_period", "period"],
         &["token_explicit_max_ttl"],
     ] {
-        body[names[0]] = json!(role.duration_ms(role.either(names))?.div_ceil(1000));
+        body[names[0]] = json!(role.seconds(role.either(names))?);
     }
     body["token_type"] = json!(token_type(role)?);
     Ok(body)
@@ -33,7 +34,7 @@ pub(super) fn role_body(role: &Fields, rules: &[Rule]) -> Result<Value> {
 
 /// Also sends each setting under its legacy name if the role has that, so that reads return both.
 pub(super) fn repeat_legacy_names(role: &Fields, body: &mut Value) {
-    for name in ["policies", "bound_cidrs", "num_uses", "ttl", "max_ttl", "period"] {
+    for name in LEGACY_NAMES {
         if role.is_set(name) || role.is_set(&name.replace('_', "")) {
             body[name] = body[format!("token_{name}")].clone();
         }

@@ -3,7 +3,7 @@
 use conclave_auth::import;
 use serde_json::json;
 
-use super::token_fields::role_body;
+use super::token_fields::{repeat_legacy_names, role_body};
 use crate::{Kind, Mount, Result};
 
 pub(super) const KIND: Kind = Kind::new(import);
@@ -14,6 +14,7 @@ fn import(mount: &Mount) -> Result {
         let path = format!("users/{name}");
         source.report_as(&path);
         let mut body = role_body(user, &[])?;
+        repeat_legacy_names(user, &mut body);
         let (hash, password) = (user.bytes("PasswordHash")?, user.text("Password")?);
         // Before version 0.2, Vault stored the password itself.
         if hash.is_empty() {
@@ -23,7 +24,7 @@ fn import(mount: &Mount) -> Result {
         let hash = String::from_utf8(hash).map_err(|_| user.malformed("PasswordHash"))?;
         let name = name.to_owned();
         if let Some(warning) =
-            mount.store_with(&path, &body, move |cx| import::user(cx, &name, &hash))?
+            mount.store_object(&path, &body, move |cx| import::user(cx, &name, &hash))?
         {
             source.note(&warning);
         }

@@ -71,7 +71,7 @@ fn static_role(mount: &Mount, name: &str, role: &Fields) -> Result {
         due_ms = stored.time_ms("expiration")?;
     }
     let user_id = role.text("id")?;
-    mount.store_with(&format!("static-roles/{name}"), &role.body(STATIC_ROLE)?, move |cx| {
+    mount.store_object(&format!("static-roles/{name}"), &role.body(STATIC_ROLE)?, move |cx| {
         import::static_role(cx, &user_id, key.as_ref(), due_ms)
     })
 }

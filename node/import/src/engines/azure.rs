@@ -47,7 +47,7 @@ fn role(mount: &Mount, name: &str, role: &Fields) -> Result {
     }
     let persistent = persists.then_some(managed);
     let path = format!("roles/{}", name.to_lowercase());
-    mount.store_with(&path, &body, move |cx| import::role(cx, persistent.as_ref()))
+    mount.store_object(&path, &body, move |cx| import::role(cx, persistent.as_ref()))
 }
 
 fn lease(mount: &Mount, lease: &Lease<'_>) -> Result<Bytes> {

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use conclave_database::import;
+use conclave_mount::Operation;
 use conclave_provider::Secret;
 use serde_json::{Map, Value, json};
 
@@ -14,7 +15,7 @@ use crate::providers::{
     LogEntry, OUTDATED, PendingPasswords, each_log_entry, required, static_password,
     with_root_settings,
 };
-use crate::{Fields, Kind, Mount, Result, Rule, View};
+use crate::{Error, Fields, Kind, Mount, Result, Rule, View};
 
 pub(super) const KIND: Kind = Kind::new(import).with_lease(lease);
 
@@ -60,16 +61,39 @@ fn connection(mount: &Mount, name: &str, config: &Fields, pending: String) -> Re
     body.insert("verify_connection".into(), false.into());
     let (path, body) = (format!("config/{name}"), body.into());
     let (plugin, version) = (config.text("plugin_name")?, config.text("plugin_version")?);
+    let stored_name = name.to_owned();
     if mount.store(move |cx| import::is_external(cx, &plugin, &version))? {
-        let name = name.to_owned();
-        let advice =
-            mount.store_with(&path, &body, move |cx| import::plugin_connection(cx, &name))?;
+        let advice = mount
+            .store_object(&path, &body, move |cx| import::plugin_connection(cx, &stored_name))?;
         advice.iter().for_each(|advice| mount.source.note(advice));
-    } else {
-        mount.write(&path, &body)?;
+        report_files(&mount.source, &config.get("connection_details")?);
+    } else if mount.request(Operation::Write, &path, &body).is_err()
+        && let Some(cause) = mount
+            .store_object(&path, &body, move |cx| import::built_in_connection(cx, &stored_name))?
+    {
+        let journal = &mount.namespace.target.journal;
+        let message = format!(
+            "stored with its password and leases, but unusable until a write corrects this: {cause}"
+        );
+        journal.record(&journal.path(), Error::Failed(message))?;
     }
     let (name, verifies) = (name.to_owned(), config.flag("verify_connection")?);
     mount.store(move |cx| import::finish_connection(cx, &name, verifies, &pending))
+}
+
+/// A plugin's sandbox hides the files that its settings name.
+fn report_files(source: &View, details: &Map<String, Value>) {
+    for (name, value) in details.iter().filter(|(name, _)| *name != "password") {
+        let text = value.as_str().unwrap_or_default();
+        let is_file = ["/", "./", "../"].iter().any(|start| text.starts_with(start))
+            || ["=/", "=%2F", "file://"].iter().any(|part| text.contains(part))
+            || [".crt", ".key", ".pem"].iter().any(|end| text.ends_with(end));
+        if is_file {
+            source.note(&format!(
+                "{name} names a file; copy it to every node, and add it to `plugin_readable_paths`"
+            ));
+        }
+    }
 }
 
 fn static_role(mount: &Mount, name: &str, role: &Fields, pending: String) -> Result {
@@ -87,7 +111,7 @@ fn static_role(mount: &Mount, name: &str, role: &Fields, pending: String) -> Res
         password.current = String::from_utf8_lossy(&private_key).into_owned();
     }
     let warnings =
-        mount.store_with(&path, &body, move |cx| import::static_role(cx, &name, &password))?;
+        mount.store_object(&path, &body, move |cx| import::static_role(cx, &name, &password))?;
     warnings.iter().for_each(|warning| mount.source.note(warning));
     Ok(())
 }
@@ -96,10 +120,10 @@ fn static_role(mount: &Mount, name: &str, role: &Fields, pending: String) -> Res
 fn role_body(role: &Fields, rules: &[Rule], statements: &[(&str, &[&str])]) -> Result<Value> {
     let mut body = role.body(rules)?;
     match role.get("credential_type")? {
-        0_u8 => {}
+        0_i64 => {}
         1 => body["credential_type"] = json!("rsa_private_key"),
         2 => body["credential_type"] = json!("client_certificate"),
-        _ => return Err(role.malformed("credential_type")),
+        _ => body["credential_type"] = json!("unknown"),
     }
     // Early versions misspelled the word.
     let stored = role.object(role.either(&["statments", "statements"]))?;

@@ -31,7 +31,7 @@ fn import(mount: &Mount) -> Result {
     source.each("impersonated-account/", |name, account| {
         let (path, project) = (format!("impersonated-account/{name}"), account.text("Project")?);
         let body = account.body(IMPERSONATED)?;
-        mount.store_with(&path, &body, move |cx| import::impersonated_account(cx, &project))
+        mount.store_object(&path, &body, move |cx| import::impersonated_account(cx, &project))
     })?;
     each_log_entry(source, |entry| {
         let path = match entry.data.text("StaticAccount")?.as_str() {
@@ -71,7 +71,7 @@ fn account(mount: &Mount, path: &str, account: &Fields) -> Result {
     let scopes: Vec<String> = key.get("Scopes")?;
     let body = json!({"secret_type": account.text("SecretType")?, "token_scopes": scopes});
     let warnings =
-        mount.store_with(path, &body, move |cx| import::account(cx, &resources, &file))?;
+        mount.store_object(path, &body, move |cx| import::account(cx, &resources, &file))?;
     warnings.iter().for_each(|warning| mount.source.note(warning));
     Ok(())
 }

@@ -31,7 +31,7 @@ fn import(mount: &Mount) -> Result {
         let account = role.object("static_account")?;
         let password = static_password(&account, pending.take(name))?;
         let (path, body) = (format!("static-role/{}", name.to_lowercase()), account.body(ACCOUNT)?);
-        mount.store_with(&path, &body, move |cx| import::static_role(cx, &password))
+        mount.store_object(&path, &body, move |cx| import::static_role(cx, &password))
     })?;
     source.each("library/", |name, set| {
         let mut accounts = BTreeMap::new();
@@ -40,7 +40,7 @@ fn import(mount: &Mount) -> Result {
             accounts.insert(name, account);
         }
         let (path, body) = (format!("library/{}", name.to_lowercase()), set.body(SET)?);
-        mount.store_with(&path, &body, move |cx| import::library_set(cx, &accounts))
+        mount.store_object(&path, &body, move |cx| import::library_set(cx, &accounts))
     })?;
     source.leave_out("password/", WITHOUT_SET);
     source.leave_out("checkout/", WITHOUT_SET);

@@ -22,8 +22,9 @@ fn import(mount: &Mount) -> Result {
 
     let mut roles = Vec::new();
     source.each("roles/", |name, role| {
-        mount.write(&format!("roles/{name}"), &role_body(source, role)?)?;
-        roles.push(name.to_owned());
+        if mount.write_row(&format!("roles/{name}"), &role_body(source, role)?)? {
+            roles.push(name.to_owned());
+        }
         Ok(())
     })?;
     source.one("config/zeroaddress", |config| {

@@ -14,7 +14,7 @@ fn import(mount: &Mount) -> Result {
         body["algorithm"] = (*algorithm.ok_or_else(|| key.malformed("algorithm"))?).into();
         body["skew"] = key.get::<u64>("skew")?.into();
         let name = name.to_owned();
-        mount.store_with("", &body, move |cx| import::key(cx, &name))
+        mount.store_object(&format!("keys/{name}"), &body, move |cx| import::key(cx, &name))
     })
 }
 

@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use conclave_mount::Operation;
 use conclave_transit::import::Key;
 use serde_json::json;
 
@@ -71,8 +72,8 @@ fn check(policy: &Fields) -> Result {
 /// Keeps an `encrypt` request from generating another key under the name of one that is missing.
 fn reserve(mount: &Mount, name: &str, error: Error) -> Error {
     let (Error::Manual(cause) | Error::Failed(cause)) = &error else { return error };
-    match mount.write(&format!("reserved-keys/{name}"), &json!({})) {
-        Ok(()) => Error::manual(format!(
+    match mount.request(Operation::Write, &format!("reserved-keys/{name}"), &json!({})) {
+        Ok(_) => Error::manual(format!(
             "not imported: {cause}. Its name is reserved; move its data to another key before the \
              cut-over"
         )),

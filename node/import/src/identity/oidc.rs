@@ -43,8 +43,17 @@ pub(super) fn import(namespace: &Namespace) -> Result {
         Ok(())
     })?;
     let exists = |directory| source.keys(directory).next().is_some();
+    let vault_address = namespace.target.vault.api_addr.clone();
+    let whose = if vault_address.is_some() { "Vault's" } else { "this node's" };
     if (exists(ROLES) && !has_issuer) || (exists(CLIENTS) && lacks_issuer) {
-        report(namespace, "oidc/config", DEFAULT_ISSUER)?;
+        let origin = vault_address.unwrap_or_else(|| namespace.kernel().operator.api_addr());
+        let message = format!(
+            "tokens without a configured issuer name {origin}, which is {whose} api_addr and does \
+             not follow later changes of it; if relying parties expect another address, run \
+             `conclave write identity/oidc/config issuer=ADDRESS`, and set issuer on each provider"
+        );
+        namespace.transact(move |_, tx, _| import::default_issuer(tx, &origin))?;
+        report(namespace, "oidc/config", &message)?;
     }
     Ok(())
 }
@@ -68,7 +77,7 @@ impl Oidc<'_> {
     }
 
     fn write(&self, kind: &str, name: &str, body: &Value) -> Result {
-        self.namespace.write(&format!("identity/oidc/{kind}/{name}"), body)
+        self.namespace.write_object(&format!("identity/oidc/{kind}/{name}"), body)
     }
 
     /// Returns whether the record has an issuer.
@@ -196,7 +205,5 @@ const CLIENT: &[Rule] = &[
     Rule::Ignored(&["name", "namespace_id"]),
 ];
 
-const DEFAULT_ISSUER: &str = "tokens without a configured issuer name the server's api_addr, which \
-    relying parties compare; keep Vault's api_addr, or set issuer here and on each provider";
 const TOO_MANY_RETIRED: &str = "only the 255 retired pairs that expire last are imported; tokens of \
     older pairs cannot be verified";

@@ -45,7 +45,7 @@ pub(crate) fn with_root_settings(config: &Fields, mut body: Value) -> Result<Val
     }
     for name in ["rotation_period", "rotation_window", "identity_token_ttl"] {
         // Depending on Vault's version, it is in seconds or in nanoseconds.
-        match config.get::<u64>(name)? {
+        match config.get::<i64>(name)? {
             0 => {}
             seconds @ ..NANOSECONDS => body[name] = json!(seconds),
             nanoseconds => body[name] = json!(nanoseconds / NANOSECONDS),
@@ -149,7 +149,7 @@ impl LogEntry {
 pub(crate) const OUTDATED: Error = Error::Discarded("outdated write-ahead log entries");
 
 /// In one second.
-const NANOSECONDS: u64 = 1_000_000_000;
+const NANOSECONDS: i64 = 1_000_000_000;
 
 #[cfg(test)]
 mod tests;

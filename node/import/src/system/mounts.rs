@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 
 use super::namespaces::Created;
 use crate::snapshot::decompress;
-use crate::{Error, Fields, Kind, Mount, Namespace, Result, Rule, View, auth, engines, plugins};
+use crate::{
+    Error, Fields, Kind, Mount, Namespace, Result, Rule, View, auth, engines, lifetimes, plugins,
+};
 
 /// An entry of a mount table.
 pub(crate) struct Entry {
@@ -112,7 +114,10 @@ pub(crate) fn create(
         let fields = || source.parse(entry.json.get().as_bytes());
         let create = || create_one(namespace, &source, entry, &fields()?, runs_plugins);
         match entry.kind.as_str() {
-            "system" | "identity" | "cubbyhole" => {}
+            "system" | "identity" | "cubbyhole" => {
+                let path = format!("{}{}", namespace.path, entry.path);
+                namespace.target.journal.object(path, || tune_built_in(namespace, entry))?;
+            }
             "agent_registry" => source.leave_out("", "Conclave has no agent registry"),
             "token" => {
                 source.object("", || tune_token_mount(namespace, &fields()?))?;
@@ -138,7 +143,8 @@ fn create_one(
     }
     let config = fields.object("config")?;
     let mut body = fields.body(ENTRY)?;
-    (body["type"], body["config"]) = (json!(entry.kind), config.body(&[LEASE_TTLS])?);
+    (body["type"], body["config"]) =
+        (json!(entry.kind), lifetimes::fit_mount(namespace, config.body(&[LEASE_TTLS])?));
     if entry.is_auth() && config.is_set("token_type") {
         let name = TOKEN_TYPES.get(config.get::<usize>("token_type")?);
         body["config"]["token_type"] = json!(name.ok_or_else(|| config.malformed("token_type"))?);
@@ -218,6 +224,16 @@ fn enable(
     Ok(plugins::KIND)
 }
 
+/// Applies or reports each setting of `sys/`, `identity/` or `cubbyhole/` that is not Vault's default.
+fn tune_built_in(namespace: &Namespace, entry: &Entry) -> Result {
+    let config = Fields::parse(entry.json.get().as_bytes(), None)?.object("config")?;
+    let defaults = [json!(0), json!(["Accept"]), json!(["Authorization"]), json!(["Location"])];
+    let settings = config.body(&[TUNING, &[LEASE_TTLS]].concat())?;
+    let settings = settings.as_object().into_iter().flatten();
+    let mut tuned = settings.filter(|(_, value)| !defaults.contains(value));
+    tuned.try_for_each(|(name, value)| tune_one(namespace, &entry.path, name, value))
+}
+
 fn tune_token_mount(namespace: &Namespace, fields: &Fields) -> Result {
     let accessor = (fields.text("accessor")?, BuiltIn::TOKEN.accessor.to_owned());
     namespace.accessors.borrow_mut().extend([accessor]);
@@ -226,7 +242,8 @@ fn tune_token_mount(namespace: &Namespace, fields: &Fields) -> Result {
     if !matches!(token_type, Some("default" | "default-service")) {
         namespace.source.note("the mount's token_type is not imported; set it in token roles");
     }
-    let ttls = config.body(&[LEASE_TTLS])?;
+    let ttls = lifetimes::fit_mount(namespace, config.body(&[LEASE_TTLS])?);
+    namespace.has_token_max_ttl.set(ttls["max_lease_ttl"].as_u64() > Some(0));
     if ttls != json!({}) {
         namespace.write(&format!("{}/tune", route(BuiltIn::TOKEN.path)), &ttls)?;
     }

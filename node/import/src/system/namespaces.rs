@@ -95,6 +95,7 @@ pub(crate) fn connect(
             identity: view_of("identity"),
             cubbyhole: view_of("cubbyhole"),
             cubbyhole_uuid: uuid_of("cubbyhole"),
+            has_token_max_ttl: false.into(),
             accessors: Default::default(),
             target: target.clone(),
         })

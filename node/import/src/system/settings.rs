@@ -28,8 +28,11 @@ pub(crate) fn import(root: &Namespace, rotation: Rotation) -> Result {
                 ["namespace_path", "mount_path", "path_suffix"].map(|name| quota.text(name));
             let [namespace, mount, suffix] = parts;
             let namespace = Some(namespace?).filter(|path| path != "root" && path != "root/");
+            if directory.contains("lease-count") && mount.as_ref().is_ok_and(String::is_empty) {
+                body["count_tokens"] = true.into();
+            }
             body["path"] = json!(namespace.unwrap_or_default() + &mount? + &suffix?);
-            root.write(&format!("sys/{directory}{name}"), &body)
+            root.write_object(&format!("sys/{directory}{name}"), &body)
         })?;
     }
     Ok(())

@@ -144,7 +144,7 @@ fn a_policy_that_is_refused_denies_its_paths() {
     let novel = r#"path "kv/closed" { capabilities = ["novelty"] }"#;
     vault.put("sys/policy/novel", json!({"Raw": novel}));
     let imported = vault.import();
-    assert_findings(&imported, &[("sys/policies/acl/novel", "denies all of its paths")]);
+    assert_findings(&imported, &[("sys/policies/acl/novel", "denies only the paths")]);
     let token = imported.write("auth/token/create", json!({"policies": ["all", "novel"]})).unwrap();
     let token = token["auth"]["client_token"].as_str().unwrap();
     assert!(imported.send(token, Operation::Read, "kv/open", Value::Null).is_ok());

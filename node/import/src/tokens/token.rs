@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::cubbyhole::Cubbyhole;
 use crate::grants::{Login, Mounts, Outcome};
-use crate::{Error, Fields, Mount, Namespace, Result, View};
+use crate::{Error, Fields, Mount, Namespace, Result, View, lifetimes};
 
 /// A token in the snapshot.
 pub(super) struct Stored<'a> {
@@ -44,6 +44,13 @@ pub(super) fn import(stored: &Stored<'_>, parent: Parent, mounts: &Mounts<'_>) -
         ancestors = 1;
     }
     stored.check_policies(&mut record)?;
+    if record.renewable {
+        // Vault stores the creation time in whole seconds, and before it computes the expiry.
+        let total_ms = record.expires_ms.saturating_sub(record.created_ms).saturating_sub(60_000);
+        let lifetime_ms = if record.period_ms > 0 { record.period_ms } else { total_ms };
+        let mount = mounts.find(namespace, &record.path).map(|mount| &*mount.record);
+        lifetimes::check(namespace, mount, "lifetime", lifetime_ms);
+    }
     if ancestors >= CHILDLESS_ANCESTORS {
         source.note(&format!(
             "imported, but it has {CHILDLESS_ANCESTORS} or more ancestors, and so can create only \

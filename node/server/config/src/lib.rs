@@ -29,6 +29,7 @@ mod section;
 mod settings;
 mod source;
 mod storage;
+mod telemetry;
 mod template;
 mod timing;
 mod vault;
@@ -49,6 +50,7 @@ pub use backup::{
     AzureAuth, AzureLocation, Bucket, BucketKey, Destination, GoogleLocation, S3Location, Schedule,
 };
 pub use conclave_audit::sinks::AuditConfig;
+pub use conclave_metrics::Telemetry;
 pub use conclave_system::{Address, ApiAddr, NodeName};
 pub use conclave_tls::{AutoTls, TlsFiles, TlsPolicy, TlsVersion};
 #[doc(hidden)]
@@ -98,6 +100,10 @@ pub struct NodeConfig {
     pub vault_compat: bool,
     /// Selects Vault's behavior where Conclave's own differs.
     pub emulate_vault: bool,
+    /// How long a planned change of leader waits for outside calls; `None` for the default.
+    pub hand_over_timeout: Option<std::time::Duration>,
+    /// The usage gauges and Vault's metrics.
+    pub telemetry: Telemetry,
     /// Where audit logs are written.
     pub audit: AuditConfig,
     /// Scheduled backups, which run while this node is the leader.
@@ -187,6 +193,7 @@ impl NodeConfig {
             auto_tls: auto.map(|it| auto_tls::with_own_names(it, &root, &api_addr)).transpose()?,
             seal,
             peer_unseal: read_peer_unseal(&mut root, &mut warnings)?,
+            hand_over_timeout: root.duration("hand_over_timeout")?,
             vault_compat: read_vault_compat(&mut root)?,
             emulate_vault: root.boolean("emulate_vault")?.unwrap_or(overrides.emulates_vault()),
             audit: audit::read(&mut root, &mut warnings)?,
@@ -213,6 +220,7 @@ impl NodeConfig {
             labels,
             local_reads: local_reads::read(&mut root, &mut warnings)?,
             memory_budget: root.integer("memory_budget", MEMORY_BUDGET_BYTES)?,
+            telemetry: telemetry::read(&mut root, &mut warnings)?,
             plugins: None,
             warnings: Vec::new(),
         };
@@ -221,7 +229,6 @@ impl NodeConfig {
         }
         let plugins = plugins::read(&mut root, &config)?;
         warn_about_variables(overrides, &config, &mut warnings);
-        read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;
         Ok(Self { plugins, warnings, ..config })
     }
@@ -235,6 +242,18 @@ impl Seal {
     pub fn load(paths: &[PathBuf]) -> Result<Self, ConfigError> {
         seal::read(&mut root_of_files(paths)?, &Overrides::from_environment(), &mut Vec::new())
     }
+}
+
+/// Loads the lease TTLs, lockouts and `api_addr` of Vault's configuration. An address that is a
+/// template is left out, because it depends on Vault's machine.
+///
+/// # Errors
+/// [`ConfigError`], which names the location and the key.
+pub fn load_vault_settings(paths: &[PathBuf]) -> Result<(Settings, Option<String>), ConfigError> {
+    let mut root = root_of_files(paths)?;
+    let settings = settings::read(&mut root, &Overrides::default(), &mut Vec::new())?;
+    let api_addr = root.string("api_addr")?.filter(|it| !it.is_empty() && !it.contains("{{"));
+    Ok((settings, api_addr))
 }
 
 fn root_of_files(paths: &[PathBuf]) -> Result<Section, ConfigError> {
@@ -290,12 +309,6 @@ fn read_acme(
     }
     section.finish(warnings)?;
     Ok(acme)
-}
-
-fn read_telemetry(root: &mut Section, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
-    let Some(mut section) = root.section("telemetry")? else { return Ok(()) };
-    vault::ignore(&mut section, vault::TELEMETRY, warnings);
-    section.finish(warnings)
 }
 
 fn read_peer_unseal(

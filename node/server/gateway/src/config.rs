@@ -55,7 +55,7 @@ pub struct JsonLimits {
     pub object_entries_max: usize,
     /// The most elements of one array: `max_json_array_element_count`.
     pub array_elements_max: usize,
-    /// The most keys and values over all levels, at most 20,100: `max_json_token`.
+    /// The most keys and values over all levels, at most 100,000: `max_json_token`.
     pub values_max: usize,
     /// The most strings over all levels, keys and values: OpenBao's `max_request_json_strings`.
     pub strings_max: usize,
@@ -95,8 +95,8 @@ impl Default for JsonLimits {
             string_bytes_max: 32 << 20,
             object_entries_max: 10_000,
             array_elements_max: 10_000,
-            values_max: JSON_VALUES_MAX,
-            strings_max: JSON_VALUES_MAX,
+            values_max: JSON_VALUES_DEFAULT,
+            strings_max: JSON_VALUES_DEFAULT,
             memory_bytes_max: (32 << 20) + (512 << 10),
         }
     }
@@ -161,9 +161,11 @@ pub(crate) const HEADERS_MAX: usize = 128;
 /// The maximum JSON nesting, which bounds the stack depth of later parsers.
 pub(crate) const JSON_DEPTH_MAX: usize = 64;
 
-/// The maximum number of keys and values in a JSON body. The audit log hashes each of them. It
-/// leaves room for a secret with Vault's maximum of 10,000 fields, and the request around it.
-pub(crate) const JSON_VALUES_MAX: usize = 20_100;
+/// The maximum number of keys and values in a JSON body. The audit log hashes each of them.
+pub(crate) const JSON_VALUES_MAX: usize = 100_000;
+
+/// Leaves room for a secret with Vault's default maximum of 10,000 fields, and the request around it.
+const JSON_VALUES_DEFAULT: usize = 20_100;
 
 /// The maximum length of a token.
 pub(crate) const TOKEN_BYTES_MAX: usize = 8 << 10;

@@ -43,7 +43,8 @@ pub struct SecretId {
 pub fn role(cx: &mut Context<'_>, name: &str, key: &[u8]) -> Result<(), EngineError> {
     let mut role = RoleRecord { key: key.to_vec(), ..RoleRecord::new(&cx.request.unique) };
     cx.request.parse::<Settings>()?.apply(&mut role, true)?;
-    role.store(cx.storage(), check_name(name)?, None)
+    crate::old_names::record(cx, &mut role.old_names)?;
+    role.store_imported(cx.storage(), check_name(name)?)
 }
 
 /// Stores a secret ID of an imported role. Returns false if it cannot log in, because its CIDR

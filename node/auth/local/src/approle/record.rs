@@ -51,6 +51,9 @@ pub(super) struct RoleRecord {
     /// The custom metadata of the aliases that logins create.
     #[prost(btree_map = "string, string", tag = "10")]
     pub(super) alias_metadata: BTreeMap<String, String>,
+    /// The deprecated field names that it was written with.
+    #[prost(string, repeated, tag = "11")]
+    pub(super) old_names: Vec<String>,
 }
 
 /// An entry of the role ID index. Tags are never reused.
@@ -129,6 +132,20 @@ impl RoleRecord {
             storage.put(&folded, index.encode_to_vec().into())?;
         }
         Ok(storage.put(&row(name), self.encode_to_vec().into())?)
+    }
+
+    /// Stores a new role whose ID may differ from another role's only in case, as it can in Vault.
+    pub(super) fn store_imported(
+        &self,
+        storage: &mut dyn Storage,
+        name: &str,
+    ) -> Result<(), EngineError> {
+        let (row, index) = (role_id_row(&self.role_id), RoleIdRecord { role: name.to_owned() });
+        if storage.contains(&row)? {
+            return Err(EngineError::invalid("role_id already in use"));
+        }
+        storage.put(&row, index.encode_to_vec().into())?;
+        self.store(storage, name, Some(&self.role_id))
     }
 
     /// Deletes the role. Its secret IDs become unusable, and the leader sweeps them later.
@@ -222,9 +239,10 @@ mod tests {
             secret_id_ttl_ms: 2,
             local_secret_ids: true,
             alias_metadata: BTreeMap::new(),
+            old_names: vec!["o".into()],
         };
         let expected = "0a0210031201721a0170220107280132016338014002\
-                        4801";
+                        48015a016f";
         assert_eq!(hex::encode(record.encode_to_vec()), expected);
         assert_eq!(hex::encode(RoleIdRecord { role: "r".into() }.encode_to_vec()), "0a0172");
         let hash = "454349e422f05297191ead13e21d3db520e5abef52055e4964b82fb213f593a1";

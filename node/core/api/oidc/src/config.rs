@@ -49,6 +49,11 @@ pub(crate) fn set_issuer(tx: &mut Transaction, issuer: &str) -> Result<(), Error
     rows::write(tx, &rows::oidc(&["config"]), &config)
 }
 
+pub(crate) fn set_default_issuer(tx: &mut Transaction, origin: &str) -> Result<(), Error> {
+    let config = ConfigRecord { default_issuer: origin.into(), ..load(tx)? };
+    rows::write(tx, &rows::oidc(&["config"]), &config)
+}
+
 /// The prefix of every `iss`, from the configured or default origin.
 pub(crate) fn base(
     kernel: &Kernel,

@@ -98,3 +98,8 @@ pub fn issuer(tx: &mut Transaction, provider: Option<&str>, issuer: &str) -> Res
         None => config::set_issuer(tx, issuer),
     }
 }
+
+/// Sets the address that tokens name where no issuer is configured.
+pub fn default_issuer(tx: &mut Transaction, origin: &str) -> Result<(), Error> {
+    config::set_default_issuer(tx, origin)
+}

@@ -6,6 +6,7 @@ pub mod letter_case;
 mod list_page;
 mod mount_rights;
 mod permit;
+pub(crate) mod preview;
 pub mod token_issuer;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use conclave_mount::Page;
 use conclave_policy::{AccessRequest, Acl, Capability, Decision, Denial, Factor, PageLimit, Usage};
 use serde_json::{Map, Value};
 
+use crate::closed_object::ClosedObject;
 use crate::acl_cache::{AclCache, ChildNamespace, TokenRights};
 use crate::canonical::CanonicalPath;
 use crate::namespaces::NamespaceRecord;
@@ -121,7 +123,7 @@ fn authorize(
     let capability = capability(request, target, &caller, tx)?;
     let requested = AccessRequest::new(location.path.as_str(), capability);
     let acl = deciding_acl(kernel, &requested, &caller.record, &rights, now_ms, tx)?;
-    let parameters = acl.reads_parameters().then(|| parameters(request)).transpose()?;
+    let parameters = acl.reads_parameters().then(|| parameters(request, target.ok())).transpose()?;
     let mut variant_for = |acl: &Acl| {
         letter_case::for_policy(acl, location.path.as_str(), target.ok(), capability, tx)
     };
@@ -342,7 +344,7 @@ fn capability(
     tx: &mut Transaction,
 ) -> Result<Capability, Error> {
     let exists = match (request.operation, target) {
-        (Operation::Write, Ok(target)) => exists(request, target, caller, tx)?,
+        (Operation::Write, Ok(target)) => exists(request, target, caller, tx)? || ClosedObject::find(target, tx)?.is_some(),
         _ => true,
     };
     Ok(Capability::of(request.operation, exists))
@@ -363,7 +365,7 @@ fn can_be_held(request: &Request, target: &Target) -> bool {
     ];
     request.kv_mount.is_empty()
         && !target.is_for_this_node()
-        && !matches!(target, Target::System { route, .. } 
+        && !matches!(target, Target::System { route, .. }
             if route.is_uncounted || TYPED.contains(&route.pattern))
 }
 
@@ -424,12 +426,13 @@ fn limit(request: &Request) -> PageLimit {
 }
 
 /// The body or query parameters, exactly as the handler receives them.
-fn parameters(request: &Request) -> Result<Map<String, Value>, Error> {
+fn parameters(request: &Request, target: Option<&Target>) -> Result<Map<String, Value>, Error> {
     let (body, query) = request.parameters();
     if !body.is_empty() {
         return serde_json::from_slice(&body).map_err(|error| Error::from_json(&error));
     }
-    Ok(query.into_iter().map(|(name, value)| (name, Value::String(value))).collect())
+    let lists = if target.is_some_and(Target::is_plugin) { request.query_lists() } else { Map::new() };
+    Ok(query.into_iter().map(|(name, value)| (name, Value::String(value))).chain(lists).collect())
 }
 
 /// Callers with access to this path also get the reason for each denial.

@@ -6,10 +6,11 @@ use conclave_mount::RouteTable;
 use super::retry::Interrupt;
 use super::{Execution, Pipeline, limits};
 use crate::call::Call;
+use crate::closed_object::{self, ClosedObject};
 use crate::endpoint::Context;
 use crate::engine_call::{self, FollowUp};
 use crate::routing::Target;
-use crate::{Error, Request, Response, control_group, errors};
+use crate::{Error, Operation, Request, Response, control_group, errors};
 
 /// Runs the handler, and applies the caller's list filter and warnings to its response.
 pub(super) async fn dispatch(
@@ -19,9 +20,21 @@ pub(super) async fn dispatch(
     tx: &mut Transaction,
 ) -> Result<(Result<Response, Error>, FollowUp), Interrupt> {
     let writes = target.writes_rows(call.request.operation) || run.audit.is_write();
+    if writes
+        && let Target::Mount { engine, mount, .. } = target
+        && !engine.is_storage_only()
+        && run.audit.local().is_none()
+    {
+        // This also stops a follower that got a GET for a mount that it had not loaded yet.
+        Box::pin(call.begin_outside_call(run.kernel, &mount.id)).await?;
+    }
     let mut follow_up = FollowUp { is_read: !writes, ..FollowUp::default() };
     let mut restarts = false;
-    let result = run_handler(run, call, target, tx, &mut follow_up, &mut restarts).await;
+    let result = if closed_object::may_exist(target) {
+        Box::pin(run_unless_closed(run, call, target, tx, &mut follow_up, &mut restarts)).await
+    } else {
+        run_handler(run, call, target, tx, &mut follow_up, &mut restarts).await
+    };
     if restarts {
         return Err(Interrupt::Retry);
     }
@@ -35,6 +48,42 @@ pub(super) async fn dispatch(
     }
     let result = result.and_then(|response| call.permit.filter(&call.location.path, response));
     Ok((result.map(|response| call.permit.add_warnings(response)), follow_up))
+}
+
+/// Like [`run_handler`]. A write that the handler accepts opens a [`ClosedObject`].
+async fn run_unless_closed(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    target: &Target,
+    tx: &mut Transaction,
+    follow_up: &mut FollowUp,
+    restarts: &mut bool,
+) -> Result<Response, Error> {
+    if call.permit.awaited().is_some() || call.permit.may_run().is_err() {
+        return run_handler(run, call, target, tx, follow_up, restarts).await;
+    }
+    let Some((row, closed)) = ClosedObject::find(target, tx)? else {
+        closed_object::check_mount(run.kernel, target, tx)?;
+        return run_handler(run, call, target, tx, follow_up, restarts).await;
+    };
+    let mut request = call.step(0, call.request.operation, call.location.path.as_str().to_owned());
+    request.id.clone_from(&call.request.id);
+    match request.operation {
+        Operation::Write => request.body = closed.merge(&call.request.body)?,
+        Operation::Delete => follow_up.skips_trash = true,
+        _ => {
+            let advice = closed.advice();
+            return Err(Error::invalid(format!("the import closed this object; {advice}")));
+        }
+    }
+    let restored = closed.restore_row(row.mount, tx)?;
+    let call = Call { request: &request, ..*call };
+    let result = run_handler(run, &call, target, tx, follow_up, restarts).await;
+    // A handler can commit its writes although it fails.
+    if let Some(row) = if result.is_ok() { Some(row) } else { restored } {
+        tx.delete(&row).map_err(errors::from_barrier)?;
+    }
+    result
 }
 
 async fn run_handler(

@@ -16,7 +16,6 @@ use crate::{Error, Settings, errors, expiration, ids, namespaces};
 
 const METADATA_KEYS_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 16 << 10;
-const POLICIES_MAX: usize = 256;
 const CIDRS_MAX: usize = 64;
 const LONG_TOKEN_BYTES: usize = 95;
 
@@ -279,7 +278,7 @@ fn check_batch(new: &NewToken, is_root: bool) -> Result<(), Error> {
     Err(Error::invalid(format!("batch tokens cannot {requested}; request a service token")))
 }
 
-pub(super) fn check_sizes(
+fn check_sizes(
     metadata: &BTreeMap<String, String>,
     policies: &[String],
     bound_cidrs: &[String],
@@ -291,12 +290,10 @@ pub(super) fn check_sizes(
              {METADATA_BYTES_MAX} bytes"
         )));
     }
-    if policies.len() > POLICIES_MAX || bound_cidrs.len() > CIDRS_MAX {
-        return Err(Error::invalid(format!(
-            "a token may have at most {POLICIES_MAX} policies and {CIDRS_MAX} bound CIDRs"
-        )));
+    if bound_cidrs.len() > CIDRS_MAX {
+        return Err(Error::invalid(format!("a token may have at most {CIDRS_MAX} bound CIDRs")));
     }
-    Ok(())
+    conclave_mount::check_policies_size(policies)
 }
 
 /// The expiry that an explicit maximum TTL imposes on a token created at `from_ms`, if any.

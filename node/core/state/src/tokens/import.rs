@@ -15,7 +15,7 @@ pub const ANCESTORS_MAX: usize = 1024;
 pub const CHILDLESS_ANCESTORS: usize = super::ANCESTORS_MAX;
 
 /// Stores a service token in the transaction's namespace. With the policy `response-wrapping`, it is
-/// an unused wrapping token.
+/// an unused wrapping token. The size limits of new tokens do not apply.
 ///
 /// **Its parent must be stored, must not be younger, and must have fewer than [`ANCESTORS_MAX`]
 /// ancestors.**
@@ -25,7 +25,6 @@ pub fn token(
     text: &str,
     record: &TokenRecord,
 ) -> Result<(), Error> {
-    create::check_sizes(&record.metadata, &record.policies, &record.bound_cidrs)?;
     Networks::parse(&record.bound_cidrs)?;
     let wraps = record.policies.iter().any(|policy| policy == WRAPPING_POLICY);
     if wraps && (record.policies.len(), record.uses_left) != (1, 1) {
@@ -47,6 +46,14 @@ pub fn token(
 /// Stores the HMAC key of the long `hvs.` form of tokens.
 pub fn envelope_key(tx: &mut Transaction, key: &[u8]) -> Result<(), Error> {
     cluster_secrets::put(tx, envelope::KEY, key)
+}
+
+/// The token inside Vault's long `hvs.` form; `None` for any other text.
+pub fn inner_token(
+    tx: &mut Transaction,
+    text: &str,
+) -> Result<Option<zeroize::Zeroizing<String>>, Error> {
+    envelope::verify(tx, text)
 }
 
 /// Stores the public key of wrapping tokens in JWT form: the P-521 point `04 ‖ x ‖ y`.

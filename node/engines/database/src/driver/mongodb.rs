@@ -271,9 +271,21 @@ fn parse_url(url: &str) -> Result<(Login, ConnectionString), EngineError> {
     let (username, password, rest) = split_login(rest);
     // The driver checks that a mechanism has the parts of a login that it needs.
     let stand_in = if rest.contains("MONGODB-X509") { "" } else { "user:password@" };
-    let parsed = ConnectionString::parse(format!("mongodb://{stand_in}{rest}"));
-    // The driver's message can quote the URL.
-    let parsed = parsed.map_err(|_| invalid_url("a host or an option is invalid"))?;
+    let parse = |rest: &str| ConnectionString::parse(format!("mongodb://{stand_in}{rest}"));
+    // The driver's message can quote the URL, so the option is found by leaving out each in turn.
+    let parsed = parse(rest).map_err(|_| {
+        let (hosts, options) = rest.split_once('?').unwrap_or((rest, ""));
+        let names = options.split('&').take(64).filter_map(|option| option.split_once('='));
+        let invalid = names.map(|(name, _)| name).find(|name| {
+            let others = options.split('&').filter(|it| it.split('=').next() != Some(*name));
+            let url = format!("{hosts}?{}", Vec::from_iter(others).join("&"));
+            parse(url.trim_end_matches('?')).is_ok()
+        });
+        match invalid {
+            Some(name) => invalid_url(&format!("the option {name:?} is unknown or invalid")),
+            None => invalid_url("a host or an option is invalid"),
+        }
+    })?;
     Ok((Login::from_url(username, password), parsed))
 }
 

@@ -8,6 +8,7 @@
 //! policy/, archive/              the key that encrypts the names
 //! ```
 
+mod limits;
 mod records;
 #[cfg(test)]
 mod tests;
@@ -30,7 +31,10 @@ fn import(mount: &Mount) -> Result {
     }
     mount.source.each_raw("", |name, data| {
         check_name(mount, name)?;
-        put(mount, Row::unversioned(name, data)?)
+        let row = Row::unversioned(name, data).map_err(Error::from);
+        row.and_then(|row| put(mount, row)).map_err(|error| limits::explain(error, data))?;
+        limits::check_writable(&mount.source, data);
+        Ok(())
     })
 }
 
@@ -109,27 +113,34 @@ impl Versioned<'_> {
             self.source.note("only the newest 2,000 versions are imported; archive the others");
         }
         let mut secret = self.start(self.metadata(&stored));
-        let mut lost = None;
+        let mut lost = Vec::new();
         for records::VersionEntry { number, state } in &stored.versions {
             let version = version(*number, state);
             if !state.is_destroyed {
                 let data = self.data([&stored.name, &name], *number);
-                match data.and_then(|data| secret.add(&version, &data, |row| put(self.mount, row)))
-                {
+                let add = |data: Vec<u8>| {
+                    let added = secret.add(&version, &data, |row| put(self.mount, row));
+                    added.map_err(|error| limits::explain(error, &data))?;
+                    if *number == stored.current_version {
+                        limits::check_writable(&self.source, &data);
+                    }
+                    Ok(())
+                };
+                match data.and_then(add) {
                     Ok(()) => continue,
-                    Err(Error::Failed(cause)) => lost = Some(cause),
+                    Err(Error::Failed(cause)) => lost.push((number.to_string(), cause)),
                     Err(error) => return Err(error),
                 }
             }
             secret.add_destroyed(&version);
         }
         put(self.mount, secret.into_row(&name))?;
-        lost.map_or(Ok(name), |cause| {
-            Err(Error::failed(format!(
-                "imported, but with at least one version marked as destroyed: {cause}; compare \
-                 its metadata with Vault's"
-            )))
-        })
+        let Some((_, cause)) = lost.first() else { return Ok(name) };
+        let numbers = Vec::from_iter(lost.iter().map(|(number, _)| number.as_str())).join(", ");
+        Err(Error::failed(format!(
+            "imported, but with version {numbers} of {} marked as destroyed: {cause}",
+            stored.current_version
+        )))
     }
 
     fn metadata(&self, stored: &records::Metadata) -> Metadata {

@@ -17,7 +17,7 @@ pub(super) fn import(mount: &Mount) -> Result<Owners> {
         if body["max_ttl"] == 0 {
             body["max_ttl"].take();
         }
-        mount.store_with("", &body, import::acme_config)
+        mount.store_object("config/acme", &body, import::acme_config)
     })?;
     source.each("acme/eab/", |id, binding| {
         source.report_as(&format!("eab/{id}"));

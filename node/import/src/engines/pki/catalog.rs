@@ -1,7 +1,6 @@
 //! Keys and issuers, and the single CA bundle of releases before 1.11.
 
 use conclave_kernel::ids;
-use conclave_mount::Operation;
 use conclave_pki::import;
 use conclave_x509::{Certificate, Hash, PrivateKey};
 use serde_json::{Value, json};
@@ -46,7 +45,7 @@ pub(super) fn import(mount: &Mount) -> Result {
         mount.store(import::finish_catalog)
     })?;
     for (path, update) in updates {
-        source.object(&path, || mount.request(Operation::Patch, &path, &update))?;
+        source.object(&path, || mount.patch(&path, &update))?;
     }
     Ok(())
 }
@@ -81,8 +80,9 @@ fn issuer(mount: &Mount, id: &str, record: &Fields) -> Result<Value> {
     let certificate = Certificate::from_pem(&record.text("certificate")?).map_err(failed)?;
     let (id, time_ms) = (id.to_owned(), revoked_ms(record)?);
     let time_ms = if record.flag("revoked")? { time_ms } else { 0 };
-    mount
-        .store_with("", &restrictions, move |cx| import::issuer(cx, &id, &certificate, time_ms))?;
+    mount.store_object_in(None, "", &restrictions, move |cx| {
+        import::issuer(cx, &id, &certificate, time_ms)
+    })?;
     Ok(update)
 }
 

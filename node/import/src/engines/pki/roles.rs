@@ -3,7 +3,7 @@
 use conclave_mount::parse_duration;
 use serde_json::{Value, json};
 
-use crate::{Error, Fields, Mount, Result, Rule};
+use crate::{Fields, Mount, Result, Rule};
 
 pub(super) fn import(mount: &Mount) -> Result {
     mount.source.each("role/", |name, role| {
@@ -14,15 +14,12 @@ pub(super) fn import(mount: &Mount) -> Result {
 }
 
 fn body(role: &Fields) -> Result<Value> {
-    if !matches!(role.text("not_after_bound")?.as_str(), "" | "permit") {
-        return Err(Error::manual(
-            "not imported, because Conclave does not support not_after_bound; create the role with \
-             max_ttl, which also limits not_after",
-        ));
-    }
     let mut body = role.body(ROLE)?;
-    body["ttl"] = seconds(role, ["ttl_duration", "ttl", "lease"])?.into();
-    body["max_ttl"] = seconds(role, ["max_ttl_duration", "max_ttl", "lease_max"])?.into();
+    // Vault does not limit `not_after`.
+    let bound = role.text("not_after_bound")?;
+    body["not_after_bound"] = json!(if bound.is_empty() { "permit" } else { &bound });
+    body["ttl"] = seconds(role, ["ttl_duration", "ttl", "lease"])?;
+    body["max_ttl"] = seconds(role, ["max_ttl_duration", "max_ttl", "lease_max"])?;
     for name in ["key_usage", "ou", "organization"] {
         body[name] = list(role, name)?.into();
     }
@@ -41,13 +38,13 @@ fn body(role: &Fields) -> Result<Value> {
 }
 
 /// A Go duration, or else one of the two strings that preceded it.
-fn seconds(role: &Fields, names: [&str; 3]) -> Result<u64> {
+fn seconds(role: &Fields, names: [&str; 3]) -> Result<Value> {
     let name = role.either(&names);
-    let ms = match name == names[0] {
-        true => role.duration_ms(name)?,
-        false => parse_duration(&role.text(name)?).ok_or_else(|| role.malformed(name))?,
-    };
-    Ok(ms.div_ceil(1000))
+    if name == names[0] {
+        return Ok(role.seconds(name)?.into());
+    }
+    let text = role.text(name)?;
+    Ok(parse_duration(&text).map_or(text.into(), |ms| ms.div_ceil(1000).into()))
 }
 
 /// The list `NAME_list`, unless the record still has the comma-separated `NAME`.

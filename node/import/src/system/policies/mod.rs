@@ -1,5 +1,6 @@
 //! ACL policies and password policies.
 
+mod refused_rules;
 mod repeated_keys;
 
 use std::collections::BTreeSet;
@@ -8,7 +9,7 @@ use conclave_hcl::Value as Hcl;
 use conclave_kernel::mounts::BuiltIn;
 use conclave_mount::{Operation, format_time};
 use conclave_policy::Policy;
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 
 use crate::{Error, Fields, Namespace, Result, Rule};
 
@@ -24,7 +25,7 @@ pub(crate) fn import(namespace: &Namespace) -> Result {
     source.each("password_policy/", |name, policy| {
         source.report_as(&format!("policies/password/{name}"));
         let body = policy.body(&[Rule::NonZero(&["policy", "entropy_source"])])?;
-        namespace.write(&format!("sys/policies/password/{name}"), &body)
+        namespace.write_object(&format!("sys/policies/password/{name}"), &body)
     })
 }
 
@@ -43,13 +44,10 @@ fn import_acl(namespace: &Namespace, path: &str, policy: &Fields) -> Result {
     }
     if let Err(error) = namespace.write(path, &body) {
         let Error::Failed(why) = error else { return Err(error) };
-        // Any rule can restrict what another policy grants, so leaving it out could widen access.
-        body["policy"] = denial_of(&text).into();
-        let outcome = match namespace.write(path, &body) {
-            Ok(()) => "it denies all of its paths until you write it again",
-            Err(_) => "it is missing, and so are its restrictions, until you write it again",
-        };
-        return Err(Error::failed(format!("{why}; {outcome}")));
+        let outcome = write_denials(namespace, path, body, &text)
+            .map_err(|_| Error::failed(format!("{why}; {MISSING}")))?;
+        let failure = Error::failed(format!("{why}; it denies {outcome} until you write it again"));
+        namespace.target.journal.record(&namespace.target.journal.path(), failure)?;
     }
     if has_control_group(&text) {
         namespace.source.note(CONTROL_GROUP);
@@ -58,6 +56,19 @@ fn import_acl(namespace: &Namespace, path: &str, policy: &Fields) -> Result {
         namespace.request(Operation::Patch, path, &json!({"cas_required": true, "cas": 1}))?;
     }
     Ok(())
+}
+
+/// Any rule can restrict what another one grants, so a refused rule becomes a denial. Returns what
+/// the policy denies.
+fn write_denials(namespace: &Namespace, path: &str, mut body: Value, text: &str) -> Result<String> {
+    if let Some((text, denied)) = refused_rules::deny(text).filter(|it| !it.1.is_empty()) {
+        body["policy"] = text.into();
+        if namespace.write(path, &body).is_ok() {
+            return Ok(format!("only the paths {denied:?}"));
+        }
+    }
+    body["policy"] = denial_of(text).into();
+    namespace.write(path, &body).map(|()| "all of its paths".into())
 }
 
 /// A template can name the accessor of `auth/token/`, which is fixed in Conclave.
@@ -120,6 +131,7 @@ fn paths_of(text: &str) -> BTreeSet<String> {
     paths
 }
 
+const MISSING: &str = "it is missing, and so are its restrictions, until you write it again";
 const REPEATED_KEYS: &str = "a rule repeats a key, so the policy is rewritten as JSON with the \
     meaning that it had in Vault; remove the repetition from your copy of the policy";
 const CONTROL_GROUP: &str = "Conclave enforces its control_group, which Vault ignores without an \

@@ -7,15 +7,14 @@ mod input;
 mod keys;
 mod output;
 
-use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, ensure};
-use conclave_import::{Cluster, Imported, Snapshot};
+use conclave_import::{Cluster, Imported, Origin, Snapshot, VaultSettings};
 use conclave_runtime::commands::{check_owner, key_output};
-use conclave_runtime::config::{NodeConfig, Overrides, Seal, StorageKind};
+use conclave_runtime::config::{NodeConfig, Overrides, Seal, StorageKind, load_vault_settings};
 use conclave_runtime::files::explain_read_only;
 use conclave_runtime::node::offline::OfflineNode;
 use conclave_runtime::system;
@@ -32,7 +31,7 @@ pub struct Arguments {
     /// The new node's configuration file or directory, as for `conclaved server`
     #[arg(long, value_name = "PATH", required = true)]
     config: Vec<PathBuf>,
-    /// Vault's configuration file or directory, for its `seal` block [default: --config]
+    /// Vault's configuration file or directory, for its `seal` block, TTLs and `api_addr`
     #[arg(long, value_name = "PATH")]
     vault_config: Vec<PathBuf>,
     /// Import into a temporary directory, and only print the report
@@ -46,7 +45,7 @@ pub struct Arguments {
     format: Format,
     #[command(flatten)]
     keys: KeyOptions,
-    /// The file from `vault operator raft snapshot save`
+    /// A Raft snapshot, a Consul export, or a stopped Vault's file or Raft storage directory
     snapshot: PathBuf,
 }
 
@@ -73,9 +72,6 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
         [] => config.seal.clone(),
         paths => Seal::load(paths)?,
     };
-    let path = arguments.snapshot.display();
-    let snapshot =
-        File::open(&arguments.snapshot).with_context(|| format!("cannot open {path}"))?;
     config.warnings.iter().chain(&conclave_memory::harden_process()).for_each(warn);
     if !config.initialize.is_empty() {
         warn("the `initialize` blocks do not run on an imported cluster");
@@ -97,7 +93,7 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let node = OfflineNode::new(config.clone(), crate::plugins())?;
     let (input, terminal) = Input::open()?;
     let plugin_directory = config.plugins.as_ref().map(|it| it.directory.clone());
-    let job = Job { arguments: &arguments, config: &config, snapshot, vault_seal, input, plan };
+    let job = Job { arguments: &arguments, config: &config, vault_seal, input, plan };
     let outcome = tokio::select! {
         biased;
         () = interrupted => Err(anyhow!("interrupted; nothing was imported")),
@@ -106,9 +102,9 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     drop(terminal);
     // A full disk is the cause of whatever error it has led to.
-    let (keys, imported) = node.close().await.and(outcome)?;
+    let (keys, origin, imported) = node.close().await.and(outcome)?;
     let keys = (!arguments.dry_run).then_some(&keys);
-    output::print(arguments.format, &imported.report, keys)
+    output::print(arguments.format, &origin, &imported.report, keys)
         .context("cannot print the result, so nothing was imported")?;
     if keys.is_some() {
         node.keep().context("the printed keys are void, and nothing was imported")?;
@@ -129,7 +125,6 @@ fn check_data_dir(path: &Path) -> anyhow::Result<()> {
 struct Job<'a> {
     arguments: &'a Arguments,
     config: &'a NodeConfig,
-    snapshot: File,
     vault_seal: Seal,
     input: Input,
     plan: KeyPlan,
@@ -140,12 +135,20 @@ impl Job<'_> {
         self,
         node: &OfflineNode,
         plugin_directory: Option<PathBuf>,
-    ) -> anyhow::Result<(Keys, Imported)> {
-        let Self { arguments, config, snapshot, vault_seal, mut input, plan } = self;
+    ) -> anyhow::Result<(Keys, Origin, Imported)> {
+        let Self { arguments, config, vault_seal, mut input, plan } = self;
+        let (mut vault, emulates_vault) = (VaultSettings::default(), config.emulate_vault);
+        if !arguments.vault_config.is_empty() {
+            let (settings, api_addr) = load_vault_settings(&arguments.vault_config)?;
+            (vault.settings, vault.api_addr) = (Some(settings), api_addr);
+        }
         let seals = vault_seal.open(crate::plugins().key_services, &system::ports())?;
         // The file has no name, so it disappears however the process ends.
         let scratch = tempfile::tempfile_in(node.data_dir()).context("cannot create a file")?;
-        let snapshot = blocking(move || Snapshot::read(snapshot, scratch)).await??;
+        let path = arguments.snapshot.clone();
+        let snapshot = blocking(move || Snapshot::open(&path, scratch)).await??;
+        let origin = snapshot.origin().clone();
+        origin.warning().into_iter().for_each(warn);
         let (shares, threshold) = plan.split(snapshot.key_shares())?;
         let (created, core) = node.initialize(shares, threshold).await?;
         let records = blocking(move || snapshot.unseal(seals, &mut input)).await??;
@@ -162,10 +165,11 @@ impl Job<'_> {
             cluster.requires_audit = !without_audit;
             cluster.is_dry_run = dry_run;
             cluster.plugin_directory = plugin_directory;
+            (cluster.vault, cluster.emulates_vault) = (vault, emulates_vault);
             conclave_import::import(records, cluster)
         });
         let imported = imported.await??;
-        Ok((plan.encrypt(created, threshold, &imported.namespace_shares)?, imported))
+        Ok((plan.encrypt(created, threshold, &imported.namespace_shares)?, origin, imported))
     }
 }
 

@@ -78,7 +78,7 @@ fn a_dry_run_and_a_rehearsal_predict_the_failures() {
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
     put(&vault, "wide", fields(9_999, 1));
     put(&vault, "wider", json!({"a": fields(6_000, 1), "b": fields(6_000, 1)}));
-    let policies = Vec::from_iter((0..257).map(|number| format!("p{number}")));
+    let policies = Vec::from_iter((0..2049).map(|number| format!("p{number}")));
     vault.post("sys/auth/approle", json!({"type": "approle"}));
     vault.post("auth/approle/role/many", json!({"token_policies": policies}));
     vault.post("identity/group", json!({"name": "many", "policies": policies}));

@@ -35,6 +35,12 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
     let user = vault.get("db/creds/app");
     vault.post("sys/mounts/queue", json!({"type": "rabbitmq"}));
     vault.post("queue/roles/app", json!({"tags": "management"}));
+    let borrower =
+        vault.post("auth/token/create", json!({"ttl": "1h"}))["auth"]["client_token"].take();
+    let token_id = |api: &Api| {
+        api.with_token(borrower.as_str().unwrap()).get("test/echo")["data"]["token"].take()
+    };
+    let known_id = token_id(vault);
     let paths = ["sys/plugins/pins", "sys/mounts/test", "sys/auth/test", "test/items/a/b"];
     let before = paths.map(|path| vault.get(path)["data"].take());
 
@@ -42,6 +48,7 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
     let api = &node.api;
     assert_eq!(findings, ["queue/"]);
     assert_eq!(paths.map(|path| api.retrying(&[503]).get(path)["data"].take()), before);
+    assert_eq!(token_id(api), known_id);
     let client = api.with_token(login["auth"]["client_token"].as_str().unwrap());
     assert_eq!(client.post("auth/token/renew-self", json!({}))["auth"]["lease_duration"], 7200);
     let again = api.with_token("").post("auth/test/login", json!({"user": "app"}));
@@ -135,12 +142,12 @@ impl Takeover {
             &serde_json::from_value::<Vec<String>>(result["unseal_keys_b64"].clone()).unwrap(),
         );
         node.wait_until_active();
-        node.api.post("sys/resume", Value::Null);
+        node.api.post("sys/resume", json!({"force": true}));
         let findings = result["report"]["findings"]
             .as_array()
             .unwrap()
             .iter()
-            .filter(|it| it["path"] != "auth/token/");
+            .filter(|it| it["path"] != "auth/token/" && it["path"] != "configuration");
         (node, findings.map(|it| it["path"].as_str().unwrap().to_owned()).collect())
     }
 }

@@ -3,13 +3,17 @@
 //! Each area fills Vault and registers its checks. `CONCLAVE_TEST_AREAS=keys,tokens` selects areas.
 
 mod applications;
+mod cut_over;
 mod identity;
 mod keys;
 mod providers;
 mod scenario;
 mod seal;
+mod storage;
 mod system;
 mod tokens;
+mod verify;
+mod way_back;
 
 use std::io::Write;
 use std::mem::take;
@@ -66,7 +70,8 @@ fn applications_keep_working_after_a_takeover() {
     node.unseal(&serde_json::from_value::<Vec<String>>(result["unseal_keys_b64"].clone()).unwrap());
     node.wait_until_active();
     areas.each(|area| area.check(|scenario| &mut scenario.while_paused, &node.api));
-    node.api.post("sys/resume", Value::Null);
+    // Some connections lead nowhere.
+    node.api.post("sys/resume", json!({"force": true}));
     areas.each(|area| area.check(|scenario| &mut scenario.after_resume, &node.api));
 
     node.stop().unwrap();
@@ -125,9 +130,14 @@ impl Areas {
 
     /// The differences between the report's findings and the expected ones.
     fn compare_findings(&self, report: &Value) -> Vec<String> {
-        let batch_tokens = ("auth/token/".to_owned(), "batch tokens".to_owned());
+        let common = [
+            ("auth/token/", "batch tokens"),
+            ("configuration", "emulate_vault"),
+            ("configuration", "--vault-config"),
+        ];
+        let common = common.map(|(path, message)| (path.to_owned(), message.to_owned()));
         let expected = self.0.iter().flat_map(|area| &area.scenario.findings);
-        let expected: Vec<_> = expected.chain([&batch_tokens]).collect();
+        let expected: Vec<_> = expected.chain(&common).collect();
         let findings = report["findings"].as_array().expect("a list");
         let is_match = |finding: &Value, (path, message): &(String, String)| {
             finding["path"] == *path && text(&finding["message"]).contains(message)

@@ -6,6 +6,7 @@
 
 mod approle;
 mod name;
+mod old_names;
 mod trash;
 mod userpass;
 

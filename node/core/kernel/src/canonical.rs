@@ -10,15 +10,18 @@ use crate::{Error, Operation};
 pub struct CanonicalPath(String);
 
 impl CanonicalPath {
-    /// Normalizes a path that was percent-decoded once. A LIST gains a trailing slash, a mount path
-    /// loses it, and case-insensitive names become lowercase so that they cannot bypass a policy.
+    /// Normalizes a path that was percent-decoded once. A LIST gains a trailing slash, and a mount or
+    /// namespace loses it. Case-insensitive names become lowercase so that they cannot bypass a policy.
     ///
     /// # Errors
     /// `InvalidRequest`, naming the violated rule.
     pub fn new(path: &str, operation: Operation) -> Result<Self, Error> {
         let list = operation.lists();
-        let inner =
-            if list || names_a_mount(path) { path.strip_suffix('/').unwrap_or(path) } else { path };
+        let inner = if list || names_a_mount_or_namespace(path) {
+            path.strip_suffix('/').unwrap_or(path)
+        } else {
+            path
+        };
         let inner = &*fold_path(inner);
         conclave_mount::path::check(inner)
             .map_err(|rule| Error::invalid(format!("the path is not canonical: {rule}")))?;
@@ -32,8 +35,9 @@ impl CanonicalPath {
     }
 }
 
-fn names_a_mount(path: &str) -> bool {
-    ["sys/mounts/", "sys/auth/", "sys/internal/ui/mounts/"]
+/// Their lists return them with a trailing slash.
+fn names_a_mount_or_namespace(path: &str) -> bool {
+    ["sys/mounts/", "sys/auth/", "sys/internal/ui/mounts/", "sys/namespaces/"]
         .iter()
         .any(|prefix| path.starts_with(prefix))
 }

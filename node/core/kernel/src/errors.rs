@@ -2,6 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 
+use conclave_barrier::ledger::LedgerError;
 use conclave_mount::Reason;
 use futures::FutureExt;
 
@@ -32,6 +33,22 @@ pub(crate) fn permission_denied_because(because: &dyn std::fmt::Display) -> Erro
 pub(crate) fn no_handler(path: &str) -> Error {
     let reason = Reason::MissingRoute;
     Error::new(reason.code(), format!("{reason} \"{path}\". route entry not found."))
+}
+
+/// [`no_handler`] with an explanation, if the path belongs to a feature that only Vault has.
+pub(crate) fn unsupported_feature(path: &str) -> Option<Error> {
+    const FEATURES: [(&str, &str); 7] = [
+        ("identity/mfa/method/duo", "Duo is not supported; use TOTP"),
+        ("identity/mfa/method/okta", "Okta is not supported; use TOTP"),
+        ("identity/mfa/method/pingid", "PingID is not supported; use TOTP"),
+        ("sys/mfa/method", "Step-up MFA is not supported; use identity/mfa/method/totp"),
+        ("sys/managed-keys", "Managed keys are not supported"),
+        ("sys/policies/egp", "Sentinel is not supported; use conditions in ACL policies"),
+        ("sys/policies/rgp", "Sentinel is not supported; use conditions in ACL policies"),
+    ];
+    let (_, advice) = FEATURES.iter().find(|(prefix, _)| path.starts_with(prefix))?;
+    let missing = no_handler(path);
+    Some(Error::new(missing.code, format!("{} {advice}.", missing.message)))
 }
 
 /// For a mount that is being upgraded. Clients compare the text.
@@ -70,10 +87,19 @@ pub fn after_commit(error: Error) -> Error {
     }
 }
 
-/// Keeps nodes and clients from repeating a request that a plugin has already run.
-pub(crate) fn after_plugin(computed: &conclave_mount::Computed, error: Error) -> Error {
-    // An exceeded lease quota keeps its status. The credential has been revoked.
-    if error.code != ErrorCode::Busy && computed.has_acted() { after_commit(error) } else { error }
+/// Keeps nodes and clients from repeating a request whose outside call has started.
+pub(crate) fn after_call(computed: &conclave_mount::Computed, error: Error) -> Error {
+    match error.code {
+        // An exceeded quota keeps its status. Any credential has been revoked.
+        code if code == ErrorCode::Busy || !computed.has_acted() => error,
+        // The external system's failure stays visible.
+        ErrorCode::Unavailable | ErrorCode::DeadlineExceeded
+            if error.message != from_ledger(LedgerError::Unavailable).message =>
+        {
+            Error { code: ErrorCode::OutcomeUnknown, ..error }
+        }
+        _ => after_commit(error),
+    }
 }
 
 /// Turns a panic in `work` into an internal error. The caller must discard the transaction that

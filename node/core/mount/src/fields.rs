@@ -103,8 +103,18 @@ pub fn query_integer(request: &Request, name: &str) -> Result<Option<u64>, Engin
     let Some(text) = request.query.get(name) else { return Ok(None) };
     match text.parse() {
         Ok(number) => Ok(Some(number)),
+        Err(_) if is_negative(text) => {
+            Err(EngineError::invalid(format!("'{name}' must be a whole number: {NEGATIVE}")))
+        }
         Err(_) => Err(EngineError::invalid(format!("'{name}' must be a whole number"))),
     }
+}
+
+/// Whether a number or duration, or one in a list, has a minus sign.
+fn is_negative(text: &str) -> bool {
+    let mut magnitudes =
+        text.split(['[', ']', ',', '"']).filter_map(|entry| entry.trim().strip_prefix('-'));
+    magnitudes.any(|magnitude| parse_duration(magnitude).is_some())
 }
 
 /// Parses a decimal integer. An empty string is 0.
@@ -348,6 +358,9 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ObjectVisitor<T> {
 fn invalid<E: Error>(expected: &dyn Expected) -> E {
     E::invalid_value(Unexpected::Other("another value"), expected)
 }
+
+/// Vault's phrase, which clients match.
+const NEGATIVE: &str = "cannot provide negative value";
 
 // The expected types, as errors name them.
 pub(crate) const INTEGER: &str = "a whole number";

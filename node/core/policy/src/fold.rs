@@ -43,10 +43,11 @@ pub(crate) fn sigma_variant(prefix: &str) -> Option<String> {
 }
 
 /// Prefixes of case-insensitive names. Their handlers rely on the folding.
-const FOLDED_BELOW: [&str; 5] = [
+const FOLDED_BELOW: [&str; 6] = [
     "sys/policy/",
     "sys/policies/acl/",
     "sys/config/auditing/request-headers/",
+    "sys/config/ui/headers/",
     "identity/entity/name/",
     "identity/group/name/",
 ];

@@ -33,6 +33,7 @@ pub(crate) fn time(text: &str, field: &str) -> Result<u64> {
 }
 
 pub(crate) fn seconds(text: &str, field: &str) -> Result<u64> {
+    ensure!(!text.starts_with('-'), "invalid value for '{field}': cannot provide negative value");
     let ms =
         parse_duration(text).ok_or_else(|| invalid!("{field} must be a duration such as 72h"))?;
     Ok(ms.div_ceil(1000))
@@ -49,8 +50,8 @@ pub(crate) fn is_set(flag: Option<Boolean>) -> bool {
 
 pub(crate) fn networks(texts: &[String], field: &str) -> Result<Vec<IpNet>> {
     let network = |text: &String| text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    let parsed: Option<_> = texts.iter().map(|text| network(text).ok()).collect();
-    parsed.ok_or_else(|| invalid!("{field} must hold IP addresses or CIDR blocks"))
+    let bad = |text| invalid!("{field} must hold IP addresses or CIDR blocks, not \"{text:.64}\"");
+    texts.iter().map(|text| network(text).map_err(|_| bad(text))).collect()
 }
 
 pub(crate) fn check_url(text: &str, field: &str) -> Result<()> {
@@ -61,6 +62,11 @@ pub(crate) fn check_url(text: &str, field: &str) -> Result<()> {
 
 /// Stricter than [`check_url`], which URLs that are already stored must keep passing.
 pub(crate) fn check_new_url(text: &str, field: &str) -> Result<()> {
+    // Active Directory's `ldap:///CN=…` means the client's own domain controller.
+    let lacks_host = text.split_once("://").is_some_and(|(scheme, rest)| {
+        rest.starts_with('/') && !scheme.eq_ignore_ascii_case("ldap")
+    });
+    ensure!(!lacks_host, "invalid URL found in {field}: it has no host");
     let is_plain = text.contains("://") && !text.contains(char::is_control);
     let url = syntax::uri(text).filter(|_| is_plain);
     check_url(&url.ok_or_else(|| invalid!("invalid URL found in {field}"))?, field)

@@ -255,8 +255,14 @@ impl Role {
     /// The allowed and the excluded networks.
     pub(crate) fn networks(&self) -> Result<(Networks, Networks), EngineError> {
         let parse = |field: &str, list: &str| {
-            let networks = Networks::parse(&entries(list).map(str::to_owned).collect::<Vec<_>>());
-            networks.map_err(|_| EngineError::invalid(format!("'{field}' must list CIDR blocks")))
+            let blocks: Vec<_> = entries(list).map(str::to_owned).collect();
+            Networks::parse(&blocks).map_err(|_| {
+                let bad = blocks.chunks(1).find(|block| Networks::parse(block).is_err());
+                let bad = bad.unwrap_or_default().concat();
+                EngineError::invalid(format!(
+                    "'{field}' must list CIDR blocks; invalid CIDR address: {bad:.64}"
+                ))
+            })
         };
         Ok((
             parse("cidr_list", &self.cidr_list)?,

@@ -123,7 +123,8 @@ impl MetadataFields {
         let available = [self.default, self.optional].concat();
         require!(
             selection.iter().all(|field| available.contains(&field.as_str())),
-            "'{setting}' contains an unavailable field, please select from '{}'",
+            "invalid '{setting}': \"{:.200}\" contains an unavailable field, please select from '{}'",
+            selection.0.join(","),
             available.join(", ")
         );
         Ok(())

@@ -240,6 +240,11 @@ pub trait Service: Send + Sync + 'static {
     /// The length of the prefix of `path` that names namespaces below the namespace `named`.
     fn namespace_bytes(&self, named: &str, path: &str) -> usize;
 
+    /// Whether an external plugin serves a path of a namespace.
+    fn is_plugin_path(&self, _namespace: &str, _path: &str) -> bool {
+        false
+    }
+
     /// The node's status, which is available in every state and needs no token.
     fn status(&self) -> NodeStatus;
 
@@ -355,6 +360,11 @@ pub trait Service: Send + Sync + 'static {
     /// The web console's response to a GET of this path, if the node serves the console.
     fn page(&self, _path: &str, _: &http::HeaderMap) -> Option<http::Response<&'static str>> {
         None
+    }
+
+    /// Headers that replace those of a [page](Self::page), as names and values. Must not block.
+    fn page_headers(&self) -> Vec<(String, String)> {
+        Vec::new()
     }
 
     /// Whether CORS allows this origin; `None` if CORS is not configured. Must not block.

@@ -65,3 +65,18 @@ fn uninitialized_node(cluster: &Cluster) -> Node {
     node.wait_until_listening();
     node
 }
+
+#[test]
+fn configured_headers_are_sent_with_the_pages() {
+    use std::io::Write;
+
+    let cluster = Cluster::start_in(&[], 1, &["--plain-http"], "");
+    let api = cluster.api();
+    api.post("sys/config/ui/headers/Referrer-Policy", json!({"values": ["origin", "same-origin"]}));
+    let mut stream =
+        std::net::TcpStream::connect(api.address.trim_start_matches("http://")).unwrap();
+    stream.write_all(b"GET /ui/ HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
+    let page = std::io::read_to_string(stream).unwrap().to_lowercase();
+    let values = page.lines().filter_map(|line| line.strip_prefix("referrer-policy: "));
+    assert_eq!(Vec::from_iter(values), ["origin", "same-origin"], "{page}");
+}

@@ -39,7 +39,7 @@ pub(super) struct Options {
     login_cidrs: Vec<String>,
     token_cidrs: Vec<String>,
     uses: Option<u64>,
-    ttl_ms: Option<u64>,
+    pub(super) ttl_ms: Option<u64>,
 }
 
 impl Options {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::derive::derive_id;
 use super::issued::check_secret_id;
 use super::record::RoleRecord;
-use super::roles::check_name;
+use super::roles::{check_name, ttl_warning};
 use super::secret_id::{SECRET_IDS, SecretIdRecord, accessor_of};
 use super::secret_id_options::{Options, OptionsBody};
 
@@ -55,6 +55,7 @@ fn add(mut cx: Context<'_>, secret_id: &str, options: Options) -> Result<Respons
     if !role.binds_secret_id {
         return Err(EngineError::invalid("bind_secret_id is not set on the role"));
     }
+    let ttl_ms = options.ttl_ms.unwrap_or(role.secret_id_ttl_ms);
     let record = options.into_record(&role, request, storage.epoch())?;
     let stored = accessor_of(storage, &role, secret_id)?;
     if let Some(old) = SecretIdRecord::load_any(storage, &role.storage_id, &stored)? {
@@ -65,12 +66,13 @@ fn add(mut cx: Context<'_>, secret_id: &str, options: Options) -> Result<Respons
     }
     let accessor = role.derive_accessor(secret_id);
     record.store(storage, &role, &accessor)?;
-    Response::json(&NewView {
+    let response = Response::json(&NewView {
         secret_id,
         secret_id_accessor: &accessor,
         secret_id_num_uses: record.uses_left,
         secret_id_ttl: record.ttl_ms() / 1000,
-    })
+    })?;
+    Ok(Response { warnings: Vec::from_iter(ttl_warning(&cx, ttl_ms)), ..response })
 }
 
 #[derive(Serialize)]

@@ -8,8 +8,9 @@ use serde_json::{Map, Value, json};
 
 use super::on_role;
 use super::record::RoleRecord;
-use super::roles::check_name;
+use super::roles::{check_name, ttl_warning};
 use super::settings::{RoleView, Settings};
+use crate::old_names;
 
 /// Each entry has a path, its help, the role's field and perhaps a deprecated alias of that field.
 macro_rules! settings {
@@ -25,10 +26,10 @@ macro_rules! settings {
                 async fn on_get(cx: Context<'_>) -> Result<Response, EngineError> {
                     read(cx, FIELDS)
                 }
-                async fn on_post(cx: Context<'_>) -> Result<(), EngineError> {
+                async fn on_post(cx: Context<'_>) -> Result<Response, EngineError> {
                     write(cx, FIELDS)
                 }
-                async fn on_delete(cx: Context<'_>) -> Result<(), EngineError> {
+                async fn on_delete(cx: Context<'_>) -> Result<Response, EngineError> {
                     reset(cx, FIELDS[0])
                 }
                 let path = concat!("role/:role/", $path);
@@ -103,13 +104,13 @@ pub(super) async fn read_local(cx: Context<'_>) -> Result<Response, EngineError>
 fn read(mut cx: Context<'_>, fields: &[&str]) -> Result<Response, EngineError> {
     let name = check_name(cx.param("role"))?;
     let role = RoleRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
-    let mut view = json!(RoleView::new(&role));
+    let mut view = old_names::select(&cx, &RoleView::new(&role), &role.old_names);
     view["bound_cidr_list"] = json!(role.login_cidrs);
     let shown = fields.iter().filter_map(|&field| Some((field.into(), view.get(field)?.clone())));
     Response::json(&Map::from_iter(shown))
 }
 
-fn write(cx: Context<'_>, fields: &[&str]) -> Result<(), EngineError> {
+fn write(cx: Context<'_>, fields: &[&str]) -> Result<Response, EngineError> {
     let Object(body): Object<Map<String, Value>> = cx.request.parse()?;
     match fields.iter().find_map(|&field| body.get_key_value(field)) {
         Some((field, value)) => update(cx, field, value),
@@ -118,22 +119,25 @@ fn write(cx: Context<'_>, fields: &[&str]) -> Result<(), EngineError> {
 }
 
 /// Restores the value that a new role has, if the role exists.
-fn reset(mut cx: Context<'_>, field: &str) -> Result<(), EngineError> {
+fn reset(mut cx: Context<'_>, field: &str) -> Result<Response, EngineError> {
     let name = check_name(cx.param("role"))?;
     if RoleRecord::load(cx.storage(), name)?.is_none() {
-        return Ok(());
+        return Ok(Response::empty());
     }
     let defaults = json!(RoleView::new(&RoleRecord::new(&cx.request.unique)));
     update(cx, field, &defaults[field])
 }
 
 /// Updates the role as if the request had only this field.
-fn update(mut cx: Context<'_>, field: &str, value: &Value) -> Result<(), EngineError> {
+fn update(mut cx: Context<'_>, field: &str, value: &Value) -> Result<Response, EngineError> {
     let name = check_name(cx.param("role"))?;
     let mut request = Request::internal("", cx.request.now_ms, cx.request.mount.clone());
     request.body = json!({ field: value }).to_string().into();
     let settings: Settings = request.parse()?;
     let mut role = RoleRecord::load_existing(cx.storage(), name)?;
     settings.apply(&mut role, false)?;
-    role.store(cx.storage(), name, Some(&role.role_id))
+    old_names::record(&mut cx, &mut role.old_names)?;
+    role.store(cx.storage(), name, Some(&role.role_id))?;
+    let warning = ttl_warning(&cx, role.secret_id_ttl_ms).filter(|_| field == "secret_id_ttl");
+    Ok(Response { warnings: Vec::from_iter(warning), ..Response::empty() })
 }

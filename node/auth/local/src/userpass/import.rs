@@ -16,6 +16,7 @@ pub fn user(cx: &mut Context<'_>, name: &str, hash: &str) -> Result<Option<Strin
     let password_hash = hash::check(hash, &hash::TAKEOVER_COSTS)?;
     let mut record = UserRecord { password_hash, ..UserRecord::default() };
     cx.request.parse::<UserBody>()?.apply(&mut record)?;
+    crate::old_names::record(cx, &mut record.old_names)?;
     record.store(cx.storage(), &name::check(name)?)?;
     let cost = hash::cost_of(hash);
     Ok((cost > *hash::COSTS.end()).then(|| {

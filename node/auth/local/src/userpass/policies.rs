@@ -17,6 +17,7 @@ pub(super) async fn write(mut cx: Context<'_>, body: PoliciesBody) -> Result<(),
         .or(body.policies)
         .ok_or_else(|| EngineError::invalid("'token_policies' is required"))?;
     record.token.set_policies_as_written(policies)?;
+    crate::old_names::record(&mut cx, &mut record.old_names)?;
     record.store(cx.storage(), &name)
 }
 

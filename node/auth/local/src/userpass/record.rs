@@ -103,6 +103,9 @@ pub(super) struct UserRecord {
     /// The custom metadata of the alias that a login creates.
     #[prost(btree_map = "string, string", tag = "3")]
     pub(super) alias_metadata: BTreeMap<String, String>,
+    /// The deprecated field names that it was written with.
+    #[prost(string, repeated, tag = "4")]
+    pub(super) old_names: Vec<String>,
 }
 
 impl UserRecord {
@@ -158,6 +161,8 @@ mod tests {
     #[test]
     fn golden_layout() {
         let token = TokenFields { ttl_ms: 3, ..TokenFields::default() };
+        let named = UserRecord { old_names: vec!["o".into()], ..UserRecord::default() };
+        assert_eq!(hex::encode(named.encode_to_vec()), "120022016f");
         let record = UserRecord { password_hash: "h".into(), token, ..UserRecord::default() };
         assert_eq!(record.encode_to_vec(), [0x0a, 1, b'h', 0x12, 2, 0x10, 3]);
         let cost = CostRecord { highest: 12, is_needed: true, after: "a".into(), seen: 11 };

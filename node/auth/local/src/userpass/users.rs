@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::name;
 use super::password::PasswordBody;
 use super::record::{USERS, UserRecord};
+use crate::old_names;
 
 pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
     cx.list(USERS)
@@ -21,7 +22,7 @@ pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
 pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let name = name::check(cx.param("user"))?;
     let record = UserRecord::load(cx.storage(), &name)?.ok_or_else(EngineError::not_found)?;
-    Response::json(&UserView::new(&record))
+    Response::json(&old_names::select(&cx, &UserView::new(&record), &record.old_names))
 }
 
 /// Creates a user, which requires a password, or updates the given fields.
@@ -36,6 +37,7 @@ pub(super) async fn write(mut cx: Context<'_>, body: UserBody) -> Result<(), Eng
         None if is_new => return Err(EngineError::invalid("missing password")),
         None => {}
     }
+    old_names::record(&mut cx, &mut record.old_names)?;
     record.store(cx.storage(), &name)
 }
 

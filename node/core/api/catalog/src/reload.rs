@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::deregister::find_mounts;
 use crate::{binding, built_in, store, target};
 
 /// A registered version, with its plugin's type and name.
@@ -45,14 +46,21 @@ async fn by_name(
     name: &str,
     scope: &Scope,
 ) -> Result<Response, Error> {
-    let (mut selected, mut is_built_in) = (Vec::new(), false);
+    let (mut selected, mut known) = (Vec::new(), Vec::new());
     for &kind in only.as_ref().map_or(PluginType::ALL, std::slice::from_ref) {
         let programs = catalog::load(cx.tx, kind, name)?.programs.into_iter();
+        if programs.len() > 0 || built_in::contains(cx.kernel, kind, name) {
+            known.push(kind);
+        }
         selected.extend(programs.map(|program| (kind, name.to_owned(), program)));
-        is_built_in |= built_in::contains(cx.kernel, kind, name);
     }
     let mut response = reload(cx, &selected, scope).await?;
-    if selected.is_empty() && !is_built_in {
+    let users = find_mounts(cx.kernel, |_, mount| {
+        // Only the database engine knows which plugins its connections use.
+        (known.contains(&PluginType::Database) && mount.kind == "database")
+            || (known.contains(&binding::kind(mount)) && mount.type_name() == name)
+    });
+    if users.await?.is_empty() {
         response.warnings.push(Notice::NothingReloaded.to_string());
     }
     Ok(response)
@@ -65,8 +73,10 @@ fn of_mount(cx: &mut Context<'_>, path: &str) -> Result<Option<Selected>, Error>
     let (namespace, own) = cx.call.location.follow(&namespaces, &path);
     let own = own.strip_prefix("sys/").filter(|rest| rest.starts_with(AUTH_PREFIX)).unwrap_or(own);
     let table = kernel.in_namespace(cx.tx, namespace.id()?, |tx| kernel.mounts.at(tx))?;
-    let Some(mount) = table.listed().find(|mount| mount.path == own) else {
-        return Err(Error::invalid(format!("'mounts' has {path:?}, where nothing is mounted")));
+    let Some(mount) = table.listed().find(|mount| own.starts_with(&mount.path)) else {
+        return Err(Error::invalid(format!(
+            "cannot fetch mount entry on {path:?}; nothing is mounted there"
+        )));
     };
     let Some((name, version)) = mount.plugin() else { return Ok(None) };
     let program = binding::program(cx.tx, mount)?.ok_or_else(|| not_registered(name, version))?;

@@ -66,6 +66,7 @@ fn put(
     {
         set_alias(cx.tx, &group, "", cx.call.now_ms)?;
     }
+    let mut warnings = Vec::new();
     match alias.owner_id.is_empty() {
         true => {
             alias.owner_id = make_id(&cx.kernel.ports);
@@ -84,6 +85,11 @@ fn put(
                 && let Some(replaced) = GROUP_ALIASES.load(cx.tx, &group.alias_id)?
             {
                 GROUP_ALIASES.remove(cx.tx, &replaced)?;
+                warnings.push(format!(
+                    "the alias {:?} on {} was deleted, because a group has only one; to keep both, \
+                     make two external groups members of an internal group",
+                    replaced.name, replaced.accessor
+                ));
             }
             set_alias(cx.tx, &group, &alias.id, cx.call.now_ms)?;
         }
@@ -93,7 +99,7 @@ fn put(
         None => GROUP_ALIASES.add(cx.tx, &alias)?,
     }
     changed::group_alias(cx, &alias)?;
-    views::written_alias(&alias)
+    Ok(Response { warnings, ..views::written_alias(&alias)? })
 }
 
 /// Sets a group's alias and starts an empty member list.

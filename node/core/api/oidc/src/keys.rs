@@ -193,7 +193,9 @@ impl Body {
             let algorithm = ALGORITHMS.into_iter().find(|algorithm| algorithm.name() == name);
             let algorithm = algorithm.ok_or_else(|| {
                 let known = ALGORITHMS.map(Algorithm::name).join(", ");
-                Error::invalid(format!("unknown signing algorithm; choose one of {known}"))
+                Error::invalid(format!(
+                    "unknown signing algorithm \"{name:.64}\"; choose one of {known}"
+                ))
             })?;
             key.set_algorithm(algorithm);
         }

@@ -50,6 +50,9 @@ pub struct AutopilotConfig {
     /// How long a learner must be healthy before it is promoted.
     #[prost(uint64, tag = "6")]
     pub stabilization_ms: u64,
+    /// It has no effect, and is stored only for clients that read it back.
+    #[prost(bool, tag = "7")]
+    pub disable_upgrade_migration: bool,
 }
 
 async fn state(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -65,12 +68,13 @@ fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
         "max_trailing_logs": config.max_trailing_logs,
         "min_quorum": config.min_quorum,
         "server_stabilization_time": format_duration(config.stabilization_ms),
-        "disable_upgrade_migration": false,
+        "disable_upgrade_migration": config.disable_upgrade_migration,
     }))
 }
 
 fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let config = body.apply_to(&autopilot_config(cx.tx)?);
+    let mut config = body.apply_to(&autopilot_config(cx.tx)?);
+    config.disable_upgrade_migration &= cx.kernel.operator.feature_level() >= MIGRATION_FLAG_LEVEL;
     validate(&config)?;
     rows::write(cx.tx, &rows::autopilot(), &config)?;
     let warning = (body.disable_upgrade_migration == Some(Boolean(true)))
@@ -144,6 +148,9 @@ impl Body {
             max_trailing_logs: limit(count(self.max_trailing_logs), old.max_trailing_logs),
             min_quorum: limit(count(self.min_quorum), old.min_quorum),
             stabilization_ms: ms(self.server_stabilization_time).unwrap_or(old.stabilization_ms),
+            disable_upgrade_migration: self
+                .disable_upgrade_migration
+                .map_or(old.disable_upgrade_migration, |flag| flag.0),
         }
     }
 }
@@ -151,6 +158,7 @@ impl Body {
 const CONFIGURATION: &str = "sys/storage/raft/autopilot/configuration";
 /// Several health checks must fail before a member counts as dead.
 const DEAD_MS_MIN: u64 = 5000;
+const MIGRATION_FLAG_LEVEL: u32 = 6;
 
 #[cfg(test)]
 mod tests {
@@ -165,7 +173,8 @@ mod tests {
             max_trailing_logs: 4,
             min_quorum: 5,
             stabilization_ms: 6,
+            disable_upgrade_migration: true,
         };
-        assert_eq!(hex::encode(config.encode_to_vec()), "080110021803200428053006");
+        assert_eq!(hex::encode(config.encode_to_vec()), "0801100218032004280530063801");
     }
 }

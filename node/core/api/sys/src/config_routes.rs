@@ -3,10 +3,10 @@
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 
-use crate::{cors, ha_status, tools, user_interface, version_history};
+use crate::{cors, ha_status, tools, ui_headers, user_interface, version_history};
 
 pub(crate) fn routes() -> Vec<Endpoint> {
-    vec![
+    let mut routes = vec![
         get("sys/config/cors", "Read the CORS configuration.", cors::read).does(SHOWS).sudo(),
         post("sys/config/cors", "Enable and configure CORS.", cors::write).does(CHANGES).sudo(),
         delete("sys/config/cors", "Disable CORS.", cors::delete).does(DELETES).sudo(),
@@ -54,7 +54,9 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         .does(SHOWS.secret(&["encoded_token", "otp", "token"]))
         .read_only()
         .public(),
-    ]
+    ];
+    routes.extend(ui_headers::routes());
+    routes
 }
 
 fn random(pattern: &'static str) -> Endpoint {

@@ -12,6 +12,7 @@ mod diagnostics;
 mod explain;
 mod generate_root;
 mod ha_status;
+pub mod import_record;
 mod join_token;
 mod key_routes;
 mod key_shares;
@@ -35,10 +36,12 @@ mod raft_configuration;
 mod regions;
 mod rekey;
 mod rekey_backup;
+mod resume_checks;
 mod rotate;
 mod sessions;
 mod tools;
 mod trash;
+mod ui_headers;
 mod user_interface;
 mod version_history;
 mod wrapping;
@@ -56,6 +59,7 @@ pub use namespaces::import;
 pub use policies::parse_policy;
 pub use rotate::rotate_if_due;
 pub use trash::sweep as sweep_trash;
+pub use ui_headers::ui_headers;
 pub use version_history::{VERSION, first_version, record_first_version, record_version};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
@@ -94,6 +98,7 @@ pub fn routes() -> Vec<Endpoint> {
         autopilot::routes(),
         regions::routes(),
         pause::routes(),
+        import_record::routes(),
         diagnostics::routes(),
         namespaces::routes(),
         control_groups::routes(),

@@ -48,9 +48,12 @@ impl Target {
         let path = path.as_str();
         let no_handler = || errors::no_handler(path);
         if system_route::is_system_path(path) {
-            let route =
-                *system_route::find(&kernel.routes, operation, path).ok_or_else(no_handler)?;
-            let serves = route.operations.contains(&operation);
+            let route = system_route::find(&kernel.routes, operation, path);
+            let serves = route.is_some_and(|route| route.operations.contains(&operation));
+            if !serves && let Some(error) = errors::unsupported_feature(path) {
+                return Err(error);
+            }
+            let route = *route.ok_or_else(no_handler)?;
             return Ok(Self::System { route, serves, path: path.to_owned() });
         }
         let (mount, view) = mounts.find_with_view(path).ok_or_else(no_handler)?;

@@ -13,10 +13,12 @@ use serde_json::Error;
 use serde_json::value::RawValue;
 
 use crate::EngineError;
-use crate::fields::{self, Boolean};
+use crate::fields::{self, Boolean, is_negative};
 
 /// The most characters of a field name that an error repeats.
 const NAME_CHARACTERS_MAX: usize = 64;
+
+const UNSIGNED: [&str; 3] = [fields::INTEGER, fields::INTEGER_LIST, fields::DURATION];
 
 pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, EngineError> {
     let strict = match serde_json::from_slice(body) {
@@ -62,7 +64,7 @@ fn convert<'a>(
                 .is_err_and(|(_, other)| other.to_string() == error.to_string())
         };
         let counts: Vec<usize> = (1..=members.len()).collect();
-        members.get(counts.partition_point(|count| !fails(*count))).map(|(name, _)| *name)
+        members.get(counts.partition_point(|count| !fails(*count))).copied()
     });
     Err(EngineError::invalid(describe(field, &error)))
 }
@@ -77,7 +79,7 @@ fn is_reported_missing(error: &Error) -> impl Fn(&Member<'_>) -> bool {
 
 /// The message for the caller. It keeps only the parts of serde's message that come from our types,
 /// because the rest may quote the value.
-fn describe(field: Option<&RawValue>, error: &Error) -> String {
+fn describe(field: Option<Member<'_>>, error: &Error) -> String {
     let text = error.to_string();
     let text = text.rsplit_once(" at line ").filter(|_| error.line() > 0).map_or(&*text, |at| at.0);
     for (prefix, problem) in
@@ -87,10 +89,14 @@ fn describe(field: Option<&RawValue>, error: &Error) -> String {
             return format!("'{}' {problem}", name.trim_end_matches('`'));
         }
     }
-    let name = field.map_or("", RawValue::get).trim_matches('"');
+    let [name, value] =
+        field.map_or([""; 2], |(name, value)| [name, value].map(|it| it.get().trim_matches('"')));
     let name: String = name.chars().take(NAME_CHARACTERS_MAX).collect();
     let is_serdes = text.starts_with("invalid ") || text.starts_with("unknown variant ");
     match text.rsplit_once(", expected ").filter(|_| is_serdes) {
+        Some((_, expected)) if is_negative(value) && UNSIGNED.contains(&plain(expected)) => {
+            format!("invalid value for '{name}': {}", fields::NEGATIVE)
+        }
         Some((_, expected)) => format!("invalid value for '{name}': expected {}", plain(expected)),
         None => format!("invalid value for '{name}'; see the help of this path"),
     }
@@ -135,11 +141,11 @@ impl<'a> Visitor<'a> for Members<'a> {
     }
 }
 
-/// Deserialises an object's members, and records the name of the one that fails.
+/// Deserialises an object's members, and records the one that fails.
 struct Object<'a, 'm> {
     members: &'m [Member<'a>],
     value: Option<Member<'a>>,
-    failed: &'m Cell<Option<&'a RawValue>>,
+    failed: &'m Cell<Option<Member<'a>>>,
 }
 
 impl<'a> MapAccess<'a> for Object<'a, '_> {
@@ -156,7 +162,7 @@ impl<'a> MapAccess<'a> for Object<'a, '_> {
 
     fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value, Error> {
         let (name, value) = self.value.expect("serde reads a key before its value");
-        seed.deserialize(Lenient(value)).inspect_err(|_| self.failed.set(Some(name)))
+        seed.deserialize(Lenient(value)).inspect_err(|_| self.failed.set(Some((name, value))))
     }
 }
 
@@ -335,7 +341,7 @@ mod tests {
         );
         assert_eq!(
             error(json!({"password": "", "count": "-1"})),
-            "invalid value for 'count': expected a whole number"
+            "invalid value for 'count': cannot provide negative value"
         );
         assert_eq!(
             error(json!({"a": 1, "password": "", "token_ttl": "2w", "z": 1})),

@@ -25,6 +25,7 @@ pub use reply::{IntoResponse, Json, Reply};
 pub use table::RouteTable;
 
 use crate::effects::Effects;
+use crate::token_fields::without_unset_extension;
 use crate::trash::Trash;
 use crate::{
     Access, BodyFields, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin,
@@ -58,6 +59,8 @@ pub struct Router {
     routes: OnceLock<&'static [Route]>,
     jobs: Vec<(&'static str, BoxedHandler)>,
     local_jobs: Vec<&'static str>,
+    trial_jobs: Vec<&'static str>,
+    password_checks: Vec<(&'static str, BoxedHandler)>,
     undone: Vec<UndoneHook>,
     trash: Option<&'static dyn Trash>,
     renew: Option<LeaseHook>,
@@ -85,6 +88,8 @@ impl Router {
             routes: OnceLock::new(),
             jobs: Vec::new(),
             local_jobs: Vec::new(),
+            trial_jobs: Vec::new(),
+            password_checks: Vec::new(),
             undone: Vec::new(),
             trash: None,
             renew: None,
@@ -133,6 +138,22 @@ impl Router {
     ) -> Self {
         self.local_jobs.push(pattern);
         self.job(pattern, run)
+    }
+
+    /// Marks the jobs that match `pattern`. See [`Engine::is_held_in_trial`].
+    pub fn held_in_trial(mut self, pattern: &'static str) -> Self {
+        self.trial_jobs.push(pattern);
+        self
+    }
+
+    /// Tests the passwords in the rows that match `pattern`. See [`Engine::check_password`].
+    pub fn with_password_check(
+        mut self,
+        pattern: &'static str,
+        check: impl for<'a> Handler<'a, (), ()>,
+    ) -> Self {
+        self.password_checks.push((pattern, handler::boxed(check)));
+        self
     }
 
     /// Adds a hook that reports what a restore would undo. See [`Engine::undone_changes`].
@@ -257,6 +278,20 @@ impl Router {
         })
     }
 
+    fn call<'a>(
+        &'a self,
+        endpoint: &'a Endpoint,
+        mut cx: Context<'a>,
+    ) -> BoxFuture<'a, Result<Response, EngineError>> {
+        if self.stores_lists(cx.pattern) {
+            return self.call_with_lists(endpoint, cx).boxed();
+        }
+        match self.without_nulls(endpoint, cx.request) {
+            Some(request) => async move { endpoint.call(cx.for_request(&request)).await }.boxed(),
+            None => endpoint.call(cx),
+        }
+    }
+
     /// Calls the handler of a pattern that [stores lists](Self::stores_lists).
     async fn call_with_lists(
         &self,
@@ -285,6 +320,15 @@ impl Router {
         }
         (self.unknown_path)(path)
     }
+}
+
+fn run_matching<'a>(jobs: &'a [(&'static str, BoxedHandler)], mut cx: Context<'a>) -> Done<'a> {
+    let job = jobs.iter().find(|(job, _)| pattern::matches(job, &cx.request.path));
+    let Some((pattern, run)) = job else {
+        return ready(Err(EngineError::internal("a job has no handler"))).boxed();
+    };
+    cx.pattern = pattern;
+    run(Argument(cx)).map(|outcome| outcome.map(drop)).boxed()
 }
 
 impl Engine for Router {
@@ -379,13 +423,16 @@ impl Engine for Router {
         if let Err(error) = self.check_names(&endpoint.route, &mut cx) {
             return ready(Err(error)).boxed();
         }
-        if self.stores_lists(cx.pattern) {
-            return self.call_with_lists(endpoint, cx).boxed();
+        if self.class == Class::Auth
+            && cx.request.operation == Operation::Read
+            && cx.emulates_vault()
+        {
+            return self
+                .call(endpoint, cx)
+                .map(|response| without_unset_extension(response?))
+                .boxed();
         }
-        match self.without_nulls(endpoint, cx.request) {
-            Some(request) => async move { endpoint.call(cx.for_request(&request)).await }.boxed(),
-            None => endpoint.call(cx),
-        }
+        self.call(endpoint, cx)
     }
 
     fn serves_head(&self, path: &str) -> bool {
@@ -396,13 +443,20 @@ impl Engine for Router {
         Some(self.renew_login.as_deref()?.call(cx, login))
     }
 
-    fn run_job<'a>(&'a self, mut cx: Context<'a>) -> Done<'a> {
-        let job = self.jobs.iter().find(|(job, _)| pattern::matches(job, &cx.request.path));
-        let Some((pattern, run)) = job else {
-            return ready(Err(EngineError::internal("a job has no handler"))).boxed();
-        };
-        cx.pattern = pattern;
-        run(Argument(cx)).map(|outcome| outcome.map(drop)).boxed()
+    fn run_job<'a>(&'a self, cx: Context<'a>) -> Done<'a> {
+        run_matching(&self.jobs, cx)
+    }
+
+    fn is_held_in_trial(&self, job: &str) -> bool {
+        self.trial_jobs.iter().any(|held| pattern::matches(held, job))
+    }
+
+    fn password_rows(&self) -> Vec<&'static str> {
+        self.password_checks.iter().map(|(pattern, _)| *pattern).collect()
+    }
+
+    fn check_password<'a>(&'a self, cx: Context<'a>) -> Done<'a> {
+        run_matching(&self.password_checks, cx)
     }
 
     fn is_local_job(&self, job: &str) -> bool {

@@ -96,6 +96,7 @@ pub(crate) fn restore(
     let (mut record, event) = match (item.kind, SecretRecord::load(storage, name)?) {
         (VERSION, Some(mut record)) if name == item.name => {
             record.undelete(&[record.current_version], &config, request.now_ms);
+            record.touch(&request.caller, request.now_ms);
             (record, EventType::Undelete)
         }
         (VERSION, _) => {
@@ -135,6 +136,7 @@ pub(crate) fn purge_version(cx: &mut Context<'_>, item: &Item<'_>) -> Result<(),
     let (request, storage) = (cx.request, cx.storage());
     let Some(mut record) = SecretRecord::load(storage, item.name)? else { return Ok(()) };
     record.destroy(storage, &[record.current_version], &request.caller)?;
+    record.touch(&request.caller, request.now_ms);
     record.store(storage, item.name)?;
     Ok(EventType::Destroy.emit(storage, item.name, record.current_version)?)
 }

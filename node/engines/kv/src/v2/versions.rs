@@ -86,6 +86,7 @@ fn update(
     let before = record.versions.clone();
     change(&mut record, cx.request, cx.storage())?;
     if record.versions != before {
+        record.touch(&cx.request.caller, cx.request.now_ms);
         record.store(cx.storage(), name)?;
         event.emit(cx.storage(), name, record.current_version)?;
     }

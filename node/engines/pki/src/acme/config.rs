@@ -104,7 +104,12 @@ impl Config {
     pub(super) fn check(&self) -> Result<()> {
         let policies = [ALWAYS_REQUIRED, "new-account-required", NOT_REQUIRED];
         let is_policy = policies.contains(&&*self.eab_policy);
-        ensure!(is_policy, "eab_policy must be one of {}", policies.join(", "));
+        ensure!(
+            is_policy,
+            "eab_policy must be one of {}, not \"{:.64}\"",
+            policies.join(", "),
+            self.eab_policy
+        );
         ensure!(self.max_ttl > 0, "max_ttl must be greater than zero");
         ensure!(!self.allowed_roles.is_empty(), "allowed_roles must not be empty");
         ensure!(!self.allowed_issuers.is_empty(), "allowed_issuers must not be empty");

@@ -13,13 +13,15 @@ pub(crate) fn key_type(name: &str, bits: i64) -> Result<KeyType> {
     match (name, bits) {
         ("rsa", 0) => Ok(KeyType::Rsa(2048)),
         ("rsa", 2048 | 3072 | 4096 | 8192) => Ok(KeyType::Rsa(bits as u32)),
-        ("rsa", _) => Err(invalid!("key_bits must be 2048, 3072, 4096 or 8192 for an RSA key")),
+        ("rsa", _) => {
+            Err(invalid!("key_bits must be 2048, 3072, 4096 or 8192 for an RSA key, not {bits}"))
+        }
         ("ec", 0 | 256) => Ok(KeyType::P256),
         ("ec", 384) => Ok(KeyType::P384),
         ("ec", 521) => Ok(KeyType::P521),
-        ("ec", _) => Err(invalid!("key_bits must be 256, 384 or 521 for an EC key")),
+        ("ec", _) => Err(invalid!("key_bits must be 256, 384 or 521 for an EC key, not {bits}")),
         ("ed25519", _) => Ok(KeyType::Ed25519),
-        _ => Err(invalid!("key_type must be rsa, ec or ed25519")),
+        _ => Err(invalid!("key_type must be rsa, ec or ed25519, not \"{name:.64}\"")),
     }
 }
 
@@ -37,7 +39,7 @@ pub(crate) fn hash(signature_bits: i64) -> Result<Hash> {
         0 | 256 => Ok(Hash::Sha256),
         384 => Ok(Hash::Sha384),
         512 => Ok(Hash::Sha512),
-        _ => Err(invalid!("signature_bits must be 256, 384 or 512")),
+        _ => Err(invalid!("signature_bits must be 256, 384 or 512, not {signature_bits}")),
     }
 }
 

@@ -1,7 +1,7 @@
 //! When a certificate expires.
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Hint, MountView, format_duration};
+use conclave_mount::{Context, Hint, format_duration};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -28,27 +28,37 @@ impl Lifetime {
     /// The expiry time, and a warning if the TTL was capped.
     pub(super) fn end(
         &self,
+        cx: &Context<'_>,
         now: u64,
         role: &Role,
-        mount: &MountView,
     ) -> Result<(u64, Option<String>)> {
         let ttl = self.ttl.map_or(0, |ttl| ttl.0.div_ceil(1000));
+        let mount = &cx.request.mount;
+        let or = |value, fallback| if value == 0 { fallback } else { value };
+        let max_ttl = or(role.max_ttl, mount.max_lease_ttl_ms / 1000);
+        let asked = or(ttl, role.ttl);
+        let granted = or(asked, mount.default_lease_ttl_ms / 1000).min(max_ttl);
         let is_fixed = !role.not_after.is_empty();
         if let Some(text) = is_fixed.then_some(&*role.not_after).or(given(&self.not_after)) {
             ensure!(ttl == 0, "ttl cannot be combined with not_after, in the request or the role");
             let end = fields::time(text, "not_after")?;
             ensure!(end > now, "not_after is in the past");
-            let fits = is_fixed || role.max_ttl == 0 || end - now <= role.max_ttl;
-            ensure!(fits, "not_after exceeds the role's max_ttl");
+            let (fits, fault) = match &*role.not_after_bound {
+                "" if role.max_ttl > 0 && !cx.emulates_vault() => {
+                    (end - now <= max_ttl, "exceeds the role's max_ttl")
+                }
+                "ttl-limited" => (end - now <= granted, "exceeds the role's ttl"),
+                bound => (bound != "forbid", "is forbidden"),
+            };
+            ensure!(
+                is_fixed || fits,
+                "not_after {fault}; a role with not_after_bound=permit allows it"
+            );
             return Ok((end, None));
         }
-        let or = |value, fallback| if value == 0 { fallback } else { value };
-        let max_ttl = or(role.max_ttl, mount.max_lease_ttl_ms / 1000);
-        let asked = or(ttl, role.ttl);
         let warning = (asked > max_ttl).then(|| {
             format!("the TTL was capped at the maximum of {}", format_duration(max_ttl * 1000))
         });
-        let ttl = or(asked, mount.default_lease_ttl_ms / 1000).min(max_ttl);
-        Ok(((now + ttl).min(TIME_MAX), warning))
+        Ok(((now + granted).min(TIME_MAX), warning))
     }
 }

@@ -47,7 +47,9 @@ impl<'a> Draft<'a> {
         lifetime: &Lifetime,
     ) -> Result<Self> {
         let (now, subject) = (now(cx), role.subject(names)?);
-        let (not_after, warning) = lifetime.end(now, role, &cx.request.mount)?;
+        let (not_after, warning) = lifetime.end(cx, now, role)?;
+        let is_in_bound = role.latest_expiry()?.is_none_or(|latest| not_after <= latest);
+        ensure!(is_in_bound, "the certificate would outlast the role's not_after_bound");
         let mut extensions = role.extensions()?;
         extensions.extend(names.extension(&subject)?);
         // 158 random bits, in a positive integer of exactly 20 bytes.

@@ -6,7 +6,7 @@ pub(crate) mod usage;
 use std::sync::Arc;
 
 use conclave_mount::{Context, Hint};
-use conclave_x509::{Name, oid};
+use conclave_x509::{KeyType, Name, oid};
 
 use crate::error::{Cause, Result, ensure, invalid};
 use crate::fields;
@@ -29,6 +29,9 @@ settings! {
             /// `json` never does.
             #[schemars(transform = Hint::OneOf(&["json-csr", "json"]))]
             4 serial_number_source = "json-csr",
+            /// Limits a request's `not_after`: `permit` any, `forbid` it, `ttl-limited` to the default
+            /// lifetime, or a time that no certificate outlasts. By default, `max_ttl` limits it.
+            51 not_after_bound,
         }
         Integer {
             /// The size of generated keys, and the minimum for CSRs.
@@ -155,14 +158,19 @@ impl Role {
         if self.issuer_ref.is_empty() {
             self.issuer_ref = Self::initial().issuer_ref;
         }
-        if !matches!(&*self.key_type, "any" | "ed25519") {
-            self.key_bits = keys::key_type(&self.key_type, self.key_bits)?.bits().into();
+        if !matches!(&*self.key_type, "any" | "ed25519") && !self.is_p224() {
+            self.key_bits = self.generated_key()?.bits().into();
         }
         if !self.not_after.is_empty() {
             fields::time(&self.not_after, "not_after")?;
         }
+        self.latest_expiry()?;
         let is_source = matches!(&*self.serial_number_source, "" | "json" | "json-csr");
-        ensure!(is_source, "serial_number_source must be json or json-csr");
+        ensure!(
+            is_source,
+            "serial_number_source must be json or json-csr, not \"{:.64}\"",
+            self.serial_number_source
+        );
         if self.cn_validations.is_empty() {
             self.cn_validations = Self::initial().cn_validations;
         }
@@ -181,11 +189,31 @@ impl Role {
         let has_bits = !matches!(self.key_bits, 0 | 2048);
         let is_unused = has_bits && matches!(&*self.key_type, "any" | "ed25519");
         warnings.extend(fields::no_effect([("key_bits", is_unused)], "key_type is not rsa or ec"));
-        warnings.extend(self.unfit_usages(keys::key_type(&self.key_type, self.key_bits).ok()));
+        warnings.extend(self.unfit_usages(self.generated_key().ok()));
         if self.no_store && std::mem::take(&mut self.generate_lease) {
             warnings.push("generate_lease was turned off, because no_store is set".into());
         }
         Ok(warnings)
+    }
+
+    /// The type of the keys that `issue` generates.
+    pub(crate) fn generated_key(&self) -> Result<KeyType> {
+        keys::key_type(&self.key_type, if self.is_p224() { 256 } else { self.key_bits })
+    }
+
+    /// The cryptographic library lacks this curve, but `key_bits` is also a minimum for CSRs.
+    fn is_p224(&self) -> bool {
+        self.key_type == "ec" && self.key_bits == 224
+    }
+
+    /// The time in `not_after_bound`, if it is one.
+    pub(crate) fn latest_expiry(&self) -> Result<Option<u64>> {
+        match &*self.not_after_bound {
+            "" | "permit" | "forbid" | "ttl-limited" => Ok(None),
+            time => fields::time(time, "not_after_bound").map(Some).map_err(|_| {
+                invalid!("not_after_bound must be permit, forbid, ttl-limited or an RFC 3339 time")
+            }),
+        }
     }
 
     /// What is doubtful about the certificates that the role describes.
@@ -193,7 +221,8 @@ impl Role {
         let countries = self.country.iter().filter(|country| country.len() != 2).cloned();
         let countries = fields::enumerate(countries.collect());
         let countries = countries.map(|all| format!("country should be a two-letter code: {all}"));
-        self.unknown_usages().into_iter().chain(countries).collect()
+        let curve = self.is_p224().then(|| "P-224 is not supported; the role uses P-256".into());
+        self.unknown_usages().into_iter().chain(countries).chain(curve).collect()
     }
 
     pub(crate) fn backdating(&self) -> u64 {

@@ -5,23 +5,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_mount::effects::SHOWS;
 use conclave_mount::fields::DurationMs;
 use conclave_mount::{Context, Endpoint, EngineError, Json, Response, get, list};
-use conclave_x509::{Certificate, colon_hex};
+use conclave_x509::{Certificate, KeyType, Serial, colon_hex};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use crate::catalog::Catalog;
 use crate::error::{Cause, Result};
-use crate::fields::{given, now, rfc3339};
+use crate::fields::{given, listing, now, rfc3339};
 use crate::store::expiry::{self, DAY, Entry};
 use crate::store::{self, Stored, revocations};
 
 const REVOKED_PAGE_MAX: usize = 100_000;
+const DETAILED_PAGE_MAX: usize = 5000;
 const EXPIRING_PAGE_MAX: usize = 5000;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
         list("certs/", "List the serial numbers of stored certificates.", stored).does(SHOWS),
+        list(
+            "certs/detailed/",
+            "List stored certificates with their names and validity.",
+            detailed,
+        )
+        .does(SHOWS),
         list("certs/revoked/", "List the serial numbers of revoked certificates.", revoked)
             .does(SHOWS),
         get("certs/expiring", "List valid certificates and issuers by expiry time.", expiring)
@@ -31,6 +38,34 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 
 async fn stored(mut cx: Context<'_>) -> Result<Response> {
     cx.list(store::DIRECTORY)
+}
+
+async fn detailed(mut cx: Context<'_>) -> Result<Response> {
+    let wanted = &cx.request.page;
+    let (after, limit) = (wanted.after.as_deref(), wanted.names(DETAILED_PAGE_MAX));
+    let page = cx.storage().list(store::DIRECTORY, after, limit)?;
+    let mut key_info = Map::new();
+    for serial in page.names.iter().filter_map(|name| Serial::from_hex(name)) {
+        let stored = Stored::load(&mut cx, &serial)?;
+        key_info.extend(stored.map(|it| (serial.to_string(), details(&it.certificate))));
+    }
+    Ok(Response { has_more: page.more, ..listing(key_info)? })
+}
+
+/// As in OpenBao, only the first five DNS names are included.
+fn details(certificate: &Certificate) -> Value {
+    let key_type = certificate.public_key.key_type();
+    let mut dns_names = certificate.alt_names().unwrap_or_default().dns;
+    dns_names.truncate(5);
+    json!({
+        "common_name": certificate.subject.common_name(),
+        "dns_names": dns_names,
+        "issuer": certificate.issuer.to_string(),
+        "key_bits": key_type.map_or(0, KeyType::bits),
+        "key_type": key_type.map_or("unknown", KeyType::name),
+        "not_after": rfc3339(certificate.not_after),
+        "not_before": rfc3339(certificate.not_before),
+    })
 }
 
 async fn revoked(mut cx: Context<'_>) -> Result<Response> {

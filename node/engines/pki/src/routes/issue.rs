@@ -59,7 +59,7 @@ async fn issue(mut cx: Context<'_>, body: IssueRequest) -> Result<Reply<Issued>>
     let leaf = Leaf::new(&mut cx, &role, &body).await?;
     let names = body.names.resolve(&role, None)?;
     let draft = leaf.draft(&mut cx, &names)?;
-    let key = keys::generate(&mut cx, keys::key_type(&role.key_type, role.key_bits)?).await?;
+    let key = keys::generate(&mut cx, role.generated_key()?).await?;
     leaf.finish(&mut cx, draft, Subject::Generated(&key))
 }
 
@@ -116,6 +116,7 @@ async fn sign_verbatim(mut cx: Context<'_>, body: VerbatimRequest) -> Result<Rep
         issuer_ref: named.issuer_ref.clone(),
         ttl: named.ttl,
         max_ttl: named.max_ttl,
+        not_after_bound: named.not_after_bound.clone(),
         not_before_duration: named.not_before_duration,
         basic_constraints_valid_for_non_ca: named.basic_constraints_valid_for_non_ca,
         generate_lease: named.generate_lease,

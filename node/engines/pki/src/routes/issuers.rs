@@ -73,7 +73,12 @@ async fn write(mut cx: Context<'_>, body: IssuerUpdate) -> Result<Response> {
     };
     let behaviors = ["err", "always_enforce_err", "truncate", "permit"];
     let is_behavior = behaviors.contains(&&*settings.leaf_not_after_behavior);
-    ensure!(is_behavior, "leaf_not_after_behavior must be one of {}", behaviors.join(", "));
+    ensure!(
+        is_behavior,
+        "leaf_not_after_behavior must be one of {}, not \"{:.64}\"",
+        behaviors.join(", "),
+        settings.leaf_not_after_behavior
+    );
     settings.urls().check()?;
     normalize_usage(&mut settings, &issuer)?;
     normalize_algorithm(&mut settings, &issuer)?;

@@ -41,6 +41,9 @@ async fn write(mut cx: Context<'_>, body: RoleUpdate) -> Result<Reply<Role>> {
         role.policy_identifiers = policies;
     }
     let mut warnings = role.normalize()?;
+    if !role.not_after_bound.is_empty() {
+        cx.require_feature_level(BOUND_LEVEL, "not_after_bound")?;
+    }
     let issuer = Catalog::load(&mut cx)?.issuer(&role.issuer_ref);
     let issuer_key = issuer.as_ref().ok().and_then(|one| one.own.certificate.public_key.key_type());
     if role.signature_bits == 0 && matches!(issuer_key, None | Some(KeyType::Rsa(_))) {
@@ -61,3 +64,5 @@ async fn remove(mut cx: Context<'_>) -> Result<()> {
     }
     cx.delete(&row)
 }
+
+const BOUND_LEVEL: u32 = 6;

@@ -160,3 +160,35 @@ fn lifetimes_obey_the_role_and_the_issuer() {
     assert_eq!((leaf.not_before, leaf.not_after), (pki.now() - 30, pki.now() + 2 * HOUR));
     pki.rejects("issue/any", forever, "max_ttl");
 }
+
+#[test]
+fn not_after_bound_limits_the_requested_expiry() {
+    let mut pki = Pki::new();
+    let times = [1, 2, 3, 4]
+        .map(|hours| conclave_mount::format_time((pki.now() + hours * HOUR - 600) * 1000));
+    let csr = csr(&json!({"common_name": "localhost"}));
+    for (allowed, bound) in ["forbid", "ttl-limited", "", &times[2], "permit"].iter().enumerate() {
+        pki.role("r", json!({"ttl": "1h", "max_ttl": "2h", "not_after_bound": bound}));
+        for path in ["sign/r", "sign-verbatim/r"] {
+            for (index, time) in times.iter().enumerate() {
+                let body = json!({"csr": csr, "not_after": time});
+                match index < allowed {
+                    true => drop(pki.post(path, body)),
+                    false => pki.rejects(path, body, "not_after_bound"),
+                }
+            }
+        }
+    }
+    pki.rejects("roles/r", json!({"not_after_bound": "never"}), "not_after_bound");
+}
+
+#[test]
+fn a_p224_role_issues_p256_keys_as_the_detailed_list_shows() {
+    let mut pki = Pki::new();
+    pki.warns("roles/r", json!({"key_type": "ec", "key_bits": 224}), "P-256");
+    let leaf = certificate(&pki.post("issue/r", json!({"common_name": "localhost", "ttl": "1h"})));
+    let list = pki.call(Operation::List, "certs/detailed/", Value::Null);
+    assert_eq!(list["keys"], pki.call(Operation::List, "certs/", Value::Null)["keys"]);
+    let details = &list["key_info"][leaf.serial.to_string()];
+    assert_eq!([&details["key_bits"], &details["dns_names"]], [&json!(256), &json!(["localhost"])]);
+}

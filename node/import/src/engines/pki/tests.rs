@@ -183,8 +183,9 @@ fn the_restrictions_of_openbao_are_kept_or_their_role_is_left_out() {
     assert_eq!(imported.read("pki/config/acme")["allowed_issuers"], json!(["gone"]));
     let account = imported.read("pki/acme/mgmt/account/keyid/id");
     assert_eq!([&account["status"], &account["eab"]["eab_id"]], ["deactivated", "unknown"]);
-    let [finding] = &imported.findings()[..] else { panic!("{:?}", imported.findings()) };
-    assert!(finding.starts_with("pki/roles/b: ") && finding.contains("not_after_bound"));
+    assert!(imported.findings().is_empty(), "{:?}", imported.findings());
+    assert_eq!(imported.read("pki/roles/a")["not_after_bound"], "permit");
+    assert_eq!(imported.read("pki/roles/b")["not_after_bound"], "forbid");
 }
 
 #[test]

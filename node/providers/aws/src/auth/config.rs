@@ -99,11 +99,13 @@ pub(crate) async fn write_identity(
     config.update(body)?;
     require!(
         matches!(&*config.iam_alias, "role_id" | "unique_id" | "canonical_arn" | "full_arn"),
-        "'iam_alias' must be role_id, unique_id, canonical_arn or full_arn"
+        "'iam_alias' must be role_id, unique_id, canonical_arn or full_arn, not \"{:.64}\"",
+        config.iam_alias
     );
     require!(
         matches!(&*config.ec2_alias, "role_id" | "instance_id" | "image_id"),
-        "'ec2_alias' must be role_id, instance_id or image_id"
+        "'ec2_alias' must be role_id, instance_id or image_id, not \"{:.64}\"",
+        config.ec2_alias
     );
     IAM_METADATA.resolve("iam_metadata", &mut config.iam_metadata)?;
     EC2_METADATA.resolve("ec2_metadata", &mut config.ec2_metadata)?;

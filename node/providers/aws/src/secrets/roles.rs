@@ -135,7 +135,11 @@ impl Role {
     fn check(&self) -> Result<(), EngineError> {
         let kind = self.credential_type.as_str();
         let kinds = ["iam_user", "assumed_role", "federation_token", "session_token"];
-        require!(kinds.contains(&kind), "'credential_type' must be one of {}", kinds.join(", "));
+        require!(
+            kinds.contains(&kind),
+            "'credential_type' must be one of {}, not \"{kind:.64}\"",
+            kinds.join(", ")
+        );
         let [user, assumed, _, session] = kinds.map(|known| known == kind);
         for (field, is_unset, applies) in [
             ("role_arns", self.role_arns.is_empty(), assumed),

@@ -144,8 +144,9 @@ impl Role {
         );
         require!(
             self.sign_in_audience.is_empty() || AUDIENCES.contains(&&*self.sign_in_audience),
-            "'sign_in_audience' must be one of {}",
-            AUDIENCES.join(", ")
+            "'sign_in_audience' must be one of {}, not \"{:.64}\"",
+            AUDIENCES.join(", "),
+            self.sign_in_audience
         );
         Ok(())
     }

@@ -45,11 +45,13 @@ pub(crate) async fn write(
     config.update(body)?;
     require!(
         matches!(&*config.iam_alias, "" | "role_id" | "unique_id"),
-        "'iam_alias' must be role_id or unique_id"
+        "'iam_alias' must be role_id or unique_id, not \"{:.64}\"",
+        config.iam_alias
     );
     require!(
         matches!(&*config.gce_alias, "" | "role_id" | "instance_id"),
-        "'gce_alias' must be role_id or instance_id"
+        "'gce_alias' must be role_id or instance_id, not \"{:.64}\"",
+        config.gce_alias
     );
     IAM_METADATA.resolve("iam_metadata", &mut config.iam_metadata)?;
     GCE_METADATA.resolve("gce_metadata", &mut config.gce_metadata)?;

@@ -26,6 +26,7 @@ settings! {
         #[schemars(transform = Hint::Essential(5))]
         groupdn: String = 5,
         /// The filter that finds a user's groups; a template with `UserDN` and `Username`.
+        #[schemars(transform = Hint::ChangedOnly)]
         groupfilter: String = 6,
         /// The attribute that names the groups in the entries found, such as `cn` or `memberOf`.
         groupattr: String = 7,
@@ -53,6 +54,11 @@ settings! {
         schedule: Schedule = 17,
         token: TokenSettings = 18,
     }
+    state {
+        /// Whether an empty `groupfilter` means the default. In older records, it disables the search.
+        #[serde(skip)]
+        has_default_groupfilter: bool = 20,
+    }
 }
 
 /// Warns of settings without effect. The write cannot, because hvac expects its status to be 204.
@@ -64,6 +70,10 @@ pub(super) async fn read(mut cx: Context<'_>) -> Result<Reply<Config>, EngineErr
 
 pub(super) async fn write(mut cx: Context<'_>, request: ConfigRequest) -> Result<(), EngineError> {
     let mut config = current(&mut cx)?;
+    if let Some(filter) = &request.groupfilter {
+        config.has_default_groupfilter = filter.is_empty()
+            && cx.require_feature_level(DEFAULT_FILTER_LEVEL, "groupfilter").is_ok();
+    }
     config.update(request)?;
     config.complete()?;
     config.user_filter(cx.ports(), "cn", "user")?;
@@ -102,7 +112,11 @@ impl Config {
         name: &str,
     ) -> Result<String, EngineError> {
         let fields = [("UserDN", &*ldap_escape(dn)), ("Username", &*ldap_escape(name))];
-        render(ports, "groupfilter", &self.groupfilter, &fields)
+        render(ports, "groupfilter", self.group_template(), &fields)
+    }
+
+    pub(super) fn group_template(&self) -> &str {
+        if self.has_default_groupfilter { GROUP_FILTER } else { &self.groupfilter }
     }
 
     fn complete(&mut self) -> Result<(), EngineError> {
@@ -136,6 +150,7 @@ impl MountConfig for Config {
     }
 }
 
+const DEFAULT_FILTER_LEVEL: u32 = 6;
 const NULL_BIND: &str = "'deny_null_bind' has no effect: an empty password is always refused";
 
 pub(crate) const USER_FILTER: &str = "({{.UserAttr}}={{.Username}})";

@@ -13,7 +13,8 @@ impl Lookup<'_> {
         dn: &str,
     ) -> Result<Vec<String>, EngineError> {
         let config = self.config;
-        if !config.use_token_groups && (config.groupdn.is_empty() || config.groupfilter.is_empty())
+        if !config.use_token_groups
+            && (config.groupdn.is_empty() || config.group_template().is_empty())
         {
             return Ok(Vec::new());
         }

@@ -54,6 +54,13 @@ async fn names_are_literal_and_failures_look_alike_in_every_mode() {
 #[ignore = "needs slapd"]
 async fn filters_select_users_and_groups() {
     let (_files, slapd, mut mount) = start(crate::auth()).await;
+    for (level, has_groups) in [(5, false), (6, true)] {
+        mount.feature_level = level;
+        mount.write("config", &json!({"groupfilter": ""})).await.unwrap();
+        mount.feature_level = 6;
+        mount.write("config", &json!({"token_ttl": 60})).await.unwrap();
+        assert_eq!(!log_in(&mut mount, "alice").await.unwrap().groups.is_empty(), has_groups);
+    }
     mount.write("config", &json!({"groupfilter": "((cn=*))"})).await.unwrap();
     assert_fails(log_in(&mut mount, "bob").await, "size limit");
     mount.write("config", &json!({"max_page_size": 1, "groupattr": "entryDN"})).await.unwrap();

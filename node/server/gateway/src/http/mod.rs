@@ -13,6 +13,7 @@ mod raw;
 mod sdk;
 mod snapshot;
 mod status;
+mod target;
 mod web_socket;
 
 use std::sync::Arc;
@@ -142,10 +143,15 @@ impl HttpApi {
         quota_status: &mut Option<RateLimitStatus>,
     ) -> Result<Response<ResponseBody>, ApiError> {
         if matches!(*request.method(), Method::GET | Method::HEAD)
-            && let Some(page) =
+            && let Some(mut page) =
                 self.dispatcher.service.page(request.uri().path(), request.headers())
         {
             *route = "ui";
+            let headers = self.dispatcher.service.page_headers().into_iter();
+            let headers: HeaderMap = headers
+                .filter_map(|(name, value)| name.parse().ok().zip(value.parse().ok()))
+                .collect();
+            page.headers_mut().extend(headers);
             return Ok(page.map(|content| full_body(Bytes::from(content))));
         }
         self.dispatcher.restrictions.check_header(&request)?;

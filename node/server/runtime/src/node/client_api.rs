@@ -100,6 +100,13 @@ impl Service for Node {
         core.within_quota(path, client, token, may_be_exempt)
     }
 
+    fn is_plugin_path(&self, namespace: &str, path: &str) -> bool {
+        self.base.inspect_phase(|phase| match phase {
+            Phase::Unsealed(_, core) => core.is_plugin_path(namespace, path),
+            _ => false,
+        })
+    }
+
     fn namespace_bytes(&self, named: &str, path: &str) -> usize {
         self.base.inspect_phase(|phase| match phase {
             Phase::Unsealed(_, core) => core.namespace_bytes(named, path),
@@ -126,6 +133,10 @@ impl Service for Node {
         self.base.config.emulate_vault
     }
 
+    fn storage_type(&self) -> &'static str {
+        if self.base.config.emulate_vault { self.base.config.storage.kind.name() } else { "raft" }
+    }
+
     fn is_tiebreaker(&self) -> bool {
         self.base.is_tiebreaker()
     }
@@ -139,7 +150,7 @@ impl Service for Node {
             let message = "this cluster initializes itself from its `initialize` blocks";
             return Box::pin(async move { Err(Error::invalid(message)) });
         }
-        Box::pin(self.initializer.initialize(request))
+        Box::pin(self.initializer.serve(request))
     }
 
     fn unseal(
@@ -193,7 +204,7 @@ impl Service for Node {
     }
 
     fn metrics(&self) -> String {
-        self.metrics.render()
+        self.scrape_metrics()
     }
 
     fn header_selection(&self) -> HeaderSelection {
@@ -217,6 +228,11 @@ impl Service for Node {
         let text = if self.initializer.awaits_operator() { SETUP_ADVICE } else { NO_CONSOLE };
         let response = http::Response::builder().status(http::StatusCode::NOT_FOUND);
         response.header(http::header::CONTENT_TYPE, "text/plain; charset=utf-8").body(text).ok()
+    }
+
+    fn page_headers(&self) -> Vec<(String, String)> {
+        let Phase::Unsealed(_, core) = self.base.phase() else { return Vec::new() };
+        core.ui_headers()
     }
 
     fn allows_origin(&self, origin: &str) -> Option<bool> {

@@ -2,9 +2,14 @@
 //!
 //! Each file in `scripts/` is a list of requests that both servers receive; `script.rs` describes the
 //! format. To run one script, set `DIFFERENTIAL_SCRIPT` to its name. `round_trip` generates its
-//! requests from the OpenAPI documents.
+//! requests from the OpenAPI documents. `audit` compares the audit records of the scripts, and
+//! `metrics` the exported series.
 
+mod audit;
+mod commands;
 mod compare;
+mod known;
+mod metrics;
 mod round_trip;
 mod script;
 mod server;
@@ -32,19 +37,21 @@ fn scripts_get_the_same_responses_from_vault_and_conclave() -> anyhow::Result<()
     ensure!(!files.is_empty(), "no script has that name");
 
     let servers = Server::pair(&[])?;
-    let mut faults = Vec::new();
+    let (mut faults, mut logs) = (Vec::new(), audit::Logs::enable(&servers)?);
     for file in files {
         let name = file.file_name().unwrap_or_default().display().to_string();
         let steps = script::parse(&std::fs::read_to_string(&file)?).context(name.clone())?;
         let mut sessions = servers.each_ref().map(Session::new);
         for step in steps {
             let found = run(&step, &mut sessions, &manual);
+            logs.compare(&step)?;
             for fault in found.unwrap_or_else(|error| vec![format!("{error:#}")]) {
                 faults
                     .push(format!("{name}:{}: {} {}: {fault}", step.line, step.method, step.path));
             }
         }
     }
+    faults.extend(known::faults("audit", &logs.differences, only.is_none())?);
     ensure!(faults.is_empty(), "{} differences:\n{}", faults.len(), faults.join("\n"));
     Ok(())
 }
@@ -59,6 +66,8 @@ fn run(step: &Step, sessions: &mut [Session<'_>; 2], manual: &str) -> anyhow::Re
     };
     ensure!(manual.contains(&format!("**{heading}")), "the manual does not list {heading:?}");
     ensure!(conclave.status == *status, "Conclave returned {} {}", conclave.status, conclave.body);
+    let body = conclave.body.to_string();
+    ensure!(step.says.iter().all(|text| body.contains(text)), "Conclave returned {body}");
     ensure!(!compare::differences(step, &vault, &conclave).is_empty(), "it no longer differs");
     Ok(Vec::new())
 }

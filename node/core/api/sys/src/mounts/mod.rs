@@ -52,7 +52,9 @@ pub(crate) fn all_auth(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (table, extras) = (cx.kernel.mounts.at(cx.tx)?, ExtrasTable::load(cx.tx)?);
-    let mount = listed_at(&table, &path(cx))?;
+    // As in Vault, `sys/auth` reads only a mount's own path.
+    let path = if is_below_sys_auth(cx) { path(cx) } else { enclosing_path(cx, &table)? };
+    let mount = listed_at(&table, &path)?;
     Response::json(&MountView::new(cx.tx, mount, &extras)?)
 }
 
@@ -64,6 +66,20 @@ fn listed_at<'t>(table: &'t MountTable, path: &str) -> Result<&'t MountRecord, E
 fn path(cx: &Context<'_>) -> String {
     let prefix = if is_below_sys_auth(cx) { AUTH_PREFIX } else { "" };
     [prefix, cx.name(), "/"].concat()
+}
+
+/// Like [`path`], but a path inside a mount means that mount. The caller's policies must then also
+/// allow the request at the mount's own path, or a longer path would bypass a `deny`.
+fn enclosing_path(cx: &Context<'_>, table: &MountTable) -> Result<String, Error> {
+    let path = path(cx);
+    let mount = table.listed().find(|mount| path.starts_with(&mount.path));
+    let Some(mount) = mount.filter(|mount| mount.path != path) else { return Ok(path) };
+    let name = mount.path.strip_prefix(AUTH_PREFIX).filter(|_| is_below_sys_auth(cx));
+    let own = cx.route.pattern.replace("*path", name.unwrap_or(&mount.path).trim_end_matches('/'));
+    let sent = cx.call.request;
+    let mut request = cx.step(sent.operation, &own, serde_json::Value::Null);
+    (request.body, request.query) = (sent.body.clone(), sent.query.clone());
+    cx.check(&request).map(|_| mount.path.clone())
 }
 
 /// The path to enable or disable. Auth mounts must go through `sys/auth`, which requires `sudo`.

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::extras::{Extras, ExtrasTable};
 use super::plugin::{self, Plugin};
 use super::view::{self, ExtrasView, LockoutView, Options};
-use super::{listed_at, path};
+use super::{enclosing_path, listed_at};
 use crate::no_effect;
 
 /// Mount settings. Omitted fields are unchanged.
@@ -310,8 +310,8 @@ fn set_options(
 }
 
 pub(crate) async fn write(cx: &mut Context<'_>, tuning: Tuning) -> Result<Response, Error> {
-    let path = path(cx);
     let table = cx.kernel.mounts.at(cx.tx)?;
+    let path = enclosing_path(cx, &table)?;
     let mount = listed_at(&table, &path)?;
     let done = Response { warnings: tuning.warnings(cx.kernel, mount), ..Response::empty() };
     // An auth method is also tuned through `sys/mounts/auth/`.
@@ -359,8 +359,8 @@ fn check_token_mount(tuned: &MountRecord) -> Result<(), Error> {
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let path = path(cx);
     let table = cx.kernel.mounts.at(cx.tx)?;
+    let path = enclosing_path(cx, &table)?;
     // Clients match this message to detect a missing mount.
     let missing = |_| {
         Error::invalid(format!("cannot fetch sysview for path {path:?}; nothing is mounted there"))

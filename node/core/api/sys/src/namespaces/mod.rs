@@ -269,7 +269,10 @@ fn check_name(kernel: &Kernel, tx: &mut Transaction, name: &str) -> Result<(), E
 fn patch(cx: &mut Context<'_>, Changes { custom_metadata }: Changes) -> Result<Response, Error> {
     let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, managed_path(cx)?);
     let mut namespace = NamespaceRecord::clone(table.get(&path).ok_or_else(Error::not_found)?);
-    for (key, value) in custom_metadata.unwrap_or_default() {
+    if custom_metadata == Some(None) {
+        namespace.custom_metadata.clear();
+    }
+    for (key, value) in custom_metadata.flatten().unwrap_or_default() {
         match value {
             Some(value) => drop(namespace.custom_metadata.insert(key, value)),
             None => drop(namespace.custom_metadata.remove(&key)),
@@ -431,9 +434,13 @@ struct Body {
 
 #[derive(Deserialize, JsonSchema)]
 struct Changes {
-    /// Custom metadata, as strings by name; `null` removes a key.
-    custom_metadata: Option<BTreeMap<String, Option<String>>>,
+    /// Custom metadata, as strings by name; `null` removes a key, or all of them.
+    #[serde(default, deserialize_with = "conclave_mount::fields::present")]
+    custom_metadata: Option<Nullable<BTreeMap<String, Nullable<String>>>>,
 }
+
+/// In a patch, `null` removes the stored value (RFC 7396).
+type Nullable<T> = Option<T>;
 
 #[derive(Deserialize, JsonSchema)]
 struct Unlock {

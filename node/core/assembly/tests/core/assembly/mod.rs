@@ -4,3 +4,4 @@ mod api_inventory;
 mod core_methods;
 mod help;
 mod routes;
+mod vault_clients;

@@ -14,5 +14,6 @@ mod policy_versions;
 mod quotas;
 mod tools;
 mod trash;
+mod ui_headers;
 mod user_interface;
 mod version_history;

@@ -24,7 +24,7 @@ pub(crate) async fn copy(pass: &Pass<'_>, namespace: &str) -> Result<(), Error> 
 }
 
 /// Removes the objects that have no pending member group, or all of them if they form a cycle.
-fn take_innermost(pending: &mut BTreeMap<String, Value>) -> BTreeMap<String, Value> {
+pub(crate) fn take_innermost(pending: &mut BTreeMap<String, Value>) -> BTreeMap<String, Value> {
     let ids: BTreeSet<_> = pending.values().map(|group| text(group, "id").to_owned()).collect();
     let is_pending = |id: &Value| id.as_str().is_some_and(|id| ids.contains(id));
     let ready: BTreeMap<_, _> = pending
@@ -136,7 +136,7 @@ impl Identities<'_> {
 }
 
 /// An entity has a list of aliases, and a group at most one.
-fn aliases(owner: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn aliases(owner: &Value) -> impl Iterator<Item = &Value> {
     items(&owner["aliases"]).iter().chain([&owner["alias"]]).filter(|alias| alias["id"].is_string())
 }
 

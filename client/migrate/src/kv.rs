@@ -76,21 +76,21 @@ fn settings(pass: &Pass<'_>, path: &str, source: &Value) -> Value {
     settings
 }
 
-struct Secret<'a> {
-    pass: &'a Pass<'a>,
-    mount: &'a str,
-    name: &'a str,
+pub(crate) struct Secret<'a> {
+    pub(crate) pass: &'a Pass<'a>,
+    pub(crate) mount: &'a str,
+    pub(crate) name: &'a str,
 }
 
 /// A secret on one server. `metadata` is null if it does not exist.
 #[derive(Default)]
-struct History {
-    metadata: Value,
-    current: u64,
-    versions: BTreeMap<u64, Version>,
+pub(crate) struct History {
+    pub(crate) metadata: Value,
+    pub(crate) current: u64,
+    pub(crate) versions: BTreeMap<u64, Version>,
 }
 
-enum Version {
+pub(crate) enum Version {
     Live(Box<RawValue>),
     Deleted,
     Destroyed,
@@ -172,7 +172,7 @@ impl Secret<'_> {
         source.metadata.is_null().then_some(Outcome::Skipped)
     }
 
-    async fn read(&self, server: &Reader) -> Result<History, Error> {
+    pub(crate) async fn read(&self, server: &Reader) -> Result<History, Error> {
         let metadata = server.object(&self.path("metadata")).await?.unwrap_or_default();
         let current = metadata["current_version"].as_u64().unwrap_or(0);
         let mut versions = BTreeMap::new();
@@ -189,7 +189,7 @@ impl Secret<'_> {
         Ok(History { metadata, current, versions })
     }
 
-    async fn append(&self, number: u64, version: Option<&Version>) -> Result<(), Error> {
+    pub(crate) async fn append(&self, number: u64, version: Option<&Version>) -> Result<(), Error> {
         #[derive(Serialize)]
         struct Put<T> {
             data: T,
@@ -203,7 +203,7 @@ impl Secret<'_> {
         self.remove(removal(version), number).await
     }
 
-    async fn remove(&self, route: &str, number: u64) -> Result<(), Error> {
+    pub(crate) async fn remove(&self, route: &str, number: u64) -> Result<(), Error> {
         self.pass.write(&self.path(route), &json!({"versions": [number]})).await
     }
 
@@ -249,16 +249,16 @@ impl Plan {
     }
 }
 
-fn removal(original: Option<&Version>) -> &'static str {
+pub(crate) fn removal(original: Option<&Version>) -> &'static str {
     if matches!(original, Some(Version::Deleted)) { "delete" } else { "destroy" }
 }
 
-fn placeholder() -> Value {
+pub(crate) fn placeholder() -> Value {
     json!({"conclave_migrate": "this version was not readable on the source"})
 }
 
 /// Compares JSON texts, ignoring key order and escapes.
-fn is_same(left: &str, right: &str) -> bool {
+pub(crate) fn is_same(left: &str, right: &str) -> bool {
     let parse = serde_json::from_str::<Value>;
     left == right
         || (matches!((parse(left), parse(right)), (Ok(left), Ok(right)) if left == right)

@@ -6,8 +6,7 @@
 //!
 //! The tests are in `ops/e2e/tests/e2e/migrate`.
 
-mod catalog;
-mod fields;
+mod back;
 mod identity;
 mod kv;
 mod limits;
@@ -19,9 +18,12 @@ mod reader;
 mod transit;
 mod trial;
 mod tuning;
+pub mod verify;
 
 use std::num::NonZeroUsize;
 
+pub use back::{changes_since_import, copy_back};
+use conclave_inventory::{catalog, fields};
 pub use conclave_report::{Finding, Report, Status, abridged};
 use conclave_sdk::{Client, ErrorCode};
 use serde_json::json;
@@ -80,6 +82,12 @@ pub enum Error {
     /// The target is another product, most likely the source itself.
     #[error("the target is not a Conclave cluster; set -address or CONCLAVE_ADDR")]
     WrongTarget,
+    /// The source of a verification is Conclave, most likely the target itself.
+    #[error("the source is a Conclave cluster; set -source to Vault's address")]
+    SourceIsConclave,
+    /// The target is too old to judge requests.
+    #[error("the target does not serve sys/access/preflight; upgrade it")]
+    NoPreflight,
     /// The token for the named server, `source` or `target`, may not list its mounts.
     #[error("{0}: permission denied for sys/mounts; check the {0}'s token and its policies")]
     Denied(&'static str),
@@ -89,6 +97,19 @@ pub enum Error {
     /// The named server, `source` or `target`, lacks the chosen namespace.
     #[error("{0}: sys/mounts was not found; check the {0}'s namespace and address")]
     NoNamespace(&'static str),
+    /// The cluster has no baseline to compare with.
+    #[error(
+        "this namespace was not imported with `conclaved import-vault`, or its baseline was deleted"
+    )]
+    NoBaseline,
+    /// The server is not the one that was imported.
+    #[error(
+        "-source is not the Vault that this cluster was imported from, whose cluster ID is {0:?}"
+    )]
+    UnrelatedVault(String),
+    /// An object could not be read, for the given reason.
+    #[error("{0}")]
+    Unreadable(String),
     /// The system has no randomness for a password.
     #[error("cannot generate a password: {0}")]
     Random(getrandom::Error),

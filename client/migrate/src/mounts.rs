@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
+pub(crate) use conclave_inventory::mounts::{BUILT_IN, kind, kv_version};
 use serde_json::Value;
 
 use crate::catalog::{self, Contents};
@@ -95,7 +96,7 @@ async fn copy_table(
     Ok(mounts)
 }
 
-async fn create(
+pub(crate) async fn create(
     pass: &Pass<'_>,
     route: &str,
     source: &Value,
@@ -107,23 +108,10 @@ async fn create(
     pass.reconcile(route, &wanted, None).await
 }
 
-fn kind(mount: &Value) -> &str {
-    match fields::text(mount, "type").trim_start_matches("ns_") {
-        "generic" => "kv",
-        "openldap" => "ldap",
-        kind => kind,
-    }
-}
-
-fn is_counted(mount: &Value) -> bool {
+pub(crate) fn is_counted(mount: &Value) -> bool {
     kind(mount) != "token" && !BUILT_IN.contains(&kind(mount))
 }
 
-fn kv_version(mount: &Value) -> Option<u8> {
-    (kind(mount) == "kv").then(|| if mount["options"]["version"] == "2" { 2 } else { 1 })
-}
-
-const BUILT_IN: &[&str] = &["system", "identity", "cubbyhole", "agent_registry"];
 const NEEDS_PLUGIN: &str = "is not built in, and its data cannot be copied through the API; \
     register its plugin on the target and configure a new mount, or use `conclaved import-vault`, \
     which carries the data";

@@ -180,13 +180,18 @@ async fn copy_user(
     existing: Option<&Value>,
 ) -> Result<Outcome, Error> {
     if existing.is_none() {
-        let mut password = [0; 32];
-        getrandom::fill(&mut password).map_err(Error::Random)?;
-        wanted["password"] = BASE64_STANDARD.encode(password).into();
+        wanted["password"] = make_password()?.into();
     }
     let advice = "passwords cannot be exported; a copied user cannot log in until you set one";
     pass.note(path, Status::Manual, advice);
     pass.reconcile(path, &wanted, existing).await
+}
+
+/// A password that nobody knows.
+pub(crate) fn make_password() -> Result<String, Error> {
+    let mut password = [0; 32];
+    getrandom::fill(&mut password).map_err(Error::Random)?;
+    Ok(BASE64_STANDARD.encode(password))
 }
 
 /// Objects that every namespace has of its own.

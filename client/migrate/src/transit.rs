@@ -36,7 +36,7 @@ pub(crate) async fn copy(
 }
 
 /// Why a key cannot be copied, with advice.
-fn obstacle(key: &Value) -> Option<&'static str> {
+pub(crate) fn obstacle(key: &Value) -> Option<&'static str> {
     if key["type"] == "xchacha20-poly1305" || key["soft_deleted"] == true {
         return Some(
             "XChaCha20 and soft-deleted keys are not supported, so only the name is reserved; \
@@ -51,7 +51,7 @@ fn obstacle(key: &Value) -> Option<&'static str> {
     )
 }
 
-async fn restore(
+pub(crate) async fn restore(
     pass: &Pass<'_>,
     mount: &str,
     key: &Value,
@@ -144,7 +144,7 @@ async fn assemble_backup(source: &Reader, mount: &str, key: &Value) -> Result<St
 const OTHER_KEY: &str = "the target has other key material, which is never overwritten; delete that \
     key if no data depends on it, or use -exclude";
 
-const SETTINGS: &[&str] = &[
+pub(crate) const SETTINGS: &[&str] = &[
     "name",
     "type",
     "derived",

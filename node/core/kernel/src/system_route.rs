@@ -94,7 +94,14 @@ impl SystemRoute {
     /// Whether it is served only in the root namespace.
     pub fn is_root_only(&self) -> bool {
         ROOT_ONLY_PREFIXES.iter().any(|prefix| self.pattern.starts_with(prefix))
-            || matches!(self.pattern, "sys/pause" | "sys/resume" | "sys/trash/usage")
+            || matches!(
+                self.pattern,
+                "sys/pause"
+                    | "sys/resume"
+                    | "sys/resume-check"
+                    | "sys/trash/usage"
+                    | "sys/access/preflight"
+            )
     }
 }
 

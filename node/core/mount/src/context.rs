@@ -147,6 +147,9 @@ pub trait Host: Storage {
     /// See [`Context::issue`].
     fn expect_issue(&mut self, _pending: PendingIssue) {}
 
+    /// See [`Context::record_call`].
+    fn record_call(&mut self) {}
+
     /// See [`Context::will_write`].
     ///
     /// # Errors
@@ -161,6 +164,14 @@ pub trait Host: Storage {
     /// As a read.
     fn restored_ms(&self) -> Result<u64, EngineError> {
         Ok(0)
+    }
+
+    /// See [`Context::refuse_in_trial`].
+    ///
+    /// # Errors
+    /// As that function.
+    fn refuse_in_trial(&self) -> Result<(), EngineError> {
+        Ok(())
     }
 
     /// See [`Context::refuse_on_copy`].
@@ -488,6 +499,14 @@ impl<'a> Context<'a> {
     /// Whether the node's configuration sets `emulate_vault`.
     pub fn emulates_vault(&self) -> bool {
         matches!(&self.backend, Backend::Node(host, _) if host.emulates_vault())
+    }
+
+    /// Fails during the trial period after an import. Call it before rotating a key.
+    ///
+    /// # Errors
+    /// `InvalidRequest` during that period.
+    pub fn refuse_in_trial(&mut self) -> Result<(), EngineError> {
+        self.backend.host().refuse_in_trial()
     }
 
     /// The node's plugin host; `None` if it has no plugin directory.

@@ -361,6 +361,23 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
+    /// Whether the job replaces a root credential or key that Vault needs, so that it waits during
+    /// the trial period after an import.
+    fn is_held_in_trial(&self, _job: &str) -> bool {
+        false
+    }
+
+    /// The rows that hold a password of an external system: a row's path, or `DIRECTORY/:name`.
+    fn password_rows(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
+    /// Logs in with the password in the row that the request's path names, and changes nothing.
+    /// `UnsupportedOperation` means that it cannot be tested.
+    fn check_password<'a>(&'a self, _cx: Context<'a>) -> BoxFuture<'a, Result<(), EngineError>> {
+        ready(Ok(())).boxed()
+    }
+
     /// Reports the changes that restoring an earlier backup would undo. Must only read.
     ///
     /// # Errors

@@ -20,17 +20,20 @@ use crate::events::Events;
 use crate::import::UUID_ROW;
 use crate::scope::Scope;
 use crate::wire::{self, Time};
-use crate::{copy, errors, request, response, special_paths};
+use crate::{copy, errors, login, request, response, special_paths, token_id};
 
 /// How long requests wait for a backend to initialize, and how long that may take in all.
 const INITIALIZE_WAIT_MAX: Duration = Duration::from_secs(10);
 const INITIALIZE_TIME_MAX: Duration = Duration::from_secs(3600);
 
+/// The time limit of a call other than a client's request to the mount.
+const CALL_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// A backend that is set up. Dropping it lets the plugin clean up.
 pub(crate) struct Running {
     pub(crate) scope: Arc<Scope>,
     pub(crate) program: Program,
-    instance: Arc<Instance>,
+    pub(crate) instance: Arc<Instance>,
     /// Cancels an unfinished initialization when it is dropped.
     initialization: Option<oneshot::Sender<()>>,
     paths: wire::Paths,
@@ -123,17 +126,36 @@ impl Running {
 
     /// Runs the plugin's periodic function, and rolls back its old write-ahead log entries.
     pub(crate) async fn run_periodic(&self) -> Result<(), Error> {
-        match response::check(self.send(request::internal("rollback", "")).await?) {
-            Err(error) if error.code != ErrorCode::UnsupportedOperation => Err(error),
+        let reply = self.send_within(CALL_TIME_MAX, request::internal("rollback", "")).await?;
+        match response::check(reply) {
+            Err(error) if error.code != ErrorCode::UnsupportedOperation => {
+                Err(self.if_fenced(&error).unwrap_or(error))
+            }
             _ => Ok(()),
         }
     }
 
-    async fn send(&self, request: wire::Request) -> Result<wire::Reply, Error> {
-        let _reserve = self.scope.share_reserve();
-        let reply = self.instance.call("/pb.Backend/HandleRequest", &self.address(request)).await;
+    pub(crate) async fn send(&self, request: wire::Request) -> Result<wire::Reply, Error> {
+        let reply = self.send_within(CALL_TIME_MAX, request).await;
+        reply.map_err(|error| Error { code: ErrorCode::Internal, ..error })
+    }
+
+    async fn send_within(
+        &self,
+        limit: Duration,
+        request: wire::Request,
+    ) -> Result<wire::Reply, Error> {
+        let (_reserve, call) = (self.scope.share_reserve(), self.address(request));
+        let reply = self.instance.call_handler(limit, "/pb.Backend/HandleRequest", &call).await;
         // The handler may have run, so the error must not invite a retry.
-        reply.map_err(|error| Error { code: ErrorCode::Internal, ..error.into() })
+        reply.map_err(|error| Error { code: ErrorCode::OutcomeUnknown, ..error.into() })
+    }
+
+    /// A handler that fails after losing its storage may not have stored what it changed elsewhere.
+    fn if_fenced(&self, error: &Error) -> Option<Error> {
+        let leads = self.scope.kernel().is_ok_and(|kernel| !kernel.barrier.ledger().follows());
+        let owns = self.scope.begin().and_then(|mut tx| self.scope.check_owner(&mut tx)).is_ok();
+        (!leads || !owns).then(|| Error::new(ErrorCode::OutcomeUnknown, error.message.clone()))
     }
 
     fn address(&self, mut request: wire::Request) -> wire::Call {
@@ -163,8 +185,10 @@ impl Backend for Running {
                 operation: "create".into(),
                 ..request::of_client(request)
             });
-            let wire::Existence { is_checked, exists, error } =
-                self.instance.call("/pb.Backend/HandleExistenceCheck", &call).await?;
+            let wire::Existence { is_checked, exists, error } = self
+                .instance
+                .call_handler(request.sent.time_limit, "/pb.Backend/HandleExistenceCheck", &call)
+                .await?;
             match error {
                 None => Ok(is_checked && !exists),
                 Some(failure) => errors::of_existence_check(&failure).map_or(Ok(false), Err),
@@ -172,13 +196,27 @@ impl Backend for Running {
         })
     }
 
+    fn login_role<'a>(&'a self, request: &'a PluginRequest<'a>) -> Pending<'a, Option<String>> {
+        Box::pin(login::role(self, request))
+    }
+
     fn handle<'a>(&'a self, request: &'a PluginRequest<'a>) -> Pending<'a, PluginResponse> {
         Box::pin(async move {
+            copy::check_path(&self.scope, &request.routed.path)?;
             let is_public = self.is_public(&request.routed.path);
-            let reply =
-                self.send(wire::Request { is_public, ..request::of_client(request) }).await?;
-            response::for_client(reply, request, is_public && request.mount.is_auth())
-                .map_err(packed::pack_error)
+            let token_id = token_id::of(&self.scope, request)?;
+            let reply = self
+                .send_within(
+                    request.sent.time_limit,
+                    wire::Request { token_id, is_public, ..request::of_client(request) },
+                )
+                .await?;
+            if is_public && request.mount.is_auth() {
+                return Box::pin(login::conclude(self, reply, request)).await;
+            }
+            response::for_client(reply, request, false).map_err(|reply| {
+                self.if_fenced(&reply.error).unwrap_or_else(|| packed::pack_error(reply))
+            })
         })
     }
 

@@ -6,7 +6,7 @@ use conclave_barrier::Transaction;
 use conclave_kernel::Error;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::pause::{Pause, Trigger};
-use conclave_mount::Lease;
+use conclave_mount::{ErrorCode, Lease};
 
 use crate::scope::Scope;
 
@@ -20,10 +20,21 @@ pub(crate) fn check_mount(tx: &Transaction, mount: &MountRecord) -> Result<(), E
     if mount.options.get(OPTION) == Some(&since_ms.to_string()) {
         return Ok(());
     }
-    Err(Error::invalid(format!(
-        "this cluster is a paused copy of another cluster, whose external accounts a plugin could \
+    Err(Error::new(
+        ErrorCode::Unavailable,
+        format!(
+            "this cluster is a paused copy of another cluster, whose external accounts a plugin could \
          change; to run it anyway, tune the mount with -options={OPTION}={since_ms}"
-    )))
+        ),
+    ))
+}
+
+/// Refuses a root rotation during the trial period. Plugins share only the name of that route.
+pub(crate) fn check_path(scope: &Scope, path: &str) -> Result<(), Error> {
+    if !path.split('/').any(|segment| segment == "rotate-root") {
+        return Ok(());
+    }
+    Pause::at(&scope.kernel()?.transaction())?.refuse_in_trial()
 }
 
 /// Refuses to renew a lease of the original cluster.
@@ -31,5 +42,5 @@ pub(crate) fn check_renewal(scope: &Scope, lease: &Lease) -> Result<(), Error> {
     let kernel = scope.kernel()?;
     let (pause, engine) = (Pause::at(&kernel.transaction())?, kernel.engines.of(&scope.mount)?);
     let is_held = pause.holds_lease(&**engine, lease.issued_ms, Trigger::Request);
-    if is_held { Err(Pause::refusal()) } else { Ok(()) }
+    if is_held { Err(Pause::renewal_refusal()) } else { Ok(()) }
 }

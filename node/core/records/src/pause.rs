@@ -5,6 +5,7 @@
 //! | running | run | run |
 //! | paused by an operator | wait | run |
 //! | restored copy | wait | refused, except for leases that the copy issued |
+//! | trial after an import | run, except rotations of root credentials and keys | the same |
 //!
 //! The state describes the cluster, not its data, so a restore replaces the backup's record with a
 //! new one. The restoring node may lack the backup's keys. The record is therefore not encrypted,
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use conclave_barrier::ledger::{Batch, Committed, Condition, Key, Ledger, LedgerView, Write};
 use conclave_barrier::{MountId, NamespaceId, Transaction};
-use conclave_mount::Engine;
+use conclave_mount::{Engine, ErrorCode};
 use prost::Message;
 
 use crate::{Error, errors};
@@ -35,6 +36,10 @@ pub struct Pause {
     /// The wall time of the latest restore.
     #[prost(uint64, tag = "3")]
     restored_ms: u64,
+    /// Whether root credentials and keys stay as Vault has them. Only an import sets it, so it
+    /// exists from feature level 6.
+    #[prost(bool, tag = "4")]
+    keeps_keys: bool,
 }
 
 /// What starts a change to an external system.
@@ -96,6 +101,16 @@ impl Pause {
         self.backup_ms.is_some()
     }
 
+    /// Whether the cluster was imported from Vault and has not been resumed.
+    pub fn is_import(self) -> bool {
+        self.keeps_keys && self.is_copy()
+    }
+
+    /// Whether the cluster is in its trial period after an import.
+    pub fn is_trial(self) -> bool {
+        self.keeps_keys && !self.is_copy()
+    }
+
     /// When the pause began, in wall time.
     pub fn paused_since_ms(self) -> Option<u64> {
         self.since_ms
@@ -120,6 +135,7 @@ impl Pause {
     /// Whether `engine` must not run this job.
     pub fn holds_job(self, engine: &dyn Engine, job: &str, trigger: Trigger) -> bool {
         self.holds(self.is_copy(), trigger) && !engine.is_local_job(job)
+            || self.keeps_keys && engine.is_held_in_trial(job)
     }
 
     fn holds(self, is_restored: bool, trigger: Trigger) -> bool {
@@ -137,16 +153,38 @@ impl Pause {
         )
     }
 
+    /// [`Self::refusal`] for a renewal. Clients give up a lease after a 400, but retry a 503.
+    pub fn renewal_refusal() -> Error {
+        Error { code: ErrorCode::Unavailable, ..Self::refusal() }
+    }
+
+    /// Refuses the rotation of a root credential or key during the trial period.
+    pub fn refuse_in_trial(self) -> Result<(), Error> {
+        if !self.is_trial() {
+            return Ok(());
+        }
+        Err(Error::invalid(
+            "root credentials and transit keys do not rotate during the trial period, so that you \
+             can go back to Vault; end it with `conclave operator resume -end-trial`",
+        ))
+    }
+
+    /// Sets whether root credentials and keys stay as Vault has them.
+    #[must_use]
+    pub fn keeping_keys(self, keeps_keys: bool) -> Self {
+        Self { keeps_keys, ..self }
+    }
+
     /// The state after `operator pause`. An earlier pause keeps its time and cause.
     #[must_use]
     pub fn paused(self, wall_ms: u64) -> Self {
         Self { since_ms: self.since_ms.or(Some(wall_ms)), ..self }
     }
 
-    /// The state after `operator resume`.
+    /// The state after `operator resume`. A trial period continues.
     #[must_use]
     pub fn resumed(self) -> Self {
-        Self { since_ms: None, backup_ms: None, ..self }
+        Self { since_ms: None, backup_ms: None, keeps_keys: self.is_trial(), ..self }
     }
 
     /// The state after a restore. The time of the restore rises even if the clock went back.
@@ -158,7 +196,7 @@ impl Pause {
     /// The state of a copy of another cluster, whose backup has the cluster time `backup_ms`.
     #[must_use]
     pub fn copied(self, backup_ms: u64, wall_ms: u64) -> Self {
-        Self { since_ms: Some(wall_ms), backup_ms: Some(backup_ms), ..self }
+        Self { since_ms: Some(wall_ms), backup_ms: Some(backup_ms), keeps_keys: false, ..self }
     }
 }
 
@@ -181,6 +219,7 @@ mod tests {
     fn golden_layout() {
         let pause = Pause::default().restored(1003).copied(2, 1);
         assert_eq!(hex::encode(pause.encode_to_vec()), "0801100218eb07");
+        assert_eq!(hex::encode(pause.keeping_keys(true).encode_to_vec()), "0801100218eb072001");
         assert_eq!(Pause::key().segments[2..], [&b"\0cluster"[..], b"pause"]);
     }
 

@@ -20,6 +20,7 @@
 mod connections;
 mod credentials;
 pub mod import;
+mod password_check;
 mod roles;
 mod root_rotation;
 mod static_roles;
@@ -105,6 +106,9 @@ pub fn engine() -> Router {
         ])
         .job("rotate-root/:name", root_rotation::run)
         .job("rotate-role/:name", static_roles::run)
+        .held_in_trial("rotate-root/:name")
+        .with_password_check("config/:name", password_check::connection)
+        .with_password_check("static-roles/:name", password_check::static_role)
         .with_undone_changes(undone::rotations)
         .with_trash(&trash::Deleted)
         .on_renew(credentials::renew)

@@ -138,13 +138,16 @@ impl Pool {
         self.run(PROBE_TIME_MAX, Operation::LogIn(login)).await.map(drop)
     }
 
+    /// Logs in as a static role's user on a new session.
+    pub(crate) async fn log_in_as(&self, account: &Account, password: &str) -> Result<(), Failure> {
+        let login = Login { username: account.username.clone(), password: password.to_owned() };
+        self.run(PROBE_TIME_MAX, Operation::LogIn(login)).await.map(drop)
+    }
+
     /// Whether an account's pending password has replaced its current one. Both are tried, because a
     /// server may accept any password.
     pub(crate) async fn has_pending_password(&self, account: &Account) -> bool {
-        let accepts = async |password: &str| {
-            let login = Login { username: account.username.clone(), password: password.to_owned() };
-            self.run(PROBE_TIME_MAX, Operation::LogIn(login)).await.is_ok()
-        };
+        let accepts = async |password: &str| self.log_in_as(account, password).await.is_ok();
         !keys::is_private_key(&account.pending)
             && accepts(&account.pending).await
             && !accepts(&account.password).await

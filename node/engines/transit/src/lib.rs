@@ -69,6 +69,7 @@ pub fn engine() -> Router {
                 .does(DELETES),
         ])
         .local_job("rotate/:name", keys::auto_rotate)
+        .held_in_trial("rotate/:name")
         .with_trash(&key::trash::DeletedKeys)
         .with_undone_changes(key::store::undone)
 }

@@ -54,6 +54,18 @@ pub(crate) struct Root<C> {
     directory: Directory,
 }
 
+impl<C: MountConfig> Root<C> {
+    /// Binds with the stored password.
+    pub(crate) async fn check_password(mut cx: Context<'_>) -> Result<(), EngineError> {
+        let mut config = C::load(&mut cx)?;
+        let directory = Directory::open(&mut cx, config.connection())?;
+        if directory.settings.has_account() {
+            directory.connect().await?;
+        }
+        Ok(())
+    }
+}
+
 impl<C: MountConfig> Rotate for Root<C> {
     async fn open(cx: &mut Context<'_>) -> Result<Self, EngineError> {
         let config = C::load(cx)?;

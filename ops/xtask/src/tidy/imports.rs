@@ -18,6 +18,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-glob", &[]),
     ("conclave-hcl", &[]),
     ("conclave-jose", &[]),
+    ("conclave-json-log", &[]),
     ("conclave-memory", &[]),
     ("conclave-store", &["proto"]),
     ("conclave-raft", &["proto", "store"]),
@@ -40,7 +41,7 @@ const TABLE: &[(&str, &[&str])] = &[
         "conclave-config",
         &[
             "store", "system", "hcl", "audit", "seal", "mount", "tls", "gateway", "network",
-            "core", "sockaddr", "topology",
+            "core", "sockaddr", "topology", "metrics",
         ],
     ),
     (
@@ -79,13 +80,18 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-gcp", &["mount", "cloud", "provider", "hcl", "jwt"]),
     ("conclave-kubernetes", &["jose", "mount", "template"]),
     ("conclave-ldap", &["mount", "network", "provider", "template"]),
-    ("conclave-agent", &["sdk", "glob", "hcl", "references", "template", "sockaddr", "x509"]),
+    (
+        "conclave-agent",
+        &["sdk", "glob", "hcl", "json-log", "references", "template", "sockaddr", "x509"],
+    ),
     ("conclave-injector", &[]),
     ("conclave-report", &[]),
-    ("conclave-migrate", &["report", "sdk"]),
+    ("conclave-inventory", &[]),
+    ("conclave-migrate", &["inventory", "report", "sdk"]),
     (
         "conclave-import",
         &[
+            "inventory",
             "system",
             "auth",
             "aws",
@@ -210,11 +216,14 @@ const TABLE: &[(&str, &[&str])] = &[
             "token-api",
         ],
     ),
-    ("conclave-gateway", &["core", "mount", "proto"]),
+    ("conclave-metrics", &[]),
+    ("conclave-gateway", &["core", "metrics", "mount", "proto"]),
     ("conclave-workers", &["core", "gateway", "mount"]),
     (
         "conclave-runtime",
         &[
+            "json-log",
+            "metrics",
             "workers",
             "catalog",
             "lost-writes",

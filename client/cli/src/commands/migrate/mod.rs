@@ -1,7 +1,9 @@
 //! `conclave migrate`.
 
+mod back;
 mod source;
 mod trial_server;
+mod verify;
 
 use std::cmp::Reverse;
 use std::io::{IsTerminal, Write};
@@ -44,12 +46,21 @@ pub(crate) struct Migrate {
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {}
+enum Command {
+    /// Copy the changes since `conclaved import-vault` back to that Vault
+    Back(back::Back),
+    /// Compare an imported rehearsal with Vault, and check the requests in Vault's audit log
+    #[command(after_help = "Example:
+  conclave migrate verify -source=https://vault.example.com:8200 audit.log audit.log.1.gz")]
+    Verify(verify::Verify),
+}
 
 impl Migrate {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         context.allow_long_requests();
         match (&self.command, &self.source) {
+            (Some(Command::Back(back)), _) => Box::pin(back.run(context)).await,
+            (Some(Command::Verify(verify)), _) => Box::pin(verify.run(context)).await,
             (_, Some(source)) => Box::pin(self.copy(context, source)).await,
             (_, None) => Err(Failure::Local("specify -source".into())),
         }
@@ -74,9 +85,7 @@ impl Migrate {
             }
             false => Box::pin(migrate(source, target, &options)).await,
         };
-        if std::io::stderr().is_terminal() {
-            let _ = write!(std::io::stderr(), "{CLEAR_LINE}");
-        }
+        clear_progress();
         let report = result.map_err(|error| Failure::Server(error.to_string()))?;
         let output = match format.is_table() {
             true => Output::new(render(&report, dry_run || self.rehearse, self.verbose)),
@@ -144,6 +153,12 @@ fn show_progress(progress: Progress) {
         Phase::Verify => "Verifying",
     };
     show_count(verb, progress);
+}
+
+fn clear_progress() {
+    if std::io::stderr().is_terminal() {
+        let _ = write!(std::io::stderr(), "{CLEAR_LINE}");
+    }
 }
 
 fn show_count(verb: &str, Progress { done, found, .. }: Progress) {

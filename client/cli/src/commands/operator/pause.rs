@@ -1,14 +1,31 @@
 //! `conclave operator pause` and `resume`.
 
 use clap::Args;
+use conclave_sdk::ResumeOptions;
 
-use crate::{Context, Failure, Output};
+use crate::{Context, Failure, Output, exit};
 
 #[derive(Debug, Args)]
 pub(crate) struct Pause {}
 
 #[derive(Debug, Args)]
-pub(crate) struct Resume {}
+pub(crate) struct Resume {
+    /// After an import, resume although Vault runs or a stored password fails
+    #[arg(long)]
+    force: bool,
+    /// Only test the stored passwords, and that Vault is down
+    #[arg(long, conflicts_with = "force")]
+    dry_run: bool,
+    /// After an import, rotate no root credentials or transit keys until -end-trial
+    #[arg(long)]
+    trial: bool,
+    /// End the trial period
+    #[arg(long, conflicts_with = "trial")]
+    end_trial: bool,
+    /// Another URL at which Vault must be down; can be repeated
+    #[arg(long, value_name = "URL")]
+    vault_address: Vec<String>,
+}
 
 impl Pause {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
@@ -21,7 +38,25 @@ impl Pause {
 impl Resume {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.message_format()?;
-        context.client().await?.operator().resume().await?;
-        Ok(Output::success(format, "Revocations, rotations and scheduled backups have resumed."))
+        context.allow_long_requests();
+        let (client, mut options) = (context.client().await?, ResumeOptions::default());
+        (options.force, options.dry_run) = (self.force, self.dry_run);
+        options.trial = (self.trial || self.end_trial).then_some(self.trial);
+        options.vault_addresses.clone_from(&self.vault_address);
+        let report = client.operator().resume_with(&options).await?;
+        let (passed, failed) = (report.passed.len(), report.failed.len());
+        let output = match self.dry_run {
+            false => Output::success(
+                format,
+                "Revocations, rotations and scheduled backups have resumed.",
+            ),
+            true if format.is_table() => {
+                Output::new(format!("{passed} passed, {failed} failed.\n"))
+            }
+            true => Output::document(format, &serde_json::json!(report)),
+        };
+        let notes = Vec::from_iter(report.warnings.iter().map(|it| format!("WARNING! {it}\n")));
+        let code = if self.dry_run && failed > 0 { exit::SERVER_ERROR } else { exit::SUCCESS };
+        Ok(output.with_notes(&notes.concat()).with_code(code))
     }
 }

@@ -3,7 +3,25 @@
 use conclave_kernel::endpoint::{Context, Endpoint, post};
 use conclave_kernel::pause::{FEATURE_LEVEL, Pause};
 use conclave_kernel::{Error, Response};
-use conclave_mount::effects::CHANGES;
+use conclave_mount::effects::{CHANGES, SHOWS};
+use conclave_mount::fields::{Boolean, StringList};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::import_record::Origin;
+use crate::resume_checks::Checks;
+
+#[derive(Deserialize, JsonSchema)]
+struct ResumeBody {
+    /// Resume after an import although a check fails.
+    force: Option<Boolean>,
+    /// Only run the checks.
+    dry_run: Option<Boolean>,
+    /// `true` begins the trial period after an import, and `false` ends it.
+    trial: Option<Boolean>,
+    /// More URLs at which Vault must be down.
+    vault_addresses: Option<StringList>,
+}
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
@@ -14,6 +32,11 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             .sudo(),
         post("sys/resume", "Resume revocations, rotations and scheduled backups.", resume)
             .does(CHANGES)
+            .controls()
+            .cluster_action()
+            .sudo(),
+        post("sys/resume-check", "Test the stored passwords, and that Vault is down.", check)
+            .does(SHOWS)
             .controls()
             .cluster_action()
             .sudo(),
@@ -28,8 +51,47 @@ async fn pause(cx: &mut Context<'_>) -> Result<Response, Error> {
     store(cx, state.paused(cx.kernel.wall_ms())).await
 }
 
-async fn resume(cx: &mut Context<'_>) -> Result<Response, Error> {
-    store(cx, Pause::at(cx.tx)?.resumed()).await
+/// A dry run that an older leader cannot take for a resume.
+async fn check(cx: &mut Context<'_>, body: ResumeBody) -> Result<Response, Error> {
+    resume(cx, ResumeBody { dry_run: Some(Boolean(true)), ..body }).await
+}
+
+async fn resume(cx: &mut Context<'_>, body: ResumeBody) -> Result<Response, Error> {
+    let [force, dry_run] = [body.force, body.dry_run].map(|flag| flag.is_some_and(|flag| flag.0));
+    let state = Pause::at(cx.tx)?;
+    let trial = body.trial.map_or(state.is_trial(), |flag| flag.0);
+    if trial && !state.is_import() && !state.is_trial() {
+        return Err(Error::invalid("only the first resume after an import can begin a trial"));
+    }
+    let addresses = body.vault_addresses.map(|list| list.0).unwrap_or_default();
+    let mut response = Response::empty();
+    if state.is_import() || dry_run || !addresses.is_empty() {
+        let mut origin = Origin::load(cx.tx)?.unwrap_or_default();
+        origin.addresses.extend(addresses);
+        let limit = cx.call.request.time_limit / 2;
+        let checks = Box::pin(Checks::run(cx.kernel, &origin, cx.call.now_ms, limit)).await?;
+        if !(checks.failed.is_empty() || force || dry_run) {
+            return Err(refusal(&checks));
+        }
+        response = Response { warnings: checks.lines(), ..Response::json(&checks)? };
+    }
+    if !dry_run {
+        store(cx, state.resumed().keeping_keys(trial)).await?;
+        response.warnings.extend(trial.then(|| TRIAL.to_owned()));
+    }
+    Ok(response)
+}
+
+/// The list is shortened, because gRPC carries an error in a header.
+fn refusal(checks: &Checks) -> Error {
+    let mut list = checks.lines().join("\n  ");
+    if let Some((end, _)) = list.char_indices().nth(LIST_CHARS_MAX) {
+        list.replace_range(end.., "...\n  (use -dry-run for the whole list)");
+    }
+    Error::invalid(format!(
+        "the cluster was not resumed:\n  {list}\nif Vault has run since the snapshot, stop it and \
+         import again; to resume anyway, use -force"
+    ))
 }
 
 async fn store(cx: &mut Context<'_>, state: Pause) -> Result<Response, Error> {
@@ -37,3 +99,7 @@ async fn store(cx: &mut Context<'_>, state: Pause) -> Result<Response, Error> {
     state.store(cx.kernel.barrier.ledger().as_ref(), view.as_ref()).await?;
     Ok(Response::empty())
 }
+
+const LIST_CHARS_MAX: usize = 2000;
+const TRIAL: &str = "Root credentials and transit keys do not rotate until `conclave operator \
+                     resume -end-trial`.";

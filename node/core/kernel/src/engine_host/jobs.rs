@@ -22,13 +22,14 @@ use crate::expiration::index::{self, Entry, JobId};
 use crate::locks::shared;
 use crate::mounts::MountRecord;
 use crate::observer::Deferred;
+use crate::outside_calls::Pass;
 use crate::pause::{Pause, Trigger};
 use crate::request_audit::log_rotation;
 use crate::transaction::{self, ATTEMPTS_MAX, ROWS_MAX, update};
 use crate::{Error, ErrorCode, Kernel, errors, reserve, trash};
 
-/// The retry delay of a started job. It exceeds [`JOB_TIME_MAX`], so an old leader's run has ended.
-const CLAIM_MS: u64 = 20_000;
+/// A started job is retried this long after its time limit, so an old leader's run has ended.
+const CLAIM_MARGIN_MS: u64 = 5000;
 
 /// The longest retry delay of a job whose runs recorded no result.
 const CLAIM_MS_MAX: u64 = 3_600_000;
@@ -40,10 +41,10 @@ const RETRY_MS_MAX: u64 = 60_000;
 const MOUNT_RUNNING_MAX: usize = 256;
 const NAMESPACE_RUNNING_MAX: usize = 1024;
 
-/// How long a job is postponed if its mount or namespace is at its concurrency limit.
+/// How long a job is postponed by a hand-over, or by a concurrency limit.
 const DEFERRAL_MS: u64 = 10_000;
 
-/// How often a due job checks whether its mount has left the trash.
+/// How often a due job checks whether its mount has left the trash, or the trial has ended.
 const SUSPENSION_MS: u64 = 60_000;
 
 /// The expiry index slot for jobs that wait out a cluster pause. It is never due.
@@ -53,6 +54,7 @@ const INTERRUPTED: &str = "the run was interrupted, as by a leader change";
 
 /// Schedules or cancels a job in `tx`. A rescheduled job keeps its last error.
 pub(super) fn plan(
+    kernel: &Kernel,
     tx: &mut Transaction,
     mount: MountKey,
     name: &str,
@@ -62,7 +64,7 @@ pub(super) fn plan(
     let id = id_of(&mount.mount, name);
     let JobRecord { error, failed_ms, .. } = remove(tx, &id)?.unwrap_or_default();
     let delay_ms = match plan {
-        Plan::Effect => CLAIM_MS,
+        Plan::Effect => claim_ms(kernel),
         Plan::After(delay) => u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
         Plan::Cancel => return Ok(id),
     };
@@ -87,11 +89,14 @@ pub(crate) async fn start(kernel: &Arc<Kernel>, due: &[JobId]) -> Result<(), Err
         for id in due {
             let Some(job) = load(tx, id)?.filter(|job| job.due_ms <= now_ms) else { continue };
             if is_held(kernel, tx, &job, Trigger::Background)? {
-                change(tx, id, parked)?;
+                // Parked jobs are released whenever the cluster runs, as it does in a trial.
+                let pause = Pause::at(tx)?;
+                let polls = pause.is_trial() && !pause.is_paused() && !kernel.is_disk_full();
+                change(tx, id, |job| if polls { suspended(job, now_ms) } else { parked(job) })?;
             } else if is_in_trash(kernel, tx, &job).unwrap_or(false) {
                 change(tx, id, |job| suspended(job, now_ms))?;
             } else if let Some(slots) = take_slots(kernel, &job) {
-                change(tx, id, |job| claim(job, now_ms))?;
+                change(tx, id, |job| claim(kernel, job, now_ms))?;
                 claimed.push((*id, job, slots));
             } else {
                 change(tx, id, |job| JobRecord { due_ms: now_ms + DEFERRAL_MS, ..job })?;
@@ -158,22 +163,27 @@ fn is_in_trash(kernel: &Kernel, tx: &Transaction, job: &JobRecord) -> Result<boo
     trash::has_mount(tx, &job.mount)
 }
 
-fn claim(mut job: JobRecord, now_ms: u64) -> JobRecord {
+fn claim_ms(kernel: &Kernel) -> u64 {
+    kernel.hook_time_max(JOB_TIME_MAX).as_secs() * 1000 + CLAIM_MARGIN_MS
+}
+
+fn claim(kernel: &Kernel, mut job: JobRecord, now_ms: u64) -> JobRecord {
     if job.claims > 0 {
         (job.error, job.failed_ms) = (INTERRUPTED.to_owned(), now_ms);
     }
-    let due_ms = now_ms + (CLAIM_MS << job.claims.min(16)).min(CLAIM_MS_MAX);
+    let due_ms = now_ms + (claim_ms(kernel) << job.claims.min(16)).min(CLAIM_MS_MAX);
     JobRecord { due_ms, started: true, claims: job.claims.saturating_add(1), ..job }
 }
 
 /// Counts a job as running in its mount and namespace until the result is dropped.
-fn take_slots(kernel: &Kernel, job: &JobRecord) -> Option<[Arc<()>; 2]> {
+fn take_slots(kernel: &Kernel, job: &JobRecord) -> Option<([Arc<()>; 2], Pass)> {
+    let pass = kernel.outside_calls.try_pass(&job.mount)?;
     let slots = [&job.mount, &job.namespace].map(|id| shared(&kernel.jobs.tasks, id.clone()));
     let [mount, namespace] = slots.each_ref().map(Arc::strong_count);
-    (mount <= MOUNT_RUNNING_MAX && namespace <= NAMESPACE_RUNNING_MAX).then_some(slots)
+    (mount <= MOUNT_RUNNING_MAX && namespace <= NAMESPACE_RUNNING_MAX).then_some((slots, pass))
 }
 
-/// Whether the job must not run because the cluster is paused or the disk is full.
+/// Whether the job must not run because of a pause, a trial period or a full disk.
 fn is_held(
     kernel: &Kernel,
     tx: &Transaction,
@@ -182,7 +192,7 @@ fn is_held(
 ) -> Result<bool, Error> {
     let pause = Pause::at(tx)?;
     let lacks_space = !job.started && kernel.is_disk_full();
-    if !pause.is_paused() && !lacks_space {
+    if !pause.is_paused() && !pause.is_trial() && !lacks_space {
         return Ok(false);
     }
     let mount = mount_of(kernel, &mut kernel.barrier.transaction(tx.view().clone()), job);
@@ -303,7 +313,7 @@ async fn execute(
         has_returned = true;
         outcome
     });
-    let outcome = kernel.ports.within(JOB_TIME_MAX, work).await;
+    let outcome = kernel.ports.within(kernel.hook_time_max(JOB_TIME_MAX), work).await;
     run.label = host.job_label;
     let timed_out = |_| Error::new(ErrorCode::Unavailable, "the job timed out and will be retried");
     match outcome.map_err(timed_out)? {

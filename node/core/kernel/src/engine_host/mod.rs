@@ -3,6 +3,7 @@
 mod job_record;
 mod job_report;
 pub(crate) mod jobs;
+mod password_check;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,6 +54,8 @@ pub(crate) struct MountHost<'a> {
     pub(crate) login: LoginDetails,
     /// Receives the result of creating the lease's credential, which happens after the commit.
     pub(crate) issue: Option<PendingIssue>,
+    /// Whether the creation of that credential needs a record in the call journal.
+    pub(crate) records_call: bool,
     /// Response data that a job has set for the request that waits for it.
     pub(crate) reply: Option<Bytes>,
     /// Whether the request is running as a read.
@@ -95,6 +98,7 @@ impl<'a> MountHost<'a> {
             commits_on_error: false,
             login: LoginDetails::default(),
             issue: None,
+            records_call: false,
             reply: None,
             is_read: false,
             wants_write: false,
@@ -269,6 +273,7 @@ impl Host for MountHost<'_> {
     fn plan(&mut self, job: &str, plan: Plan) -> Result<(), Error> {
         let engine = &**self.kernel.engines.of(self.mount)?;
         if plan == Plan::Effect && Pause::at(self.tx)?.holds_job(engine, job, Trigger::Request) {
+            self.refuse_in_trial()?;
             return Err(Pause::refusal());
         }
         let mount = self.mount_key();
@@ -277,7 +282,7 @@ impl Host for MountHost<'_> {
             removed.jobs.extend(planned.map(|planned| (job.to_owned(), planned.due_ms)));
             self.removed = Some(removed);
         }
-        let id = jobs::plan(self.tx, mount, job, plan, self.now_ms)?;
+        let id = jobs::plan(self.kernel, self.tx, mount, job, plan, self.now_ms)?;
         if plan == Plan::Effect {
             self.effect = Some(id);
         }
@@ -306,6 +311,10 @@ impl Host for MountHost<'_> {
 
     fn restored_ms(&self) -> Result<u64, Error> {
         Ok(Pause::at(self.tx)?.restored_ms())
+    }
+
+    fn refuse_in_trial(&self) -> Result<(), Error> {
+        Pause::at(self.tx)?.refuse_in_trial()
     }
 
     fn refuse_on_copy(&self) -> Result<(), Error> {
@@ -375,6 +384,10 @@ impl Host for MountHost<'_> {
     fn will_write(&mut self) -> Result<(), Error> {
         self.wants_write = self.is_read;
         if self.is_read { Err(Error::internal("the request restarts as a write")) } else { Ok(()) }
+    }
+
+    fn record_call(&mut self) {
+        self.records_call = true;
     }
 
     fn expect_issue(&mut self, pending: PendingIssue) {

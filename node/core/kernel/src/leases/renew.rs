@@ -26,6 +26,7 @@ pub async fn renew_for(
     lease: LeaseRecord,
     requested_ms: u64,
 ) -> Result<Response, Error> {
+    call.begin_outside_call(kernel, &lease.mount).await?;
     let table = kernel.mounts.at(tx)?;
     if let Some(mount) = table.by_id(&lease.mount).filter(|mount| mount.plugin().is_some()) {
         return Box::pin(plugin::renew(kernel, call, tx, mount, id, lease, requested_ms)).await;
@@ -55,7 +56,7 @@ pub async fn renew(
     let issuer = revoke::issuer(kernel, tx, id, &lease)?;
     let issuer = issuer.ok_or_else(revoke::no_issuer)?;
     if revoke::is_held(tx, Some(&issuer), &lease, Trigger::Request)? {
-        return Err(Pause::refusal());
+        return Err(Pause::renewal_refusal());
     }
     let explicit_end_ms = Some(lease.latest_ms);
     // The maximum may have been lowered since the lease was issued.
@@ -77,7 +78,7 @@ pub async fn renew(
     let request = Request::internal(&view.path, now_ms, view.mount.clone());
     let mut host = MountHost::new(kernel, tx, &issuer.mount, now_ms);
     let renewal = issuer.engine.renew_lease(host.context(&request), &view);
-    match kernel.ports.within(RENEW_TIME_MAX, renewal).await {
+    match kernel.ports.within(kernel.hook_time_max(RENEW_TIME_MAX), renewal).await {
         Ok(outcome) => outcome?,
         Err(Elapsed) => {
             return Err(Error::new(

@@ -245,6 +245,7 @@ pub(crate) async fn rotate(
     managed: ManagedKey,
 ) -> Result<Json<KeyView>, EngineError> {
     managed.refuse()?;
+    cx.refuse_in_trial()?;
     let mut key = existing(&mut cx, "key not found")?;
     if !key.settings.may_rotate() {
         let message = format!("imported key {} does not allow rotation", cx.param("name"));

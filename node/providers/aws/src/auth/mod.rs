@@ -109,6 +109,7 @@ pub fn auth() -> Router {
         .serving(list_routes!("roletag-denylist", "roletag-denylist"))
         .serving(list_routes!("roletag-blacklist", "roletag-denylist"))
         .job(ROOT, run::<RootKey<Config>>)
+        .held_in_trial(ROOT)
         .with_undone_changes(undone)
         .local_job("tidy/:list", tidy::run)
         .with_login_role(login_role)

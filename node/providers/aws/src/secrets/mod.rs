@@ -56,6 +56,7 @@ pub fn engine() -> Router {
                 .does(READS.using("static-roles/:name").secret(&["secret_key"])),
         ])
         .job(ROOT, run::<RootKey<Config>>)
+        .held_in_trial(ROOT)
         .with_undone_changes(undone)
         .job("rotation/static/:name", run::<StaticKey>)
         .job("delete-keys/:user/:ids", static_roles::delete_keys)

@@ -45,6 +45,7 @@ pub fn engine() -> Router {
                 .does(DELETES),
         ])
         .job(ROOT, run::<RootSecret<EngineConfig>>)
+        .held_in_trial(ROOT)
         .with_undone_changes(undone)
         .job("grants/:name", grant::reconcile)
         .on_revoke(credentials::revoke)

@@ -47,6 +47,7 @@ pub fn auth() -> Router {
                 .lowercase(),
         ])
         .job(ROOT, run::<RootKey<AuthConfig>>)
+        .held_in_trial(ROOT)
         .with_undone_changes(undone)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))

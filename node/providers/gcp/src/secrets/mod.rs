@@ -90,6 +90,7 @@ pub fn engine() -> Router {
                 .read_only(),
         ])
         .job(ROOT, run::<RootKey<EngineConfig>>)
+        .held_in_trial(ROOT)
         .with_undone_changes(undone)
         .job("rollout/*row", rollout::run)
         .job("revoked-keys/:id", credentials::delete_again)

@@ -49,6 +49,8 @@ pub fn auth() -> Router {
                 .lowercase(),
         ])
         .job(rotation::ROOT, rotation::run::<Root<Config>>)
+        .held_in_trial(rotation::ROOT)
+        .with_password_check("config", Root::<Config>::check_password)
         .with_undone_changes(rotation::undone)
         .with_lockout(LOGIN)
         .case_sensitive_if(|rows| Ok(config::stored(rows)?.is_some_and(|c| c.case_sensitive_names)))

@@ -214,6 +214,21 @@ pub(super) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
     next_job.map_or(Ok(()), |job| cx.effect(&job))
 }
 
+/// Binds as the account. During a rotation, the directory has one of two passwords.
+pub(super) async fn check_password(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let Some(account) = cx.load::<Account>(&cx.request.path)? else { return Ok(()) };
+    cx.set_job_label(&format!("{} ({})", account.owner, account.username));
+    if account.password.0.is_empty() {
+        return Err(EngineError::new(ErrorCode::UnsupportedOperation, "it has no password yet"));
+    }
+    let directory = config::directory(&mut cx)?;
+    let (mut client, dn) = account.locate(&directory).await?;
+    Ok(match (client.bind(&dn, &account.password).await, &account.next_password) {
+        (Err(error), Some(next)) if error.is_refusal() => client.bind(&dn, next).await,
+        (outcome, _) => outcome,
+    }?)
+}
+
 /// Reports the passwords that were rotated or imported after a backup.
 pub(super) fn undone(
     storage: &mut dyn Storage,

@@ -4,7 +4,7 @@ use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_import::{Report, printable};
+use conclave_import::{Origin, Report, printable};
 use conclave_runtime::commands::key_output;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
@@ -19,11 +19,13 @@ pub(super) enum Format {
 }
 
 /// Returns once the output is written and, if it goes to a file, on the disk. A dry run has no keys.
-pub(super) fn print(format: Format, report: &Report, keys: Option<&Keys>) -> io::Result<()> {
+pub(super) fn print(format: Format, origin: &Origin, report: &Report, keys: Option<&Keys>) -> io::Result<()> {
+    let now = (conclave_runtime::system::ports().clock.wall_ms() / 1000).cast_signed();
     let text = match format {
-        Format::Table => report_text(report) + &keys.map_or_else(|| DRY_RUN.into(), keys_text),
+        Format::Table => origin.to_text(now) + &report_text(report) + &keys.map_or_else(|| DRY_RUN.into(), keys_text),
         Format::Json => {
             let mut document = keys.map_or_else(|| json!({}), keys_json);
+            document["source"] = origin.to_json(now);
             document["report"] = json!(report);
             format!("{document:#}\n")
         }
@@ -32,7 +34,7 @@ pub(super) fn print(format: Format, report: &Report, keys: Option<&Keys>) -> io:
 }
 
 fn report_text(report: &Report) -> String {
-    let mut text = "Imported objects:\n".to_owned();
+    let mut text = "\nImported objects:\n".to_owned();
     for (mount, count) in &report.imported {
         text += &format!("{count:>9}  {}\n", printable(mount));
     }
@@ -94,5 +96,5 @@ fn keys_json(keys: &Keys) -> Value {
 const DRY_RUN: &str = "This was a dry run. The data directory is unchanged.\n";
 const PAUSED: &str = "
 The cluster starts paused: it revokes no leases and rotates no passwords. After
-Vault has stopped for good, run `conclave operator resume`.
+Vault has stopped, and before clients arrive, run `conclave operator resume`.
 ";

@@ -55,7 +55,8 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
         ("sys/leases/renew", lease.clone()),
     ] {
         let (status, error) = api.request("POST", path, body);
-        assert!(status == 400 && error.to_string().contains("operator resume"), "{path}: {error}");
+        assert_eq!(status, if path.ends_with("renew") { 503 } else { 400 }, "{path}: {error}");
+        assert!(error.to_string().contains("operator resume"), "{path}: {error}");
     }
     let (_, response) = api.request("POST", "sys/leases/revoke", lease);
     assert!(response.to_string().contains("operator resume"), "{response}");

@@ -29,6 +29,7 @@ fn a_crash_fails_one_request_and_a_reload_fails_none() {
     let api = &fixture.api;
     api.expect(500, "POST", "p/exit", Null);
     assert_eq!(calls(api, "p", "exit"), 1);
+    assert!(api.get("sys/leases/unknown").to_string().contains(r#""path":"exit""#));
     api.post("p/items/a", json!({"value": "cached"}));
     storage(api, "p", "put", "items/a");
     assert_eq!(api.get("p/items/a")["data"]["value"], "cached");
@@ -54,6 +55,8 @@ fn a_deposed_leaders_plugin_cannot_write_and_is_not_repeated() {
         }
     });
     assert_eq!(calls(api, "p", "deposed"), 2);
+    let unknown = api.retrying(&[503]).get("sys/leases/unknown").to_string();
+    assert!(unknown.contains("items/a") && unknown.contains("creds"), "{unknown}");
     assert_eq!(storage(api, "p", "list", "items/"), json!([]));
 
     // Among four leaders of three nodes, one has led before.
@@ -127,7 +130,7 @@ fn a_restored_copy_starts_only_the_plugins_that_opt_in() {
     let value = refusal["errors"][0].as_str().unwrap().rsplit('=').next().unwrap();
     api.post("sys/mounts/p/tune", json!({"options": {"run_on_copy": value}}));
     assert_eq!(api.get("p/items/a")["data"]["value"], "saved");
-    api.expect(400, "POST", "sys/leases/renew", lease.clone());
+    api.expect(503, "POST", "sys/leases/renew", lease.clone());
     api.post("sys/leases/renew", json!({"lease_id": api.get("p/creds")["lease_id"]}));
     api.post("sys/resume", Null);
     api.post("sys/leases/renew", lease);

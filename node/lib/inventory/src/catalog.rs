@@ -8,10 +8,11 @@ use serde_json::Value;
 use crate::fields::{is_unset, text};
 
 /// Paths and their rules, in dependency order. A path that ends in `/` is listed.
-pub(crate) type Contents = &'static [(&'static str, Rule)];
+pub type Contents = &'static [(&'static str, Rule)];
 
+/// How an object is migrated.
 #[derive(Clone, Copy)]
-pub(crate) enum Rule {
+pub enum Rule {
     /// Written as it was read.
     Plain,
     /// Settings that exist before anybody writes them. The JSON has the target's defaults, except
@@ -26,14 +27,18 @@ pub(crate) enum Rule {
     PlainUnless(&'static str, &'static str),
     /// Never read. The advice is always reported.
     Note(&'static str),
+    /// An ACL policy.
     Policy,
+    /// A role with its role ID.
     AppRole,
+    /// A user, whose password cannot be read.
     User,
+    /// A key, which may be exportable.
     TransitKey,
 }
 
 /// The contents of a secrets engine, or `None` if the type cannot be migrated.
-pub(crate) fn engine(kind: &str) -> Option<Contents> {
+pub fn engine(kind: &str) -> Option<Contents> {
     Some(match kind {
         "kv" => &[],
         "transit" => &[("config/keys", EMPTY), ("cache-config", EMPTY), ("keys/", TransitKey)],
@@ -73,7 +78,7 @@ pub(crate) fn engine(kind: &str) -> Option<Contents> {
 }
 
 /// The contents of an auth method, or `None` if the type cannot be migrated.
-pub(crate) fn auth_method(kind: &str) -> Option<Contents> {
+pub fn auth_method(kind: &str) -> Option<Contents> {
     Some(match kind {
         "token" => &[("roles/", Plain)],
         "userpass" => &[("users/", User)],
@@ -117,7 +122,7 @@ fn has_directory(config: &Value) -> bool {
 }
 
 /// What a namespace's `sys/` contains beside mounts.
-pub(crate) const SYSTEM: Contents = &[
+pub const SYSTEM: Contents = &[
     ("sys/policies/acl/", Policy),
     ("sys/policies/password/", Plain),
     ("sys/policies/egp/", SENTINEL),
@@ -127,7 +132,7 @@ pub(crate) const SYSTEM: Contents = &[
 ];
 
 /// What a namespace's `identity/` contains beside entities and groups.
-pub(crate) const IDENTITY: Contents = &[
+pub const IDENTITY: Contents = &[
     ("identity/mfa/login-enforcement/", MFA),
     ("identity/oidc/config", ManualIf(|config| !is_unset(&config["issuer"]), ISSUER)),
     ("identity/oidc/key/", OIDC),
@@ -138,12 +143,15 @@ pub(crate) const IDENTITY: Contents = &[
     ("identity/oidc/assignment/", Plain),
 ];
 
-pub(crate) const GLOBAL: Contents =
+/// What only the root namespace contains.
+pub const GLOBAL: Contents =
     &[("sys/quotas/rate-limit/", Plain), ("sys/quotas/lease-count/", Plain)];
 
-pub(crate) const TOKENS: &str = "tokens, cubbyholes and leases cannot be exported; have clients \
+/// The advice about tokens.
+pub const TOKENS: &str = "tokens, cubbyholes and leases cannot be exported; have clients \
     log in again, and keep the source running until its leases have expired or are revoked";
-pub(crate) const SERVER_SETTINGS: &str = "audit devices, audited headers, CORS, the plugin catalog \
+/// The advice about the server's own settings.
+pub const SERVER_SETTINGS: &str = "audit devices, audited headers, CORS, the plugin catalog \
     and sys/quotas/config are not copied; configure them on the target";
 
 const EMPTY: Rule = Defaults("{}");

@@ -5,25 +5,28 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-pub(crate) fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+/// A string field; empty if it is missing.
+pub fn text<'a>(object: &'a Value, field: &str) -> &'a str {
     object[field].as_str().unwrap_or_default()
 }
 
-pub(crate) fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+/// An object's fields; none for another value.
+pub fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
-pub(crate) fn items(list: &Value) -> &[Value] {
+/// A list's items; none for another value.
+pub fn items(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 /// An object with exactly these fields; a missing one is null.
-pub(crate) fn pick(object: &Value, names: &[&str]) -> Value {
+pub fn pick(object: &Value, names: &[&str]) -> Value {
     names.iter().map(|name| (*name, object[*name].clone())).collect()
 }
 
 /// Whether the value is one of the ways in which servers report an unset field.
-pub(crate) fn is_unset(value: &Value) -> bool {
+pub fn is_unset(value: &Value) -> bool {
     *value == unset_like(value) || *value == "0s"
 }
 
@@ -39,7 +42,7 @@ fn unset_like(value: &Value) -> Value {
 }
 
 /// Names the fields of `wanted` that differ in `existing`, if there are any.
-pub(crate) fn change(wanted: &Value, existing: &Value) -> Option<String> {
+pub fn change(wanted: &Value, existing: &Value) -> Option<String> {
     let differing = entries(wanted)
         .filter(|(name, value)| !is_equal(name, value, &existing[*name]))
         .filter(|(name, _)| !(existing[*name].is_null() && is_openbao_default(wanted, name)));
@@ -84,7 +87,7 @@ fn is_equal(name: &str, left: &Value, right: &Value) -> bool {
 }
 
 /// The body that turns `existing` into `wanted`. A null would leave a field as it is.
-pub(crate) fn request(wanted: &Value, existing: &Value) -> Value {
+pub fn request(wanted: &Value, existing: &Value) -> Value {
     entries(wanted)
         .map(|(name, value)| match value {
             Value::Null => (name, unset_like(&existing[name])),
@@ -95,7 +98,7 @@ pub(crate) fn request(wanted: &Value, existing: &Value) -> Value {
 }
 
 /// Removes the fields of a response that cannot be written back.
-pub(crate) fn writable(object: &Value) -> Value {
+pub fn writable(object: &Value) -> Value {
     let keeps = |(name, value): &(&String, &Value)| match name.as_str() {
         // The server generates these.
         "role_id" | "token_reviewer_jwt_set" => false,
@@ -111,7 +114,7 @@ pub(crate) fn writable(object: &Value) -> Value {
 }
 
 /// Replaces accessors and IDs in all strings, such as the templates of a policy.
-pub(crate) fn remap(value: &mut Value, ids: &BTreeMap<String, String>) {
+pub fn remap(value: &mut Value, ids: &BTreeMap<String, String>) {
     match value {
         Value::String(text) => *text = remap_text(text, ids),
         Value::Array(list) => list.iter_mut().for_each(|item| remap(item, ids)),

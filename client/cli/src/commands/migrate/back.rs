@@ -1,0 +1,54 @@
+//! `conclave migrate back`.
+
+use std::num::NonZeroUsize;
+
+use clap::Args;
+use conclave_migrate::{Options, changes_since_import, copy_back};
+use serde_json::json;
+
+use super::render;
+use super::source::Source;
+use crate::{Context, Failure, Output, exit};
+
+#[derive(Debug, Args)]
+#[command(mut_arg("source", |source| source.required(false).required_unless_present("dry_run")))]
+pub(super) struct Back {
+    #[command(flatten)]
+    source: Option<Source>,
+    /// Print the plan and write nothing; without -source, list what changed since the import
+    #[arg(long)]
+    dry_run: bool,
+    /// Print every path instead of the first ones of each list
+    #[arg(long)]
+    verbose: bool,
+    /// Skip a path, as the plan prints it, and everything below it; can be repeated
+    #[arg(long, value_name = "PATH")]
+    exclude: Vec<String>,
+    /// Number of objects to copy at once
+    #[arg(long, value_name = "COUNT", default_value = "16")]
+    concurrency: NonZeroUsize,
+}
+
+impl Back {
+    pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (format, conclave) = (context.format()?, context.client().await?);
+        let (dry_run, concurrency, exclude) =
+            (self.dry_run, self.concurrency, self.exclude.clone());
+        let options =
+            Options { dry_run, concurrency, exclude, overwrite: false, between_roots: true };
+        let report = match &self.source {
+            None => Box::pin(changes_since_import(conclave, &options)).await,
+            Some(source) if source.is_between_roots(context) => {
+                Box::pin(copy_back(conclave, source.connect(context).await?, &options, &|_| ()))
+                    .await
+            }
+            Some(_) => return Err(Failure::local("use the root namespace on both servers".into())),
+        };
+        let report = report.map_err(|error| Failure::Server(error.to_string()))?;
+        let output = match format.is_table() {
+            true => Output::new(render(&report, dry_run, self.verbose)),
+            false => Output::document(format, &json!(report)),
+        };
+        Ok(output.with_code(report.problems().next().map_or(exit::SUCCESS, |_| exit::SERVER_ERROR)))
+    }
+}

@@ -1,0 +1,128 @@
+//! The way back: copies to Vault what has changed since `conclaved import-vault`.
+//!
+//! Each object is compared three ways: in the import's baseline, in Conclave, and in Vault. A field
+//! is written only if Conclave has changed it and Vault has not. So what changed only in Vault stays,
+//! and so does what the import left out. No state is kept, and a repetition finds nothing to do.
+//!
+//! Here the source of a [`Pass`] is Conclave, and its target is Vault.
+
+mod namespace;
+
+mod grants;
+mod objects;
+mod secrets;
+
+mod comparison;
+mod inventory;
+
+use conclave_inventory::Kind;
+use conclave_sdk::Client;
+
+use crate::fields::text;
+use crate::pass::Pass;
+use crate::reader::Reader;
+use crate::{Error, Options, Phase, Progress, Report, Status, check_access};
+use comparison::Comparison;
+use inventory::Side;
+
+/// Lists what has changed since the import. Vault need not run.
+///
+/// # Errors
+/// Conclave is unreachable, or was not imported.
+pub async fn changes_since_import(conclave: Client, options: &Options) -> Result<Report, Error> {
+    let source = Reader::new(conclave.clone(), Error::Source);
+    let pass = Pass::new(&source, &conclave, options, Phase::Plan, &|_| ());
+    let (mut pending, mut changes) = (vec![String::new()], Vec::new());
+    while let Some(prefix) = pending.pop() {
+        let side = Side::new(&pass, &prefix, true);
+        let comparison = Box::pin(Comparison::new(side, None)).await.map_err(named)?;
+        changes.extend(comparison.changes().map(|it| (it.full_path(), it.describe())));
+        let children = comparison.all().filter(|it| it.kind == Kind::Namespace && it.now.is_some());
+        pending.extend(children.map(|it| it.child_prefix()).filter(|it| !pass.excludes(it)));
+    }
+    let mut report = finish(pass);
+    report.changes.extend(changes);
+    Ok(report)
+}
+
+/// Copies those changes to Vault, then verifies them. Nothing that changed in Vault is replaced,
+/// whatever [`Options::overwrite`] says.
+///
+/// # Errors
+/// A server is unreachable or sealed, or `vault` is not the one that was imported. Failures of
+/// single objects are findings in the report.
+pub async fn copy_back(
+    conclave: Client,
+    vault: Client,
+    options: &Options,
+    progress: &dyn Fn(Progress),
+) -> Result<Report, Error> {
+    // The shared code needs the flag. It is called only for objects without a conflict.
+    let options = &Options { overwrite: true, ..options.clone() };
+    let source = Reader::new(conclave.clone(), Error::Source);
+    let run = async |phase| {
+        let pass = Pass::new(&source, &vault, options, phase, progress);
+        check_origin(&pass).await?;
+        let mut pending = vec![String::new()];
+        while let Some(prefix) = pending.pop() {
+            let ours = Side::new(&pass, &prefix, true);
+            let theirs = Side::new(&pass, &prefix, false);
+            let comparison = Box::pin(Comparison::new(ours, Some(&theirs))).await?;
+            pending.extend(Box::pin(namespace::copy(&comparison, &theirs)).await?);
+        }
+        Ok::<_, Error>(finish(pass))
+    };
+    let first = if options.dry_run { Phase::Plan } else { Phase::Copy };
+    let mut report = Box::pin(run(first)).await.map_err(named)?;
+    if !options.dry_run {
+        match Box::pin(run(Phase::Verify)).await.map_err(named) {
+            Ok(verification) => report.add_verification(verification),
+            Err(error) => report.note("/", Status::Failed, &format!("not verified: {error}")),
+        }
+    }
+    Ok(report)
+}
+
+async fn check_origin(pass: &Pass<'_>) -> Result<(), Error> {
+    let origin = pass.source.object("sys/import").await?.ok_or(Error::NoBaseline)?;
+    // Unlike `sys/health`, this returns 200 on a standby.
+    let status = pass.target.object("sys/seal-status").await?.unwrap_or_default();
+    let id = text(&origin, "vault_cluster_id");
+    if status["sealed"] != true && (id.is_empty() || status["cluster_id"] != id) {
+        return Err(Error::UnrelatedVault(id.to_owned()));
+    }
+    check_access(&pass.target, "Vault").await
+}
+
+fn finish(pass: Pass<'_>) -> Report {
+    for (path, advice) in NOT_COMPARED {
+        pass.note(path, Status::Manual, advice);
+    }
+    pass.into_report()
+}
+
+/// On the command line, the source is still Vault.
+fn named(error: Error) -> Error {
+    Error::Unreadable(match error {
+        Error::Source(_) | Error::Target(_) => inventory::describe(&error),
+        _ => return error,
+    })
+}
+
+const NOT_COMPARED: [(&str, &str); 3] = [
+    (
+        "auth/token",
+        "not compared: renewals of tokens, remaining uses of tokens and secret IDs, batch tokens, \
+         cubbyholes and lockouts; have clients log in again",
+    ),
+    (
+        "identity",
+        "not compared: MFA enrollments, OIDC signing keys and ACME accounts; repeat the enrollments \
+         and registrations, and request new identity tokens",
+    ),
+    (
+        "sys/audit",
+        "not compared: audit devices, audited headers, CORS, the plugin catalog, sys/quotas/config \
+         and the features that Vault lacks; repeat such changes by hand",
+    ),
+];

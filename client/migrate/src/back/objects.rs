@@ -1,0 +1,172 @@
+//! Writes and deletes policies, roles, settings, identities and KV version 1 secrets.
+
+use conclave_inventory::{Fingerprint, HIDDEN, Kind};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::comparison::{Comparison, Object, conflict, drift, pending};
+use super::inventory::Side;
+use crate::fields::{self, text};
+use crate::identity::aliases;
+use crate::objects::make_password;
+use crate::pass::Outcome;
+use crate::{Error, Status};
+
+pub(super) struct Objects<'a> {
+    pub(super) all: &'a Comparison<'a>,
+    pub(super) vault: &'a Side<'a>,
+}
+
+impl Objects<'_> {
+    pub(super) async fn delete(&self, object: Object<'_>) -> Result<Outcome, Error> {
+        let existing = self.vault.view(object.kind, object.path).await?;
+        let (Some(existing), Some(base)) = (existing, object.base) else {
+            return Ok(Outcome::Equal);
+        };
+        // A policy can filter the list that lacked it.
+        if self.all.conclave.view(object.kind, object.path).await?.is_some() {
+            return Err(moving_target());
+        }
+        // This pass may have deleted some members of a group.
+        let was_unchanged = object.kind == Kind::Group && object.vault == object.base;
+        if let Some(names) = drift(base, &existing).filter(|_| !was_unchanged) {
+            return Ok(conflict(&names));
+        }
+        if self.has_own_dependents(object).await? {
+            return Ok(conflict("its aliases or secret IDs"));
+        }
+        self.vault.pass.delete(&object.full_path()).await?;
+        Ok(Outcome::Changed("delete".into()))
+    }
+
+    /// Whether the deletion would also delete something that only Vault has.
+    async fn has_own_dependents(&self, object: Object<'_>) -> Result<bool, Error> {
+        let (vault, path) = (&self.vault.pass.target, object.full_path());
+        let dependents: Vec<_> = if object.kind == Kind::AppRole {
+            let accessors = vault.list(&format!("{path}/secret-id/")).await?;
+            accessors.iter().map(|it| format!("{}/secret-id/{it}", object.path)).collect()
+        } else if let (Kind::Entity | Kind::Group, Some(route)) =
+            (object.kind, identity_route(object))
+        {
+            let owner = vault.object(&path).await?.unwrap_or_default();
+            aliases(&owner).map(|it| format!("{route}-alias/id/{}", text(it, "id"))).collect()
+        } else {
+            Vec::new()
+        };
+        Ok(dependents.iter().any(|path| !self.all.baseline.contains_key(path)))
+    }
+
+    pub(super) async fn write(&self, object: Object<'_>) -> Result<Outcome, Error> {
+        let (pass, kind) = (self.vault.pass, object.kind);
+        let mut wanted =
+            self.all.conclave.view(kind, object.path).await?.ok_or_else(moving_target)?;
+        let now = Fingerprint::of(&wanted);
+        if kind != Kind::Value {
+            fields::remap(&mut wanted, &pass.ids.borrow());
+        }
+        let path = self.locate(object, &wanted).await?;
+        let existing = self.vault.view(kind, &path).await?;
+        if kind == Kind::User {
+            let advice = if object.base.is_some() { OLD_PASSWORD } else { NO_PASSWORD };
+            pass.note(&object.full_path(), Status::Manual, advice);
+        } else if existing.iter().chain([&wanted]).any(|view| view.get(HIDDEN).is_some()) {
+            return Ok(object.manual(UNREADABLE));
+        }
+        let Some(existing) = existing else { return self.create(object, wanted).await };
+
+        let (ours, theirs) = (Fingerprint::of(&wanted), Fingerprint::of(&existing));
+        let mut changed = object.base.unwrap_or(&theirs).differing(&now);
+        if object.base.is_none() {
+            changed.retain(|name| wanted.get(name).is_some());
+            let lacking = changed.extract_if(.., |name| existing.get(*name).is_none());
+            let lacking = Vec::from_iter(lacking).join(", ");
+            if !lacking.is_empty() {
+                let advice = format!("Vault's copy lacks {lacking}; check what relies on that");
+                pass.note(&object.full_path(), Status::Manual, &advice);
+            }
+        }
+        // This pass has made Vault's copy what it is: by creating its mount, or deleting a member.
+        let is_own = match kind {
+            Kind::Settings | Kind::Group => object.vault == object.base && path == object.path,
+            _ => false,
+        };
+        let base = if is_own { Some(&theirs) } else { object.base };
+        let names = match pending(changed, base, &ours, &theirs) {
+            Ok(names) if names.is_empty() => return Ok(Outcome::Equal),
+            Ok(names) => names,
+            Err(conflict) => return Ok(conflict),
+        };
+        // Some routes reset the fields that a request omits.
+        let mut merged = existing.clone();
+        for name in &names {
+            merged[name] = wanted[name].clone();
+        }
+        self.send(object, &path, fields::request(&merged, &existing)).await?;
+        Ok(Outcome::Changed(format!("update {}", names.join(", "))))
+    }
+
+    async fn create(&self, object: Object<'_>, mut wanted: Value) -> Result<Outcome, Error> {
+        // An alias that has moved to another entity was deleted with its old one.
+        let has_moved = object.kind == Kind::Alias && object.vault == object.base;
+        if object.base.is_some() && !has_moved {
+            return Ok(conflict("it is deleted"));
+        }
+        if object.kind == Kind::User {
+            wanted["password"] = make_password()?.into();
+        }
+        let route = identity_route(object).unwrap_or(object.path);
+        self.send(object, route, fields::request(&wanted, &Value::Null)).await?;
+        self.locate(object, &wanted).await?;
+        Ok(Outcome::Changed("create".into()))
+    }
+
+    async fn send(&self, object: Object<'_>, path: &str, mut body: Value) -> Result<(), Error> {
+        let (pass, path) = (self.vault.pass, self.vault.full(path));
+        if object.kind == Kind::Value {
+            let secret = pass.source.read::<Box<RawValue>>(&path).await?;
+            return pass.write(&path, &secret.ok_or_else(moving_target)?).await;
+        }
+        if let Some(body) = body.as_object_mut() {
+            body.remove(HIDDEN);
+        }
+        pass.write(&path, &body).await
+    }
+
+    /// The object's path in Vault, which gives a new identity an ID of its own. Maps that ID.
+    async fn locate(&self, object: Object<'_>, wanted: &Value) -> Result<String, Error> {
+        let Some(route) = identity_route(object).filter(|_| object.vault.is_none()) else {
+            return Ok(object.path.to_owned());
+        };
+        let (pass, accessor) = (self.vault.pass, &wanted["mount_accessor"]);
+        let kind = route.trim_start_matches("identity/").trim_end_matches("-alias");
+        let found = if object.kind == Kind::Alias {
+            let query = json!({"alias_name": wanted["name"], "alias_mount_accessor": accessor});
+            let owner = pass.look_up(self.vault.prefix, kind, &query).await?.unwrap_or_default();
+            aliases(&owner).find(|alias| alias["mount_accessor"] == *accessor).cloned()
+        } else {
+            pass.look_up(self.vault.prefix, kind, &json!({"name": wanted["name"]})).await?
+        };
+        let path = |found: &Value| format!("{route}/id/{}", text(found, "id"));
+        // In a plan, an identity that will be deleted or renamed still has the name.
+        let is_planned = !pass.writes() && !pass.verifies();
+        let found = found.filter(|it| !(is_planned && self.all.baseline.contains_key(&path(it))));
+        pass.map_id("id", &json!({"id": object.name()}), found.as_ref());
+        Ok(found.as_ref().map_or_else(|| object.path.to_owned(), path))
+    }
+}
+
+/// The route that creates an identity.
+fn identity_route(object: Object<'_>) -> Option<&str> {
+    let is_identity = matches!(object.kind, Kind::Entity | Kind::Group | Kind::Alias);
+    object.path.split_once("/id/").filter(|_| is_identity).map(|(route, _)| route)
+}
+
+fn moving_target() -> Error {
+    Error::Unreadable("Conclave's list is filtered, or clients are still changing this".into())
+}
+
+pub(super) const UNREADABLE: &str = "its credentials or keys cannot be exported; repeat the change by \
+    hand, rotate a static role or library account again, or reset a rotated root password";
+const OLD_PASSWORD: &str = "passwords cannot be exported, so Vault accepts this user's password from \
+    before the import; if it has changed, set it";
+const NO_PASSWORD: &str = "passwords cannot be exported; this user cannot log in until you set one";

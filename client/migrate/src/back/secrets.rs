@@ -1,0 +1,138 @@
+//! Copies the versions of KV secrets and transit keys back.
+
+use conclave_inventory::Fingerprint;
+
+use super::comparison::{Object, conflict, drift, pending};
+use super::inventory::Side;
+use crate::kv::Version::{Deleted, Destroyed, Live};
+use crate::kv::{History, Secret, is_same, placeholder, removal};
+use crate::pass::Outcome;
+use crate::{Error, Status, fields, transit};
+
+/// Appends the new versions under their numbers, and repeats deletions and changed settings.
+pub(super) async fn copy_versions(vault: &Side<'_>, object: Object<'_>) -> Result<Outcome, Error> {
+    let (pass, path, mount) = (vault.pass, object.full_path(), vault.full(object.mount));
+    let secret = Secret { pass, mount: &mount, name: &path[mount.len() + "metadata/".len()..] };
+    let unset = Fingerprint::default();
+    let (mut base, now) = (object.base.unwrap_or(&unset), object.now.unwrap_or(&unset));
+    let (source, mut target) = (secret.read(pass.source).await?, secret.read(&pass.target).await?);
+    let view = vault.view(object.kind, object.path).await?.unwrap_or_default();
+    let mut theirs = Fingerprint::of(&view);
+
+    let [ours_is_imported, theirs_is_imported] = [now, &theirs]
+        .map(|side| object.base.is_some() && side.get("created_time") == base.get("created_time"));
+    if ours_is_imported && !theirs_is_imported {
+        return Ok(conflict("it was deleted"));
+    }
+    // Conclave's secret was deleted, and another was written at its path.
+    let replaces = theirs_is_imported && !ours_is_imported;
+    if replaces {
+        if let Some(names) = drift(base, &view) {
+            return Ok(conflict(&names));
+        }
+        (target, theirs) = (History::default(), Fingerprint::default());
+    }
+    if !ours_is_imported {
+        base = &unset;
+    }
+    let mut changed = base.differing(now);
+    changed.retain(|name| *name != "created_time" && source.metadata.get(name).is_some());
+    let plan = (pending(changed, Some(base), now, &theirs), plan(base, now, &source, &target));
+    let (settings, steps) = match plan {
+        (Ok(settings), Ok(steps)) => (settings, steps),
+        (Err(conflict), _) | (_, Err(conflict)) => return Ok(conflict),
+    };
+    let is_complete = !target.metadata.is_null() && target.current >= source.current;
+    if is_complete && settings.is_empty() && steps.is_empty() {
+        return Ok(Outcome::Equal);
+    }
+
+    if replaces {
+        pass.delete(&path).await?;
+    }
+    if !settings.is_empty() || source.current == 0 {
+        let names = if settings.is_empty() { &["max_versions"] } else { settings.as_slice() };
+        let wanted = fields::pick(&source.metadata, names);
+        pass.write(&path, &fields::request(&wanted, &target.metadata)).await?;
+    }
+    for (route, number) in steps {
+        secret.remove(route, number).await?;
+    }
+    for number in target.current + 1..=source.current {
+        let version = source.versions.get(&number);
+        if matches!(version, Some(Deleted)) {
+            pass.note(&path, Status::Manual, SOFT_DELETED);
+        }
+        secret.append(number, version).await?;
+    }
+    Ok(Outcome::Changed(if replaces { "replace".into() } else { object.describe() }))
+}
+
+/// The routes to call for the versions that Vault already has.
+fn plan(
+    base: &Fingerprint,
+    now: &Fingerprint,
+    source: &History,
+    target: &History,
+) -> Result<Vec<(&'static str, u64)>, Outcome> {
+    let imported = base.names().filter_map(|name| name.strip_prefix("version ")?.parse().ok());
+    let (imported, mut steps): (u64, _) = (imported.max().unwrap_or(0), Vec::new());
+    if source.current > imported
+        && target.current > source.current
+        && !target.versions.contains_key(&source.current)
+    {
+        return Err(conflict("its versions"));
+    }
+    for (&number, theirs) in target.versions.range(..=source.current) {
+        let (ours, state) = (source.versions.get(&number), format!("deletion of {number}"));
+        let is_imported = number <= imported;
+        let route = match (ours, theirs) {
+            _ if is_imported && (ours.is_none() || base.get(&state) == now.get(&state)) => continue,
+            (Some(Live(ours)), Live(theirs)) if is_same(ours.get(), theirs.get()) => continue,
+            (Some(Deleted), Deleted) | (None | Some(Deleted | Destroyed), Destroyed) => continue,
+            (Some(Live(_)), Deleted) if is_imported => "undelete",
+            (Some(Deleted | Destroyed), _) if is_imported => removal(ours),
+            // An interrupted run has left it.
+            (None | Some(Deleted | Destroyed), Live(theirs))
+                if is_same(theirs.get(), &placeholder().to_string()) =>
+            {
+                removal(ours)
+            }
+            _ => return Err(conflict(&format!("version {number}"))),
+        };
+        steps.push((route, number));
+    }
+    Ok(steps)
+}
+
+/// Restores an exportable key over Vault's, if that is an earlier state of it.
+pub(super) async fn copy_key(vault: &Side<'_>, object: Object<'_>) -> Result<Outcome, Error> {
+    let (pass, path) = (vault.pass, object.full_path());
+    let existing = pass.target.object(&path).await?;
+    let (Some(key), Some(now)) = (pass.source.object(&path).await?, object.now) else {
+        let advice = "keys are never deleted; delete it by hand if no data depends on it";
+        return Ok(existing.map_or(Outcome::Equal, |_| object.manual(advice)));
+    };
+    if object.base.is_some() && existing.is_none() {
+        return Ok(conflict("it is deleted"));
+    }
+    if transit::obstacle(&key).is_some() || existing.iter().any(|it| it["exportable"] != true) {
+        return Ok(object.manual(
+            "repeat changed settings by hand; new versions go back only if the key has exportable \
+             and allow_plaintext_backup on both servers, so otherwise decrypt their data first",
+        ));
+    }
+    // A restore replaces all settings. It checks the key material itself.
+    let is_own = |name: &&str| {
+        let theirs = object.vault.and_then(|it| it.get(name));
+        theirs != now.get(name) && object.base.is_none_or(|base| base.get(name) != theirs)
+    };
+    let own = Vec::from_iter(transit::SETTINGS.iter().copied().filter(is_own));
+    if existing.is_some() && !own.is_empty() {
+        return Ok(conflict(&own.join(", ")));
+    }
+    transit::restore(pass, &vault.full(object.mount), &key, existing.as_ref()).await
+}
+
+const SOFT_DELETED: &str = "the data of a new version that is soft-deleted cannot be read, so Vault \
+    gets a deleted placeholder; to keep the data, undelete it before the copy";

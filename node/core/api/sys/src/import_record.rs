@@ -1,0 +1,136 @@
+//! `sys/import`: what an import from Vault has recorded for the way back.
+//!
+//! ```text
+//! import/origin     the Vault; only in the root namespace
+//! import/<number>   a page of the namespace's baseline, from 0
+//! ```
+//!
+//! The baseline is the inventory of the imported objects. It never changes or expires. Each
+//! namespace stores its own, so that the namespace's seal protects it.
+
+use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::{Context, Endpoint, delete, get};
+use conclave_kernel::mounts::MountStorage;
+use conclave_kernel::pause::Pause;
+use conclave_kernel::{Error, Response, errors, rows};
+use conclave_mount::effects::{CHANGES, SHOWS};
+use conclave_mount::{Storage, format_time};
+use prost::Message;
+use serde_json::json;
+
+/// The Vault that was imported. Tags are never reused.
+#[derive(Clone, Message)]
+#[non_exhaustive]
+pub struct Origin {
+    /// Its cluster ID.
+    #[prost(string, tag = "1")]
+    pub cluster_id: String,
+    /// The API addresses that its active nodes have advertised.
+    #[prost(string, repeated, tag = "2")]
+    pub addresses: Vec<String>,
+    /// When the import began, in wall time.
+    #[prost(uint64, tag = "3")]
+    pub imported_ms: u64,
+}
+
+impl Origin {
+    /// Stores it. `tx` must be in the root namespace.
+    pub fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
+        rows::write(tx, &rows::import(ORIGIN), self)
+    }
+
+    pub(crate) fn load(tx: &mut Transaction) -> Result<Option<Self>, Error> {
+        rows::read(tx, &rows::import(ORIGIN))
+    }
+}
+
+/// Stores a page of the baseline of the transaction's namespace.
+pub fn store_page(tx: &mut Transaction, number: usize, entries: &str) -> Result<(), Error> {
+    rows::write(tx, &rows::import(&number.to_string()), &entries.to_owned())
+}
+
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        get("sys/import", "Read which Vault was imported, and whether the trial runs.", read)
+            .does(SHOWS)
+            .sudo(),
+        delete("sys/import", "Delete the namespace's baseline, which ends the way back.", forget)
+            .does(CHANGES)
+            .removes()
+            .sudo(),
+        get("sys/import/baseline/:name", "Read a page of the imported objects.", read_page)
+            .does(SHOWS)
+            .sudo(),
+        get("sys/import/revision/*path", "Read the revision of a mount's stored data.", revision)
+            .does(SHOWS)
+            .sudo(),
+    ]
+}
+
+fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let origin = Origin::load(cx.tx)?.ok_or_else(Error::not_found)?;
+    Response::json(&json!({
+        "vault_cluster_id": origin.cluster_id,
+        "vault_addresses": origin.addresses,
+        "import_time": format_time(origin.imported_ms),
+        "trial": Pause::at(cx.tx)?.is_trial(),
+    }))
+}
+
+fn forget(cx: &mut Context<'_>) -> Result<Response, Error> {
+    for row in (0..usize::MAX).map(|number| rows::import(&number.to_string())) {
+        if cx.tx.revision_of(&row).map_err(errors::from_barrier)? == 0 {
+            break;
+        }
+        cx.tx.delete(&row).map_err(errors::from_barrier)?;
+    }
+    Ok(Response::empty())
+}
+
+/// The entries are one string, so that the audit log has a hash in place of their digests.
+fn read_page(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let number: usize = cx.name().parse().map_err(|_| Error::not_found())?;
+    let entries = rows::read::<String>(cx.tx, &rows::import(&number.to_string()))?;
+    Response::json(&json!({"entries": entries.ok_or_else(Error::not_found)?}))
+}
+
+/// Counts the rows at and below a path, and finds their latest revision. This shows changes to data
+/// that no route returns, such as passwords.
+fn revision(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let (path, table) = (format!("{}/", cx.name()), cx.kernel.mounts.at(cx.tx)?);
+    let mount = table.find(&path).filter(|it| !it.is_built_in()).ok_or_else(Error::not_found)?;
+    let directory = path.get(mount.path.len()..).unwrap_or_default();
+    let mut pending = vec![directory.to_owned()];
+    pending.extend(directory.strip_suffix('/').map(String::from));
+    let (mut storage, mut latest, mut count) = (MountStorage::new(cx.tx, mount), 0, 0_usize);
+    for _ in 0..ROWS_MAX {
+        let Some(path) = pending.pop() else {
+            return Response::json(&json!({"revision": latest, "rows": count}));
+        };
+        if path.is_empty() || path.ends_with('/') {
+            let names = storage.list(path.trim_end_matches('/'), None, ROWS_MAX)?.names;
+            pending.extend(names.iter().map(|name| format!("{path}{name}")));
+        } else {
+            let revision = storage.revision(&path)?;
+            (latest, count) = (revision.max(latest), count + usize::from(revision > 0));
+        }
+        if pending.len() > ROWS_MAX {
+            break;
+        }
+    }
+    Err(Error::invalid(format!("the path has more than {ROWS_MAX} stored records")))
+}
+
+const ORIGIN: &str = "origin";
+const ROWS_MAX: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let origin = Origin { cluster_id: "c".into(), addresses: vec!["a".into()], imported_ms: 1 };
+        assert_eq!(origin.encode_to_vec(), b"\n\x01c\x12\x01a\x18\x01");
+    }
+}

@@ -1,0 +1,269 @@
+//! `conclave migrate back`: after random changes, each is in Vault or named in the report.
+//!
+//! `PROPTEST_RNG_SEED` selects the sequence.
+
+use conclave_e2e::Api;
+use conclave_testkit::start_raft_vault;
+use serde_json::Value::{self, Null};
+use serde_json::json;
+
+use super::cut_over::{back, cli, take_over};
+use crate::migrate::{findings, get, output, put, report, text};
+
+#[test]
+#[ignore = "needs vault"]
+fn every_change_is_in_vault_or_named() {
+    let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
+    println!("PROPTEST_RNG_SEED={seed}");
+    let (directory, mut dice) = (tempfile::tempdir().unwrap(), Dice(seed));
+    let (vault, shares) = start_raft_vault(directory.path(), &json!({}));
+    let old = &vault.api;
+    fill(old);
+    let [revoked, kept] = [(); 2].map(|()| Grants::issue(old));
+    (0..150).for_each(|_| change(old, &mut dice));
+    let node = take_over(&vault, &shares);
+    let new = &node.api;
+    new.post("sys/resume", json!({"force": true}));
+    let untouched = report(back(&node, &vault, ""), 0);
+    assert_eq!(
+        (&untouched["changes"], findings(&untouched, "extra")),
+        (&json!({}), vec![]),
+        "{untouched:#}"
+    );
+
+    (0..200).for_each(|_| change(new, &mut dice));
+    let later = Grants::issue(new);
+    revoked.revoke(new);
+    later.revoke(new);
+    let (named, ciphertext) = change_the_rest(new);
+    for name in ["both", "deleted", "vault", "added"] {
+        put(old, name, json!({"v": "canary of Vault"}));
+    }
+    old.post("auth/approle/role/app", json!({"token_num_uses": 7}));
+
+    let before = state(old);
+    let listed = report(cli(&node, "migrate back -dry-run"), 0);
+    let plan = report(back(&node, &vault, "-dry-run"), 2);
+    assert_eq!(state(old), before);
+    let done = report(back(&node, &vault, ""), 2);
+    assert_eq!(findings(&done, "failed"), [""; 0], "{done:#}");
+    let conflicts = ["secret/metadata/both", "secret/metadata/deleted"];
+    assert_eq!(
+        [findings(&plan, "conflict"), findings(&done, "conflict")],
+        [conflicts; 2],
+        "{done:#}"
+    );
+    for path in done["changes"].as_object().unwrap().keys() {
+        assert!(listed["changes"][path].is_string() && plan["changes"][path].is_string(), "{path}");
+    }
+    for (theirs, ours) in state(old).iter().zip(state(new)) {
+        assert_eq!(*theirs, ours, "{done:#}");
+    }
+    assert!(
+        named.iter().all(|path| findings(&done, "manual").contains(&path.as_str())),
+        "{done:#}"
+    );
+    assert_eq!([revoked, later, kept].map(|it| it.work(old)), [[false; 3], [false; 3], [true; 3]]);
+    old.post("transit/decrypt/open", json!({"ciphertext": ciphertext}));
+    assert_eq!(old.get("fresh/data/a")["data"]["data"]["v"], "canary");
+    let role = &old.get("auth/approle/role/app")["data"];
+    assert_eq!([&role["token_num_uses"], &role["token_ttl"]], [7, 60]);
+    for name in ["both", "deleted", "vault", "added"] {
+        assert_eq!(get(old, name)["v"], "canary of Vault");
+    }
+
+    let again = report(back(&node, &vault, "-exclude=secret/both -exclude=secret/deleted"), 0);
+    assert_eq!(again["changes"], json!({}));
+    assert!(output(back(&node, &node, ""), 2)[1].contains("is not the Vault"));
+    new.ok("DELETE", "sys/import", Null);
+    assert!(output(back(&node, &vault, ""), 2)[1].contains("baseline"));
+}
+
+fn fill(api: &Api) {
+    api.post("sys/mounts/secret", json!({"type": "kv-v2"}));
+    for kind in ["kv", "pki", "transit", "totp", "ssh", "database"] {
+        api.post(&format!("sys/mounts/{kind}"), json!({"type": kind}));
+    }
+    for kind in ["approle", "userpass", "jwt", "cert", "ldap"] {
+        api.post(&format!("sys/auth/{kind}"), json!({"type": kind}));
+    }
+    api.post("pki/root/generate/internal", json!({"common_name": "CA", "key_type": "ec"}));
+    api.post("pki/roles/app", json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"}));
+    api.post("auth/approle/role/app", json!({}));
+    api.post("auth/userpass/users/ann", json!({"password": "canary"}));
+    api.post("transit/keys/open", json!({"exportable": true, "allow_plaintext_backup": true}));
+    api.post("transit/keys/closed", Null);
+    api.retrying(&[400]).get("secret/config");
+    for name in ["both", "deleted", "vault"] {
+        put(api, name, json!({"v": "canary"}));
+    }
+}
+
+/// Returns the paths that cannot go back, and a ciphertext of a new key version.
+fn change_the_rest(api: &Api) -> (Vec<String>, Value) {
+    put(api, "both", json!({"v": "canary of Conclave"}));
+    api.ok("DELETE", "secret/metadata/deleted", Null);
+    api.post("auth/approle/role/app", json!({"token_ttl": 60}));
+    api.post("sys/mounts/fresh", json!({"type": "kv-v2"}));
+    api.post("fresh/config", json!({"max_versions": 3}));
+    api.post("fresh/data/a", json!({"data": {"v": "canary"}}));
+    api.post("sys/mounts/new-ca", json!({"type": "pki"}));
+    api.post("sys/auth/people", json!({"type": "userpass"}));
+    api.post("auth/people/users/bob", json!({"password": "canary"}));
+    api.post("auth/people/login/bob", json!({"password": "canary"}));
+    api.post("auth/userpass/users/ann/password", json!({"password": "canary 2"}));
+    api.post("transit/keys/open/rotate", Null);
+    api.post("transit/keys/closed/rotate", Null);
+    api.ok("DELETE", "sys/mounts/totp", Null);
+    let Grants { token, secret_id, serial } = Grants::issue(api);
+    let named = vec![
+        "auth/people/users/bob".into(),
+        "auth/userpass/users/ann".into(),
+        "transit/keys/closed".into(),
+        "sys/mounts/totp".into(),
+        format!("auth/token/accessors/{}", text(&token["accessor"])),
+        format!("auth/approle/role/app/secret-id/{}", text(&secret_id["secret_id_accessor"])),
+        format!("pki/certs/{serial}"),
+    ];
+    (
+        named,
+        api.post("transit/encrypt/open", json!({"plaintext": "eA=="}))["data"]["ciphertext"].take(),
+    )
+}
+
+/// Sends a random request. Some are refused, such as those for a missing object.
+fn change(api: &Api, dice: &mut Dice) {
+    let (name, other, number) = (dice.roll(NAMES), dice.roll(NAMES), dice.roll(4));
+    let id = |kind| data(api, &format!("identity/{kind}/name/n{other}"))["id"].take();
+    let (ttl, value) = (number * 600, json!({"v": format!("canary <{}>", dice.roll(1000))}));
+    let policies = Vec::from_iter((0..number).map(|it| format!("n{it}")));
+    let (directory, body) = match dice.roll(22) {
+        0..=3 => {
+            let directory = OBJECTS[dice.roll(OBJECTS.len())];
+            return drop(api.request("DELETE", &format!("{directory}/n{name}"), Null));
+        }
+        4..=6 => ("secret/data", json!({"data": value})),
+        7..=9 => {
+            let route = ["secret/delete", "secret/undelete", "secret/destroy"][dice.roll(3)];
+            (route, json!({"versions": [number + 1]}))
+        }
+        10 => {
+            (OBJECTS[0], json!({"custom_metadata": {"k": format!("{number}")}, "max_versions": 20}))
+        }
+        11 => (OBJECTS[1], value),
+        12 => (
+            OBJECTS[2],
+            json!({"policy": format!("path \"p{number}\" {{ capabilities = [\"read\"] }}")}),
+        ),
+        13 => (OBJECTS[3], json!({"token_policies": policies, "token_ttl": ttl})),
+        14 => (OBJECTS[4], json!({"allowed_policies": policies, "token_period": ttl})),
+        15 => (OBJECTS[5], json!({"allowed_domains": policies, "ttl": ttl})),
+        16 => {
+            (OBJECTS[6], json!({"db_name": "d", "creation_statements": policies, "max_ttl": ttl}))
+        }
+        17 => (OBJECTS[7], json!({"policies": policies, "disabled": number == 0})),
+        18 | 19 => {
+            let [entities, groups] =
+                ["entity", "group"].map(|it| Vec::from_iter(id(it).as_str().map(String::from)));
+            let groups = if other < name { groups } else { Vec::new() };
+            (OBJECTS[8], json!({"member_entity_ids": entities, "member_group_ids": groups}))
+        }
+        20 => (OBJECTS[9], json!({"key_type": "otp", "default_user": format!("u{number}")})),
+        _ => return drop(api.post("sys/mounts/kv/tune", json!({"default_lease_ttl": ttl + 60}))),
+    };
+    api.request("POST", &format!("{directory}/n{name}"), body);
+}
+
+/// What [`change`] can affect, without times and with names in place of IDs.
+fn state(api: &Api) -> Vec<(String, Value)> {
+    let mut state =
+        vec![("tuning".into(), data(api, "sys/mounts/kv/tune")["default_lease_ttl"].take())];
+    for path in OBJECTS.iter().flat_map(|it| (0..NAMES).map(move |name| format!("{it}/n{name}"))) {
+        let mut object = data(api, &path);
+        for kind in ["entity", "group"] {
+            let ids = object.get(format!("member_{kind}_ids")).and_then(Value::as_array);
+            let name = |id| data(api, &format!("identity/{kind}/id/{}", text(id)))["name"].take();
+            state.push((
+                path.clone(),
+                ids.into_iter().flatten().map(name).filter(Value::is_string).collect(),
+            ));
+        }
+        for number in 1..=object["current_version"].as_u64().unwrap_or(0) {
+            let version = format!("{}?version={number}", path.replace("metadata", "data"));
+            let destroyed = object["versions"][number.to_string()]["destroyed"].clone();
+            state.push((version.clone(), json!([data(api, &version)["data"], destroyed])));
+        }
+        if let Some(fields) = object.as_object_mut() {
+            fields.retain(|name, value| {
+                COMPARED.split(' ').any(|it| it == name) && !value.is_null() && *value != json!([])
+            });
+        }
+        state.push((path, object));
+    }
+    state
+}
+
+fn data(api: &Api, path: &str) -> Value {
+    api.request("GET", path, Null).1["data"].take()
+}
+
+/// A token, a secret ID and a certificate.
+struct Grants {
+    token: Value,
+    secret_id: Value,
+    serial: String,
+}
+
+impl Grants {
+    fn issue(api: &Api) -> Self {
+        let token = api.post("auth/token/create", json!({"policies": ["default"]}));
+        let secret_id = &api.post("auth/approle/role/app/secret-id", Null)["data"];
+        let certificate = api.post("pki/issue/app", json!({"common_name": "app"}));
+        Self {
+            token: json!({"accessor": token["auth"]["accessor"]}),
+            secret_id: json!({"secret_id_accessor": secret_id["secret_id_accessor"]}),
+            serial: text(&certificate["data"]["serial_number"]).into(),
+        }
+    }
+
+    fn revoke(&self, api: &Api) {
+        api.post("auth/token/revoke-accessor", self.token.clone());
+        api.post("auth/approle/role/app/secret-id-accessor/destroy", self.secret_id.clone());
+        api.post("pki/revoke", json!({"serial_number": self.serial}));
+    }
+
+    fn work(self, api: &Api) -> [bool; 3] {
+        let exists = |path, body| api.request("POST", path, body).0 == 200;
+        [
+            exists("auth/token/lookup-accessor", self.token),
+            exists("auth/approle/role/app/secret-id-accessor/lookup", self.secret_id),
+            api.get(&format!("pki/cert/{}", self.serial))["data"]["revocation_time"] == 0,
+        ]
+    }
+}
+
+struct Dice(u64);
+
+impl Dice {
+    fn roll(&mut self, sides: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.0 >> 33) as usize % sides
+    }
+}
+
+const NAMES: usize = 6;
+const OBJECTS: [&str; 10] = [
+    "secret/metadata",
+    "kv/deep",
+    "sys/policies/acl",
+    "auth/approle/role",
+    "auth/token/roles",
+    "pki/roles",
+    "database/roles",
+    "identity/entity/name",
+    "identity/group/name",
+    "ssh/roles",
+];
+const COMPARED: &str = "v custom_metadata max_versions current_version policy policies disabled \
+    token_policies token_ttl token_period allowed_policies allowed_domains ttl max_ttl \
+    creation_statements default_user";

@@ -6,6 +6,7 @@ x-node: &node
   pull_policy: never
   command: [server]
   restart: unless-stopped
+  stop_grace_period: 1m
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]

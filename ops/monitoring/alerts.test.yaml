@@ -106,6 +106,15 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclavePluginMissing"}', value: 1 }
       - { expr: ALERTS, eval_time: 15m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_outside_calls_unknown{job="conclave", instance="a"}', values: 0 2 2 2 2 0 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="ConclaveCallOutcomeUnknown"}', value: 1 }
+      - { expr: ALERTS, eval_time: 5m, exp_samples: [] }
   # Failing revocations raise one alert, also across a leader change.
   - interval: 1m
     input_series:

@@ -180,6 +180,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} cannot revoke {{ $value }} credentials; run `conclave lease failing`."
+      - alert: ConclaveCallOutcomeUnknown
+        expr: max by (job) (conclave_outside_calls_unknown) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} may have left accounts without a lease; run `conclave lease unknown`."
       - alert: ConclaveCertificateWarning
         expr: conclave_tls_certificate_warning == 1
         for: 15m

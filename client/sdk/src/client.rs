@@ -141,6 +141,18 @@ impl Client {
         self.derive(|shared| shared.request_ids = false)
     }
 
+    /// Returns a client whose default timeouts outlast the leader's wait for outside calls.
+    pub(crate) fn for_hand_over(&self) -> Self {
+        self.derive(|shared| {
+            if shared.timeouts.attempt == Timeouts::default().attempt {
+                shared.timeouts.attempt = HAND_OVER_TIMEOUT;
+                if shared.timeouts.request == Timeouts::default().request {
+                    shared.timeouts.request = HAND_OVER_TIMEOUT;
+                }
+            }
+        })
+    }
+
     /// Returns a client with day-long timeouts and no request IDs, for snapshots and log streams.
     pub(crate) fn long_running(&self) -> Self {
         self.derive(|shared| {
@@ -501,6 +513,7 @@ const SESSION_TTL_MAX: Duration = Duration::from_secs(3600);
 /// How often a request polls a full window of sequence numbers.
 const WINDOW_PAUSE: Duration = Duration::from_millis(5);
 const LONG_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(60);
 const NODE_ATTEMPTS_MAX: u32 = 3;
 /// An odd constant (2⁶⁴ divided by the golden ratio) that spreads consecutive seeds.
 const SEED_STEP: u64 = 0x9e37_79b9_7f4a_7c15;

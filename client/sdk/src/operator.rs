@@ -120,7 +120,7 @@ impl Operator {
 
     /// Seals the node at `address`.
     pub async fn seal(&self, address: &str) -> Result<(), Error> {
-        let client = &self.client;
+        let client = &self.client.for_hand_over();
         client
             .call(route(Some(address), Route::Any)?, Replay::Once, |channel| {
                 let request = client.request(SealRequest {});
@@ -161,7 +161,7 @@ impl Operator {
 
     /// Removes the member with this name or decimal Raft ID. The ID cannot be used again.
     pub async fn remove_member(&self, server_id: &str) -> Result<(), Error> {
-        let client = &self.client;
+        let client = &self.client.for_hand_over();
         client
             .call(Route::Leader, Replay::Once, |channel| {
                 let message = RemoveMemberRequest { server_id: server_id.to_owned() };
@@ -233,7 +233,7 @@ impl Operator {
 
     /// Demotes the voter with this name or decimal Raft ID to a permanent non-voter.
     pub async fn demote_member(&self, server_id: &str) -> Result<(), Error> {
-        let client = &self.client;
+        let client = &self.client.for_hand_over();
         client
             .call(Route::Leader, Replay::Once, |channel| {
                 let message = DemoteMemberRequest { server_id: server_id.to_owned() };
@@ -246,7 +246,7 @@ impl Operator {
 
     /// Transfers leadership to another voter.
     pub async fn step_down(&self) -> Result<(), Error> {
-        let client = &self.client;
+        let client = &self.client.for_hand_over();
         client
             .call(Route::Leader, Replay::Once, |channel| {
                 let request = client.request(StepDownRequest {});

@@ -16,6 +16,8 @@ import (
 // database keeps each user as a JSON file in the directory that its connection names.
 type database struct {
 	directory, username, password string
+	// delay is the time between a change and its response.
+	delay string
 }
 
 type databaseUser struct {
@@ -27,6 +29,7 @@ type databaseUser struct {
 
 func (d *database) Initialize(_ context.Context, request dbplugin.InitializeRequest) (dbplugin.InitializeResponse, error) {
 	d.directory, _ = request.Config["directory"].(string)
+	d.delay, _ = request.Config["delay"].(string)
 	d.username, _ = request.Config["username"].(string)
 	d.password, _ = request.Config["password"].(string)
 	response := dbplugin.InitializeResponse{Config: request.Config}
@@ -120,6 +123,7 @@ func (d *database) load(name string) (user databaseUser, err error) {
 }
 
 func (d *database) save(name string, user databaseUser) error {
+	defer pause(d.delay)
 	user.Process = os.Getpid()
 	data, err := json.Marshal(user)
 	temporary := filepath.Join(d.directory, rand.Text())

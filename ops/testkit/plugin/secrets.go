@@ -54,8 +54,10 @@ func newSecretsEngine(ctx context.Context, config *logical.BackendConfig) (logic
 	engine.BackendType = logical.TypeLogical
 	engine.Help = "A secrets engine for tests."
 	engine.Paths = []*framework.Path{
+		route("outside/creds", engine.createAccount), route("outside/rotate-root", engine.rotateRoot),
 		items, route("(?:.*/)?echo", engine.echo), route("respond", respond), route("storage", useStorage),
 		route("creds", engine.issue), route("system", engine.describeSystem), route("exit", exitAfterCall),
+		route("callback", engine.callHost), route("fail", fail),
 	}
 	engine.PathsSpecial = &logical.Paths{Unauthenticated: []string{"public/+/echo"}, Root: []string{"admin/*"}}
 	engine.Secrets = []*framework.Secret{{Type: "account", Renew: callback(renewAccount), Revoke: callback(revokeAccount)}}

@@ -39,6 +39,7 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/auth/token.md",
     "docs/auth/userpass.md",
     "docs/autopilot.md",
+    "docs/hand-over.md",
     "docs/engines/aws.md",
     "docs/engines/cubbyhole.md",
     "docs/engines/kv.md",

@@ -12,7 +12,7 @@ mod maintenance;
 
 pub use self::core::{Core, CoreOptions};
 pub use ceremony_audit::{Ceremony, CeremonyTrail};
-pub use conclave_access::HygieneGauges;
+pub use conclave_access::{HygieneGauges, Usage};
 pub use conclave_audit as audit;
 pub use conclave_history as history;
 pub use conclave_kernel::audit_devices::{AuditHead, AuditSinks, NoAuditSinks, WantedDevice};
@@ -27,6 +27,7 @@ pub use conclave_kernel::kernel::CoreParts;
 pub use conclave_kernel::key_ceremonies;
 pub use conclave_kernel::mounts::EngineRegistry;
 pub use conclave_kernel::operator::{Diagnostics, Member, MemberHealth, MemberList, Operator};
+pub use conclave_kernel::outside_calls::Hold;
 pub use conclave_kernel::pause::{FEATURE_LEVEL as PAUSE_FEATURE_LEVEL, Pause};
 pub use conclave_kernel::pgp::PgpKey;
 pub use conclave_kernel::pipeline::Admitted;

@@ -60,6 +60,14 @@ impl Call<'_> {
         }
     }
 
+    /// Makes a hand-over wait for this request, which is about to call a mount's external system.
+    ///
+    /// # Errors
+    /// A hand-over has begun. The handler must return the error without any effect.
+    pub async fn begin_outside_call(&self, kernel: &Kernel, mount: &[u8]) -> Result<(), Error> {
+        kernel.outside_calls.admit(self.computed, mount, self.request.time_limit).await
+    }
+
     /// Whether the request is a [step](Self::step) of another.
     pub(crate) fn is_step(&self) -> bool {
         self.request.id.contains('/')

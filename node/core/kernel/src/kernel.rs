@@ -16,12 +16,14 @@ use zeroize::Zeroizing;
 use crate::acl_cache::AclCache;
 use crate::audit_devices::client::ClientIds;
 use crate::audit_devices::{AuditDevices, AuditSinks};
+use crate::call_journal::CallJournal;
 use crate::ceremony_state::{CeremonyLimiter, Recipients};
 use crate::locks::{JobLocks, MountHolds, PathLocks};
 use crate::mounts::{EngineRegistry, MountCache, MountRecord};
 use crate::namespaces::Namespaces;
 use crate::observer::Observer;
 use crate::operator::Operator;
+use crate::outside_calls::{Hold, OutsideCalls};
 use crate::plugins::{Backend, PluginMounts};
 use crate::system_route::SystemRoute;
 use crate::tokens::{self, CreatedToken, NewToken, TokenCache, TokenForm};
@@ -30,6 +32,8 @@ use crate::{Error, ErrorCode, Settings, errors};
 
 /// The most mounts that one trim of the engine cache looks up.
 const TRIMMED_MOUNTS_MAX: usize = 128;
+
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The dependencies from which a [`Kernel`] is built.
 pub struct CoreParts {
@@ -83,6 +87,10 @@ pub struct Kernel {
     pub path_locks: PathLocks,
     /// The queue of access reviews, history queries and leak reports.
     pub report_slots: ReportSlots,
+    /// The running calls to external systems.
+    pub outside_calls: OutsideCalls,
+    /// The stored records of calls to plugins.
+    pub call_journal: CallJournal,
     pub(crate) mount_holds: MountHolds,
     pub(crate) jobs: JobLocks,
     /// The last count of leases, by epoch and quota path.
@@ -144,6 +152,8 @@ impl Kernel {
             audit_devices: AuditDevices::new(barrier.clone(), ports.clone(), audit_places),
             path_locks: PathLocks::default(),
             report_slots: ReportSlots::default(),
+            outside_calls: OutsideCalls::new(&barrier, ports.clone()),
+            call_journal: CallJournal::new(barrier.clone(), operator.clone(), ports.clone()),
             mount_holds: MountHolds::default(),
             jobs: JobLocks::default(),
             lease_counts: Mutex::default(),
@@ -206,6 +216,21 @@ impl Kernel {
         let result = read(tx);
         self.enter(tx, current)?;
         result
+    }
+
+    /// Prepares a planned change of leader: holds new outside calls, and lets the running ones commit
+    /// for up to `limit` and a few seconds. Keep the result until another node leads.
+    pub async fn hold_outside_calls(&self, limit: Duration) -> Hold {
+        let hold = self.outside_calls.drain(limit).await;
+        // If this fails, the next leader lists a few calls that have finished.
+        drop(self.ports.within(FLUSH_TIME_MAX, Box::pin(self.call_journal.flush())).await);
+        hold
+    }
+
+    /// Raises the time limit of an engine's hook, so that it allows two calls to a database plugin.
+    pub(crate) fn hook_time_max(&self, usual: Duration) -> Duration {
+        let call = self.engines.plugin_host.as_ref().and_then(|host| host.database_timeout());
+        call.map_or(usual, |call| usual.max(2 * call))
     }
 
     /// The plugins of mounts. Only the leader runs them.

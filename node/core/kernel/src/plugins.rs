@@ -44,7 +44,12 @@ pub trait Backend: Send + Sync {
     /// Whether a write would create its target.
     fn creates<'a>(&'a self, request: &'a PluginRequest<'a>) -> Pending<'a, bool>;
 
-    /// Serves a request.
+    /// The role that a login asks for, if the plugin can tell.
+    fn login_role<'a>(&'a self, _request: &'a PluginRequest<'a>) -> Pending<'a, Option<String>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Serves a request. `OutcomeUnknown` means that the plugin did not respond, or could not write.
     fn handle<'a>(&'a self, request: &'a PluginRequest<'a>) -> Pending<'a, PluginResponse>;
 
     /// The `data` of a help response.
@@ -102,6 +107,10 @@ pub struct PluginResponse {
     pub details: LoginDetails,
     /// Whether the login's token can be renewed.
     pub is_renewable: bool,
+    /// The user whom a login claims to be, if lockout applies.
+    pub login_name: Option<String>,
+    /// Replaces the response if that user's credentials are wrong.
+    pub refusal: Option<Error>,
     /// The wrapping that the plugin demands.
     pub wrap: Option<Wrap>,
     /// The headers of a response that is not raw.

@@ -73,9 +73,22 @@ pub struct Plugin {
     /// The version that overrides that of every mount and connection; empty for none.
     #[prost(string, tag = "2")]
     pub pin: String,
+    /// The namespaces that may use it: `root`, a path such as `team/`, or `team/*` for that namespace
+    /// and its descendants. Empty for all.
+    #[prost(string, repeated, tag = "3")]
+    pub namespaces: Vec<String>,
 }
 
 impl Plugin {
+    /// Whether the namespace with this path may use it. The root namespace's path is empty.
+    pub fn allows(&self, namespace: &str) -> bool {
+        let matches = |allowed: &String| match allowed.strip_suffix('*') {
+            Some(prefix) => namespace.starts_with(prefix),
+            None => allowed == namespace || (allowed == "root" && namespace.is_empty()),
+        };
+        self.namespaces.is_empty() || self.namespaces.iter().any(matches)
+    }
+
     /// The program that is registered with exactly this version.
     pub fn get(&self, version: &str) -> Option<&Program> {
         self.programs.iter().find(|program| program.version == version)
@@ -133,6 +146,11 @@ impl std::fmt::Debug for Program {
 
 /// What the catalog needs of a node's plugin host. Engines downcast it to run plugins.
 pub trait Launcher: Any + Send + Sync {
+    /// The time that the operator allows a database plugin for a login or a change to a user.
+    fn database_timeout(&self) -> Option<std::time::Duration> {
+        None
+    }
+
     /// Checks a program's command, arguments and environment, and that its file exists.
     ///
     /// # Errors
@@ -204,6 +222,13 @@ pub fn not_registered(name: &str, version: &str) -> EngineError {
     ))
 }
 
+/// The error for a plugin that does not [allow](Plugin::allows) the request's namespace.
+pub fn not_allowed(name: &str) -> EngineError {
+    EngineError::invalid(format!(
+        "this namespace is not in the 'allowed_namespaces' of the plugin {name:?}"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -219,8 +244,9 @@ mod tests {
             generation: 2,
         };
         assert_eq!(
-            Plugin { programs: vec![program], pin: "p".into() }.encode_to_vec(),
-            b"\x0a\x11\x0a\x01v\x12\x01c\x1a\x01a\x22\x01e\x2a\x01\x07\x30\x02\x12\x01p"
+            Plugin { programs: vec![program], pin: "p".into(), namespaces: vec!["n".into()] }
+                .encode_to_vec(),
+            b"\x0a\x11\x0a\x01v\x12\x01c\x1a\x01a\x22\x01e\x2a\x01\x07\x30\x02\x12\x01p\x1a\x01n"
         );
     }
 }

@@ -85,6 +85,16 @@ impl Computed {
         self.shared.has_acted.load(Ordering::Relaxed)
     }
 
+    /// Keeps `guard` until the request ends.
+    pub fn keep(&self, guard: impl Any + Send) {
+        self.all().push(Box::new(guard));
+    }
+
+    /// Whether a `T` is [kept](Self::keep).
+    pub fn keeps<T: Any>(&self) -> bool {
+        self.all().iter().any(|kept| kept.is::<T>())
+    }
+
     /// The request's network, which `make` creates on first use.
     pub(crate) fn network(&self, make: impl FnOnce() -> Arc<dyn Network>) -> &Arc<dyn Network> {
         self.network.get_or_init(make)

@@ -41,6 +41,13 @@ impl<T> Issued<T> {
 }
 
 impl Context<'_> {
+    /// Declares that the lease cannot identify its credential before the action of [`Self::issue`]
+    /// has returned. If that action is interrupted or fails with `OutcomeUnknown`, operators find
+    /// the request in `sys/leases/unknown`.
+    pub fn record_call(&mut self) {
+        self.backend.host().record_call();
+    }
+
     /// Like [`NewLease::after`], for an action that produces the response's data. If it fails or the
     /// node crashes, the revocation hook gets the original `lease.private`, which must therefore be
     /// enough to find what the action created.

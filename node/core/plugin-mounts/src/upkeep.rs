@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use conclave_barrier::NamespaceId;
+use conclave_kernel::call_journal::{CallRecord, RecordedCall};
 use conclave_kernel::pause::Pause;
 use conclave_kernel::{Error, ErrorCode, Kernel, transaction};
 use conclave_plugin::PluginHost;
@@ -93,6 +94,8 @@ impl Upkeep {
 }
 
 async fn tend(backends: Arc<Backends>, key: Key, is_periodic: bool) {
+    let pass = backends.kernel.upgrade().and_then(|kernel| kernel.outside_calls.try_pass(&key.1.0));
+    let Some(_pass) = pass else { return };
     // A failed start is already logged.
     let Ok(running) = backends.get(key).await else { return };
     if is_periodic
@@ -107,10 +110,18 @@ async fn tend(backends: Arc<Backends>, key: Key, is_periodic: bool) {
 /// Runs a periodic function if this node is the confirmed leader of a cluster that is not paused.
 async fn run_periodic(running: &Running) -> Result<(), Error> {
     let kernel = running.scope.kernel()?;
-    let is_paused = Pause::at(&transaction::begin(&kernel.barrier).await?.0)?.is_paused();
+    let (tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    if Pause::at(&tx)?.is_paused() {
+        return Ok(());
+    }
+    drop(tx);
     kernel.plugin_mounts()?;
+    let record = CallRecord::new(&running.scope.mount.path, "periodic", "", now_ms);
+    let mut call = kernel.call_journal.begin(running.scope.namespace, &record).await?;
     drop(kernel);
-    if is_paused { Ok(()) } else { running.run_periodic().await }
+    running.run_periodic().await.map_err(|error| RecordedCall::fail(call.take(), error))?;
+    RecordedCall::finish(call);
+    Ok(())
 }
 
 /// The mounts of plugins, grouped by namespace. Sealed namespaces are left out.

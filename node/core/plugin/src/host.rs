@@ -96,7 +96,8 @@ impl PluginHost {
     ) -> Result<Instance, PluginError> {
         let group = self.group(Group::new(kind, name, program, namespace));
         let mut shared = group.shared.lock().await;
-        let process = match shared.upgrade().filter(|process| process.state.is_running()) {
+        let current = shared.upgrade().filter(|process| process.outdated_since.get().is_none());
+        let process = match current.filter(|process| process.state.is_running()) {
             Some(process) => process,
             None => {
                 let delay = group.restart_delay(self.ports.clock.monotonic())?;
@@ -183,6 +184,10 @@ impl PluginHost {
 }
 
 impl Launcher for PluginHost {
+    fn database_timeout(&self) -> Option<Duration> {
+        self.settings.database_timeout
+    }
+
     fn validate(&self, program: &Program) -> Result<(), EngineError> {
         validate_program(program)?;
         self.executables.open(&program.command).map_err(|error| unusable(program, &error))?;

@@ -49,6 +49,13 @@ impl Instance {
         self.address.process.state.is_running() && !self.has_timed_out.load(Ordering::Relaxed)
     }
 
+    /// For how long its process has been unable to open a permitted file that was replaced. It still
+    /// serves calls, but its owner should open another instance.
+    pub fn outdated_for(&self) -> Option<Duration> {
+        let Address { process, ports, .. } = &self.address;
+        Some(ports.clock.monotonic().saturating_sub(*process.outdated_since.get()?))
+    }
+
     /// Calls `method`, such as `/pb.Backend/Setup`, once. Dropping the future cancels the call.
     ///
     /// # Errors
@@ -71,12 +78,27 @@ impl Instance {
         method: &str,
         request: &Q,
     ) -> Result<R, PluginError> {
+        self.call_handler(limit, method, request).await.inspect_err(|error| {
+            self.has_timed_out
+                .fetch_or(matches!(error, PluginError::TimedOut(_)), Ordering::Relaxed);
+        })
+    }
+
+    /// Like [`call_within`](Self::call_within), for a method that may be slow in a healthy plugin.
+    /// A timeout leaves the instance [alive](Self::is_alive) for its other calls.
+    ///
+    /// # Errors
+    /// As that function.
+    pub async fn call_handler<Q: Message, R: Message + Default>(
+        &self,
+        limit: Duration,
+        method: &str,
+        request: &Q,
+    ) -> Result<R, PluginError> {
         self.calls.increment(1);
         let response = self.address.call(limit, method, &request.encode_to_vec()).boxed().await;
         response.and_then(grpc::decode).inspect_err(|error| {
             self.failures.increment((!matches!(error, PluginError::Status(_))).into());
-            self.has_timed_out
-                .fetch_or(matches!(error, PluginError::TimedOut(_)), Ordering::Relaxed);
         })
     }
 
@@ -138,7 +160,7 @@ impl Address {
         let mut headers = HeaderMap::with_capacity(4);
         headers.insert("multiplex_id", (*id).into());
         // The plugin's deadline is later, so that the node is the one that notices a timeout.
-        let deadline = format!("{}S", limit.as_secs() + 5);
+        let deadline = format!("{}S", (limit.as_secs() + 5).min(GRPC_TIMEOUT_MAX));
         headers.insert("grpc-timeout", deadline.try_into().expect("a number is ASCII"));
         match ports.within(limit, process.session.call(method, headers, request)).await {
             Err(_) => Err(PluginError::TimedOut(limit)),
@@ -151,5 +173,7 @@ impl Address {
     }
 }
 
+/// The header has at most eight digits.
+const GRPC_TIMEOUT_MAX: u64 = 99_999_999;
 const CALL_TIME_MAX: Duration = Duration::from_secs(60);
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(30);

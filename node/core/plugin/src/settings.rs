@@ -22,12 +22,16 @@ pub struct Settings {
     pub writable_paths: Vec<PathBuf>,
     /// The node's data, configuration and keys, which stay closed even below a permitted directory.
     pub private_paths: Vec<PathBuf>,
+    /// The node's environment variables that plugins get, besides those for proxies.
+    pub passed_variables: Vec<String>,
     /// The memory limit of each process.
     pub memory_bytes_max: u64,
     /// Whether plugins fail to start on a kernel that cannot confine them.
     pub require_sandbox: bool,
     /// Whether what plugins print is logged, **with any secrets in it**.
     pub log_output: bool,
+    /// The time limit of a database plugin for a login or a change to a user.
+    pub database_timeout: Option<std::time::Duration>,
 }
 
 impl Settings {
@@ -39,9 +43,11 @@ impl Settings {
             readable_paths: Vec::new(),
             writable_paths: Vec::new(),
             private_paths: Vec::new(),
+            passed_variables: Vec::new(),
             memory_bytes_max: 1 << 30,
             require_sandbox: true,
             log_output: false,
+            database_timeout: None,
         }
     }
 
@@ -71,6 +77,12 @@ impl Settings {
                 return Err("plugin_writable_paths must not include plugin_directory".into());
             }
         }
+        let is_refused = |name: &&String| {
+            LOADER_VARIABLES.contains(&name.as_str()) || handshake::is_reserved(name)
+        };
+        if let Some(name) = self.passed_variables.iter().find(is_refused) {
+            return Err(format!("plugin_pass_env cannot include {name}"));
+        }
         if self.memory_bytes_max < 128 << 20 {
             return Err("plugin_memory_limit must be at least 128 MiB".into());
         }
@@ -86,8 +98,13 @@ impl Settings {
         let soft_limit =
             (self.memory_bytes_max.min(Budget::global().bytes_max()) / 4 * 3).to_string();
         let own = program.env.iter().filter_map(|variable| variable.split_once('='));
-        let variables = [("GOMEMLIMIT", soft_limit.as_str())].into_iter().chain(own);
-        sandbox.environment = variables.map(|(name, value)| (name.into(), value.into())).collect();
+        let passed =
+            PROXY_VARIABLES.into_iter().chain(self.passed_variables.iter().map(String::as_str));
+        let passed = passed.filter_map(|name| Some((name.into(), std::env::var(name).ok()?)));
+        sandbox.environment = vec![("GOMEMLIMIT".into(), soft_limit)];
+        sandbox
+            .environment
+            .extend(passed.chain(own.map(|(name, value)| (name.into(), value.into()))));
         sandbox.directory = self.tmpdir().join(format!("conclave-{}", hex::encode(random)));
         sandbox.readable_paths.clone_from(&self.readable_paths);
         sandbox.writable_paths.clone_from(&self.writable_paths);
@@ -140,6 +157,16 @@ pub fn validate_program(program: &Program) -> Result<(), PluginError> {
 /// A socket's path has at most 107 bytes, of which the process's directory and the name take 39.
 const TMPDIR_BYTES_MAX: usize = 68;
 const COMMAND_BYTES_MAX: usize = 64 << 10;
+const PROXY_VARIABLES: [&str; 8] = [
+    "ALL_PROXY",
+    "HTTPS_PROXY",
+    "HTTP_PROXY",
+    "NO_PROXY",
+    "all_proxy",
+    "https_proxy",
+    "http_proxy",
+    "no_proxy",
+];
 /// `LD_LIBRARY_PATH` is allowed, because it finds only what the sandbox lets the plugin read.
 const LOADER_VARIABLES: [&str; 4] = ["BASH_ENV", "GCONV_PATH", "LD_AUDIT", "LD_PRELOAD"];
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_mount::{
-    Context, Credential, EngineError, Hint, Issued, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease, Reply,
+    Context, Credential, EngineError, ErrorCode, Hint, Issued, LEASE_PRIVATE_BYTES_MAX, Lease,
+    NewLease, Reply,
 };
 use prost::Message;
 use schemars::JsonSchema;
@@ -83,9 +84,15 @@ async fn issue_external(
     let lease = new_lease(name, &role, String::new());
     let display_name = cx.request.caller.display_name.to_string();
     let user = NewUser { display_name, role_name: name.to_owned(), role, credential, expires_ms };
+    cx.record_call();
     Ok(cx.issue(lease, CREATION_TIME_MAX + Duration::from_secs(1), async move {
-        let username =
-            plugin.create(&user).await.map_err(|failure| failure.into_error(&user.role.db_name))?;
+        let username = plugin.create(&user).await.map_err(|failure| {
+            let (kind, error) = (failure.kind, failure.into_error(&user.role.db_name));
+            match kind {
+                FailureKind::Unknown => EngineError { code: ErrorCode::OutcomeUnknown, ..error },
+                _ => error,
+            }
+        })?;
         let private = new_lease(&user.role_name, &user.role, username.clone()).private;
         Ok(Issued::new(Credentials { secret: user.credential.secret, username })
             .with_private(private))

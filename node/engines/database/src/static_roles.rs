@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::{
-    Context, EngineError, ErrorCode, Hint, JobFailure, Json, Response, format_time,
+    Context, EngineError, ErrorCode, Hint, JobFailure, Json, Reply, Response, format_time,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -98,7 +98,7 @@ pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<ReadResponse>, Engi
     }))
 }
 
-pub(crate) async fn credentials(mut cx: Context<'_>) -> Result<Json<Credentials>, EngineError> {
+pub(crate) async fn credentials(mut cx: Context<'_>) -> Result<Reply<Credentials>, EngineError> {
     let name = cx.param("name");
     let role = load(&mut cx)?.ok_or_else(|| unknown_role(name))?;
     Connection::load(&mut cx, &role.db_name)?.check_allows(name)?;
@@ -106,11 +106,18 @@ pub(crate) async fn credentials(mut cx: Context<'_>) -> Result<Json<Credentials>
         let problem = "the role's first rotation has not finished";
         return Err(FailureKind::Unknown.with(problem).into_error(&role.db_name));
     }
-    Ok(Json(Credentials {
+    let warning = role.account.is_rotating().then(|| {
+        format!(
+            "a rotation has not finished, so the database may no longer accept this credential; \
+             see 'last_error' in static-roles/{name}"
+        )
+    });
+    let reply = Reply::new(&Credentials {
         ttl: role.account.due_ms.saturating_sub(cx.wall_time_ms()).saturating_add(500) / 1000,
         account: AccountView::of(&role.account),
         secret: role.account.password.into(),
-    }))
+    })?;
+    Ok(reply.with_warnings(warning))
 }
 
 pub(crate) async fn write(

@@ -47,8 +47,10 @@ fn settings(config: &PluginConfig) -> Settings {
     settings.readable_paths.clone_from(&config.readable_paths);
     settings.writable_paths.clone_from(&config.writable_paths);
     settings.private_paths.clone_from(&config.private_paths);
+    settings.passed_variables.clone_from(&config.passed_variables);
     settings.memory_bytes_max = config.memory_bytes_max.unwrap_or(settings.memory_bytes_max);
     settings.require_sandbox = config.require_sandbox;
+    settings.database_timeout = config.database_timeout;
     settings.log_output = config.log_output;
     settings
 }

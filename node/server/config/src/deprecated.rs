@@ -59,6 +59,8 @@ pub struct Extensions {
     memory_budget: Option<u64>,
     auto_tls: Option<crate::AutoTls>,
     emulate_vault: bool,
+    telemetry: crate::Telemetry,
+    hand_over_timeout: Option<Duration>,
     /// The schedules whose destination [`BackupDestination`] cannot express.
     backups: Vec<Schedule>,
 }
@@ -158,6 +160,8 @@ fn split(config: NodeConfig) -> (Config, Extensions) {
             memory_budget,
             auto_tls,
             emulate_vault,
+            hand_over_timeout: config.hand_over_timeout,
+            telemetry: config.telemetry,
             backups: others,
         },
     )
@@ -179,7 +183,9 @@ impl From<(Config, Extensions)> for NodeConfig {
             plugins: extensions.plugins,
             memory_budget: extensions.memory_budget,
             auto_tls: extensions.auto_tls,
+            hand_over_timeout: extensions.hand_over_timeout,
             emulate_vault: extensions.emulate_vault,
+            telemetry: extensions.telemetry,
             listeners: config.listeners,
             cluster_address: config.cluster_address,
             more_cluster_addresses: config.more_cluster_addresses,

@@ -21,12 +21,16 @@ pub struct PluginConfig {
     pub writable_paths: Vec<PathBuf>,
     /// The node's data, configuration and keys, which plugins must not reach.
     pub private_paths: Vec<PathBuf>,
+    /// The node's environment variables that plugins get, besides those for proxies.
+    pub passed_variables: Vec<String>,
     /// The memory limit of each process.
     pub memory_bytes_max: Option<u64>,
     /// Whether plugins fail to start on a kernel that cannot confine them.
     pub require_sandbox: bool,
     /// Whether the plugins' output, which may contain secrets, goes to the node's log.
     pub log_output: bool,
+    /// The time limit of a database plugin for a login or a change to a user.
+    pub database_timeout: Option<std::time::Duration>,
     /// The key of a setting that writes to the directory. If there is one, no plugin may run.
     pub overlap: Option<&'static str>,
 }
@@ -71,11 +75,16 @@ pub(crate) fn read(
         readable_paths: paths(root, "plugin_readable_paths")?,
         writable_paths: paths(root, "plugin_writable_paths")?,
         private_paths: private_paths(config),
+        passed_variables: variables(root, "plugin_pass_env")?,
         memory_bytes_max: root.integer("plugin_memory_limit", MEMORY_BYTES)?,
         require_sandbox: root.boolean("plugin_require_sandbox")?.unwrap_or(true),
         log_output: root.boolean("unsafe_log_plugin_output")?.unwrap_or(false),
+        database_timeout: root.duration("database_plugin_timeout")?,
         ..PluginConfig::default()
     };
+    if plugins.database_timeout.is_some_and(|it| !(1000..=60_000).contains(&it.as_millis())) {
+        return Err(root.invalid("database_plugin_timeout", "a duration from 1s to 60s"));
+    }
     let Some(directory) = root.path("plugin_directory")? else { return Ok(None) };
     plugins.directory = std::path::absolute(&directory).unwrap_or(directory);
     plugins.overlap = plugins.writer(config);
@@ -88,6 +97,15 @@ fn paths(section: &mut Section, key: &str) -> Result<Vec<PathBuf>, ConfigError> 
         return Err(section.invalid(key, "a list of paths, none of them empty"));
     }
     Ok(texts.iter().map(|text| section.location(key).base().join(text)).collect())
+}
+
+fn variables(section: &mut Section, key: &str) -> Result<Vec<String>, ConfigError> {
+    let (names, is_foreign) =
+        (section.strings(key)?, |c: char| !c.is_ascii_alphanumeric() && c != '_');
+    if names.iter().any(|name| name.is_empty() || name.contains(is_foreign)) {
+        return Err(section.invalid(key, "a list of variable names, without values or wildcards"));
+    }
+    Ok(names)
 }
 
 fn private_paths(config: &NodeConfig) -> Vec<PathBuf> {

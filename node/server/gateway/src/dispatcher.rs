@@ -204,7 +204,7 @@ impl Dispatcher {
             drop(permit);
             outcome
         };
-        SpawnOnDrop { work: Some(Box::pin(work)), spawn: Arc::clone(&self.ports.spawn) }
+        SpawnOnDrop::new(&self.ports, work)
     }
 }
 
@@ -219,9 +219,16 @@ fn serve(
 
 /// A future that is spawned if it is dropped before it completes. A request therefore costs a task
 /// only if its caller stops waiting.
-struct SpawnOnDrop<T: Send + 'static> {
+pub struct SpawnOnDrop<T: Send + 'static> {
     work: Option<BoxFuture<'static, T>>,
     spawn: Arc<dyn Spawn>,
+}
+
+impl<T: Send + 'static> SpawnOnDrop<T> {
+    /// Makes `work` run to completion.
+    pub fn new(ports: &Ports, work: impl Future<Output = T> + Send + 'static) -> Self {
+        Self { work: Some(Box::pin(work)), spawn: Arc::clone(&ports.spawn) }
+    }
 }
 
 impl<T: Send + 'static> Future for SpawnOnDrop<T> {

@@ -55,6 +55,7 @@ pub use consistency::Consistency;
 #[doc(hidden)]
 #[expect(deprecated, reason = "released names")]
 pub use deprecated::{from_wire_code, wire_code};
+pub use dispatcher::SpawnOnDrop;
 pub use gateway::{Ending, Gateway};
 pub use hangup::Hangup;
 pub use proxies::Proxies;

@@ -51,6 +51,7 @@ pub mod tickets;
 mod auditor;
 mod contacts;
 mod forwarding;
+mod hand_over;
 mod health;
 mod local_reads;
 mod readiness;
@@ -70,13 +71,12 @@ pub mod ledger;
 pub mod recovery;
 pub mod restore;
 
-// The process: engines, threads, logs and metrics.
+// The process: engines, logs and memory.
 pub mod audit;
 mod engines;
 mod host_info;
 pub mod logging;
 mod memory_budget;
-pub mod metrics;
 mod plugins;
 mod process_check;
 mod service_manager;
@@ -89,6 +89,7 @@ pub mod peer;
 
 pub use conclave_backup as backup;
 pub use conclave_config::{self as config, KeyServiceFactory};
+pub use conclave_metrics as metrics;
 pub use conclave_system::{self as system, files};
 pub use conclave_tls as tls;
 pub use conclave_workers as workers;

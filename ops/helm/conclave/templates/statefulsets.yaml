@@ -38,8 +38,9 @@ spec:
     spec:
       serviceAccountName: {{ $name }}
       enableServiceLinks: false
-      # A voter delays its stop by up to five minutes while the quorum needs it.
-      terminationGracePeriodSeconds: 330
+      # A voter delays its stop by up to five minutes while the quorum needs it, and a leader
+      # by up to another minute for its outside calls.
+      terminationGracePeriodSeconds: 365
       securityContext: {{ include "conclave.podSecurityContext" $ }}
       imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
       nodeSelector: {{ toJson $nodeSelector }}

@@ -6,6 +6,7 @@ mod lookup;
 mod renew;
 mod resolve;
 mod revoke;
+mod unknown;
 
 use clap::Subcommand;
 
@@ -27,6 +28,10 @@ pub(crate) enum Lease {
     Repair(resolve::Repair),
     /// Discard a mount's pending revocations, leaving their credentials in place
     Force(resolve::Selection),
+    /// List the calls to plugins whose outcome is unknown
+    Unknown(unknown::Unknown),
+    /// Dismiss calls with an unknown outcome, after checking the external system
+    Dismiss(unknown::Dismiss),
 }
 
 impl Lease {
@@ -39,6 +44,8 @@ impl Lease {
             Self::Retry(selection) => selection.retry(context).await,
             Self::Repair(repair) => repair.run(context).await,
             Self::Force(selection) => selection.force(context).await,
+            Self::Unknown(unknown) => unknown.run(context).await,
+            Self::Dismiss(dismiss) => dismiss.run(context).await,
         }
     }
 }

@@ -51,7 +51,9 @@ pub(crate) async fn callback(
         Grant { id_token: state.id_token.clone(), ..Grant::default() }
     } else if !state.code.is_empty() {
         let grant = cx.once(state.state_hash.clone(), exchange::redeem(io, &provider, &state));
-        grant.await?
+        let grant = grant.await?;
+        cx.request.computed.set_acted();
+        grant
     } else {
         return Err(login_failed("No code or id_token received"));
     };

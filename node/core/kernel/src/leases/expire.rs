@@ -22,6 +22,7 @@ pub async fn expire(
     let ended = end_due(kernel).await;
     let ordered = bulk::step(kernel, &retries.bulk).await;
     retry::begin(kernel, retries)?;
+    kernel.call_journal.tend().await?;
     Ok(released? | ended? | ordered?)
 }
 

@@ -12,17 +12,18 @@
 use std::time::Duration;
 
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_mount::{Effect, LEASE_PRIVATE_BYTES_MAX, NewLease, PendingIssue};
+use conclave_mount::{Computed, Effect, LEASE_PRIVATE_BYTES_MAX, NewLease, PendingIssue};
 use conclave_ports::Elapsed;
 
 use super::record::{LeaseRecord, OutgoingRecord};
-use super::{outbox, quota, store, token_index};
+use super::{outbox, quota, revoke, store, token_index};
 use crate::call::{Call, Progress};
+use crate::call_journal::RecordedCall;
 use crate::expiration::LeaseId;
 use crate::mounts::MountRecord;
 use crate::tokens::{Caller, TtlLimits};
 use crate::transaction::{self, update};
-use crate::{Error, ErrorCode, Kernel, Response, errors};
+use crate::{Error, ErrorCode, Kernel, Response, errors, usage};
 
 /// The time allowed for each of the commits before and after creating an external credential.
 const ENTRIES_TIME_MAX: Duration = Duration::from_secs(3);
@@ -34,6 +35,8 @@ pub(crate) struct PendingLease {
     effect: Option<Effect>,
     /// Receives the created credential, if the response's data comes from it.
     pub(crate) issue: Option<PendingIssue>,
+    /// Set if only the result of the effect identifies the credential.
+    pub(crate) recorded: Option<Box<RecordedCall>>,
     /// When the lease was written to the transaction, on this node's monotonic clock.
     planned: Duration,
 }
@@ -59,7 +62,7 @@ pub(crate) fn issue(
         ));
     }
     let id = LeaseId::make(&kernel.ports, tx.namespace(), &[mount.path.as_str(), path].concat());
-    quota::check(kernel, tx, &call.location.full_path(id.path()))?;
+    quota::check(kernel, tx, &call.location.namespace.path, id.path())?;
     let effect = new.effect.take();
     let (ttl_ms, latest_ms) =
         times(&new, &mount.view(&kernel.settings), caller, call.now_ms, &mut response.warnings);
@@ -82,10 +85,18 @@ pub(crate) fn issue(
     if let Some(owner) = &owner {
         token_index::hold(tx, &id, owner)?;
     }
+    usage::count_lease(kernel, call, mount, ttl_ms);
     response.lease_id = id.shown().to_owned();
     response.renewable = new.renewable;
     response.lease_duration_s = ttl_ms / 1000;
-    Ok(PendingLease { id, lease, effect, issue: None, planned: kernel.ports.clock.monotonic() })
+    Ok(PendingLease {
+        id,
+        lease,
+        effect,
+        issue: None,
+        recorded: None,
+        planned: kernel.ports.clock.monotonic(),
+    })
 }
 
 fn provisional_ttl_ms(limit: Duration) -> u64 {
@@ -119,20 +130,28 @@ impl PendingLease {
         self,
         kernel: &Kernel,
         progress: &Progress,
+        computed: &Computed,
         response: &mut Response,
     ) -> Result<(), Error> {
-        let Self { id, mut lease, effect, issue, planned } = self;
+        let Self { id, mut lease, effect, issue, recorded, planned } = self;
+        let recorded = recorded.map(|recorded| *recorded);
         let Some(Effect { limit, run }) = effect else { return Ok(()) };
         let waited = kernel.ports.clock.monotonic().saturating_sub(planned);
         if waited > ENTRIES_TIME_MAX {
+            RecordedCall::finish(recorded);
             return Err(Error::new(
                 ErrorCode::Unavailable,
                 "timed out committing the lease, and no credential was created; try again later",
             ));
         }
+        let _pass = kernel.outside_calls.force_pass(&lease.mount);
         progress.begin();
+        computed.set_acted();
         let done = match kernel.ports.within(limit, errors::contain_panic(run)).await {
             Ok(outcome) => outcome,
+            Err(Elapsed) if recorded.is_some() => {
+                Err(Error::new(ErrorCode::OutcomeUnknown, "timed out creating the credential"))
+            }
             Err(Elapsed) => Err(Error::new(
                 ErrorCode::Unavailable,
                 "timed out creating the credential; it will be revoked if it exists; try again \
@@ -145,21 +164,31 @@ impl PendingLease {
             response.data = Some(issued.data);
             response.lease_duration_s = lease.ttl_ms / 1000;
         }
-        let real = match done {
-            Ok(()) => confirm(kernel, &id, &lease).await,
-            Err(error) => Err(error),
+        let (error, recorded) = match done {
+            Ok(()) => match confirm(kernel, &id, &lease, recorded.as_ref()).await {
+                Ok(()) => {
+                    progress.end();
+                    return Ok(());
+                }
+                Err(error) => (error, recorded),
+            },
+            Err(error) if recorded.is_some() => (RecordedCall::fail(recorded, error), None),
+            Err(error) => (error, None),
         };
-        if real.is_err() {
-            withdraw(kernel, &id, &lease).await;
-        }
-        progress.end();
-        real
+        withdraw(kernel, &id, &lease, recorded).await;
+        Err(error)
     }
 }
 
 /// Replaces the provisional TTL with the full one.
-async fn confirm(kernel: &Kernel, id: &LeaseId, issued: &LeaseRecord) -> Result<(), Error> {
+async fn confirm(
+    kernel: &Kernel,
+    id: &LeaseId,
+    issued: &LeaseRecord,
+    recorded: Option<&RecordedCall>,
+) -> Result<(), Error> {
     update(&kernel.barrier, |tx, now_ms| {
+        RecordedCall::finish_in(recorded, tx)?;
         let lease = store::load(tx, id)?.filter(|lease| lease.provisional);
         let lease = lease.ok_or_else(|| {
             Error::new(
@@ -180,7 +209,12 @@ async fn confirm(kernel: &Kernel, id: &LeaseId, issued: &LeaseRecord) -> Result<
 }
 
 /// Queues the revocation of a failed request's credential. Failing that, its lease expires.
-async fn withdraw(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) {
+async fn withdraw(
+    kernel: &Kernel,
+    id: &LeaseId,
+    lease: &LeaseRecord,
+    recorded: Option<RecordedCall>,
+) {
     let outcome = update(&kernel.barrier, |tx, now_ms| match store::load(tx, id)? {
         Some(stored) => {
             let stored = LeaseRecord { private: lease.private.clone(), ..stored };
@@ -190,8 +224,13 @@ async fn withdraw(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) {
         None => outbox::put(tx, &OutgoingRecord::new(id, lease.clone(), now_ms)),
     })
     .await;
-    if let Err(error) = outcome {
-        tracing::warn!(%error, "the credential of a failed request will be revoked when its lease expires");
+    match outcome {
+        Ok(()) => RecordedCall::finish(recorded),
+        // The stored lease lacks the credential's name, so only this node can revoke it.
+        Err(_) if recorded.is_some() => Box::pin(revoke::revoke_unstored(kernel, id, lease)).await,
+        Err(error) => {
+            tracing::warn!(%error, "the credential of a failed request will be revoked when its lease expires");
+        }
     }
 }
 

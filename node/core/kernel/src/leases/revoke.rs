@@ -23,6 +23,7 @@ use crate::engine_host::{MountHost, printable};
 use crate::expiration::{LeaseId, is_below};
 use crate::locks::shared;
 use crate::mounts::{MountRecord, disabled};
+use crate::outside_calls::OutsideCalls;
 use crate::pause::{Pause, Trigger};
 use crate::transaction::{self, ATTEMPTS_MAX, update};
 use crate::{Error, ErrorCode, Kernel, errors, rows};
@@ -133,9 +134,14 @@ pub(super) async fn revoke_all(
     let (mut all, mut done, mut batch_size) = (Attempts::default(), 0, CONCURRENT_MAX);
     while done < names.len() {
         let batch = &names[done..names.len().min(done + batch_size)];
-        if trigger == Trigger::Background {
+        let _pass = if trigger == Trigger::Background {
+            let pass =
+                kernel.outside_calls.try_pass(&origin.id).ok_or_else(OutsideCalls::refusal)?;
             claim(kernel, origin, batch).await?;
-        }
+            Some(pass)
+        } else {
+            None
+        };
         let attempts = revoke_batch(kernel, origin, batch, trigger).await?;
         done += batch.len();
         let is_paused = attempts.held > 0 && trigger == Trigger::Background;
@@ -178,6 +184,7 @@ fn revoke_batch<'a>(
     trigger: Trigger,
 ) -> BoxFuture<'a, Result<Attempts, Error>> {
     Box::pin(async move {
+        let _pass = kernel.outside_calls.force_pass(&origin.id);
         let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
         let calls = names.iter().map(|name| async move {
             // Held until the result is committed, so that a concurrent attempt finds the lease gone.
@@ -323,6 +330,20 @@ async fn revoke(
     match kernel.ports.within(REVOKE_TIME_MAX, errors::contain_panic(revocation)).await {
         Ok(outcome) => outcome.map(|()| Revocation::Revoked),
         Err(Elapsed) => Err(Error::new(ErrorCode::DeadlineExceeded, "the revocation timed out")),
+    }
+}
+
+/// Revokes a credential that this node created but cannot commit. Failing that, it logs its name.
+pub(super) async fn revoke_unstored(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) {
+    let (mut tx, now_ms) = (kernel.transaction(), lease.issued_ms);
+    let origin = Origin::of(kernel, &mut tx, id, lease);
+    let outgoing = OutgoingRecord::new(id, lease.clone(), now_ms);
+    let event = match revoke(kernel, &mut tx, &outgoing, Trigger::Request, now_ms).await {
+        Ok(Revocation::Revoked) => "a lease could not be committed, so its credential was revoked",
+        _ => "a lease could not be committed; remove its credential by hand",
+    };
+    if let Ok(origin) = origin {
+        origin.warn(kernel, &outgoing, event);
     }
 }
 

@@ -109,6 +109,7 @@ async fn renew_in_plugin(
     let sent = crate::request::packed::for_backend(call.request, call.client)?;
     let mut request = PluginRequest::new(&sent, call.client, mount, path);
     request.routed.now_ms = call.now_ms;
+    call.begin_outside_call(kernel, &mount.id).await?;
     let backend = kernel.plugin_backend(tx.namespace(), mount).await?;
     let renewed = call.computed.act((), backend.renew_login(&request, token)).await?;
     entity::renew_groups(tx, &token.entity_id, &mount.accessor, &renewed.groups)?;

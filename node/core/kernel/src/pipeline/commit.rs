@@ -11,7 +11,7 @@ use crate::engine_host::jobs;
 use crate::leases::{self, PendingLease};
 use crate::mounts::BuiltIn;
 use crate::routing::Target;
-use crate::{Error, ErrorCode, Response, errors, idempotency, txn};
+use crate::{Error, ErrorCode, Response, idempotency, txn};
 
 /// Ends an attempt. A read needs no log entry unless it is wrapped or counts a token use.
 pub(super) async fn commit_if_needed(
@@ -50,6 +50,9 @@ pub(super) async fn commit(
     let is_incomplete =
         follow_up.effect.is_some() || follow_up.released.is_some() || follow_up.awaits_data();
     let FollowUp { pending_lease, effect, released, commits_error, is_read, .. } = follow_up;
+    if released.is_some() {
+        call.begin_outside_call(kernel, &[]).await?;
+    }
     let tag = match is_incomplete && response.is_ok() {
         true => idempotency::tag(&kernel.barrier, call, &Err(effect_not_recorded())),
         false => idempotency::tag(&kernel.barrier, call, &response),
@@ -91,10 +94,8 @@ pub(super) async fn commit(
     if let Some(job) = effect {
         progress.begin();
         // The job is already committed, so no error may claim that nothing was executed.
-        let reply = Box::pin(jobs::run(kernel, job)).await.map_err(|error| match error.code {
-            ErrorCode::NoLeader | ErrorCode::DiskFull => errors::outcome_unknown(),
-            _ => error,
-        })?;
+        run.computed.set_acted();
+        let reply = Box::pin(jobs::run(kernel, job)).await?;
         response.data = reply.filter(|_| call.request.wrap.is_none()).or(response.data);
     }
     Ok(Outcome { response, pending_lease, released })

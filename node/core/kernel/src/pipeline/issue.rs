@@ -25,7 +25,7 @@ pub(super) async fn commit_and_issue(
         commit(run, call, result, tx, follow_up).await?;
     lock.release();
     if let Some(pending_lease) = pending_lease {
-        pending_lease.fulfil(kernel, progress, &mut response).await?;
+        pending_lease.fulfil(kernel, progress, run.computed, &mut response).await?;
     }
     if call.request.wrap.is_none() {
         return Ok(response.into());

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use conclave_barrier::{CommitOutcome, Transaction};
 use conclave_mount::{Lease, NewLease, Route};
-use conclave_ports::Ports;
 
 use super::commit::{self, Outcome};
 use super::retry::Interrupt;
 use super::speculation::Start;
 use super::{Execution, dispatch, limits, use_count};
 use crate::call::Call;
+use crate::call_journal::{CallRecord, RecordedCall};
 use crate::login::{self, LoginAttempt};
 use crate::mounts::{MountRecord, MountStorage};
 use crate::observer::Deferred;
@@ -23,8 +23,8 @@ use crate::request::packed;
 use crate::routing::{Location, Target};
 use crate::transaction::{self, ATTEMPTS_MAX};
 use crate::{
-    Error, ErrorCode, Operation, Response, authorization, errors, idempotency, leases, reserve,
-    wrapping,
+    Error, ErrorCode, Kernel, Operation, Response, authorization, errors, idempotency, leases,
+    reserve, wrapping,
 };
 
 /// Serves a request that was routed to a plugin's mount.
@@ -43,6 +43,7 @@ pub(super) async fn attempt(
         return Err(errors::unsupported_operation().into());
     };
     let (mount, view, path) = (&*mount.clone(), view.clone(), path.clone());
+    kernel.outside_calls.admit(computed, &mount.id, request.time_limit).await?;
     let sent = packed::for_backend(request, client)?;
     let mut call_to_plugin = PluginRequest::new(&sent, client, mount, &path);
     let (backend, found) = find_route(run, &location, &call_to_plugin, now_ms, &mut tx).await?;
@@ -70,19 +71,24 @@ pub(super) async fn attempt(
         approved,
     };
     if permit.may_run().is_err() {
-        // A control group holds the request.
-        let (held, follow_up) = dispatch::dispatch(run, &call, &target, &mut tx).await?;
-        return commit::commit(run, &call, held, tx, follow_up).await;
+        return hold(run, &call, &target, tx).await;
     }
     dispatch::check_kv_mount(request, &target)?;
     use_count::prepay(kernel, &target, permit, &tx).await?;
     drop(tx);
+    let full_path = location.full_path(location.path.as_str());
+    let quotas = &run.pipeline.quotas;
+    let role = quotas.charge_plugin_role(kernel, &full_path, &*backend, &call_to_plugin).await?;
 
     (call_to_plugin.routed, call_to_plugin.creates) =
         (call.engine_request(&path, &view), found.creates);
+    let mut recorded = record(kernel, &call, mount, &path).await?;
     run.progress.begin();
     computed.set_acted();
-    let mut reply = backend.handle(&call_to_plugin).await?;
+    let mut reply = backend
+        .handle(&call_to_plugin)
+        .await
+        .map_err(|error| RecordedCall::fail(recorded.take(), error))?;
     let lease = reply.response.lease.as_ref().map(|lease| Lease {
         path,
         private: lease.private.clone(),
@@ -91,16 +97,52 @@ pub(super) async fn attempt(
         now_ms,
         mount: view,
     });
-    let mut undelivered = Undelivered { ports: &kernel.ports, backend, lease };
+    let mut undelivered = Undelivered { kernel, mount, backend, lease, recorded };
     let mut head = reply.head.take().map(Box::new);
-    let mut response = conclude(run, &call, &target, mount, reply).await?;
-    undelivered.lease = None;
+    let mut response = conclude(run, &call, &target, mount, reply, role, &mut undelivered).await?;
     response.mount_type = mount.type_name().to_owned().into();
     if response.wrap_info.is_some() {
         response.lease_id.clear();
         head = None;
     }
     Ok(run.with_head(response, head).into())
+}
+
+/// Stores a request for its control group.
+async fn hold(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    target: &Target,
+    mut tx: Transaction,
+) -> Result<Outcome, Interrupt> {
+    if !call.request.query_lists().is_empty() {
+        return Err(Error::invalid(
+            "a request that needs approval cannot repeat a query parameter",
+        )
+        .into());
+    }
+    let (held, follow_up) = dispatch::dispatch(run, call, target, &mut tx).await?;
+    commit::commit(run, call, held, tx, follow_up).await
+}
+
+/// Commits the record of a call. Listings and KV version 2 change no external system, and anonymous
+/// callers must not cause writes.
+async fn record(
+    kernel: &Kernel,
+    call: &Call<'_>,
+    mount: &MountRecord,
+    path: &str,
+) -> Result<Option<RecordedCall>, Error> {
+    let operation = call.request.operation;
+    let is_kv = mount.options.get("version").is_some_and(|version| version == "2");
+    if is_kv
+        || call.permit.caller.is_none()
+        || matches!(operation, Operation::List | Operation::Scan)
+    {
+        return Ok(None);
+    }
+    let record = CallRecord::new(&mount.path, operation.name(), path, call.now_ms);
+    kernel.call_journal.begin(call.location.namespace.id()?, &record).await
 }
 
 /// Asks the plugin what the request requires of its caller.
@@ -159,9 +201,12 @@ async fn conclude(
     target: &Target,
     mount: &MountRecord,
     reply: PluginResponse,
+    role: Option<String>,
+    undelivered: &mut Undelivered<'_>,
 ) -> Result<Response, Error> {
     let kernel = run.kernel;
-    let PluginResponse { mut response, details, is_renewable, wrap, .. } = reply;
+    let PluginResponse { mut response, details, is_renewable, wrap, login_name, refusal, .. } =
+        reply;
     let (login, lease) = (response.login.take(), response.lease.take());
     let plain = Response::from(response);
     let wrap = call.request.wrap.into_iter().chain(wrap).min_by_key(|wrap| wrap.ttl_ms);
@@ -172,18 +217,22 @@ async fn conclude(
         let call = &Call { now_ms, deferred: &Deferred::default(), ..*call };
         let mut response = plain.clone();
         crate::restorable::note_in_mount(kernel, call, &mut tx, mount, None)?;
+        let attempt = LoginAttempt { kernel, call, mount };
+        login::apply_lockout(attempt, login_name.as_deref(), refusal.is_none(), &mut tx).await?;
+        refusal.clone().map_or(Ok(()), Err)?;
         if let Some(login) = login.clone() {
-            let attempt = LoginAttempt { kernel, call, mount };
             let (details, mfa) = (details.clone(), run.pipeline.second_factor);
-            let warnings = response.warnings;
-            response = login::grant(attempt, *login, details, is_renewable, warnings, mfa, &mut tx)
-                .await?;
+            let (terms, warnings) =
+                (login::Terms { is_renewable, role: role.as_deref() }, response.warnings);
+            response =
+                login::grant(attempt, *login, details, terms, warnings, mfa, &mut tx).await?;
             response.data = response
                 .data
                 .or_else(|| plain.data.clone().filter(|_| has_token(response.auth.as_deref())));
         }
         if let Some(lease) = &lease {
             issue(run, call, mount, lease, &mut tx, &mut response)?;
+            RecordedCall::finish_in(undelivered.recorded.as_ref(), &mut tx)?;
         }
         call.observe(kernel, target, &response, &[], &mut tx)?;
         let response = call.permit.filter(&call.location.path, response);
@@ -192,6 +241,9 @@ async fn conclude(
         if let CommitOutcome::Applied { revision } =
             tx.commit(None).await.map_err(errors::from_barrier)?
         {
+            if undelivered.lease.take().is_some() {
+                undelivered.recorded = None;
+            }
             call.deferred.run();
             return Ok(response.at(revision));
         }
@@ -233,21 +285,28 @@ fn issue(
 
 /// Revokes a credential if its request fails or is cancelled before the lease is committed.
 struct Undelivered<'a> {
-    ports: &'a Ports,
+    kernel: &'a Kernel,
+    mount: &'a MountRecord,
+    recorded: Option<RecordedCall>,
     backend: Arc<dyn Backend>,
     lease: Option<Lease>,
 }
 
 impl Drop for Undelivered<'_> {
     fn drop(&mut self) {
-        let Some(lease) = self.lease.take() else { return };
+        let recorded = self.recorded.take();
+        let Some(lease) = self.lease.take() else { return RecordedCall::finish(recorded) };
+        let pass = self.kernel.outside_calls.force_pass(&self.mount.id);
         let backend = self.backend.clone();
         let revoke = async move {
             if backend.revoke_lease(&lease, "").await.is_err() {
                 let mount = &lease.mount.path;
                 tracing::warn!(mount, "a plugin did not revoke the credential of a failed request");
+            } else {
+                RecordedCall::finish(recorded);
             }
+            drop(pass);
         };
-        self.ports.spawn.spawn_contained("plugin-revocation", Box::pin(revoke));
+        self.kernel.ports.spawn.spawn_contained("plugin-revocation", Box::pin(revoke));
     }
 }

@@ -32,6 +32,8 @@ pub(crate) struct External {
     target: Result<(Weak<PluginHost>, Program), EngineError>,
     namespace: Namespace,
     ports: Ports,
+    /// The time limit of a login or a change to a user.
+    time_max: Duration,
     connection: Connection,
     details: Details,
     current: tokio::sync::Mutex<Option<Arc<Initialized>>>,
@@ -58,12 +60,17 @@ impl External {
         connection: Connection,
         program: Option<Program>,
     ) -> Result<Self, EngineError> {
-        let program = program
-            .ok_or_else(|| plugin::not_found(&connection.plugin_name, &connection.plugin_version));
+        let name = &connection.plugin_name;
+        let program = if cx.plugin(PluginType::Database, name)?.allows(&cx.namespace_path()) {
+            program.ok_or_else(|| plugin::not_found(name, &connection.plugin_version))
+        } else {
+            Err(catalog::not_allowed(name))
+        };
         Ok(Self {
             target: program.and_then(|program| Ok((Arc::downgrade(&PluginHost::of(cx)?), program))),
             namespace: Namespace::new(cx.mount_key().namespace, cx.namespace_path()),
             ports: cx.ports().clone(),
+            time_max: cx.plugin_host().and_then(|host| host.database_timeout()).unwrap_or(TIME_MAX),
             details: connection.details()?,
             connection,
             current: Default::default(),
@@ -87,12 +94,12 @@ impl External {
 
     /// The protocol has no ping, so this logs in with a new instance.
     pub(crate) async fn ping(&self) -> Result<(), Failure> {
-        limited(&self.ports, TIME_MAX, self.connect(true)).await.map(drop)
+        limited(&self.ports, self.time_max, self.connect(true)).await.map(drop)
     }
 
     pub(crate) async fn log_in(&self, login: &Login) -> Result<(), Failure> {
         let opening = self.open(&login.username, &login.password, true);
-        limited(&self.ports, TIME_MAX, opening).await.map(drop)
+        limited(&self.ports, self.time_max, opening).await.map(drop)
     }
 
     /// Starts the plugin if necessary, and checks that it supports `kind`.
@@ -129,12 +136,13 @@ impl External {
 
     /// Renews or deletes a user, or replaces its password or key.
     pub(crate) async fn apply(&self, change: &Change) -> Result<(), Failure> {
-        let (instance, limit) = (&self.instance().await?.instance, change.action.time_max());
+        let (instance, limit) = (&self.instance().await?.instance, self.time_max);
         let statements = wire::Statements { commands: change.statements.clone() };
         let (username, secret) =
             (change.username.clone(), change.password.as_deref().unwrap_or(""));
         let failure = |error| self.failure(&error, secret);
         if change.action == Action::Revoke {
+            let limit = change.action.time_max();
             let request = wire::DeleteUserRequest { username, statements };
             return instance.call_within(limit, wire::DELETE_USER, &request).await.map_err(failure);
         }
@@ -154,7 +162,7 @@ impl External {
 
     async fn instance(&self) -> Result<Arc<Initialized>, Failure> {
         let mut current = self.current.lock().await;
-        current.take_if(|current| !current.instance.is_alive());
+        current.take_if(|it| !it.instance.is_alive() || it.instance.outdated_for().is_some());
         if let Some(current) = &*current {
             return Ok(current.clone());
         }
@@ -225,8 +233,14 @@ pub(crate) fn program(
     cx: &mut Context<'_>,
     connection: &Connection,
 ) -> Result<Option<Program>, EngineError> {
-    let plugin = cx.plugin(PluginType::Database, &connection.plugin_name)?;
+    let plugin = allowed_plugin(cx, &connection.plugin_name)?;
     Ok(plugin.resolve(&connection.plugin_version).cloned())
+}
+
+/// The catalog's record, which is empty for a namespace that may not use the plugin.
+fn allowed_plugin(cx: &mut Context<'_>, name: &str) -> Result<catalog::Plugin, EngineError> {
+    let plugin = cx.plugin(PluginType::Database, name)?;
+    Ok(if plugin.allows(&cx.namespace_path()) { plugin } else { catalog::Plugin::default() })
 }
 
 /// Whether a connection needs a program, which may not be registered yet.
@@ -243,8 +257,7 @@ pub(crate) fn select_version(
     connection: &mut Connection,
 ) -> Result<(), EngineError> {
     let Connection { plugin_name: name, plugin_version: version, .. } = connection;
-    let (registered, is_built_in) =
-        (cx.plugin(PluginType::Database, name)?, plugin::find(name).is_some());
+    let (registered, is_built_in) = (allowed_plugin(cx, name)?, plugin::find(name).is_some());
     let selected = match version.as_str() {
         "" => registered.select(is_built_in),
         text if text.contains("+builtin") => registered.select(false).filter(|_| !is_built_in),

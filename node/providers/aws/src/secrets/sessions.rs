@@ -57,6 +57,7 @@ pub(crate) async fn issue(
         Ok((session.arn(), session.into_credentials()?))
     });
     let (arn, credentials) = cx.once((role.clone(), root.config.clone(), ttl), request).await?;
+    cx.request.computed.set_acted();
     let ttl = (credentials.expires_ms.saturating_sub(cx.wall_time_ms()) / 1000).clamp(1, ttl);
     let reply = Reply::new(&CredentialsResponse {
         access_key: credentials.access_key,

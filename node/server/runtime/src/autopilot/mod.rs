@@ -23,6 +23,7 @@ use crate::errors::from_membership;
 use crate::failure_streak::FailureStreak;
 use crate::health::HealthCheck;
 use crate::membership::Membership;
+use crate::metrics::Sample;
 use crate::phase::Phase;
 use crate::running::Running;
 use crate::topology::Topology;
@@ -190,14 +191,17 @@ impl Autopilot {
         status: &RaftStatus,
     ) -> Result<bool, Error> {
         let successor = self.health().successor(running.node_id);
-        let transfer = match successor {
-            Some((to, true)) => running.raft.transfer_leadership_to(to),
+        let to = match successor {
+            Some((to, true)) => Some(to),
             // An unfit successor would hand leadership back to a fit node.
-            Some(_) if status.unfit => running.raft.transfer_leadership(),
+            Some(_) if status.unfit => None,
             _ => return Ok(false),
         };
         tracing::warn!("the followers cannot connect to this node's cluster port; it hands over");
-        transfer.await.map(|()| true).map_err(from_membership)
+        crate::hand_over::transfer(&self.base, running, to)
+            .await
+            .map(|()| true)
+            .map_err(from_membership)
     }
 
     fn sample_commit(&self) {
@@ -250,6 +254,15 @@ impl Autopilot {
 
     fn settings(&self) -> Result<AutopilotConfig, Error> {
         self.base.core()?.autopilot_config()
+    }
+
+    /// The health of each current member.
+    pub(crate) fn member_gauges(&self) -> Vec<Sample> {
+        let health = self.health();
+        Vec::from_iter(health.servers.values().map(|server| {
+            let labels = vec![("node_id", server.member.name.clone())];
+            Sample::new("conclave_autopilot_member_healthy", labels, server.healthy.into())
+        }))
     }
 
     fn health(&self) -> MutexGuard<'_, ClusterHealth> {

@@ -6,6 +6,7 @@ use conclave_topology::{Cluster, Step};
 
 use super::{Autopilot, is_settled_at};
 use crate::errors::from_membership;
+use crate::hand_over;
 use crate::running::Running;
 use crate::topology::FEATURE_LEVEL;
 
@@ -62,7 +63,7 @@ impl Autopilot {
         match cluster.next_step(&self.topology.record()?) {
             None => Ok(()),
             Some(Step::Transfer(to)) => {
-                running.raft.transfer_leadership_to(to).await.map_err(from_membership)
+                hand_over::transfer(&self.base, running, Some(to)).await.map_err(from_membership)
             }
             Some(Step::SetVoters(ids)) => {
                 let voters = Vec::from_iter(ids.iter().map(|id| running.member_name(*id)));

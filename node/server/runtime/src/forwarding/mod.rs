@@ -170,8 +170,13 @@ impl Forwarder {
         let ports = &self.base.ports;
         let (began, limit) = (ports.clock.monotonic(), request.time_limit);
         let election = self.base.config.raft.election_timeout_max;
-        let retry_deadline = |reply: &ErrorReply| match reply.error.code {
-            ErrorCode::NoLeader => Some(began + leader_wait(election).min(limit)),
+        // The wait for a leader starts after the first attempt, which a hand-over may have held.
+        let mut first_failure = None;
+        let mut retry_deadline = |reply: &ErrorReply| match reply.error.code {
+            ErrorCode::NoLeader => {
+                let since = *first_failure.get_or_insert_with(|| ports.clock.monotonic());
+                Some((since + leader_wait(election)).min(began + limit))
+            }
             ErrorCode::Quarantined => Some(began + MEMBERSHIP_WAIT_MAX.min(limit)),
             _ => None,
         };
@@ -189,7 +194,7 @@ impl Forwarder {
             };
             let attempt = self.while_unsealed(core, pin!(serve)).await;
             let attempt = attempt.unwrap_or_else(|| Err(outcome_unknown().into()));
-            let deadline = attempt.as_ref().err().and_then(retry_deadline);
+            let deadline = attempt.as_ref().err().and_then(&mut retry_deadline);
             let now = ports.clock.monotonic();
             if deadline.is_none_or(|deadline| now >= deadline) {
                 let explain = |error: Error| match error.code {

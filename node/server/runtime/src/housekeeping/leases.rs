@@ -33,6 +33,7 @@ async fn run_round(base: &Base, failures: &mut FailureStreak) -> bool {
             // Only the leader reports these gauges.
             metrics::gauge!("conclave_lease_revocations_pending").set(0.0);
             metrics::gauge!("conclave_lease_revocations_failing").set(0.0);
+            metrics::gauge!("conclave_outside_calls_unknown").set(0.0);
             return false;
         }
     };

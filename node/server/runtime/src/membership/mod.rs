@@ -17,6 +17,7 @@ use zeroize::Zeroizing;
 use crate::auditor::Auditor;
 use crate::base::Base;
 use crate::errors::from_membership;
+use crate::hand_over;
 use crate::peer::TonicTransport;
 use crate::running::Running;
 use crate::topology::Topology;
@@ -92,11 +93,12 @@ impl Membership {
         if status.is_leader && status.members.iter().filter(|view| view.voter).count() == 1 {
             return Ok(());
         }
-        running.raft.transfer_leadership().await.map_err(from_membership)
+        hand_over::transfer(&self.base, running, None).await.map_err(from_membership)
     }
 
     pub(crate) async fn remove(&self, server_id: String) -> Result<(), Error> {
         let (running, node_id) = self.resolve(&server_id)?;
+        let _hold = hand_over::prepare_removal(&self.base, &running, node_id).await;
         running.raft.remove_member(node_id).await.map_err(from_membership)
     }
 
@@ -108,6 +110,7 @@ impl Membership {
     pub(crate) async fn demote(&self, server_id: String) -> Result<(), Error> {
         let (running, node_id) = self.resolve(&server_id)?;
         self.retire_standbys(&[node_id]).await?;
+        let _hold = hand_over::prepare_removal(&self.base, &running, node_id).await;
         running.raft.demote_member(node_id).await.map_err(from_membership)
     }
 

@@ -224,13 +224,16 @@ impl Node {
             if let Some(scaler) = &self.scaler {
                 scaler.prepare_stop().await;
             }
+            crate::hand_over::prepare(&self.base, Duration::MAX)
+                .await
+                .inspect(conclave_core::Hold::make_final)
         };
         let mut fatal_error = self.base.fatal_error();
-        tokio::select! {
+        let _hold = tokio::select! {
             biased;
-            () = stop => {}
-            _ = fatal_error.wait_for(Option::is_some) => {}
-        }
+            hold = stop => hold,
+            _ = fatal_error.wait_for(Option::is_some) => None,
+        };
         self.replica.hand_over().await;
         match fatal_error.borrow().clone() {
             Some(reason) => Err(anyhow::anyhow!(reason)),
@@ -262,6 +265,14 @@ impl Node {
     /// The node's key and certificates.
     pub fn tls(&self) -> Arc<NodeIdentity> {
         self.replica.tls().clone()
+    }
+
+    /// Runs `work` to completion, even if the client or the forwarding node stops waiting.
+    fn detached<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> futures::future::BoxFuture<'static, T> {
+        Box::pin(conclave_gateway::SpawnOnDrop::new(&self.base.ports, work))
     }
 
     /// Waits until this node is sealed or, if `sealed` is false, unsealed.

@@ -16,11 +16,13 @@ impl Operator for Node {
     }
 
     fn seal(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(self.unsealer.seal_on_request())
+        let unsealer = self.unsealer.clone();
+        self.detached(async move { unsealer.seal_on_request().await })
     }
 
     fn step_down(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(self.membership.step_down())
+        let membership = self.membership.clone();
+        self.detached(async move { membership.step_down().await })
     }
 
     fn members(&self) -> BoxFuture<'_, Result<MemberList, Error>> {
@@ -32,7 +34,8 @@ impl Operator for Node {
     }
 
     fn remove_member(&self, server_id: String) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(self.membership.remove(server_id))
+        let membership = self.membership.clone();
+        self.detached(async move { membership.remove(server_id).await })
     }
 
     fn promote_member(&self, server_id: String) -> BoxFuture<'_, Result<(), Error>> {
@@ -40,7 +43,8 @@ impl Operator for Node {
     }
 
     fn demote_member(&self, server_id: String) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(self.membership.demote(server_id))
+        let membership = self.membership.clone();
+        self.detached(async move { membership.demote(server_id).await })
     }
 
     fn autopilot_state(&self) -> BoxFuture<'_, Result<Value, Error>> {
@@ -79,7 +83,7 @@ impl Operator for Node {
     }
 
     fn metrics(&self) -> String {
-        self.metrics.render()
+        self.scrape_metrics()
     }
 
     fn diagnostics(&self) -> Option<&dyn Diagnostics> {

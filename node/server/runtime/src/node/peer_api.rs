@@ -45,7 +45,8 @@ impl PeerHandler for Node {
         &self,
         request: v1::ForwardRequest,
     ) -> BoxFuture<'_, Result<v1::ForwardReply, Status>> {
-        Box::pin(self.forwarder.serve_forwarded(request))
+        let forwarder = self.forwarder.clone();
+        self.detached(async move { forwarder.serve_forwarded(request).await })
     }
 
     fn restore(

@@ -122,6 +122,7 @@ impl Scaler {
     async fn retire(&self, running: &Running, view: &MemberView) -> Result<(), MembershipError> {
         let v1::Member { node_id, name, .. } = &view.member;
         if votes(view) {
+            let _hold = crate::hand_over::prepare_removal(&self.base, running, *node_id).await;
             running.raft.demote_member(*node_id).await?;
             tracing::info!(name, "demoted a member whose pod was scaled away");
         } else if !self.membership.is_alive(running, &view.member).await {

@@ -173,17 +173,21 @@ impl Unsealer {
         self.peers.discard_request_key();
         self.retain_root_key(None);
         tracing::info!("this node is unsealed");
+        self.log_as_vault("post-unseal setup complete");
+        self.log_as_vault("vault is unsealed");
         Ok(())
     }
 
     /// Seals the node at an operator's request, and records on disk that it must stay sealed.
     pub(crate) async fn seal_on_request(&self) -> Result<(), Error> {
+        let hold = crate::hand_over::prepare(&self.base, SEAL_WAIT_MAX).await;
         let transition = self.base.lock_transition().await;
         // A node that is halted for lack of disk space must not unseal itself when it resumes.
         self.retain_root_key(None);
         let Phase::Unsealed(running, core) = self.base.phase() else { return Ok(()) };
         self.identities.set_sealed_on_purpose(true).map_err(from_identity)?;
         self.auto().sealed_since_start = true;
+        hold.iter().for_each(conclave_core::Hold::make_final);
         if running.raft.status().is_leader
             && let Err(error) = running.raft.transfer_leadership().await
         {
@@ -204,6 +208,14 @@ impl Unsealer {
         self.migrator.reset();
         self.auto().failure.clear();
         tracing::warn!(why, "this node is sealed");
+        self.log_as_vault("vault is sealed");
+    }
+
+    /// Logs a message that scripts and alert rules for Vault match, often with the prefix `core: `.
+    fn log_as_vault(&self, message: &str) {
+        if self.base.config.emulate_vault {
+            tracing::info!(target: "conclave_core", "{message}");
+        }
     }
 
     fn unseal_with_key(
@@ -227,6 +239,8 @@ impl Unsealer {
 
 /// The time limit for catching up before a share is accepted. It is ample if there is a leader.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+/// Sealing may be an emergency, so it waits only this long for slow outside calls.
+const SEAL_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The log is replayed after an election.
 const REPLAY_MAX: Duration = Duration::from_secs(10);
 const REPLAY_POLL: Duration = Duration::from_millis(50);

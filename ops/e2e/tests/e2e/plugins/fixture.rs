@@ -23,13 +23,17 @@ impl Fixture {
 
     /// `config` is more HCL for every node.
     pub(crate) fn start_with(nodes: u8, config: &str) -> Self {
+        Self::start_in(&[], nodes, config)
+    }
+
+    pub(crate) fn start_in(environment: &[(&str, &str)], nodes: u8, config: &str) -> Self {
         let root = tempfile::tempdir().unwrap();
         let [plugins, shared] = ["plugins", "shared"].map(|name| root.path().join(name));
         fs::create_dir(&plugins).and_then(|()| fs::create_dir(&shared)).unwrap();
         let config = format!(
             "plugin_directory = {plugins:?}\nplugin_writable_paths = [{shared:?}]\n{config}"
         );
-        let cluster = Cluster::start_with(nodes, &["--plain-http"], &config);
+        let cluster = Cluster::start_in(environment, nodes, &["--plain-http"], &config);
         Self { api: cluster.api(), cluster, root }
     }
 
@@ -45,12 +49,7 @@ impl Fixture {
 
     /// Copies a program to the plugin directory, and returns its command and SHA-256.
     pub(crate) fn install(&self, program: &Path) -> (String, String) {
-        let command = program.file_name().unwrap().to_str().unwrap();
-        if !self.directory().join(command).exists() {
-            fs::copy(program, self.directory().join(command)).unwrap();
-        }
-        let sha256 = digest(&SHA256, &fs::read(program).unwrap());
-        (command.to_owned(), data_encoding::HEXLOWER.encode(sha256.as_ref()))
+        install_in(&self.directory(), program)
     }
 
     /// Registers the test plugin. The first of `args` is its mode.
@@ -63,4 +62,14 @@ impl Fixture {
         let entry = json!({"command": command, "sha256": sha256, "args": args});
         self.api.retrying(&[503]).post(&format!("sys/plugins/catalog/{kind}/{name}"), entry);
     }
+}
+
+/// Like [`Fixture::install`], for any directory.
+pub(crate) fn install_in(directory: &Path, program: &Path) -> (String, String) {
+    let command = program.file_name().unwrap().to_str().unwrap();
+    if !directory.join(command).exists() {
+        fs::copy(program, directory.join(command)).unwrap();
+    }
+    let sha256 = digest(&SHA256, &fs::read(program).unwrap());
+    (command.to_owned(), data_encoding::HEXLOWER.encode(sha256.as_ref()))
 }

@@ -3,10 +3,12 @@
 mod catalog;
 mod database;
 mod fixture;
+mod hand_over;
 mod import;
 mod kernels;
 mod missing;
 mod mounts;
+mod namespaces;
 mod processes;
 mod redis;
 mod tools;

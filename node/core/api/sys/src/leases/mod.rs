@@ -12,6 +12,7 @@ mod role;
 mod scope;
 mod token_prefix;
 mod tokens;
+mod unknown;
 
 use conclave_kernel::endpoint::{Context, Endpoint, get, list, post};
 use conclave_kernel::{Error, Response};
@@ -46,6 +47,8 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         revocation_by_force("sys/leases/revoke-force/*prefix"),
         revocation_by_force("sys/revoke-force/*prefix"),
         revocation_by_role(),
+        unknown_calls(),
+        dismissal(),
         post("sys/leases/tidy", "Retry all failed revocations now.", irrevocable::tidy)
             .does(CHANGES)
             .removes(),
@@ -93,6 +96,23 @@ pub(crate) fn routes() -> Vec<Endpoint> {
 }
 
 const REPAIR: &str = "sys/leases/repair/:accessor/*path";
+
+fn unknown_calls() -> Endpoint {
+    get("sys/leases/unknown", "List the calls to plugins whose outcome is unknown.", unknown::list)
+        .does(SHOWS)
+        .body::<query::Namespaces>()
+        .writes()
+        .removes()
+        .concurrent()
+        .sudo()
+}
+
+fn dismissal() -> Endpoint {
+    post("sys/leases/dismiss", "Dismiss calls whose outcome is unknown.", unknown::dismiss)
+        .does(DELETES)
+        .removes()
+        .sudo()
+}
 
 fn renewal(pattern: &'static str) -> Endpoint {
     post(pattern, "Renew a lease.", renew::renew)

@@ -13,6 +13,12 @@ pub(super) struct Selection {
 }
 
 #[derive(JsonSchema)]
+pub(super) struct Namespaces {
+    /// Include the namespaces below this one.
+    include_child_namespaces: Option<bool>,
+}
+
+#[derive(JsonSchema)]
 pub(super) struct Paging {
     /// The most leases to return.
     limit: Option<u64>,

@@ -23,12 +23,14 @@ pub(super) async fn revoke(cx: &mut Context<'_>, body: SyncBody) -> Result<Respo
     match (leases::load(cx.tx, &id)?, waits) {
         (Some(lease), false) => leases::end_at(cx.tx, &id, lease, false, now_ms)?,
         (Some(lease), true) => {
+            cx.call.begin_outside_call(cx.kernel, &lease.mount).await?;
             cx.progress.begin();
             leases::revoke_now(cx.kernel, cx.tx, &id, &lease, now_ms).await?;
         }
         (None, false) => {}
         (None, true) => {
             if let Some(outgoing) = leases::load_ended(cx.kernel, cx.tx, &id)? {
+                cx.call.begin_outside_call(cx.kernel, &outgoing.lease.mount).await?;
                 leases::try_now(cx.kernel, &id, &outgoing.lease).await?;
             }
         }

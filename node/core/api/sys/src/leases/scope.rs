@@ -67,7 +67,12 @@ impl<'a> Scope<'a> {
         origin.namespace_path().strip_prefix(&self.here.path).unwrap_or_default()
     }
 
-    fn contains(&self, mut id: NamespaceId) -> bool {
+    /// A namespace's path, relative to the request's.
+    pub(super) fn path_of(&self, id: NamespaceId) -> &str {
+        self.table.by_id(id).and_then(|one| one.below(&self.here.path)).unwrap_or_default()
+    }
+
+    pub(super) fn contains(&self, mut id: NamespaceId) -> bool {
         while let Some(namespace) = self.table.by_id(id) {
             if !namespace.removed {
                 return id == self.id || self.includes(namespace);

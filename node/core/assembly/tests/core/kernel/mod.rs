@@ -11,6 +11,7 @@ mod listing;
 mod lockout;
 mod mount_changes;
 mod namespaces;
+mod outside_calls;
 mod pipeline;
 mod policy_rules;
 mod quotas;

@@ -1,9 +1,11 @@
 //! Secrets engines and auth methods that run as plugins.
 
+mod callbacks;
 mod failures;
 mod kerberos;
 mod leases;
 mod logins;
+mod published;
 mod requests;
 mod vault;
 
@@ -14,7 +16,7 @@ use crate::plugins::fixture::Fixture;
 
 /// A cluster with the test plugin's secrets engine at `p/`.
 fn start(nodes: u8) -> Fixture {
-    let fixture = Fixture::start(nodes);
+    let fixture = Fixture::start_with(nodes, r#"hand_over_timeout = "1s""#);
     fixture.register("secret", "test", &["secret"]);
     fixture.api.retrying(&[503]).post("sys/mounts/p", json!({"type": "test"}));
     fixture

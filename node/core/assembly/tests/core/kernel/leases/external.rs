@@ -64,7 +64,7 @@ fn an_external_failure_is_reported_and_leaves_nothing() {
     let refused = issue(&bench).unwrap_err();
     assert_eq!(
         (refused.code, refused.message.as_str()),
-        (ErrorCode::Unavailable, "the external system is down")
+        (ErrorCode::OutcomeUnknown, "the external system is down")
     );
     external.is_down.store(false, Ordering::Relaxed);
     assert_clean(&bench, &external);
@@ -134,7 +134,7 @@ fn an_effect_that_completes_after_its_intent_expired_is_revoked() {
         }
     });
     let refused = issue(&bench).unwrap_err();
-    assert_eq!(refused.code, ErrorCode::Unavailable, "{}", refused.message);
+    assert_eq!(refused.code, ErrorCode::OutcomeUnknown, "{}", refused.message);
     bench.clear_before_commit();
     assert_clean(&bench, &external);
 }

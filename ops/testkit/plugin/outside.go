@@ -1,0 +1,40 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/vault/sdk/logical"
+)
+
+// createAccount creates a file in the mount's "directory", and responds after the request's "delay".
+func (engine *secretsEngine) createAccount(_ context.Context, request *logical.Request) (*logical.Response, error) {
+	name := "account-" + rand.Text()
+	err := os.WriteFile(filepath.Join(engine.config["directory"], name), nil, 0o600)
+	pause(parameter(request, "delay"))
+	return engine.Secret("account").Response(object{"name": name, "username": name}, object{"name": name}), err
+}
+
+// rotateRoot replaces the file "password", and stores the new value only after the request's "delay".
+func (engine *secretsEngine) rotateRoot(ctx context.Context, request *logical.Request) (*logical.Response, error) {
+	file, password := filepath.Join(engine.config["directory"], "password"), []byte(rand.Text())
+	stored, err := request.Storage.Get(ctx, "password")
+	if err != nil {
+		return nil, err
+	}
+	if current, _ := os.ReadFile(file); current != nil && (stored == nil || string(stored.Value) != string(current)) {
+		return nil, errors.New("the password is lost")
+	}
+	err = os.WriteFile(file, password, 0o600)
+	pause(parameter(request, "delay"))
+	return nil, errors.Join(err, request.Storage.Put(ctx, &logical.StorageEntry{Key: "password", Value: password}))
+}
+
+func pause(text string) {
+	duration, _ := time.ParseDuration(text)
+	time.Sleep(duration)
+}

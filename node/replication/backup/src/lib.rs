@@ -3,7 +3,7 @@
 //! ```text
 //! gzip( ustar(
 //!   meta.json           cluster, epoch, log id, membership, keyring term, hash
-//!   state.bin           the snapshot file, as the store writes it
+//!   state.bin           the snapshot file, as the store writes it; in format 2, cut into frames
 //!   SHA256SUMS          of the two above, as `sha256sum --check` reads them
 //!   SHA256SUMS.sealed   the signature over SHA256SUMS by the cluster's backup key
 //! ) )
@@ -14,6 +14,7 @@
 //! depends on neither the barrier nor Raft.
 
 mod archive;
+mod frames;
 mod gzip;
 mod manifest;
 mod sign;

@@ -2,6 +2,7 @@
 
 use conclave_proto::v1::{self, SnapshotHeader};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
 use crate::{BackupError, PublicKey, changed, layout};
 
@@ -9,7 +10,7 @@ use crate::{BackupError, PublicKey, changed, layout};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// The format version, 1.
+    /// The format version, 1 or 2.
     pub format: u32,
     /// The version of the program that wrote it.
     pub version: String,
@@ -85,22 +86,40 @@ impl Manifest {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut json =
-            serde_json::to_vec_pretty(self).expect("numbers and strings are written into memory");
-        json.push(b'\n');
-        json
+        let mut json = serde_json::to_string_pretty(self)
+            .expect("numbers and strings are written into memory");
+        if self.format == FORMAT_FRAMED {
+            let Self { term, index, state_bytes, .. } = self;
+            let id = format!("conclave-{term}-{index}");
+            let mut object = json!(self);
+            object["conclave_version"] = object["version"].take();
+            (object["ID"], object["Size"]) = (json!(id), json!(state_bytes));
+            object["version"] = json!(VERSION_FOR_VAULT);
+            json = format!("{object:#}");
+        }
+        (json + "\n").into_bytes()
     }
 
     pub(crate) fn decode(json: &[u8]) -> Result<Self, BackupError> {
-        let manifest: Self = serde_json::from_slice(json)
-            .map_err(|_| layout("its meta.json has an unsupported format"))?;
-        if manifest.format != FORMAT {
+        let manifest = Self::decode_framed(json)
+            .or_else(|| serde_json::from_slice(json).ok())
+            .ok_or_else(|| layout("its meta.json has an unsupported format"))?;
+        if ![FORMAT, FORMAT_FRAMED].contains(&manifest.format) {
             return Err(layout(format!(
-                "it has the format {}, this version supports {FORMAT}",
+                "it has the format {}, this version supports {FORMAT} and {FORMAT_FRAMED}",
                 manifest.format
             )));
         }
         Ok(manifest)
+    }
+
+    /// Decodes format 2, without the fields that only Vault's CLI reads.
+    fn decode_framed(json: &[u8]) -> Option<Self> {
+        let mut object: Map<String, Value> = serde_json::from_slice(json).ok()?;
+        object.remove("ID").and(object.remove("Size"))?;
+        let version = object.remove("conclave_version")?;
+        object.insert("version".into(), version);
+        serde_json::from_value(object.into()).ok()
     }
 
     /// Checks the manifest against the snapshot header.
@@ -130,4 +149,8 @@ fn peers_of(header: &SnapshotHeader) -> Vec<Peer> {
 }
 
 const FORMAT: u32 = 1;
+pub(crate) const FORMAT_FRAMED: u32 = 2;
+/// Vault's CLI needs a number. Its server restores only 0 and 1, so even a forced restore cannot
+/// replace a Vault's data with this backup.
+const VERSION_FOR_VAULT: u32 = 2;
 pub(crate) const BYTES_MAX: u64 = 256 << 10;

@@ -57,6 +57,14 @@ pub(crate) fn apply(state: &State, index: u64, payload: v1::entry::Payload) {
 }
 
 pub fn save(state: &State, seed: [u8; 32]) -> Vec<u8> {
+    save_with(state, seed, |writer| writer)
+}
+
+pub(crate) fn save_with(
+    state: &State,
+    seed: [u8; 32],
+    configure: fn(BackupWriter) -> BackupWriter,
+) -> Vec<u8> {
     let info = BackupInfo {
         cluster_id: CLUSTER,
         cluster_name: "test".into(),
@@ -65,7 +73,7 @@ pub fn save(state: &State, seed: [u8; 32]) -> Vec<u8> {
     };
     let dir = SpoolDir::temporary().unwrap();
     let path = dir.path().to_owned();
-    let mut writer = BackupWriter::begin(state, info, key(seed), dir).unwrap();
+    let mut writer = configure(BackupWriter::begin(state, info, key(seed), dir).unwrap());
     let mut backup = Vec::new();
     while let Some(chunk) = writer.next_piece().unwrap() {
         backup.extend_from_slice(&chunk);

@@ -87,6 +87,27 @@ fn a_saved_backup_verifies_and_round_trips() {
     assert_eq!(inspect(file).unwrap(), verified.manifest);
 }
 
+#[test]
+fn format_2_has_the_same_state_in_a_fixed_layout() {
+    const PREFIX: &[u8] = b"\x94\x80\x10\x0a\x0econclave/state\x12\x80\x80\x10";
+    let state = state(300);
+    let (plain, framed) = (save(&state, SEED), save_with(&state, SEED, BackupWriter::framed));
+    let expected = Manifest { format: 2, ..check(&plain).unwrap().manifest };
+    assert_eq!(check(&framed).unwrap().manifest, expected);
+    let (plain, framed) = (members(&plain), members(&framed));
+    assert!(framed[1].1.starts_with(&[PREFIX, &plain[1].1[..256 << 10], PREFIX].concat()));
+    let mut meta = serde_json::json!(expected);
+    (meta["version"], meta["conclave_version"]) = (2.into(), expected.version.into());
+    (meta["ID"], meta["Size"]) = ("conclave-3-301".into(), expected.state_bytes.into());
+    assert_eq!(serde_json::from_slice::<serde_json::Value>(&framed[0].1).unwrap(), meta);
+    for offset in [0, 5, PREFIX.len() - 1] {
+        let mut changed = framed.clone();
+        changed[1].1[offset] ^= 1;
+        resign(&mut changed, SEED);
+        assert!(refused(&gzip(&tar(&changed))).contains("a frame of the state is invalid"));
+    }
+}
+
 /// Operators can inspect a backup with `tar` and `sha256sum`, even one with empty blocks.
 #[test]
 fn tar_and_sha256sum_read_a_backup() {

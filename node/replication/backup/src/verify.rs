@@ -11,7 +11,8 @@ use flate2::bufread::GzDecoder;
 use ring::digest::{Context, SHA256};
 
 use crate::archive::{META, Members, SIGNATURE, STATE, SUMS};
-use crate::write::{CHUNK_BYTES, sums};
+use crate::frames::{self, CHUNK_BYTES};
+use crate::write::sums;
 use crate::{BackupError, Manifest, PublicKey, SpoolDir, changed, layout, manifest, sign};
 
 /// A fully verified backup.
@@ -86,14 +87,20 @@ fn unpack_state(
 ) -> Result<ring::digest::Digest, BackupError> {
     let bytes_max = archive_bytes.saturating_mul(EXPANSION_MAX).saturating_add(SLACK_BYTES);
     let bytes = members.begin(STATE, bytes_max)?;
-    if bytes != manifest.state_bytes {
+    if bytes != frames::member_bytes(manifest) {
         return Err(changed("the state's length does not match meta.json"));
     }
     fs::create_dir_all(path.parent().expect("the state lies in a directory"))?;
     let mut file = File::create_new(path)?;
     let mut digest = Context::new(&SHA256);
-    let (mut left, mut buffer) = (bytes, vec![0; CHUNK_BYTES]);
+    let (mut left, mut buffer) = (manifest.state_bytes, vec![0; CHUNK_BYTES]);
     while left > 0 {
+        let prefix = frames::prefix(manifest, left);
+        let read = members.read_some(prefix.len() as u64, &mut buffer)?;
+        if buffer[..read] != prefix {
+            return Err(changed("a frame of the state is invalid"));
+        }
+        digest.update(&prefix);
         let read = members.read_some(left, &mut buffer)?;
         digest.update(&buffer[..read]);
         file.write_all(&buffer[..read])?;

@@ -13,8 +13,9 @@ use conclave_store::state::{Export, State, StateError};
 use ring::digest::{Context, SHA256, digest};
 
 use crate::archive::{BLOCK_BYTES, END_BYTES, META, SIGNATURE, STATE, SUMS, header, padding};
+use crate::frames::{self, CHUNK_BYTES};
 use crate::gzip::Gzip;
-use crate::manifest::ManifestInfo;
+use crate::manifest::{FORMAT_FRAMED, ManifestInfo};
 use crate::{BackupError, BackupKey, Manifest, SpoolDir, verify};
 
 /// Produces a backup on demand, one chunk at a time.
@@ -112,21 +113,30 @@ impl BackupWriter {
         }
     }
 
+    /// Selects format 2, which Vault's CLI can inspect and 0.2.0 cannot read. **Call it before the
+    /// first [`Self::next_piece`].**
+    #[must_use]
+    pub fn framed(mut self) -> Self {
+        self.manifest.format = FORMAT_FRAMED;
+        self
+    }
+
     /// The next chunk, or `None` at the end. The first one includes all of [`crate::GZIP_HEADER`].
     ///
     /// # Errors
     /// An I/O error, which invalidates the earlier chunks.
     pub fn next_piece(&mut self) -> io::Result<Option<Bytes>> {
         let Some(mut gzip) = self.gzip.take() else { return Ok(None) };
+        let member_bytes = frames::member_bytes(&self.manifest);
         match self.stage {
             Stage::Meta => {
                 self.write_member(&mut gzip, META, &self.manifest.encode());
-                gzip.write(&header(STATE, self.left, self.mtime_seconds));
+                gzip.write(&header(STATE, member_bytes, self.mtime_seconds));
                 self.stage = Stage::State;
             }
             Stage::State if self.left > 0 => self.write_state(&mut gzip)?,
             Stage::State => {
-                gzip.write(&vec![0; padding(self.manifest.state_bytes)]);
+                gzip.write(&vec![0; padding(member_bytes)]);
                 self.stage = Stage::Sums;
             }
             Stage::Sums => return Ok(Some(self.finish(gzip))),
@@ -145,10 +155,12 @@ impl BackupWriter {
 
     fn write_state(&mut self, gzip: &mut Gzip) -> io::Result<()> {
         let room = usize::try_from(self.left).unwrap_or(usize::MAX).min(CHUNK_BYTES);
-        let mut chunk = vec![0; room];
-        self.state.read_exact(&mut chunk)?;
+        let mut chunk = frames::prefix(&self.manifest, self.left);
+        let start = chunk.len();
+        chunk.resize(start + room, 0);
+        self.state.read_exact(&mut chunk[start..])?;
         self.digest.update(&chunk);
-        self.left -= chunk.len() as u64;
+        self.left -= room as u64;
         gzip.write(&chunk);
         Ok(())
     }
@@ -184,5 +196,4 @@ pub(crate) fn sums(meta: &[u8], state_digest: &[u8]) -> Vec<u8> {
     format!("{meta}  {META}\n{}  {STATE}\n", hex::encode(state_digest)).into_bytes()
 }
 
-pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 const ATTEMPTS_MAX: u32 = 5;

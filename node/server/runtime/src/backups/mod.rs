@@ -144,6 +144,8 @@ impl Backups {
         };
         let room = self.require_free_bytes(state.engine_bytes()).ok();
         let dir = room.and_then(|()| self.spool.make_dir().ok());
+        let is_framed = self.base.config.emulate_vault
+            && core.kernel().operator.feature_level() >= FRAMED_LEVEL;
         Ok(move || {
             let writer = match dir
                 .map(|dir| BackupWriter::begin(&state, info.clone(), copy_key, dir))
@@ -153,7 +155,8 @@ impl Backups {
                 }
                 Some(copied) => copied,
             };
-            writer.map_err(|error| io::Error::other(error.to_string()))
+            let writer = writer.map_err(|error| io::Error::other(error.to_string()))?;
+            Ok(if is_framed { writer.framed() } else { writer })
         })
     }
 
@@ -208,6 +211,8 @@ fn from_io(error: io::Error) -> Error {
 
 /// The name of the internal secret that holds the seed of the backup signing key.
 pub(crate) const BACKUP_SEED: &str = "backup-seed";
+/// The feature level from which every member can restore a backup in format 2.
+const FRAMED_LEVEL: u32 = 6;
 /// The most concurrent backup downloads from one node.
 const SAVES_MAX: usize = 4;
 /// The space that a backup leaves free for the log.

@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{exit, width};
 
+/// The value of `-format`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum Format {
     /// Aligned columns.
@@ -235,6 +236,10 @@ pub fn single(format: Format, value: &Value) -> Output {
         Format::Table | Format::Raw => Output::new(plain(value) + end),
         Format::Json | Format::Yaml => {
             let document = Output::document(format, value);
+            // The final newline can be part of a YAML block's value.
+            if document.text.contains(" |\n") {
+                return document;
+            }
             Output::new(document.text.trim_end().to_owned() + end)
         }
     }

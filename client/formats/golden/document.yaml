@@ -15,8 +15,10 @@ data:
     b:
     - true
   none: []
-  "odd: key": "x # y"
+  'odd: key': 'x # y'
   path: secret/data/a
-  text: "line\nline"
+  text: |-
+    line
+    line
   time: "2026-11-25"
   "yes": "yes"

@@ -43,6 +43,13 @@ fn write_value(text: &mut String, value: &Value, depth: usize) {
             text.push('\n');
             write_list(text, items, depth);
         }
+        Value::String(lines) if fits_block(lines) => {
+            text.push_str(if lines.ends_with('\n') { " |\n" } else { " |-\n" });
+            for line in lines.lines() {
+                indent(text, if line.is_empty() { 0 } else { depth + 1 });
+                text.extend([line, "\n"]);
+            }
+        }
         scalar => {
             text.push(' ');
             text.push_str(&inline(scalar));
@@ -96,26 +103,60 @@ fn number(json: &str) -> String {
 
 /// Omits the quotes only if every parser reads the result as this string.
 fn string(text: &str) -> String {
-    let first = text.chars().next().is_some_and(|character| character.is_ascii_alphabetic());
-    let plain = |character: char| character.is_ascii_alphanumeric() || "_-./".contains(character);
-    // YAML 1.1 or 1.2 parsers may read these as booleans, null or floats.
-    let lower = text.to_ascii_lowercase();
-    let reserved = ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"];
-    if first && text.chars().all(plain) && !reserved.contains(&lower.as_str()) {
-        return text.to_owned();
+    if text.contains(needs_escape) || resembles_another_type(text) {
+        let escape = |character: char| match needs_escape(character) {
+            true => format!("\\u{:04x}", u32::from(character)),
+            false => character.to_string(),
+        };
+        Value::from(text).to_string().chars().map(escape).collect()
+    } else if has_syntax(text) {
+        format!("'{}'", text.replace('\'', "''"))
+    } else {
+        text.to_owned()
     }
-    Value::from(text).to_string().chars().map(escaped).collect()
 }
 
-/// Escapes the characters that JSON allows but YAML parsers fold as line breaks or reject.
-fn escaped(character: char) -> String {
-    match character {
-        '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
-            format!("\\u{:04x}", u32::from(character))
-        }
-        _ => character.to_string(),
-    }
+/// Whether a YAML 1.1 or 1.2 parser may read it as null, a boolean, a number or a time.
+fn resembles_another_type(text: &str) -> bool {
+    let lower = text.to_ascii_lowercase().replace(['_', ','], "");
+    let unsigned = lower.trim_start_matches(['+', '-']);
+    let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    // Base 60, as in `12:30`.
+    let last = unsigned.rsplit_once(':').filter(|(first, _)| first.split(':').all(is_digits));
+    RESERVED.split(' ').any(|word| word == unsigned)
+        || last.map_or(unsigned, |(_, last)| last).parse::<f64>().is_ok()
+        || ["0x", "0o", "0b"].iter().filter_map(|it| unsigned.strip_prefix(it)).any(|digits| {
+            digits.trim_start_matches(['+', '-']).bytes().all(|byte| byte.is_ascii_hexdigit())
+        })
+        || unsigned.split_once('-').is_some_and(|(year, _)| year.len() == 4 && is_digits(year))
+        || unsigned.is_empty()
 }
+
+/// Whether a parser would take a part of the unquoted text for YAML's own syntax.
+fn has_syntax(text: &str) -> bool {
+    text.starts_with(|first| "?:,[]{}#&*!|>'\"%@`".contains(first))
+        || ["- ", "---", "..."].iter().any(|start| text.starts_with(start))
+        || text.contains(": ")
+        || text.contains(" #")
+        || text.ends_with(':')
+        || text.trim() != text
+}
+
+/// Whether a literal block keeps the text exactly, even in an editor that trims lines.
+fn fits_block(text: &str) -> bool {
+    text.contains('\n')
+        && !text.starts_with(char::is_whitespace)
+        && !text.ends_with("\n\n")
+        && text.split('\n').all(|line| line.trim_end() == line && !line.contains(needs_escape))
+}
+
+/// The characters that YAML parsers fold as line breaks or reject.
+fn needs_escape(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+}
+
+const RESERVED: &str = "y n yes no on off true false null ~ . .inf .nan = <<";
 
 fn indent(text: &mut String, depth: usize) {
     text.push_str(&"  ".repeat(depth));
@@ -146,6 +187,25 @@ mod tests {
     }
 
     #[test]
+    fn every_short_combination_of_syntax_reads_back_unchanged() {
+        let parts = [
+            "", "a", "1", "0x", "e", "_", " ", "\n", "\t", ":", "#", "-", "+", ".", "'", "\"", "?",
+            "[", "|", "~", "\\", "no", "\u{a0}",
+        ];
+        for (first, second) in parts.iter().flat_map(|first| parts.map(|second| (first, second))) {
+            for text in parts.map(|third| format!("{first}{second}{third}")) {
+                let value = json!({text.clone(): [text, {"k": text}]});
+                let written = document(&value);
+                assert_eq!(
+                    serde_saphyr::from_str::<Value>(&written).ok(),
+                    Some(value),
+                    "{written}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn exponents_are_numbers_in_yaml_1_1_too() {
         let value = numbers::parse(b"[1e-07,1e-7,-1.5E3,2.0e+3,true]").expect("it is JSON");
         assert_eq!(document(&value), "- 1.0e-07\n- 1.0e-7\n- -1.5e+3\n- 2.0e+3\n- true\n");
@@ -153,7 +213,7 @@ mod tests {
 
     #[test]
     fn top_level_scalars_and_lists() {
-        assert_eq!(document(&json!("a b")), "\"a b\"\n");
+        assert_eq!(document(&json!("a b")), "a b\n");
         assert_eq!(document(&json!([])), "[]\n");
         assert_eq!(document(&json!(["a"])), "- a\n");
         assert_eq!(document(&json!(12)), "12\n");

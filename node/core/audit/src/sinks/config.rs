@@ -19,7 +19,8 @@ const TEXT_BYTES_MAX: usize = 256;
 pub struct AuditConfig {
     /// The devices in the configuration, which log from the first request.
     pub devices: Vec<DeviceConfig>,
-    /// The API may enable file devices inside this directory.
+    /// The API may enable file devices inside this directory; by default, the standard log
+    /// directories.
     pub api_directory: Option<PathBuf>,
     /// `unsafe_allow_api_audit_creation`: the API may enable any device with any target.
     pub api_unrestricted: bool,
@@ -169,8 +170,11 @@ impl DeviceConfig {
         let Some(directory) = directory else {
             return Err(invalid(
                 "file_path",
-                "the API cannot create audit files; set `audit_api_directory` or add an `audit` \
-                 block in the server configuration",
+                format!(
+                    "the API cannot create audit files outside {}; set `audit_api_directory` or add \
+                     an `audit` block in the server configuration",
+                    LOG_DIRECTORIES.join(", ")
+                ),
             ));
         };
         // Rotation would let a caller delete any log in the directory.
@@ -182,25 +186,34 @@ impl DeviceConfig {
         }
         match inside_of(path, directory) && path.is_absolute() {
             true => Ok(()),
-            false => {
-                Err(invalid("file_path", "it must be a regular file inside `audit_api_directory`"))
-            }
+            false => Err(invalid("file_path", NOT_INSIDE)),
         }
     }
 
     /// Like [`DeviceConfig::check_from_api`], but applies all of the node's audit settings.
     pub fn check_allowed(&self, node: &AuditConfig) -> Result<(), DeviceConfigError> {
         if !node.api_unrestricted {
-            return self.check_from_api(node.api_directory.as_deref());
+            return self.check_from_api(node.api_directory.as_deref().or(self.log_directory()));
         }
         if self.device.danger_log_raw || !(self.device.prefix.is_empty() || node.api_prefix) {
             return Err(invalid("prefix", NO_PREFIX));
         }
         Ok(())
     }
+
+    /// The standard log directory with which the file's path starts, if any.
+    fn log_directory(&self) -> Option<&'static Path> {
+        let Target::File { path, .. } = &self.target else { return None };
+        LOG_DIRECTORIES.into_iter().map(Path::new).find(|directory| path.starts_with(directory))
+    }
 }
 
+/// The default of `audit_api_directory`: the log directories of the packages, of the image, and of
+/// a usual installation of Vault.
+const LOG_DIRECTORIES: [&str; 3] = ["/var/log/conclave", "/vault/logs", "/var/log/vault"];
 const NO_PREFIX: &str = "only the server configuration can set `prefix` or `danger_log_raw`";
+const NOT_INSIDE: &str =
+    "it must be a regular file inside `audit_api_directory`, in a directory that exists";
 const NOT_BY_API: &str = "the API cannot enable this device; add an `audit` block or set \
     `unsafe_allow_api_audit_creation` in the server configuration";
 
@@ -470,6 +483,15 @@ mod tests {
         ];
         for (value, key) in cases {
             assert_eq!(read(value.clone()).unwrap_err().key, key, "{value}");
+        }
+    }
+
+    #[test]
+    fn the_standard_log_directories_are_the_default() {
+        let file = |path| read(json!({"type": "file", "options": {"file_path": path}})).unwrap();
+        assert_eq!(file("/vault/logs/a").log_directory(), Some(Path::new("/vault/logs")));
+        for path in ["/vault/logs-2/a", "/var/log/a", "/var/log/vault/../a", "/var/log/conclave"] {
+            assert!(file(path).check_allowed(&AuditConfig::default()).is_err(), "{path}");
         }
     }
 

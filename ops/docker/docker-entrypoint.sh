@@ -49,6 +49,7 @@ if [ "${1:-}" = server ]; then
     export VAULT_CLUSTER_ADDR
   fi
   export VAULT_DEV_LISTEN_ADDRESS="${VAULT_DEV_LISTEN_ADDRESS:-0.0.0.0:8200}"
+  export CONCLAVE_STARTUP_LINES="${CONCLAVE_STARTUP_LINES:-true}"
   set -- server "$@"
 fi
 

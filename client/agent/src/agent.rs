@@ -1,6 +1,7 @@
 //! Starts the configured components and decides when the process exits.
 
 use std::future::pending;
+use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ pub async fn run(
         Signals::listen().map_err(|error| Error(format!("cannot handle signals: {error}")))?;
     let namespace = cluster.namespace.clone();
     let connecting = connect(&mut config, cluster, options);
-    let log = config.log.install()?;
+    let log = config.log.install(config.log_module)?;
     config.warnings.iter().for_each(|warning| warn!("{warning}"));
     let client = connecting.await?;
     let store =
@@ -46,16 +47,19 @@ pub async fn run(
     let forwarder = config.proxy.forwarder(&client, namespace, tokens.clone(), store.clone());
     let mut listeners = config.proxy.listen(forwarder, &telemetry, &quit)?;
     let (variables, environment) = watch::channel(None);
+    let reread = Notify::new();
     let jobs = FuturesUnordered::from_iter(login);
     let schedule = config.templates.schedule;
     let dependencies = tokens.clone().map(|it| Dependencies::new(it, schedule, store.clone()));
     let dependencies = dependencies.map(|it| if once { it } else { it.watching() });
     if let (Some(tokens), Some(dependencies)) = (&tokens, &dependencies) {
         listeners.extend(config.docker.map(|docker| docker.start(tokens.clone())).transpose()?);
-        jobs.push(config.templates.run(dependencies.clone(), &variables, once).boxed_local());
+        let render = config.templates.run(dependencies.clone(), &variables, &reread, once);
+        jobs.push(render.boxed_local());
     }
     let _pid_file = config.pid_file.map(write_pid).transpose()?;
     let _ = sd_notify::notify(&[NotifyState::Ready]);
+    let _ = std::io::stdout().write_all(config.ready_text.as_bytes());
 
     let stop = finish(jobs, once && config.exec.is_none(), &quit);
     let reload = || {
@@ -64,6 +68,7 @@ pub async fn run(
             Err(error) => warn!("keeping the log level: {error}"),
         }
         listeners.iter().for_each(|listener| listener.reload());
+        reread.notify_one();
         dependencies.iter().for_each(|dependencies| dependencies.refresh(|_| true));
     };
     let outcome = match config.exec {

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use conclave_json_log::WithVaultKeys;
 use tracing::Level;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
 use tracing_subscriber::{Registry, filter::Targets, fmt, prelude::*, reload};
@@ -42,7 +43,7 @@ impl Settings {
         })
     }
 
-    pub(crate) fn install(self) -> Result<Handle, Error> {
+    pub(crate) fn install(self, module: &'static str) -> Result<Handle, Error> {
         let writer = match self.file {
             Some(file) => {
                 file.open().map_err(Error::file("open", &file.path))?;
@@ -52,8 +53,12 @@ impl Settings {
         };
         let layer = fmt::layer().with_writer(writer).with_ansi(false).with_target(false);
         let layer = layer.log_internal_errors(false);
-        let layer =
-            if self.json { layer.json().flatten_event(true).boxed() } else { layer.boxed() };
+        let with_keys = |format| WithVaultKeys::new(format, move |_: &str| module);
+        let layer = if self.json {
+            layer.json().flatten_event(true).map_event_format(with_keys).boxed()
+        } else {
+            layer.boxed()
+        };
         let (filter, handle) = reload::Layer::new(targets(self.level));
         let installed = tracing_subscriber::registry().with(filter).with(layer).try_init();
         installed.map(|()| Handle(handle)).map_err(|error| Error(error.to_string()))

@@ -64,6 +64,8 @@ pub struct Config {
     pub(crate) proxy: proxy::Settings,
     pub(crate) docker: Option<docker::Settings>,
     pub(crate) log: log::Settings,
+    pub(crate) log_module: &'static str,
+    pub(crate) ready_text: String,
     pub(crate) telemetry: Telemetry,
     pub(crate) exit_after_auth: bool,
     pub(crate) pid_file: Option<PathBuf>,
@@ -75,6 +77,11 @@ pub struct Config {
 }
 
 impl Config {
+    /// Prints `text` on standard output once all listeners accept connections.
+    pub fn print_when_ready(&mut self, text: String) {
+        self.ready_text = text;
+    }
+
     /// Merges the sources: repeatable blocks add up, and a later value replaces an earlier one.
     pub fn parse(sources: &[Source], mode: Mode) -> Result<Self, Error> {
         let (files, warnings) = (parse_all(sources)?, RefCell::default());
@@ -112,6 +119,8 @@ impl Config {
             exec: root.section("exec", Exec::parse)?,
             proxy: proxy::Settings::parse(root, mode)?,
             docker: root.section("docker_plugin", docker::Settings::parse)?,
+            log_module: mode.name(),
+            ready_text: String::new(),
             log: log::Settings::parse(root)?,
             telemetry: Telemetry::parse(&mut root.block("telemetry")?, mode)?,
             exit_after_auth: root.flag("exit_after_auth", false)?,

@@ -10,7 +10,7 @@ mod output;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::error;
 
@@ -54,11 +54,12 @@ impl Settings {
         self.outputs.iter().any(|output| output.variable().is_some())
     }
 
-    /// With `once`, returns when every template has rendered.
+    /// With `once`, returns when every template has rendered. `reread` reloads their sources.
     pub(crate) async fn run(
         mut self,
         dependencies: Dependencies,
         variables: &watch::Sender<Variables>,
+        reread: &Notify,
         once: bool,
     ) -> Result<(), Error> {
         loop {
@@ -74,7 +75,10 @@ impl Settings {
             }
             let due = self.outputs.iter().filter_map(|output| output.due).min();
             let delay = due.map_or(Duration::MAX, |due| due - Instant::now());
-            time::within(delay, dependencies.changed()).await;
+            tokio::select! {
+                _ = time::within(delay, dependencies.changed()) => {}
+                () = reread.notified() => self.outputs.iter_mut().for_each(Output::reread),
+            }
         }
     }
 

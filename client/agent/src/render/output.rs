@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,12 +20,15 @@ use crate::{Error, files, metrics};
 
 pub(crate) struct Output {
     pub(super) template: Template,
+    source_file: Option<PathBuf>,
+    /// Set until the current template has been evaluated.
+    is_new: bool,
     target: Target,
     /// A change is written after the first duration without another, or at most the second.
     wait: (Duration, Duration),
     pub(super) error_fatal: bool,
-    /// The dependencies in use, with the versions that were last seen. `None` before the first render.
-    inputs: Option<BTreeMap<Query, (Arc<Dependency>, u64)>>,
+    /// The dependencies in use, with the versions that were last seen.
+    inputs: BTreeMap<Query, (Arc<Dependency>, u64)>,
     /// A result that is not written yet, and when the oldest unwritten change happened.
     unwritten: Option<(Rendered, Instant)>,
     pub(super) due: Option<Instant>,
@@ -53,8 +57,9 @@ impl Output {
             Target::File(file) => (file.path.display().to_string(), Some(file.path.clone())),
             Target::Variable(name) => (name.clone(), None),
         };
-        let (name, source) = match (block.path("source")?, block.text("contents")?) {
-            (Some(path), None) => (path.display().to_string(), files::read_template(&path)?),
+        let source_file = block.path("source")?;
+        let (name, source) = match (&source_file, block.text("contents")?) {
+            (Some(path), None) => (path.display().to_string(), files::read_template(path)?),
             (None, Some(contents)) => (name, contents.into_bytes()),
             _ => return Err(block.error("specify either source or contents")),
         };
@@ -73,7 +78,9 @@ impl Output {
             target,
             wait: parse_wait(block)?,
             error_fatal: block.flag("error_fatal", true)?,
-            inputs: None,
+            source_file,
+            is_new: true,
+            inputs: BTreeMap::new(),
             unwritten: None,
             due: None,
             written: None,
@@ -94,6 +101,19 @@ impl Output {
         Some((name.clone(), OsString::from_vec(contents.unwrap_or_default())))
     }
 
+    /// Reads the `source` file again. The secrets that it still uses keep their leases.
+    pub(super) fn reread(&mut self) {
+        let Some(source) = self.source_file.as_deref().map(files::read_template) else { return };
+        match source.and_then(|source| self.template.with_source(&source).map_err(Error)) {
+            Ok(Some(template)) => {
+                (self.template, self.is_new) = (template, true);
+                info!("reloaded the template {}", self.name());
+            }
+            Ok(None) => {}
+            Err(error) => warn!("keeping the previous template: {error}"),
+        }
+    }
+
     /// Renders if an input has changed, and writes if that is due. Returns the command to run.
     pub(super) fn update(
         &mut self,
@@ -101,7 +121,7 @@ impl Output {
     ) -> Result<Option<(CommandLine, Duration)>, Stop> {
         let now = Instant::now();
         let has_changed = |(input, seen): &(Arc<Dependency>, u64)| input.version() != *seen;
-        if self.inputs.as_ref().is_none_or(|inputs| inputs.values().any(has_changed)) {
+        if std::mem::take(&mut self.is_new) || self.inputs.values().any(has_changed) {
             let rendered = self.render(dependencies)?;
             let since = self.unwritten.take().map_or(now, |(_, since)| since);
             let (quiet, longest) = if self.has_rendered() { self.wait } else { Default::default() };
@@ -123,7 +143,7 @@ impl Output {
     }
 
     fn render(&mut self, dependencies: &Dependencies) -> Result<Rendered, Stop> {
-        let inputs = self.inputs.get_or_insert_default();
+        let inputs = &mut self.inputs;
         inputs.values_mut().for_each(|(input, seen)| *seen = input.version());
         let mut used = BTreeMap::new();
         let mut lookup = |query: Query| {

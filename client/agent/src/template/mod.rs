@@ -38,7 +38,7 @@ pub(crate) struct Template {
 }
 
 /// The settings that affect parsing and evaluation.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Options {
     pub(crate) left_delimiter: Option<String>,
     pub(crate) right_delimiter: Option<String>,
@@ -102,6 +102,12 @@ impl Template {
         }
         let definitions = definitions.into_iter().map(|it| (it.name.into(), it.body)).collect();
         Ok(Self { name, options, source, body, definitions })
+    }
+
+    /// The same template with another source; `None` if the source is unchanged.
+    pub(crate) fn with_source(&self, source: &[u8]) -> Result<Option<Self>, String> {
+        let new = Self::parse(self.name.clone(), source, self.options.clone())?;
+        Ok((new.source != self.source).then_some(new))
     }
 
     pub(crate) fn render(&self, lookup: Lookup<'_>) -> Result<Rendered, Stop> {

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use conclave_agent::{Config, Mode, Source};
 use serde_json::json;
 
-use crate::{Context, Failure, Output};
+use crate::{Context, Failure, Output, Style};
 
 #[derive(Debug, Args)]
 pub(crate) struct Agent {
@@ -81,7 +81,12 @@ impl Agent {
 
 impl Daemon {
     pub(crate) async fn run(self, mode: Mode, context: &Context) -> Result<Output, Failure> {
-        let config = Config::parse(&self.sources(context)?, mode)?;
+        let mut config = Config::parse(&self.sources(context)?, mode)?;
+        if context.style == Style::Vault {
+            let name = if mode == Mode::Agent { "Agent" } else { "Proxy" };
+            let line = format!("==> Vault {name} started! Log data will stream in below:\n\n");
+            config.print_when_ready(line);
+        }
         let (cluster, options) = context.agent_connection(config.connection())?;
         let code = Box::pin(conclave_agent::run(config, cluster, options)).await?;
         Ok(Output { code, ..Output::new(String::new()) })

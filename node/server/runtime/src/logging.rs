@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 pub use conclave_config::{LogFormat, LogLevel};
+use conclave_json_log::WithVaultKeys;
 use futures::stream::BoxStream;
 use rustix::fs::{Access, access};
 use tracing::{Level, Metadata};
@@ -216,7 +217,11 @@ pub fn install(format: LogFormat, level: LogLevel) -> Result<LogControl, Logging
     outputs.lock().configured = level;
     let lines: Box<dyn Layer<_> + Send + Sync> = match format {
         LogFormat::Text => fmt::layer().with_writer(outputs.clone()).with_ansi(false).boxed(),
-        LogFormat::Json => fmt::layer().json().with_writer(outputs.clone()).boxed(),
+        LogFormat::Json => fmt::layer()
+            .json()
+            .map_event_format(|format| WithVaultKeys::new(format, logger_of))
+            .with_writer(outputs.clone())
+            .boxed(),
     };
     tracing_subscriber::registry()
         .with(filter)

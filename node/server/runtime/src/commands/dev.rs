@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::startup_lines;
 use crate::dev::{DevCluster, DevOptions, DevSeal, Phases};
 use crate::system;
 
@@ -127,7 +128,7 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
         server_flags: arguments.server_flags(),
         nodes: arguments.nodes,
         listen_ip: arguments.listen_ip,
-        tls_names: arguments.tls_san,
+        tls_names: arguments.tls_san.clone(),
         no_kv: arguments.no_kv,
         relaxed: arguments.relaxed,
         data_dir,
@@ -135,7 +136,7 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
         seal: arguments.seal,
         plain_http: arguments.plain_http,
         record_peer_frames: arguments.record_peer_frames,
-        root_token: arguments.root_token,
+        root_token: arguments.root_token.clone(),
         kv_v1: arguments.kv_v1,
     };
     if options.listen_ip.is_some_and(|ip| !ip.is_loopback()) && options.plain_http {
@@ -146,13 +147,12 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     // The temporary directory must also be deleted when the terminal is closed.
     let mut hangup = signal(SignalKind::hangup())?;
     let mut cluster = DevCluster::start(&options)?;
-    let plugin_dir = arguments.plugin_dir;
     let outcome = tokio::select! {
         biased;
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
         _ = hangup.recv() => Ok(()),
-        ended = serve(&mut cluster, arguments.ready_file, arguments.ca_copy, plugin_dir) => ended,
+        ended = serve(&mut cluster, arguments) => ended,
     };
     cluster.stop().await;
     if outcome.is_err()
@@ -164,12 +164,8 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     outcome
 }
 
-async fn serve(
-    cluster: &mut DevCluster,
-    ready_file: Option<PathBuf>,
-    ca_copy: Option<PathBuf>,
-    plugin_dir: Option<PathBuf>,
-) -> anyhow::Result<()> {
+async fn serve(cluster: &mut DevCluster, arguments: Arguments) -> anyhow::Result<()> {
+    let Arguments { ready_file, ca_copy, plugin_dir, emulate_vault, .. } = arguments;
     let progress = Phases::new();
     let ready = cluster.make_ready(&progress).await;
     progress.finish();
@@ -187,6 +183,8 @@ async fn serve(
     if let Some(path) = ready_file {
         ready.write(&path)?;
     }
+    startup_lines::print(startup_lines::STARTED, emulate_vault);
+    startup_lines::print(startup_lines::DEVELOPMENT, emulate_vault);
     crate::service_manager::notify_ready();
     loop {
         if let Some(ended) = cluster.newly_ended() {

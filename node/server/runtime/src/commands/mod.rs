@@ -11,6 +11,7 @@ pub mod snapshot;
 pub mod key_output;
 mod owner;
 mod reachability;
+mod startup_lines;
 
 use std::path::PathBuf;
 

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-use super::{address_warnings, check_owner};
+use super::{address_warnings, check_owner, startup_lines};
 use crate::backups::BackupScheduler;
 use crate::config::{ConfigError, Listener, NodeConfig, Overrides, Storage, StorageKind};
 use crate::files::{explain_read_only, write_private};
@@ -187,13 +187,7 @@ async fn serve(
         let api = PublicListener::new(listener, tls.as_ref(), node.clone())?;
         apis.push(api.serve_bound(bound, listening.clone()));
     }
-    tracing::info!(
-        api_addr = %config.api_addr,
-        cluster_addr = %config.cluster_addr,
-        node = config.storage.node_name.as_str(),
-        "conclaved is up"
-    );
-    service_manager::notify_ready();
+    report_ready(arguments, config);
     let stop = async {
         let reason = stop.await;
         tracing::info!(reason, "stopping");
@@ -218,6 +212,20 @@ async fn serve(
         let _ = std::fs::remove_file(path);
     }
     outcome
+}
+
+fn report_ready(arguments: &Arguments, config: &NodeConfig) {
+    tracing::info!(
+        api_addr = %config.api_addr,
+        cluster_addr = %config.cluster_addr,
+        node = config.storage.node_name.as_str(),
+        "conclaved is up"
+    );
+    // `conclaved dev` prints the line itself, once its nodes are unsealed.
+    if !arguments.exit_with_parent {
+        startup_lines::print(startup_lines::STARTED, config.emulate_vault);
+    }
+    service_manager::notify_ready();
 }
 
 async fn serve_peers(

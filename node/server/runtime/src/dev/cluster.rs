@@ -105,6 +105,10 @@ impl DevCluster {
                 // Save the keys at once, because the cluster is unusable without them.
                 let ready = self.describe(root_token.clone(), unseal_keys.clone()).await?;
                 ready.write(&self.saved_file())?;
+                // With `emulate_vault`, initialization leaves the node sealed.
+                if status(&mut self.clients[0]).await.is_some_and(|status| status.sealed) {
+                    submit_shares(&mut self.clients[0], &unseal_keys).await?;
+                }
                 (root_token, unseal_keys)
             }
         };

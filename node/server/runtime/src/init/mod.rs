@@ -76,19 +76,38 @@ impl Initializer {
             && config.storage.retry_join.is_empty()
     }
 
-    /// Creates the cluster. Its audit records are the first in the configured logs.
+    /// Creates the cluster, and unseals this node.
     pub(crate) async fn initialize(&self, request: InitRequest) -> Result<InitResponse, Error> {
+        self.create_audited(request, false).await
+    }
+
+    /// Serves `sys/init`. With `emulate_vault`, a node without auto-unseal stays sealed.
+    pub(crate) async fn serve(&self, request: InitRequest) -> Result<InitResponse, Error> {
+        let stays_sealed = self.base.config.emulate_vault && !self.seals.is_automatic();
+        self.create_audited(request, stays_sealed).await
+    }
+
+    /// These audit records are the first in the configured logs.
+    async fn create_audited(
+        &self,
+        request: InitRequest,
+        stays_sealed: bool,
+    ) -> Result<InitResponse, Error> {
         let logged =
             json!({"secret_shares": request.shares, "secret_threshold": request.threshold});
         let audit = self.auditor.begin("sys/init", logged).await?;
-        let created = self.create_cluster(request).await;
+        let created = self.create_cluster(request, stays_sealed).await;
         audit
             .end(created.as_ref().map(|created| fields(json!({"keys": created.keys.len()}))))
             .await;
         created
     }
 
-    async fn create_cluster(&self, request: InitRequest) -> Result<InitResponse, Error> {
+    async fn create_cluster(
+        &self,
+        request: InitRequest,
+        stays_sealed: bool,
+    ) -> Result<InitResponse, Error> {
         self.base.check_may_hold_keys()?;
         let ports = &self.base.ports;
         self.base.wait_for_handshake().await;
@@ -146,8 +165,12 @@ impl Initializer {
         // token.
         self.replica.issue_certificate(&ca, &running)?;
         let (barrier, root_token) = Core::initialise(new, ports, secrets).await?;
-        self.unsealer.start_serving(&transition, &running, barrier)?;
-        self.certificates.renew_now();
+        if stays_sealed {
+            self.unsealer.seal(&transition, running, "initialized with `emulate_vault`");
+        } else {
+            self.unsealer.start_serving(&transition, &running, barrier)?;
+            self.certificates.renew_now();
+        }
         Ok(InitResponse { keys: shares, root_token })
     }
 

@@ -87,6 +87,27 @@ fn a_change_runs_the_command_and_an_error_keeps_the_last_good_file() {
 }
 
 #[test]
+fn sighup_rereads_a_source_unless_it_is_invalid() {
+    let cluster = cluster(1);
+    put(&cluster, "app", json!({"key": "one"}));
+    let config = format!("{AUTH}\ntemplate {{ source = \"source\" destination = \"a\" }}");
+    let agent = Agent::new(&cluster, &conclave_testkit::built("conclave"), "agent", &config);
+    fs::write(agent.path("source"), "first").unwrap();
+    let agent = agent.spawn();
+    agent.expect("a", "first");
+
+    fs::write(agent.path("source"), "{{ (secret `secret/app`).Data.data.key }}").unwrap();
+    agent.signal(Signal::HUP);
+    agent.expect("a", "one");
+
+    fs::write(agent.path("source"), "{{ if }}").unwrap();
+    put(&cluster, "app", json!({"key": "two"}));
+    agent.signal(Signal::HUP);
+    agent.expect("output", "keeping the previous template");
+    agent.expect("a", "two");
+}
+
+#[test]
 fn the_agent_rides_out_a_sealed_cluster() {
     let cluster = cluster(1);
     put(&cluster, "app", json!({"key": "one"}));

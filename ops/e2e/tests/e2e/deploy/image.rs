@@ -48,7 +48,9 @@ fn the_image_runs_without_root_from_the_variables_of_vault() {
     let _dev = Service::start(&mut container(&variables, &image["Cmd"]), port, &root.join("dev"));
     let api = Api::new(&format!("http://127.0.0.1:{port}"), "dev", None);
     // It listens before it has initialized itself, and created the token and the mount.
-    api.retrying(&[403, 404, 501, 503]).wait_for_status("secret/config", 200);
+    conclave_testkit::wait_until("the line that Testcontainers waits for", || {
+        std::fs::read_to_string(root.join("dev")).unwrap().contains("Vault server started!")
+    });
     let put = json!(["vault", "kv", "put", "secret/app", "a=b"]);
     run(&mut container(&variables[2..], &put));
     assert_eq!(api.get("secret/data/app")["data"]["data"]["a"], "b");

@@ -13,7 +13,7 @@ pub enum PluginError {
     #[error("{0}")]
     Invalid(String),
     /// The process ended, or did not start.
-    #[error("the plugin {0}")]
+    #[error("the plugin {0}{setting}", setting = setting_of(.0))]
     Ended(Exit),
     /// The node stopped the process.
     #[error("the plugin was stopped by a reload or because the node sealed")]
@@ -95,14 +95,27 @@ impl From<PluginError> for EngineError {
     }
 }
 
-/// Adds advice to a plugin's error text if that is Go's error for a file that the sandbox denies.
+/// Adds advice to a plugin's error text if that is Go's error for something that the sandbox denies.
 pub fn with_sandbox_hint(mut text: String) -> String {
-    if text.contains("open /") && text.contains(": permission denied") {
-        text.push_str(
-            "; a plugin needs its files in plugin_readable_paths or plugin_writable_paths",
-        );
-    }
+    let is_denied = |call| text.contains(call) && text.contains(": permission denied");
+    let hint = if is_denied("open /") {
+        "; a plugin needs its files in plugin_readable_paths or plugin_writable_paths"
+    } else if is_denied("fork/exec ") {
+        "; the plugin sandbox runs only the system's programs, those in plugin_readable_paths, and \
+         files that were created as executable in $TMPDIR"
+    } else if text.contains("operation not permitted") || is_denied("mmap") || is_denied("mprotect")
+    {
+        "; the plugin sandbox or the service's MemoryDenyWriteExecute may deny this: see \
+         \"Sandbox\" in docs/plugins.md"
+    } else {
+        ""
+    };
+    text.push_str(hint);
     text
+}
+
+fn setting_of(exit: &Exit) -> &'static str {
+    if *exit == Exit::Memory { " (plugin_memory_limit)" } else { "" }
 }
 
 pub(crate) fn not_started(cause: impl ToString) -> Exit {

@@ -58,12 +58,14 @@ impl Handshake {
                 let certificate = certificate.map_err(|_| "its certificate is not base64")?;
                 Ok(Self { socket: socket.into(), certificate })
             }
-            ["1", _, _, _, ..] => Err("its protocol is not version 5 with automatic mutual TLS; \
-                                       build it with the SDK of Vault 1.12 or later"),
+            ["1", _, _, _, ..] => Err(OLD_SDK),
             _ => Err("its first line of output is not a plugin's handshake"),
         }
     }
 }
+
+pub(crate) const OLD_SDK: &str = "its protocol is not version 5 with automatic mutual TLS; build it \
+    with the SDK of Vault 1.12 or later (vault/sdk 0.6.0 and vault/api 1.8.0)";
 
 const BACKEND_COOKIE: (&str, &str) =
     ("VAULT_BACKEND_PLUGIN", "6669da05-b1c8-4f49-97d9-c8e5bed98e20");

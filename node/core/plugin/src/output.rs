@@ -10,7 +10,7 @@ use h2::client::ResponseFuture;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use crate::{grpc, lock};
+use crate::{grpc, handshake, lock};
 
 /// The output of one process.
 pub(crate) struct Output {
@@ -25,6 +25,7 @@ struct State {
     /// The first bytes, which explain a failure to start.
     start: Vec<u8>,
     is_out_of_memory: bool,
+    is_out_of_threads: bool,
     is_in_stack: bool,
     /// The source locations of the goroutine that was last reported as running.
     stack: Vec<String>,
@@ -122,6 +123,11 @@ impl Output {
         if let Some(location) = &state.sandbox_panic {
             tracing::error!(plugin, namespace, "a child process panicked at {location}");
         }
+        if state.is_out_of_threads {
+            return Exit::Crashed(
+                "no more threads; raise TasksMax, pids.max or `ulimit -u`".into(),
+            );
+        }
         if state.is_out_of_memory { Exit::Memory } else { exit }
     }
 
@@ -131,6 +137,8 @@ impl Output {
         Exit::NotStarted(match text.trim() {
             "" => format!("it {exit} before its handshake"),
             text if text.contains("This binary is a plugin") => "it is of another type".into(),
+            // An old SDK fetches its TLS certificate from Vault's API.
+            text if text.contains("error parsing wrapping token") => handshake::OLD_SDK.into(),
             text if text.starts_with(SANDBOX_FAILURE) => {
                 format!("{text}; to run plugins without it, set plugin_require_sandbox = false")
             }
@@ -142,6 +150,8 @@ impl Output {
 impl State {
     fn examine(&mut self, line: &str) {
         self.is_out_of_memory |= line.starts_with("fatal error: ") && line.contains("memory");
+        self.is_out_of_threads |= line.starts_with("runtime/cgo: pthread_create failed")
+            || line.starts_with("runtime: failed to create new OS thread");
         if let Some(location) = panic_location(line) {
             self.sandbox_panic = Some(location.to_owned());
         } else if line.starts_with("goroutine ") && line.contains("[running") {

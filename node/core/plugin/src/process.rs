@@ -2,17 +2,18 @@
 
 use std::fs::File;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use conclave_mount::catalog::PluginType;
 use conclave_ports::Ports;
-use conclave_supervisor::{Exit, Sandbox};
+use conclave_supervisor::{Exit, PermittedFiles, Sandbox};
 use futures::future::{FutureExt as _, pending};
 use http::HeaderMap;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::process::ChildStdout;
 use tokio::sync::{oneshot, watch};
+use tokio::task::spawn_blocking;
 
 use crate::error::not_started;
 use crate::handshake::{self, Handshake};
@@ -29,6 +30,8 @@ pub(crate) struct Process {
     pub(crate) session: Arc<Session>,
     pub(crate) state: State,
     pub(crate) is_multiplexed: bool,
+    /// Since when its sandbox denies a permitted file, because that was replaced.
+    pub(crate) outdated_since: Arc<OnceLock<Duration>>,
     _in_use: oneshot::Sender<()>,
 }
 
@@ -96,6 +99,9 @@ impl Launch {
             &sandbox.directory,
             &certificate,
         ));
+        let settings = self.sandbox.clone();
+        let files =
+            spawn_blocking(move || PermittedFiles::of(&settings)).await.map_err(not_started)?;
         let (mut child, mut stdout, stderr) = sandbox.start(KIND, &self.executable)?;
         let (output, ports) = (&self.output, &self.ports);
         let mut exited = pin!(async {
@@ -104,13 +110,13 @@ impl Launch {
         });
         let connecting = ports.within(START_TIME_MAX, self.connect(&mut stdout, &identity));
         let (session, driver) = tokio::select! {
-                    connected = connecting => connected.map_err(|_| not_started(NO_HANDSHAKE))??,
-                    exit = &mut exited => {
-                        let values = self.sandbox.environment.iter().map(|(_, value)| value);
-        let values = values.chain(&self.sandbox.arguments).map(String::as_str);
-                        return Err(output.explain(&exit, values));
-                    }
-                };
+            connected = connecting => connected.map_err(|_| not_started(NO_HANDSHAKE))??,
+            exit = &mut exited => {
+                let values = self.sandbox.environment.iter().map(|(_, value)| value);
+                let values = values.chain(&self.sandbox.arguments).map(String::as_str);
+                return Err(output.explain(&exit, values));
+            }
+        };
         let failed = async {
             let hung = driver.await;
             if hung.is_none() {
@@ -130,7 +136,7 @@ impl Launch {
         let session = Arc::new(session);
         tokio::select! {
             exit = &mut ended => return Err(exit),
-            result = self.serve(session.clone(), ready) => result?,
+            result = self.serve(session.clone(), files, ready) => result?,
         }
         let shutdown = futures::future::join(session.call(SHUTDOWN, HeaderMap::new(), &[]), ended);
         _ = ports.within(EXIT_TIME_MAX, shutdown).await;
@@ -165,6 +171,7 @@ impl Launch {
     async fn serve(
         &self,
         session: Arc<Session>,
+        files: PermittedFiles,
         ready: oneshot::Sender<Process>,
     ) -> Result<(), Exit> {
         let call = session.call(MULTIPLEXING, HeaderMap::new(), &[]);
@@ -174,18 +181,41 @@ impl Launch {
             result => result.map_err(not_started)?,
         };
         let (in_use, unused) = oneshot::channel();
+        let outdated_since = Arc::new(OnceLock::new());
         drop(ready.send(Process {
             session,
             state: self.state.clone(),
             is_multiplexed,
+            outdated_since: outdated_since.clone(),
             _in_use: in_use,
         }));
-        _ = unused.await;
-        Ok(())
+        let watching = async {
+            self.wait_for_replacement(files.into()).await;
+            outdated_since.get_or_init(|| self.ports.clock.monotonic());
+            pending().await
+        };
+        tokio::select! {
+            _ = unused => Ok(()),
+            never = watching => never,
+        }
+    }
+
+    async fn wait_for_replacement(&self, files: Arc<PermittedFiles>) {
+        loop {
+            self.ports.clock.sleep(FILE_CHECK_INTERVAL).await;
+            let files = files.clone();
+            let find = move || Some(files.find_replaced()?.display().to_string());
+            if let Ok(Some(file)) = spawn_blocking(find).await {
+                let program = &self.sandbox.name;
+                tracing::info!(program, file, "a plugin will restart to read a replaced file");
+                return;
+            }
+        }
     }
 }
 
 pub(crate) const EXIT_TIME_MAX: Duration = Duration::from_secs(5);
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const START_TIME_MAX: Duration = Duration::from_secs(30);
 const NO_HANDSHAKE: &str = "it did not complete its handshake within 30 s";
 const LINE_BYTES_MAX: u64 = 16 << 10;

@@ -1,13 +1,18 @@
 //! Decides at start-up whether plugins can run on this kernel.
 
+use std::os::unix::fs::MetadataExt as _;
+
 use crate::Settings;
 
 /// Tries the sandbox in a child process, and blocks meanwhile. Logs a warning if plugins will run
-/// without it.
+/// without it, or if any user can replace their files.
 ///
 /// # Errors
 /// The settings require the sandbox, and it cannot be set up.
 pub fn check_sandbox(settings: &Settings) -> Result<(), String> {
+    if settings.directory.metadata().is_ok_and(|directory| directory.mode() & 0o002 != 0) {
+        tracing::warn!("every user can write to plugin_directory; restrict it with `chmod o-w`");
+    }
     let Some(reason) = conclave_supervisor::sandbox_refusal() else { return Ok(()) };
     if settings.require_sandbox {
         return Err(format!(

@@ -34,7 +34,7 @@ use std::time::Duration;
 pub use client::Client;
 pub use panics::panic_location;
 pub use placement::back_off;
-pub use sandbox::{SANDBOX_FAILURE, Sandbox, Sandboxed, enable_sandboxes};
+pub use sandbox::{PermittedFiles, SANDBOX_FAILURE, Sandbox, Sandboxed, enable_sandboxes};
 pub use self_test::{sandbox_refusal, test_child_process};
 pub use serve::{Instance, Parent, serve_if_child};
 pub use supervisor::{Namespace, Supervisor};

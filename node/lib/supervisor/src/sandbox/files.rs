@@ -1,6 +1,7 @@
 //! The Landlock rules. They also deny tracing, and so the memory, of any process outside.
 
 use std::error::Error;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use landlock::{
@@ -11,20 +12,69 @@ use landlock::{
 use super::Sandbox;
 use crate::process::inherited_variables;
 
-/// Restricts the calling thread, as far as the kernel's version of Landlock can.
-pub(super) fn restrict(sandbox: &Sandbox) -> Result<(), Box<dyn Error>> {
+/// The files that a sandbox permitted when it started. Its rules hold inodes, not paths.
+pub struct PermittedFiles {
+    paths: Vec<PathBuf>,
+    inodes: Vec<Inode>,
+}
+
+type Inode = (u64, u64);
+
+impl PermittedFiles {
+    /// Call it before the sandbox starts. It blocks.
+    pub fn of(sandbox: &Sandbox) -> Self {
+        let mut paths = [readable(sandbox), sandbox.writable_paths.clone()].concat();
+        paths.retain(|path| !path.starts_with("/proc") && !path.starts_with("/sys"));
+        let permitted = permitted(sandbox, &paths);
+        let inodes = permitted.iter().filter_map(|path| inode(path)).collect();
+        let mut files = Self { paths: Vec::new(), inodes };
+        paths.extend(permitted);
+        paths.sort();
+        paths.dedup();
+        // Such a path is private, or has a private entry.
+        paths.retain(|path| !files.is_denied(path));
+        files.paths = paths;
+        files
+    }
+
+    /// A permitted path that only a new sandbox can open, because its file is new. It blocks.
+    pub fn find_replaced(&self) -> Option<&Path> {
+        self.paths.iter().map(PathBuf::as_path).find(|path| self.is_denied(path))
+    }
+
+    fn is_denied(&self, path: &Path) -> bool {
+        let is_unknown = |path: &Path| inode(path).is_some_and(|it| !self.inodes.contains(&it));
+        is_unknown(path) && path.canonicalize().is_ok_and(|path| path.ancestors().all(is_unknown))
+    }
+}
+
+fn inode(path: &Path) -> Option<Inode> {
+    path.metadata().ok().map(|file| (file.dev(), file.ino()))
+}
+
+fn readable(sandbox: &Sandbox) -> Vec<PathBuf> {
     let mut readable: Vec<_> = SYSTEM_PATHS.split_whitespace().map(PathBuf::from).collect();
     for (_, paths) in inherited_variables() {
         readable.extend(std::env::split_paths(&paths).filter(|path| path.is_absolute()));
     }
     readable.extend_from_slice(&sandbox.readable_paths);
+    readable
+}
+
+/// The files and directories that get a rule, so that `paths` are open except for private ones.
+fn permitted(sandbox: &Sandbox, paths: &[PathBuf]) -> Vec<PathBuf> {
+    let private: Vec<_> = canonical(&sandbox.private_paths).collect();
+    canonical(paths).flat_map(|path| except(&path, &private)).collect()
+}
+
+/// Restricts the calling thread, as far as the kernel's version of Landlock can.
+pub(super) fn restrict(sandbox: &Sandbox) -> Result<(), Box<dyn Error>> {
+    let mut readable = readable(sandbox);
+    // It may execute what it writes here, but not what another program can write.
+    readable.push(sandbox.directory.clone());
     let mut writable = vec![sandbox.directory.clone(), "/dev/null".into()];
     writable.extend_from_slice(&sandbox.writable_paths);
-    let private: Vec<_> = canonical(&sandbox.private_paths).collect();
-    let rules = |paths: &[PathBuf], access| {
-        let permitted: Vec<_> = canonical(paths).flat_map(|path| except(&path, &private)).collect();
-        path_beneath_rules(permitted, access)
-    };
+    let rules = |paths: &[PathBuf], access| path_beneath_rules(permitted(sandbox, paths), access);
     let status = Ruleset::default()
         .handle_access(AccessFs::from_all(VERSION))?
         .scope(Scope::from_all(VERSION))?

@@ -5,10 +5,10 @@ use std::io;
 use std::os::unix::process::{CommandExt as _, parent_id};
 use std::process::Command;
 
-use rustix::process::{Resource, Signal, set_parent_process_death_signal};
+use rustix::process::{Resource, Signal, nice, set_parent_process_death_signal};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities, set_no_new_privs};
 
-use super::{Sandbox, files, system_calls};
+use super::{NICENESS, Sandbox, files, orphans, system_calls};
 use crate::process::inherited_variables;
 use crate::serve::lower_limit;
 
@@ -23,11 +23,11 @@ pub(super) fn run(sandbox: &Sandbox) -> io::Result<Infallible> {
     command.env("HOME", &sandbox.directory).env("TMPDIR", &sandbox.directory);
     command.envs(sandbox.environment.iter().cloned());
 
+    _ = nice(NICENESS);
     confine(sandbox)?;
     lower_limit(Resource::Nofile, OPEN_FILES_MAX)?;
     lower_limit(Resource::Fsize, FILE_BYTES_MAX)?;
-    // The monitor limits resident memory. This also counts freed pages, so it only stops a burst.
-    lower_limit(Resource::Data, sandbox.memory_bytes_max.saturating_mul(2))?;
+    // `RLIMIT_DATA` would count untouched thread stacks, so only resident memory is limited.
     let error = command.exec();
     Err(io::Error::other(format!("cannot execute the file or its interpreter: {error}")))
 }
@@ -38,11 +38,12 @@ pub(super) fn confine(sandbox: &Sandbox) -> io::Result<()> {
     // If `hidepid` hides the monitor, it would also hide a program's memory from the budget.
     let can_hide = std::fs::read(format!("/proc/{}/status", parent_id())).is_err();
     let visible = if can_hide { system_calls::keep_dumpable() } else { Ok(()) };
+    let may_create_groups = orphans::can_be_found();
     let files = files::restrict(sandbox);
     let none = CapabilitySet::empty();
     set_capabilities(None, CapabilitySets { effective: none, permitted: none, inheritable: none })?;
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    let system_calls = system_calls::restrict(files::restricts_signals());
+    let system_calls = system_calls::restrict(files::restricts_signals(), may_create_groups);
     if let Err(error) = files.and(system_calls).and(visible)
         && !sandbox.is_optional
     {

@@ -12,6 +12,7 @@ mod files;
 mod launcher;
 mod meter;
 mod monitor;
+mod orphans;
 mod system_calls;
 
 use std::fs::File;
@@ -24,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use tokio::process::{Child, ChildStderr, ChildStdout};
 
 use crate::{ARGUMENT, Exit, process};
+pub use files::PermittedFiles;
 pub use launcher::SANDBOX_FAILURE;
 use meter::Meter;
 
@@ -140,6 +142,9 @@ impl Drop for Sandboxed {
 }
 
 static ENABLED: AtomicBool = AtomicBool::new(false);
+
+/// On a busy core, a program gets a third of the time that the node gets.
+const NICENESS: i32 = 5;
 
 const MONITOR: &str = "sandbox-monitor";
 const LAUNCHER: &str = "sandbox-launcher";

@@ -11,13 +11,16 @@ use rustix::process::{Pid, Signal, kill_process_group, setsid};
 use tokio::process::Command;
 use tokio::signal::unix::{self, SignalKind};
 
-use super::{LAUNCHER, Sandbox};
+use super::{LAUNCHER, NICENESS, Sandbox, orphans};
 use crate::{ARGUMENT, Exit, process};
 
 /// Runs the program to its end, and returns the status for [`exit`].
 pub(super) fn run(sandbox: &Sandbox, node: u32) -> io::Result<i32> {
     // The program must not have the node's terminal.
     setsid()?;
+    // If the scheduler groups processes by session, only this value ranks them against the node.
+    _ = fs::write("/proc/self/autogroup", NICENESS.to_string());
+    orphans::adopt()?;
     crate::serve::harden()?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let (stop, directory) = (unix::signal(SignalKind::terminate())?, &sandbox.directory);
@@ -52,10 +55,14 @@ async fn supervise(sandbox: &Sandbox, node: u32, mut stop: unix::Signal) -> io::
             _ = stop.recv() => break,
             () = clock.sleep(CHECK_INTERVAL) => {}
         }
+        orphans::reap(pid);
         is_too_large = resident_bytes(pid).is_some_and(|bytes| bytes > sandbox.memory_bytes_max);
     }
     _ = kill_process_group(pid, Signal::KILL);
+    // It may have joined another group.
+    _ = program.start_kill();
     let status = program.wait().await?;
+    orphans::kill_all();
     let code = status.code().unwrap_or_else(|| SIGNAL_STATUS + status.signal().unwrap_or(0));
     Ok(if is_too_large { MEMORY_STATUS } else { code })
 }

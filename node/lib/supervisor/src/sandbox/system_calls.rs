@@ -10,9 +10,15 @@ use seccompiler::{
 };
 
 /// Restricts the calling thread. Unless Landlock restricts signals, it can signal only its process.
-pub(super) fn restrict(are_signals_restricted: bool) -> Result<(), Box<dyn Error>> {
+pub(super) fn restrict(
+    are_signals_restricted: bool,
+    may_create_groups: bool,
+) -> Result<(), Box<dyn Error>> {
     let own = u64::from(std::process::id());
     let mut denied: BTreeMap<_, _> = DENIED.iter().map(|call| (*call, Vec::new())).collect();
+    if !may_create_groups {
+        denied.insert(libc::SYS_setpgid, Vec::new());
+    }
     for call in SETTERS {
         denied.insert(call, vec![rule(&[(0, Ne, 0), (0, Ne, own)])?]);
     }
@@ -57,8 +63,7 @@ fn rule(comparisons: &[(u8, SeccompCmpOp, u64)]) -> Result<SeccompRule, BackendE
 }
 
 const DENIED: &[i64] = &[
-    // Leaving the process group that the monitor kills, or gaining capabilities in a namespace.
-    libc::SYS_setpgid,
+    // Leaving the session that the meter measures, or gaining capabilities in a namespace.
     libc::SYS_setsid,
     libc::SYS_setns,
     libc::SYS_unshare,
@@ -135,7 +140,7 @@ mod tests {
         let pid = Pid::from_child(&other);
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                super::restrict(false).unwrap();
+                super::restrict(false, false).unwrap();
                 assert_eq!(test_kill_process(pid), Err(rustix::io::Errno::PERM));
                 assert_eq!(test_kill_process(getpid()), Ok(()));
             });

@@ -27,10 +27,14 @@ pub(crate) fn import_catalog(root: &Namespace, directory: Option<&Path>) -> Resu
             let (name, program) = (entry.text("name")?, program(entry)?);
             let advice =
                 format!("install {:?} in every node's `plugin_directory`", program.command);
-            let is_installed = directory.is_some_and(|it| it.join(&program.command).is_file());
+            let file = directory.map(|it| it.join(&program.command)).filter(|it| it.is_file());
             root.transact(move |_, tx, _| store::register(tx, kind, &name, program.clone()))?;
-            if !is_installed {
-                source.note(&format!("imported without its file; {advice}"));
+            match file {
+                None => source.note(&format!("imported without its file; {advice}")),
+                Some(file) if kind != PluginType::Database && has_old_sdk(&file) => source.note(
+                    "imported, but it will not start; build it with the SDK of Vault 1.12 or later",
+                ),
+                Some(_) => {}
             }
             Ok(())
         })?;
@@ -41,6 +45,13 @@ pub(crate) fn import_catalog(root: &Namespace, directory: Option<&Path>) -> Resu
         })?;
     }
     Ok(())
+}
+
+/// Whether a program can get its TLS certificate only from Vault's API, judged by its strings.
+fn has_old_sdk(file: &Path) -> bool {
+    let program = std::fs::read(file).unwrap_or_default();
+    let has = |text: &str| memchr::memmem::find(&program, text.as_bytes()).is_some();
+    has("error parsing wrapping token") && !has("_PLUGIN_AUTOMTLS_ENABLED")
 }
 
 fn program(entry: &Fields) -> Result<Program> {
@@ -87,6 +98,8 @@ pub(crate) fn await_plugin<'a>(
 fn records(mount: &Mount) -> Result {
     let uuid = mount.backend_uuid.clone();
     mount.store(move |cx| import::set_backend_uuid(cx.storage(), &uuid))?;
+    let uuid = mount.uuid.clone();
+    mount.store(move |cx| import::set_mount_uuid(cx.storage(), &uuid))?;
     mount.source.each_raw("", |key, value| {
         let (key, value) = (key.to_owned(), Bytes::copy_from_slice(value));
         mount.store(move |cx| import::put(cx.storage(), &key, value.clone()))

@@ -213,7 +213,7 @@ impl Core {
 
     /// Whether an external plugin serves a path of a namespace, as far as this node knows.
     pub fn is_plugin_path(&self, namespace: &str, path: &str) -> bool {
-        conclave_kernel::plugins::serves(self.kernel(), namespace, path)
+        routing::is_plugin_path(self.kernel(), namespace, path)
     }
 
     /// The length of the namespace prefix of `path`. `header` is the namespace header.

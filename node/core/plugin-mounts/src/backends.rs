@@ -8,7 +8,7 @@ use conclave_barrier::{MountId, NamespaceId, Transaction};
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::plugins::{Backend, Pending, PluginMounts};
 use conclave_kernel::{Error, ErrorCode, Kernel, catalog};
-use conclave_mount::catalog::{PluginType, Program, build_advice, not_registered};
+use conclave_mount::catalog::{PluginType, Program, build_advice, not_allowed, not_registered};
 use conclave_plugin::{Namespace, PluginHost};
 
 use crate::backend::Running;
@@ -21,6 +21,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a backend may finish its requests before its replacement takes over the storage.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 const DRAIN_POLL: Duration = Duration::from_millis(5);
+
+/// How long a backend whose process is outdated is kept for its running requests.
+const IDLE_WAIT_MAX: Duration = Duration::from_secs(90);
 
 /// Identifies a mount in the cluster.
 pub(crate) type Key = (NamespaceId, MountId);
@@ -103,10 +106,16 @@ impl Backends {
         let kernel = scope::upgrade(&self.kernel)?;
         let running = lock(&self.running).get(&key).cloned();
         let tx = &mut scope::begin(&kernel, key.0)?;
-        let wanted = Wanted::load(scope::find_mount(&kernel, tx, &key.1.0)?, tx)?;
+        let wanted = Wanted::load(&kernel, key.0, scope::find_mount(&kernel, tx, &key.1.0)?, tx)?;
         let running = running.filter(|running| {
             let (then, now) = (&running.scope.mount, &wanted.mount);
+            // The table and this function have one reference each.
+            let is_busy = Arc::strong_count(running) > 2;
             running.is_alive()
+                && running
+                    .instance
+                    .outdated_for()
+                    .is_none_or(|time| is_busy && time < IDLE_WAIT_MAX)
                 && running.program == wanted.program
                 && (&then.path, &then.options) == (&now.path, &now.options)
                 && running.scope.check_owner(tx).is_ok()
@@ -183,10 +192,15 @@ impl Backends {
 impl PluginMounts for Backends {
     fn verify<'a>(&'a self, namespace: NamespaceId, mount: &'a MountRecord) -> Pending<'a, ()> {
         Box::pin(async move {
-            let mut tx = scope::upgrade(&self.kernel)?.transaction();
-            let wanted = Wanted::load(Arc::new(mount.clone()), &mut tx)
-                .map_err(|error| Error::invalid(error.message))?;
-            drop(tx);
+            let kernel = scope::upgrade(&self.kernel)?;
+            let wanted = Wanted::load(
+                &kernel,
+                namespace,
+                Arc::new(mount.clone()),
+                &mut kernel.transaction(),
+            )
+            .map_err(|error| Error::invalid(error.message))?;
+            drop(kernel);
             self.set_up(namespace, &wanted, false).await?.check_type().await
         })
     }
@@ -202,11 +216,19 @@ impl PluginMounts for Backends {
 }
 
 impl Wanted {
-    fn load(mount: Arc<MountRecord>, tx: &mut Transaction) -> Result<Self, Error> {
+    fn load(
+        kernel: &Kernel,
+        namespace: NamespaceId,
+        mount: Arc<MountRecord>,
+        tx: &mut Transaction,
+    ) -> Result<Self, Error> {
         copy::check_mount(tx, &mount)?;
         let (name, version) = mount.plugin().unwrap_or_default();
-        let program = catalog::load(tx, type_of(&mount), name)?.resolve(version).cloned();
-        let Some(program) = program else {
+        let plugin = catalog::load(tx, type_of(&mount), name)?;
+        if !plugin.namespaces.is_empty() && !plugin.allows(&namespace_path(kernel, namespace)?) {
+            return Err(unavailable(not_allowed(name)));
+        }
+        let Some(program) = plugin.resolve(version).cloned() else {
             let mut error = not_registered(name, version);
             error.message.extend(build_advice(type_of(&mount), name).map(|it| format!(" ({it})")));
             return Err(unavailable(error));

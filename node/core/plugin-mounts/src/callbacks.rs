@@ -50,8 +50,6 @@ impl Services {
 }
 
 async fn storage(scope: &Scope, method: &str, request: Bytes) -> Result<Option<Vec<u8>>, Error> {
-    let list =
-        |prefix: &str| Ok::<_, Error>(keys::list(&mut scope.rows(&mut scope.begin()?), prefix)?);
     Ok(Some(match method {
         "Get" => {
             let Text { text: key } = decode(request)?;
@@ -69,14 +67,11 @@ async fn storage(scope: &Scope, method: &str, request: Bytes) -> Result<Option<V
             let row = keys::row(&decode::<Text>(request)?.text);
             written(scope.write(|tx| scope.rows(tx).delete(&row)).await)
         }
-        "List" => wire::Texts { values: list(&decode::<Text>(request)?.text)? }.encode_to_vec(),
-        "ListPage" => {
+        // The argument of `List` has only a page's first field.
+        "List" | "ListPage" => {
             let wire::Page { prefix, after, limit } = decode(request)?;
-            let mut values = list(&prefix)?;
-            values.retain(|key| after.is_empty() || *key > after);
-            if let Ok(limit @ 1..) = usize::try_from(limit) {
-                values.truncate(limit);
-            }
+            let limit = usize::try_from(limit).ok().filter(|it| *it > 0).unwrap_or(usize::MAX);
+            let values = keys::page(&mut scope.rows(&mut scope.begin()?), &prefix, &after, limit)?;
             wire::Texts { values }.encode_to_vec()
         }
         // An empty message means "no". OpenBao's SDK then uses single operations.

@@ -14,17 +14,25 @@ const CODED_ERROR: u32 = 3;
 const BAD_REQUEST: u32 = 4;
 const UNSUPPORTED_PATH: u32 = 6;
 
+const API_LOCKED: &str = "API access to this namespace has been locked by an administrator";
+
 /// The status for an error. The SDK's sentinel errors are identified by their text.
 pub(crate) fn status(failure: &Failure, has_response: bool) -> u16 {
     match (failure.kind, failure.message.as_str()) {
         (CODED_ERROR, _) => {
             u16::try_from(failure.status).ok().filter(|it| (400..600).contains(it)).unwrap_or(500)
         }
-        (BAD_REQUEST, _) | (_, "invalid request" | "invalid credentials") => 400,
+        (BAD_REQUEST, _)
+        | (_, "invalid request" | "invalid credentials" | "relative paths not supported")
+        | (_, "wrapping token is not valid or does not exist") => 400,
         (_, "permission denied") => 403,
         (_, "unsupported path" | "functionality on this path has been removed") => 404,
         (_, "unsupported operation") => 405,
+        (_, "required index state not present") => 412,
+        (_, "http: request body too large") => 413,
+        (_, "rate limit quota exceeded" | "lease count quota exceeded") => 429,
         (_, "upstream rate limited") => 502,
+        (_, "overloaded, try again later" | "Vault is sealed" | API_LOCKED) => 503,
         _ if has_response => 400,
         _ => 500,
     }

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use conclave_kernel::{Error, plugins};
 use conclave_mount::Storage;
 use prost::Message;
+use ring::digest::{SHA256, digest};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
-use crate::{keys, wire};
+use crate::{keys, token_id, wire};
 
 /// The row with the backend UUID, if that is not the mount's ID.
 pub(crate) const UUID_ROW: &str = "uuid";
@@ -29,6 +29,14 @@ pub fn set_backend_uuid(rows: &mut dyn Storage, uuid: &str) -> Result<(), Error>
     Ok(rows.put(UUID_ROW, uuid.to_owned().into())?)
 }
 
+/// Keeps the mount's `uuid`, so that the plugin recognizes the tokens that it has seen in Vault.
+///
+/// # Errors
+/// As a write.
+pub fn set_mount_uuid(rows: &mut dyn Storage, uuid: &str) -> Result<(), Error> {
+    Ok(rows.put(token_id::SALT_ROW, uuid.to_owned().into())?)
+}
+
 /// The private data of a lease, given its secret's `internal_data` and its response's `data`.
 ///
 /// # Errors
@@ -41,7 +49,7 @@ pub fn lease_private(
 ) -> Result<Bytes, Error> {
     let secret = wire::Secret { internal: internal_data.to_string().into(), ..Default::default() };
     let stored = wire::StoredLease { secret: Some(secret), data: data.to_string().into() };
-    let name = BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(lease_id));
+    let name = BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, lease_id.as_bytes()));
     plugins::store_private(rows, &name, stored.encode_to_vec().into())
 }
 
@@ -67,6 +75,8 @@ mod tests {
     #[test]
     fn golden_layouts() {
         let rows = &mut MemoryStorage::default();
+        set_mount_uuid(rows, "u").unwrap();
+        assert_eq!(rows.get("salt").unwrap().unwrap().value, "u");
         let small = lease_private(rows, "", &json!({}), &Value::Null).unwrap();
         assert_eq!(&small[..], b"\x0a\x04\x12\x02{}\x12\x04null");
         let large = lease_private(rows, "", &json!("x".repeat(5000)), &Value::Null).unwrap();

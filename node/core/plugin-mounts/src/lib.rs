@@ -6,6 +6,7 @@
 //! data/…     the plugin's keys, as `keys` encodes them
 //! owner      the random ID of the only backend that may write
 //! uuid       the backend UUID of an imported mount
+//! salt       the UUID of an imported mount, from which Vault derived token identifiers
 //! leases/…   private lease data that is too large for a lease record
 //! event      rewritten by each commit of events
 //! ```
@@ -26,9 +27,11 @@ mod upkeep;
 mod backend;
 mod errors;
 mod headers;
+mod login;
 mod request;
 mod response;
 mod special_paths;
+mod token_id;
 
 // Calls from a plugin.
 mod callbacks;

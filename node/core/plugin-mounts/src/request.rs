@@ -6,6 +6,7 @@ use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::{Error, Operation};
 use conclave_mount::{Lease, Page};
 use prost::Message;
+use serde_json::{Map, Value};
 
 use crate::headers;
 use crate::wire::{self, Terms, Time, to_ns};
@@ -30,9 +31,8 @@ pub(crate) fn of_client(request: &PluginRequest<'_>) -> wire::Request {
     };
     wire::Request {
         id: sent.id.clone(),
-        data: parameters(routed),
+        data: parameters(routed, sent.query_lists()),
         headers: headers::of_request(sent, &mount.passthrough_request_headers),
-        token_id: routed.caller.token_id.clone(),
         accessor: routed.caller.accessor.clone(),
         display_name: routed.caller.display_name.clone(),
         entity_id: routed.caller.entity_id.clone(),
@@ -64,7 +64,7 @@ pub(crate) fn of_token(
     issued: Time,
 ) -> Result<wire::Request, Error> {
     let stored: wire::Auth = decode(&token.login_private)?;
-    let body: serde_json::Value = serde_json::from_slice(&request.sent.body).unwrap_or_default();
+    let body: Value = serde_json::from_slice(&request.sent.body).unwrap_or_default();
     let increment_ms =
         conclave_mount::parse_duration(body["increment"].to_string().trim_matches('"'));
     let auth = wire::Auth {
@@ -94,12 +94,12 @@ fn decode<M: Message + Default>(private: &Bytes) -> Result<M, Error> {
     M::decode(private.clone()).map_err(|_| Error::internal("cannot decode a plugin's private data"))
 }
 
-/// The body, or else the query as a JSON object.
-fn parameters(request: &conclave_mount::Request) -> Bytes {
+/// The body, or else the query as a JSON object. `query` has its repeated parameters.
+fn parameters(request: &conclave_mount::Request, mut query: Map<String, Value>) -> Bytes {
     if !request.body.is_empty() {
         return request.body.clone();
     }
-    let mut query = request.query.clone();
+    query.extend(request.query.iter().map(|(name, value)| (name.clone(), value.as_str().into())));
     if request.operation.lists() && request.page == Page::default() {
         // A policy's list filter needs the whole listing.
         query.retain(|name, _| name != Page::AFTER && name != Page::LIMIT);

@@ -57,7 +57,9 @@ pub(crate) async fn serve(
         "ResponseWrapData" => {
             wire::Wrapped { info: Some(wrap(scope, decode(request)?).await?) }.encode_to_vec()
         }
-        "RegisterRotationJob" | "DeregisterRotationJob" | "GetRotationInformation" => {
+        // Plugins call this whenever a configuration has no schedule.
+        "DeregisterRotationJob" => Vec::new(),
+        "RegisterRotationJob" | "RegisterRotationJobWithResponse" | "GetRotationInformation" => {
             return Err(Error::invalid("Vault Enterprise's rotation manager is not supported"));
         }
         _ => return Ok(None),

@@ -7,7 +7,8 @@ use conclave_barrier::Transaction;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::{Error, Kernel, catalog};
 use conclave_mount::catalog::{
-    LATEST, MOUNT_KIND, NAME_OPTION, Plugin, PluginType, Program, VERSION_OPTION, not_registered,
+    LATEST, MOUNT_KIND, NAME_OPTION, Plugin, PluginType, Program, VERSION_OPTION, not_allowed,
+    not_registered,
 };
 
 use crate::{built_in, version};
@@ -21,6 +22,11 @@ pub fn select(
 ) -> Result<(), Error> {
     let (kind, name) = (kind(mount), mount.kind.clone());
     let plugin = catalog::load(tx, kind, &name)?;
+    if !plugin.allows(kernel.namespaces.at(tx)?.path_of(tx.namespace()).unwrap_or_default()) {
+        let is_built_in = built_in::contains(kernel, kind, &name)
+            && (requested.is_empty() || version::is_built_in(requested));
+        return if is_built_in { Ok(()) } else { Err(not_allowed(&name)) };
+    }
     if requested.is_empty() {
         if let Some(program) = plugin.select(built_in::contains(kernel, kind, &name)) {
             bind(mount, &name, &program.version);

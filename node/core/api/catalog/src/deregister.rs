@@ -32,7 +32,7 @@ pub(crate) async fn deregister(cx: &mut Context<'_>, body: VersionBody) -> Resul
     if kind == PluginType::Database {
         return Ok(Response { warnings: vec![CONNECTIONS.to_owned()], ..Response::empty() });
     }
-    let paths = find_mounts(cx.kernel, |mount| {
+    let paths = find_mounts(cx.kernel, |_, mount| {
         let is_lost = |(used, version)| used == name && plugin.resolve(version).is_none();
         binding::kind(mount) == kind && mount.plugin().is_some_and(is_lost)
     });
@@ -42,9 +42,9 @@ pub(crate) async fn deregister(cx: &mut Context<'_>, body: VersionBody) -> Resul
 }
 
 /// The paths of the first matching mounts in the unsealed namespaces.
-async fn find_mounts(
+pub(crate) async fn find_mounts(
     kernel: &Kernel,
-    matches: impl Fn(&MountRecord) -> bool,
+    matches: impl Fn(&str, &MountRecord) -> bool,
 ) -> Result<Vec<String>, Error> {
     let mut tx = kernel.transaction();
     let mut namespaces = vec![(NamespaceId::ROOT, String::new())];
@@ -54,7 +54,8 @@ async fn find_mounts(
     let mut paths = Vec::new();
     read_each(&kernel.barrier, &mut tx, &namespaces, |tx, (id, prefix)| {
         if let Ok(table) = kernel.enter(tx, *id).and_then(|()| kernel.mounts.at(tx)) {
-            let found = table.mounts().filter(|mount| matches(mount)).take(PATHS_MAX - paths.len());
+            let found =
+                table.mounts().filter(|mount| matches(prefix, mount)).take(PATHS_MAX - paths.len());
             paths.extend(found.map(|mount| format!("{prefix}{}", mount.path)));
         }
         Ok(())

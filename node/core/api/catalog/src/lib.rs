@@ -18,6 +18,7 @@ pub mod binding;
 pub mod store;
 
 mod built_in;
+mod namespaces;
 mod target;
 mod version;
 

@@ -48,6 +48,9 @@ pub(crate) fn read(cx: &mut Context<'_>, body: VersionBody) -> Result<Response, 
     let Program { command, args, sha256, .. } = program.cloned().unwrap_or_default();
     (fields["command"], fields["args"]) = (command.into(), args.into());
     fields["sha256"] = hex::encode(sha256).into();
+    if program.is_some() && !plugin.namespaces.is_empty() {
+        fields["allowed_namespaces"] = json!(plugin.namespaces);
+    }
     Response::json(&fields)
 }
 

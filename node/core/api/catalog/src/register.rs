@@ -3,14 +3,15 @@
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
 use conclave_mount::catalog::{self, FEATURE_LEVEL, Launcher, PluginType, Program};
+use conclave_mount::fields::StringList;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::{built_in, store, target, version};
+use crate::{built_in, namespaces, store, target, version};
 
 /// As in Vault, a program that does not start can be registered, so that its file can be replaced
 /// afterward. That is refused if mounts could lose a working program to it.
-pub(crate) async fn register(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(crate) async fn register(cx: &mut Context<'_>, mut body: Body) -> Result<Response, Error> {
     let (kernel, name) = (cx.kernel, cx.name());
     let launcher = kernel.engines.plugin_host.as_deref().ok_or_else(catalog::disabled)?;
     kernel.require_feature_level(FEATURE_LEVEL, "external plugins")?;
@@ -19,6 +20,7 @@ pub(crate) async fn register(cx: &mut Context<'_>, body: Body) -> Result<Respons
         None => target::parse_kind(body.kind.as_deref().unwrap_or_default())?,
         kind => kind,
     };
+    let allowed = body.allowed_namespaces.take();
     let mut program = body.into_program()?;
     launcher.validate(&program)?;
     let (kind, reported) = match kind {
@@ -49,6 +51,9 @@ pub(crate) async fn register(cx: &mut Context<'_>, body: Body) -> Result<Respons
         ));
     }
     store::register(cx.tx, kind, name, program)?;
+    if let Some(StringList(allowed)) = allowed {
+        warnings.extend(namespaces::allow(cx, kind, name, &allowed).await?);
+    }
     Ok(Response { warnings, ..Response::empty() })
 }
 
@@ -103,6 +108,9 @@ pub(crate) struct Body {
     /// The program's environment, as `NAME=VALUE`. It is never returned.
     #[schemars(with = "Option<Vec<String>>")]
     env: Option<Strings>,
+    /// The namespaces that may use any version: `root`, `team`, `team/*` with its descendants, or `*`.
+    /// If it is omitted, they are unchanged.
+    allowed_namespaces: Option<StringList>,
     /// `auth`, `database` or `secret`, if the path has no type.
     #[serde(rename = "type")]
     kind: Option<String>,

@@ -17,7 +17,9 @@ use crate::lockout::LoginName;
 use crate::mounts::MountRecord;
 use crate::request_audit::TokenOutcome;
 use crate::tokens::{Kind, NewToken};
-use crate::{Error, ErrorCode, Kernel, Response, errors, policy_store, reserve, restorable};
+use crate::{
+    Error, ErrorCode, Kernel, Response, errors, policy_store, quotas, reserve, restorable,
+};
 
 pub use entity::{refresh_groups, resolve_entity};
 pub use names::{find_entity, login_name};
@@ -35,6 +37,14 @@ pub struct LoginAttempt<'a> {
     pub mount: &'a MountRecord,
 }
 
+/// What a plugin decides about a login, beyond what a built-in auth method can.
+#[derive(Clone, Copy)]
+pub(crate) struct Terms<'a> {
+    pub(crate) is_renewable: bool,
+    /// The role for quotas, in place of the one in the token's metadata.
+    pub(crate) role: Option<&'a str>,
+}
+
 /// Enforces MFA: continues with the token to issue, or ends the login with a challenge.
 pub type SecondFactor = for<'a> fn(
     LoginAttempt<'a>,
@@ -45,9 +55,6 @@ pub type SecondFactor = for<'a> fn(
     -> BoxFuture<'a, Result<ControlFlow<Response, NewToken>, Error>>;
 
 /// Converts an engine's response, and issues the token of a login. `name` is the claimed user.
-///
-/// A locked-out user is refused like a wrong password, after the method has done all its work. The
-/// failure count is a condition of the commit, so concurrent guesses cannot bypass a lockout.
 pub(crate) async fn conclude(
     attempt: LoginAttempt<'_>,
     engine_response: Result<conclave_mount::Response, Error>,
@@ -56,51 +63,60 @@ pub(crate) async fn conclude(
     second_factor: SecondFactor,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let LoginAttempt { kernel, call, mount } = attempt;
-    let mut login_name = name.and_then(|name| LoginName::new(kernel, mount, name));
-    let _lock = match &login_name {
-        Some(name) if call.audit.local().is_none() => {
-            kernel.path_locks.lock_login(name.id(), engine_response.is_err()).await?
-        }
-        _ => None,
-    };
-    let mut locked_out = match &login_name {
-        Some(login_name) => is_locked_out(kernel, login_name, call.now_ms, tx)?,
-        None => false,
-    };
-    // Without a leader or disk space, the failure count changes only in this node's memory.
-    if let Some(login_name) =
-        login_name.take_if(|_| call.audit.local().is_some() || kernel.is_disk_full())
-        && !locked_out
-    {
-        let verdict = engine_response.as_ref().map(drop).map_err(|error| error.code);
-        locked_out = login_name.record_locally(kernel, verdict, call.now_ms);
-    }
     match engine_response {
         Ok(mut engine_response) => match engine_response.login.take() {
             None => Ok(engine_response.into()),
-            Some(_) if locked_out => Err(refuse(attempt, true)),
             Some(login) => {
-                if let Some(login_name) = &login_name {
-                    login_name.forget(tx, call.now_ms)?;
-                }
+                Box::pin(apply_lockout(attempt, name, true, tx)).await?;
                 if details.private.len() > LOGIN_PRIVATE_BYTES_MAX {
                     return Err(Error::internal(
                         "an auth method's private token data is too large",
                     ));
                 }
                 let warnings = engine_response.warnings;
+                let terms = Terms { is_renewable: true, role: None };
                 // Boxed to keep the future of other requests small.
-                Box::pin(grant(attempt, *login, details, true, warnings, second_factor, tx)).await
+                Box::pin(grant(attempt, *login, details, terms, warnings, second_factor, tx)).await
             }
         },
         Err(error) if name.is_some() && error.code == ErrorCode::PermissionDenied => {
-            if let Some(login_name) = login_name.filter(|_| !locked_out) {
-                Box::pin(login_name.count(&kernel.barrier)).await?;
-            }
-            Err(refuse(attempt, locked_out))
+            Box::pin(apply_lockout(attempt, name, false, tx)).await?;
+            Err(refuse(attempt, false))
         }
         Err(error) => Err(error),
+    }
+}
+
+/// Counts a user's wrong credentials, or resets the count in `tx`.
+///
+/// A locked-out user is refused like a wrong password, after the method has done all its work. The
+/// failure count is a condition of the commit, so concurrent guesses cannot bypass a lockout.
+pub(crate) async fn apply_lockout(
+    attempt: LoginAttempt<'_>,
+    name: Option<&str>,
+    is_valid: bool,
+    tx: &mut Transaction,
+) -> Result<(), Error> {
+    let LoginAttempt { kernel, call, mount } = attempt;
+    let Some(name) = name.and_then(|name| LoginName::new(kernel, mount, name)) else {
+        return Ok(());
+    };
+    let is_local = call.audit.local().is_some();
+    let _lock =
+        if is_local { None } else { kernel.path_locks.lock_login(name.id(), !is_valid).await? };
+    if is_locked_out(kernel, &name, call.now_ms, tx)? {
+        return Err(refuse(attempt, true));
+    }
+    // Without a leader or disk space, the failure count changes only in this node's memory.
+    if is_local || kernel.is_disk_full() {
+        let verdict = if is_valid { Ok(()) } else { Err(ErrorCode::PermissionDenied) };
+        let locked_out = name.record_locally(kernel, verdict, call.now_ms);
+        return if locked_out { Err(refuse(attempt, true)) } else { Ok(()) };
+    }
+    if is_valid {
+        name.forget(tx, call.now_ms)
+    } else {
+        Box::pin(name.count(&kernel.barrier)).await
     }
 }
 
@@ -132,7 +148,7 @@ pub(crate) async fn grant(
     attempt: LoginAttempt<'_>,
     mut login: Login,
     details: LoginDetails,
-    renewable: bool,
+    terms: Terms<'_>,
     mut warnings: Vec<String>,
     second_factor: SecondFactor,
     tx: &mut Transaction,
@@ -142,7 +158,7 @@ pub(crate) async fn grant(
     // `login.metadata` goes to the alias, so swap in the alias's own metadata if there is any.
     let token_metadata =
         details.alias_metadata.map(|of_alias| std::mem::replace(&mut login.metadata, of_alias));
-    let identity = entity::resolve_with_custom_metadata(
+    let (identity, is_new_entity) = entity::resolve_with_custom_metadata(
         kernel,
         tx,
         &mount.accessor,
@@ -166,7 +182,7 @@ pub(crate) async fn grant(
         period_ms: login.period_ms,
         num_uses: login.num_uses,
         bound_cidrs: login.bound_cidrs,
-        renewable,
+        renewable: terms.is_renewable,
         kind: kind(login.kind, &mount.token_type),
         ..NewToken::default()
     }
@@ -179,9 +195,12 @@ pub(crate) async fn grant(
         ControlFlow::Continue(new) => new,
         ControlFlow::Break(challenge) => return Ok(challenge),
     };
-    let created = kernel.create_token(tx, new, call.now_ms)?;
+    let created = quotas::issue_token(kernel, call, tx, new, terms.role)?;
     warnings.extend(created.warnings);
-    call.token_response(&created.text, &created.record, identity.as_ref(), warnings)
+    let response =
+        token_response(&created.text, &created.record, identity.as_ref(), warnings, call.now_ms)?;
+    call.audit.note(TokenOutcome::granted(&created.record, &response, is_new_entity));
+    Ok(response)
 }
 
 /// The user's token type, unless the mount forces one or the user specifies none.

@@ -10,6 +10,7 @@
 mod changes;
 mod config;
 mod limiter;
+mod new_tokens;
 mod refusals;
 mod rules;
 mod stored;
@@ -23,6 +24,7 @@ use conclave_policy::fold::{fold_name, fold_path};
 
 use crate::canonical::CanonicalPath;
 use crate::mounts::MountStorage;
+use crate::plugins::{Backend, PluginRequest};
 use crate::routing::{self, Target};
 use crate::{Error, Kernel, Operation, Request, Token, errors, leases, request, rows};
 use limiter::Limiter;
@@ -30,6 +32,7 @@ use rules::Rules;
 
 pub use changes::QuotaChanges;
 pub use config::{RateQuota, RateQuotas};
+pub use new_tokens::issue_token;
 pub use stored::{Fallback, PathList, QuotaOptions, QuotaRecord, QuotaTable};
 
 #[doc(hidden)]
@@ -109,7 +112,8 @@ impl Quotas {
             return None;
         }
         let role = if rules.have_roles() { login_name(kernel, path) } else { None };
-        let rule = rules.find(path, role.as_deref())?;
+        let rule =
+            rules.find_in(path, role.as_deref(), || routing::namespace_bytes(kernel, "", path))?;
         let identity = rule
             .by_entity
             .then(token)
@@ -148,7 +152,11 @@ impl Quotas {
         request: &Request,
     ) -> Result<(), Error> {
         let rules = self.known_rules(kernel);
-        let rule_of = |path: &str| rules.find(path, None).map(|rule| rule.id);
+        let rule_of = |path: &str| {
+            rules
+                .find_in(path, None, || routing::namespace_bytes(kernel, "", path))
+                .map(|rule| rule.id)
+        };
         if !rules.exempts(before) && rule_of(before) == rule_of(path) {
             return Ok(());
         }
@@ -170,14 +178,44 @@ impl Quotas {
         let rules = self.known_rules(kernel);
         let login = rules.have_roles().then(|| login_role(kernel, request)).flatten();
         let Some((path, role)) = login else { return Ok(()) };
-        let rule = rules.find(&path, Some(&role)).filter(|rule| rule.has_role());
+        self.charge_login(kernel, request, &path, &role)
+    }
+
+    /// Charges a plugin's login at the full `path`, and returns its role. The plugin is asked only if
+    /// a rate or lease count quota needs the role.
+    pub(crate) async fn charge_plugin_role(
+        &self,
+        kernel: &Kernel,
+        path: &str,
+        backend: &dyn Backend,
+        request: &PluginRequest<'_>,
+    ) -> Result<Option<String>, Error> {
+        let is_needed = self.known_rules(kernel).have_roles_at(path)
+            || (request.mount.is_auth()
+                && leases::LeaseCountQuotas::load(&mut kernel.transaction())?.have_roles_at(path));
+        let role = if is_needed { backend.login_role(request).await? } else { None };
+        if let Some(role) = &role {
+            self.charge_login(kernel, request.sent, path, &fold_name(role))?;
+        }
+        Ok(role)
+    }
+
+    fn charge_login(
+        &self,
+        kernel: &Kernel,
+        request: &Request,
+        path: &str,
+        role: &str,
+    ) -> Result<(), Error> {
+        let rules = self.known_rules(kernel);
+        let rule = rules.find(path, Some(role)).filter(|rule| rule.has_role());
         let Some(rule) = rule else { return Ok(()) };
         let ((rate, subject), now) =
             (rule.counter(None, request.client), kernel.ports.clock.monotonic());
         if self.limiter.charge(rule.id, &rate, subject, now, &kernel.ports).allowed {
             return Ok(());
         }
-        self.record_refusal(kernel, &rules, &path, request.client);
+        self.record_refusal(kernel, &rules, path, request.client);
         Err(refusals::exceeded(&request.path))
     }
 

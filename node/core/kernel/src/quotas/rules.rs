@@ -161,15 +161,31 @@ impl Rules {
         self.rules.iter().any(Rule::has_role)
     }
 
+    pub(super) fn have_roles_at(&self, path: &str) -> bool {
+        self.rules.iter().any(|rule| rule.has_role() && rule.scope.contains(path))
+    }
+
     pub(super) fn exempts(&self, path: &str) -> bool {
         self.exempt.iter().any(|scope| scope.contains(path))
     }
 
-    /// The most specific rule for a path. A list path ends in a slash, and `role` is case-folded.
+    /// Like [`Self::find_in`], but skips the rules of namespaces that exclude their children.
     pub(super) fn find(&self, path: &str, role: Option<&str>) -> Option<&Rule> {
+        self.find_in(path, role, || usize::MAX)
+    }
+
+    /// The most specific rule for a path. A list path ends in a slash, and `role` is case-folded.
+    /// `namespace_bytes` returns the length of the path's namespace prefix.
+    pub(super) fn find_in(
+        &self,
+        path: &str,
+        role: Option<&str>,
+        namespace_bytes: impl Fn() -> usize,
+    ) -> Option<&Rule> {
         let selects = |rule: &&Rule| {
             rule.scope.contains(path)
                 && rule.role.as_deref().is_none_or(|wanted| Some(wanted) == role)
+                && (!rule.record.excludes_children || namespace_bytes() <= rule.record.path.len())
         };
         self.rules
             .iter()

@@ -105,6 +105,17 @@ impl Request {
         }
     }
 
+    /// The parameters of a read that have several values. A query has one value for each name, so
+    /// they are in the body. Only plugins accept them.
+    pub fn query_lists(&self) -> serde_json::Map<String, serde_json::Value> {
+        let mut lists = serde_json::Map::new();
+        if !self.body.is_empty() && !self.has_parameters_in_body() {
+            lists = serde_json::from_slice(&self.body).unwrap_or_default();
+            lists.retain(|name, value| value.is_array() && !self.query.contains_key(name));
+        }
+        lists
+    }
+
     pub(crate) fn is_help(&self) -> bool {
         let value = self.query.get("help");
         self.operation == Operation::Read && value.is_some_and(|value| !value.is_empty())

@@ -205,6 +205,14 @@ pub(crate) fn cached_target(
     Ok((location, target))
 }
 
+/// Whether a plugin serves `path`, by cached tables, on a cluster that knows [`Request::query_lists`].
+pub fn is_plugin_path(kernel: &Kernel, namespace: &str, path: &str) -> bool {
+    const QUERY_LISTS_LEVEL: u32 = 6;
+    let found = cached_target(kernel, namespace, path, Operation::List);
+    matches!(found, Ok((_, Ok(target))) if target.is_plugin())
+        && kernel.require_feature_level(QUERY_LISTS_LEVEL, "lists in queries").is_ok()
+}
+
 /// Rejects every path but the unlock path in a locked namespace and its descendants.
 pub fn check_unlocked(
     table: &NamespaceTable,

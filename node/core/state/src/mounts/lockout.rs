@@ -33,7 +33,8 @@ pub struct LockoutSettings {
 impl LockoutSettings {
     /// A mount's effective settings, with the server configuration as the fallback.
     pub fn of(mount: &MountRecord, settings: &Settings) -> Self {
-        let (own, system) = (mount.lock_out.unwrap_or_default(), settings.lockout_of(&mount.kind));
+        let (own, system) =
+            (mount.lock_out.unwrap_or_default(), settings.lockout_of(mount.type_name()));
         Self {
             threshold: or(own.threshold, system.threshold.unwrap_or(0)),
             duration_ms: or(own.duration_ms, system.duration.map_or(0, milliseconds)),

@@ -111,6 +111,10 @@ impl Engine for External {
         true
     }
 
+    fn has_login_names(&self) -> bool {
+        true
+    }
+
     fn lends_outside(&self) -> bool {
         true
     }

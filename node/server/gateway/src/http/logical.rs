@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use conclave_core as core;
-use conclave_core::{CanonicalPath, Operation};
+use conclave_core::Operation;
 use conclave_mount::ignored;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
+use super::target::Target;
 use super::{HttpApi, HttpResult, ceremony, json_response, raw, sdk};
 use crate::error::ApiError;
 use crate::gateway::Peer;
@@ -56,18 +57,9 @@ impl HttpApi {
         request: Request<RequestBody>,
         peer: Peer,
     ) -> Result<core::Reply, ApiError> {
-        let mut query = head::query(request.uri())?;
+        let Target { operation, path, query, lists } = self.target(path, &request)?;
         let mut client = client::details(path, request.headers(), request.extensions().get())?;
-        let (operation, path) = if is_help_request(&request) {
-            query.insert("help".into(), "1".into());
-            (Operation::Read, path.strip_suffix('/').unwrap_or(path))
-        } else if request.method() == Method::HEAD {
-            client.is_head = true;
-            (Operation::Read, path)
-        } else {
-            (head::operation(request.method(), &mut query)?, path)
-        };
-        CanonicalPath::new(path, operation)?;
+        client.is_head = request.method() == Method::HEAD && !is_help_request(&request);
         let headers = request.headers();
         let wrap = head::wrapping(headers)?;
         let codes = head::pass_codes(headers)?;
@@ -93,7 +85,7 @@ impl HttpApi {
             (body, permit, ignored::unread_query(&query))
         } else {
             let (body, permit) = self.read_body(request).await?;
-            (Bytes::new(), permit, ignored::unread_body(path, &body))
+            (lists, permit, ignored::unread_body(path, &body))
         };
         // Ignoring this parameter like the others would commit the request.
         if path.ends_with("sys/txn") && query.contains_key("dry_run") {

@@ -12,18 +12,32 @@ import (
 
 // newAuthMethod admits every user who has a group. The key users/NAME/GROUP is a membership.
 func newAuthMethod(ctx context.Context, config *logical.BackendConfig) (logical.Backend, error) {
+	login := route("login", logIn)
+	login.Operations[logical.ResolveRoleOperation] = &framework.PathOperation{Callback: callback(resolveRole)}
+	login.Operations[logical.AliasLookaheadOperation] = &framework.PathOperation{Callback: callback(nameUser)}
 	method := &framework.Backend{
 		BackendType:  logical.TypeCredential,
-		Paths:        []*framework.Path{route("login", logIn), route("storage", useStorage)},
+		Paths:        []*framework.Path{login, route("storage", useStorage)},
 		PathsSpecial: &logical.Paths{Unauthenticated: []string{"login"}},
 		AuthRenew:    callback(renewLogin),
 	}
 	return method, method.Setup(ctx, config)
 }
 
+func resolveRole(_ context.Context, request *logical.Request) (*logical.Response, error) {
+	return logical.ResolveRoleResponse("of-" + parameter(request, "user"))
+}
+
+func nameUser(_ context.Context, request *logical.Request) (*logical.Response, error) {
+	return &logical.Response{Auth: &logical.Auth{Alias: &logical.Alias{Name: parameter(request, "user")}}}, nil
+}
+
 func logIn(ctx context.Context, request *logical.Request) (*logical.Response, error) {
 	if err := logCall(ctx, request, "login"); err != nil {
 		return nil, err
+	}
+	if parameter(request, "password") == "wrong" {
+		return logical.ErrorResponse("wrong password"), logical.ErrInvalidCredentials
 	}
 	user := parameter(request, "user")
 	return withGroups(ctx, request, &logical.Auth{

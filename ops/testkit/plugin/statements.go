@@ -36,6 +36,15 @@ func runStatement(statement, secret string) (err error) {
 		block := bytes.Repeat([]byte{1}, 272<<20)
 		time.Sleep(time.Hour)
 		runtime.KeepAlive(block)
+	case "reserve":
+		// As the stacks of many threads do.
+		for count := 0; count < 300 && err == nil; count++ {
+			_, err = syscall.Mmap(-1, 0, 8<<20, syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON)
+		}
+	case "script":
+		if err = os.WriteFile(argument, []byte("#!/bin/sh\n"), 0o700); err == nil {
+			err = exec.Command(argument).Run()
+		}
 	case "keep":
 		err = keep(argument)
 	case "helper":
@@ -61,6 +70,7 @@ func runStatement(statement, secret string) (err error) {
 		err = syscall.Kill(pid, 0)
 	case "spawn":
 		child := exec.Command("sleep", "600")
+		child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		if err = child.Start(); err == nil {
 			err = os.WriteFile(argument, []byte(strconv.Itoa(child.Process.Pid)), 0o600)
 		}

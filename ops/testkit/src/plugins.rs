@@ -20,6 +20,10 @@ pub enum Published {
     Kerberos,
     /// The KV secrets engine.
     Kv,
+    /// The LDAP secrets engine.
+    OpenLdap,
+    /// The JWT and OIDC auth method.
+    Jwt,
 }
 
 /// The program in `ops/testkit/plugin`.
@@ -45,6 +49,8 @@ pub fn published(plugin: Published) -> PathBuf {
         Published::Redis => ("vault-plugin-database-redis", "v0.7.0"),
         Published::Kerberos => ("vault-plugin-auth-kerberos", "v0.17.1"),
         Published::Kv => ("vault-plugin-secrets-kv", "v0.25.0"),
+        Published::OpenLdap => ("vault-plugin-secrets-openldap", "v0.17.0"),
+        Published::Jwt => ("vault-plugin-auth-jwt", "v0.26.1"),
     };
     let packages = format!("github.com/hashicorp/{name}/cmd/...@{version}");
     install(&format!("{name}-{version}"), &tools_directory(), &packages).join(name)

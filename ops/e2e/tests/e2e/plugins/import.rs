@@ -35,10 +35,10 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
     let user = vault.get("db/creds/app");
     vault.post("sys/mounts/queue", json!({"type": "rabbitmq"}));
     vault.post("queue/roles/app", json!({"tags": "management"}));
-    let borrower =
+    let known =
         vault.post("auth/token/create", json!({"ttl": "1h"}))["auth"]["client_token"].take();
     let token_id = |api: &Api| {
-        api.with_token(borrower.as_str().unwrap()).get("test/echo")["data"]["token"].take()
+        api.with_token(known.as_str().unwrap()).get("test/echo")["data"]["token"].take()
     };
     let known_id = token_id(vault);
     let paths = ["sys/plugins/pins", "sys/mounts/test", "sys/auth/test", "test/items/a/b"];

@@ -56,6 +56,8 @@ fn a_plugin_reaches_shared_files_but_not_the_node() {
     ] {
         assert_fails(&fixture, &statement, "permission denied");
     }
+    execute(&fixture, "script $TMPDIR/script").unwrap();
+    assert_fails(&fixture, &format!("script {}/a", fixture.shared().display()), "plugin sandbox");
     assert_fails(&fixture, &format!("read {config}"), "plugin_readable_paths");
     execute(&fixture, &format!("chmod {config}")).unwrap();
     assert_eq!(fs::metadata(&node.config_file).unwrap().permissions().mode() & 0o111, 0);
@@ -63,6 +65,8 @@ fn a_plugin_reaches_shared_files_but_not_the_node() {
 
     let plugin = fixture.process_of(&fixture.api, "main");
     assert!(proc_file(plugin, "status").contains("CapPrm:\t0000000000000000"));
+    let niceness = |pid| proc_file(pid, "stat").split(' ').nth(18).unwrap().parse::<i32>().unwrap();
+    assert_eq!(niceness(plugin), (niceness(pid) + 5).min(19));
     let environment = proc_file(plugin, "environ");
     assert!(environment.contains("TMPDIR=") && !environment.contains("CONCLAVE_"), "{environment}");
     for descriptor in fs::read_dir(format!("/proc/{plugin}/fd")).unwrap() {
@@ -103,7 +107,8 @@ fn a_failing_plugin_restarts_and_its_output_is_not_logged() {
     let fixture = start(1, "plugin_memory_limit = 268435456");
     let password = execute(&fixture, "print").unwrap();
     assert_fails(&fixture, "grant", "cannot grant with [redacted]");
-    assert_fails(&fixture, "allocate", "exceeded its memory limit");
+    execute(&fixture, "reserve").unwrap();
+    assert_fails(&fixture, "allocate", "exceeded its memory limit (plugin_memory_limit)");
     for _ in 0..2 {
         assert_fails(&fixture, "crash", "the plugin crashed");
         fixture.api.get("db/creds/main");
@@ -168,6 +173,7 @@ fn a_program_that_does_not_start_is_explained() {
     };
     for (name, text, cause) in [
         ("fails", "#!/bin/sh\necho no licence file >&2", "cannot be started: no licence file"),
+        ("old", "#!/bin/sh\necho error parsing wrapping token >&2", "SDK of Vault 1.12"),
         ("prints", "#!/bin/sh\nexec yes", "not a plugin's handshake"),
         ("foreign", "#!/missing/loader", "cannot execute the file or its interpreter"),
     ] {
@@ -205,4 +211,34 @@ fn a_hung_call_times_out_and_a_frozen_process_is_replaced() {
     wait_for_exit(frozen);
     fixture.wait_for_plugin();
     assert_ne!(fixture.process_of(&fixture.api, "main"), frozen);
+}
+
+#[test]
+#[ignore = "needs go"]
+fn plugins_restart_when_a_permitted_file_is_replaced() {
+    let directory = tempfile::tempdir().unwrap();
+    let [file, new] = ["token", "new"].map(|name| directory.path().join(name));
+    fs::write(&file, "").unwrap();
+    let fixture = start(1, &format!("plugin_readable_paths = [{file:?}]"));
+    fixture.register("secret", "test", &["secret"]);
+    fixture.api.post("sys/mounts/p", json!({"type": "test"}));
+    let starts = || fixture.api.post("p/storage", json!({"key": "log/initialize/"}))["data"].take();
+    let (before, old) = (starts(), fixture.process_of(&fixture.api, "main"));
+
+    fs::write(&new, "").and_then(|()| fs::rename(&new, &file)).unwrap();
+    wait_for("the new file", || execute(&fixture, &format!("read {}", file.display())).ok());
+    wait_for_exit(old);
+    wait_until("the mount's restart", || starts() != before);
+}
+
+#[test]
+fn a_plugin_gets_only_the_proxy_and_the_listed_variables() {
+    let environment = [("NO_PROXY", "127.0.0.1"), ("LISTED", "first"), ("OTHER", "second")];
+    let fixture = Fixture::start_in(&environment, 1, r#"plugin_pass_env = ["LISTED"]"#);
+    let file = fixture.directory().join("lengths");
+    fs::write(&file, "#!/bin/sh\necho ${#NO_PROXY}-${#LISTED}-${#OTHER} >&2").unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
+    fixture.register_program("secret", "lengths", &file, &[]);
+    let error = fixture.api.expect(400, "POST", "sys/mounts/p", json!({"type": "lengths"}));
+    assert!(error.to_string().contains("9-5-0"), "{error}");
 }

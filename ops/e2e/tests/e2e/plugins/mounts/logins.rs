@@ -107,3 +107,42 @@ fn the_system_view_describes_the_mount_and_the_caller() {
     let unwrapped = api.post("sys/wrapping/unwrap", json!({"token": seen["wrapped"]["token"]}));
     assert_eq!(unwrapped["data"], json!({"a": "b"}));
 }
+
+#[test]
+#[ignore = "needs go"]
+fn a_quota_counts_the_logins_of_the_role_that_the_plugin_resolves() {
+    let fixture = Fixture::start(1);
+    let api = &fixture.api;
+    enable(&fixture);
+    let quota = json!({"path": "auth/a/", "role": "of-app", "rate": 2, "interval": "1h"});
+    api.post("sys/quotas/rate-limit/q", quota);
+    let status = |user| api.send("POST", "auth/a/login", &json!({"user": user})).unwrap().status;
+    assert_eq!(["app", "app", "app", "unknown"].map(status), [200, 200, 429, 400]);
+    assert_eq!(calls(api, "auth/a", "login"), 3);
+
+    api.ok("DELETE", "sys/quotas/rate-limit/q", Null);
+    api.post(
+        "sys/quotas/lease-count/q",
+        json!({"path": "auth/a/", "role": "of-app", "max_leases": 1}),
+    );
+    assert_eq!(["app", "app"].map(status), [200, 429]);
+}
+
+#[test]
+#[ignore = "needs go"]
+fn wrong_credentials_lock_a_user_out_but_other_failures_do_not() {
+    let fixture = Fixture::start(1);
+    let (api, accessor) = (&fixture.api, enable(&fixture));
+    let refusal = |user: &str, password: &str| {
+        api.expect(400, "POST", "auth/a/login", json!({"user": user, "password": password}))
+    };
+    refusal("app", "wrong");
+    log_in(api);
+    concurrently(|| refusal("unknown", "right"));
+    let guesses = concurrently(|| refusal("app", "wrong"));
+    assert_eq!(guesses.iter().filter(|it| it["errors"][0] == "wrong password").count(), 5);
+    assert_eq!(refusal("app", "right"), refusal("app", "wrong"));
+    assert_eq!(api.get("sys/locked-users")["data"]["total"], 1);
+    api.post(&format!("sys/locked-users/{}/unlock/app", accessor.as_str().unwrap()), Null);
+    log_in(api);
+}

@@ -66,6 +66,18 @@ fn headers_and_statuses_pass_through_a_follower() {
     assert!(!seen.to_string().contains(api.token()), "{seen}");
     assert_eq!(seen["address"], "127.0.0.1");
 
+    let policy = r#"path "p/echo" { capabilities = ["read"] denied_parameters = { d = [] } }"#;
+    api.retrying(&[503]).post("sys/policy/limited", json!({"policy": policy}));
+    let token = api.retrying(&[503]).post("auth/token/create", json!({"policies": ["limited"]}));
+    let limited = super::logged_in(&api, &token);
+    let lists = limited.retrying(&[503]).get("p/echo/?s=1&t=3&s=2");
+    assert_eq!(lists["data"]["data"], json!({"s": ["1", "2"], "t": "3"}));
+    assert_eq!(lists["warnings"], Null);
+    limited.retrying(&[503]).wait_for_status("p/echo?d=1&d=2", 403);
+    for path in ["secret/data/a?s=1&s=2", "secret/data/a/", "p/echo?list=1&list=0"] {
+        api.expect(400, "GET", path, Null);
+    }
+
     let respond = |status, body: Value| {
         api.retrying(&[503]).until("POST", "p/respond", body, |it| it.status == status)
     };
@@ -172,4 +184,16 @@ fn a_leak_report_lists_reads_and_writes_of_a_plugin() {
         {"path": "p/items/b", "action": "Review the change."},
     ]);
     assert_eq!(report["data"]["manual"], expected);
+
+    root.post("sys/mounts/own", json!({"type": "kv"}));
+    root.post("own/a", json!({"password": "a long password"}));
+    let reader = root.post("auth/token/create", json!({}))["auth"]["client_token"].take();
+    root.with_token(reader.as_str().unwrap()).get("own/a");
+    let is_skipped = || {
+        let report = root.post("sys/access/leak/report", json!({"token": reader}));
+        report["data"]["unknown"].to_string().contains("plugin_skipped")
+    };
+    assert!(!is_skipped());
+    root.post("sys/mounts/q", json!({"type": "test", "options": {"version": "2"}}));
+    assert!(is_skipped());
 }

@@ -60,10 +60,17 @@ impl Pair {
     }
 }
 
+impl Drop for Pair {
+    /// A killed Vault would leave its plugins running.
+    fn drop(&mut self) {
+        drop(self.vault.stop());
+    }
+}
+
 /// Masks IDs, times and server versions, and removes the list around Vault's error messages.
 pub(super) fn normalize(value: Value) -> Value {
     let varies = |name: &str| {
-        ["_id", "_time", "accessor", "token", "actor", "version"]
+        ["ID", "_id", "_time", "accessor", "token", "actor", "version"]
             .iter()
             .any(|it| name.ends_with(it))
     };
@@ -174,6 +181,20 @@ const UNUSUAL: &str = r#"
     PUT p/respond {"with": "status"}
     PUT p/respond {"with": "failure"}
     PUT p/respond {"with": "wrapping", "data": {"a": 1}}
+    PUT p/fail {"with": "rate limit quota exceeded"}
+    PUT p/fail {"with": "lease count quota exceeded"}
+    PUT p/fail {"with": "upstream rate limited"}
+    PUT p/fail {"with": "required index state not present"}
+    PUT p/fail {"with": "overloaded, try again later"}
+    PUT p/fail {"with": "relative paths not supported"}
+    PUT p/fail {"with": "wrapping token is not valid or does not exist"}
+    PUT p/fail {"with": "http: request body too large"}
+    PUT p/fail {"with": "Vault is sealed"}
+    PUT p/fail {"with": "API access to this namespace has been locked by an administrator"}
+    PUT p/fail {"with": "invalid credentials"}
+    PUT p/fail {"with": "invalid token"}
+    PUT p/fail {"with": "not found"}
+    PUT p/fail {"with": "unrecoverable error"}
     PUT p/unknown {}
     PUT p/items/a {"value": "1"}
     PUT p/items/a {"value": "2"}

@@ -19,6 +19,8 @@ pub trait StoredSecrets: Send {
 pub struct StoredVersion {
     /// The secret's name within the mount.
     pub name: String,
+    /// The version's number, or 0 if the secret has no versions.
+    pub number: u64,
     /// A JSON object.
     pub data: Bytes,
     /// Whether a newer version has replaced it.
@@ -30,6 +32,6 @@ pub struct StoredVersion {
 impl StoredVersion {
     /// A current version.
     pub fn new(name: String, data: Bytes) -> Self {
-        Self { name, data, is_replaced: false, is_deleted: false }
+        Self { name, number: 0, data, is_replaced: false, is_deleted: false }
     }
 }

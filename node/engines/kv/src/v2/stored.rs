@@ -82,6 +82,7 @@ impl StoredSecrets for Versions {
                 }
                 let data = self.record.data(storage, &metadata)?;
                 let mut version = StoredVersion::new(self.name.clone(), data);
+                version.number = metadata.number;
                 version.is_replaced = metadata.number < self.record.current_version;
                 version.is_deleted =
                     self.is_in_trash || (1..=self.now_ms).contains(&metadata.deletion_ms);

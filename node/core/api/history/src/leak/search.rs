@@ -7,7 +7,7 @@
 //! The history has only fingerprints. A first pass recovers the values that are still stored, so
 //! that the second can find them within other text.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +20,6 @@ use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::{Error, ErrorCode, Kernel, Operation, transaction, trash};
 use conclave_mount::Request;
 use conclave_mount::stored_secrets::StoredVersion;
-use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::secrets::{Exposure, Reads};
@@ -145,22 +144,6 @@ struct Secret {
     is_reported: bool,
 }
 
-impl Secret {
-    /// The number of the version at `position`.
-    fn version(&self) -> Option<u64> {
-        #[derive(Deserialize)]
-        struct Metadata {
-            versions: BTreeMap<u64, Version>,
-        }
-        #[derive(Deserialize)]
-        struct Version {
-            destroyed: bool,
-        }
-        let Metadata { versions } = serde_json::from_slice(&self.metadata).ok()?;
-        versions.into_iter().rev().filter(|it| !it.1.destroyed).nth(self.position).map(|it| it.0)
-    }
-}
-
 impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
     pub(super) async fn run(mut self, namespaces: &[Arc<NamespaceRecord>]) -> Result<(), Error> {
         let half = self.call.request.time_limit / 6;
@@ -168,8 +151,12 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         let mut first = Pass { deadline, recovered: Some(Recovered::default()) };
         self.walk(namespaces, &mut first).await?;
         let leaked = &mut *self.leaked;
-        let limits =
-            [Unknown::SecretsSkipped, Unknown::NamespaceSkipped, Unknown::SearchUnfinished];
+        let limits = [
+            Unknown::SecretsSkipped,
+            Unknown::PluginSkipped,
+            Unknown::NamespaceSkipped,
+            Unknown::SearchUnfinished,
+        ];
         if limits.iter().any(|it| self.unknown.contains(it)) {
             leaked.fingerprints.retain(|(_, index)| !leaked.sources[*index].is_wrapped);
         }
@@ -230,6 +217,7 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         let (kernel, mut secret) = (self.kernel, Secret::default());
         let engine = kernel.engines.of(mount).ok();
         let Some(mut versions) = engine.and_then(|it| it.stored_secrets(self.call.now_ms)) else {
+            self.unknown.extend(declared::is_kv_plugin(mount).then_some(Unknown::PluginSkipped));
             return Ok(());
         };
         loop {
@@ -322,7 +310,9 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         keys.extend(noted.keys);
         let (status, version) = match keys.is_empty() {
             true if version.is_deleted => (Exposure::Deleted, 0),
-            true => (Exposure::Changed, secret.version().unwrap_or(0)),
+            true => {
+                (Exposure::Changed, if secret.metadata.is_empty() { 0 } else { version.number })
+            }
             false if remains.has_others => (Exposure::PartlyChanged, 0),
             false => (Exposure::Unchanged, 0),
         };

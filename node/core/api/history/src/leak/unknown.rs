@@ -24,6 +24,7 @@ pub(super) enum Unknown {
     NamespacePurged,
     CopiesEvicted,
     SecretsSkipped,
+    PluginSkipped,
     SearchUnfinished,
     Authority,
     CertificateLogins,
@@ -78,6 +79,10 @@ impl Unknown {
             Self::SecretsSkipped => {
                 "Secrets that you may not read were not searched, and neither their values nor \
                  those of shared links were searched for."
+            }
+            Self::PluginSkipped => {
+                "A KV plugin's secrets cannot be searched, so it may have copies of the values \
+                 that were read."
             }
             Self::SearchUnfinished => {
                 "The search for the values that were read ran out of time or memory. Raise the \

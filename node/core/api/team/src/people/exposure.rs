@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
 use serde_json::{Value, json};
 
@@ -29,14 +30,10 @@ pub(super) async fn report(
     let (mut report, mut unknown) = (Value::Null, Vec::new());
     let mut note =
         |reason: &str, message: &str| unknown.push(json!({"reason": reason, "message": message}));
-    if !person.entity.id.is_empty() {
-        let body = json!({"entity": person.entity.id, "limit": ROWS_MAX});
-        match steps::write(cx, "sys/access/leak/report", body).await {
-            Ok(data) => report = data,
-            Err(error) => {
-                note("no_report", &format!("The history was not searched: {}.", error.message))
-            }
-        }
+    if !person.entity.id.is_empty()
+        && let Err(error) = read_report(cx, &person.entity.id, &mut report).await
+    {
+        note("no_report", &format!("The history was not searched: {}.", error.message));
     }
     let rows = |list: &str| report[list].as_array().into_iter().flatten();
     for row in rows("unknown") {
@@ -63,12 +60,38 @@ pub(super) async fn report(
     view["unknown"] = unknown.into();
 }
 
+/// Reads the first page of the leak report, and the share links of the other pages.
+async fn read_report(cx: &mut Context<'_>, entity: &str, report: &mut Value) -> Result<(), Error> {
+    let mut body = json!({"entity": entity, "limit": ROWS_MAX});
+    let mut page = steps::write(cx, REPORT, body.clone()).await?;
+    *report = page.clone();
+    // Ended credentials come last.
+    let continues = |page: &Value| {
+        let last = page["credentials"].as_array().and_then(|rows| rows.last());
+        page["truncated"] == true && last.is_some_and(|row| row["status"] != "ended")
+    };
+    while continues(&page) {
+        body["after"] = page["next"].take();
+        page = steps::write(cx, REPORT, body.clone()).await?;
+        let rows = page["credentials"].as_array().into_iter().flatten();
+        if let Some(all) = report["credentials"].as_array_mut() {
+            all.extend(rows.filter(|row| link_namespace(row).is_some()).cloned());
+        }
+    }
+    Ok(())
+}
+
+/// The namespace of a credential that is a share link.
+fn link_namespace(row: &Value) -> Option<&str> {
+    row["path"].as_str()?.strip_suffix("sys/wrapping/wrap")
+}
+
 /// A link that cannot be revoked stays among the credentials, with its `error`.
 async fn end_share_links(cx: &mut Context<'_>, credentials: Vec<Value>, view: &mut Value) {
     let (mut kept, mut ended) = (Vec::new(), 0_usize);
     for mut row in credentials {
-        let namespace = row["path"].as_str().and_then(|it| it.strip_suffix("sys/wrapping/wrap"));
-        let Some(path) = namespace.map(|it| format!("{it}auth/token/revoke-accessor")) else {
+        let Some(path) = link_namespace(&row).map(|it| format!("{it}auth/token/revoke-accessor"))
+        else {
             kept.push(row);
             continue;
         };
@@ -133,5 +156,6 @@ fn outlives(person: &Person, row: &Value, is_removed: bool) -> bool {
         }
 }
 
+const REPORT: &str = "sys/access/leak/report";
 const ROWS_MAX: usize = 1000;
 const WITHOUT_SECRETS: [&str; 4] = ["sys/", "auth/", "identity/", "secret/metadata/"];

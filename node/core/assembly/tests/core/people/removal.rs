@@ -165,6 +165,20 @@ fn each_secret_to_rotate_has_its_reasons() {
 }
 
 #[test]
+fn a_removal_ends_more_share_links_than_a_page_of_the_report_has() {
+    let team = Team::new("");
+    let (ben, data) = (team.join("ben", "admin"), json!({"key": "value"}));
+    for _ in 0..1_010 {
+        let mut request =
+            team.bench.request_as(Some(ben.as_str()), Operation::Write, "sys/wrapping/wrap", &data);
+        request.wrap = Some(Wrap { ttl_ms: 3_600_000, format: WrapFormat::Token });
+        team.bench.send(&request).unwrap();
+    }
+    let report = team.write("sys/people/ben/remove", json!({"force": true})).unwrap();
+    assert_eq!((&report["share_links"], &report["credentials"]), (&json!(1_010), &json!([])));
+}
+
+#[test]
 fn a_removal_ends_only_that_persons_share_links() {
     for is_by_self in [false, true] {
         let team = Team::new("");

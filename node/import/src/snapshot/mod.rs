@@ -1,4 +1,4 @@
-//! Vault's Raft snapshot.
+//! Vault's Raft snapshot, or the same records from its storage: `bolt`, `consul` or `files`.
 //!
 //! ```text
 //! archive     tar.gz of meta.json, state.bin and SHA256SUMS          archive.rs
@@ -8,8 +8,12 @@
 //! ```
 
 mod archive;
+mod bolt;
 mod compression;
+mod consul;
+mod files;
 mod keyring;
+mod origin;
 mod shares;
 mod storage;
 mod unseal;
@@ -21,8 +25,9 @@ mod tests;
 
 use std::cell::Cell;
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::ops::Range;
+use std::path::Path;
 
 use conclave_seal::Seals;
 use zeroize::Zeroizing;
@@ -33,25 +38,65 @@ use storage::Storage;
 
 pub(crate) use compression::decompress;
 pub(crate) use keyring::Rotation;
+pub use origin::Origin;
 pub use shares::{SharePrompt, ShareSource};
 pub(crate) use unseal::SealConfig;
 
 /// A snapshot whose checksums are verified, and whose values are still encrypted.
-pub struct Snapshot(Storage);
+pub struct Snapshot {
+    storage: Storage,
+    origin: Origin,
+}
 
 impl Snapshot {
-    /// Reads a snapshot to its end. The encrypted values are kept in `scratch`, an empty file.
+    fn new(format: origin::Format, storage: Storage) -> Self {
+        Self { origin: Origin::new(format, &storage), storage }
+    }
+
+    /// Like [`read`](Self::read), but `path` may also be the directory of a stopped Vault with file
+    /// or Raft storage.
+    ///
+    /// # Errors
+    /// As `read`, or Vault is using the directory.
+    pub fn open(path: &Path, scratch: File) -> Result<Self, ImportError> {
+        let file = File::open(path).map_err(cannot_open(path))?;
+        let metadata = file.metadata().map_err(cannot_open(path))?;
+        if metadata.is_dir() {
+            let has = |name| path.join(name).try_exists().map_err(cannot_open(&path.join(name)));
+            return match (has("vault.db")?, has("core/_keyring")?) {
+                (true, false) => Self::open(&path.join("vault.db"), scratch),
+                (false, true) => files::read(path, scratch),
+                (true, true) => Err(ImportError::new(TWO_STORAGES)),
+                (false, false) => Err(ImportError::new(NO_STORAGE)),
+            };
+        }
+        let mut snapshot = match bolt::is_database(&file) {
+            true => bolt::read(file, scratch)?,
+            false => Self::read(file, scratch)?,
+        };
+        snapshot.origin.set_modified(metadata.modified().ok().filter(|_| metadata.is_file()));
+        Ok(snapshot)
+    }
+
+    /// Reads a snapshot or a Consul export to its end. The encrypted values are kept in `scratch`,
+    /// an empty file.
     ///
     /// # Errors
     /// It is not a snapshot, is incomplete or damaged, or has an unknown version.
     pub fn read(archive: impl Read, scratch: File) -> Result<Self, ImportError> {
-        archive::read(archive, scratch).map(Self)
+        archive::read(archive, scratch)
+    }
+
+    /// Where and when it was saved.
+    pub fn origin(&self) -> &Origin {
+        &self.origin
     }
 
     /// The number and threshold of Vault's unseal or recovery shares.
     pub fn key_shares(&self) -> Option<(u8, u8)> {
-        let unseal = SealConfig::load(&self.0, "core/seal-config").filter(SealConfig::is_shamir);
-        let config = unseal.or_else(|| SealConfig::load(&self.0, "core/recovery-config"))?;
+        let unseal =
+            SealConfig::load(&self.storage, "core/seal-config").filter(SealConfig::is_shamir);
+        let config = unseal.or_else(|| SealConfig::load(&self.storage, "core/recovery-config"))?;
         Some((config.secret_shares, config.secret_threshold))
     }
 
@@ -65,8 +110,12 @@ impl Snapshot {
         seals: Seals,
         shares: &mut dyn ShareSource,
     ) -> Result<Records, ImportError> {
-        let mut records =
-            Records { storage: self.0, seals, keyrings: Vec::new(), last_keyring: Cell::new(0) };
+        let mut records = Records {
+            storage: self.storage,
+            seals,
+            keyrings: Vec::new(),
+            last_keyring: Cell::new(0),
+        };
         unseal::all(&mut records, shares)?;
         Ok(records)
     }
@@ -120,3 +169,15 @@ impl Records {
         self.keyrings.first().map(|keyring| keyring.rotation).unwrap_or_default()
     }
 }
+
+fn cannot_open(path: &Path) -> impl Fn(io::Error) -> ImportError {
+    move |error| {
+        let path = conclave_report::printable(&path.to_string_lossy());
+        ImportError::new(format!("cannot open {path}: {error}"))
+    }
+}
+
+const NO_STORAGE: &str = "the directory has neither vault.db nor core/_keyring; pass the `path` \
+                          of Vault's storage block";
+const TWO_STORAGES: &str = "the directory has both Raft and file storage; pass its vault.db, or a \
+                            copy of the directory without that file";

@@ -33,31 +33,68 @@ pub(super) struct Record {
     pub(super) value: Vec<u8>,
 }
 
+/// Collects records in any order.
+pub(super) struct Builder {
+    paths: String,
+    locations: Vec<Location>,
+    values: BufWriter<File>,
+}
+
+impl Builder {
+    pub(super) fn new(scratch: File) -> Self {
+        Self { paths: String::new(), locations: Vec::new(), values: BufWriter::new(scratch) }
+    }
+
+    pub(super) fn add(&mut self, path: &str, value: &[u8]) -> Result<(), ImportError> {
+        let start = self.paths.len();
+        self.paths += path;
+        if self.paths.len() + size_of_val(self.locations.as_slice()) > INDEX_BYTES_MAX {
+            return Err(ImportError::new(TOO_MANY_RECORDS));
+        }
+        let path = start as u32..self.paths.len() as u32;
+        let value_offset =
+            self.locations.last().map_or(0, |last| last.value_offset + last.value_bytes as u64);
+        self.locations.push(Location { path, value_offset, value_bytes: value.len() });
+        self.values.write_all(value).map_err(unwritable)
+    }
+
+    pub(super) fn finish(self) -> Result<Storage, ImportError> {
+        let Self { paths, mut locations, values } = self;
+        let values = values.into_inner().map_err(|error| unwritable(error.into_error()))?;
+        let storage = Storage { paths, locations: Vec::new(), values };
+        locations.sort_unstable_by_key(|location| storage.path_at(location));
+        if !locations.is_sorted_by(|a, b| storage.path_at(a) < storage.path_at(b)) {
+            return Err(damaged("it has two records with one path"));
+        }
+        Ok(Storage { locations, ..storage })
+    }
+}
+
 impl Storage {
-    pub(super) fn read(mut state: impl BufRead, values: File) -> Result<Self, ImportError> {
+    /// Reads a snapshot's `state.bin`.
+    pub(super) fn read(mut state: impl BufRead, scratch: File) -> Result<Self, ImportError> {
         if state.fill_buf().map_err(unreadable)?.starts_with(CONSUL_HEADER) {
             return Err(ImportError::new(CONSUL_SNAPSHOT));
         }
-        let (mut paths, mut locations) = (String::new(), Vec::<Location>::new());
-        let (mut writer, mut value_offset) = (BufWriter::new(&values), 0);
-        let mut previous_start = 0;
+        let (mut builder, mut previous) = (Builder::new(scratch), String::new());
         while let Some(Record { path, value }) = read_record(&mut state)? {
-            if path.as_str() <= &paths[previous_start..] {
+            if path <= previous {
                 return Err(damaged("its records are out of order"));
             }
-            previous_start = paths.len();
-            paths += &path;
-            if paths.len() + size_of_val(locations.as_slice()) > INDEX_BYTES_MAX {
-                return Err(ImportError::new(TOO_MANY_RECORDS));
-            }
-            let path = previous_start as u32..paths.len() as u32;
-            locations.push(Location { path, value_offset, value_bytes: value.len() });
-            writer.write_all(&value).map_err(unwritable)?;
-            value_offset += value.len() as u64;
+            builder.add(&path, &value)?;
+            previous = path;
         }
-        writer.flush().map_err(unwritable)?;
-        drop(writer);
-        Ok(Self { paths, locations, values })
+        builder.finish()
+    }
+
+    /// Keeps only the records below `prefix`, and removes it from their paths.
+    pub(super) fn enter(&mut self, prefix: &str) {
+        let kept = self.below(prefix);
+        self.locations.truncate(kept.end);
+        self.locations.drain(..kept.start);
+        for location in &mut self.locations {
+            location.path.start += prefix.len() as u32;
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -123,8 +160,10 @@ fn unwritable(error: io::Error) -> ImportError {
 
 /// Consul has the same archive, with MessagePack in `state.bin`.
 const CONSUL_HEADER: &[u8] = b"\x81\xa9LastIndex";
-const CONSUL_SNAPSHOT: &str = "the file is a snapshot of Consul; copy Vault's data to Raft storage \
-                               with `vault operator migrate`, as docs/import-vault.md describes";
+const CONSUL_SNAPSHOT: &str =
+    "the file is a snapshot of Consul; import the output of `consul kv export` instead";
+
+pub(super) const RECORD_BYTES_MAX: u64 = 256 << 20;
 
 /// Enough for about ten million records.
 const INDEX_BYTES_MAX: usize = 2 << 30;

@@ -70,6 +70,41 @@ fn other_files_and_versions_are_named() {
     assert_fails(read(&pack(&[("meta.json", vec![b' '; 2 << 20])])), "damaged");
 }
 
+fn consul_export(prefixes: &[&str]) -> String {
+    let mut entries = vec![json!({"key": "vault/", "flags": 0, "value": ""})];
+    for (path, value) in state() {
+        let entry =
+            |prefix| json!({"key": format!("{prefix}{path}"), "value": STANDARD.encode(&value)});
+        entries.extend(prefixes.iter().map(entry));
+    }
+    format!("{:#}", json!(entries))
+}
+
+#[test]
+fn a_consul_export_is_read_however_it_was_saved() {
+    let text = consul_export(&["vault/"]);
+    let windows = format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"));
+    let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let from_api = text.replace("\"key\"", "\"Key\"").replace("\"value\"", "\"Value\"");
+    for file in [gzip(text.as_bytes()), utf16, windows.into(), from_api.into(), text.into()] {
+        let storage = read(&file).unwrap().storage;
+        let record = |index| (storage.path(index).to_owned(), storage.value(index).unwrap());
+        assert_eq!((0..storage.len()).map(record).collect::<State>(), state());
+    }
+}
+
+#[test]
+fn a_consul_export_must_have_one_whole_vault() {
+    let text = consul_export(&["vault/"]);
+    for length in 1..text.len() {
+        assert_fails(read(&text.as_bytes()[..length]), "incomplete");
+    }
+    assert_fails(read(text.repeat(2).as_bytes()), "not that of a Consul export");
+    assert_fails(read(b"[]"), "has no Vault");
+    assert_fails(read(consul_export(&["a/", "a/test/"]).as_bytes()), "one of a/, a/test/");
+    assert_fails(read(consul_export(&["a/", "a/"]).as_bytes()), "two records");
+}
+
 #[test]
 fn a_snapshot_that_was_decompressed_or_compressed_again_is_read_too() {
     let (archive, mut tar) = (pack(&files(&state())), Vec::new());

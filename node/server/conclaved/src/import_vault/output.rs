@@ -19,10 +19,19 @@ pub(super) enum Format {
 }
 
 /// Returns once the output is written and, if it goes to a file, on the disk. A dry run has no keys.
-pub(super) fn print(format: Format, origin: &Origin, report: &Report, keys: Option<&Keys>) -> io::Result<()> {
+pub(super) fn print(
+    format: Format,
+    origin: &Origin,
+    report: &Report,
+    keys: Option<&Keys>,
+) -> io::Result<()> {
     let now = (conclave_runtime::system::ports().clock.wall_ms() / 1000).cast_signed();
     let text = match format {
-        Format::Table => origin.to_text(now) + &report_text(report) + &keys.map_or_else(|| DRY_RUN.into(), keys_text),
+        Format::Table => {
+            origin.to_text(now)
+                + &report_text(report)
+                + &keys.map_or_else(|| DRY_RUN.into(), keys_text)
+        }
         Format::Json => {
             let mut document = keys.map_or_else(|| json!({}), keys_json);
             document["source"] = origin.to_json(now);

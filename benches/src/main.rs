@@ -25,6 +25,7 @@ mod replica;
 mod rewrites;
 mod scale;
 mod sdk;
+mod verify;
 mod watch;
 mod who_can;
 
@@ -83,6 +84,8 @@ enum Command {
     FailOver(failover::Arguments),
     /// Time and peak memory of importing a snapshot of a real Vault.
     Import(import::Arguments),
+    /// Time and peak memory of checking the requests in a long audit log of Vault.
+    Verify(verify::Arguments),
     /// Instructions per request under Valgrind, compared with the recorded counts.
     Instructions(instructions::Arguments),
     /// KV over HTTP with a service token, a policy of 20 rules and an audit log in a file.
@@ -158,6 +161,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Engines(arguments)) => engines::run(arguments).await,
         Some(Command::FailOver(arguments)) => failover::run(arguments).await,
         Some(Command::Import(arguments)) => import::run(&arguments),
+        Some(Command::Verify(arguments)) => verify::run(&arguments),
         Some(Command::Instructions(arguments)) => instructions::run(arguments).await,
         Some(Command::Kv(arguments)) => kv::run(arguments).await,
         Some(Command::Leases(arguments)) => leases::run(arguments).await,

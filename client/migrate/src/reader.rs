@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use conclave_sdk::{Client, ErrorCode, Operation};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -15,6 +15,17 @@ use crate::Error;
 pub(crate) struct Reader {
     client: Client,
     side: fn(conclave_sdk::Error) -> Error,
+}
+
+/// The routes that take a write and change nothing. Those of transit name a key.
+#[derive(Clone, Copy)]
+pub(crate) enum Query<'a> {
+    Token,
+    Lease,
+    Preflight,
+    DataKey(&'a str),
+    Decrypt(&'a str),
+    Hmac(&'a str),
 }
 
 impl Reader {
@@ -58,6 +69,28 @@ impl Reader {
     pub(crate) async fn list_details(&self, path: &str) -> Result<Value, Error> {
         let found = self.call::<Value>(Operation::List, path, BTreeMap::new()).await?;
         Ok(found.unwrap_or_default()["key_info"].take())
+    }
+
+    /// Sends a query to a namespace or mount.
+    pub(crate) async fn query(
+        &self,
+        base: &str,
+        query: Query<'_>,
+        body: &impl Serialize,
+    ) -> Result<Option<Value>, Error> {
+        let path = match query {
+            Query::Token => format!("{base}auth/token/lookup-accessor"),
+            Query::Lease => format!("{base}sys/leases/lookup"),
+            Query::Preflight => format!("{base}sys/access/preflight"),
+            Query::DataKey(key) => format!("{base}datakey/plaintext/{key}"),
+            Query::Decrypt(key) => format!("{base}decrypt/{key}"),
+            Query::Hmac(key) => format!("{base}hmac/{key}"),
+        };
+        match Box::pin(self.client.write(&path, body)).await.and_then(|found| found.value()) {
+            Ok(found) => Ok(Some(found).filter(Value::is_object)),
+            Err(error) if error.code() == Some(ErrorCode::NotFound) => Ok(None),
+            Err(error) => Err((self.side)(error)),
+        }
     }
 
     async fn call<T: DeserializeOwned>(

@@ -65,7 +65,7 @@ pub(crate) async fn update(
     pass.update(&format!("{route}/tune"), &wanted, &existing, is_allowed).await
 }
 
-fn of(mount: &Value) -> Value {
+pub(crate) fn of(mount: &Value) -> Value {
     let mut tuning = fields::pick(&mount["config"], &[COPIED, AUDIT_KEYS].concat());
     // OpenBao reports this for the token mounts of namespaces.
     if tuning["token_type"] == "default" {

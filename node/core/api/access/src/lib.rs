@@ -16,6 +16,8 @@ mod consequences;
 mod dry_run;
 mod hygiene;
 mod policy_holders;
+mod preflight;
+mod usage;
 mod what_can;
 mod who_can;
 
@@ -46,6 +48,7 @@ use conclave_kernel::endpoint::{Endpoint, post};
 use conclave_mount::effects::SHOWS;
 
 pub use hygiene::HygieneGauges;
+pub use usage::Usage;
 
 /// The routes of access reviews. They use POST, which keeps secrets' paths out of URLs.
 pub fn routes() -> Vec<Endpoint> {
@@ -70,6 +73,9 @@ pub fn routes() -> Vec<Endpoint> {
         .does(SHOWS.user_data(&["allowed_parameters", "denied_parameters"])),
         post("sys/access/policy-holders", "List what names some policies.", policy_holders::serve)
             .does(SHOWS),
+        post("sys/access/preflight", "Check requests without running them.", preflight::serve)
+            .does(SHOWS.secret(&["requests"]).user_data(&["requests"]))
+            .sudo(),
         post(
             "sys/access/hygiene",
             "Report what is unused, too old or about to expire.",

@@ -46,7 +46,7 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
 
     let (node, findings) = takeover.import();
     let api = &node.api;
-    assert_eq!(findings, ["queue/"]);
+    assert_eq!(findings, ["db/config/files", "queue/"]);
     assert_eq!(paths.map(|path| api.retrying(&[503]).get(path)["data"].take()), before);
     assert_eq!(token_id(api), known_id);
     let client = api.with_token(login["auth"]["client_token"].as_str().unwrap());

@@ -47,6 +47,22 @@ impl Failure {
         Self::NoValue(path.to_owned())
     }
 
+    /// Replaces the description of a failed request, such as `reading sys/audit`.
+    pub(crate) fn during(mut self, action: &str) -> Self {
+        if let Self::Api(api) = &mut self {
+            action.clone_into(&mut api.action);
+        }
+        self
+    }
+
+    /// For a local error after which Vault's CLI exits with 2.
+    pub(crate) fn remote_in_vault(self, style: Style) -> Self {
+        match self {
+            Self::Local(message) if style != Style::Conclave => Self::Server(message),
+            other => other,
+        }
+    }
+
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::NotSent(_) => exit::SUCCESS,
@@ -100,14 +116,19 @@ impl ApiFailure {
         let Self { action, operation, url, error, .. } = self;
         match error {
             Error::Refused { code, message, .. } => {
-                let (method, status) = (method(*operation), code.http_status());
+                let request = match operation {
+                    Operation::List => format!("GET {}?list=true", url.trim_end_matches('/')),
+                    Operation::Write if is_posted(action) => format!("POST {url}"),
+                    _ => format!("{} {url}", method(*operation)),
+                };
+                let status = code.http_status();
                 let text = if error.reason() == Some(Reason::MissingObject) {
                     String::new()
                 } else {
                     format!("\n* {message}")
                 };
                 format!(
-                    "Error {action}: Error making API request.\n\nURL: {method} {url}\n\
+                    "Error {action}: Error making API request.\n\nURL: {request}\n\
                      Code: {status}. Errors:\n{text}\n"
                 )
             }
@@ -139,6 +160,12 @@ fn describe(error: &Error) -> String {
         (_, Some(Reason::HiddenMount)) => "permission denied".into(),
         _ => error.to_string(),
     }
+}
+
+/// Whether Vault's CLI sends this write as a POST, which its errors show.
+fn is_posted(action: &str) -> bool {
+    let starts = ["enabling", "tuning", "moving", "creating token", "looking up token"];
+    action != "enabling audit device" && starts.iter().any(|start| action.starts_with(start))
 }
 
 fn action_prefix(action: &str) -> String {

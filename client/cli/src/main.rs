@@ -29,6 +29,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, Parser};
 use conclave_conventions::{environment, exit, flags, output, style, width};
 use conclave_formats::{duration, input, numbers, yaml};
@@ -71,7 +72,15 @@ fn main() -> ExitCode {
         Err(mut error) => {
             hint::add_subcommand(&mut error, &Cli::command(), &arguments);
             // clap also returns `-help` as an error.
-            let code = if error.use_stderr() { exit::LOCAL_ERROR } else { exit::SUCCESS };
+            let code = match error.get(ContextKind::InvalidSubcommand) {
+                Some(ContextValue::String(name))
+                    if style != Style::Conclave && arguments[1] == **name =>
+                {
+                    exit::UNKNOWN_COMMAND
+                }
+                _ if error.use_stderr() => exit::LOCAL_ERROR,
+                _ => exit::SUCCESS,
+            };
             let text = error.to_string();
             let printed = match width::of_terminal()
                 .filter(|it| !error.use_stderr() && !width::fits(&text, *it))
@@ -128,6 +137,9 @@ fn show_held(failure: Failure, context: &Context) -> Result<Output, Failure> {
 
 fn finish(result: Result<Output, Failure>, style: Style) -> ExitCode {
     let output = match result {
+        Ok(output) if style == Style::Vault => {
+            Output { notes: response::with_vaults_heading(&output.notes), ..output }
+        }
         Ok(output) => output,
         Err(Failure::NotSent(request)) => Output::new(request),
         Err(failure) => {

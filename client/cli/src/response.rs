@@ -149,8 +149,7 @@ impl Response {
         if self.warnings.is_empty() {
             return String::new();
         }
-        let mut text =
-            "WARNING! The following warnings were returned from the server:\n\n".to_owned();
+        let mut text = format!("{WARNINGS_FROM} the server:\n\n");
         for warning in &self.warnings {
             text += &format!("  * {warning}\n");
         }
@@ -246,6 +245,13 @@ pub(crate) fn one_field(
         ))
     })?;
     Ok(output::single(format, &value))
+}
+
+const WARNINGS_FROM: &str = "WARNING! The following warnings were returned from";
+
+/// Gives the warnings in `notes` the heading of Vault's CLI.
+pub(crate) fn with_vaults_heading(notes: &str) -> String {
+    notes.replace(&format!("{WARNINGS_FROM} the server:"), &format!("{WARNINGS_FROM} Vault:"))
 }
 
 /// The names that Vault's CLI gives to the fields of `wrap_info`.

@@ -6,3 +6,5 @@ pub const SUCCESS: u8 = 0;
 pub const LOCAL_ERROR: u8 = 1;
 /// An error from the cluster or the network.
 pub const SERVER_ERROR: u8 = 2;
+/// As `vault` or `bao`, the first argument is not a command.
+pub const UNKNOWN_COMMAND: u8 = 127;

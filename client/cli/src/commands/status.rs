@@ -1,6 +1,5 @@
 //! `conclave status`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::monitor::sleep;
 use super::operator::last_view::warn_without_quorum;
-use crate::{Context, Failure, Format, Output, exit, output, response};
+use crate::{Context, Failure, Format, Output, Style, exit, output, response};
 
 #[derive(Debug, Args)]
 pub(crate) struct Status {
@@ -29,14 +28,18 @@ impl Status {
             Ok((operator.status(Some(&address)).await?, operator.paused(Some(&address)).await?))
         };
         let (mut status, paused) = fetch.await.map_err(|error| match error {
+            error if context.style != Style::Conclave => {
+                Failure::local(format!("Error checking seal status: {error}"))
+            }
             Error::Unreachable { message, .. } => Failure::local(format!(
                 "cannot reach the node at {address}: {message}; other nodes may be running, so \
                  try one with -address"
             )),
             other => Failure::local(Failure::from(other).to_string()),
         })?;
-        status.version = context.style.version_of_node(status.version);
-        let (paused, health) = (paused.as_ref(), read_health(context).await.unwrap_or_default());
+        let health = read(context, "sys/health", &[("tiebreakercode", "200")]).await;
+        let health = Box::pin(complete(context, &mut status, health.unwrap_or_default())).await;
+        let paused = paused.as_ref();
         let Some(field) = &self.field else {
             let notes = tls_warnings(context).await.unwrap_or_default();
             let shown = render_with(&status, paused, &health, format).with_notes(&notes);
@@ -54,12 +57,31 @@ impl Status {
     }
 }
 
-/// The body of `sys/health`. The status is shown without it if a proxy does not pass it on.
-async fn read_health(context: &Context) -> Option<Value> {
+/// Adapts `status` to the style, and returns `health` with the fields that the typed status lacks.
+pub(crate) async fn complete(context: &Context, status: &mut NodeStatus, health: Value) -> Value {
+    status.version = context.style.version_of_node(std::mem::take(&mut status.version));
+    let mut fields = health.as_object().cloned().unwrap_or_default();
+    let seal = read(context, "sys/seal-status", &[]).await.unwrap_or_default();
+    fields.insert("storage_type".into(), seal["storage_type"].clone());
+    if context.style != Style::Conclave {
+        let leader = read(context, "sys/leader", &[]).await.unwrap_or_default();
+        fields.insert("active_time".into(), leader["active_time"].clone());
+        fields.entry("removed_from_cluster").or_insert(false.into());
+        // Scripts expect `grep sealed` to find one line.
+        fields.remove("causes");
+        if !status.leader_cluster_addr.is_empty() {
+            status.leader_cluster_addr.insert_str(0, "https://");
+        }
+    }
+    fields.into()
+}
+
+/// The body of a status endpoint. The status is shown without it if a proxy does not pass it on.
+async fn read(context: &Context, path: &str, query: &[(&str, &str)]) -> Option<Value> {
     let read = async {
         let api = context.plain_api().await.ok()?.with_client(context.http_client().await.ok()?);
-        let query = BTreeMap::from([("tiebreakercode".to_owned(), "200".to_owned())]);
-        Some(api.read("sys/health", &query).await.ok()??.data)
+        let query = query.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        Some(api.read(path, &query).await.ok()??.data)
     };
     tokio::select! {
         health = read => health,
@@ -78,11 +100,7 @@ async fn tls_warnings(context: &Context) -> Option<String> {
 }
 
 /// Renders a node's status. The exit code shows whether it is sealed.
-pub(crate) fn render(status: &NodeStatus, format: Format) -> Output {
-    render_with(status, None, &Value::Null, format)
-}
-
-fn render_with(
+pub(crate) fn render_with(
     status: &NodeStatus,
     paused: Option<&Paused>,
     health: &Value,
@@ -109,7 +127,7 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Vec<Vec
         ("Total Shares", status.shares.to_string()),
         ("Threshold", status.threshold.to_string()),
     ];
-    if status.sealed && status.initialized {
+    if status.sealed {
         rows.push(("Unseal Progress", format!("{}/{}", status.progress, status.threshold)));
         rows.push(("Unseal Nonce", or_na(&status.nonce)));
     }
@@ -121,18 +139,16 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Vec<Vec
     }
     rows.extend([
         ("Version", or_na(&status.version)),
-        ("Storage Type", "raft".to_owned()),
+        ("Storage Type", storage_type(health).to_owned()),
         ("Cluster Name", or_na(&status.cluster_name)),
         ("Cluster ID", or_na(&status.cluster_id)),
-        ("HA Enabled", "true".to_owned()),
-        ("HA Mode", mode(status).to_owned()),
-        ("Node Name", or_na(&status.node_name)),
-        ("Node ID", status.node_id.to_string()),
-        ("Active Node Address", or_na(&status.leader_api_addr)),
-        ("Raft Term", status.term.to_string()),
-        ("Raft Committed Index", status.committed_index.to_string()),
-        ("Raft Applied Index", status.applied_index.to_string()),
     ]);
+    let removed = health["removed_from_cluster"].as_bool().filter(|_| storage_type(health) == RAFT);
+    rows.extend(removed.map(|removed| ("Removed From Cluster", removed.to_string())));
+    rows.push(("HA Enabled", (storage_type(health) == RAFT).to_string()));
+    if storage_type(health) == RAFT {
+        rows.extend(raft_rows(status, health["active_time"].as_str()));
+    }
     rows.extend(health["ready"].as_bool().map(|ready| ("Ready", ready.to_string())));
     if health["writes_refused"] == true {
         rows.push(("Writes Refused", "true".to_owned()));
@@ -144,6 +160,27 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Vec<Vec
         ));
     }
     rows.into_iter().map(|(key, value)| vec![key.to_owned(), value]).collect()
+}
+
+fn raft_rows(status: &NodeStatus, active_time: Option<&str>) -> Vec<(&'static str, String)> {
+    let mut rows =
+        Vec::from_iter(active_time.map(|_| ("HA Cluster", status.leader_cluster_addr.clone())));
+    rows.push(("HA Mode", mode(status).to_owned()));
+    let since = active_time.filter(|_| is_leader(status) && !status.sealed);
+    rows.extend(since.map(|time| ("Active Since", time.to_owned())));
+    rows.extend([
+        ("Node Name", status.node_name.clone()),
+        ("Node ID", status.node_id.to_string()),
+        ("Active Node Address", status.leader_api_addr.clone()),
+        ("Raft Term", status.term.to_string()),
+        ("Raft Committed Index", status.committed_index.to_string()),
+        ("Raft Applied Index", status.applied_index.to_string()),
+    ]);
+    rows
+}
+
+fn storage_type(health: &Value) -> &str {
+    health["storage_type"].as_str().unwrap_or(RAFT)
 }
 
 fn mode(status: &NodeStatus) -> &'static str {
@@ -171,10 +208,10 @@ fn document(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Val
         "build_date": "",
         "migration": status.seal_migration,
         "recovery_seal": !matches!(status.seal_type.as_str(), "" | "shamir"),
-        "storage_type": "raft",
+        "storage_type": storage_type(health),
         "cluster_name": status.cluster_name,
         "cluster_id": status.cluster_id,
-        "ha_enabled": true,
+        "ha_enabled": storage_type(health) == RAFT,
         "is_self": is_leader(status),
         "leader_address": status.leader_api_addr,
         "leader_cluster_address": status.leader_cluster_addr,
@@ -186,7 +223,7 @@ fn document(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Val
         "raft_applied_index": status.applied_index,
         "member_addresses": status.member_api_addrs,
     });
-    for field in ["ready", "writes_refused", "causes"] {
+    for field in ["ready", "writes_refused", "causes", "active_time", "removed_from_cluster"] {
         if let Some(value) = health.get(field) {
             document[field] = value.clone();
         }
@@ -202,6 +239,7 @@ fn document(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Val
     document
 }
 
+const RAFT: &str = "raft";
 const EXIT_SEALED: u8 = 2;
 const HEALTH_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -209,6 +247,10 @@ const HEALTH_WAIT_MAX: Duration = Duration::from_secs(5);
 mod tests {
     use super::*;
     use crate::testing::golden;
+
+    fn render(status: &NodeStatus, format: Format) -> Output {
+        render_with(status, None, &Value::Null, format)
+    }
 
     fn status(sealed: bool) -> NodeStatus {
         NodeStatus {

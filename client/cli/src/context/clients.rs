@@ -1,9 +1,10 @@
 //! Creates the clients that commands use, and decides which responses are wrapped.
 
-use conclave_sdk::{Client, Config, ConnectOptions, LastWrite};
+use conclave_sdk::{Client, Config, ConnectOptions, LastWrite, Operation};
 
 use super::Context;
 use crate::api::Curl;
+use crate::failure::ApiFailure;
 use crate::{Api, Failure, Response, Style};
 
 impl Context {
@@ -129,6 +130,24 @@ impl Context {
         let base = self.node_address()?.trim_end_matches('/').to_owned();
         let client = Client::connect_with(config, self.options()?).await?;
         Ok(Api::new(client, base, self.style, curl, self.global.output_policy, has_token))
+    }
+
+    /// Gives the error of a typed SDK call the form that Vault's CLI has for a request to `path`.
+    pub(crate) fn failure(
+        &self,
+        action: &str,
+        operation: Operation,
+        path: &str,
+        error: conclave_sdk::Error,
+    ) -> Failure {
+        match self.node_address() {
+            Ok(base) if self.style != Style::Conclave => {
+                let (action, url) =
+                    (action.into(), format!("{}/v1/{path}", base.trim_end_matches('/')));
+                Failure::Api(Box::new(ApiFailure { action, operation, url, hint: None, error }))
+            }
+            _ => error.into(),
+        }
     }
 
     fn curl(&self, config: &Config) -> Result<Curl, Failure> {

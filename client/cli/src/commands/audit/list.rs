@@ -17,7 +17,8 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let response = context.api().await?.read("sys/audit", &BTreeMap::new()).await?;
+        let response = context.api().await?.read("sys/audit", &BTreeMap::new()).await;
+        let response = response.map_err(|failure| failure.during("listing audits"))?;
         let response = response.unwrap_or_default();
         let devices = response.object().cloned().unwrap_or_default();
         Ok(render(&devices, context.is_detailed(self.detailed), format))

@@ -10,7 +10,7 @@ use crate::api::MOUNT_OF;
 use crate::commands::project_file::Selector;
 use crate::commands::references::require_kv;
 use crate::path::normalize;
-use crate::{Api, Context, Failure};
+use crate::{Api, Context, Failure, Style};
 
 #[derive(Debug, Args)]
 pub(super) struct Location {
@@ -196,11 +196,28 @@ impl Target {
         if self.has_versions {
             return Ok(self.path(kind));
         }
+        let feature = match kind {
+            "metadata" => "Metadata",
+            "undelete" => "Undelete",
+            "destroy" => "Destroy",
+            _ => "Operation",
+        };
+        Err(self.unversioned(&format!("{feature} not supported on KV Version 1")))
+    }
+
+    /// The data path for `patch` or `rollback`, which have their own message on KV version 1.
+    pub(super) fn data_for(&self, command: &str, style: Style) -> Result<String, Failure> {
+        let message = format!("KV engine mount must be version 2 for {command} support");
+        self.versioned("data").map_err(|_| self.unversioned(&message).remote_in_vault(style))
+    }
+
+    /// Starts with Vault's `message`, which scripts match.
+    fn unversioned(&self, message: &str) -> Failure {
         let mount = self.mount.trim_end_matches('/');
-        Err(Failure::local(format!(
-            "this operation requires KV version 2, but {mount} is version 1; upgrade it with \
-             'kv enable-versioning'"
-        )))
+        Failure::local(format!(
+            "{message}\nhint: this requires KV version 2; upgrade the mount with \
+             'kv enable-versioning {mount}'"
+        ))
     }
 }
 

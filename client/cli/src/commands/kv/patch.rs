@@ -55,7 +55,7 @@ impl Patch {
         data.extend(self.remove_data.iter().map(|key| (key.clone(), Value::Null)));
         let api = context.api().await?;
         let target = self.location.secret(&api).await?;
-        let path = target.versioned("data")?;
+        let path = target.data_for("patch", context.style)?;
         let action = format!("writing data to {path}");
         let none = BTreeMap::new();
         let cas = self.cas.and_then(Count::positive);

@@ -303,6 +303,7 @@ async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Res
     }
     let api = context.api_as(Some(token.clone())).await?;
     let found = api.read("auth/token/lookup-self", &std::collections::BTreeMap::new()).await;
+    let found = found.map_err(|failure| failure.during("authenticating: error looking up token"));
     Ok(as_login(check_lookup(found?)?, &token))
 }
 

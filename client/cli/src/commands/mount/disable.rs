@@ -19,7 +19,7 @@ impl Disable {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
         let format = context.message_format()?;
         let mount = kind.mount(&self.path)?;
-        let action = format!("disabling {} at {mount}/", kind.noun());
+        let action = format!("disabling {} at {mount}/", kind.name());
         let path = format!("{}/{mount}", kind.table());
         let question = format!("Disable {} at {mount}/ and revoke all that it issued", kind.noun());
         self.confirmation.ask(context, &question)?;

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::kind::Kind;
 use super::settings::Settings;
-use crate::{Context, Failure, Output};
+use crate::{Context, Failure, Output, Style};
 
 #[derive(Debug, Args)]
 pub(crate) struct Enable {
@@ -37,7 +37,11 @@ impl Enable {
         let name = self.type_name()?;
         let mount = kind.mount(self.path.as_deref().unwrap_or(name))?;
         let body = self.body()?;
-        let action = format!("enabling {name} at {mount}/");
+        let action = match kind {
+            _ if context.style == Style::Conclave => format!("enabling {name} at {mount}/"),
+            Kind::Secrets => "enabling".into(),
+            Kind::Auth => format!("enabling {name} auth"),
+        };
         let path = format!("{}/{mount}", kind.table());
         let response = context.api().await?.write(&action, &path, &body).await?;
         let done = match kind {

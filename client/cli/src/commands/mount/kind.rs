@@ -25,6 +25,11 @@ impl Kind {
         }
     }
 
+    /// The noun without its article.
+    pub(super) fn name(self) -> &'static str {
+        self.noun().trim_start_matches("the ")
+    }
+
     /// Normalizes a mount path. An auth method's may have the prefix `auth/`.
     pub(super) fn mount(self, argument: &str) -> Result<String, Failure> {
         let mount = path::clean(argument)?;

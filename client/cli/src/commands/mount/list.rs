@@ -18,7 +18,12 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let response = context.api().await?.read(kind.table(), &BTreeMap::new()).await?;
+        let action = match kind {
+            Kind::Secrets => "listing secrets engines",
+            Kind::Auth => "listing enabled authentications",
+        };
+        let response = context.api().await?.read(kind.table(), &BTreeMap::new()).await;
+        let response = response.map_err(|failure| failure.during(action))?;
         let response = response.unwrap_or_default();
         let mounts = response.object().cloned().unwrap_or_default();
         Ok(render(kind, &mounts, context.is_detailed(self.detailed), format))

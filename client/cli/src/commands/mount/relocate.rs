@@ -28,12 +28,12 @@ impl Relocate {
         };
         let (from, to) = (full(&self.source)?, full(&self.destination)?);
         let api = context.api().await?;
-        let action = format!("moving {} {from} to {to}", kind.noun());
+        let action = format!("moving {} {from} to {to}", kind.name());
         let response =
             api.write(&action, "sys/remount", &json!({ "from": from, "to": to })).await?;
         let id = response.data.get("migration_id").and_then(Value::as_str).unwrap_or_default();
         wait_for_migration(&api, id).await?;
-        let what = kind.noun().trim_start_matches("the ");
+        let what = kind.name();
         Ok(Output::message(
             format,
             &format!("Success! Finished moving {what} {from} to {to}, with migration ID {id}"),

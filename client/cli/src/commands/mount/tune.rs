@@ -39,7 +39,7 @@ impl Tune {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
         let format = context.message_format()?;
         let mount = kind.mount(&self.path)?;
-        let action = format!("tuning {} {mount}/", kind.noun());
+        let action = format!("tuning {} {mount}/", kind.name());
         // `sys/auth` would require `sudo`, and policies written for Vault's CLI name this path.
         let path = match kind {
             Kind::Secrets => format!("sys/mounts/{mount}/tune"),

@@ -58,15 +58,26 @@ impl Init {
         let (shares, threshold) = self.split(&status.seal_type)?;
         let encrypts = !(self.pgp_keys.is_empty() && self.recovery_pgp_keys.is_empty())
             || self.root_token_pgp_key.is_some();
+        let failed = |error| context.failure("initializing", Operation::Write, "sys/init", error);
         let init = if encrypts {
             self.init_encrypted(context, shares, threshold).await
         } else {
-            operator.init(&address, shares, threshold).await.map_err(Failure::from)
+            operator.init(&address, shares, threshold).await.map_err(failed)
         };
         let init = init.map_err(|failure| with_advice(failure, status.initialized))?;
         let shown = if format.is_table() {
-            Output::new(render(&init, &status.seal_type, shares, threshold))
-                .with_notes(if encrypts { pgp::HOW_TO_DECRYPT } else { "" })
+            let mut text = render(&init, &status.seal_type, shares, threshold);
+            if context.style != Style::Conclave {
+                let product = context.style.product();
+                text += &match status.seal_type.as_str() {
+                    SHAMIR => format!(
+                        "\n{product} initialized with {shares} key shares and a key threshold of \
+                         {threshold}.\n"
+                    ),
+                    _ => format!("\nSuccess! {product} is initialized\n"),
+                };
+            }
+            Output::new(text).with_notes(if encrypts { pgp::HOW_TO_DECRYPT } else { "" })
         } else {
             Output::document(format, &document(&init, &status.seal_type, shares, threshold))
         };

@@ -8,7 +8,9 @@ use crate::{Context, Failure, Format, Output, Response, output};
 
 pub(super) async fn list(context: &Context) -> Result<Output, Failure> {
     let format = context.format()?;
-    let response = context.api().await?.read(CONFIGURATION, &BTreeMap::new()).await?;
+    let response = context.api().await?.read(CONFIGURATION, &BTreeMap::new()).await;
+    let response =
+        response.map_err(|failure| failure.during("reading the raft cluster configuration"))?;
     let response = response.ok_or_else(|| Failure::no_value(CONFIGURATION))?;
     Ok(render(&response, format))
 }

@@ -1,9 +1,9 @@
 //! `conclave operator seal`.
 
 use clap::Args;
-use conclave_sdk::{Error, ErrorCode};
+use conclave_sdk::{Error, ErrorCode, Operation};
 
-use crate::{Context, Failure, Format, Output};
+use crate::{Context, Failure, Format, Output, Style};
 
 #[derive(Debug, Args)]
 pub(crate) struct Seal {
@@ -17,8 +17,11 @@ impl Seal {
         let format = context.message_format()?;
         let operator = context.client().await?.operator();
         if !self.all {
-            operator.seal(&context.node_address()?).await?;
-            return Ok(Output::success(format, "The node is sealed."));
+            let sealed = operator.seal(&context.node_address()?).await;
+            sealed
+                .map_err(|error| context.failure("sealing", Operation::Write, "sys/seal", error))?;
+            let subject = if context.style == Style::Conclave { "The node" } else { "Vault" };
+            return Ok(Output::success(format, &format!("{subject} is sealed.")));
         }
         let mut members = operator.members().await?;
         // Seal the leader last, so that leadership does not move to a node that is about to be

@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use conclave_sdk::{ErrorCode, RestoreOptions};
+use conclave_sdk::{ErrorCode, Operation, RestoreOptions};
 use rustix::process::geteuid;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
@@ -95,10 +95,18 @@ impl Save {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let operator = context.client().await?.operator();
+        let failed = |error| {
+            context.failure(
+                "taking the snapshot",
+                Operation::Read,
+                "sys/storage/raft/snapshot",
+                error,
+            )
+        };
         let key = match operator.membership().await {
             // Saving a snapshot does not require permission to read the membership.
             Err(error) if error.code() == Some(ErrorCode::PermissionDenied) => None,
-            membership => Some(membership?.backup_key),
+            membership => Some(membership.map_err(failed)?.backup_key),
         };
         let unwritable = |error: io::Error| {
             let file = self.file.display();
@@ -109,7 +117,7 @@ impl Save {
         let target = if pipe.is_some() { std::env::temp_dir() } else { self.file.clone() };
         let draft = if pipe.is_some() { Draft::staged(&target) } else { Draft::create(&target) };
         let mut draft = draft.map_err(unwritable)?;
-        let mut download = operator.save_snapshot().await?;
+        let mut download = operator.save_snapshot().await.map_err(failed)?;
         while let Some(chunk) = download.next().await? {
             draft.file.write_all(&chunk).map_err(unwritable)?;
         }
@@ -278,6 +286,7 @@ impl Restore {
         let client = context.client().await?;
         let copy = spool(&self.file).map_err(|error| {
             Failure::local(format!("cannot read {}: {error}", self.file.display()))
+                .remote_in_vault(context.style)
         })?;
         let path = copy.as_ref().map_or(self.file.as_path(), NamedTempFile::path);
         let mut options = RestoreOptions::default();

@@ -3,6 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use conclave_sdk::Operation;
+use serde_json::Value;
 
 use crate::commands::status;
 use crate::{Context, Failure, Output};
@@ -32,16 +34,18 @@ impl Unseal {
         let format = context.format()?;
         let address = context.node_address()?;
         let operator = context.client().await?.operator();
-        let mut status = if self.reset {
-            operator.unseal_reset(&address).await?
+        let status = if self.reset {
+            operator.unseal_reset(&address).await
         } else if self.migrate {
-            operator.unseal_and_migrate(&address, self.key(context)?).await?
+            operator.unseal_and_migrate(&address, self.key(context)?).await
         } else {
-            operator.unseal(&address, self.key(context)?).await?
+            operator.unseal(&address, self.key(context)?).await
         };
-        status.version = context.style.version_of_node(status.version);
+        let mut status = status
+            .map_err(|error| context.failure("unsealing", Operation::Write, "sys/unseal", error))?;
+        let details = Box::pin(status::complete(context, &mut status, Value::Null)).await;
         // Progress is a success, even if the node needs more shares.
-        Ok(Output::new(status::render(&status, format).text))
+        Ok(Output::new(status::render_with(&status, None, &details, format).text))
     }
 
     fn key(&self, context: &Context) -> Result<Vec<u8>, Failure> {
@@ -49,7 +53,7 @@ impl Unseal {
             Some(key) => key.trim().to_owned(),
             None => context.prompt("Unseal Key (will be hidden): ")?,
         };
-        decode(&text)
+        decode(&text).map_err(|failure| failure.remote_in_vault(context.style))
     }
 }
 

@@ -4,8 +4,8 @@ use clap::Args;
 use conclave_sdk::Notice;
 use serde_json::json;
 
-use super::TYPES;
-use crate::{Context, Failure, Output};
+use super::{CATALOG, TYPES};
+use crate::{Api, Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Reload {
@@ -35,11 +35,24 @@ impl Reload {
             ("backend".to_owned(), format!("mounts: [{}]", self.mounts.join(" ")))
         };
         let path = format!("sys/plugins/reload/{route}");
-        let response = context.api().await?.write("reloading plugins", &path, &body).await?;
+        let api = context.api().await?;
+        let response = api.write("reloading plugins", &path, &body).await?;
         if Notice::NothingReloaded.is_in(&response.warnings) {
+            // A script that installs a plugin may reload it before its first mount exists.
+            if !self.is_registered(&api).await {
+                let message = format!("no plugins were reloaded: found no {subject}");
+                return Err(Failure::Server(message));
+            }
             return Ok(Output::silent().with_notes(&response.warning_text()));
         }
         let done = format!("Success! Reloaded {subject}");
         Ok(Output::message(format, &done).with_notes(&response.warning_text()))
+    }
+
+    async fn is_registered(&self, api: &Api) -> bool {
+        let Ok(Some(catalog)) = api.read(CATALOG, &[].into()).await else { return false };
+        let kinds = TYPES.iter().filter(|kind| self.kind.as_deref().is_none_or(|it| it == **kind));
+        let mut names = kinds.filter_map(|kind| catalog.data[*kind].as_array()).flatten();
+        names.any(|name| name.as_str() == self.plugin.as_deref())
     }
 }

@@ -11,7 +11,8 @@ pub(crate) struct List {}
 impl List {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let response = context.api().await?.list("sys/policies/acl").await?;
+        let response = context.api().await?.list("sys/policies/acl").await;
+        let response = response.map_err(|failure| failure.during("listing policies"))?;
         Ok(render(&response.unwrap_or_default(), format))
     }
 }

@@ -20,7 +20,9 @@ impl Read {
         let format = context.format()?;
         let name = clean_name(&self.name)?;
         let path = format!("sys/policies/acl/{name}");
-        let response = context.api().await?.read(&path, &BTreeMap::new()).await?;
+        let response = context.api().await?.read(&path, &BTreeMap::new()).await;
+        let response =
+            response.map_err(|failure| failure.during(&format!("reading policy named {name}")))?;
         let text = response.as_ref().and_then(|response| response.data.get("policy")?.as_str());
         let text = text.ok_or_else(|| Failure::Server(format!("No policy named: {name}")))?;
         Ok(render(text, format))

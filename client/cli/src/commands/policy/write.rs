@@ -26,7 +26,9 @@ pub(crate) struct Write {
 
 impl Write {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (name, text) = (clean_name(&self.name)?, read_text(&self.file)?);
+        let name = clean_name(&self.name)?;
+        let text =
+            read_text(&self.file).map_err(|failure| failure.remote_in_vault(context.style))?;
         let mut done = if self.dry_run {
             let body = json!({"name": name, "policy": text});
             review::run(context, "dry-run", body, "subjects", changes).await?

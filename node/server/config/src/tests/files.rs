@@ -97,3 +97,21 @@ fn windows_encodings_and_line_endings_are_accepted() {
         }
     }
 }
+
+#[test]
+fn a_file_overrides_the_emulation_that_the_name_vault_implies() {
+    let file = tempfile::Builder::new().suffix(".hcl").tempfile().unwrap();
+    let mut as_vault = Overrides::default();
+    as_vault.emulate_vault();
+    for (line, expected) in [
+        ("", [false, true]),
+        ("emulate_vault = true", [true, true]),
+        ("emulate_vault = false", [false, false]),
+    ] {
+        let text = format!("listener \"tcp\" {{}}\nstorage \"inmem\" {{}}\n{line}");
+        std::fs::write(&file, text).unwrap();
+        let load = |overrides: &Overrides| NodeConfig::load(&[file.path().into()], overrides);
+        let actual = [&Overrides::default(), &as_vault].map(|it| load(it).unwrap().emulate_vault);
+        assert_eq!(actual, expected, "{line}");
+    }
+}

@@ -130,7 +130,8 @@ pub(crate) fn check_free_in(
     }
     let mount = mounts.conflict(path).map(|mount| mount.path.as_str());
     let taken = mount.or_else(|| namespaces.get(&child).map(|_| name));
-    match taken {
+    // Scripts match the whole message, in which Vault omits this prefix.
+    match taken.map(|taken| taken.strip_prefix("auth/").unwrap_or(taken)) {
         Some(taken) => Err(Error::invalid(format!("path is already in use at {taken}"))),
         None => Ok(()),
     }

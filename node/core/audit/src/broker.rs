@@ -153,6 +153,8 @@ impl Audit {
             return Ok(());
         }
         metrics::counter!("conclave_audit_refusals_total").increment(1);
+        let kind = if response.is_none() || records > 1 { "request" } else { "response" };
+        metrics::counter!("conclave_audit_failed_records_total", "type" => kind).increment(1);
         let eligible = self.eligible(subject(record)).map(|(device, _)| device.clone()).collect();
         *self.last_eligible.lock().unwrap_or_else(PoisonError::into_inner) = eligible;
         Err(Blocked)

@@ -18,6 +18,74 @@ use crate::{Error, Kernel, Request, help};
 
 pub use crate::audit_devices::{AuditSinks as AuditPlaces, NoAuditSinks as NoAuditPlaces};
 
+#[expect(deprecated, reason = "a released path")]
+pub use lease_quotas::{LeaseQuota, LeaseQuotas};
+
+#[expect(deprecated, reason = "the adapters of released types")]
+mod lease_quotas {
+    use conclave_barrier::Transaction;
+    use prost::Message;
+
+    use crate::leases::{LeaseCountQuota, LeaseCountQuotas};
+    use crate::{Error, Kernel, rows};
+
+    /// All lease count quotas.
+    #[deprecated = "use `LeaseCountQuotas`"]
+    #[derive(Clone, PartialEq, Eq, Message)]
+    pub struct LeaseQuotas {
+        /// The quotas, sorted by name.
+        #[prost(message, repeated, tag = "1")]
+        pub quotas: Vec<LeaseQuota>,
+    }
+
+    /// A lease count quota, without its settings for tokens and child namespaces.
+    #[deprecated = "use `LeaseCountQuota`"]
+    #[derive(Clone, PartialEq, Eq, Message)]
+    pub struct LeaseQuota {
+        /// Unique among lease count quotas.
+        #[prost(string, tag = "1")]
+        pub name: String,
+        /// The covered path; empty if global.
+        #[prost(string, tag = "2")]
+        pub path: String,
+        /// The maximum number of leases.
+        #[prost(uint64, tag = "3")]
+        pub leases_max: u64,
+    }
+
+    impl LeaseQuotas {
+        /// Reads all quotas.
+        pub fn load(tx: &mut Transaction) -> Result<Self, Error> {
+            Ok(rows::read(tx, &rows::lease_quotas())?.unwrap_or_default())
+        }
+
+        /// Replaces all quotas. One with an unchanged name and path keeps its other settings.
+        pub fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
+            let stored = LeaseCountQuotas::load(tx)?;
+            let quotas = self.quotas.iter().map(|quota| quota.complete(&stored)).collect();
+            LeaseCountQuotas { quotas }.store(tx)
+        }
+    }
+
+    impl LeaseQuota {
+        /// The number of leases that count against this quota.
+        pub fn count(
+            &self,
+            kernel: &Kernel,
+            tx: &mut Transaction,
+            exactly: bool,
+        ) -> Result<u64, Error> {
+            self.complete(&LeaseCountQuotas::load(tx)?).count(kernel, tx, exactly)
+        }
+
+        fn complete(&self, stored: &LeaseCountQuotas) -> LeaseCountQuota {
+            let Self { name, path, leases_max } = self.clone();
+            let old = stored.quotas.iter().find(|old| old.name == name && old.path == path);
+            LeaseCountQuota { name, path, leases_max, ..old.cloned().unwrap_or_default() }
+        }
+    }
+}
+
 pub(crate) mod quotas {
     /// A caller's rate limit status.
     #[deprecated = "use `RateLimitStatus`"]

@@ -104,7 +104,7 @@ pub(crate) struct Pending {
     /// The wrapping token that the request has consumed.
     pub(crate) opened: Option<Box<([u8; 32], TokenRecord)>>,
     /// The work that waits for the end of the attempt.
-    work: Vec<Box<dyn FnOnce() + Send>>,
+    pub(crate) work: Vec<Box<dyn FnOnce() + Send>>,
 }
 
 impl Deferred {

@@ -187,7 +187,7 @@ impl Found {
 const SYSTEM: &str = "sys/";
 const TOKENS: &str = "auth/token/";
 /// Indexes and bookkeeping of the core, which no client wrote.
-const DERIVED: [&str; 10] = [
+const DERIVED: [&str; 11] = [
     "access-history",
     "authority",
     "cluster-secrets",
@@ -196,6 +196,7 @@ const DERIVED: [&str; 10] = [
     "lease-wheel",
     "namespace-shards",
     "policy-history",
+    "quota-tokens",
     "trash",
     "versions",
 ];

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::request::{PassCodes, without_body};
-use conclave_kernel::{Error, Kernel, Request, Response, errors, identity, reserve};
+use conclave_kernel::{Error, Kernel, Request, Response, errors, identity, quotas, reserve};
 use conclave_mount::fields::StringList;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -37,7 +37,7 @@ pub(crate) async fn validate(cx: &mut Context<'_>, body: Body) -> Result<Respons
     }
     let new = pending.redeem(kernel, tx, identity.as_ref())?;
     reserve::claim_login(kernel, &new, identity.as_ref(), call.now_ms, tx)?;
-    let created = kernel.create_token(tx, new, call.now_ms)?;
+    let created = quotas::issue_token(kernel, call, tx, new, None)?;
     call.token_response(&created.text, &created.record, identity.as_ref(), created.warnings)
 }
 

@@ -1,13 +1,14 @@
 //! `sys/quotas/lease-count`: lease count quotas.
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::leases::{LeaseQuota, LeaseQuotas};
+use conclave_kernel::leases::{LeaseCountQuota, LeaseCountQuotas};
 use conclave_kernel::mounts::AUTH_PREFIX;
 use conclave_kernel::quotas::{QUOTAS_MAX, QuotaChanges, TEXT_BYTES_MAX};
-use conclave_kernel::{Error, Response};
+use conclave_kernel::{Error, Response, ids};
 use conclave_mount::fields::{Boolean, Integer};
 use conclave_mount::names;
 use conclave_mount::path::is_plain;
+use conclave_policy::fold::fold_name;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -16,7 +17,7 @@ use crate::trash::quotas::SavedQuotas;
 use crate::{quota_path, quotas};
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let table = LeaseQuotas::load(cx.tx)?;
+    let table = LeaseCountQuotas::load(cx.tx)?;
     if table.quotas.is_empty() {
         return Err(Error::not_found());
     }
@@ -25,7 +26,7 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let table = LeaseQuotas::load(cx.tx)?;
+    let table = LeaseCountQuotas::load(cx.tx)?;
     let quota = table.quotas.iter().find(|quota| quota.name == cx.name());
     let quota = quota.ok_or_else(Error::not_found)?;
     let with_slash = [quota.path.as_str(), "/"].concat();
@@ -33,49 +34,51 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let canonical = quota_path::canonical(cx.kernel, cx.tx, &quota.path, "")
         .ok()
         .filter(|path| *path == with_slash);
+    let is_namespace = quota.path.is_empty() || quotas::is_namespace(cx, &with_slash)?;
     Response::json(&json!({
+        "count_tokens": quota.counts_tokens(),
         "counter": quota.count(cx.kernel, cx.tx, false)?,
-        "inheritable": quota.path.is_empty() || quotas::is_namespace(cx, &with_slash)?,
+        "inheritable": is_namespace && !quota.excludes_children,
         "max_leases": quota.leases_max,
         "name": quota.name,
         "path": canonical.as_ref().unwrap_or(&quota.path),
-        "role": "",
+        "role": quota.role,
         "type": "lease-count",
     }))
 }
 
-/// Replaces the quota. Omitted fields take their defaults.
+/// Replaces the quota. Omitted fields take their defaults, except for `count_tokens`.
 pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let name = cx.name().to_owned();
-    if name.len() > TEXT_BYTES_MAX || !is_plain(&name) {
-        return Err(Error::invalid("the name is too long or not printable; choose a shorter one"));
+    let (name, role) = (cx.name().to_owned(), body.role.unwrap_or_default());
+    if [&name, &role].iter().any(|text| text.len() > TEXT_BYTES_MAX || !is_plain(text)) {
+        return Err(Error::invalid(
+            "the name or role is too long or not printable; choose a shorter one",
+        ));
     }
     let Some(Integer(leases_max @ 1..)) = body.max_leases else {
         return Err(Error::invalid("'max_leases' is invalid; it must be greater than 0"));
     };
-    if body.role.is_some_and(|role| !role.is_empty()) {
-        return Err(Error::invalid(
-            "'role' is not supported: leases are counted by path, and tokens are not counted",
-        ));
-    }
     let path =
-        quota_path::canonical(cx.kernel, cx.tx, body.path.as_deref().unwrap_or_default(), "")?;
+        quota_path::canonical(cx.kernel, cx.tx, body.path.as_deref().unwrap_or_default(), &role)?;
     if path.ends_with('*') {
         return Err(Error::invalid("omit the '*': a lease quota covers everything below its path"));
     }
-    let namespaces = cx.kernel.namespaces.at(cx.tx)?;
-    if namespaces.split(&path).1.starts_with(AUTH_PREFIX) {
-        return Err(Error::invalid(
-            "lease quotas do not count tokens; limit logins with 'sys/quotas/rate-limit' and \
-             short TTLs",
-        ));
+    let mut quota = LeaseCountQuota::default();
+    (quota.name, quota.role, quota.leases_max) = (name, role, leases_max);
+    path.trim_end_matches('/').clone_into(&mut quota.path);
+    quota.excludes_children = quotas::excludes_children(cx, body.inheritable, &path)?;
+    let mut table = LeaseCountQuotas::load(cx.tx)?;
+    let old = table.quotas.extract_if(.., |other| other.name == quota.name).next();
+    names::check(&quota.name, old.is_some())?;
+    let old = old.filter(|old| has_same_scope(old, &quota));
+    let requested = body.count_tokens.map(|Boolean(counts)| counts);
+    if counts_tokens(cx, requested.or(old.as_ref().map(LeaseCountQuota::counts_tokens)), &path)? {
+        quota.token_set = old
+            .filter(LeaseCountQuota::counts_tokens)
+            .map_or_else(|| ids::make_base62(&cx.kernel.ports).to_string(), |old| old.token_set);
     }
-    let covers_namespace = quotas::inheritable(cx, body.inheritable, &path)?;
-    let quota = LeaseQuota { name, path: path.trim_end_matches('/').to_owned(), leases_max };
-    let mut table = LeaseQuotas::load(cx.tx)?;
-    names::check(&quota.name, table.quotas.iter().any(|other| other.name == quota.name))?;
-    table.quotas.retain(|other| other.name != quota.name);
-    if let Some(other) = table.quotas.iter().find(|other| other.path == quota.path) {
+    let warns = requested.is_none() && !quota.counts_tokens() && quotas::is_namespace(cx, &path)?;
+    if let Some(other) = table.quotas.iter().find(|other| has_same_scope(other, &quota)) {
         return Err(Error::invalid(format!(
             "quota rule with similar properties exists under the name {:?}; update that one",
             other.name
@@ -88,14 +91,31 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     table.quotas.insert(at, quota);
     QuotaChanges::note(cx.kernel, cx.tx, &cx.request.path)?;
     table.store(cx.tx)?;
-    let warning = "this quota counts the leases of secrets engines; tokens are not counted";
-    let warnings = if covers_namespace { vec![warning.to_owned()] } else { Vec::new() };
+    let warning = "this quota counts the leases of secrets engines; tokens are not counted \
+                   unless 'count_tokens' is true";
+    let warnings = if warns { vec![warning.to_owned()] } else { Vec::new() };
     Ok(Response { warnings, ..Response::empty() })
+}
+
+fn has_same_scope(one: &LeaseCountQuota, other: &LeaseCountQuota) -> bool {
+    one.path == other.path && fold_name(&one.role) == fold_name(&other.role)
+}
+
+/// The quota of an auth method always counts tokens, and that of a secrets engine never does.
+fn counts_tokens(cx: &mut Context<'_>, requested: Option<bool>, path: &str) -> Result<bool, Error> {
+    let inside = cx.kernel.namespaces.at(cx.tx)?.split(path).1;
+    let fixed = (!inside.is_empty()).then(|| inside.starts_with(AUTH_PREFIX));
+    match fixed {
+        Some(fixed) if requested == Some(!fixed) => {
+            Err(Error::invalid(format!("'count_tokens' must be {fixed} for this path; omit it")))
+        }
+        _ => quotas::vault_feature(cx, fixed.or(requested), "count tokens"),
+    }
 }
 
 /// Succeeds even if it does not exist.
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let mut table = LeaseQuotas::load(cx.tx)?;
+    let mut table = LeaseCountQuotas::load(cx.tx)?;
     let deleted: Vec<_> = table.quotas.extract_if(.., |quota| quota.name == cx.name()).collect();
     names::check(cx.name(), !deleted.is_empty())?;
     if !deleted.is_empty() {
@@ -111,8 +131,10 @@ pub(crate) struct Body {
     max_leases: Option<Integer>,
     /// The namespace, mount or path that the quota covers. Empty covers everything.
     path: Option<String>,
-    /// Must be empty: tokens are not counted.
+    /// Limit only the tokens of this role or user of the auth mount in `path`.
     role: Option<String>,
-    /// Whether the quota covers child namespaces. A namespace's quota always does.
+    /// Whether a global or namespace quota counts service tokens as well as leases.
+    count_tokens: Option<Boolean>,
+    /// Whether a namespace's quota covers its child namespaces.
     inheritable: Option<Boolean>,
 }

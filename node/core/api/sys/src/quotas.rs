@@ -28,6 +28,8 @@ const GROUPINGS: [(&str, bool, bool); 4] = [
 ];
 /// Limits both `interval` and `block_interval`.
 const INTERVAL_MS_MAX: u64 = 30 * 24 * 3600 * 1000;
+/// The feature level at which quotas can count tokens and exclude child namespaces.
+const FEATURE_LEVEL: u32 = 6;
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = RateQuotas::load(cx.tx)?;
@@ -160,7 +162,7 @@ pub(crate) struct Body {
     path: Option<String>,
     /// Apply the quota only to logins with this role.
     role: Option<String>,
-    /// Whether the quota covers child namespaces. A namespace's quota always does.
+    /// Whether a namespace's quota covers its child namespaces.
     inheritable: Option<Boolean>,
     /// How clients are counted: `ip`, `none`, `entity_then_ip` or `entity_then_none`.
     group_by: Option<String>,
@@ -202,7 +204,8 @@ impl Body {
             )));
         }
         let mut quota = RateQuota::default();
-        quota.inheritable = inheritable(cx, self.inheritable, &path)?;
+        quota.excludes_children = excludes_children(cx, self.inheritable, &path)?;
+        quota.inheritable = is_namespace(cx, &path)? && !quota.excludes_children;
         (quota.name, quota.path, quota.role) = (name, path, role);
         (quota.rate, quota.interval_ms, quota.block_ms) = (rate, interval_ms, block_ms);
         (quota.by_entity, quota.fallback) = (by_entity, fallback);
@@ -233,22 +236,39 @@ impl Body {
     }
 }
 
-/// Global and namespace quotas always cover child namespaces. Others never do.
-pub(crate) fn inheritable(
+/// Validates `inheritable`, and returns whether the quota covers a namespace without its children.
+pub(crate) fn excludes_children(
     cx: &mut Context<'_>,
-    requested: Option<Boolean>,
+    inheritable: Option<Boolean>,
     path: &str,
 ) -> Result<bool, Error> {
-    match (requested, is_namespace(cx, path)?) {
-        (Some(Boolean(false)), true) => Err(Error::invalid(
-            "all global quotas must be inheritable, as must those of a namespace; omit \
-             'inheritable'",
-        )),
-        (Some(Boolean(true)), false) => {
+    match (inheritable.map(|Boolean(inherits)| inherits), is_namespace(cx, path)?) {
+        (Some(false), _) if path.is_empty() => {
+            Err(Error::invalid("all global quotas must be inheritable; omit 'inheritable'"))
+        }
+        (Some(true), false) => {
             Err(Error::invalid("only namespace quotas can be configured as inheritable"))
         }
-        (_, is_namespace) => Ok(is_namespace),
+        (inherits, true) if !path.is_empty() => {
+            vault_feature(cx, inherits.map(|inherits| !inherits), "exclude child namespaces")
+        }
+        _ => Ok(false),
     }
+}
+
+/// Whether a quota uses a feature that is the default in Vault, and that older nodes would ignore.
+pub(crate) fn vault_feature(
+    cx: &Context<'_>,
+    requested: Option<bool>,
+    action: &str,
+) -> Result<bool, Error> {
+    let is_available = cx.kernel.operator.feature_level() >= FEATURE_LEVEL;
+    if requested == Some(true) && !is_available {
+        return Err(Error::invalid(format!(
+            "a quota can {action} only after all nodes are upgraded to version 0.3.0"
+        )));
+    }
+    Ok(requested.unwrap_or(is_available && cx.kernel.emulates_vault()))
 }
 
 /// `path` has a trailing slash, or is empty for the root.

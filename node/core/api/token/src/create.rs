@@ -7,7 +7,7 @@ use conclave_kernel::identity::Identity;
 use conclave_kernel::mounts::BuiltIn;
 use conclave_kernel::policy_store::{DEFAULT_POLICY, ROOT_POLICY};
 use conclave_kernel::tokens::{self, Kind, NewToken, RoleRecord, TokenRecord, tighter};
-use conclave_kernel::{Error, Response, authorization, login};
+use conclave_kernel::{Error, Response, authorization, login, quotas};
 use conclave_mount::fields::{Boolean, DurationMs, Integer, Object, Pairs, StringList};
 use conclave_mount::{Hint, Login, Networks, check_policy_name, login_name};
 use schemars::JsonSchema;
@@ -41,9 +41,9 @@ fn create(
 ) -> Result<Response, Error> {
     let authorized = authorize(cx, orphan, role);
     let (new, identity) = deny_replay(cx, authorized)?;
-    let (kernel, now_ms) = (cx.kernel, cx.call.now_ms);
+    let kernel = cx.kernel;
     let new = new.with_mount_ttls(kernel.mounts.at(cx.tx)?.of_tokens(), &kernel.settings);
-    let created = kernel.create_token(cx.tx, new, now_ms)?;
+    let created = quotas::issue_token(kernel, cx.call, cx.tx, new, None)?;
     let mut warnings = created.warnings;
     warnings.extend(missing_policies(cx, &created.record)?);
     cx.call.token_response(&created.text, &created.record, identity.as_deref(), warnings)

@@ -34,7 +34,7 @@ mod token_index;
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
-pub use crate::deprecated::end;
+pub use crate::deprecated::{LeaseQuota, LeaseQuotas, end};
 pub(crate) use bulk::has_bulk_revocations;
 pub use bulk::{BulkRevocation, any_in, finish, finish_mount, revoke_mount, revoke_now, schedule};
 pub(crate) use connection::release_connection;
@@ -44,7 +44,7 @@ pub use origin::Origin;
 pub(crate) use outbox::{has_pending, namespaces as namespaces_with_pending};
 pub use outbox::{irrevocable, load as load_ended, tidy, tidy_namespace};
 pub(crate) use quota::follow_mount as quotas_follow_mount;
-pub use quota::{LeaseQuota, LeaseQuotas};
+pub use quota::{LeaseCountQuota, LeaseCountQuotas};
 pub(crate) use record::LeaseRecord;
 pub use record::OutgoingRecord;
 pub use renew::{renew, renew_for};

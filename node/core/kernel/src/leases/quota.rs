@@ -1,22 +1,31 @@
-//! Lease count quotas: global, per mount or per path.
+//! Lease count quotas: global, or per namespace, mount, path or login role.
 //!
 //! There is no separate counter, because each directory stores its row count. Near the limit, each
 //! new lease reads and rewrites the quota's *guard* row, so concurrent requests cannot exceed it.
+//! Before that, it rewrites one of [`SHARDS`] rows, so that few requests conflict.
+//!
+//! Tokens are stored without their path, so a quota keeps a set of those that it has admitted.
 
 use std::sync::PoisonError;
 use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Path, Transaction};
+use conclave_policy::fold::fold_name;
 use prost::Message;
 use ring::digest::{SHA256, digest};
 
-use crate::expiration::{is_below, lease_prefix};
+use super::token_index;
+use crate::expiration::{is_below, lease_prefix, token_sets};
 use crate::kernel::LeaseCount;
 use crate::{Error, ErrorCode, Kernel, errors, rows};
 
 /// An upper bound on concurrent requests. With more headroom, new leases do not conflict.
 const CONCURRENT_REQUESTS_MAX: u64 = 4096;
+
+/// The number of shard rows, which all quotas share. Of the requests that began before a quota became
+/// [`Room::Scarce`], at most one for each shard can commit afterwards.
+const SHARDS: u8 = 64;
 
 /// The cache of counts is cleared when it reaches this size.
 const COUNTS_MAX: usize = 4096;
@@ -31,21 +40,25 @@ const WIDE_COUNT_INTERVAL: Duration = Duration::from_secs(5);
 enum Room {
     /// Enough for all concurrent requests.
     Ample,
+    /// Enough for one request on each shard, and one on the guard.
+    Limited,
     Scarce,
     Full,
 }
 
 /// All lease count quotas. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct LeaseQuotas {
+#[non_exhaustive]
+pub struct LeaseCountQuotas {
     /// The quotas, sorted by name.
     #[prost(message, repeated, tag = "1")]
-    pub quotas: Vec<LeaseQuota>,
+    pub quotas: Vec<LeaseCountQuota>,
 }
 
 /// A lease count quota. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct LeaseQuota {
+#[non_exhaustive]
+pub struct LeaseCountQuota {
     /// Unique among lease count quotas.
     #[prost(string, tag = "1")]
     pub name: String,
@@ -55,9 +68,18 @@ pub struct LeaseQuota {
     /// The maximum number of leases.
     #[prost(uint64, tag = "3")]
     pub leases_max: u64,
+    /// The role or user whose tokens it limits, or empty.
+    #[prost(string, tag = "4")]
+    pub role: String,
+    /// Whether the quota of a namespace leaves out that namespace's descendants.
+    #[prost(bool, tag = "5")]
+    pub excludes_children: bool,
+    /// The random name of the set of tokens that it has admitted; empty if it counts no tokens.
+    #[prost(string, tag = "6")]
+    pub token_set: String,
 }
 
-impl LeaseQuotas {
+impl LeaseCountQuotas {
     /// Reads all quotas.
     pub fn load(tx: &mut Transaction) -> Result<Self, Error> {
         Ok(rows::read(tx, &rows::lease_quotas())?.unwrap_or_default())
@@ -73,15 +95,58 @@ impl LeaseQuotas {
         rows::write(tx, &rows::lease_quotas(), self)
     }
 
-    /// The most specific quota for `path`.
-    fn for_path(&self, path: &str) -> Option<&LeaseQuota> {
-        let for_path = self.quotas.iter().filter(|quota| is_below(path, &quota.path));
-        for_path.max_by_key(|quota| quota.path.len())
+    /// The most specific quota for a lease. `path` starts with `namespace`.
+    fn for_lease(&self, namespace: &str, path: &str) -> Option<&LeaseCountQuota> {
+        self.most_specific(|quota| quota.covers(namespace, path, ""))
+    }
+
+    /// The most specific of the quotas that count tokens. `path` starts with `namespace`.
+    pub(crate) fn for_token(
+        &self,
+        namespace: &str,
+        path: &str,
+        role: &str,
+    ) -> Option<&LeaseCountQuota> {
+        self.most_specific(|quota| quota.counts_tokens() && quota.covers(namespace, path, role))
+    }
+
+    pub(crate) fn have_roles_at(&self, path: &str) -> bool {
+        self.quotas.iter().any(|quota| !quota.role.is_empty() && is_below(path, &quota.path))
+    }
+
+    fn most_specific(
+        &self,
+        applies: impl Fn(&&LeaseCountQuota) -> bool,
+    ) -> Option<&LeaseCountQuota> {
+        self.quotas.iter().filter(applies).max_by_key(|it| (!it.role.is_empty(), it.path.len()))
     }
 }
 
-impl LeaseQuota {
-    /// The number of leases that count against this quota.
+impl LeaseCountQuota {
+    /// Whether service tokens count as leases.
+    pub fn counts_tokens(&self) -> bool {
+        !self.token_set.is_empty()
+    }
+
+    fn covers(&self, namespace: &str, path: &str, role: &str) -> bool {
+        is_below(path, &self.path)
+            && (!self.excludes_children || namespace.trim_end_matches('/') == self.path)
+            && (self.role.is_empty() || fold_name(&self.role) == fold_name(role))
+    }
+
+    /// Counts a new token until it expires or is revoked, or rejects it if the quota is full.
+    pub(crate) fn admit_token(
+        &self,
+        kernel: &Kernel,
+        tx: &mut Transaction,
+        token: &[u8; 32],
+    ) -> Result<(), Error> {
+        admit(kernel, tx, self)?;
+        token_index::enter(tx, token)?;
+        token_sets::insert(tx, &self.token_set, token)
+    }
+
+    /// The number of leases and tokens that count against this quota.
     pub fn count(
         &self,
         kernel: &Kernel,
@@ -89,7 +154,8 @@ impl LeaseQuota {
         exactly: bool,
     ) -> Result<u64, Error> {
         let mut count = 0;
-        for directory in self.directories(kernel, tx)? {
+        let tokens = self.counts_tokens().then(|| token_sets::directory(&self.token_set));
+        for directory in self.directories(kernel, tx)?.into_iter().chain(tokens) {
             count += tx.count(&directory, exactly).map_err(errors::from_barrier)?;
         }
         Ok(count)
@@ -99,7 +165,8 @@ impl LeaseQuota {
     /// entry since then would not change the result.
     fn room(&self, kernel: &Kernel, tx: &Transaction) -> Result<Room, Error> {
         let counts = || kernel.lease_counts.lock().unwrap_or_else(PoisonError::into_inner);
-        let (key, revision) = ((tx.view().epoch(), self.path.clone()), tx.view().revision());
+        let scope = format!("{} {} {}", self.token_set, self.excludes_children, self.path);
+        let (key, revision) = ((tx.view().epoch(), scope), tx.view().revision());
         let now = kernel.ports.clock.monotonic();
         if let Some(last) = counts().get(&key) {
             let room = self.room_beside(last.leases);
@@ -128,7 +195,8 @@ impl LeaseQuota {
     fn room_beside(&self, leases: u64) -> Room {
         match self.leases_max.saturating_sub(leases) {
             0 => Room::Full,
-            1..=CONCURRENT_REQUESTS_MAX => Room::Scarce,
+            left if left <= u64::from(SHARDS) + 1 => Room::Scarce,
+            1..=CONCURRENT_REQUESTS_MAX => Room::Limited,
             _ => Room::Ample,
         }
     }
@@ -146,21 +214,34 @@ impl LeaseQuota {
         let (namespace, rest) = table.split(&path);
         let id = namespace.map_or(Ok(NamespaceId::ROOT), |namespace| namespace.id())?;
         let mut found = vec![rows::lease(&lease_prefix(id, rest.trim_end_matches('/')))];
-        for below in table.below(&path).filter(|_| rest.is_empty()) {
+        for below in table.below(&path).filter(|_| rest.is_empty() && !self.excludes_children) {
             found.push(rows::lease(&lease_prefix(below.id()?, "")));
         }
         Ok(found)
     }
 }
 
-/// Rejects a lease that would exceed its quota. `path` starts at the root namespace.
-pub(super) fn check(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result<(), Error> {
-    let quotas = LeaseQuotas::load(tx)?;
-    let Some(quota) = quotas.for_path(path) else { return Ok(()) };
+/// Rejects a lease that would exceed its quota. `path` is relative to `namespace`.
+pub(super) fn check(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    namespace: &str,
+    path: &str,
+) -> Result<(), Error> {
+    let quotas = LeaseCountQuotas::load(tx)?;
+    let quota = quotas.for_lease(namespace, &[namespace, path].concat());
+    quota.map_or(Ok(()), |quota| admit(kernel, tx, quota))
+}
+
+fn admit(kernel: &Kernel, tx: &mut Transaction, quota: &LeaseCountQuota) -> Result<(), Error> {
     let guard = quota.guard();
     tx.revision_of(&guard).map_err(errors::from_barrier)?;
+    let [random] = kernel.ports.random::<1>();
+    let shard = rows::lease_quota_guard(&[random % SHARDS]);
+    tx.revision_of(&shard).map_err(errors::from_barrier)?;
     match quota.room(kernel, tx)? {
         Room::Ample => return Ok(()),
+        Room::Limited => return tx.put(&shard, Bytes::new()).map_err(errors::from_barrier),
         Room::Scarce => return tx.put(&guard, Bytes::new()).map_err(errors::from_barrier),
         Room::Full => {}
     }
@@ -181,7 +262,7 @@ pub(crate) fn follow_mount(
     from: &str,
     to: Option<&str>,
 ) -> Result<(), Error> {
-    let mut table = LeaseQuotas::load(tx)?;
+    let mut table = LeaseCountQuotas::load(tx)?;
     let from = from.trim_end_matches('/');
     if !table.quotas.iter().any(|quota| is_below(&quota.path, from)) {
         return Ok(());
@@ -203,18 +284,31 @@ mod tests {
 
     #[test]
     fn golden_layout() {
-        let quota = LeaseQuota { name: "a".into(), path: "b".into(), leases_max: 3 };
-        let table = LeaseQuotas { quotas: vec![quota] };
+        let quota = LeaseCountQuota {
+            name: "a".into(),
+            path: "b".into(),
+            leases_max: 3,
+            ..Default::default()
+        };
+        let table = LeaseCountQuotas { quotas: vec![quota] };
         assert_eq!(hex::encode(table.encode_to_vec()), "0a080a01611201621803");
         let hash = "ypeBEsobvcr6wjGzmiPcTaeG7_gUfE5yuYB3ha_uSLs";
         assert_eq!(table.quotas[0].guard().segments, ["lease-quota-guards", hash]);
+        let quota = LeaseCountQuota {
+            role: "r".into(),
+            excludes_children: true,
+            token_set: "s".into(),
+            ..Default::default()
+        };
+        assert_eq!(hex::encode(quota.encode_to_vec()), "2201722801320173");
     }
 
     #[test]
     fn the_most_specific_quota_applies() {
-        let quota = |path: &str| LeaseQuota { path: path.into(), ..LeaseQuota::default() };
-        let table = LeaseQuotas { quotas: ["", "db/creds/app", "db"].map(quota).to_vec() };
-        let for_path = |path: &str| table.for_path(path).map(|quota| quota.path.as_str());
+        let quota =
+            |path: &str| LeaseCountQuota { path: path.into(), ..LeaseCountQuota::default() };
+        let table = LeaseCountQuotas { quotas: ["", "db/creds/app", "db"].map(quota).to_vec() };
+        let for_path = |path: &str| table.for_lease("", path).map(|quota| quota.path.as_str());
         assert_eq!(for_path("db/creds/app"), Some("db/creds/app"));
         assert_eq!(for_path("db/creds/application"), Some("db"));
         assert_eq!(for_path("dbx/creds"), Some(""));

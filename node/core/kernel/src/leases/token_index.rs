@@ -32,7 +32,7 @@ pub(super) fn hold(tx: &mut Transaction, id: &LeaseId, owner: &[u8; 32]) -> Resu
 }
 
 /// Indexes a token and its ancestors. The ancestors of an indexed token are always indexed.
-fn enter(tx: &mut Transaction, owner: &[u8; 32]) -> Result<(), Error> {
+pub(super) fn enter(tx: &mut Transaction, owner: &[u8; 32]) -> Result<(), Error> {
     let mut below = *owner;
     while !has_leases(tx, &below)? {
         let Some(token) = tokens::load(tx, &below)? else { return Ok(()) };

@@ -23,10 +23,11 @@ pub fn resolve_entity(
     login: &Login,
     now_ms: u64,
 ) -> Result<Option<Identity>, Error> {
-    resolve_with_custom_metadata(kernel, tx, accessor, login, BTreeMap::new(), now_ms)
+    Ok(resolve_with_custom_metadata(kernel, tx, accessor, login, BTreeMap::new(), now_ms)?.0)
 }
 
-/// Like [`resolve_entity`]. An alias that it creates gets `custom_metadata`.
+/// Like [`resolve_entity`], and also returns whether the entity is new. An alias that it creates
+/// gets `custom_metadata`.
 pub(super) fn resolve_with_custom_metadata(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -34,12 +35,13 @@ pub(super) fn resolve_with_custom_metadata(
     login: &Login,
     custom_metadata: BTreeMap<String, String>,
     now_ms: u64,
-) -> Result<Option<Identity>, Error> {
+) -> Result<(Option<Identity>, bool), Error> {
     if login.alias.is_empty() {
-        return Ok(None);
+        return Ok((None, false));
     }
     validate::alias_name(&login.alias)?;
-    let (id, changed) = match ENTITY_ALIASES.named_or_free(tx, accessor, &login.alias)? {
+    let alias = ENTITY_ALIASES.named_or_free(tx, accessor, &login.alias)?;
+    let (id, changed) = match &alias {
         Some(alias) => {
             let known = entity(tx, &alias.owner_id)?;
             let known =
@@ -61,7 +63,7 @@ pub(super) fn resolve_with_custom_metadata(
     if changed {
         policy_store::invalidate_acls(tx)?;
     }
-    resolve_without_metadata(tx, &id)
+    Ok((resolve_without_metadata(tx, &id)?, alias.is_none()))
 }
 
 /// Updates an entity's external groups when one of its tokens is renewed.

@@ -56,10 +56,7 @@ impl Call<'_> {
         warnings: Vec<String>,
     ) -> Result<Response, Error> {
         let response = token_response(text, record, identity, warnings, self.now_ms)?;
-        self.audit.note(TokenOutcome::Granted {
-            display_name: record.display_name.clone(),
-            auth: response.auth.clone().unwrap_or_default(),
-        });
+        self.audit.note(TokenOutcome::granted(record, &response, false));
         Ok(response)
     }
 }

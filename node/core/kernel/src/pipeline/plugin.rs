@@ -85,10 +85,8 @@ pub(super) async fn attempt(
     let mut recorded = record(kernel, &call, mount, &path).await?;
     run.progress.begin();
     computed.set_acted();
-    let mut reply = backend
-        .handle(&call_to_plugin)
-        .await
-        .map_err(|error| RecordedCall::fail(recorded.take(), error))?;
+    let reply = backend.handle(&call_to_plugin).await;
+    let mut reply = reply.map_err(|error| RecordedCall::fail(recorded.take(), error))?;
     let lease = reply.response.lease.as_ref().map(|lease| Lease {
         path,
         private: lease.private.clone(),
@@ -100,7 +98,6 @@ pub(super) async fn attempt(
     let mut undelivered = Undelivered { kernel, mount, backend, lease, recorded };
     let mut head = reply.head.take().map(Box::new);
     let mut response = conclude(run, &call, &target, mount, reply, role, &mut undelivered).await?;
-    response.mount_type = mount.type_name().to_owned().into();
     if response.wrap_info.is_some() {
         response.lease_id.clear();
         head = None;
@@ -245,7 +242,8 @@ async fn conclude(
                 undelivered.recorded = None;
             }
             call.deferred.run();
-            return Ok(response.at(revision));
+            let mount_type = mount.type_name().to_owned().into();
+            return Ok(Response { mount_type, ..response.at(revision) });
         }
         if path_lock.is_none() {
             path_lock = Some(kernel.path_locks.lock(run.path).await?);

@@ -42,6 +42,9 @@ pub struct RateQuota {
     pub block_ms: u64,
     /// Stored and reported back to clients. It does not affect rate limiting.
     pub inheritable: bool,
+    /// Whether the quota of a namespace leaves out that namespace's descendants. It is separate from
+    /// `inheritable`, which earlier versions stored without enforcing it.
+    pub excludes_children: bool,
     /// Whether it counts by entity, falling back to the address for callers without one.
     pub by_entity: bool,
     /// How it counts the requests that it does not count by entity.
@@ -86,6 +89,7 @@ impl RateQuotas {
             } = record;
             let fallback = options.fallbacks.get(&name).copied().unwrap_or_default();
             RateQuota {
+                excludes_children: options.excluding_children.contains(&name),
                 name,
                 path,
                 role,
@@ -121,7 +125,9 @@ impl RateQuotas {
                 inheritable,
                 by_entity,
                 fallback,
+                excludes_children,
             } = quota;
+            options.excluding_children.extend(excludes_children.then(|| name.clone()));
             if fallback != Fallback::default() {
                 options.fallbacks.insert(name.clone(), fallback);
             }

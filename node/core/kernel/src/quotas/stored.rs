@@ -104,6 +104,9 @@ pub struct QuotaOptions {
     /// By quota name.
     #[prost(btree_map = "string, message", tag = "2")]
     pub fallbacks: BTreeMap<String, Fallback>,
+    /// The names of the quotas that leave out child namespaces.
+    #[prost(string, repeated, tag = "3")]
+    pub excluding_children: Vec<String>,
 }
 
 /// How a quota counts the requests that it does not count by entity. Tags are never reused.

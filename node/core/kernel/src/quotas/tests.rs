@@ -25,6 +25,7 @@ fn golden_layout() {
         role: "r".into(),
         block_ms: 2,
         inheritable: true,
+        excludes_children: true,
         fallback: Fallback { is_shared: true, rate: 0.0 },
         ..quota("p", 1.0)
     };
@@ -37,7 +38,7 @@ fn golden_layout() {
         absolute_exempt_paths: vec!["a".into()],
     };
     let (table, options) = quotas.clone().into_stored();
-    assert_eq!(hex::encode(options.encode_to_vec()), "0a016112070a016e12020801");
+    assert_eq!(hex::encode(options.encode_to_vec()), "0a016112070a016e120208011a016e");
     assert_eq!(RateQuotas::from_stored(table.clone(), options), quotas);
     assert_eq!(
         hex::encode(table.encode_to_vec()),

@@ -155,6 +155,7 @@ impl Entry {
             path: path.to_owned(),
             operation: request.operation.name(),
             mount: match target {
+                None if path.starts_with("sys/") => Mounted::System(BuiltIn::at(path)),
                 None => Mounted::Nowhere,
                 Some(Target::Mount { mount, .. }) => Mounted::Mount(mount.clone()),
                 Some(Target::System { .. }) => Mounted::System(BuiltIn::at(path)),
@@ -185,7 +186,7 @@ impl Entry {
             accessor: caller.map_or("", |caller| &caller.accessor),
             hash: self.token_hash,
         };
-        let auth = caller.map(|caller| self.auth(caller, token));
+        let auth = caller.map(|caller| self.auth(caller, token)).or_else(|| self.anonymous());
         let entity_id = auth.as_ref().map(|auth| auth.entity_id).filter(|id| !id.is_empty());
         Record {
             time_ms,
@@ -212,6 +213,15 @@ impl Entry {
             forwarded_from: &request.forwarded_from,
             told: Some(&self.field_cache),
         }
+    }
+
+    /// The `auth` of a request that was allowed without a token.
+    fn anonymous(&self) -> Option<AuthPart<'_>> {
+        self.decision.as_ref().filter(|decision| decision.allowed).map(|_| AuthPart {
+            token_type: "default",
+            policy_results: Some(PolicyResults { allowed: true, granting_policies: &[] }),
+            ..AuthPart::default()
+        })
     }
 
     fn auth<'r>(&'r self, caller: &'r TokenRecord, token: TokenPart<'r>) -> AuthPart<'r> {

@@ -5,11 +5,13 @@ use conclave_audit::{AuthPart, Blocked, Record};
 
 use super::Logged;
 use super::entry::{AuditedResponse, Granted};
+use crate::Response;
+use crate::tokens::TokenRecord;
 
 /// The outcome of a request for a token.
 pub(crate) enum TokenOutcome {
     /// A token was created or renewed. `auth` is kept because wrapping removes it from the response.
-    Granted { display_name: String, auth: Bytes },
+    Granted { display_name: String, auth: Bytes, issued_ms: u64, is_new_entity: bool },
     /// The credentials are wrong.
     Invalid,
     /// The user is locked out. The client gets the error for wrong credentials.
@@ -17,6 +19,12 @@ pub(crate) enum TokenOutcome {
 }
 
 impl TokenOutcome {
+    pub(crate) fn granted(token: &TokenRecord, response: &Response, is_new_entity: bool) -> Self {
+        let (display_name, auth) =
+            (token.display_name.clone(), response.auth.clone().unwrap_or_default());
+        Self::Granted { display_name, auth, issued_ms: token.created_ms, is_new_entity }
+    }
+
     /// Logs the response with the `auth` and `error` that Vault's record has.
     pub(super) async fn log(
         &self,
@@ -28,11 +36,19 @@ impl TokenOutcome {
         let (mut record, mut part) = (Record { told: Some(&cache), ..record }, response.part());
         let granted;
         match self {
-            Self::Granted { display_name, auth } if record.error.is_empty() => {
+            Self::Granted { display_name, auth, issued_ms, is_new_entity }
+                if record.error.is_empty() =>
+            {
                 granted = Granted::read(auth);
-                part.auth = part.auth.map(|auth| AuthPart { display_name, ..auth });
+                let complete = |auth| AuthPart {
+                    display_name,
+                    token_issue_time_ms: *issued_ms,
+                    entity_created: *is_new_entity,
+                    ..auth
+                };
+                part.auth = part.auth.map(complete);
                 if !logged.entry.is_authenticated() {
-                    record.auth = part.auth.or(Some(AuthPart { display_name, ..granted.part() }));
+                    record.auth = part.auth.or(Some(complete(granted.part())));
                 }
             }
             Self::Invalid if !record.error.is_empty() => record.error = "invalid credentials",

@@ -154,11 +154,13 @@ impl<'a> AuditContext<'a> {
             return Ok(());
         }
         let mut entry = Entry::permitted(self.request, location, target, permit);
-        // A public system route can use a token that authorization did not check.
-        if permit.caller.is_none() && matches!(target, Target::System { .. }) {
+        // A public route can get a token that authorization did not check. A login is not
+        // attributed to it.
+        if permit.caller.is_none() {
+            let is_login = matches!(target, Target::Mount { mount, .. } if mount.is_auth());
             // A separate transaction, so that this lookup is not a condition of the commit.
             let caller = self.caller(&mut self.kernel.barrier.transaction(tx.view().clone()));
-            entry = entry.by(caller, Some(true));
+            entry = entry.by(caller.filter(|_| !is_login), Some(true));
         }
         let entry = entry.complete(self);
         if self.writes(target, permit) {

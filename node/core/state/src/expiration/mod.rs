@@ -5,6 +5,8 @@
 pub mod index;
 mod lease_id;
 mod queue;
+#[doc(hidden)]
+pub mod token_sets;
 
 pub use lease_id::{LeaseId, is_below, lease_prefix};
 #[doc(hidden)]

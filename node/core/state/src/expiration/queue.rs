@@ -3,6 +3,7 @@
 use conclave_barrier::Transaction;
 use prost::Message;
 
+use super::token_sets;
 use crate::{Error, rows};
 
 /// The index record of a token that has leases, or whose descendant has. Tags are never reused.
@@ -41,11 +42,12 @@ pub fn enqueue(tx: &mut Transaction, name: &str, record: &RevocationRecord) -> R
     rows::write(tx, &rows::lease_ending(name), record)
 }
 
-/// Queues the revocation of the leases of a token and its descendants.
+/// Queues the revocation of the leases of a token and its descendants, and frees its quota slot.
 pub fn revoke_leases_of(tx: &mut Transaction, token: &[u8; 32]) -> Result<(), Error> {
     if !has_leases(tx, token)? {
         return Ok(());
     }
+    token_sets::remove(tx, token)?;
     let revocation = RevocationRecord { token: token.to_vec(), ..RevocationRecord::default() };
     enqueue(tx, &rows::encode(token), &revocation)
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::expiration::is_below;
-use conclave_kernel::leases::{LeaseQuota, LeaseQuotas};
+use conclave_kernel::leases::{LeaseCountQuota, LeaseCountQuotas};
 use conclave_kernel::quotas::{
     Fallback, QUOTAS_MAX, QuotaChanges, QuotaOptions, QuotaRecord, QuotaTable, RateQuota,
     RateQuotas,
@@ -27,17 +27,19 @@ pub(crate) struct SavedQuotas {
     #[prost(btree_map = "string, message", tag = "2")]
     fallbacks: BTreeMap<String, Fallback>,
     #[prost(message, repeated, tag = "3")]
-    leases: Vec<LeaseQuota>,
+    leases: Vec<LeaseCountQuota>,
     /// The revision that the mount's or namespace's deletion saw; 0 below [`GUARDS_LEVEL`].
     #[prost(uint64, tag = "4")]
     revision: u64,
+    #[prost(string, repeated, tag = "5")]
+    excluding_children: Vec<String>,
 }
 
 impl SavedQuotas {
     /// The quotas below `path`, which starts at the root namespace and ends in a slash.
     pub(super) fn below(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result<Self, Error> {
         let bare = path.trim_end_matches('/');
-        let (mut rates, mut leases) = (RateQuotas::load(tx)?, LeaseQuotas::load(tx)?.quotas);
+        let (mut rates, mut leases) = (RateQuotas::load(tx)?, LeaseCountQuotas::load(tx)?.quotas);
         rates.quotas.retain(|quota| quota.path.starts_with(path));
         leases.retain(|quota| is_below(&quota.path, bare));
         let paths = rates.quotas.iter_mut().map(|quota| &mut quota.path);
@@ -49,11 +51,12 @@ impl SavedQuotas {
         Ok(Self { revision, ..Self::new(rates.quotas, leases) })
     }
 
-    pub(crate) fn new(rates: Vec<RateQuota>, leases: Vec<LeaseQuota>) -> Self {
+    pub(crate) fn new(rates: Vec<RateQuota>, leases: Vec<LeaseCountQuota>) -> Self {
         let mut all = RateQuotas::default();
         all.quotas = rates;
         let (table, options) = all.into_stored();
-        Self { rates: table.quotas, fallbacks: options.fallbacks, leases, revision: 0 }
+        let QuotaOptions { fallbacks, excluding_children, .. } = options;
+        Self { rates: table.quotas, fallbacks, leases, revision: 0, excluding_children }
     }
 
     /// Completes a request that deletes a quota. If there was none, a mount in the trash may have it.
@@ -86,6 +89,7 @@ impl SavedQuotas {
         }
         let (mut table, mut options) = (QuotaTable::default(), QuotaOptions::default());
         (table.quotas, options.fallbacks) = (self.rates, self.fallbacks);
+        options.excluding_children = self.excluding_children;
         let mut saved = (RateQuotas::from_stored(table, options).quotas, self.leases);
         for path in saved
             .0
@@ -95,7 +99,7 @@ impl SavedQuotas {
         {
             path.insert_str(0, prefix);
         }
-        let (mut rates, mut leases) = (RateQuotas::load(tx)?, LeaseQuotas::load(tx)?);
+        let (mut rates, mut leases) = (RateQuotas::load(tx)?, LeaseCountQuotas::load(tx)?);
         let mut warnings =
             merge(&mut rates.quotas, saved.0, Limit::of_rate, changes, self.revision);
         warnings.extend(merge(
@@ -154,8 +158,10 @@ impl Limit<'_> {
         Limit { route: QuotaChanges::RATE, name, path, role, amount }
     }
 
-    fn of_leases(LeaseQuota { name, path, leases_max }: &LeaseQuota) -> Limit<'_> {
-        Limit { route: QuotaChanges::LEASE_COUNT, name, path, role: "", amount: *leases_max as f64 }
+    fn of_leases(
+        LeaseCountQuota { name, path, role, leases_max, .. }: &LeaseCountQuota,
+    ) -> Limit<'_> {
+        Limit { route: QuotaChanges::LEASE_COUNT, name, path, role, amount: *leases_max as f64 }
     }
 }
 
@@ -209,9 +215,10 @@ mod tests {
         let saved = SavedQuotas {
             rates: vec![QuotaRecord::default()],
             fallbacks: [("a".into(), Fallback::default())].into(),
-            leases: vec![LeaseQuota::default()],
+            leases: vec![LeaseCountQuota::default()],
             revision: 4,
+            excluding_children: vec!["a".into()],
         };
-        assert_eq!(hex::encode(saved.encode_to_vec()), "0a0012030a01611a002004");
+        assert_eq!(hex::encode(saved.encode_to_vec()), "0a0012030a01611a0020042a0161");
     }
 }

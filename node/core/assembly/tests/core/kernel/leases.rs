@@ -7,6 +7,7 @@ mod hvac;
 mod limits;
 mod logins;
 mod namespaces;
+mod token_quotas;
 
 use std::sync::atomic::Ordering;
 

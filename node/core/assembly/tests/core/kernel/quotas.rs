@@ -161,3 +161,21 @@ fn absolute_exempt_paths_are_read_back_and_not_counted() {
     assert_eq!(bench.read("sys/quotas/config").unwrap()[field], json!(["secret/data/free"]));
     assert_eq!(["secret/data/free", "secret/data/a"].map(is_counted), [false, true]);
 }
+
+#[test]
+fn children_of_a_namespace_get_the_nearest_inheritable_quota() {
+    let bench = Bench::new();
+    for path in ["sys/namespaces/team", "team/sys/namespaces/kid"] {
+        bench.write(path, &json!({})).unwrap();
+    }
+    bench.write("sys/quotas/rate-limit/all", &json!({"rate": 9})).unwrap();
+    let limit = |path| bench.core.within_quota(path, None, &|| None, &|| true).unwrap().limit;
+    for (emulates, inheritable, of_child) in
+        [(false, None, 2), (false, Some(false), 9), (true, None, 9), (true, Some(true), 2)]
+    {
+        bench.node.emulate_vault.store(emulates, std::sync::atomic::Ordering::Relaxed);
+        let quota = json!({"path": "team/", "rate": 2, "inheritable": inheritable});
+        bench.write("sys/quotas/rate-limit/team", &quota).unwrap();
+        assert_eq!(["team/sys/mounts", "team/kid/sys/mounts"].map(limit), [2, of_child]);
+    }
+}

@@ -90,7 +90,12 @@ fn a_quota_of_a_namespace_is_inheritable() {
         };
         write("team/", true).unwrap();
         assert_eq!(bench.read(&quota).unwrap()[field], true);
+        bench.set_feature_level(5);
         assert_invalid(write("team", false));
+        bench.set_feature_level(6);
+        write("team", false).unwrap();
+        assert_eq!(bench.read(&quota).unwrap()[field], false);
+        assert_invalid(write("", false));
         assert_invalid(write("team/sys", true));
     }
 }

@@ -64,7 +64,7 @@ fn a_quota_bounds_the_leases_below_its_path() {
     assert_eq!(
         bench.read(&format!("{quota}/some")).unwrap(),
         json!({"counter": 3, "inheritable": false, "max_leases": 3, "name": "some",
-               "path": "secret/keys/60", "role": "", "type": "lease-count"})
+               "path": "secret/keys/60", "role": "", "type": "lease-count", "count_tokens": false})
     );
     let names = bench.list(quota).unwrap();
     assert_eq!(names, json!({"keys": ["all", "some"]}));
@@ -85,6 +85,8 @@ fn a_quota_bounds_the_leases_below_its_path() {
         json!({"max_leases": 1, "path": "nowhere"}),
         json!({"max_leases": 1, "path": "sys/mou*"}),
         json!({"max_leases": 1, "role": "app"}),
+        json!({"max_leases": 1, "path": "auth/token", "count_tokens": false}),
+        json!({"max_leases": 1, "path": "sys", "count_tokens": true}),
     ] {
         assert_eq!(code(set("bad", body.clone())), ErrorCode::InvalidRequest, "{body}");
     }
@@ -116,6 +118,12 @@ fn a_quota_covers_a_namespace_or_a_path_in_it() {
     bench.get("secret/keys/60").unwrap();
     let shown = bench.read(&format!("{quota}/team")).unwrap();
     assert_eq!((&shown["path"], &shown["counter"]), (&json!("team/"), &json!(3)));
+
+    let alone = json!({"max_leases": 2, "path": "team/", "inheritable": false});
+    bench.write(&format!("{quota}/team"), &alone).unwrap();
+    bench.get("team/below/kv/keys/60").unwrap();
+    assert_eq!(code(bench.get("team/kv/fixed/60")), ErrorCode::Busy);
+    assert_eq!(bench.read(&format!("{quota}/team")).unwrap()["counter"], 2);
 }
 
 /// Both requests see room for one more lease.
@@ -139,10 +147,7 @@ fn a_quota_warns_that_it_does_not_count_tokens() {
     let set = |path: &str| {
         bench.post("sys/quotas/lease-count/q", &json!({"max_leases": 1, "path": path}))
     };
-    for path in ["auth/token", "auth/token/create", "team/auth/token/"] {
-        assert!(set(path).unwrap_err().message.contains("do not count tokens"), "{path}");
-    }
-    for (path, warnings) in [("", 1), ("team", 1), ("secret", 0)] {
+    for (path, warnings) in [("", 1), ("team", 1), ("secret", 0), ("team/auth/token", 0)] {
         assert_eq!(set(path).unwrap().warnings.len(), warnings, "{path}");
     }
 }

@@ -280,8 +280,16 @@ impl Section {
     /// A duration: a number of seconds, or a string like `90s`, `1.5h` or `1h30m`. Zero selects the
     /// default.
     pub(crate) fn duration(&mut self, key: &str) -> Result<Option<Duration>, ConfigError> {
-        let Some(value) = self.take(key)? else { return Ok(None) };
-        let duration = match &value {
+        self.take(key)?.map_or(Ok(None), |value| self.to_duration(key, &value))
+    }
+
+    /// Like [`Self::duration`], for a value that was already taken.
+    pub(crate) fn to_duration(
+        &self,
+        key: &str,
+        value: &Value,
+    ) -> Result<Option<Duration>, ConfigError> {
+        let duration = match value {
             Value::Number(number) => {
                 number.as_i64().and_then(|seconds| seconds.try_into().ok()).map(Duration::from_secs)
             }

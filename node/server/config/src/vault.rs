@@ -149,8 +149,8 @@ pub(crate) const RETRY_JOIN: &[Ignored] = &[
 ];
 
 pub(crate) const TELEMETRY: &[Ignored] = &[
-    ("add_lease_metrics_namespace_labels", FIXED_METRICS),
-    ("add_mount_point_rollback_metrics", FIXED_METRICS),
+    ("add_lease_metrics_namespace_labels", NOT_EXPORTED),
+    ("add_mount_point_rollback_metrics", NOT_EXPORTED),
     ("circonus_api_app", NOT_PUSHED),
     ("circonus_api_token", NOT_PUSHED),
     ("circonus_api_url", NOT_PUSHED),
@@ -167,13 +167,8 @@ pub(crate) const TELEMETRY: &[Ignored] = &[
     ("disable_hostname", None),
     ("dogstatsd_addr", NOT_PUSHED),
     ("dogstatsd_tags", NOT_PUSHED),
-    ("enable_hostname_label", FIXED_METRICS),
-    ("filter_default", FIXED_METRICS),
-    ("lease_metrics_epsilon", None),
-    ("maximum_gauge_cardinality", None),
-    ("metrics_prefix", FIXED_METRICS),
-    ("num_lease_metrics_buckets", None),
-    ("prefix_filter", FIXED_METRICS),
+    ("lease_metrics_epsilon", NOT_EXPORTED),
+    ("num_lease_metrics_buckets", NOT_EXPORTED),
     ("prometheus_retention_time", None),
     ("stackdriver_debug_logs", NOT_PUSHED),
     ("stackdriver_location", NOT_PUSHED),
@@ -181,12 +176,10 @@ pub(crate) const TELEMETRY: &[Ignored] = &[
     ("stackdriver_project_id", NOT_PUSHED),
     ("statsd_address", NOT_PUSHED),
     ("statsite_address", NOT_PUSHED),
-    ("usage_gauge_period", None),
 ];
 
 const EVERY_NODE_READS: Option<&str> = Some("every node serves reads, and they are linearizable");
-const FIXED_METRICS: Option<&str> =
-    Some("the set of metrics, their names and their labels are fixed");
+const NOT_EXPORTED: Option<&str> = Some("the metrics that it configures are not exported");
 const NO_ACME: Option<&str> = Some("ACME is not supported; set `tls_cert_file` and `tls_key_file`");
 const AUTOPILOT: Option<&str> = Some("autopilot runs every second, without upgrade migration");
 const NO_CLUSTERING_SWITCH: Option<&str> =

@@ -4,7 +4,7 @@
 //! of the [`PendingBodies`].
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,10 +45,23 @@ pub(crate) struct Permit {
 /// The bytes of the memory budget that one body holds.
 type BodyShare = Option<OwnedSemaphorePermit>;
 
+/// The request slots of every gateway in this process, with their number.
+static SLOTS: Mutex<Vec<(Weak<Semaphore>, usize)>> = Mutex::new(Vec::new());
+
+/// The number of admitted requests on all listeners.
+pub(crate) fn requests_in_flight() -> usize {
+    let all = SLOTS.lock().unwrap_or_else(PoisonError::into_inner);
+    all.iter().filter_map(|(slots, max)| Some(max - slots.upgrade()?.available_permits())).sum()
+}
+
 impl Admission {
     pub(crate) fn new(config: &GatewayConfig, limits: &Limits, ports: Ports) -> Self {
+        let requests = Arc::new(Semaphore::new(limits.requests_in_flight_max));
+        let mut all = SLOTS.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|(slots, _)| slots.strong_count() > 0);
+        all.push((Arc::downgrade(&requests), limits.requests_in_flight_max));
         Self {
-            requests: Arc::new(Semaphore::new(limits.requests_in_flight_max)),
+            requests,
             pending_bodies: PendingBodies::new(limits.requests_in_flight_max),
             large_bodies: PendingBodies::new(limits.requests_in_flight_max),
             body_bytes: Arc::new(Semaphore::new(limits.body_bytes_in_flight_max)),

@@ -42,15 +42,16 @@ impl Telemetry {
 
 impl Handles {
     fn of(Labels { protocol, method, route, status }: Labels) -> Self {
+        let login = (route == LOGIN).then_some(("login", "true"));
+        let route = if login.is_some() { "auth" } else { route };
+        let mut timed = vec![("door", protocol), ("method", method), ("route", route)];
+        timed.extend(login);
         Self {
             requests: counter!(
                 "conclave_http_requests_total",
                 "door" => protocol, "method" => method, "route" => route, "status" => status.to_string()
             ),
-            seconds: histogram!(
-                "conclave_http_request_seconds",
-                "door" => protocol, "method" => method, "route" => route
-            ),
+            seconds: histogram!("conclave_http_request_seconds", &timed),
         }
     }
 
@@ -63,7 +64,7 @@ impl Handles {
 /// The `route` label of a canonical path without `/v1/`.
 pub(crate) fn route_template(path: &str) -> &'static str {
     if !path.starts_with("sys/") {
-        return if path.starts_with("auth/") { "auth" } else { "secret" };
+        return if path.starts_with("auth/") { auth_template(path) } else { "secret" };
     }
     SYS_ROUTES
         .iter()
@@ -74,6 +75,14 @@ pub(crate) fn route_template(path: &str) -> &'static str {
         .copied()
         .unwrap_or("sys/other")
 }
+
+fn auth_template(path: &str) -> &'static str {
+    let is_login = path.split('/').skip(2).any(|part| matches!(part, "login" | "callback"));
+    if is_login { LOGIN } else { "auth" }
+}
+
+/// Exported as the route `auth`. Its latency also has the label `login`.
+const LOGIN: &str = "login";
 
 /// The first match wins.
 const SYS_ROUTES: [&str; 24] = [
@@ -113,7 +122,8 @@ mod tests {
         assert_eq!(route_template("sys/mounts/canary"), "sys/mounts/*");
         assert_eq!(route_template("sys/mountscanary"), "sys/other");
         assert_eq!(route_template("sys/canary"), "sys/other");
-        assert_eq!(route_template("auth/canary/login"), "auth");
+        assert_eq!(route_template("auth/canary/login"), LOGIN);
+        assert_eq!(route_template("auth/canary/role"), "auth");
         assert_eq!(route_template("canary/data/x"), "secret");
     }
 }

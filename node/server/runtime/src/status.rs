@@ -115,7 +115,15 @@ impl StatusReporter {
         let mut known = self.leadership.lock().expect("no code panics while it holds this");
         let before = known.filter(|(term, _)| *term == raft.term);
         let clock = &self.base.ports.clock;
-        *known = raft.is_leader.then(|| before.unwrap_or((raft.term, clock.wall_ms())));
+        let current = raft.is_leader.then(|| before.unwrap_or((raft.term, clock.wall_ms())));
+        if current != *known {
+            if let Some((_, since_ms)) = *known {
+                let seconds = clock.wall_ms().saturating_sub(since_ms) as f64 / 1000.0;
+                metrics::histogram!("conclave_raft_leadership_seconds").record(seconds);
+            }
+            metrics::counter!("conclave_raft_elections_won_total").increment(raft.is_leader.into());
+        }
+        *known = current;
         known.map(|(_, since_ms)| since_ms)
     }
 

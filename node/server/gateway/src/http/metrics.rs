@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use conclave_core::format_time;
+use conclave_metrics::parse_line;
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Method, Request, StatusCode};
 use serde::Serialize;
 
 use super::{HttpApi, HttpResult, json_response, require_method};
+use crate::admission::requests_in_flight;
 use crate::error::ApiError;
 use crate::gateway::Peer;
 use crate::head;
@@ -25,6 +27,7 @@ impl HttpApi {
             "prometheus" => true,
             _ => return Err(ApiError::invalid("'format' must be prometheus or omitted")),
         };
+        metrics::gauge!("conclave_http_requests_in_flight").set(requests_in_flight() as f64);
         let text: String = if self.unauthenticated_metrics {
             self.dispatcher.service.metrics()
         } else {
@@ -94,22 +97,28 @@ impl<'a> Summary<'a> {
         let now = format_time(now_ms);
         let now = now.get(..19).unwrap_or_default().replace('T', " ");
         let mut summary = Self { timestamp: format!("{now} +0000 UTC"), ..Self::default() };
-        let (mut kind, mut sum) = ("", 0.0);
+        let (mut kind, mut sum, mut dotted) = ("", 0.0, "");
         for line in text.lines() {
+            if let Some((_, help)) = line.strip_prefix("# HELP ").and_then(|t| t.split_once(' ')) {
+                dotted = help;
+            }
+            // The help text of one of Vault's series is the name that it has in this format.
+            let shown =
+                |name: &'a str| if dotted.replace(['.', '-'], "_") == name { dotted } else { name };
             if let Some((_, declared)) =
                 line.strip_prefix("# TYPE ").and_then(|t| t.split_once(' '))
             {
-                kind = declared;
+                (kind, sum) = (declared, 0.0);
             }
-            let Some((name, labels, value)) = parse(line) else { continue };
+            let Some((name, labels, value)) = parse_line(line) else { continue };
             match kind {
-                "gauge" => summary.gauges.push(Gauge { name, value, labels }),
-                "counter" => summary.counters.push(Sample::new(name, value, value, labels)),
+                "gauge" => summary.gauges.push(Gauge { name: shown(name), value, labels }),
+                "counter" => summary.counters.push(Sample::new(shown(name), value, value, labels)),
                 // A histogram lists its buckets, then its sum, then its count.
                 _ if name.ends_with("_sum") => sum = value,
                 _ => {
                     if let Some(name) = name.strip_suffix("_count") {
-                        summary.samples.push(Sample::new(name, value, sum, labels));
+                        summary.samples.push(Sample::new(shown(name), value, sum, labels));
                     }
                 }
             }
@@ -122,19 +131,6 @@ impl<'a> Sample<'a> {
     fn new(name: &'a str, count: f64, sum: f64, labels: Labels<'a>) -> Self {
         Self { name, count, sum, mean: sum / count.max(1.0), labels }
     }
-}
-
-/// Parses `name{label="value",…} 1`.
-fn parse(line: &str) -> Option<(&str, Labels<'_>, f64)> {
-    let (series, value) = line.rsplit_once(' ').filter(|_| !line.starts_with('#'))?;
-    let (name, mut rest) = series.split_once('{').unwrap_or((series, ""));
-    let mut labels = Labels::new();
-    while let Some((label, after)) = rest.split_once("=\"") {
-        let (value, after) = after.split_once('"')?;
-        labels.insert(label, value);
-        rest = after.trim_start_matches(',');
-    }
-    Some((name, labels, value.parse().ok()?))
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Background work that reacts to Raft, the disk and the keyring, and maintains the core.
 
 mod halt;
-mod hygiene;
 mod leases;
+mod scans;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -83,7 +83,7 @@ impl Housekeeper {
             })
         });
         leases::spawn(&self.base);
-        hygiene::spawn(&self.base);
+        scans::spawn(&self.base, self.metrics.clone());
     }
 
     async fn run_round(self: &Arc<Self>, maintenance: &mut FailureStreak) {

@@ -1,4 +1,5 @@
-//! Serves `sys/monitor`, `sys/loggers`, `sys/host-info` and the sanitized configuration.
+//! Serves `sys/metrics`, `sys/monitor`, `sys/loggers`, `sys/host-info` and the sanitized
+//! configuration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use super::Node;
 use crate::base::Base;
 use crate::logging::{LogControl, LogFormat, LogLevel};
+use crate::metrics::NodeState;
 
 impl Diagnostics for Node {
     fn log_levels(&self) -> Result<BTreeMap<&'static str, &'static str>, Error> {
@@ -45,6 +47,16 @@ impl Diagnostics for Node {
 }
 
 impl Node {
+    pub(super) fn scrape_metrics(&self) -> String {
+        let (status, mut node) = (self.status.report(), NodeState::default());
+        node.is_unsealed = (!self.base.is_tiebreaker()).then_some(!status.sealed);
+        node.is_active = !status.sealed && !status.leads_since.is_empty();
+        (node.cluster, node.name) = (status.cluster_name, status.node_name);
+        (node.now, node.samples) =
+            (self.base.ports.clock.monotonic(), self.autopilot.member_gauges());
+        self.metrics.scrape(&self.base.config.telemetry, &node)
+    }
+
     /// Streams the log until the client disconnects or loses access, or this node is sealed.
     pub(super) async fn monitor_log(
         &self,

@@ -1,4 +1,4 @@
-//! Publishes the hygiene metrics on the leader.
+//! Publishes the hygiene and usage metrics, for which the leader scans the state.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use conclave_core::{Core, HygieneGauges};
 use conclave_ports::Clock;
-use futures::future::select;
+use futures::future::{join, select};
 
 use crate::base::Base;
+use crate::metrics::{Metrics, Sample, Telemetry};
 use crate::phase::Phase;
 
 /// Runs until the node is dropped.
-pub(super) fn spawn(base: &Arc<Base>) {
+pub(super) fn spawn(base: &Arc<Base>, metrics: Metrics) {
+    let settings = base.config.telemetry.clone();
     let (weak, clock) = (Arc::downgrade(base), base.ports.clock.clone());
     let task = async move {
         while weak.strong_count() > 0 {
@@ -22,18 +24,43 @@ pub(super) fn spawn(base: &Arc<Base>) {
                     clock.sleep(CHECK_INTERVAL).await;
                 }
             };
-            select(pin!(deposed), Box::pin(publish(&weak, &*clock))).await;
+            let usage = publish_usage(&weak, &*clock, &settings, &metrics);
+            select(pin!(deposed), Box::pin(join(publish_hygiene(&weak, &*clock), usage))).await;
+            metrics.set_usage(Vec::new());
             clock.sleep(CHECK_INTERVAL).await;
         }
     };
-    base.ports.spawn.spawn("hygiene", Box::pin(task));
+    base.ports.spawn.spawn("scans", Box::pin(task));
 }
 
-async fn publish(base: &Weak<Base>, clock: &dyn Clock) {
+async fn publish_usage(
+    base: &Weak<Base>,
+    clock: &dyn Clock,
+    settings: &Telemetry,
+    metrics: &Metrics,
+) {
+    let Some(period) = settings.usage_period else { return };
+    let mut delay = CHECK_INTERVAL;
+    loop {
+        clock.sleep(delay).await;
+        let (Some(core), start) = (leading_core(base), clock.monotonic()) else { continue };
+        match core.count_usage(settings.series_max).await {
+            Ok(usage) => {
+                let sample =
+                    |(name, labels, count): (_, _, u64)| Sample::new(name, labels, count as f64);
+                metrics.set_usage(usage.into_series().map(sample).collect());
+            }
+            Err(error) => tracing::warn!(%error, "the usage metrics were not updated"),
+        }
+        delay = period.max(clock.monotonic().saturating_sub(start) * REST_FACTOR);
+    }
+}
+
+async fn publish_hygiene(base: &Weak<Base>, clock: &dyn Clock) {
     let (mut gauges, mut delay) = (HygieneGauges::default(), FIRST_DELAY);
     loop {
         clock.sleep(delay).await;
-        let (Some(core), start) = (leading_core(base), clock.monotonic()) else { return };
+        let (Some(core), start) = (leading_core(base), clock.monotonic()) else { continue };
         if let Err(error) = core.refresh_hygiene(&mut gauges).await {
             tracing::warn!(%error, "the hygiene metrics were not updated");
         }

@@ -1,0 +1,153 @@
+//! Vault's series, and how each follows from ours.
+
+use super::page::Page;
+use crate::sample::Labels;
+use Scope::{Active, Cluster, Node, Peer};
+use Source::{Calls, Computed, Counter, Counters, Durations, Gauges, Latency, Statuses};
+
+/// Which nodes export a series, and which labels they add.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Every node, without labels.
+    Node,
+    /// Only the active node, without labels.
+    Active,
+    /// Every node, with `cluster`.
+    Cluster,
+    /// Every node, with `cluster` and `peer_id`.
+    Peer,
+}
+
+/// The type and the values of a series.
+#[derive(Clone, Copy)]
+pub(super) enum Source {
+    /// A copy of this gauge, with its labels.
+    Gauges(&'static str),
+    /// A gauge, unless its value is unknown.
+    Computed(fn(&Page<'_>) -> Option<f64>),
+    /// A copy of this counter, with its labels.
+    Counters(&'static str),
+    /// A counter that exists from the start, so that `increase()` sees its first event.
+    Counter(fn(&Page<'_>) -> f64),
+    /// The counters of HTTP responses, by `code` and `type`.
+    Statuses,
+    /// A summary in milliseconds of the selected series of this histogram.
+    Latency(&'static str, fn(&Labels<'_>) -> bool),
+    /// A summary without quantiles, because the values exceed this histogram's buckets.
+    Durations(&'static str),
+    /// A summary with only `_count`, because the operation is not timed.
+    Calls(fn(&Page<'_>) -> f64),
+}
+
+/// Each series' dotted name without the prefix, its scope and its source.
+pub(super) const SERIES: &[(&str, Scope, Source)] = &[
+    ("audit.log_request", Node, Calls(audited_requests)),
+    ("audit.log_request_failure", Node, Counter(|page| audit_failures(page, "request"))),
+    ("audit.log_response", Node, Calls(audited_requests)),
+    ("audit.log_response_failure", Node, Counter(|page| audit_failures(page, "response"))),
+    ("autopilot.failure_tolerance", Active, Gauges("conclave_autopilot_failure_tolerance")),
+    ("autopilot.healthy", Active, Gauges("conclave_autopilot_healthy")),
+    ("autopilot.node.healthy", Active, Gauges(MEMBERS)),
+    ("core.active", Cluster, Computed(|page| Some(page.node.is_active.into()))),
+    ("core.handle_login_request", Node, Latency(REQUESTS, is_login)),
+    ("core.handle_request", Node, Latency(REQUESTS, is_other_core_request)),
+    ("core.in_flight_requests", Cluster, Gauges("conclave_http_requests_in_flight")),
+    ("core.leadership_lost", Node, Durations("conclave_raft_leadership_seconds")),
+    ("core.response_status_code", Node, Statuses),
+    ("core.unsealed", Cluster, Computed(|page| page.node.is_unsealed.map(f64::from))),
+    ("expire.num_irrevocable_leases", Active, Gauges("conclave_lease_revocations_failing")),
+    ("expire.num_leases", Active, Computed(leases_and_tokens)),
+    ("identity.entity.alias.count", Cluster, Gauges("conclave_entity_aliases")),
+    ("identity.entity.count", Cluster, Gauges(ENTITIES)),
+    ("identity.num_entities", Active, Computed(entities)),
+    ("quota.lease_count.counter", Cluster, Gauges("conclave_lease_quota_used")),
+    ("quota.lease_count.max", Cluster, Gauges("conclave_lease_quota_max")),
+    ("quota.lease_count.violation", Cluster, Counter(|page| page.total(LEASE_REFUSALS))),
+    ("quota.rate_limit.violation", Cluster, Counter(|page| page.total(RATE_REFUSALS))),
+    ("raft.apply", Node, Counter(|page| page.total("conclave_raft_proposal_seconds_count"))),
+    ("raft.commitTime", Node, Latency("conclave_raft_proposal_seconds", |_| true)),
+    ("raft.leader.dispatchLog", Active, Latency("conclave_log_fsync_seconds", |_| true)),
+    ("raft.peers", Active, Computed(members)),
+    ("raft.state.leader", Node, Counter(|page| page.total("conclave_raft_elections_won_total"))),
+    ("raft_storage.stats.applied_index", Peer, Gauges(APPLIED)),
+    ("raft_storage.stats.commit_index", Peer, Gauges(COMMITTED)),
+    ("raft_storage.stats.fsm_pending", Peer, Computed(unapplied_entries)),
+    ("raft_storage.stats.term", Peer, Gauges("conclave_raft_term")),
+    ("runtime.alloc_bytes", Node, Gauges("process_resident_anonymous_bytes")),
+    ("runtime.sys_bytes", Node, Gauges("process_resident_memory_bytes")),
+    ("secret.kv.count", Cluster, Gauges("conclave_kv_secrets")),
+    ("secret.lease.creation", Cluster, Counters("conclave_leases_created_total")),
+    ("token.count", Cluster, Gauges("conclave_tokens")),
+    ("token.count.by_auth", Cluster, Gauges("conclave_tokens_by_auth")),
+    ("token.count.by_policy", Cluster, Gauges("conclave_tokens_by_policy")),
+    ("token.count.by_ttl", Cluster, Gauges("conclave_tokens_by_ttl")),
+    ("token.create", Node, Calls(|page| page.total(NEW_TOKENS))),
+    ("token.creation", Cluster, Counters(NEW_TOKENS)),
+    // Rules take the difference from `token.create` for pending tokens. One commit does both.
+    ("token.store", Node, Calls(|page| page.total(NEW_TOKENS))),
+];
+
+/// Each request has two records.
+fn audited_requests(page: &Page<'_>) -> f64 {
+    (page.total("conclave_audit_records_total") / 2.0).floor()
+}
+
+fn audit_failures(page: &Page<'_>, kind: &str) -> f64 {
+    page.sum("conclave_audit_failed_records_total", |labels| labels.get("type") == Some(&kind))
+}
+
+fn is_login(labels: &Labels<'_>) -> bool {
+    labels.contains_key("login")
+}
+
+/// Health checks and scrapes would hide the latency of real requests.
+fn is_other_core_request(labels: &Labels<'_>) -> bool {
+    let outside = [
+        "none",
+        "ui",
+        "sys/health",
+        "sys/init",
+        "sys/leader",
+        "sys/metrics",
+        "sys/seal-status",
+        "sys/unseal",
+    ];
+    !is_login(labels) && labels.get("route").is_some_and(|route| !outside.contains(route))
+}
+
+/// In Vault, each token with a TTL has a lease.
+fn leases_and_tokens(page: &Page<'_>) -> Option<f64> {
+    Some(page.get("conclave_leases")? + page.total("conclave_tokens_expiring"))
+}
+
+fn entities(page: &Page<'_>) -> Option<f64> {
+    (!page.all(ENTITIES).is_empty()).then(|| page.total(ENTITIES))
+}
+
+fn members(page: &Page<'_>) -> Option<f64> {
+    Some(page.all(MEMBERS).len() as f64).filter(|count| *count > 0.0)
+}
+
+fn unapplied_entries(page: &Page<'_>) -> Option<f64> {
+    Some((page.get(COMMITTED)? - page.get(APPLIED)?).max(0.0))
+}
+
+const APPLIED: &str = "conclave_raft_applied_index";
+const COMMITTED: &str = "conclave_raft_committed_index";
+const ENTITIES: &str = "conclave_entities";
+const LEASE_REFUSALS: &str = "conclave_core_lease_quota_refusals_total";
+const MEMBERS: &str = "conclave_autopilot_member_healthy";
+const NEW_TOKENS: &str = "conclave_tokens_created_total";
+const RATE_REFUSALS: &str = "conclave_core_quota_refusals_total";
+const REQUESTS: &str = "conclave_http_request_seconds";
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_manual_lists_every_series() {
+        let manual = include_str!("../../../../../docs/vault-metrics.md");
+        for (name, ..) in super::SERIES {
+            assert!(manual.contains(&format!("`{}`", name.replace('.', "_"))), "{name}");
+        }
+    }
+}

@@ -7,6 +7,7 @@ mod manual;
 mod monitoring;
 mod packages;
 mod schedulers;
+mod vault_metrics;
 
 use std::path::Path;
 

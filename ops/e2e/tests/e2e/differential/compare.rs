@@ -97,7 +97,7 @@ fn compare(step: &Step, pointer: &str, vault: &Value, conclave: &Value, found: &
     }
 }
 
-fn is_zero(value: &Value) -> bool {
+pub(crate) fn is_zero(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
         Value::Bool(true) => false,

@@ -24,6 +24,8 @@ impl Server {
         let mut node = Node::new(program, directory.path(), "one")?;
         let address = &node.api.address;
         node.configure(&json!({"api_addr": address, "disable_mlock": true, "storage": storage}))?;
+        node.configure(&json!({"audit_api_directory": directory.path().join("audit")}))?;
+        std::fs::create_dir(directory.path().join("audit"))?;
         let mut command = node.command();
         command.env_clear().env("HOME", directory.path()).envs(environment.iter().copied());
         node.spawn(command.current_dir(&directory))?;

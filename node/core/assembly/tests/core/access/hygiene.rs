@@ -215,3 +215,29 @@ fn the_metrics_need_no_round_trip_per_namespace() {
     assert!(bench.read_barriers() <= barriers + 1);
     assert_eq!(bench.commits(), commits);
 }
+
+#[test]
+fn usage_gauges_keep_their_totals_beyond_the_cardinality_limit() {
+    let bench = conclave_core::testing::Bench::new();
+    bench.node.emulate_vault.store(true, std::sync::atomic::Ordering::Relaxed);
+    for number in 0..10 {
+        bench.write(&format!("sys/namespaces/n{number}"), &json!({})).unwrap();
+        for (path, body) in [
+            ("sys/mounts/kv", json!({"type": "kv"})),
+            ("kv/a/b", json!({"a": "b"})),
+            ("identity/entity", json!({})),
+            ("auth/token/create", json!({"policies": "a", "ttl": "1h"})),
+            ("auth/token/create", json!({"policies": "a", "ttl": "1s"})),
+        ] {
+            bench.post(&format!("n{number}/{path}"), &body).unwrap();
+        }
+    }
+    bench.wait_ms(2000);
+    let series = Vec::from_iter(finish(bench.core.count_usage(3)).unwrap().into_series());
+    for (name, total) in
+        [("conclave_tokens", 11), ("conclave_entities", 10), ("conclave_kv_secrets", 10)]
+    {
+        let values = Vec::from_iter(series.iter().filter(|it| it.0 == name).map(|it| it.2));
+        assert_eq!((values.len(), values.iter().sum::<u64>()), (4, total), "{name}");
+    }
+}

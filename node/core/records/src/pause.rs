@@ -224,6 +224,19 @@ mod tests {
     }
 
     #[test]
+    fn a_trial_holds_only_key_rotations_until_it_is_ended() {
+        let engine =
+            Router::secrets("e").job("role", job).local_job("key", job).held_in_trial("key");
+        let held =
+            |pause: Pause| ["role", "key"].map(|it| pause.holds_job(&engine, it, Background));
+        let import = Pause::default().copied(10, 1).keeping_keys(true);
+        let trial = import.resumed().keeping_keys(true);
+        assert_eq!([import, import.resumed()].map(held), [[true; 2], [false; 2]]);
+        assert_eq!([trial, trial.paused(2).resumed()].map(held), [[false, true]; 2]);
+        assert!(!trial.copied(20, 2).is_import());
+    }
+
+    #[test]
     fn only_a_copy_holds_what_a_request_waits_for() {
         let engine = Router::secrets("e").job("rotate", job).local_job("tidy", job);
         let engine = engine.on_revoke(revoke);

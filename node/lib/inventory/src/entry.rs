@@ -109,6 +109,10 @@ fn canonical(value: &Value, is_ordered: bool) -> String {
             let name = |name: &str| Value::from(name).to_string();
             object.iter().map(|(key, it)| name(key) + &canonical(it, false)).collect()
         }
+        // Vault writes the rate 5.0 as 5.
+        Value::Number(number) if number.is_f64() => {
+            return number.as_f64().unwrap_or_default().to_string();
+        }
         _ => return value.to_string(),
     };
     parts.sort();

@@ -27,7 +27,7 @@ pub fn pick(object: &Value, names: &[&str]) -> Value {
 
 /// Whether the value is one of the ways in which servers report an unset field.
 pub fn is_unset(value: &Value) -> bool {
-    *value == unset_like(value) || *value == "0s"
+    *value == unset_like(value) || *value == "0s" || *value == json!(0.0)
 }
 
 fn unset_like(value: &Value) -> Value {

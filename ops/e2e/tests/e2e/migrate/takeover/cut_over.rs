@@ -80,7 +80,9 @@ fn fill(Node { api, .. }: &Node, postgres: &Postgres, slapd: &Slapd) {
         api.post(&format!("sys/mounts/{kind}"), json!({"type": kind}));
     }
     for name in ["main", "stale", "service"] {
-        postgres.query(&format!("CREATE ROLE {name} SUPERUSER LOGIN PASSWORD 'canary'")).unwrap();
+        postgres
+            .query(&format!("CREATE ROLE {name} SUPERUSER LOGIN PASSWORD 'canary'"))
+            .expect("a role");
     }
     for name in ["main", "stale"] {
         let connection = json!({"plugin_name": "postgresql-database-plugin", "allowed_roles": "*",

@@ -16,7 +16,8 @@ fn every_change_is_in_vault_or_named() {
     let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("PROPTEST_RNG_SEED={seed}");
     let (directory, mut dice) = (tempfile::tempdir().unwrap(), Dice(seed));
-    let (vault, shares) = start_raft_vault(directory.path(), &json!({}));
+    let large = json!({"storage": {"raft": {"max_entry_size": "8000000"}}});
+    let (vault, shares) = start_raft_vault(directory.path(), &large);
     let old = &vault.api;
     fill(old);
     let [revoked, kept] = [(); 2].map(|()| Grants::issue(old));
@@ -27,7 +28,7 @@ fn every_change_is_in_vault_or_named() {
     let untouched = report(back(&node, &vault, ""), 0);
     assert_eq!(
         (&untouched["changes"], findings(&untouched, "extra")),
-        (&json!({}), vec![]),
+        (&json!({}), vec!["kv/too-large"]),
         "{untouched:#}"
     );
 
@@ -64,13 +65,7 @@ fn every_change_is_in_vault_or_named() {
         "{done:#}"
     );
     assert_eq!([revoked, later, kept].map(|it| it.work(old)), [[false; 3], [false; 3], [true; 3]]);
-    old.post("transit/decrypt/open", json!({"ciphertext": ciphertext}));
-    assert_eq!(old.get("fresh/data/a")["data"]["data"]["v"], "canary");
-    let role = &old.get("auth/approle/role/app")["data"];
-    assert_eq!([&role["token_num_uses"], &role["token_ttl"]], [7, 60]);
-    for name in ["both", "deleted", "vault", "added"] {
-        assert_eq!(get(old, name)["v"], "canary of Vault");
-    }
+    check_the_rest(old, &ciphertext);
 
     let again = report(back(&node, &vault, "-exclude=secret/both -exclude=secret/deleted"), 0);
     assert_eq!(again["changes"], json!({}));
@@ -93,6 +88,8 @@ fn fill(api: &Api) {
     api.post("auth/userpass/users/ann", json!({"password": "canary"}));
     api.post("transit/keys/open", json!({"exportable": true, "allow_plaintext_backup": true}));
     api.post("transit/keys/closed", Null);
+    api.post("sys/quotas/rate-limit/q", json!({"path": "ssh/", "rate": 9000}));
+    api.post("kv/too-large", (0..5).map(|it| (it.to_string(), "x".repeat(900_000))).collect());
     api.retrying(&[400]).get("secret/config");
     for name in ["both", "deleted", "vault"] {
         put(api, name, json!({"v": "canary"}));
@@ -114,6 +111,7 @@ fn change_the_rest(api: &Api) -> (Vec<String>, Value) {
     api.post("auth/userpass/users/ann/password", json!({"password": "canary 2"}));
     api.post("transit/keys/open/rotate", Null);
     api.post("transit/keys/closed/rotate", Null);
+    api.post("sys/quotas/rate-limit/q", json!({"path": "ssh/", "rate": 8000}));
     api.ok("DELETE", "sys/mounts/totp", Null);
     let Grants { token, secret_id, serial } = Grants::issue(api);
     let named = vec![
@@ -129,6 +127,18 @@ fn change_the_rest(api: &Api) -> (Vec<String>, Value) {
         named,
         api.post("transit/encrypt/open", json!({"plaintext": "eA=="}))["data"]["ciphertext"].take(),
     )
+}
+
+/// Vault has those changes, and has kept its own data.
+fn check_the_rest(old: &Api, ciphertext: &Value) {
+    old.get("kv/too-large");
+    old.post("transit/decrypt/open", json!({"ciphertext": ciphertext}));
+    assert_eq!(old.get("fresh/data/a")["data"]["data"]["v"], "canary");
+    let role = &old.get("auth/approle/role/app")["data"];
+    assert_eq!([&role["token_num_uses"], &role["token_ttl"]], [7, 60]);
+    for name in ["both", "deleted", "vault", "added"] {
+        assert_eq!(get(old, name)["v"], "canary of Vault");
+    }
 }
 
 /// Sends a random request. Some are refused, such as those for a missing object.
@@ -194,6 +204,10 @@ fn state(api: &Api) -> Vec<(String, Value)> {
             state.push((version.clone(), json!([data(api, &version)["data"], destroyed])));
         }
         if let Some(fields) = object.as_object_mut() {
+            // Only Conclave always repeats `token_policies` under its old name.
+            if fields.contains_key("token_policies") {
+                fields.remove("policies");
+            }
             fields.retain(|name, value| {
                 COMPARED.split(' ').any(|it| it == name) && !value.is_null() && *value != json!([])
             });

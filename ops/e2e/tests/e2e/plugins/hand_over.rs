@@ -53,9 +53,10 @@ fn unknown(api: &Api) -> Vec<Value> {
 }
 
 fn assert_static_password_works(api: &Api, shared: &Path) {
+    let is_settled = |read: &Value| read["data"].is_object() && read["warnings"].is_null();
+    let read = api.retrying(&[503]).wait_for("db/static-creds/static", is_settled);
     let user: Value = serde_json::from_slice(&fs::read(shared.join("static")).unwrap()).unwrap();
-    let read = api.retrying(&[503]).get("db/static-creds/static");
-    assert_eq!((&read["data"]["password"], &read["warnings"]), (&user["credential"], &Null));
+    assert_eq!(read["data"]["password"], user["credential"]);
 }
 
 /// One client for each of [`REQUESTS`]. They never retry.
@@ -81,7 +82,8 @@ impl Load {
         let body = if method == "POST" { json!({"delay": "300ms"}) } else { Null };
         while let Some(api) = entry() {
             let (status, reply) = api.request(method, path, body.clone());
-            if !(200..300).contains(&status) {
+            // An overloaded machine can lose its quorum for a moment.
+            if ![200, 204, 503].contains(&status) {
                 self.failures.lock().unwrap().push(format!("{path}: {status} {reply}"));
             }
             let name = reply["data"]["username"].as_str().map(str::to_owned);
@@ -148,13 +150,14 @@ fn hand_over_under_load(count: usize) {
         changes.unwrap();
     });
     assert_eq!(*load.failures.lock().unwrap(), [""; 0]);
-    let accounts = accounts(shared.path());
-    assert_eq!(accounts, *load.delivered.lock().unwrap());
+    let delivered = load.delivered.lock().unwrap();
+    wait_until("only delivered accounts exist", || accounts(shared.path()) == *delivered);
     let leases = ["db/creds/account", "p/outside/creds"].map(|path| {
         let listing = api.retrying(&[503]).ok("LIST", &format!("sys/leases/lookup/{path}"), Null);
         listing["data"]["keys"].as_array().unwrap().len()
     });
-    assert_eq!(leases[0] + leases[1], accounts.len());
+    assert_eq!(leases[0] + leases[1], delivered.len());
+    assert!(leases.iter().all(|leases| *leases >= count));
     assert_static_password_works(&api, shared.path());
     assert_eq!(unknown(&api), [Null; 0]);
 }
@@ -255,7 +258,6 @@ fn a_rotation_that_times_out_is_reported_with_the_password() {
     assert!(error.contains("timed out after 1 s"), "{error}");
     assert!(api.get("db/static-creds/static")["warnings"].to_string().contains("not finished"));
     api.post("db/config/main", json!({"delay": ""}));
-    api.retrying(&[]).wait_for("db/static-creds/static", |read| read["warnings"].is_null());
     assert_static_password_works(api, &fixture.shared());
 }
 

@@ -1,15 +1,13 @@
 //! Each of the provider's types is in the configuration or in `unsupported.txt`.
 
 use anyhow::{Context, Result};
-use serde_json::Value;
 
 use super::{Terraform, sources};
 
 #[test]
 #[ignore = "needs terraform, terraform-provider-vault"]
 fn the_terraform_configuration_has_every_supported_type() -> Result<()> {
-    let schema: Value = serde_json::from_str(&Terraform::init()?.run("providers schema -json")?)?;
-    let schema = &schema["provider_schemas"]["registry.terraform.io/hashicorp/vault"];
+    let schema = Terraform::init()?.schema()?;
     let configuration: String = sources()?.into_iter().map(|(_, text)| text).collect();
     let listed = include_str!("unsupported.txt").lines().filter(|line| line.starts_with(' '));
     let patterns = Vec::from_iter(listed.flat_map(str::split_whitespace));

@@ -159,3 +159,22 @@ data "vault_identity_oidc_openid_config" "shop" {
 data "vault_identity_oidc_public_keys" "shop" {
   name = vault_identity_oidc_provider.shop.name
 }
+
+# The second apply refers to these.
+
+resource "vault_identity_entity" "bob" {
+  name = "bob"
+}
+
+resource "vault_identity_group" "other" {
+  name = "other"
+  type = "external"
+}
+
+resource "vault_identity_mfa_totp" "other" {
+  issuer = "Other"
+}
+
+resource "vault_identity_oidc_scope" "other" {
+  name = "other"
+}

@@ -15,15 +15,15 @@ locals {
 }
 
 resource "vault_ldap_auth_backend" "ldap" {
-  url                         = var.services.ldap
-  binddn                      = "cn=admin,${local.ldap_users}"
-  bindpass                    = var.services.ldap_password
-  userdn                      = local.ldap_users
-  groupdn                     = "ou=groups,dc=example,dc=org"
-  max_page_size               = 100
-  enable_samaccountname_login = true
-  rotation_period             = local.day
-  alias_metadata              = local.alias_metadata
+  url             = var.services.ldap
+  binddn          = "cn=admin,${local.ldap_users}"
+  bindpass        = var.services.ldap_password
+  userdn          = local.ldap_users
+  groupdn         = "ou=groups,dc=example,dc=org"
+  max_page_size   = 100
+  tls_max_version = "tls12"
+  rotation_period = local.day
+  alias_metadata  = local.alias_metadata
 }
 
 resource "vault_ldap_auth_backend_group" "engineers" {

@@ -1,5 +1,6 @@
 //! Terraform's Vault provider manages Conclave with the configuration in this directory.
 
+mod changes;
 mod coverage;
 mod deletions;
 mod parallel;
@@ -41,6 +42,10 @@ fn terraform_applies_plans_no_changes_restores_deleted_objects_and_destroys() ->
         api.ok("DELETE", mount, Value::Null);
     }
     terraform.restore("mounts")?;
+    objects.check(&terraform.state()?, true)?;
+
+    changes::apply(&terraform)?;
+    terraform.run("plan -detailed-exitcode")?;
     let state = terraform.state()?;
     objects.check(&state, true)?;
 
@@ -87,6 +92,11 @@ impl Terraform {
             lines.take_while(|line| line.starts_with(' ')).flat_map(str::split_whitespace);
         self.run(&format!("state rm {}", Vec::from_iter(addresses).join(" ")))?;
         self.run("apply -auto-approve").map(drop)
+    }
+
+    fn schema(&self) -> Result<Value> {
+        let mut all: Value = serde_json::from_str(&self.run("providers schema -json")?)?;
+        Ok(all["provider_schemas"]["registry.terraform.io/hashicorp/vault"].take())
     }
 
     fn state(&self) -> Result<Value> {

@@ -114,8 +114,7 @@ data "vault_sys_config_cors" "console" {
 }
 
 resource "vault_raft_autopilot" "cluster" {
-  cleanup_dead_servers = true
-  min_quorum           = 3
+  min_quorum = 3
 }
 
 data "vault_raft_autopilot_state" "cluster" {}

@@ -12,7 +12,7 @@ use crate::migrate::{output, report, text};
 
 #[test]
 #[ignore = "needs vault"]
-fn verify_finds_planted_differences_and_changes_nothing() {
+fn verify_finds_five_differences_and_changes_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let base = directory.path();
     let (vault, shares) = start_raft_vault(&base.join("vault"), &json!({}));
@@ -27,8 +27,6 @@ fn verify_finds_planted_differences_and_changes_nothing() {
         base: base.into(),
     };
 
-    // The access history would record the reads.
-    pair.rehearsal.post("sys/config/access-history", json!({"enabled": false}));
     let before = pair.states();
     let clean = report(pair.verify(&["clean.log"]), 0);
     assert!(
@@ -70,10 +68,17 @@ impl Pair {
         command
     }
 
-    /// The positions of both Raft logs, which every write advances.
-    fn states(&self) -> [u64; 2] {
-        [&self.vault, &self.rehearsal]
-            .map(|api| api.get("sys/leader")["raft_committed_index"].as_u64().expect("an index"))
+    /// The position of Vault's Raft log, and the revisions of the rehearsal's mounts with its
+    /// tokens. The rehearsal's own log also grows while it is idle.
+    fn states(&self) -> (u64, [Value; 5], Value) {
+        let read = |path: &str| self.rehearsal.get(path)["data"].take();
+        // AppRole is left out, because its first background sweep writes a row.
+        let mounts = ["old", "pki", "secret", "ssh", "transit"];
+        (
+            self.vault.get("sys/leader")["raft_committed_index"].as_u64().expect("an index"),
+            mounts.map(|mount| read(&format!("sys/import/revision/{mount}"))),
+            read("auth/token/accessors?list=true"),
+        )
     }
 }
 
@@ -212,7 +217,7 @@ fn check_refusals(pair: &Pair, application: &Api) {
     let requests = [
         ("parameters", "GET", "secret/data/app?a=1&a=2", Value::Null, 400),
         ("permission", "POST", "auth/token/lookup", json!({"token": application.token()}), 403),
-        ("route", "GET", "sys/pprof/cmdline", Value::Null, 404),
+        ("route", "GET", "sys/experiments", Value::Null, 404),
         ("size", "POST", "transit/keys/orders/config", large, 413),
     ];
     File::create(pair.base.join("audit.log")).expect("the log is emptied");

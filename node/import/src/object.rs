@@ -55,7 +55,7 @@ impl Mount {
     }
 
     /// Writes an object as [`store_with`](Self::store_with) does. Its row has the same path.
-    pub(crate) fn store_object<T: Default>(
+    pub(crate) fn store_object<T>(
         &self,
         path: &str,
         body: &Value,
@@ -65,7 +65,7 @@ impl Mount {
     }
 
     /// Like [`store_object`](Self::store_object). Without a `row`, the object cannot be closed.
-    pub(crate) fn store_object_in<T: Default>(
+    pub(crate) fn store_object_in<T>(
         &self,
         row: Option<&str>,
         path: &str,
@@ -84,11 +84,7 @@ impl Mount {
             Ok(tx)
         };
         let object = Object { row, may_close: row.is_some(), ..self.object(path) };
-        let value = object.write(body, &commit, &trial)?;
-        if value.is_none() {
-            self.source.note(ONLY_SETTINGS);
-        }
-        Ok(value.unwrap_or_default())
+        object.write(body, &commit, &trial)?.ok_or_else(|| Error::manual(ONLY_SETTINGS))
     }
 
     fn object<'a>(&'a self, path: &'a str) -> Object<'a> {

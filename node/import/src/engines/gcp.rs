@@ -70,8 +70,9 @@ fn account(mount: &Mount, path: &str, account: &Fields) -> Result {
         String::from_utf8(key.bytes("B64KeyJSON")?).map_err(|_| key.malformed("B64KeyJSON"))?;
     let scopes: Vec<String> = key.get("Scopes")?;
     let body = json!({"secret_type": account.text("SecretType")?, "token_scopes": scopes});
-    let warnings =
-        mount.store_object(path, &body, move |cx| import::account(cx, &resources, &file))?;
+    // It is never closed, because the cleanup would take its resources for abandoned ones.
+    let warnings = mount
+        .store_object_in(None, path, &body, move |cx| import::account(cx, &resources, &file))?;
     warnings.iter().for_each(|warning| mount.source.note(warning));
     Ok(())
 }

@@ -286,7 +286,7 @@ fn an_unusable_connection_keeps_its_leases() {
         );
         let secret = json!({"internal_data": {"role": "r", "username": "u", "db_name": name}});
         let lease = json!({"secret": secret, "expire_time": "2100-01-01T00:00:00Z"});
-        vault.put(&format!("sys/expire/id/db/creds/r/{name}"), lease);
+        vault.put(&format!("sys/expire/id/db/creds/r/{name:0<24}"), lease);
     }
     let imported = vault.import();
     assert_eq!(

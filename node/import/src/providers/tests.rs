@@ -172,6 +172,7 @@ fn an_ldap_account_has_one_owner() {
         &imported,
         &[
             ("openldap/static-role/second", "already managed"),
+            ("openldap/static-role/second", "only its settings"),
             ("openldap/library/set", "password"),
             ("openldap/password/", "no imported library set"),
         ],
@@ -220,6 +221,7 @@ fn aws_roles_of_early_versions_are_converted() {
         &[
             ("auth/aws/role/old", "certificates"),
             ("auth/aws/role/future", "bound_organization_list"),
+            ("auth/aws/role/future", "certificates"),
         ],
     );
     let role = imported.read("auth/aws/role/old");

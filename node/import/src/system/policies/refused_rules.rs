@@ -48,7 +48,18 @@ fn in_json(items: &[Item]) -> Option<(String, Vec<String>)> {
     for item in items {
         match item.keys_text()[..] {
             ["name"] => {}
-            ["path", path, ref keys @ ..] => add(path, keys, &item.value),
+            ["path"] => {
+                let objects = match item.value.as_list() {
+                    Some(list) => list.iter().map(|element| &element.value).collect(),
+                    None => vec![&item.value],
+                };
+                for object in objects {
+                    for rule in &object.as_object()?.items {
+                        let keys = rule.keys_text();
+                        add(keys.first()?, &keys[1..], &rule.value);
+                    }
+                }
+            }
             _ => return None,
         }
     }

@@ -36,7 +36,7 @@ fn a_token_may_reach_each_size_limit_but_not_exceed_it() {
     };
     check(64, |new, keys| new.metadata.extend((0..keys).map(|at| (at.to_string(), "v".into()))));
     check(16 << 10, |new, bytes| new.metadata.extend([("key".into(), "v".repeat(bytes - 3))]));
-    check(256, |new, count| new.policies.extend((0..count).map(|at| format!("p{at}"))));
+    check(2048, |new, count| new.policies.extend((0..count).map(|at| format!("p{at}"))));
     check(64, |new, count| new.bound_cidrs.extend((0..count).map(|at| format!("10.{at}.0.0/16"))));
 }
 

@@ -121,6 +121,7 @@ fn roles_govern_their_tokens(scenario: &mut Scenario) {
     vault.post("auth/token/roles/tokens-far", json!({"token_bound_cidrs": "192.0.2.0/24"}));
     let batch = json!({"token_type": "batch", "orphan": true, "renewable": false});
     vault.post("auth/token/roles/tokens-batch", batch);
+    scenario.expect_finding("auth/token/roles/tokens-batch", "batch tokens");
     // Conclave repeats these settings under their deprecated names.
     for role in ["ci", "far", "batch"] {
         scenario.same(&format!("auth/token/roles/tokens-{role}"), &["period", "explicit_max_ttl"]);

@@ -22,7 +22,9 @@ pub fn select(
 ) -> Result<(), Error> {
     let (kind, name) = (kind(mount), mount.kind.clone());
     let plugin = catalog::load(tx, kind, &name)?;
-    if !plugin.allows(kernel.namespaces.at(tx)?.path_of(tx.namespace()).unwrap_or_default()) {
+    if !plugin.allows(
+        kernel.namespaces.peek(&kernel.barrier, tx)?.path_of(tx.namespace()).unwrap_or_default(),
+    ) {
         let is_built_in = built_in::contains(kernel, kind, &name)
             && (requested.is_empty() || version::is_built_in(requested));
         return if is_built_in { Ok(()) } else { Err(not_allowed(&name)) };

@@ -5,7 +5,7 @@ output "pki" {
 }
 
 resource "vault_mount" "pki" {
-  for_each = toset(["pki", "issuing", "imported"])
+  for_each = toset(["pki", "issuing", "imported", "other"])
   path     = each.key
   type     = "pki"
 }
@@ -139,7 +139,9 @@ resource "vault_pki_secret_backend_role" "web" {
   key_bits             = 256
   allowed_domains      = ["example.com"]
   allow_subdomains     = true
-  allowed_user_ids     = ["shop"]
+  allowed_user_ids     = ["shop", "changed"]
+  allowed_uri_sans     = ["spiffe://*"]
+  allowed_other_sans   = ["*"]
   ou                   = [""]
   use_csr_common_name  = false
   serial_number_source = "json"
@@ -178,4 +180,38 @@ resource "vault_pki_secret_backend_sign" "www" {
 resource "vault_pki_secret_backend_config_ca" "imported" {
   backend    = vault_mount.pki["imported"].path
   pem_bundle = vault_pki_secret_backend_root_cert.root.certificate
+}
+
+# Nothing depends on these, so the second apply can change all their attributes.
+
+resource "vault_pki_secret_backend_root_cert" "other" {
+  backend     = vault_mount.pki["other"].path
+  type        = "exported"
+  common_name = "Other CA"
+  key_type    = "ec"
+  key_bits    = 256
+}
+
+resource "vault_pki_secret_backend_intermediate_cert_request" "other" {
+  backend     = vault_mount.pki["other"].path
+  type        = "exported"
+  common_name = "Other CA"
+  key_type    = "ec"
+  key_bits    = 256
+}
+
+resource "vault_pki_secret_backend_root_sign_intermediate" "other" {
+  backend     = vault_mount.pki["pki"].path
+  issuer_ref  = vault_pki_secret_backend_root_cert.root.issuer_name
+  csr         = vault_pki_secret_backend_intermediate_cert_request.www.csr
+  common_name = "Other CA"
+  ttl         = "1h"
+}
+
+resource "vault_pki_secret_backend_role" "other" {
+  backend    = vault_mount.pki["other"].path
+  name       = "other"
+  issuer_ref = "other"
+  key_type   = "ec"
+  key_bits   = 256
 }

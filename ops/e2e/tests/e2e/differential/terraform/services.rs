@@ -18,15 +18,13 @@ pub(super) struct Services {
     kubernetes: Fake<()>,
     /// PostgreSQL's certificate. Resources that need any valid certificate use it too.
     certificate: String,
+    /// The certificate and key to which the second apply changes.
+    other: (String, String),
 }
 
 impl Services {
     pub(super) fn start(directory: &Path) -> Result<Self> {
-        let request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=server -keyout server.key \
-                       -out server.crt -addext subjectAltName=IP:127.0.0.1";
-        run(Command::new(program("openssl")).args(request.split(' ')).current_dir(directory));
-        let read = |name| std::fs::read_to_string(directory.join(name));
-        let (certificate, key) = (read("server.crt")?, read("server.key")?);
+        let (certificate, key) = self_signed(directory, "server")?;
         let files = [("server.crt", certificate.as_str()), ("server.key", &key)];
         let postgres = Postgres::start_with(&["ssl=on"], &files);
         postgres.query("CREATE ROLE app LOGIN").map_err(anyhow::Error::msg)?;
@@ -39,6 +37,7 @@ impl Services {
             google: Google::start(),
             kubernetes: Fake::start((), token),
             certificate,
+            other: self_signed(directory, "other")?,
         })
     }
 
@@ -65,10 +64,23 @@ impl Services {
             "kubernetes": self.kubernetes.url,
             "ldap": self.slapd.url,
             "ldap_password": Slapd::PASSWORD,
+            "other_certificate": self.other.0,
+            "other_key": self.other.1,
             "postgres": self.postgres.connection_url(),
             "postgres_password": Postgres::PASSWORD,
         })
     }
+}
+
+/// A certificate for the loopback address, and its key.
+fn self_signed(directory: &Path, name: &str) -> Result<(String, String)> {
+    let request = format!(
+        "req -x509 -newkey rsa:2048 -nodes -subj /CN={name} -keyout {name}.key -out {name}.crt \
+         -addext subjectAltName=IP:127.0.0.1"
+    );
+    run(Command::new(program("openssl")).args(request.split(' ')).current_dir(directory));
+    let read = |extension| std::fs::read_to_string(directory.join(name).with_extension(extension));
+    Ok((read("crt")?, read("key")?))
 }
 
 /// Grants every IAM and STS request. Moto would need a signed login, which Terraform cannot make.

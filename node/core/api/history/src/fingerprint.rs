@@ -22,7 +22,8 @@ pub(crate) const FIELDS_MAX: usize = 1024;
 const DEPTH_MAX: usize = 64;
 /// Nested keys repeat those above them, so together they could be far larger than their secret.
 const NESTED_KEY_CHARACTERS_MAX: usize = 1024;
-const HASH_STACK_BYTES_MAX: usize = 16 << 10;
+/// Twice what the frames of the hash take on x86-64. Every read wipes this much.
+const HASH_STACK_BYTES_MAX: usize = 4 << 10;
 
 /// Where a response has its secret.
 #[derive(Clone, Copy)]

@@ -34,13 +34,6 @@ pub(crate) fn is_kv(mount: &MountRecord) -> bool {
     mount.kind == "kv"
 }
 
-/// Whether a plugin stores users' values, as far as its option or its name tells.
-pub(crate) fn is_kv_plugin(mount: &MountRecord) -> bool {
-    mount
-        .plugin()
-        .is_some_and(|(name, _)| mount.options.contains_key("version") || name.contains("kv"))
-}
-
 pub(crate) fn is_unversioned(mount: &MountRecord) -> bool {
     is_kv(mount) && !has_version_2(mount)
 }

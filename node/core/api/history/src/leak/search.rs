@@ -217,7 +217,8 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         let (kernel, mut secret) = (self.kernel, Secret::default());
         let engine = kernel.engines.of(mount).ok();
         let Some(mut versions) = engine.and_then(|it| it.stored_secrets(self.call.now_ms)) else {
-            self.unknown.extend(declared::is_kv_plugin(mount).then_some(Unknown::PluginSkipped));
+            let is_opaque = mount.plugin().is_some() && !mount.path.starts_with("auth/");
+            self.unknown.extend(is_opaque.then_some(Unknown::PluginSkipped));
             return Ok(());
         };
         loop {

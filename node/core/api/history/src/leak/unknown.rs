@@ -81,8 +81,8 @@ impl Unknown {
                  those of shared links were searched for."
             }
             Self::PluginSkipped => {
-                "A KV plugin's secrets cannot be searched, so it may have copies of the values \
-                 that were read."
+                "A secrets plugin cannot be searched. If it stores users' data, check it for \
+                 copies of the values that were read."
             }
             Self::SearchUnfinished => {
                 "The search for the values that were read ran out of time or memory. Raise the \

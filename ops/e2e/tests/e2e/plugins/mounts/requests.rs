@@ -78,6 +78,12 @@ fn headers_and_statuses_pass_through_a_follower() {
         api.expect(400, "GET", path, Null);
     }
 
+    api.retrying(&[503]).post("sys/namespaces/team", json!({}));
+    for namespace in ["", "team/"] {
+        api.retrying(&[503]).post(&format!("{namespace}sys/mounts/new"), json!({"type": "test"}));
+        api.retrying(&[503]).get(&format!("{namespace}new/echo/?s=1&s=2"));
+    }
+
     let respond = |status, body: Value| {
         api.retrying(&[503]).until("POST", "p/respond", body, |it| it.status == status)
     };
@@ -189,11 +195,6 @@ fn a_leak_report_lists_reads_and_writes_of_a_plugin() {
     root.post("own/a", json!({"password": "a long password"}));
     let reader = root.post("auth/token/create", json!({}))["auth"]["client_token"].take();
     root.with_token(reader.as_str().unwrap()).get("own/a");
-    let is_skipped = || {
-        let report = root.post("sys/access/leak/report", json!({"token": reader}));
-        report["data"]["unknown"].to_string().contains("plugin_skipped")
-    };
-    assert!(!is_skipped());
-    root.post("sys/mounts/q", json!({"type": "test", "options": {"version": "2"}}));
-    assert!(is_skipped());
+    let report = root.post("sys/access/leak/report", json!({"token": reader}));
+    assert!(report["data"]["unknown"].to_string().contains("plugin_skipped"), "{report}");
 }

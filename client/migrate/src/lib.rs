@@ -107,6 +107,15 @@ pub enum Error {
         "-source is not the Vault that this cluster was imported from, whose cluster ID is {0:?}"
     )]
     UnrelatedVault(String),
+    /// The cluster has not replaced Vault, so its changes are tests.
+    #[error(
+        "this cluster is a rehearsal or a restored copy that was never resumed, so its changes \
+         must not reach Vault; only -dry-run works here"
+    )]
+    Rehearsal,
+    /// The cluster still revokes leases and rotates passwords.
+    #[error("Conclave is not paused; block its clients and run `conclave operator pause` first")]
+    NotPaused,
     /// An object could not be read, for the given reason.
     #[error("{0}")]
     Unreadable(String),

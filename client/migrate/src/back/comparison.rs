@@ -149,14 +149,14 @@ pub(super) fn pending<'a>(
 pub(super) fn drift(other: &Fingerprint, view: &Value) -> Option<String> {
     let vault = Fingerprint::of(view);
     let mut names = vault.differing(other);
-    names.retain(|name| *name != HIDDEN && view.get(name).is_some());
+    names.retain(|name| ![HIDDEN, "restore_info"].contains(name) && view.get(name).is_some());
     (!names.is_empty()).then(|| names.join(", "))
 }
 
 pub(super) fn conflict(what: &str) -> Outcome {
     let message = format!(
-        "Conclave has changed this, but Vault's copy differs from the import too ({what}), and was \
-         kept; merge them by hand, then use -exclude"
+        "Conclave has changed this, but Vault's copy differs from the import too ({what}), by a \
+         change in Vault or an earlier run, and was kept; merge them by hand, then use -exclude"
     );
     Outcome::Noted(Status::Conflict, message)
 }

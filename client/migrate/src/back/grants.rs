@@ -45,6 +45,7 @@ impl<'a> Grants<'a> {
             (_, [true, false, false]) => Outcome::Equal,
             (_, [true, true, false]) => Outcome::Noted(Status::Manual, ENDED.into()),
             (Kind::Lease, [true, _, true]) => self.copy_lease(object).await?,
+            (Kind::Token, [true, true, true]) => self.note_orphan(object).await?,
             (Kind::Token, [true, false, true]) => self.revoke_token(object).await?,
             (Kind::SecretId, [true, false, true]) => {
                 let (directory, accessor) = object.path.rsplit_once('/').unwrap_or_default();
@@ -53,6 +54,19 @@ impl<'a> Grants<'a> {
             }
             _ => Outcome::Skipped,
         })
+    }
+
+    /// Names a token that has outlived its parent. Vault spares children only if it is given the
+    /// parent token itself, and only the accessor is known.
+    async fn note_orphan(&self, object: Object<'_>) -> Result<Outcome, Error> {
+        let query = json!({"accessor": object.name()});
+        for (side, is_orphan) in [(self.conclave, true), (self.vault, false)] {
+            if side.look_up(Query::Token, &query).await?.is_none_or(|it| it["orphan"] != is_orphan)
+            {
+                return Ok(Outcome::Skipped);
+            }
+        }
+        Ok(Outcome::Noted(Status::Manual, ORPHANED.into()))
     }
 
     async fn revoke_token(&self, object: Object<'_>) -> Result<Outcome, Error> {
@@ -114,4 +128,7 @@ impl<'a> Grants<'a> {
 
 const ENDED: &str = "this works in Conclave, but Vault has expired or revoked it; its client needs a \
     new credential";
+const ORPHANED: &str = "this token outlived its parent in Conclave, but the copy revokes it in Vault \
+    with that parent, and its descendants and leases too; to keep them, run `vault token revoke \
+    -mode=orphan` on the parent before the copy";
 const RENEWED: &str = "Vault has this lease's expiry from before the import; renew it there";

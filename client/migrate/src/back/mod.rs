@@ -10,6 +10,7 @@ mod namespace;
 
 mod grants;
 mod objects;
+mod policies;
 mod secrets;
 
 mod comparison;
@@ -49,8 +50,8 @@ pub async fn changes_since_import(conclave: Client, options: &Options) -> Result
 /// whatever [`Options::overwrite`] says.
 ///
 /// # Errors
-/// A server is unreachable or sealed, or `vault` is not the one that was imported. Failures of
-/// single objects are findings in the report.
+/// A server is unreachable or sealed, `vault` is not the one that was imported, or Conclave has not
+/// been resumed and then paused. Failures of single objects are findings in the report.
 pub async fn copy_back(
     conclave: Client,
     vault: Client,
@@ -85,6 +86,12 @@ pub async fn copy_back(
 
 async fn check_origin(pass: &Pass<'_>) -> Result<(), Error> {
     let origin = pass.source.object("sys/import").await?.ok_or(Error::NoBaseline)?;
+    match text(&origin, "paused_by") {
+        _ if !pass.writes() => {}
+        "operator" => {}
+        "restore" => return Err(Error::Rehearsal),
+        _ => return Err(Error::NotPaused),
+    }
     // Unlike `sys/health`, this returns 200 on a standby.
     let status = pass.target.object("sys/seal-status").await?.unwrap_or_default();
     let id = text(&origin, "vault_cluster_id");
@@ -113,7 +120,7 @@ const NOT_COMPARED: [(&str, &str); 3] = [
     (
         "auth/token",
         "not compared: renewals of tokens, remaining uses of tokens and secret IDs, batch tokens, \
-         cubbyholes and lockouts; have clients log in again",
+         cubbyholes and lockouts; Vault has them as at the import, so have clients log in again",
     ),
     (
         "identity",
@@ -123,6 +130,6 @@ const NOT_COMPARED: [(&str, &str); 3] = [
     (
         "sys/audit",
         "not compared: audit devices, audited headers, CORS, the plugin catalog, sys/quotas/config \
-         and the features that Vault lacks; repeat such changes by hand",
+         and the features that Vault lacks, whose restrictions end; repeat such changes by hand",
     ),
 ];

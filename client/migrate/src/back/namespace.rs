@@ -10,7 +10,7 @@ use super::comparison::{Comparison, Object, conflict, drift, pending};
 use super::grants::Grants;
 use super::inventory::{RETRY, Side, describe, is_outage};
 use super::objects::Objects;
-use super::secrets;
+use super::{policies, secrets};
 use crate::pass::{Outcome, Pass};
 use crate::{Error, Status, fields, identity, mounts, tuning};
 
@@ -35,12 +35,17 @@ pub(super) async fn copy(all: &Comparison<'_>, vault: &Side<'_>) -> Result<Vec<S
         }
         Kind::Namespace => Ok(judge_namespace(object)),
         _ if !object.is_changed() => Box::pin(note_drift(vault, object)).await,
-        Kind::Opaque | Kind::Storage => Ok(object.manual(super::objects::UNREADABLE)),
+        Kind::Opaque | Kind::Storage => Ok(super::objects::unreadable(object)),
         Kind::TransitKey => Box::pin(secrets::copy_key(vault, object)).await,
         _ if object.now.is_none() => Box::pin(writer.delete(object)).await,
         Kind::Secret => Box::pin(secrets::copy_versions(vault, object)).await,
         _ => Box::pin(writer.write(object)).await,
     };
+    let copy =
+        async |object: Object<'_>| match Box::pin(policies::withhold(all, vault, object)).await? {
+            Some(outcome) => Ok(outcome),
+            None => copy(object).await,
+        };
     let (depths, mut stages) = (group_depths(all).await?, BTreeMap::<_, Vec<_>>::new());
     for object in &objects {
         stages.entry((stage(object), depths.get(object.path))).or_default().push(*object);
@@ -53,10 +58,11 @@ pub(super) async fn copy(all: &Comparison<'_>, vault: &Side<'_>) -> Result<Vec<S
 }
 
 /// Revocations need their roles, deletions free names, and identities refer to earlier ones. Tokens
-/// come last, because the one in use may descend from one of them.
+/// come last, because the one in use may descend from one of them. Those that stay are inspected
+/// before a revocation can remove them.
 fn stage(object: &Object<'_>) -> u8 {
     match (object.kind, object.base, object.now) {
-        (Kind::Lease | Kind::SecretId | Kind::Revocation, ..) => 0,
+        (Kind::Lease | Kind::SecretId | Kind::Revocation, ..) | (Kind::Token, _, Some(_)) => 0,
         (Kind::Token, ..) | (_, None, None) => 9,
         (Kind::Alias, _, None) => 1,
         (_, _, None) => 2,
@@ -91,7 +97,12 @@ async fn each<'a>(
 ) -> Result<(), Error> {
     let (pass, mut mounts) = (vault.pass, BTreeMap::<_, BTreeMap<_, _>>::new());
     for object in objects {
-        let mount = if object.mount.is_empty() { "sys/" } else { object.mount };
+        let mount = match object.mount {
+            "" if object.kind == Kind::Token => "auth/token/",
+            "" if object.path.starts_with("identity/") => "identity/",
+            "" => "sys/",
+            mount => mount,
+        };
         mounts.entry(mount).or_default().insert(object.full_path(), object);
     }
     for (mount, objects) in mounts {
@@ -101,6 +112,11 @@ async fn each<'a>(
                 Ok(Outcome::Changed(change)) if pass.verifies() => format!(
                     "differs after the copy (pending: {change}); run again if Conclave changed, \
                      or else check whether Vault supports the setting"
+                ),
+                Err(error) if error.to_string().contains("name is already in use") => format!(
+                    "{}; in Vault, rename the identity that has the name, then give this one its \
+                     new name, and run again",
+                    describe(&error)
                 ),
                 Err(error) if !is_outage(&error) => format!("{}; {RETRY}", describe(&error)),
                 other => return other,
@@ -210,7 +226,10 @@ async fn note_drift(vault: &Side<'_>, object: Object<'_>) -> Result<Outcome, Err
     Ok(what.map_or(Outcome::Skipped, |what| {
         Outcome::Noted(
             Status::Extra,
-            format!("differs ({what}), but not by a change in Conclave; kept"),
+            format!(
+                "differs ({what}), and Vault's state was kept; Conclave's is as at the import, so \
+                 check whether an earlier run copied a change that you have since undone"
+            ),
         )
     }))
 }

@@ -67,10 +67,11 @@ impl Objects<'_> {
         let path = self.locate(object, &wanted).await?;
         let existing = self.vault.view(kind, &path).await?;
         if kind == Kind::User {
-            let advice = if object.base.is_some() { OLD_PASSWORD } else { NO_PASSWORD };
-            pass.note(&object.full_path(), Status::Manual, advice);
+            if let Some(advice) = password_advice(object) {
+                pass.note(&object.full_path(), Status::Manual, advice);
+            }
         } else if existing.iter().chain([&wanted]).any(|view| view.get(HIDDEN).is_some()) {
-            return Ok(object.manual(UNREADABLE));
+            return Ok(unreadable(object));
         }
         let Some(existing) = existing else { return self.create(object, wanted).await };
 
@@ -81,7 +82,8 @@ impl Objects<'_> {
             let lacking = changed.extract_if(.., |name| existing.get(*name).is_none());
             let lacking = Vec::from_iter(lacking).join(", ");
             if !lacking.is_empty() {
-                let advice = format!("Vault's copy lacks {lacking}; check what relies on that");
+                let advice =
+                    format!("Vault's copy lacks {lacking}, so it may allow more; check it");
                 pass.note(&object.full_path(), Status::Manual, &advice);
             }
         }
@@ -100,6 +102,11 @@ impl Objects<'_> {
         let mut merged = existing.clone();
         for name in &names {
             merged[name] = wanted[name].clone();
+        }
+        // The old password must not get the new settings. A repetition does not come here, so it keeps
+        // a password that was set since.
+        if kind == Kind::User && password_advice(object).is_some() {
+            merged["password"] = make_password()?.into();
         }
         self.send(object, &path, fields::request(&merged, &existing)).await?;
         Ok(Outcome::Changed(format!("update {}", names.join(", "))))
@@ -165,8 +172,37 @@ fn moving_target() -> Error {
     Error::Unreadable("Conclave's list is filtered, or clients are still changing this".into())
 }
 
-pub(super) const UNREADABLE: &str = "its credentials or keys cannot be exported; repeat the change by \
-    hand, rotate a static role or library account again, or reset a rotated root password";
-const OLD_PASSWORD: &str = "passwords cannot be exported, so Vault accepts this user's password from \
-    before the import; if it has changed, set it";
+/// `None` if the user has the imported password.
+fn password_advice(user: Object<'_>) -> Option<&'static str> {
+    let (Some(base), Some(now)) = (user.base, user.now) else { return Some(NO_PASSWORD) };
+    match base.differing(now).as_slice() {
+        [HIDDEN] => Some(OLD_PASSWORD),
+        changed => changed.contains(&HIDDEN).then_some(RESET_PASSWORD),
+    }
+}
+
+/// Reports a change to an object that cannot be read completely.
+pub(super) fn unreadable(object: Object<'_>) -> Outcome {
+    let relative = object.path.strip_prefix(object.mount).unwrap_or_default();
+    let is_updated = object.base.is_some();
+    object.manual(match relative.split('/').next().unwrap_or_default() {
+        _ if object.now.is_none() => "it keeps working there until you delete it by hand",
+        _ if relative.starts_with("identity/mfa/") => {
+            "logins there lack this second factor until you repeat the change and enroll the users"
+        }
+        "static-role" | "static-roles" | "library" | "account" if is_updated => {
+            "repeat changed settings by hand, and rotate the password there"
+        }
+        "config" if is_updated && !["config/issuers", "config/acme"].contains(&relative) => {
+            "the old settings apply there; repeat the change by hand, and reset credentials that \
+             Conclave has rotated"
+        }
+        _ => "it cannot be exported, so the old state applies there until you repeat the change",
+    })
+}
+
+const OLD_PASSWORD: &str = "this user's password has changed and cannot be exported; Vault accepts the \
+    old password until you set a new one";
+const RESET_PASSWORD: &str = "this user's password has changed and cannot be exported; copying the \
+    user's settings disables the old password, so set a new one";
 const NO_PASSWORD: &str = "passwords cannot be exported; this user cannot log in until you set one";

@@ -42,6 +42,9 @@ pub(super) async fn copy_versions(vault: &Side<'_>, object: Object<'_>) -> Resul
         (Ok(settings), Ok(steps)) => (settings, steps),
         (Err(conflict), _) | (_, Err(conflict)) => return Ok(conflict),
     };
+    if is_rescheduled(&source, [base, now, &theirs]) {
+        pass.note(&path, Status::Manual, RESCHEDULED);
+    }
     let is_complete = !target.metadata.is_null() && target.current >= source.current;
     if is_complete && settings.is_empty() && steps.is_empty() {
         return Ok(Outcome::Equal);
@@ -50,10 +53,26 @@ pub(super) async fn copy_versions(vault: &Side<'_>, object: Object<'_>) -> Resul
     if replaces {
         pass.delete(&path).await?;
     }
+    let written = write(&secret, &path, [&source, &target], &settings, steps).await;
+    if replaces && pass.writes() && written.is_err() {
+        pass.note(&path, Status::Failed, HALF_REPLACED);
+    }
+    written?;
+    Ok(Outcome::Changed(if replaces { "replace".into() } else { object.describe() }))
+}
+
+async fn write(
+    secret: &Secret<'_>,
+    path: &str,
+    [source, target]: [&History; 2],
+    settings: &[&str],
+    steps: Vec<(&str, u64)>,
+) -> Result<(), Error> {
+    let pass = secret.pass;
     if !settings.is_empty() || source.current == 0 {
-        let names = if settings.is_empty() { &["max_versions"] } else { settings.as_slice() };
+        let names = if settings.is_empty() { &["max_versions"] } else { settings };
         let wanted = fields::pick(&source.metadata, names);
-        pass.write(&path, &fields::request(&wanted, &target.metadata)).await?;
+        pass.write(path, &fields::request(&wanted, &target.metadata)).await?;
     }
     for (route, number) in steps {
         secret.remove(route, number).await?;
@@ -61,11 +80,21 @@ pub(super) async fn copy_versions(vault: &Side<'_>, object: Object<'_>) -> Resul
     for number in target.current + 1..=source.current {
         let version = source.versions.get(&number);
         if matches!(version, Some(Deleted)) {
-            pass.note(&path, Status::Manual, SOFT_DELETED);
+            pass.note(path, Status::Manual, SOFT_DELETED);
         }
         secret.append(number, version).await?;
     }
-    Ok(Outcome::Changed(if replaces { "replace".into() } else { object.describe() }))
+    Ok(())
+}
+
+/// Whether Vault lacks the deletion time of a version that Conclave has written or undeleted.
+fn is_rescheduled(source: &History, sides: [&Fingerprint; 3]) -> bool {
+    source.versions.iter().filter(|(_, it)| matches!(it, Live(_))).any(|(number, _)| {
+        let [base, now, theirs] = sides.map(|it| it.get(&format!("deletion of {number}")));
+        let is_new = sides[0].get(&format!("version {number}")).is_none();
+        // An undeletion that is still to be copied clears Vault's time.
+        now != theirs && (is_new || now != base && (now.is_some() || theirs != base))
+    })
 }
 
 /// The routes to call for the versions that Vault already has.
@@ -134,5 +163,9 @@ pub(super) async fn copy_key(vault: &Side<'_>, object: Object<'_>) -> Result<Out
     transit::restore(pass, &vault.full(object.mount), &key, existing.as_ref()).await
 }
 
+const RESCHEDULED: &str = "a version's deletion time cannot be copied: Vault applies the current \
+    delete_version_after, if any, from the time of the copy; compare deletion_time on both servers";
+const HALF_REPLACED: &str = "Vault's old secret was deleted, but the new one is not completely \
+    written; run again before you stop Conclave";
 const SOFT_DELETED: &str = "the data of a new version that is soft-deleted cannot be read, so Vault \
     gets a deleted placeholder; to keep the data, undelete it before the copy";

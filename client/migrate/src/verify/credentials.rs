@@ -102,6 +102,13 @@ impl<'a> Credentials<'a> {
                 target["entity_id"] = source["entity_id"].clone();
             }
         }
+        // Only Vault shows the policies of a disabled entity. Both servers refuse its tokens.
+        if is_unset(&target["identity_policies"]) && !is_unset(&source["identity_policies"]) {
+            let path = format!("{namespace}identity/entity/id/{}", text(source, "entity_id"));
+            if self.pass.source.object(&path).await?.is_some_and(|it| it["disabled"] == true) {
+                target["identity_policies"] = source["identity_policies"].clone();
+            }
+        }
         Ok(())
     }
 

@@ -83,6 +83,10 @@ pub async fn view(server: &impl Server, kind: Kind, path: &str) -> Result<Option
 pub(crate) async fn read(server: &impl Server, path: &str) -> Result<Option<Value>, Refusal> {
     let Some(data) = server.read(path).await? else { return Ok(None) };
     let object = serde_json::from_str(data.get()).ok().filter(Value::is_object);
+    // Its view can lack a restriction, so it must not be copied.
+    if object.as_ref().is_some_and(|object| object["closed_by_import"] == true) {
+        return Err(Refusal::Invalid("the import closed this object".into()));
+    }
     object.map(Some).ok_or_else(|| Refusal::Failed("the response is not an object".into()))
 }
 
@@ -123,10 +127,21 @@ pub(crate) fn select(kind: Kind, object: &Value) -> Value {
         }
         // A static role counts down to its next rotation.
         Kind::Opaque if object["username"].is_string() => view["ttl"] = Value::Null,
-        Kind::TransitKey => view["backup_info"] = Value::Null,
+        Kind::TransitKey => {
+            view["backup_info"] = Value::Null;
+            for (number, key) in fields::entries(&object["keys"]).filter(|it| it.1.is_object()) {
+                view["keys"][number] = public_version(key);
+            }
+        }
         _ => {}
     }
     view
+}
+
+/// A version of an asymmetric key. The servers differ in the precision of times and in empty fields.
+fn public_version(key: &Value) -> Value {
+    let created = text(key, "creation_time").parse().ok().map(Timestamp::as_second);
+    json!([created, text(key, "public_key").trim(), text(key, "certificate_chain").trim()])
 }
 
 /// The data of a version never changes, so the time of its creation identifies it.

@@ -58,7 +58,8 @@ impl<'a, S: Server> Walk<'a, S> {
         let (kind, is_auth) = (mounts::kind(mount), self.mount.starts_with("auth/"));
         let contents = if is_auth { catalog::auth_method(kind) } else { catalog::engine(kind) };
         let Some(contents) = contents else {
-            return self.read_all(&[self.mount.clone()], Kind::Storage).await;
+            let path = self.mount.clone();
+            return self.read_all(std::slice::from_ref(&path), Kind::Storage).await;
         };
         self.contents(contents).await;
         let others: &[_] = match (kind, mounts::kv_version(mount)) {

@@ -87,7 +87,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-injector", &[]),
     ("conclave-report", &[]),
     ("conclave-inventory", &[]),
-    ("conclave-migrate", &["inventory", "report", "sdk"]),
+    ("conclave-migrate", &["hcl", "inventory", "report", "sdk"]),
     (
         "conclave-import",
         &[

@@ -46,6 +46,14 @@ impl Back {
         };
         let report = report.map_err(|error| Failure::Server(error.to_string()))?;
         let output = match format.is_table() {
+            // Only a comparison with Vault shows which changes can be copied.
+            true if self.source.is_none() => {
+                Output::new(render(&report, true, self.verbose).replacen(
+                    "to copy, 0 unchanged",
+                    "changed since the import",
+                    1,
+                ))
+            }
             true => Output::new(render(&report, dry_run, self.verbose)),
             false => Output::document(format, &json!(report)),
         };

@@ -46,6 +46,9 @@ impl Resume {
         let report = client.operator().resume_with(&options).await?;
         let (passed, failed) = (report.passed.len(), report.failed.len());
         let output = match self.dry_run {
+            false if self.end_trial => {
+                Output::success(format, "The trial has ended, and all rotations run.")
+            }
             false => Output::success(
                 format,
                 "Revocations, rotations and scheduled backups have resumed.",

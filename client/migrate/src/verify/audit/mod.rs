@@ -58,6 +58,8 @@ struct Pending {
     /// The operation and the full path.
     request: String,
     json: String,
+    /// For a login, the path of its entity.
+    entity: Option<String>,
 }
 
 impl Judge {
@@ -102,10 +104,12 @@ impl Judge {
             } else if pass.excludes(&path) {
                 self.counts.excluded += 1;
             } else {
-                let (application, json) = record.probe()?;
+                let (application, json, entity) = record.probe()?;
                 let request = [record.request.operation, " ", &path].concat();
                 let bytes = application.len() + request.len() + json.capacity() + ENTRY_BYTES;
-                let count = self.pending.entry(Pending { application, request, json }).or_default();
+                let bytes = bytes + entity.as_ref().map_or(0, String::capacity);
+                let count =
+                    self.pending.entry(Pending { application, request, json, entity }).or_default();
                 self.pending_bytes += if *count == 0 { bytes } else { 0 };
                 *count += 1;
             }
@@ -139,6 +143,7 @@ impl Judge {
         let pending = Vec::from_iter(std::mem::take(&mut self.pending));
         self.pending_bytes = 0;
         let mut batches = Vec::from_iter(pending.chunks(BATCH_MAX).rev());
+        let mut disabled = BTreeMap::new();
         while let Some(batch) = batches.pop() {
             let verdicts = match (send(pass, batch).await, batch) {
                 (Ok(verdicts), _) => verdicts,
@@ -150,7 +155,12 @@ impl Judge {
                 }
             };
             self.has_judged = true;
-            for ((one, count), verdict) in batch.iter().zip(verdicts) {
+            for ((one, count), mut verdict) in batch.iter().zip(verdicts) {
+                if let Some(entity) = &one.entity
+                    && verdict.as_ref().is_none_or(|it| !it.refused)
+                {
+                    verdict = judge_login(pass, entity, &mut disabled).await?.or(verdict);
+                }
                 match verdict {
                     Some(it) => self.tally.add(&one.application, &one.request, it, *count),
                     None => self.counts.accepted += count,
@@ -159,6 +169,28 @@ impl Judge {
         }
         Ok(())
     }
+}
+
+/// A login fails after its handler if its entity is disabled. `disabled` caches the reads.
+async fn judge_login<'a>(
+    pass: &Pass<'_>,
+    entity: &'a str,
+    disabled: &mut BTreeMap<&'a str, bool>,
+) -> Result<Option<Objection>, Error> {
+    let is_disabled = match disabled.get(entity) {
+        Some(known) => *known,
+        None => pass
+            .tolerate(entity, pass.target.object(entity).await)?
+            .flatten()
+            .is_some_and(|it| it["disabled"] == true),
+    };
+    disabled.insert(entity, is_disabled);
+    Ok(is_disabled.then(|| Objection {
+        refused: true,
+        cause: "permission".into(),
+        message: "the login's entity is disabled".into(),
+        route: None,
+    }))
 }
 
 async fn send(pass: &Pass<'_>, batch: &[(Pending, u64)]) -> Result<Vec<Option<Objection>>, Error> {

@@ -139,9 +139,9 @@ impl<'a> Record<'a> {
         self.request.namespace.as_ref().and_then(|it| it.path.as_deref()).unwrap_or_default()
     }
 
-    /// The application's name, and the request as JSON for the target. `None` if the record is
-    /// malformed, or too large to parse in bounded memory.
-    pub(super) fn probe(&self) -> Option<(String, String)> {
+    /// The application's name, the request as JSON for the target, and the path of a login's entity.
+    /// `None` if the record is malformed, or too large to parse in bounded memory.
+    pub(super) fn probe(&self) -> Option<(String, String, Option<String>)> {
         let request = &self.request;
         let auth: Auth = self.auth.map_or_else(|| Some(Auth::default()), parse)?;
         let data = match request.data {
@@ -166,7 +166,12 @@ impl<'a> Record<'a> {
             wrap_ttl: request.wrap_ttl,
             unused: self.unused_parameters(),
         };
-        Some((auth.application(), serde_json::to_string(&probe).ok()?))
+        let is_id = |id: &&str| {
+            !id.is_empty() && id.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.".contains(&it))
+        };
+        let entity = auth.entity_id.as_deref().filter(|id| is_login && is_id(id));
+        let entity = entity.map(|id| format!("{}identity/entity/id/{id}", self.namespace()));
+        Some((auth.application(), serde_json::to_string(&probe).ok()?, entity))
     }
 
     /// The parameters that Vault ignored too.

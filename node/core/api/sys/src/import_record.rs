@@ -9,6 +9,7 @@
 //! namespace stores its own, so that the namespace's seal protects it.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::closed_object::ClosedObject;
 use conclave_kernel::endpoint::{Context, Endpoint, delete, get};
 use conclave_kernel::mounts::MountStorage;
 use conclave_kernel::pause::Pause;
@@ -17,6 +18,7 @@ use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_mount::{Storage, format_time};
 use prost::Message;
 use serde_json::json;
+use sha2::{Digest, Sha256};
 
 /// The Vault that was imported. Tags are never reused.
 #[derive(Clone, Message)]
@@ -69,12 +71,28 @@ pub(crate) fn routes() -> Vec<Endpoint> {
 
 fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let origin = Origin::load(cx.tx)?.ok_or_else(Error::not_found)?;
+    let pause = Pause::at(cx.tx)?;
     Response::json(&json!({
         "vault_cluster_id": origin.cluster_id,
         "vault_addresses": origin.addresses,
         "import_time": format_time(origin.imported_ms),
-        "trial": Pause::at(cx.tx)?.is_trial(),
+        "trial": pause.is_trial(),
+        "closed_objects": closed_objects(cx)?,
+        "paused_by": pause.cause(),
     }))
+}
+
+/// The closed objects of all namespaces that are not sealed.
+fn closed_objects(cx: &mut Context<'_>) -> Result<Vec<String>, Error> {
+    let mut paths = ClosedObject::list(cx.kernel, cx.tx, CLOSED_MAX)?;
+    for namespace in cx.kernel.namespaces.at(cx.tx)?.below("") {
+        let mut tx = cx.kernel.transaction();
+        if !namespace.path.is_empty() && cx.kernel.enter(&mut tx, namespace.id()?).is_ok() {
+            let found = ClosedObject::list(cx.kernel, &mut tx, CLOSED_MAX - paths.len())?;
+            paths.extend(found.iter().map(|path| format!("{}{path}", namespace.path)));
+        }
+    }
+    Ok(paths)
 }
 
 fn forget(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -99,7 +117,15 @@ fn read_page(cx: &mut Context<'_>) -> Result<Response, Error> {
 fn revision(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (path, table) = (format!("{}/", cx.name()), cx.kernel.mounts.at(cx.tx)?);
     let mount = table.find(&path).filter(|it| !it.is_built_in()).ok_or_else(Error::not_found)?;
-    let directory = path.get(mount.path.len()..).unwrap_or_default();
+    let is_plugin = mount.plugin().is_some();
+    let directory = match path.get(mount.path.len()..).unwrap_or_default() {
+        // The other rows change whenever the plugin starts.
+        "" if is_plugin => "data/",
+        user if mount.kind == "userpass" && user.starts_with("users/") && user != "users/" => {
+            return password_revision(&mut MountStorage::new(cx.tx, mount), user);
+        }
+        directory => directory,
+    };
     let mut pending = vec![directory.to_owned()];
     pending.extend(directory.strip_suffix('/').map(String::from));
     let (mut storage, mut latest, mut count) = (MountStorage::new(cx.tx, mount), 0, 0_usize);
@@ -121,7 +147,16 @@ fn revision(cx: &mut Context<'_>) -> Result<Response, Error> {
     Err(Error::invalid(format!("the path has more than {ROWS_MAX} stored records")))
 }
 
+/// A user's row also has settings, so its revision does not show whether the password changed. The
+/// digest covers the hash's salt, which no route returns, so it cannot be used to test guesses.
+fn password_revision(storage: &mut dyn Storage, user: &str) -> Result<Response, Error> {
+    // A `String` decodes field 1 of the record, which is the password hash.
+    let hash: Option<String> = storage.load(user.trim_end_matches('/'))?;
+    Response::json(&json!({"digest": hash.map(|hash| hex::encode(Sha256::digest(hash)))}))
+}
+
 const ORIGIN: &str = "origin";
+const CLOSED_MAX: usize = 1000;
 const ROWS_MAX: usize = 10_000;
 
 #[cfg(test)]

@@ -63,6 +63,7 @@ pub(crate) async fn restore(mut cx: Context<'_>, body: RestoreRequest) -> Result
         if body.force != Some(true) {
             return Err(refusal(format!("key \"{name}\" already exists")));
         }
+        cx.refuse_in_trial()?;
         store::delete(&mut cx, name, &replaced)?;
     }
     key.settings.restored = Some(Event { time_ms: cx.wall_time_ms(), version: key.latest.number });

@@ -129,6 +129,7 @@ pub(crate) async fn version(
         let message = "the import_version endpoint can only be used with an imported key";
         return Err(EngineError::invalid(message));
     }
+    cx.refuse_in_trial()?;
     let imported = body.read(&mut cx, &key.settings)?;
     let Some(number @ 1..) = body.version else {
         store::add_version(&mut cx, name, &mut key, imported)?;

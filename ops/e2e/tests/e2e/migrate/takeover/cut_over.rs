@@ -52,9 +52,13 @@ fn resume_finds_stale_passwords_and_a_trial_keeps_the_keys() {
     for path in rotations {
         assert!(new.expect(400, "POST", path, Null).to_string().contains("-end-trial"));
     }
-    output(cli(&node, "operator resume -end-trial"), 0);
+    new.post("transit/keys/other", json!({"exportable": true, "allow_plaintext_backup": true}));
+    let backup = &new.get("transit/backup/other")["data"]["backup"];
+    new.expect(400, "POST", "transit/restore/k", json!({"backup": backup, "force": true}));
+    assert!(output(cli(&node, "operator resume -end-trial"), 0)[0].contains("trial has ended"));
     output(cli(&node, "operator resume -trial"), 2);
 
+    new.post("sys/pause", Null);
     vault.unseal(&shares);
     vault.wait_until_active();
     report(back(&node, &vault, ""), 0);

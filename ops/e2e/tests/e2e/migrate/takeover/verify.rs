@@ -43,6 +43,7 @@ fn verify_finds_five_differences_and_changes_nothing() {
     check_log_formats(&pair, &clean);
     check_differences(&pair, &application, &lease);
     check_refusals(&pair, &application);
+    check_disabled_entity(&pair, &application);
 }
 
 struct Pair {
@@ -230,4 +231,16 @@ fn check_refusals(pair: &Pair, application: &Api) {
     assert!(refused.iter().all(|it| it["application"] == "approle (role shop)"), "{found:#}");
     let causes = Vec::from_iter(refused.iter().map(|it| text(&it["cause"])));
     assert_eq!(causes, requests.map(|request| request.0), "{found:#}");
+}
+
+/// Its login is refused, and its tokens do not differ.
+fn check_disabled_entity(pair: &Pair, application: &Api) {
+    let token = &application.get("auth/token/lookup-self")["data"];
+    let entity = format!("identity/entity/id/{}", text(&token["entity_id"]));
+    for api in [&pair.vault, &pair.rehearsal] {
+        api.post(&entity, json!({"disabled": true, "policies": ["app"]}));
+    }
+    let found = report(pair.verify(&["clean.log"]), 2);
+    assert!(found["requests"]["refused"].to_string().contains("login's entity"), "{found:#}");
+    assert!(!found["differences"].to_string().contains("identity_policies"), "{found:#}");
 }

@@ -24,7 +24,10 @@ fn every_change_is_in_vault_or_named() {
     (0..150).for_each(|_| change(old, &mut dice));
     let node = take_over(&vault, &shares);
     let new = &node.api;
+    assert!(output(back(&node, &vault, ""), 2)[1].contains("rehearsal"));
     new.post("sys/resume", json!({"force": true}));
+    assert!(output(back(&node, &vault, ""), 2)[1].contains("operator pause"));
+    new.post("sys/pause", Null);
     let untouched = report(back(&node, &vault, ""), 0);
     assert_eq!(
         (&untouched["changes"], findings(&untouched, "extra")),
@@ -74,6 +77,59 @@ fn every_change_is_in_vault_or_named() {
     assert!(output(back(&node, &vault, ""), 2)[1].contains("baseline"));
 }
 
+#[test]
+#[ignore = "needs vault"]
+fn the_plan_names_each_difference_in_access() {
+    let directory = tempfile::tempdir().unwrap();
+    let (vault, shares) = start_raft_vault(directory.path(), &json!({}));
+    let old = &vault.api;
+    old.post("sys/mounts/secret", json!({"type": "kv-v2"}));
+    old.post("sys/auth/u", json!({"type": "userpass"}));
+    for name in ["same", "other"] {
+        old.post(&format!("auth/u/users/{name}"), json!({"password": "canary"}));
+    }
+    let create = |api: &Api| api.post("auth/token/create", json!({}))["auth"].take();
+    let parent = create(old);
+    let child = create(&old.with_token(text(&parent["client_token"])));
+    let grandchild = create(&old.with_token(text(&child["client_token"])));
+    let [child, grandchild] =
+        [child, grandchild].map(|it| format!("auth/token/accessors/{}", text(&it["accessor"])));
+    old.retrying(&[400]).get("secret/config");
+    let node = take_over(&vault, &shares);
+    let guarded = r#"path "a" { capabilities = ["read"]
+        control_group { factor "f" { identity { group_names = ["g"], approvals = 1 } } } }"#;
+    let withheld = ["sys/policies/acl/guarded", "sys/policies/acl/temporary"];
+    for (path, body) in [
+        ("sys/resume", json!({"force": true})),
+        (withheld[0], json!({"policy": guarded})),
+        (withheld[1], json!({"policy": r#"path "a" { policy = "read" }"#, "ttl": "1h"})),
+        ("auth/u/users/same", json!({"token_policies": "wide"})),
+        ("auth/u/users/other", json!({"token_policies": "wide", "password": "canary 2"})),
+        ("auth/token/revoke-orphan", json!({"token": parent["client_token"]})),
+        ("secret/metadata/a", json!({"delete_version_after": "1h"})),
+        ("secret/data/a", json!({"data": {"v": "canary"}})),
+        ("sys/pause", Null),
+    ] {
+        node.api.post(path, body);
+    }
+    for flags in ["-dry-run", ""] {
+        let found = report(back(&node, &vault, flags), 2);
+        assert_eq!(findings(&found, "conflict"), withheld, "{found:#}");
+        let named =
+            ["auth/u/users/other", "auth/u/users/same", "secret/metadata/a", &child, &grandchild]
+                .map(|path| findings(&found, "manual").contains(&path));
+        assert_eq!(named, [true, false, true, true, flags.is_empty()], "{found:#}");
+    }
+    assert_eq!(withheld.map(|path| data(old, path)), [Null, Null]);
+    let password = json!({"password": "canary"});
+    let logs_in =
+        |name| old.request("POST", &format!("auth/u/login/{name}"), password.clone()).0 == 200;
+    assert_eq!(["same", "other"].map(logs_in), [true, false]);
+    old.post("auth/u/users/other/password", password.clone());
+    report(back(&node, &vault, ""), 2);
+    assert!(logs_in("other"), "a repetition keeps the password that was set since");
+}
+
 fn fill(api: &Api) {
     api.post("sys/mounts/secret", json!({"type": "kv-v2"}));
     for kind in ["kv", "pki", "transit", "totp", "ssh", "database"] {
@@ -88,6 +144,10 @@ fn fill(api: &Api) {
     api.post("auth/userpass/users/ann", json!({"password": "canary"}));
     api.post("transit/keys/open", json!({"exportable": true, "allow_plaintext_backup": true}));
     api.post("transit/keys/closed", Null);
+    for kind in ["ed25519", "ecdsa-p256"] {
+        api.post(&format!("transit/keys/{kind}"), json!({"type": kind}));
+    }
+    api.post("transit/restore/restored", api.get("transit/backup/open")["data"].take());
     api.post("sys/quotas/rate-limit/q", json!({"path": "ssh/", "rate": 9000}));
     api.post("kv/too-large", (0..5).map(|it| (it.to_string(), "x".repeat(900_000))).collect());
     api.retrying(&[400]).get("secret/config");

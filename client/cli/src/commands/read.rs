@@ -4,7 +4,7 @@ use clap::Args;
 use conclave_sdk::Operation;
 
 use crate::flags::is_true;
-use crate::{Context, Failure, Format, Output, Response, path, values};
+use crate::{Context, Failure, Format, Output, Response, Style, path, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct Read {
@@ -25,7 +25,15 @@ impl Read {
         context.check_field_by_flag(self.field.as_deref())?;
         let path = path::clean(&self.path)?;
         let mut query = path::query(&values::parse(&self.data, std::io::stdin())?);
-        let api = context.wrapping_api().await?;
+        let mut api = context.wrapping_api().await?;
+        // The SDK defaults to Prometheus' text, and only the HTTP API has Vault's JSON format.
+        if context.style != Style::Conclave && path == "sys/metrics" {
+            query.entry("format".into()).or_default();
+            // A request that is only printed has no client.
+            if let Ok(client) = context.http_client().await {
+                api = api.with_client(client);
+            }
+        }
         // Over HTTP this parameter makes a read a list.
         let lists = query.remove("list").is_some_and(|list| is_true(&list));
         let operation = if lists { Operation::List } else { Operation::Read };

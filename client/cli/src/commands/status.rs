@@ -38,12 +38,13 @@ impl Status {
             other => Failure::local(Failure::from(other).to_string()),
         })?;
         let health = read(context, "sys/health", &[("tiebreakercode", "200")]).await;
+        let knows_leader = status.leader_id != 0;
         let health = Box::pin(complete(context, &mut status, health.unwrap_or_default())).await;
         let paused = paused.as_ref();
         let Some(field) = &self.field else {
             let notes = tls_warnings(context).await.unwrap_or_default();
             let shown = render_with(&status, paused, &health, format).with_notes(&notes);
-            let shows_leader = format.is_table() && status.leader_id != 0;
+            let shows_leader = format.is_table() && knows_leader;
             return Ok(if shows_leader {
                 warn_without_quorum(context, shown).await
             } else {
@@ -60,6 +61,12 @@ impl Status {
 /// Adapts `status` to the style, and returns `health` with the fields that the typed status lacks.
 pub(crate) async fn complete(context: &Context, status: &mut NodeStatus, health: Value) -> Value {
     status.version = context.style.version_of_node(std::mem::take(&mut status.version));
+    // A leader that has lost its quorum keeps its Raft role, but is not active.
+    if is_leader(status) && !status.sealed && health["standby"] == true {
+        status.leader_id = 0;
+        status.leader_api_addr.clear();
+        status.leader_cluster_addr.clear();
+    }
     let mut fields = health.as_object().cloned().unwrap_or_default();
     let seal = read(context, "sys/seal-status", &[]).await.unwrap_or_default();
     fields.insert("storage_type".into(), seal["storage_type"].clone());

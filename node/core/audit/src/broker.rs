@@ -41,6 +41,8 @@ pub struct Audit {
     ports: Ports,
     /// Counts accepted records.
     records: Counter,
+    /// The same by type: requests, then responses.
+    by_type: [Counter; 2],
 }
 
 impl Audit {
@@ -48,7 +50,9 @@ impl Audit {
     pub fn new(devices: Vec<(Arc<Device>, HashKey)>, ports: Ports) -> Self {
         let last_eligible = Mutex::new(devices.iter().map(|(device, _)| device.clone()).collect());
         let records = metrics::counter!("conclave_audit_records_total");
-        Self { devices, last_eligible, ports, records }
+        let by_type = ["request", "response"]
+            .map(|kind| metrics::counter!("conclave_audit_accepted_records_total", "type" => kind));
+        Self { devices, last_eligible, ports, records, by_type }
     }
 
     /// Whether no device is enabled.
@@ -147,13 +151,16 @@ impl Audit {
         response: Option<&ResponsePart<'_>>,
     ) -> Result<(), Blocked> {
         let records = 1 + u64::from(!deferred.0.is_empty());
+        let has_request = response.is_none() || records > 1;
         let Some(waiting) = self.offer(deferred, record, response) else { return Ok(()) };
         if self.ports.within(RECORD_WAIT_MAX, first_ack(waiting)).await == Ok(true) {
             self.records.increment(records);
+            self.by_type[0].increment(has_request.into());
+            self.by_type[1].increment(response.is_some().into());
             return Ok(());
         }
         metrics::counter!("conclave_audit_refusals_total").increment(1);
-        let kind = if response.is_none() || records > 1 { "request" } else { "response" };
+        let kind = if has_request { "request" } else { "response" };
         metrics::counter!("conclave_audit_failed_records_total", "type" => kind).increment(1);
         let eligible = self.eligible(subject(record)).map(|(device, _)| device.clone()).collect();
         *self.last_eligible.lock().unwrap_or_else(PoisonError::into_inner) = eligible;

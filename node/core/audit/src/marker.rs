@@ -58,6 +58,8 @@ impl Marker {
             device.string("torn_sha256", &hex::encode(torn.sha256));
         }
         device.end();
+        // Parsers for Vault expect these strings in every record. Empty ones match no rule.
+        out.extend_from_slice(br#","request":{"operation":"","path":""}"#);
     }
 }
 
@@ -95,7 +97,7 @@ mod tests {
         marker.write(1_521_685_466_945, "file/", &mut line);
         let digits = hex::encode(torn.sha256);
         let expected = format!(
-            r#"{{"time":"2018-03-22T02:24:26.945Z","type":"device","device":{{"path":"file/","event":"opened","missed":3,"torn_bytes":8,"torn_sha256":"{digits}"}}"#
+            r#"{{"time":"2018-03-22T02:24:26.945Z","type":"device","device":{{"path":"file/","event":"opened","missed":3,"torn_bytes":8,"torn_sha256":"{digits}"}},"request":{{"operation":"","path":""}}"#
         );
         assert_eq!(String::from_utf8(line.clone()).unwrap(), expected);
         line.push(b'}');

@@ -56,15 +56,15 @@ pub(crate) fn health_json(
     })
 }
 
-/// The body of `sys/leader`.
+/// The body of `sys/leader`. A leader without a quorum is not named, because it cannot serve.
 pub(crate) fn leader_json(status: &NodeStatus, dispatcher: &Dispatcher) -> Result<Bytes, ApiError> {
     let is_redacted = dispatcher.restrictions.redact_addresses;
     to_json(&Leader {
         ha_enabled: dispatcher.service.storage_type() == "raft",
         is_self: is_leader(status),
         active_time: if status.leads_since.is_empty() { ZERO_TIME } else { &status.leads_since },
-        leader_address: &status.leader_api_addr,
-        leader_cluster_address: &status.leader_cluster_addr,
+        leader_address: if status.has_quorum { &status.leader_api_addr } else { "" },
+        leader_cluster_address: if status.has_quorum { &status.leader_cluster_addr } else { "" },
         performance_standby: false,
         performance_standby_last_remote_wal: 0,
         raft_committed_index: status.committed_index,

@@ -140,15 +140,18 @@ const COUNTERS: &[Description] = &[
         Unit::Count,
         "Records that no device accepted, by type",
     ),
+    ("conclave_audit_accepted_records_total", Unit::Count, "Audit records written, by type"),
     ("conclave_tokens_created_total", Unit::Count, "Tokens issued by this node"),
     ("conclave_leases_created_total", Unit::Count, "Leases issued by this node"),
     ("conclave_raft_elections_won_total", Unit::Count, "Times that this node became leader"),
+    ("conclave_state_reads_total", Unit::Count, "Rows read from the state"),
     ("process_cpu_seconds_total", Unit::Seconds, "User and system CPU time"),
 ];
 
 const HISTOGRAMS: &[Description] = &[
     ("conclave_raft_proposal_seconds", Unit::Seconds, "Time from proposal to apply"),
     ("conclave_raft_leadership_seconds", Unit::Seconds, "Duration of an ended leadership"),
+    ("conclave_autopilot_last_contact_seconds", Unit::Seconds, "Age of a contact with a voter"),
     ("conclave_log_fsync_seconds", Unit::Seconds, "Duration of a Raft log fsync"),
     ("conclave_http_request_seconds", Unit::Seconds, "Duration of an API request"),
 ];

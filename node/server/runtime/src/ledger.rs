@@ -6,6 +6,7 @@
 //! does more than read a field runs under `panics::critical`.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use conclave_barrier::ledger::{
@@ -110,6 +111,14 @@ pub(crate) fn view_of(state: &State) -> Arc<dyn LedgerView> {
     Arc::new(RaftView { view: critical(|| state.view()), state: state.clone() })
 }
 
+/// The number of rows that this process has read.
+pub(crate) fn rows_read() -> u64 {
+    ROWS_READ.load(Ordering::Relaxed)
+}
+
+/// Cheaper than a counter of the metrics recorder.
+static ROWS_READ: AtomicU64 = AtomicU64::new(0);
+
 struct RaftView {
     view: View,
     state: State,
@@ -133,6 +142,7 @@ impl LedgerView for RaftView {
     }
 
     fn get(&self, key: &Key) -> Result<Option<Row>, LedgerError> {
+        ROWS_READ.fetch_add(1, Ordering::Relaxed);
         let row = read(|| self.view.get_at(&key.segments, key.flat))?;
         Ok(row.map(|row| Row { value: row.value, revision: row.revision }))
     }

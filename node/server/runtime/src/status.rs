@@ -1,5 +1,6 @@
 //! The node's status, as `sys/seal-status`, `sys/health` and `sys/leader` report it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use conclave_barrier::SealRecord;
@@ -30,6 +31,8 @@ pub(crate) struct StatusReporter {
     /// While this node is the leader: the Raft term, and the Unix time in milliseconds at which its
     /// leadership was first observed.
     leadership: Mutex<Option<(u64, u64)>>,
+    /// The last term in which it led.
+    won_term: AtomicU64,
 }
 
 impl StatusReporter {
@@ -49,6 +52,7 @@ impl StatusReporter {
             joiner: joiner.clone(),
             migrator: migrator.clone(),
             leadership: Mutex::default(),
+            won_term: AtomicU64::default(),
         })
     }
 
@@ -110,18 +114,20 @@ impl StatusReporter {
     }
 
     /// Returns the Unix time in milliseconds at which this node became leader; `None` on a
-    /// follower. A periodic task calls this too, so the time is accurate to about a second.
+    /// follower or without a quorum. A periodic task calls this every second too.
     pub(crate) fn observe_leadership(&self, raft: &RaftStatus) -> Option<u64> {
         let mut known = self.leadership.lock().expect("no code panics while it holds this");
         let before = known.filter(|(term, _)| *term == raft.term);
         let clock = &self.base.ports.clock;
-        let current = raft.is_leader.then(|| before.unwrap_or((raft.term, clock.wall_ms())));
+        let leads = raft.is_leader && raft.has_quorum;
+        let current = leads.then(|| before.unwrap_or((raft.term, clock.wall_ms())));
         if current != *known {
             if let Some((_, since_ms)) = *known {
                 let seconds = clock.wall_ms().saturating_sub(since_ms) as f64 / 1000.0;
                 metrics::histogram!("conclave_raft_leadership_seconds").record(seconds);
             }
-            metrics::counter!("conclave_raft_elections_won_total").increment(raft.is_leader.into());
+            let has_won = leads && self.won_term.swap(raft.term, Ordering::Relaxed) != raft.term;
+            metrics::counter!("conclave_raft_elections_won_total").increment(has_won.into());
         }
         *known = current;
         known.map(|(_, since_ms)| since_ms)

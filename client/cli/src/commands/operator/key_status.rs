@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use conclave_sdk::Operation;
 
-use crate::{Api, Context, Failure, Format, Output, Response, output};
+use crate::{Api, Context, Failure, Format, Output, Response, Style, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct KeyStatus {}
@@ -14,7 +14,7 @@ impl KeyStatus {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let status = read(&context.api().await?).await?;
-        Ok(render(&status, format))
+        Ok(render(&status, format, context.style))
     }
 }
 
@@ -23,14 +23,18 @@ pub(super) async fn read(api: &Api) -> Result<Response, Failure> {
     api.call("reading key status", Operation::Read, "sys/key-status", &query, None).await
 }
 
-pub(super) fn render(status: &Response, format: Format) -> Output {
+pub(super) fn render(status: &Response, format: Format, style: Style) -> Output {
     if !format.is_table() {
         return Output::document(format, &status.data);
     }
     let text = |name: &str| status.data.get(name).map(output::plain).unwrap_or_default();
+    let installed = match text("install_time").parse::<jiff::Timestamp>() {
+        Ok(time) if style != Style::Conclave => time.strftime("%d %b %y %H:%M UTC").to_string(),
+        _ => text("install_time"),
+    };
     let rows = [
         ("Key Term", text("term")),
-        ("Install Time", text("install_time")),
+        ("Install Time", installed),
         ("Encryption Count", text("encryptions")),
     ];
     Output::new(output::columns(&rows.map(|(title, value)| vec![title.to_owned(), value])))
@@ -46,6 +50,6 @@ mod tests {
     fn the_key_matches_the_golden_output() {
         let data = json!({"term": 2, "install_time": "2026-11-25T00:00:00Z", "encryptions": 7});
         let status = Response { data, ..Response::default() };
-        golden("output/key-status.txt", &render(&status, Format::Table).text);
+        golden("output/key-status.txt", &render(&status, Format::Table, Style::Conclave).text);
     }
 }

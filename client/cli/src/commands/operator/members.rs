@@ -5,8 +5,8 @@ use conclave_sdk::{ErrorCode, MemberStatus, Membership};
 use serde_json::{Value, json};
 
 use super::autopilot::{causes, label, lag, reasons};
-use super::{autopilot, join_token, last_view, member};
-use crate::{Context, Failure, Format, Output, output};
+use super::{autopilot, join_token, last_view, member, peers};
+use crate::{Context, Failure, Format, Output, Style, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Members {
@@ -34,6 +34,7 @@ pub(crate) struct List {}
 impl Members {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         match &self.verb {
+            None if context.style != Style::Conclave => peers::list_nodes(context).await,
             None => List {}.run(context).await,
             Some(Verb::List(list)) => list.run(context).await,
             Some(Verb::Promote(promote)) => promote.run(context).await,

@@ -1,4 +1,4 @@
-//! `operator raft list-peers` in the layout of Vault's CLI, which scripts parse.
+//! `operator raft list-peers` and `operator members` in the layouts of Vault's CLI.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,20 @@ pub(super) async fn list(context: &Context) -> Result<Output, Failure> {
         response.map_err(|failure| failure.during("reading the raft cluster configuration"))?;
     let response = response.ok_or_else(|| Failure::no_value(CONFIGURATION))?;
     Ok(render(&response, format))
+}
+
+pub(super) async fn list_nodes(context: &Context) -> Result<Output, Failure> {
+    let format = context.format()?;
+    let response = context.api().await?.read(HA_STATUS, &BTreeMap::new()).await?;
+    let response = response.ok_or_else(|| Failure::no_value(HA_STATUS))?;
+    let nodes = &response.data["nodes"];
+    if !format.is_table() {
+        return Ok(Output::document(format, &serde_json::json!({"Nodes": nodes})));
+    }
+    let cell = |value: &Value| if value.is_null() { "n/a".into() } else { output::plain(value) };
+    let row = |node: &Value| NODE_COLUMNS.map(|(_, field)| cell(&node[field])).to_vec();
+    let rows = Vec::from_iter(nodes.as_array().into_iter().flatten().map(row));
+    Ok(Output::new(output::table(&NODE_COLUMNS.map(|(title, _)| title), &rows)))
 }
 
 fn render(response: &Response, format: Format) -> Output {
@@ -30,6 +44,17 @@ fn row(server: &Value) -> Vec<String> {
     vec![of("node_id"), of("address"), state.to_owned(), of("voter")]
 }
 
+const NODE_COLUMNS: [(&str, &str); 8] = [
+    ("Host Name", "hostname"),
+    ("API Address", "api_address"),
+    ("Cluster Address", "cluster_address"),
+    ("Active Node", "active_node"),
+    ("Version", "version"),
+    ("Upgrade Version", "upgrade_version"),
+    ("Redundancy Zone", "redundancy_zone"),
+    ("Last Echo", "last_echo"),
+];
+const HA_STATUS: &str = "sys/ha-status";
 const CONFIGURATION: &str = "sys/storage/raft/configuration";
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ impl Rotate {
         let api = context.api().await?;
         api.write("rotating key", "sys/rotate", &json!({})).await?;
         let status = key_status::read(&api).await?;
-        let shown = key_status::render(&status, format);
+        let shown = key_status::render(&status, format, context.style);
         if !format.is_table() {
             return Ok(shown);
         }

@@ -80,10 +80,14 @@ impl Snapshot {
             Self::Verify(Verify { key, file }) => Err(conclaved::replace_process(
                 verify_arguments(context.format()?, key.as_deref(), file),
             )),
+            Self::Inspect(Inspect { file }) if context.style == Style::Conclave => {
+                Err(conclaved::replace_process(arguments("inspect", context.format()?, file)))
+            }
             Self::Inspect(Inspect { file }) => {
                 // In Vault's CLI, `inspect` also verifies the checksums, and scripts rely on that.
-                let verb = if context.style == Style::Conclave { "inspect" } else { "verify" };
-                Err(conclaved::replace_process(arguments(verb, context.format()?, file)))
+                let mut arguments = arguments("verify", context.format()?, file);
+                arguments.insert(2, "--emulate-vault".into());
+                Err(conclaved::replace_process(arguments))
             }
         }
     }
@@ -122,14 +126,20 @@ impl Save {
             draft.file.write_all(&chunk).map_err(unwritable)?;
         }
         let report = verify(&draft, key.as_deref())?;
-        if let Some(mut pipe) = pipe {
-            let copied = draft.file.reopen().and_then(|mut file| io::copy(&mut file, &mut pipe));
-            let bytes = copied.map_err(unwritable)?;
-            let summary = render_saved(&self.file, bytes, key.as_deref(), report.as_ref(), format);
-            return Ok(Output::silent().with_notes(&summary.text));
+        let is_piped = pipe.is_some();
+        let written = match pipe {
+            Some(mut pipe) => {
+                draft.file.reopen().and_then(|mut file| io::copy(&mut file, &mut pipe))
+            }
+            None => draft.finish(),
+        };
+        let bytes = written.map_err(unwritable)?;
+        // Vault prints nothing, and cron mails any output. A skipped verification is still shown.
+        if context.style != Style::Conclave && format.is_table() && report.is_some() {
+            return Ok(Output::silent());
         }
-        let bytes = draft.finish().map_err(unwritable)?;
-        Ok(render_saved(&self.file, bytes, key.as_deref(), report.as_ref(), format))
+        let summary = render_saved(&self.file, bytes, key.as_deref(), report.as_ref(), format);
+        Ok(if is_piped { Output::silent().with_notes(&summary.text) } else { summary })
     }
 }
 

@@ -142,7 +142,7 @@ impl<'a> AuditContext<'a> {
             return Err(errors::from_ledger(LedgerError::NotLeader));
         }
         let enabled = self.kernel.audit_devices.at(tx)?;
-        if enabled.audit.is_silent() {
+        if enabled.audit.is_silent() && !self.is_logged_by_new_device() {
             self.set(State::Silent);
             return Ok(());
         }
@@ -217,7 +217,18 @@ impl<'a> AuditContext<'a> {
         } else {
             Box::pin(self.conclude_nested(response)).await
         };
-        self.leave_open().conclude(self.request, response).await
+        let mut pending = self.leave_open();
+        if self.is_logged_by_new_device() && response.is_ok() {
+            pending.devices = self.kernel.audit_devices.applied();
+        }
+        pending.conclude(self.request, response).await
+    }
+
+    /// Whether the request enables a device that must log its response, as in Vault.
+    fn is_logged_by_new_device(&self) -> bool {
+        self.request.operation == Operation::Write
+            && self.request.path.starts_with("sys/audit/")
+            && self.kernel.emulates_vault()
     }
 
     /// Audits a rejected request, and returns the error for the client.
@@ -234,7 +245,7 @@ impl<'a> AuditContext<'a> {
             State::Logged(logged) => Some(logged),
             State::Unlogged | State::Blocked | State::Silent => None,
         };
-        PendingAudit { logged, clock: self.kernel.ports.clock.clone() }
+        PendingAudit { logged, devices: None, clock: self.kernel.ports.clock.clone() }
     }
 
     async fn log(
@@ -311,6 +322,8 @@ impl<'a> AuditContext<'a> {
 /// A logged request whose response is not logged yet. It remains usable after the node seals.
 pub(crate) struct PendingAudit {
     logged: Option<Arc<Logged>>,
+    /// The devices for the response, if they are not those of the request.
+    devices: Option<Arc<OpenDevices>>,
     clock: Arc<dyn Clock>,
 }
 
@@ -325,7 +338,7 @@ impl PendingAudit {
         response: Result<Response, Error>,
     ) -> Result<Response, Error> {
         let Some(logged) = self.logged.as_deref() else { return response };
-        let Logged { enabled, entry, .. } = logged;
+        let (enabled, entry) = (self.devices.as_ref().unwrap_or(&logged.enabled), &logged.entry);
         let audited = AuditedResponse::new(&response);
         let time_ms = self.clock.wall_ms();
         let record = entry.record(request, &enabled.headers, audited.refusal(request), time_ms);

@@ -25,7 +25,7 @@ impl Lifetime {
         [("ttl", has_ttl), ("not_after", given(&self.not_after).is_some())]
     }
 
-    /// The expiry time, and a warning if the TTL was capped.
+    /// The expiry time, and a warning if the request exceeds the maximum TTL.
     pub(super) fn end(
         &self,
         cx: &Context<'_>,
@@ -54,7 +54,8 @@ impl Lifetime {
                 is_fixed || fits,
                 "not_after {fault}; a role with not_after_bound=permit allows it"
             );
-            return Ok((end, None));
+            let warns = cx.emulates_vault() && role.max_ttl > 0 && end - now > max_ttl;
+            return Ok((end, warns.then(|| "not_after exceeds the role's max_ttl".to_owned())));
         }
         let warning = (asked > max_ttl).then(|| {
             format!("the TTL was capped at the maximum of {}", format_duration(max_ttl * 1000))

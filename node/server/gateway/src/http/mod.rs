@@ -143,16 +143,11 @@ impl HttpApi {
         quota_status: &mut Option<RateLimitStatus>,
     ) -> Result<Response<ResponseBody>, ApiError> {
         if matches!(*request.method(), Method::GET | Method::HEAD)
-            && let Some(mut page) =
+            && let Some(page) =
                 self.dispatcher.service.page(request.uri().path(), request.headers())
         {
             *route = "ui";
-            let headers = self.dispatcher.service.page_headers().into_iter();
-            let headers: HeaderMap = headers
-                .filter_map(|(name, value)| name.parse().ok().zip(value.parse().ok()))
-                .collect();
-            page.headers_mut().extend(headers);
-            return Ok(page.map(|content| full_body(Bytes::from(content))));
+            return Ok(self.with_page_headers(page.map(Bytes::from)));
         }
         self.dispatcher.restrictions.check_header(&request)?;
         let path =
@@ -165,7 +160,8 @@ impl HttpApi {
         let path = self.split_namespace(path, request.headers_mut())?;
         *route = telemetry::route_template(path);
         let is_help = logical::is_help_request(&request);
-        if is_help || !DIRECT_ROUTES.contains(&path) || path == "sys/metrics" {
+        let is_direct = DIRECT_ROUTES.contains(&path);
+        if is_help || !is_direct || path == "sys/metrics" {
             let namespace = head::namespace(request.headers())?;
             let (lists, client) =
                 (head::lists(request.method(), request.uri()), Some(peer.address));
@@ -193,7 +189,7 @@ impl HttpApi {
         if is_key_ceremony(path) {
             return Ok(Box::pin(self.key_ceremony(path, request, peer)).await?.map(full_body));
         }
-        if !DIRECT_ROUTES.contains(&path) {
+        if !is_direct {
             return Ok(Box::pin(self.logical(path, request, peer)).await?.map(full_body));
         }
         if !["sys/seal-status", "sys/leader", "sys/tls", "sys/tls/ca"].contains(&path) {
@@ -212,6 +208,15 @@ impl HttpApi {
             _ => Box::pin(self.metrics(request, peer)).await,
         };
         Ok(result?.map(full_body))
+    }
+
+    /// Adds the headers that are configured for the console.
+    fn with_page_headers(&self, mut page: Response<Bytes>) -> Response<ResponseBody> {
+        let headers = self.dispatcher.service.page_headers().into_iter();
+        let headers: HeaderMap =
+            headers.filter_map(|(name, value)| name.parse().ok().zip(value.parse().ok())).collect();
+        page.headers_mut().extend(headers);
+        page.map(full_body)
     }
 
     /// Moves a namespace prefix from the path into `X-Vault-Namespace`, so that later steps see

@@ -67,7 +67,9 @@ fn evaluate<'a>(
         Source::Counters(name) => ("counter", copy(name)),
         Source::Counter(value) => ("counter", vec![plain(value(page))]),
         Source::Statuses => ("counter", statuses(page)),
-        Source::Calls(count) => ("summary", vec![("_count", Labels::new(), count(page))]),
+        Source::Calls(count) => {
+            ("summary", Vec::from_iter(count(page).map(|count| ("_count", Labels::new(), count))))
+        }
         Source::Durations(name) => ("summary", totals(page, name, |_| true).into()),
         Source::Latency(name, selects) => {
             let recent = windows.recent(key, buckets(page, name, selects), page.node.now);

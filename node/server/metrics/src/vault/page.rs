@@ -15,7 +15,7 @@ pub struct NodeState {
     pub name: String,
     /// Whether it is unsealed; `None` on a tiebreaker, which is meant to stay sealed.
     pub is_unsealed: Option<bool>,
-    /// Whether it is the unsealed leader.
+    /// Whether it is the unsealed leader, and has a quorum.
     pub is_active: bool,
     /// The monotonic time.
     pub now: Duration,

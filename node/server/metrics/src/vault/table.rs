@@ -36,18 +36,19 @@ pub(super) enum Source {
     /// A summary without quantiles, because the values exceed this histogram's buckets.
     Durations(&'static str),
     /// A summary with only `_count`, because the operation is not timed.
-    Calls(fn(&Page<'_>) -> f64),
+    Calls(fn(&Page<'_>) -> Option<f64>),
 }
 
 /// Each series' dotted name without the prefix, its scope and its source.
 pub(super) const SERIES: &[(&str, Scope, Source)] = &[
-    ("audit.log_request", Node, Calls(audited_requests)),
+    ("audit.log_request", Node, Calls(|page| Some(audit_records(page, "request")))),
     ("audit.log_request_failure", Node, Counter(|page| audit_failures(page, "request"))),
-    ("audit.log_response", Node, Calls(audited_requests)),
+    ("audit.log_response", Node, Calls(|page| Some(audit_records(page, "response")))),
     ("audit.log_response_failure", Node, Counter(|page| audit_failures(page, "response"))),
     ("autopilot.failure_tolerance", Active, Gauges("conclave_autopilot_failure_tolerance")),
     ("autopilot.healthy", Active, Gauges("conclave_autopilot_healthy")),
     ("autopilot.node.healthy", Active, Gauges(MEMBERS)),
+    ("barrier.get", Node, Calls(|page| page.get("conclave_state_reads_total"))),
     ("core.active", Cluster, Computed(|page| Some(page.node.is_active.into()))),
     ("core.handle_login_request", Node, Latency(REQUESTS, is_login)),
     ("core.handle_request", Node, Latency(REQUESTS, is_other_core_request)),
@@ -67,6 +68,7 @@ pub(super) const SERIES: &[(&str, Scope, Source)] = &[
     ("raft.apply", Node, Counter(|page| page.total("conclave_raft_proposal_seconds_count"))),
     ("raft.commitTime", Node, Latency("conclave_raft_proposal_seconds", |_| true)),
     ("raft.leader.dispatchLog", Active, Latency("conclave_log_fsync_seconds", |_| true)),
+    ("raft.leader.lastContact", Active, Latency(LAST_CONTACT, |_| true)),
     ("raft.peers", Active, Computed(members)),
     ("raft.state.leader", Node, Counter(|page| page.total("conclave_raft_elections_won_total"))),
     ("raft_storage.stats.applied_index", Peer, Gauges(APPLIED)),
@@ -81,15 +83,12 @@ pub(super) const SERIES: &[(&str, Scope, Source)] = &[
     ("token.count.by_auth", Cluster, Gauges("conclave_tokens_by_auth")),
     ("token.count.by_policy", Cluster, Gauges("conclave_tokens_by_policy")),
     ("token.count.by_ttl", Cluster, Gauges("conclave_tokens_by_ttl")),
-    ("token.create", Node, Calls(|page| page.total(NEW_TOKENS))),
+    ("token.create", Node, Calls(|page| Some(page.total(NEW_TOKENS)))),
     ("token.creation", Cluster, Counters(NEW_TOKENS)),
-    // Rules take the difference from `token.create` for pending tokens. One commit does both.
-    ("token.store", Node, Calls(|page| page.total(NEW_TOKENS))),
 ];
 
-/// Each request has two records.
-fn audited_requests(page: &Page<'_>) -> f64 {
-    (page.total("conclave_audit_records_total") / 2.0).floor()
+fn audit_records(page: &Page<'_>, kind: &str) -> f64 {
+    page.sum("conclave_audit_accepted_records_total", |labels| labels.get("type") == Some(&kind))
 }
 
 fn audit_failures(page: &Page<'_>, kind: &str) -> f64 {
@@ -135,6 +134,7 @@ fn unapplied_entries(page: &Page<'_>) -> Option<f64> {
 const APPLIED: &str = "conclave_raft_applied_index";
 const COMMITTED: &str = "conclave_raft_committed_index";
 const ENTITIES: &str = "conclave_entities";
+const LAST_CONTACT: &str = "conclave_autopilot_last_contact_seconds";
 const LEASE_REFUSALS: &str = "conclave_core_lease_quota_refusals_total";
 const MEMBERS: &str = "conclave_autopilot_member_healthy";
 const NEW_TOKENS: &str = "conclave_tokens_created_total";

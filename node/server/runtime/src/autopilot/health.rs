@@ -103,6 +103,10 @@ impl ClusterHealth {
             let mut server =
                 Server { member, voter, labels, missing_plugins, round_trip, ..before };
             server.record_response(reply, verdict, now);
+            if status.is_leader && voter && server.member.node_id != status.node_id {
+                let age = round_trip.unwrap_or(now.saturating_sub(server.contact_at));
+                metrics::histogram!("conclave_autopilot_last_contact_seconds").record(age);
+            }
             server.assess(status.committed_index, self.feature_level, config, now);
             server.lag_time = server.applied_index().map(|index| self.commits.lag(index, sent_at));
             self.servers.insert(server.member.node_id, server);

@@ -183,10 +183,15 @@ async fn serve(cluster: &mut DevCluster, arguments: Arguments) -> anyhow::Result
     if let Some(path) = ready_file {
         ready.write(&path)?;
     }
+    startup_lines::print(&format!("Api Address: {}", ready.nodes[0].api_addr), emulate_vault);
     startup_lines::print(startup_lines::STARTED, emulate_vault);
     startup_lines::print(startup_lines::DEVELOPMENT, emulate_vault);
     crate::service_manager::notify_ready();
     loop {
+        // Scripts wait for lines of Vault's log, so it is held back until the root token works.
+        if emulate_vault {
+            cluster.show_logs();
+        }
         if let Some(ended) = cluster.newly_ended() {
             eprintln!("{ended}");
         }

@@ -23,6 +23,9 @@ pub struct Verify {
     /// Public key that must have signed the backup, as shown by `conclave operator members`
     #[arg(long, value_name = "KEY", value_parser = parse_key)]
     key: Option<PublicKey>,
+    /// Print the fields of Vault's `snapshot inspect`
+    #[arg(long, hide = true)]
+    emulate_vault: bool,
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
@@ -54,8 +57,9 @@ enum Format {
 /// # Errors
 /// The file cannot be read, or is not a valid backup.
 pub fn run(command: Command) -> anyhow::Result<()> {
+    let as_vault = matches!(&command, Command::Verify(verify) if verify.emulate_vault);
     let (manifest, checked, format) = match command {
-        Command::Verify(Verify { key, format, file }) => {
+        Command::Verify(Verify { key, format, file, .. }) => {
             let verified = verify(open(&file)?, SpoolDir::temporary()?)
                 .with_context(|| format!("{}", file.display()))?;
             verified.check_signer(key).with_context(|| format!("{}", file.display()))?;
@@ -67,10 +71,24 @@ pub fn run(command: Command) -> anyhow::Result<()> {
         }
     };
     let text = match format {
+        Format::Table if as_vault => vault_fields(&manifest)
+            .map(|(name, value)| format!(" {name:<13}{}\n", value.to_string().trim_matches('"')))
+            .concat(),
         Format::Table => table(&manifest, checked),
         Format::Json => format!("{:#}\n", document(&manifest, checked)?),
     };
     std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes()).context("standard output")
+}
+
+fn vault_fields(manifest: &Manifest) -> [(&'static str, Value); 5] {
+    let Manifest { term, index, state_bytes, format, .. } = manifest;
+    [
+        ("ID", json!(format!("conclave-{term}-{index}"))),
+        ("Size", json!(state_bytes)),
+        ("Index", json!(index)),
+        ("Term", json!(term)),
+        ("Version", json!(format)),
+    ]
 }
 
 fn open(file: &PathBuf) -> anyhow::Result<File> {
@@ -123,6 +141,7 @@ fn printable(text: &str) -> String {
 fn document(manifest: &Manifest, checked: Option<bool>) -> anyhow::Result<Value> {
     let mut document = serde_json::to_value(manifest)?;
     let fields = document.as_object_mut().context("a manifest is an object")?;
+    fields.insert("Meta".to_owned(), Value::from_iter(vault_fields(manifest)));
     fields.insert("verified".to_owned(), json!(checked.is_some()));
     fields.insert("signer_checked".to_owned(), json!(checked == Some(true)));
     Ok(document)

@@ -15,6 +15,8 @@ pub(super) struct NodeProcess {
     pub(super) layout: NodeLayout,
     child: Child,
     reported: bool,
+    /// Its log, positioned after the lines that were shown or that an earlier run wrote.
+    unread_log: std::fs::File,
 }
 
 impl NodeProcess {
@@ -25,6 +27,8 @@ impl NodeProcess {
             .append(true)
             .open(&layout.log)
             .with_context(|| format!("opening {}", layout.log.display()))?;
+        let mut unread_log = std::fs::File::open(&layout.log)?;
+        unread_log.seek(SeekFrom::End(0))?;
         let mut command = Command::new(program);
         // Only the generated file, which is read last, may set addresses and storage. Clear the
         // environment variables that would override it.
@@ -42,7 +46,12 @@ impl NodeProcess {
             .process_group(0)
             .spawn()
             .context("cannot start a node")?;
-        Ok(Self { layout, child, reported: false })
+        Ok(Self { layout, child, reported: false, unread_log })
+    }
+
+    /// Copies the new lines of its log to standard error, which may be closed.
+    pub(super) fn show_log(&mut self) {
+        let _ = std::io::copy(&mut self.unread_log, &mut std::io::stderr());
     }
 
     /// The process ID; 0 once it has exited.

@@ -259,6 +259,10 @@ impl DevCluster {
         })
     }
 
+    pub(crate) fn show_logs(&mut self) {
+        self.processes.iter_mut().for_each(NodeProcess::show_log);
+    }
+
     /// Stops all nodes concurrently.
     pub async fn stop(mut self) {
         let stops = self.processes.drain(..).map(NodeProcess::stop);

@@ -13,7 +13,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use super::Node;
 use crate::base::Base;
 use crate::logging::{LogControl, LogFormat, LogLevel};
-use crate::metrics::NodeState;
+use crate::metrics::{NodeState, Sample};
 
 impl Diagnostics for Node {
     fn log_levels(&self) -> Result<BTreeMap<&'static str, &'static str>, Error> {
@@ -54,6 +54,11 @@ impl Node {
         (node.cluster, node.name) = (status.cluster_name, status.node_name);
         (node.now, node.samples) =
             (self.base.ports.clock.monotonic(), self.autopilot.member_gauges());
+        // A sealed node reads only its seal record, which is outside the barrier.
+        if !status.sealed {
+            let reads = crate::ledger::rows_read() as f64;
+            node.samples.push(Sample::new("conclave_state_reads_total", Vec::new(), reads));
+        }
         self.metrics.scrape(&self.base.config.telemetry, &node)
     }
 

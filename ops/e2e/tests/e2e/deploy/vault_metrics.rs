@@ -17,7 +17,7 @@ const RULES: [(&str, &str); 7] = [
     ("Evaluated", "count(vault_core_unsealed == 1) == 2 and count(vault_expire_num_leases) == 2"),
     ("LostLeader", "increase(vault_core_leadership_lost_count[1m]) > 2"),
     ("NoActiveNode", "sum by (job, cluster) (vault_core_active) < 1"),
-    ("PendingTokens", "vault_token_create_count - vault_token_store_count > 0"),
+    ("NoReads", "up == 1 unless vault_barrier_get_count > 0"),
     ("Sealed", "vault_core_unsealed == 0"),
 ];
 
@@ -54,7 +54,7 @@ fn prometheus_alerts_while_a_node_is_sealed() -> anyhow::Result<()> {
     wait_for_alerts(&["Evaluated"]);
     assert!(!alerts(port, "ALERTS%5B1h%5D").iter().any(|alert| alert.starts_with("Sealed")));
     node.api.post("sys/seal", json!({}));
-    wait_for_alerts(&["Down token", "NoActiveNode open", "Sealed open"]);
+    wait_for_alerts(&["Down token", "NoActiveNode open", "NoReads open", "Sealed open"]);
     node.unseal(&shares);
     wait_for_alerts(&["Evaluated"]);
     Ok(())
@@ -109,4 +109,74 @@ fn the_telemetry_block_names_and_filters_the_series() {
     for absent in ["\nvault_", "my_app_core_active", "my_app_raft", "canary"] {
         assert!(!metrics.contains(absent), "{absent} is in {metrics}");
     }
+}
+
+#[test]
+fn invalid_telemetry_values_only_cause_warnings() -> anyhow::Result<()> {
+    let keys = [
+        "enable_hostname_label",
+        "filter_default",
+        "maximum_gauge_cardinality",
+        "metrics_prefix",
+        "prefix_filter",
+        "usage_gauge_period",
+    ];
+    for value in [json!("?"), json!(["vault.core"]), json!({"a": 1}), json!([[true]])] {
+        let directory = tempfile::tempdir()?;
+        let mut node = Node::new(&built("conclaved"), directory.path(), "one")?;
+        node.configure(
+            &json!({"telemetry": Value::from_iter(keys.map(|key| (key, value.clone())))}),
+        )?;
+        node.start()?;
+        node.wait_until_listening();
+        for key in keys {
+            node.wait_for_log(&format!("`telemetry.{key}`"));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_leader_without_a_quorum_is_not_active() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let new = |name| Node::new(&built("conclaved"), &directory.path().join(name), name);
+    let mut nodes = [new("one")?, new("two")?];
+    nodes[1].join(&[&nodes[0]])?;
+    for node in &mut nodes {
+        let telemetry = json!({"unauthenticated_metrics_access": true});
+        node.configure(&json!({"listener": {"tcp": {"telemetry": telemetry}}}))?;
+        node.start()?;
+    }
+    let shares = nodes[0].init(json!({"secret_shares": 1, "secret_threshold": 1}));
+    nodes[1].api.retrying(&[]).wait_for("sys/seal-status", |status| status["initialized"] == true);
+    nodes[1].unseal(&shares);
+    wait_until("two voters", || {
+        let (_, raft) = nodes[0].api.request("GET", "sys/storage/raft/configuration", Value::Null);
+        raft["data"]["config"]["servers"][1]["voter"] == true
+    });
+    wait_until("a check of the follower", || {
+        nodes.iter().any(|node| value(node, "vault_raft_leader_lastContact_count") > 0.0)
+    });
+    for node in &nodes {
+        let reads = value(node, "vault_barrier_get_count");
+        wait_until("a read while idle", || value(node, "vault_barrier_get_count") > reads);
+    }
+
+    let leader = Node::leader(&nodes);
+    nodes[1 - leader].kill()?;
+    let node = &nodes[leader];
+    wait_until("the loss of the quorum", || value(node, "vault_core_active") < 1.0);
+    assert!(value(node, "vault_core_leadership_lost_count") > 0.0);
+    assert_eq!(node.api.get("sys/leader")["leader_address"], "");
+    let mut status = Command::new(built("conclave"));
+    status.env_clear().env("CONCLAVE_ADDR", &node.api.address).args(["status", "-field=is_self"]);
+    assert_eq!(status.output()?.stdout.trim_ascii(), b"false");
+    Ok(())
+}
+
+/// The first sample of a series; NaN if there is none.
+fn value(node: &Node, name: &str) -> f64 {
+    let metrics = node.api.metrics();
+    let line = metrics.lines().find(|line| line.split(['{', ' ']).next() == Some(name));
+    line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or(f64::NAN)
 }

@@ -24,8 +24,11 @@ pub(crate) fn finish(root: &Namespace, pages: usize) -> Result {
     let mut origin = Origin::default();
     origin.imported_ms = root.now_ms();
     origin.cluster_id = text("core/cluster/local/info", "id").unwrap_or_default();
-    for key in root.source.keys("core/leader/") {
-        let address = text(&format!("core/leader/{key}"), "redirect_addr");
+    let leaders = root.source.keys("core/leader/");
+    let leaders = leaders.map(|key| text(&format!("core/leader/{key}"), "redirect_addr"));
+    // Storage without high availability records no leader. `api_addr` can also be a template.
+    let configured = root.target.vault.api_addr.clone().filter(|it| !it.contains("{{"));
+    for address in leaders.chain([configured]) {
         let address = address.filter(|it| !it.is_empty() && !origin.addresses.contains(it));
         origin.addresses.extend(address);
     }

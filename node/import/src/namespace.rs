@@ -4,8 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_kernel::Kernel;
+use conclave_kernel::{Kernel, policy_store};
 use conclave_mount::{EngineError, Operation};
 use serde_json::Value;
 
@@ -39,6 +40,16 @@ impl Namespace {
     /// only for built-in mounts, such as `auth/token/`.
     pub(crate) fn accessor(&self, vault_accessor: &str) -> Option<String> {
         self.accessors.borrow().get(vault_accessor).cloned()
+    }
+
+    /// Conclave's name for a policy of Vault. They differ only if Conclave refuses Vault's.
+    pub(crate) fn policy_name(&self, name: &str) -> String {
+        let stored = name.trim().to_lowercase();
+        if policy_store::is_name(&stored) || !self.source.contains(&format!("sys/policy/{stored}"))
+        {
+            return name.to_owned();
+        }
+        format!("renamed-{}", hex::encode(&digest(&SHA256, stored.as_bytes()).as_ref()[..16]))
     }
 
     /// Sends an API write as root. Its warnings go into the report.

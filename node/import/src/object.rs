@@ -87,6 +87,33 @@ impl Mount {
         object.write(body, &commit, &trial)?.ok_or_else(|| Error::manual(ONLY_SETTINGS))
     }
 
+    /// Closes the mount if a record that restricts it is unreadable.
+    pub(crate) fn close_if_damaged(&self) {
+        let is_provider =
+            ["aws", "azure", "gcp", "kubernetes"].contains(&self.record.kind.as_str());
+        if self.record.plugin().is_some() || !(self.record.is_auth() || is_provider) {
+            return;
+        }
+        for key in self.source.keys("") {
+            let path = match key.split_once('/') {
+                Some((kind @ ("group" | "user"), name)) => format!("{kind}s/{name}"),
+                Some(("struct", path)) => path.to_owned(),
+                _ => key.to_owned(),
+            };
+            if is_needed_by(&self.record, &path) && self.source.peek(key).is_err() {
+                let mut closed = ClosedObject::default();
+                (closed.body, closed.closes_mount) = ("{}".into(), true);
+                self.source.fail_at(&path, "its mount is closed until you write it again");
+                self.namespace.target.close_later(
+                    self.namespace.id,
+                    Some(self.record.clone()),
+                    &path,
+                    closed,
+                );
+            }
+        }
+    }
+
     fn object<'a>(&'a self, path: &'a str) -> Object<'a> {
         let (namespace, mount) = (&*self.namespace, Some(&self.record));
         Object { namespace, mount, path, row: Some(path), may_close: true }
@@ -102,6 +129,17 @@ impl Object<'_> {
         Ok(self.write(body, &commit, &trial)?.is_some())
     }
 
+    fn with_policy_names(&self, mut body: Value) -> Value {
+        let fields = body.as_object_mut().into_iter().flatten();
+        let lists = fields.filter(|(name, _)| name.ends_with("policies"));
+        for entry in lists.filter_map(|(_, list)| list.as_array_mut()).flatten() {
+            if let Value::String(name) = entry {
+                *name = self.namespace.policy_name(name);
+            }
+        }
+        body
+    }
+
     /// Returns `None` if the object is closed and has no row.
     fn write<T>(
         &self,
@@ -110,6 +148,7 @@ impl Object<'_> {
         trial: &dyn Fn(&Value) -> Result<Transaction>,
     ) -> Result<Option<T>> {
         let Namespace { source, target, .. } = self.namespace;
+        let body = &self.with_policy_names(body.clone());
         lifetimes::check_object(self.namespace, self.mount.map(AsRef::as_ref), body);
         let unsupported = target.journal.take_unsupported();
         if unsupported.is_empty() {
@@ -142,7 +181,13 @@ impl Object<'_> {
         {
             (value, closed.row) = (Some(commit(&accepted)?), row.to_owned());
         }
-        let scope = if closes_mount { " with its mount" } else { "" };
+        let scope = if closes_mount {
+            " with its mount"
+        } else if self.path.starts_with("sys/quotas/") {
+            " and not enforced"
+        } else {
+            ""
+        };
         let message = format!("stored, but closed{scope} until you {}: {causes}", closed.advice());
         target.journal.record(&target.journal.path(), Error::Failed(message))?;
         target.close_later(self.namespace.id, self.mount.cloned(), self.path, closed);

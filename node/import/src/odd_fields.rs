@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use conclave_mount::parse_duration;
+use conclave_mount::{Networks, parse_duration};
 use serde_json::Value;
 
-use crate::{Error, Result};
+use crate::{Error, Result, View};
 
 pub(crate) struct Search<'a> {
     pub(crate) body: &'a Value,
@@ -165,6 +165,16 @@ impl Search<'_> {
         }
         body.into()
     }
+}
+
+/// Removes a credential's invalid CIDR blocks, unless that would leave it unrestricted.
+pub(crate) fn valid_networks(source: &View, name: &str, mut blocks: Vec<String>) -> Vec<String> {
+    let is_valid = |block: &String| Networks::parse(std::slice::from_ref(block)).is_ok();
+    if blocks.iter().any(is_valid) && !blocks.iter().all(is_valid) {
+        blocks.retain(is_valid);
+        source.note(&format!("imported without the entries of {name} that are not CIDR blocks"));
+    }
+    blocks
 }
 
 /// A duration in a request; 0 if it is invalid.

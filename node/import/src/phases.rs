@@ -9,7 +9,7 @@ use conclave_report::Report;
 use conclave_seal::Share;
 
 use crate::journal::Journal;
-use crate::system::{audit, behavior, leftovers, mounts, namespaces, policies, settings};
+use crate::system::{audit, behavior, damage, leftovers, mounts, namespaces, policies, settings};
 use crate::target::{Target, VaultSettings, block_on};
 use crate::{Error, ImportError, Records, Result, View, baseline, identity, plugins, tokens};
 
@@ -65,6 +65,7 @@ pub struct Imported {
 /// cannot be read. Failures of single objects are findings in the report.
 pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, ImportError> {
     let (journal, rotation) = (Rc::new(Journal::default()), records.rotation());
+    let may_be_partial = records.may_be_partial;
     let source = View::new(records, journal.clone());
     audit::check(&source, &journal, &cluster)?;
     let target =
@@ -75,16 +76,21 @@ pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, Import
 
     let created = namespaces::create(&source, &target)?;
     let entries = mounts::read_tables(&created)?;
+    damage::check_tables(&source, &entries)?;
     let namespaces = namespaces::connect(&created, &entries, &target);
     plugins::import_catalog(&namespaces[0], cluster.plugin_directory.as_deref())?;
     let mounts =
         mounts::create(&source, &namespaces, &entries, cluster.plugin_directory.is_some())?;
+    if may_be_partial {
+        damage::report_missing(&source, &mounts);
+    }
     for namespace in &namespaces {
         policies::import(namespace)?;
     }
     phase("identity/", &|| identity::import_all(&namespaces))?;
     mounts::set_identity_token_keys(&mounts, &entries)?;
     for mount in &mounts {
+        mount.close_if_damaged();
         let path = format!("{}{}", mount.namespace.path, mount.record.path);
         if journal.object(path, || (mount.kind.import)(mount))?.is_none() {
             mount.source.drop_unread("");

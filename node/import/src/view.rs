@@ -195,6 +195,21 @@ impl View {
         }
     }
 
+    /// Reports the empty records below `directory` that no object has taken.
+    pub(crate) fn report_empty(&self, directory: &str) {
+        for index in self.range(directory).filter(|index| self.state(*index).get() != State::Taken)
+        {
+            if let Err(error) = self.source.records.check_not_empty(index) {
+                self.fail_at(self.key(index), &error.to_string());
+            }
+        }
+    }
+
+    /// Reports that something at `key` is lost.
+    pub(crate) fn fail_at(&self, key: &str, message: &str) {
+        self.source.journal.note_at(&format!("{}{key}", self.shown), Status::Failed, message);
+    }
+
     /// Marks the unread records at or below `key` as dropped, and returns their number.
     pub(crate) fn drop_unread(&self, key: &str) -> usize {
         let indexes = match key.is_empty() || key.ends_with('/') {

@@ -101,6 +101,9 @@ pub(super) async fn listing(pass: &Pass<'_>, path: &str) -> Result<Outcome, Erro
 pub(super) fn values(source: Option<&Value>, target: Option<&Value>) -> Outcome {
     let is_default = |object| fields::entries(object).all(|(_, value)| fields::is_unset(value));
     match (source, target) {
+        (_, Some(target)) if target["closed_by_import"] == true => {
+            differs("the import closed this object")
+        }
         (Some(source), Some(target)) => match differing(source, target).join(", ") {
             names if names.is_empty() => Outcome::Equal,
             names => differs(format!("these fields differ: {names}")),

@@ -2,7 +2,7 @@
 //!
 //! A *closed* object is stored where its engine does not look, so nothing can use it. The next write
 //! to its path is applied on top of the stored settings, and opens it if the handler accepts them.
-//! Only an import closes objects.
+//! Until then it can be read, and its credentials can be destroyed. Only an import closes objects.
 //!
 //! ```text
 //! closed-objects/<path…>    below the object's mount, or below the core for a system route
@@ -17,7 +17,7 @@ use serde_json::{Map, Value};
 
 use crate::mounts::{MountRecord, MountStorage};
 use crate::routing::Target;
-use crate::{Error, Kernel, Operation, errors, rows, transaction};
+use crate::{Error, Kernel, Operation, Response, errors, rows, transaction};
 
 /// A closed object. It has no `Debug`, because it can contain passwords. Tags are never reused.
 #[derive(Clone, Message)]
@@ -71,9 +71,69 @@ impl ClosedObject {
 
     /// The write that opens the object, as an instruction.
     pub fn advice(&self) -> String {
+        if self.refused.is_empty() && self.unsupported.is_empty() {
+            return "write it again".into();
+        }
         let refused = self.refused.iter().map(|name| format!("a valid {name}"));
         let unsupported = self.unsupported.iter().map(|name| format!("{name}=\"\""));
         format!("write it with {}", Vec::from_iter(refused.chain(unsupported)).join(" and "))
+    }
+
+    /// The API paths of the closed objects in the transaction's namespace, up to `limit`.
+    pub fn list(kernel: &Kernel, tx: &mut Transaction, limit: usize) -> Result<Vec<String>, Error> {
+        let (table, mut paths) = (kernel.mounts.at(tx)?, Vec::new());
+        let mounts = table.mounts().filter(|it| !it.is_built_in() && it.plugin().is_none());
+        for (mount, base) in
+            mounts.map(|it| (it.id(), it.path.as_str())).chain([(MountId::CORE, "")])
+        {
+            let tx = &mut transaction::aside(&kernel.barrier, tx);
+            let mut pending = vec![(OBJECTS, String::new()), (SETTINGS, String::new())];
+            while let Some((root, path)) = pending.pop().filter(|_| paths.len() < limit) {
+                if path.is_empty() || path.ends_with('/') {
+                    let directory = row(mount, format!("{root}/{path}").trim_end_matches('/'));
+                    let page = tx.list(&directory, None, limit).map_err(errors::from_barrier)?;
+                    pending.extend(page.names.iter().map(|name| (root, format!("{path}{name}"))));
+                } else {
+                    paths.push(format!("{base}{path}"));
+                }
+            }
+        }
+        paths.sort();
+        Ok(paths)
+    }
+
+    /// Fails if a token role is closed.
+    pub fn check_token_role(tx: &mut Transaction, name: &str) -> Result<(), Error> {
+        let row = row(MountId::CORE, &format!("{OBJECTS}/auth/token/roles/{name}"));
+        rows::read::<Self>(tx, &row)?.map_or(Ok(()), |role| {
+            Err(Error::invalid(format!("the import closed the role {name}; {}", role.advice())))
+        })
+    }
+
+    pub(crate) fn refusal(&self) -> Error {
+        Error::invalid(format!("the import closed this object; {}", self.advice()))
+    }
+
+    /// The response to a read. `shown` is the engine's response for its row, if it has one. The refused
+    /// fields are omitted: clients cannot parse their values, and could write an empty one back.
+    pub(crate) fn view(&self, target: &Target, shown: Option<Response>) -> Result<Response, Error> {
+        let mut stored = decode(self.body.as_bytes())?;
+        if let Target::Mount { engine, mount, route: Some(route), path, .. } = target {
+            let effects = engine.effects(&mount.options, Operation::Write, route.pattern);
+            // A configuration can also have a password inside another field, such as a URL.
+            stored.retain(|name, _| {
+                effects.is_some_and(|it| !it.secret.contains(&name.as_str()))
+                    && (!path.starts_with("config") || name.starts_with("token_"))
+            });
+        }
+        let shown = shown.and_then(|response| response.data);
+        let mut view = shown.map_or(Ok(stored), |data| decode(&data))?;
+        for name in &self.refused {
+            view.remove(name);
+            view.remove(name.trim_start_matches("token_"));
+        }
+        view.insert("closed_by_import".into(), true.into());
+        Ok(Response { warnings: vec![self.refusal().message], ..Response::json(&view)? })
     }
 
     /// The closed object that a request addresses, with the row that it is stored in.
@@ -86,11 +146,14 @@ impl ClosedObject {
             Target::Mount { engine, mount, route: Some(route), path, .. } if may_exist(target) => {
                 let routes = engine.routes(&mount.options);
                 let serves = |operation| routes.find_pattern(operation, route.pattern).is_some();
-                if route.public || !serves(Operation::Read) || !serves(Operation::Write) {
+                let is_object = || serves(Operation::Read) && serves(Operation::Write);
+                let owner = owner_segments(target);
+                if route.public || !(owner.is_some() || is_object()) {
                     return Ok(None);
                 }
                 let stored = engine.stored_path(path, &mut MountStorage::new(tx, mount))?;
-                (mount.id(), stored.unwrap_or_else(|| path.clone()))
+                let segments = stored.as_ref().unwrap_or(path).split('/');
+                (mount.id(), Vec::from_iter(segments.take(owner.unwrap_or(usize::MAX))).join("/"))
             }
             _ => return Ok(None),
         };
@@ -108,9 +171,8 @@ impl ClosedObject {
 
     /// The stored settings, with those of a request in place of them.
     pub(crate) fn merge(&self, sent: &[u8]) -> Result<Bytes, Error> {
-        let closed = || Error::invalid(format!("the import closed this object; {}", self.advice()));
-        let mut body: Map<String, Value> = serde_json::from_str(&self.body)
-            .map_err(|_| Error::internal("cannot decode a closed object"))?;
+        let closed = || self.refusal();
+        let mut body = decode(self.body.as_bytes())?;
         let mut sent: Map<String, Value> = serde_json::from_slice(sent).map_err(|_| closed())?;
         for name in &self.unsupported {
             sent.remove(name).filter(|value| value.is_null() || value == "").ok_or_else(closed)?;
@@ -153,6 +215,20 @@ pub(crate) fn may_exist(target: &Target) -> bool {
     }
 }
 
+/// For a route below a user or role, such as `role/:role/secret-id`, the number of segments that name it.
+pub(crate) fn owner_segments(target: &Target) -> Option<usize> {
+    let Target::Mount { mount, route: Some(route), .. } = target else { return None };
+    let mut segments = route.pattern.split('/');
+    let name = segments.position(|segment| segment.starts_with(':'))?;
+    (mount.is_auth() && segments.next().is_some()).then_some(name + 1)
+}
+
+/// Whether a mount has a closed user or role.
+pub(crate) fn exists_in(tx: &mut Transaction, mount: &MountRecord) -> Result<bool, Error> {
+    let page = tx.list(&row(mount.id(), OBJECTS), None, 1).map_err(errors::from_barrier)?;
+    Ok(!page.names.is_empty())
+}
+
 /// Refuses a request to a mount whose configuration is closed. Only mounts that depend on an external
 /// system have such a configuration, so the others skip the lookup.
 pub(crate) fn check_mount(
@@ -173,6 +249,10 @@ pub(crate) fn check_mount(
              import's report describes"
         )))
     })
+}
+
+fn decode(json: &[u8]) -> Result<Map<String, Value>, Error> {
+    serde_json::from_slice(json).map_err(|_| Error::internal("cannot decode a closed object"))
 }
 
 fn row(mount: MountId, path: &str) -> Path {

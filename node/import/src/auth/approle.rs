@@ -11,11 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lc_rs::hmac;
 use conclave_auth::import::{self, SecretId};
+use conclave_kernel::identity::validate;
 use conclave_kernel::tokens::tighter;
 use serde_json::json;
 
 use super::token_fields::{repeat_legacy_names, role_body};
 use crate::grants::Login;
+use crate::odd_fields::valid_networks;
 use crate::{Error, Fields, Kind, Mount, Result, Rule, View};
 
 pub(super) const KIND: Kind = Kind::new(import).with_login(login);
@@ -105,9 +107,12 @@ fn import_secret_id(mount: &Mount, role: &str, hash: &str, stored: &Fields) -> R
         return Err(Error::Discarded("expired secret IDs"));
     }
     new.uses_left = tighter(stored.get("secret_id_num_uses")?, stored.get("SecretIDNumUses")?);
-    new.login_cidrs = stored.get("cidr_list")?;
-    new.token_cidrs = stored.get("token_cidr_list")?;
+    new.login_cidrs = valid_networks(&mount.source, "cidr_list", stored.get("cidr_list")?);
+    new.token_cidrs =
+        valid_networks(&mount.source, "token_cidr_list", stored.get("token_cidr_list")?);
     new.metadata = stored.get("metadata")?;
+    let mut of_login = new.metadata.clone();
+    of_login.insert("role_name".into(), role.into());
     let role = role.to_owned();
     if !mount.store(move |cx| import::secret_id(cx, &role, &new))? {
         mount.source.note(
@@ -115,7 +120,12 @@ fn import_secret_id(mount: &Mount, role: &str, hash: &str, stored: &Fields) -> R
              widen the role's, or replace the secret ID",
         );
     }
-    Ok(())
+    validate::metadata(&of_login).map_err(|limit| {
+        Error::failed(format!(
+            "imported, but it cannot log in: with role_name, its {}; replace the secret ID",
+            limit.message
+        ))
+    })
 }
 
 fn login(_: &Mount, login: &mut Login<'_>) -> Result {

@@ -17,7 +17,12 @@ fn import(mount: &Mount) -> Result {
     })?;
     source.each("struct/", |path, mapping| {
         source.report_as(path);
-        mount.write(path, &mapping.body(&[Rule::Same(&["key", "value"])])?)
+        let mut body = mapping.body(&[Rule::Same(&["key", "value"])])?;
+        if let Some(names) = body["value"].as_str() {
+            let names = Vec::from_iter(names.split(',').map(|it| mount.namespace.policy_name(it)));
+            body["value"] = names.join(",").into();
+        }
+        mount.write(path, &body)
     })
 }
 

@@ -3,11 +3,13 @@
 //! A key's two records, its policy and its archive, are the two halves of a backup. The engine
 //! decodes that format itself.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use conclave_mount::Operation;
 use conclave_transit::import::Key;
 use serde_json::json;
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::snapshot::decompress;
 use crate::{Error, Fields, Kind, Mount, Result, Rule};
@@ -52,11 +54,25 @@ fn read(mount: &Mount, stored_name: &str, name: &str) -> Result<Key> {
     let take = |directory: &str| mount.source.get_raw(&format!("{directory}/{stored_name}"));
     let (policy, archive) = (take("policy"), take("archive"));
     let (policy, archive) = (policy?.unwrap_or_default(), archive?);
-    check(&mount.source.parse(&policy)?)?;
+    let fields = mount.source.parse(&policy)?;
+    check(&fields)?;
+    let (mut policy, period) = (decompress(&policy)?, fields.get::<i64>(PERIOD)?);
+    let nearest = if period > 0 { period.clamp(HOUR_NS, PERIOD_NS_MAX) } else { 0 };
+    if nearest != period {
+        policy = with_period(&policy, nearest).map_err(|_| fields.malformed(PERIOD))?.into();
+        let hours = nearest / HOUR_NS;
+        mount.source.note(&format!("imported with the nearest valid {PERIOD}, which is {hours}h"));
+    }
     let archive = decompress(archive.as_deref().map_or(&b"null"[..], Vec::as_slice))?;
-    let parts: [&[u8]; 5] =
-        [b"{\"policy\":", &decompress(&policy)?, b",\"archived_keys\":", &archive, b"}"];
+    let parts: [&[u8]; 5] = [b"{\"policy\":", &policy, b",\"archived_keys\":", &archive, b"}"];
     Ok(Key::from_backup(name, &parts.concat())?)
+}
+
+/// The other fields keep their text, because keys contain big integers.
+fn with_period(policy: &[u8], period_ns: i64) -> serde_json::Result<Vec<u8>> {
+    let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(policy)?;
+    fields.insert(PERIOD.into(), to_raw_value(&period_ns)?);
+    serde_json::to_vec(&fields)
 }
 
 /// Marks the fields that the engine decodes as read, so that any other is reported.
@@ -72,8 +88,10 @@ fn check(policy: &Fields) -> Result {
 /// Keeps an `encrypt` request from generating another key under the name of one that is missing.
 fn reserve(mount: &Mount, name: &str, error: Error) -> Error {
     let (Error::Manual(cause) | Error::Failed(cause)) = &error else { return error };
+    let is_unsupported = matches!(error, Error::Manual(_)) || cause.contains("not supported");
+    let finding = if is_unsupported { Error::Manual } else { Error::Failed };
     match mount.request(Operation::Write, &format!("reserved-keys/{name}"), &json!({})) {
-        Ok(_) => Error::manual(format!(
+        Ok(_) => finding(format!(
             "not imported: {cause}. Its name is reserved; move its data to another key before the \
              cut-over"
         )),
@@ -82,6 +100,10 @@ fn reserve(mount: &Mount, name: &str, error: Error) -> Error {
         Err(_) => error,
     }
 }
+
+const PERIOD: &str = "auto_rotate_period";
+const HOUR_NS: i64 = 3_600_000_000_000;
+const PERIOD_NS_MAX: i64 = 100 * 366 * 24 * HOUR_NS;
 
 const WRAPPING_KEY: &str = "import/wrapping-key";
 

@@ -147,6 +147,7 @@ impl Writer<'_> {
     fn policies(&self, names: &[String]) -> Vec<String> {
         let (mut valid, mut stored) = (Vec::new(), BTreeSet::new());
         for name in names.iter().filter(|name| !name.trim().is_empty()) {
+            let name = &self.namespace.policy_name(name);
             match validate::policies(std::slice::from_ref(name)) {
                 Ok(forms) => {
                     stored.extend(forms);

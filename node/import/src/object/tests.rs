@@ -135,12 +135,13 @@ fn check(
     let read = || imported.send(&imported.bench.root_token, Operation::Read, path, Value::Null);
     let require = |holds: bool, fault: &str| holds.then_some(()).ok_or(fault.to_owned());
     let finding = finding(imported, path);
-    if let Err(error) = read() {
-        require(error.message.contains("closed"), "it is lost")?;
+    let is_closed = || read().is_ok_and(|it| it["data"]["closed_by_import"] == true);
+    if is_closed() {
+        require(!read().unwrap().to_string().contains("JBSWY3DP"), "it shows its key")?;
         require(odd.iter().any(|name| finding.contains(name)), "no odd field is named")?;
         let (directory, name) = path.rsplit_once('/').unwrap();
         require(!imported.bench.keys(directory).contains(&name.into()), "its engine has it")?;
-        require(imported.write(path, json!({})).is_err() && read().is_err(), "any write opens it")?;
+        require(imported.write(path, json!({})).is_err() && is_closed(), "any write opens it")?;
         let repair = odd.iter().map(|name| (*name, valid[name].clone())).collect();
         imported.write(path, repair).map_err(|error| error.message)?;
     }

@@ -18,7 +18,7 @@ pub(super) fn read(directory: &Path, scratch: File) -> Result<Snapshot, ImportEr
     let mut builder = Builder::new(scratch);
     let listing = walk(directory, |path, file| {
         let bytes = fs::read(file).map_err(cannot_open(file))?;
-        // A malformed file fails to decrypt, and is then reported with its object.
+        // An empty or malformed file fails to decrypt, and is then reported with its object.
         builder.add(path, &decode(&bytes).unwrap_or(bytes))
     })?;
     // Vault does not lock this storage.
@@ -56,10 +56,7 @@ fn walk(
                 folders.push((format!("{prefix}{name}/"), file));
                 continue;
             }
-            // Vault ignores the empty files that a full disk leaves.
-            let Some(name) = name.strip_prefix('_').filter(|_| metadata.len() > 0) else {
-                continue;
-            };
+            let Some(name) = name.strip_prefix('_') else { continue };
             if metadata.len() > RECORD_BYTES_MAX {
                 return Err(cannot_open(&file)(std::io::ErrorKind::FileTooLarge.into()));
             }

@@ -111,6 +111,7 @@ impl Snapshot {
         shares: &mut dyn ShareSource,
     ) -> Result<Records, ImportError> {
         let mut records = Records {
+            may_be_partial: self.origin.may_be_partial(),
             storage: self.storage,
             seals,
             keyrings: Vec::new(),
@@ -123,6 +124,8 @@ impl Snapshot {
 
 /// The records of an unsealed snapshot, which are decrypted on demand.
 pub struct Records {
+    /// Whether the input has no checksum or structure that shows a lost record.
+    pub(crate) may_be_partial: bool,
     storage: Storage,
     seals: Seals,
     /// The root namespace's comes first.
@@ -148,7 +151,16 @@ impl Records {
         self.storage.below(prefix)
     }
 
+    /// Fails for what a full disk or an interrupted copy leaves. An encrypted value is never empty.
+    pub(crate) fn check_not_empty(&self, index: usize) -> Result {
+        if self.storage.has_empty_value(index) {
+            return Err(Error::failed(EMPTY));
+        }
+        Ok(())
+    }
+
     pub(crate) fn value(&self, index: usize) -> Result<Zeroizing<Vec<u8>>> {
+        self.check_not_empty(index)?;
         self.decrypt(self.path(index), &unseal::stored(self, index)?)
     }
 
@@ -177,6 +189,8 @@ fn cannot_open(path: &Path) -> impl Fn(io::Error) -> ImportError {
     }
 }
 
+const EMPTY: &str =
+    "the record is empty; restore its file, or delete that if Vault does not need it";
 const NO_STORAGE: &str = "the directory has neither vault.db nor core/_keyring; pass the `path` \
                           of Vault's storage block";
 const TWO_STORAGES: &str = "the directory has both Raft and file storage; pass its vault.db, or a \

@@ -37,6 +37,11 @@ impl Origin {
         Self { format, time: None, index: None, has_peers: false, version }
     }
 
+    /// Whether records can be lost without a trace in the format.
+    pub(super) fn may_be_partial(&self) -> bool {
+        matches!(self.format, Format::FileStorage | Format::ConsulExport)
+    }
+
     /// Takes the time from the files, unless the data has its own.
     pub(super) fn set_modified(&mut self, time: Option<SystemTime>) {
         if self.format != Format::RaftSnapshot {

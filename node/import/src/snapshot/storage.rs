@@ -116,6 +116,10 @@ impl Storage {
         start..start + self.locations[start..].partition_point(is_below)
     }
 
+    pub(super) fn has_empty_value(&self, index: usize) -> bool {
+        self.locations[index].value_bytes == 0
+    }
+
     pub(super) fn value(&self, index: usize) -> io::Result<Vec<u8>> {
         let Location { value_offset, value_bytes, .. } = self.locations[index];
         let mut value = vec![0; value_bytes];

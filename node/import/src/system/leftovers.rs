@@ -20,6 +20,9 @@ pub(crate) fn report(namespaces: &[Rc<Namespace>], mounts: &[Mount]) {
             keys.iter().for_each(|key| source.leave_out(key, message));
         }
         source.report_unread(2);
+        for directory in ["auth/", "logical/", "sys/"] {
+            source.report_empty(directory);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod behavior;
+pub(crate) mod damage;
 pub(crate) mod leftovers;
 pub(crate) mod mounts;
 pub(crate) mod namespaces;

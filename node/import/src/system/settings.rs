@@ -1,7 +1,7 @@
 //! The settings of the cluster: quotas, CORS, audited headers, autopilot and key rotation.
 
 use conclave_sys_api::STANDARD_HEADERS;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::snapshot::Rotation;
 use crate::{Error, Fields, Namespace, Result, Rule, View};
@@ -32,10 +32,28 @@ pub(crate) fn import(root: &Namespace, rotation: Rotation) -> Result {
                 body["count_tokens"] = true.into();
             }
             body["path"] = json!(namespace.unwrap_or_default() + &mount? + &suffix?);
+            fit_intervals(&source, &mut body);
             root.write_object(&format!("sys/{directory}{name}"), &body)
         })?;
     }
     Ok(())
+}
+
+/// A refused quota would limit nothing, so long intervals are shortened.
+fn fit_intervals(source: &View, quota: &mut Value) {
+    for (name, rates) in
+        [("interval", &["rate", "secondary_rate"][..]), ("block_interval", &[][..])]
+    {
+        let max = f64::from(INTERVAL_SECONDS_MAX);
+        let Some(seconds) = quota[name].as_f64().filter(|seconds| *seconds > max) else { continue };
+        quota[name] = INTERVAL_SECONDS_MAX.into();
+        source.note(&format!("imported with {name} lowered to 30 days; check its rate"));
+        for rate in rates {
+            if let Some(count) = quota[rate].as_f64().filter(|count| *count > 1.0) {
+                quota[rate] = (count * max / seconds).floor().max(1.0).into();
+            }
+        }
+    }
 }
 
 fn import_cors(root: &Namespace, cors: &Fields) -> Result {
@@ -92,6 +110,8 @@ const AUTOPILOT: &[Rule] = &[Rule::NonZero(&[
     "min_quorum",
     "server_stabilization_time",
 ])];
+
+const INTERVAL_SECONDS_MAX: u32 = 30 * 24 * 3600;
 
 /// Vault's default, which is also its limit.
 const VAULT_OPERATIONS_MAX: u64 = 3_865_470_566;

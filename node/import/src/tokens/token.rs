@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::cubbyhole::Cubbyhole;
 use crate::grants::{Login, Mounts, Outcome};
+use crate::odd_fields::valid_networks;
 use crate::{Error, Fields, Mount, Namespace, Result, View, lifetimes};
 
 /// A token in the snapshot.
@@ -44,6 +45,7 @@ pub(super) fn import(stored: &Stored<'_>, parent: Parent, mounts: &Mounts<'_>) -
         ancestors = 1;
     }
     stored.check_policies(&mut record)?;
+    record.bound_cidrs = valid_networks(source, "bound_cidrs", record.bound_cidrs);
     if record.renewable {
         // Vault stores the creation time in whole seconds, and before it computes the expiry.
         let total_ms = record.expires_ms.saturating_sub(record.created_ms).saturating_sub(60_000);
@@ -166,6 +168,9 @@ impl Stored<'_> {
         }
         if record.policies == ["control-group"] {
             return Err(Error::manual("a request that awaits approval is not imported; repeat it"));
+        }
+        for name in &mut record.policies {
+            *name = self.namespace.policy_name(name);
         }
         let policy = self.token.text("inline_policy")?;
         if !policy.is_empty() {

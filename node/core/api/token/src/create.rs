@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_kernel::closed_object::ClosedObject;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::Identity;
 use conclave_kernel::mounts::BuiltIn;
@@ -29,6 +30,9 @@ pub(crate) fn by_role(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     let role = tokens::load_role(cx.tx, &name)?;
     conclave_mount::names::check(&name, role.is_some())?;
+    if role.is_none() {
+        ClosedObject::check_token_role(cx.tx, &name)?;
+    }
     let role = role.ok_or_else(|| Error::invalid(format!("unknown role {name}")));
     let role = deny_replay(cx, role)?;
     create(cx, role.orphan, Some((&name, &role)))

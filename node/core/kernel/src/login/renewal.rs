@@ -9,6 +9,7 @@ use conclave_mount::{IssuedLogin, TokenFields};
 use super::entity;
 use crate::authorization::token_issuer::{auth_mount_of, fields_of, grants_policies};
 use crate::call::Call;
+use crate::closed_object::{self, ClosedObject};
 use crate::engine_host::MountHost;
 use crate::mounts::MountRecord;
 use crate::plugins::PluginRequest;
@@ -44,6 +45,9 @@ async fn refresh_here(
             Some(_) => Some(Box::pin(renew_in_plugin(kernel, call, tx, mount, token)).await?),
             None => renewed_fields(kernel, call, tx, mount, token).await?,
         };
+        if fields.is_none() && closed_object::exists_in(tx, mount)? {
+            return Err(not_renewed("the import closed its user or role, or that was deleted"));
+        }
         let fields = fields.ok_or_else(|| not_renewed("its user or role was deleted"))?;
         if !grants_policies(&fields, token) {
             return Err(not_renewed("policies have changed"));
@@ -57,6 +61,9 @@ async fn refresh_here(
     token.max_ttl_ms = table.of_tokens().max_ttl_ms(&kernel.settings);
     if !token.role.is_empty() {
         let role = tokens::load_role(tx, &token.role)?.filter(|role| !role.fixed);
+        if role.is_none() {
+            ClosedObject::check_token_role(tx, &token.role)?;
+        }
         let role =
             role.ok_or_else(|| not_renewed("its role was deleted or does not allow renewal"))?;
         if !token.policies.iter().all(|policy| role.grants(policy)) {

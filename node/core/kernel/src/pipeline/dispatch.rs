@@ -1,7 +1,8 @@
 //! Selects and runs the handler of an authorized call.
 
-use conclave_barrier::Transaction;
+use conclave_barrier::{MountId, Transaction};
 use conclave_mount::RouteTable;
+use conclave_mount::effects::Action;
 
 use super::retry::Interrupt;
 use super::{Execution, Pipeline, limits};
@@ -10,7 +11,7 @@ use crate::closed_object::{self, ClosedObject};
 use crate::endpoint::Context;
 use crate::engine_call::{self, FollowUp};
 use crate::routing::Target;
-use crate::{Error, Operation, Request, Response, control_group, errors};
+use crate::{Error, Operation, Request, Response, control_group, errors, transaction};
 
 /// Runs the handler, and applies the caller's list filter and warnings to its response.
 pub(super) async fn dispatch(
@@ -66,24 +67,53 @@ async fn run_unless_closed(
         closed_object::check_mount(run.kernel, target, tx)?;
         return run_handler(run, call, target, tx, follow_up, restarts).await;
     };
+    if target.effects(call.request.operation).is_some_and(|it| it.action == Action::Show) {
+        return Box::pin(show_closed(run, call, target, tx, &closed, row.mount)).await;
+    }
+    let is_below = closed_object::owner_segments(target).is_some();
+    let destroys = target.route().is_some_and(|route| route.pattern.ends_with("/destroy"));
     let mut request = call.step(0, call.request.operation, call.location.path.as_str().to_owned());
     request.id.clone_from(&call.request.id);
     match request.operation {
+        _ if is_below && destroys => {
+            request.body.clone_from(&call.request.body);
+            request.query.clone_from(&call.request.query);
+        }
+        _ if is_below => return Err(closed.refusal()),
         Operation::Write => request.body = closed.merge(&call.request.body)?,
         Operation::Delete => follow_up.skips_trash = true,
-        _ => {
-            let advice = closed.advice();
-            return Err(Error::invalid(format!("the import closed this object; {advice}")));
-        }
+        _ => return Err(closed.refusal()),
     }
     let restored = closed.restore_row(row.mount, tx)?;
     let call = Call { request: &request, ..*call };
     let result = run_handler(run, &call, target, tx, follow_up, restarts).await;
     // A handler can commit its writes although it fails.
-    if let Some(row) = if result.is_ok() { Some(row) } else { restored } {
+    if let Some(row) = if result.is_ok() && !is_below { Some(row) } else { restored } {
         tx.delete(&row).map_err(errors::from_barrier)?;
     }
     result
+}
+
+/// Reads a closed object, or something below it, in a transaction that is never committed.
+async fn show_closed(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    target: &Target,
+    tx: &mut Transaction,
+    closed: &ClosedObject,
+    mount: MountId,
+) -> Result<Response, Error> {
+    let (mut aside, mut shown) = (transaction::aside(&run.kernel.barrier, tx), None);
+    if closed.restore_row(mount, &mut aside)?.is_some() {
+        let mut follow_up = FollowUp { is_read: true, ..FollowUp::default() };
+        shown = Some(run_handler(run, call, target, &mut aside, &mut follow_up, &mut false).await?);
+    }
+    if closed_object::owner_segments(target).is_none() {
+        return closed.view(target, shown);
+    }
+    let mut response = shown.ok_or_else(|| closed.refusal())?;
+    response.warnings.push(closed.refusal().message);
+    Ok(response)
 }
 
 async fn run_handler(

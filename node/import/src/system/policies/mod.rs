@@ -18,14 +18,64 @@ pub(crate) fn import(namespace: &Namespace) -> Result {
     for name in ["response-wrapping", "control-group"] {
         source.discard(&format!("policy/{name}"), "built-in policies");
     }
-    source.each("policy/", |name, policy| {
-        source.report_as(&format!("policies/acl/{name}"));
-        import_acl(namespace, &format!("sys/policies/acl/{name}"), policy)
-    })?;
+    let path_of = |name: &str| format!("sys/policies/acl/{}", namespace.policy_name(name));
+    let mut lost = Vec::new();
+    for name in source.keys("policy/") {
+        let key = format!("policy/{name}");
+        let import = || -> Result {
+            let new_name = namespace.policy_name(name);
+            if new_name != name {
+                source.note_at(
+                    &format!("policies/acl/{name}"),
+                    &format!("now named {new_name}, {RENAMED}"),
+                );
+            }
+            let Some(policy) = source.get(&key)? else { return Ok(()) };
+            source.report_as(&format!("policies/acl/{name}"));
+            import_acl(namespace, &path_of(name), &policy)
+        };
+        source.object(&key, || match import() {
+            Err(Error::Failed(why)) => {
+                lost.push(path_of(name));
+                Err(Error::failed(format!("{why}; {DENIES_ALL}")))
+            }
+            outcome => outcome,
+        })?;
+    }
+    if !lost.is_empty() {
+        deny_everything(namespace, &lost, source.keys("policy/").chain(["default"]).map(path_of))?;
+    }
     source.each("password_policy/", |name, policy| {
         source.report_as(&format!("policies/password/{name}"));
         let body = policy.body(&[Rule::NonZero(&["policy", "entropy_source"])])?;
         namespace.write_object(&format!("sys/policies/password/{name}"), &body)
+    })
+}
+
+/// Replaces policies whose restrictions are unknown or do not fit. The most specific rule decides, so
+/// the replacement must deny each path of `all` policies.
+fn deny_everything(
+    namespace: &Namespace,
+    lost: &[String],
+    all: impl Iterator<Item = String>,
+) -> Result {
+    let mut paths = BTreeSet::from(["*".to_owned()]);
+    for path in all {
+        match namespace.request(Operation::Read, &path, &Value::Null) {
+            Ok(policy) => paths.extend(paths_of(policy["policy"].as_str().unwrap_or_default())),
+            // It is lost or has expired.
+            Err(Error::Failed(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let body = json!({"policy": denial_of(&paths)});
+    lost.iter().try_for_each(|path| {
+        namespace.write(path, &body).map_err(|error| {
+            let path = conclave_report::printable(&format!("{}{path}", namespace.path));
+            Error::Fatal(format!(
+                "cannot import {path}, or a denial in its place: {error}; correct it in Vault"
+            ))
+        })
     })
 }
 
@@ -44,8 +94,8 @@ fn import_acl(namespace: &Namespace, path: &str, policy: &Fields) -> Result {
     }
     if let Err(error) = namespace.write(path, &body) {
         let Error::Failed(why) = error else { return Err(error) };
-        let outcome = write_denials(namespace, path, body, &text)
-            .map_err(|_| Error::failed(format!("{why}; {MISSING}")))?;
+        let outcome =
+            write_denials(namespace, path, body, &text).map_err(|_| Error::failed(&why))?;
         let failure = Error::failed(format!("{why}; it denies {outcome} until you write it again"));
         namespace.target.journal.record(&namespace.target.journal.path(), failure)?;
     }
@@ -67,7 +117,7 @@ fn write_denials(namespace: &Namespace, path: &str, mut body: Value, text: &str)
             return Ok(format!("only the paths {denied:?}"));
         }
     }
-    body["policy"] = denial_of(text).into();
+    body["policy"] = denial_of(&paths_of(text)).into();
     namespace.write(path, &body).map(|()| "all of its paths".into())
 }
 
@@ -100,13 +150,12 @@ fn has_control_group(text: &str) -> bool {
     conclave_hcl::parse(text).is_ok_and(|body| is_in(&Hcl::Object(body)))
 }
 
-/// A policy that denies each valid path that `text` has a rule for.
-fn denial_of(text: &str) -> String {
+/// A policy that denies each valid path.
+fn denial_of(paths: &BTreeSet<String>) -> String {
     let deny = |paths: &[&String]| {
         let rules = paths.iter().map(|path| ((*path).clone(), json!({"capabilities": ["deny"]})));
         json!({"path": Map::from_iter(rules)}).to_string()
     };
-    let paths = paths_of(text);
     let is_valid = |path: &&String| Policy::parse("denial", &deny(&[path])).is_ok();
     deny(&Vec::from_iter(paths.iter().filter(is_valid)))
 }
@@ -131,7 +180,9 @@ fn paths_of(text: &str) -> BTreeSet<String> {
     paths
 }
 
-const MISSING: &str = "it is missing, and so are its restrictions, until you write it again";
+const DENIES_ALL: &str = "it denies the paths of all policies until you write it again";
+const RENAMED: &str = "also in tokens, roles and identities, because Conclave refuses its name; use \
+    the new name in your scripts and in auth plugins";
 const REPEATED_KEYS: &str = "a rule repeats a key, so the policy is rewritten as JSON with the \
     meaning that it had in Vault; remove the repetition from your copy of the policy";
 const CONTROL_GROUP: &str = "Conclave enforces its control_group, which Vault ignores without an \

@@ -6,6 +6,7 @@ mod applications;
 mod cut_over;
 mod identity;
 mod keys;
+mod oddities;
 mod providers;
 mod scenario;
 mod seal;

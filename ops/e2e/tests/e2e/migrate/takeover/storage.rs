@@ -16,7 +16,6 @@ fn file_storage_is_imported() {
     let files = directory.path().join("files");
     let mut vault = Source::start(directory.path(), json!({"raft": null, "file": {"path": files}}));
     vault.node.stop().unwrap();
-    std::fs::write(files.join("sys/policy/_empty"), "").unwrap();
     std::fs::write(files.join("notes.txt"), "not a record").unwrap();
     vault.take_over(&files, "file_storage");
     assert!(vault.refusal(directory.path()).contains("the `path` of Vault's storage block"));

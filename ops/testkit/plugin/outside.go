@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/hashicorp/vault/sdk/framework"
 	"github.com/hashicorp/vault/sdk/logical"
 )
 
@@ -32,6 +33,23 @@ func (engine *secretsEngine) rotateRoot(ctx context.Context, request *logical.Re
 	err = os.WriteFile(file, password, 0o600)
 	pause(parameter(request, "delay"))
 	return nil, errors.Join(err, request.Storage.Put(ctx, &logical.StorageEntry{Key: "password", Value: password}))
+}
+
+// keepRotating rotates in the background, each time under a WAL entry, until a step fails.
+func (engine *secretsEngine) keepRotating(_ context.Context, request *logical.Request) (*logical.Response, error) {
+	go func() {
+		ctx := context.Background()
+		for {
+			id, err := framework.PutWAL(ctx, request.Storage, "rotation", nil)
+			if err == nil {
+				_, err = engine.rotateRoot(ctx, request)
+			}
+			if err != nil || framework.DeleteWAL(ctx, request.Storage, id) != nil {
+				return
+			}
+		}
+	}()
+	return nil, nil
 }
 
 func pause(text string) {

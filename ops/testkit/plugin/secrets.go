@@ -57,7 +57,7 @@ func newSecretsEngine(ctx context.Context, config *logical.BackendConfig) (logic
 		route("outside/creds", engine.createAccount), route("outside/rotate-root", engine.rotateRoot),
 		items, route("(?:.*/)?echo", engine.echo), route("respond", respond), route("storage", useStorage),
 		route("creds", engine.issue), route("system", engine.describeSystem), route("exit", exitAfterCall),
-		route("callback", engine.callHost), route("fail", fail),
+		route("callback", engine.callHost), route("fail", fail), route("outside/keep-rotating", engine.keepRotating),
 	}
 	engine.PathsSpecial = &logical.Paths{Unauthenticated: []string{"public/+/echo"}, Root: []string{"admin/*"}}
 	engine.Secrets = []*framework.Secret{{Type: "account", Renew: callback(renewAccount), Revoke: callback(revokeAccount)}}
@@ -69,7 +69,10 @@ func newSecretsEngine(ctx context.Context, config *logical.BackendConfig) (logic
 		return errors.Join(waitAtGate(ctx, gated), logCall(ctx, gated, "initialize"))
 	}
 	engine.WALRollbackMinAge = time.Nanosecond
-	engine.WALRollback = func(ctx context.Context, request *logical.Request, _ string, _ any) error {
+	engine.WALRollback = func(ctx context.Context, request *logical.Request, kind string, _ any) error {
+		if kind == "rotation" {
+			return errors.New("the rotation is still running")
+		}
 		return logCall(ctx, request, "rollback")
 	}
 	return engine, engine.Setup(ctx, config)

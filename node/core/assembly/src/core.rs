@@ -211,9 +211,9 @@ impl Core {
         placement::route_template(self.kernel(), operation, path)
     }
 
-    /// Whether an external plugin serves a path of a namespace, as far as this node knows.
-    pub fn is_plugin_path(&self, namespace: &str, path: &str) -> bool {
-        routing::is_plugin_path(self.kernel(), namespace, path)
+    /// Whether an external plugin serves a path of a namespace.
+    pub async fn is_plugin_path(&self, namespace: &str, path: &str) -> bool {
+        routing::is_plugin_path(self.kernel(), namespace, path).await
     }
 
     /// The length of the namespace prefix of `path`. `header` is the namespace header.

@@ -199,9 +199,12 @@ impl RecordedCall {
     }
 
     /// Ends a call that failed, and returns the error for the client. The record stays after
-    /// `OutcomeUnknown`, which gets Vault's status for a plugin that did not respond.
+    /// `OutcomeUnknown`, which gets Vault's status for a plugin that did not respond, and after a
+    /// plugin's own error about a lost reply.
     pub fn fail(call: Option<Self>, mut error: Error) -> Error {
-        if error.code != ErrorCode::OutcomeUnknown {
+        if error.code == ErrorCode::OutcomeUnknown {
+            error.code = ErrorCode::Internal;
+        } else if !reports_lost_reply(&error.message) {
             Self::finish(call);
             return error;
         }
@@ -210,7 +213,7 @@ impl RecordedCall {
                 .message
                 .push_str("; the call may have taken effect: see `conclave lease unknown`");
         }
-        Error { code: ErrorCode::Internal, ..error }
+        error
     }
 
     /// Deletes the record in the transaction that stores the call's result.
@@ -237,6 +240,14 @@ impl UnknownCall {
     }
 }
 
+/// Whether a plugin's connection broke or timed out. The protocol carries only an error's text.
+/// Listing every error would let an outage or bad input displace the calls that need attention.
+fn reports_lost_reply(message: &str) -> bool {
+    let lowercase = message.to_ascii_lowercase();
+    message.split(|it: char| !it.is_ascii_alphanumeric()).any(|word| word == "EOF")
+        || LOST_REPLY_TEXTS.iter().any(|text| lowercase.contains(text))
+}
+
 fn name_of(namespace: NamespaceId, id: &str) -> String {
     format!("{}-{id}", hex::encode(namespace.0))
 }
@@ -248,6 +259,31 @@ fn delete(tx: &mut Transaction, name: &str) -> Result<(), Error> {
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// How Go's standard library, common drivers and HTTP proxies describe a lost reply.
+const LOST_REPLY_TEXTS: &[&str] = &[
+    "bad connection",
+    "bad gateway",
+    "broken pipe",
+    "channel closed",
+    "closed network connection",
+    "conn closed",
+    "connection closed",
+    "connection lost",
+    "connection reset",
+    "context canceled",
+    "deadline exceeded",
+    "gateway timeout",
+    "invalid connection",
+    "read tcp",
+    "read udp",
+    "read unix",
+    "timed out",
+    "timeout awaiting",
+    "timeout exceeded",
+    "transport is closing",
+    "write tcp",
+];
 
 const FEATURE_LEVEL: u32 = 6;
 const UNKNOWN_MAX: usize = 5000;

@@ -61,7 +61,7 @@ impl OutsideCalls {
     }
 
     /// A pass for work that has begun, and so cannot move to another leader.
-    pub(crate) fn force_pass(&self, mount: &[u8]) -> Pass {
+    pub fn force_pass(&self, mount: &[u8]) -> Pass {
         self.count(&mut lock(&self.state), mount)
     }
 

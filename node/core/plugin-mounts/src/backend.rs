@@ -15,6 +15,7 @@ use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::select;
 
+use crate::activity::Activity;
 use crate::callbacks::Services;
 use crate::events::Events;
 use crate::import::UUID_ROW;
@@ -32,6 +33,7 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(60);
 /// A backend that is set up. Dropping it lets the plugin clean up.
 pub(crate) struct Running {
     pub(crate) scope: Arc<Scope>,
+    pub(crate) activity: Arc<Activity>,
     pub(crate) program: Program,
     pub(crate) instance: Arc<Instance>,
     /// Cancels an unfinished initialization when it is dropped.
@@ -59,7 +61,13 @@ impl Running {
         config.remove(copy::OPTION);
         config.insert(VERSION_OPTION.into(), program.version.clone());
         config.insert("plugin_type".into(), if mount.is_auth() { "auth" } else { "secret" }.into());
-        let services = Services { scope: scope.clone(), events, api_version };
+        let activity = Arc::<Activity>::default();
+        let services = Services {
+            scope: scope.clone(),
+            activity: Arc::downgrade(&activity),
+            events,
+            api_version,
+        };
         let setup =
             wire::Setup { broker_id: instance.serve(Arc::new(services)).await?, config, uuid };
         instance.close_with("/pb.Backend/Cleanup");
@@ -72,6 +80,7 @@ impl Running {
         let mount_point = [namespace_path, &mount.path].concat();
         Ok(Self {
             scope,
+            activity,
             program,
             instance: Arc::new(instance),
             initialization: None,
@@ -145,6 +154,7 @@ impl Running {
         limit: Duration,
         request: wire::Request,
     ) -> Result<wire::Reply, Error> {
+        let _handler = self.activity.begin_handler();
         let (_reserve, call) = (self.scope.share_reserve(), self.address(request));
         let reply = self.instance.call_handler(limit, "/pb.Backend/HandleRequest", &call).await;
         // The handler may have run, so the error must not invite a retry.
@@ -153,9 +163,13 @@ impl Running {
 
     /// A handler that fails after losing its storage may not have stored what it changed elsewhere.
     fn if_fenced(&self, error: &Error) -> Option<Error> {
-        let leads = self.scope.kernel().is_ok_and(|kernel| !kernel.barrier.ledger().follows());
-        let owns = self.scope.begin().and_then(|mut tx| self.scope.check_owner(&mut tx)).is_ok();
-        (!leads || !owns).then(|| Error::new(ErrorCode::OutcomeUnknown, error.message.clone()))
+        (!self.can_write()).then(|| Error::new(ErrorCode::OutcomeUnknown, error.message.clone()))
+    }
+
+    /// Whether this node leads, and the backend still owns its mount.
+    pub(crate) fn can_write(&self) -> bool {
+        self.scope.kernel().is_ok_and(|kernel| !kernel.barrier.ledger().follows())
+            && self.scope.begin().and_then(|mut tx| self.scope.check_owner(&mut tx)).is_ok()
     }
 
     fn address(&self, mut request: wire::Request) -> wire::Call {

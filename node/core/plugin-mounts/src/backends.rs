@@ -1,6 +1,7 @@
 //! Starts each mount's backend on demand, and replaces it when it is out of date.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -18,9 +19,9 @@ use crate::scope::{self, Scope};
 /// How long a failed start is reported without another attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// How long a backend may finish its requests before its replacement takes over the storage.
-const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
-const DRAIN_POLL: Duration = Duration::from_millis(5);
+/// How long a backend may finish its work before its replacement takes over the storage.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(60);
+const DRAIN_POLL: Duration = Duration::from_millis(20);
 
 /// How long a backend whose process is outdated is kept for its running requests.
 const IDLE_WAIT_MAX: Duration = Duration::from_secs(90);
@@ -73,11 +74,17 @@ impl Backends {
     /// that is in use stops after its last request.
     pub(crate) fn retire(&self, kernel: &Kernel) -> Vec<Key> {
         let (follows, now) = (kernel.barrier.ledger().follows(), kernel.ports.clock.monotonic());
+        for running in lock(&self.running).values() {
+            running.activity.expire_entries(now);
+        }
         let mut keys: Vec<Key> = lock(&self.running).keys().copied().collect();
         keys.retain(|&key| {
+            let old = self.current(key);
             let found = self.look_up(key).map(|(_, running)| running.is_some());
             if follows || found.is_err() {
-                lock(&self.running).remove(&key);
+                if let Some(old) = old {
+                    self.drain(key, &old);
+                }
             } else if is_enabled(kernel, key).unwrap_or(false) {
                 return matches!(found, Ok(false));
             } else {
@@ -96,9 +103,30 @@ impl Backends {
 
     /// Drops a mount's backend if it is out of date.
     pub(crate) fn stop_outdated(&self, key: Key) {
-        if !matches!(self.look_up(key), Ok((_, Some(_)))) {
-            lock(&self.running).remove(&key);
+        if let Some(old) = self.current(key)
+            && !matches!(self.look_up(key), Ok((_, Some(_))))
+        {
+            self.drain(key, &old);
         }
+    }
+
+    fn current(&self, key: Key) -> Option<Weak<Running>> {
+        lock(&self.running).get(&key).map(Arc::downgrade)
+    }
+
+    /// Gives a backend no new work, and drops it unless it has results to store. Until then it stays
+    /// in the table, where any replacement finds it. Returns whether it is gone.
+    fn drain(&self, key: Key, old: &Weak<Running>) -> bool {
+        let Some(old) = old.upgrade() else { return true };
+        old.activity.drain();
+        let is_done = !(is_busy(&old) && old.is_alive() && old.can_write());
+        if is_done
+            && let Entry::Occupied(entry) = lock(&self.running).entry(key)
+            && Arc::ptr_eq(entry.get(), &old)
+        {
+            entry.remove();
+        }
+        is_done
     }
 
     /// What should run for a mount, and its backend if that is up to date.
@@ -109,13 +137,12 @@ impl Backends {
         let wanted = Wanted::load(&kernel, key.0, scope::find_mount(&kernel, tx, &key.1.0)?, tx)?;
         let running = running.filter(|running| {
             let (then, now) = (&running.scope.mount, &wanted.mount);
-            // The table and this function have one reference each.
-            let is_busy = Arc::strong_count(running) > 2;
             running.is_alive()
+                && !running.activity.is_draining()
                 && running
                     .instance
                     .outdated_for()
-                    .is_none_or(|time| is_busy && time < IDLE_WAIT_MAX)
+                    .is_none_or(|time| is_busy(running) && time < IDLE_WAIT_MAX)
                 && running.program == wanted.program
                 && (&then.path, &then.options) == (&now.path, &now.options)
                 && running.scope.check_owner(tx).is_ok()
@@ -136,12 +163,13 @@ impl Backends {
             }
             ((wanted, _), _) => wanted,
         };
-        let old = lock(&self.running).remove(&key).map(|old| Arc::downgrade(&old));
+        let old = self.current(key);
         let deadline = clock.monotonic() + DRAIN_TIME_MAX;
-        while old.as_ref().is_some_and(|old| old.strong_count() > 0) && clock.monotonic() < deadline
+        while old.as_ref().is_some_and(|old| !self.drain(key, old)) && clock.monotonic() < deadline
         {
             clock.sleep(DRAIN_POLL).await;
         }
+        lock(&self.running).remove(&key);
         let started = self.start(key.0, &wanted).await.map_err(unavailable);
         match &started {
             Ok(running) => drop(lock(&self.running).insert(key, running.clone())),
@@ -235,6 +263,11 @@ impl Wanted {
         };
         Ok(Self { program, mount })
     }
+}
+
+/// Whether a backend has work in progress. The table and the caller have one reference each.
+fn is_busy(running: &Arc<Running>) -> bool {
+    Arc::strong_count(running) > 2 || running.activity.has_open_entries()
 }
 
 /// A mount that cannot start is not the fault of the request that finds it so.

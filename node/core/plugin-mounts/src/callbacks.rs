@@ -1,6 +1,6 @@
 //! Serves the calls that a plugin makes to its host, during requests or in the background.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use conclave_kernel::Error;
@@ -9,6 +9,7 @@ use conclave_plugin::{Callbacks, Status};
 use futures::future::BoxFuture;
 use prost::Message;
 
+use crate::activity::Activity;
 use crate::events::Events;
 use crate::scope::Scope;
 use crate::wire::{self, Text, decode};
@@ -17,6 +18,8 @@ use crate::{keys, system_view};
 /// The host's services for one backend.
 pub(crate) struct Services {
     pub(crate) scope: Arc<Scope>,
+    /// Weak, so that a stopped backend delays no hand-over.
+    pub(crate) activity: Weak<Activity>,
     pub(crate) events: Events,
     pub(crate) api_version: &'static str,
 }
@@ -35,7 +38,7 @@ impl Services {
     /// `None` if the method is unknown.
     async fn serve(&self, method: &str, request: Bytes) -> Result<Option<Vec<u8>>, Error> {
         match method.rsplit_once('/').unwrap_or_default() {
-            ("/pb.Storage", name) => storage(&self.scope, name, request).await,
+            ("/pb.Storage", name) => storage(self, name, request).await,
             ("/pb.SystemView", name) => {
                 Box::pin(system_view::serve(&self.scope, self.api_version, name, request)).await
             }
@@ -47,9 +50,36 @@ impl Services {
             _ => Ok(None),
         }
     }
+
+    async fn put(&self, entry: wire::Entry) -> Result<(), Error> {
+        let (scope, row) = (&self.scope, keys::row(&entry.key));
+        if let Some(activity) = self.activity.upgrade() {
+            activity.open_entry(scope, &entry.key)?;
+        }
+        let result = scope.write(|tx| scope.rows(tx).put(&row, entry.value.clone())).await;
+        result.inspect_err(|_| self.close_entry(&entry.key))
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), Error> {
+        let (scope, row) = (&self.scope, keys::row(key));
+        let result = scope.write(|tx| scope.rows(tx).delete(&row)).await;
+        self.close_entry(key);
+        result
+    }
+
+    fn close_entry(&self, key: &str) {
+        if let Some(activity) = self.activity.upgrade() {
+            activity.close_entry(key);
+        }
+    }
 }
 
-async fn storage(scope: &Scope, method: &str, request: Bytes) -> Result<Option<Vec<u8>>, Error> {
+async fn storage(
+    services: &Services,
+    method: &str,
+    request: Bytes,
+) -> Result<Option<Vec<u8>>, Error> {
+    let scope = &services.scope;
     Ok(Some(match method {
         "Get" => {
             let Text { text: key } = decode(request)?;
@@ -60,13 +90,9 @@ async fn storage(scope: &Scope, method: &str, request: Bytes) -> Result<Option<V
         "Put" => {
             let entry = decode::<wire::MaybeEntry>(request)?.entry;
             let entry = entry.ok_or_else(|| Error::invalid("cannot write nil entry"))?;
-            let row = keys::row(&entry.key);
-            written(scope.write(|tx| scope.rows(tx).put(&row, entry.value.clone())).await)
+            written(services.put(entry).await)
         }
-        "Delete" => {
-            let row = keys::row(&decode::<Text>(request)?.text);
-            written(scope.write(|tx| scope.rows(tx).delete(&row)).await)
-        }
+        "Delete" => written(services.delete(&decode::<Text>(request)?.text).await),
         // The argument of `List` has only a page's first field.
         "List" | "ListPage" => {
             let wire::Page { prefix, after, limit } = decode(request)?;

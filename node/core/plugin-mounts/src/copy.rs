@@ -24,7 +24,8 @@ pub(crate) fn check_mount(tx: &Transaction, mount: &MountRecord) -> Result<(), E
         ErrorCode::Unavailable,
         format!(
             "this cluster is a paused copy of another cluster, whose external accounts a plugin could \
-         change; to run it anyway, tune the mount with -options={OPTION}={since_ms}"
+         change; if the original is gone, run `conclave operator resume`; to test only this mount, \
+         tune it with -options={OPTION}={since_ms}"
         ),
     ))
 }

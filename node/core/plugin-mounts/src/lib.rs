@@ -19,6 +19,7 @@
 //! kernel authorizes and audits requests.
 
 // Which backends run.
+mod activity;
 mod backends;
 mod copy;
 mod upkeep;

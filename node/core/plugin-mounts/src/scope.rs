@@ -84,8 +84,7 @@ impl Scope {
         {
             return Ok(());
         }
-        // Plugins recognize this text.
-        Err(Error::new(ErrorCode::Unavailable, "cannot write to readonly storage"))
+        Err(read_only())
     }
 
     /// Commits `change`. It needs no read barrier, because the commit validates the ownership.
@@ -121,6 +120,11 @@ impl Scope {
         }
         Ok(matches!(outcome?, CommitOutcome::Applied { .. }))
     }
+}
+
+/// Plugins recognize this error's text.
+pub(crate) fn read_only() -> Error {
+    Error::new(ErrorCode::Unavailable, "cannot write to readonly storage")
 }
 
 pub(crate) fn too_many_conflicts() -> Error {

@@ -241,8 +241,8 @@ pub trait Service: Send + Sync + 'static {
     fn namespace_bytes(&self, named: &str, path: &str) -> usize;
 
     /// Whether an external plugin serves a path of a namespace.
-    fn is_plugin_path(&self, _namespace: &str, _path: &str) -> bool {
-        false
+    fn is_plugin_path<'a>(&'a self, _namespace: &'a str, _path: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async { false })
     }
 
     /// The node's status, which is available in every state and needs no token.

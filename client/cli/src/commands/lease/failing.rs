@@ -66,7 +66,8 @@ pub(super) fn table(leases: &[Value], detailed: bool) -> String {
         if detailed {
             row.extend([text("lease_id"), text("next_attempt")]);
         }
-        row.push(text("error"));
+        let is_new = lease["attempts"] == 0 && text("error").is_empty();
+        row.push(if is_new { "(not attempted yet)".into() } else { text("error") });
         row
     };
     output::table(&titles, &leases.iter().map(row).collect::<Vec<_>>())

@@ -20,11 +20,12 @@ impl Unknown {
         let response = api.read("sys/leases/unknown", &query.into()).await?;
         let data = response.ok_or_else(|| Failure::local(UNSUPPORTED.into()))?.data;
         let row = |call: &Value| {
-            let fields = ["id", "start_time", "namespace", "mount", "operation", "path"];
-            fields.map(|field| call[field].as_str().unwrap_or_default().to_owned()).to_vec()
+            let text = |field: &str| call[field].as_str().unwrap_or_default().to_owned();
+            let mount = text("namespace") + &text("mount");
+            vec![text("id"), text("start_time"), mount, text("operation"), text("path")]
         };
         let rows: Vec<_> = data["calls"].as_array().into_iter().flatten().map(row).collect();
-        let titles = ["ID", "Started", "Namespace", "Mount", "Operation", "Path"];
+        let titles = ["ID", "Started", "Mount", "Operation", "Path"];
         Ok(match rows.is_empty() {
             _ if !format.is_table() => Output::document(format, &data["calls"]),
             true => Output::message(format, "No call has an unknown outcome."),

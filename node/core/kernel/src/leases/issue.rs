@@ -193,7 +193,7 @@ async fn confirm(
         let lease = lease.ok_or_else(|| {
             Error::new(
                 ErrorCode::Unavailable,
-                "the lease expired before its credential was ready; try again",
+                "the lease expired before its credential was ready, or its mount was moved or disabled",
             )
         })?;
         let (private, ttl_ms) = (issued.private.clone(), issued.ttl_ms);

@@ -18,6 +18,7 @@ use crate::call_journal::{CallRecord, RecordedCall};
 use crate::login::{self, LoginAttempt};
 use crate::mounts::{MountRecord, MountStorage};
 use crate::observer::Deferred;
+use crate::pause::Pause;
 use crate::plugins::{self, Backend, PluginRequest, PluginResponse};
 use crate::request::packed;
 use crate::routing::{Location, Target};
@@ -50,7 +51,10 @@ pub(super) async fn attempt(
     *route = Some(found);
 
     // Starting the plugin or its existence check may have outlasted the view.
-    let (mut tx, now_ms) = reopen(run, &location, mount, now_ms)?.ok_or(Interrupt::Retry)?;
+    let (mut tx, now_ms) = reopen(run, &location, now_ms)?;
+    if !is_in_place(kernel, mount, &mut tx)? {
+        return Err(Interrupt::Retry);
+    }
     let routed = (location, Ok(target));
     let (location, target, permit) =
         authorization::decide_routed(kernel, request, routed, &approved.factors, now_ms, &mut tx)?;
@@ -163,7 +167,12 @@ async fn find_route(
         if has_access || error.code == ErrorCode::NoLeader {
             return error;
         }
-        Error::new(ErrorCode::Unavailable, "this mount's plugin is not running; see the server log")
+        let advice = if Pause::at(tx).is_ok_and(|pause| pause.is_paused() && pause.is_copy()) {
+            "the cluster is a paused copy until `conclave operator resume`"
+        } else {
+            "see the server log"
+        };
+        Error::new(ErrorCode::Unavailable, format!("this mount's plugin is not running; {advice}"))
     })?;
     let is_public = backend.is_public(&routed.path);
     let is_write = sent.operation == Operation::Write;
@@ -176,19 +185,22 @@ async fn find_route(
     Ok((backend, &ROUTES[row][usize::from(creates)]))
 }
 
-/// A transaction on the newest state, and its time. `None` if the mount was moved or disabled.
+/// A transaction on the newest state, and its time.
 fn reopen(
     run: &Execution<'_>,
     location: &Location<'_>,
-    mount: &MountRecord,
     now_ms: u64,
-) -> Result<Option<(Transaction, u64)>, Error> {
+) -> Result<(Transaction, u64), Error> {
     let mut tx = run.kernel.transaction();
     run.kernel.enter(&mut tx, location.namespace.id()?)?;
-    let table = run.kernel.mounts.at(&mut tx)?;
     let leader_ms = run.kernel.barrier.ledger().write_point().map_or(0, |point| point.leader_ms);
     let now_ms = now_ms.max(leader_ms).max(tx.view().stamped_ms());
-    Ok(table.get(&mount.path).filter(|found| found.id == mount.id).map(|_| (tx, now_ms)))
+    Ok((tx, now_ms))
+}
+
+/// Whether the mount was neither moved nor disabled.
+fn is_in_place(kernel: &Kernel, mount: &MountRecord, tx: &mut Transaction) -> Result<bool, Error> {
+    Ok(kernel.mounts.at(tx)?.get(&mount.path).is_some_and(|found| found.id == mount.id))
 }
 
 /// Commits the lease, token and wrapping of a response.
@@ -209,10 +221,14 @@ async fn conclude(
     let wrap = call.request.wrap.into_iter().chain(wrap).min_by_key(|wrap| wrap.ttl_ms);
     let (mut path_lock, mut mount_hold) = (None, None);
     for _ in 0..ATTEMPTS_MAX {
-        let gone = || Error::invalid("the mount was moved or disabled during the request");
-        let (mut tx, now_ms) = reopen(run, call.location, mount, call.now_ms)?.ok_or_else(gone)?;
+        let (mut tx, now_ms) = reopen(run, call.location, call.now_ms)?;
         let call = &Call { now_ms, deferred: &Deferred::default(), ..*call };
         let mut response = plain.clone();
+        // Any other response reports work that is already committed.
+        let needs_mount = lease.is_some() || login.is_some() || login_name.is_some();
+        if needs_mount && !is_in_place(kernel, mount, &mut tx)? {
+            return Err(Error::invalid("the mount was moved or disabled during the request"));
+        }
         crate::restorable::note_in_mount(kernel, call, &mut tx, mount, None)?;
         let attempt = LoginAttempt { kernel, call, mount };
         login::apply_lockout(attempt, login_name.as_deref(), refusal.is_none(), &mut tx).await?;

@@ -8,6 +8,7 @@ mod target;
 
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use conclave_barrier::Transaction;
 use conclave_mount::{Operation, path};
@@ -15,7 +16,7 @@ use conclave_mount::{Operation, path};
 use crate::canonical::CanonicalPath;
 use crate::mounts::MountTable;
 use crate::namespaces::{NamespaceRecord, NamespaceTable, not_found};
-use crate::{Error, ErrorCode, Kernel, Request, errors, system_route, tokens};
+use crate::{Error, ErrorCode, Kernel, Request, errors, system_route, tokens, transaction};
 
 pub use target::Target;
 
@@ -205,12 +206,21 @@ pub(crate) fn cached_target(
     Ok((location, target))
 }
 
-/// Whether a plugin serves `path`, by cached tables, on a cluster that knows [`Request::query_lists`].
-pub fn is_plugin_path(kernel: &Kernel, namespace: &str, path: &str) -> bool {
+/// Whether a plugin serves `path`, on a cluster that knows [`Request::query_lists`].
+pub async fn is_plugin_path(kernel: &Kernel, namespace: &str, path: &str) -> bool {
     const QUERY_LISTS_LEVEL: u32 = 6;
-    let found = cached_target(kernel, namespace, path, Operation::List);
-    matches!(found, Ok((_, Ok(target))) if target.is_plugin())
-        && kernel.require_feature_level(QUERY_LISTS_LEVEL, "lists in queries").is_ok()
+    const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(2);
+    // The mount may be new. Without a quorum, this node's own state decides.
+    let catch_up = Box::pin(transaction::begin(&kernel.barrier));
+    drop(kernel.ports.within(CATCH_UP_TIME_MAX, catch_up).await);
+    let find = |tx: &mut Transaction| {
+        kernel.require_feature_level(QUERY_LISTS_LEVEL, "lists in queries")?;
+        let table = kernel.namespaces.at(tx)?;
+        let location = Location::find(&table, &check_name(namespace)?, path, Operation::List)?;
+        kernel.enter(tx, location.namespace.id()?)?;
+        target_of(kernel, &location, Operation::List, tx)
+    };
+    find(&mut kernel.transaction()).is_ok_and(|target| target.is_plugin())
 }
 
 /// Rejects every path but the unlock path in a locked namespace and its descendants.

@@ -57,7 +57,10 @@ impl HttpApi {
         request: Request<RequestBody>,
         peer: Peer,
     ) -> Result<core::Reply, ApiError> {
-        let Target { operation, path, query, lists } = self.target(path, &request)?;
+        let Target { operation, path, query, lists } = match Target::parse(path, &request, false) {
+            Ok(target) => target,
+            Err(error) => Box::pin(self.plugin_target(path, &request)).await.ok_or(error)?,
+        };
         let mut client = client::details(path, request.headers(), request.extensions().get())?;
         client.is_head = request.method() == Method::HEAD && !is_help_request(&request);
         let headers = request.headers();

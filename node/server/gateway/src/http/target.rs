@@ -22,18 +22,27 @@ pub(super) struct Target<'p> {
 
 impl HttpApi {
     /// Plugins were written for Vault, so their reads may repeat a parameter or end in a slash.
-    pub(super) fn target<'p>(
+    /// `None` if the request is not such a read.
+    pub(super) async fn plugin_target<'p>(
         &self,
+        path: &'p str,
+        request: &Request<RequestBody>,
+    ) -> Option<Target<'p>> {
+        let is_read = matches!(request.method().as_str(), "GET" | "HEAD" | "LIST");
+        let target = Target::parse(path, request, is_read).ok()?;
+        let namespace = head::namespace(request.headers()).ok()?;
+        self.dispatcher.service.is_plugin_path(namespace, path).await.then_some(target)
+    }
+}
+
+impl<'p> Target<'p> {
+    pub(super) fn parse(
         mut path: &'p str,
         request: &Request<RequestBody>,
-    ) -> Result<Target<'p>, ApiError> {
-        let is_plugin_read = |path| {
-            matches!(request.method().as_str(), "GET" | "HEAD" | "LIST")
-                && head::namespace(request.headers())
-                    .is_ok_and(|namespace| self.dispatcher.service.is_plugin_path(namespace, path))
-        };
+        is_plugin_read: bool,
+    ) -> Result<Self, ApiError> {
         let (mut query, lists) = match head::query(request.uri()) {
-            Err(error) if is_plugin_read(path) => split_lists(request.uri()).ok_or(error)?,
+            Err(error) if is_plugin_read => split_lists(request.uri()).ok_or(error)?,
             query => (query?, Bytes::new()),
         };
         let is_help = is_help_request(request);
@@ -46,12 +55,12 @@ impl HttpApi {
             head::operation(request.method(), &mut query)?
         };
         if let Some(trimmed) = path.strip_suffix('/')
-            && (is_help || (operation == Operation::Read && is_plugin_read(path)))
+            && (is_help || (operation == Operation::Read && is_plugin_read))
         {
             path = trimmed;
         }
         CanonicalPath::new(path, operation)?;
-        Ok(Target { operation, path, query, lists })
+        Ok(Self { operation, path, query, lists })
     }
 }
 

@@ -100,10 +100,10 @@ impl Service for Node {
         core.within_quota(path, client, token, may_be_exempt)
     }
 
-    fn is_plugin_path(&self, namespace: &str, path: &str) -> bool {
-        self.base.inspect_phase(|phase| match phase {
-            Phase::Unsealed(_, core) => core.is_plugin_path(namespace, path),
-            _ => false,
+    fn is_plugin_path<'a>(&'a self, namespace: &'a str, path: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Phase::Unsealed(_, core) = self.base.phase() else { return false };
+            core.is_plugin_path(namespace, path).await
         })
     }
 

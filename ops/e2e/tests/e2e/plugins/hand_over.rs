@@ -276,3 +276,65 @@ fn slow_calls_have_their_own_limits_and_fence_no_other() {
     });
     assert_static_password_works(&fixture.api, &fixture.shared());
 }
+
+/// Sends a request that rotates the password, and calls `change` before the plugin has stored it.
+fn during_rotation(fixture: &Fixture, path: &str, delay: &str, change: impl FnOnce()) {
+    let password = || fs::read(fixture.shared().join("password")).ok();
+    let (api, before) = (&fixture.api, password());
+    thread::scope(|scope| {
+        scope.spawn(|| api.retrying(&[503]).post(path, json!({"delay": delay})));
+        wait_until("the new password", || password() != before);
+        change();
+    });
+}
+
+#[test]
+#[ignore = "needs go"]
+fn a_change_of_the_mount_lets_a_rotation_finish_and_succeed() {
+    let fixture = start(1, "", "");
+    let api = &fixture.api;
+    during_rotation(&fixture, "p/outside/rotate-root", "7s", || {
+        api.post("sys/plugins/reload/backend", json!({"mounts": "p"}));
+        api.post("sys/mounts/p/tune", json!({"options": {"a": "b"}}));
+        api.post("sys/remount", json!({"from": "p", "to": "q"}));
+    });
+    during_rotation(&fixture, "q/outside/rotate-root", "1s", || {
+        api.ok("DELETE", "sys/mounts/q", Null);
+    });
+    assert_eq!(unknown(api), [Null; 0]);
+}
+
+#[test]
+#[ignore = "needs go"]
+fn a_step_down_and_a_reload_wait_for_a_plugins_own_rotation() {
+    let fixture = start(3, "", "");
+    let api = fixture.api.retrying(&[400, 503]);
+    for (change, body) in
+        [("sys/step-down", Null), ("sys/plugins/reload/backend", json!({"mounts": "p"}))]
+    {
+        during_rotation(&fixture, "p/outside/keep-rotating", "2s", || _ = api.post(change, body));
+        api.post("p/outside/rotate-root", Null);
+    }
+}
+
+#[test]
+#[ignore = "needs go"]
+fn a_reply_that_the_plugin_lost_is_listed_and_a_step_down_warns() {
+    let fixture = start(1, "", "");
+    let warns = || {
+        let output = fixture.cluster.cli(&["operator", "step-down"]).output().unwrap();
+        String::from_utf8_lossy(&output.stderr).contains("lease unknown")
+    };
+    for (error, listed) in [
+        ("invalid request_timeout for GEOFF", 0),
+        ("dial tcp 127.0.0.1:389: connect: connection refused", 0),
+        ("dial tcp 127.0.0.1:389: i/o timeout", 0),
+        ("unable to read LDAP response packet: EOF", 1),
+        ("read tcp 127.0.0.1:1->127.0.0.1:389: i/o timeout", 2),
+        ("context deadline exceeded", 3),
+    ] {
+        fixture.api.expect(400, "POST", "p/respond", json!({"data": {"error": error}}));
+        assert_eq!((unknown(&fixture.api).len(), warns()), (listed, listed > 0), "{error}");
+    }
+    assert!(!run(&mut fixture.cluster.cli(&["lease", "unknown"])).contains("n/a"));
+}

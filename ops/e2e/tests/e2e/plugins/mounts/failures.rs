@@ -127,6 +127,14 @@ fn a_restored_copy_starts_only_the_plugins_that_opt_in() {
     let refusal = api
         .retrying(&[400, 503])
         .wait_for("p/items/a", |error| error.to_string().contains("paused copy"));
+    for client in [api, &api.with_token("")] {
+        assert!(
+            client
+                .expect(503, "GET", "p/public/a/echo", Null)
+                .to_string()
+                .contains("operator resume")
+        );
+    }
     let value = refusal["errors"][0].as_str().unwrap().rsplit('=').next().unwrap();
     api.post("sys/mounts/p/tune", json!({"options": {"run_on_copy": value}}));
     assert_eq!(api.get("p/items/a")["data"]["value"], "saved");

@@ -30,7 +30,7 @@ pub(crate) fn derive(
     let (cluster, peer) = (escape(&node.cluster), escape(&node.name));
     for &(key, scope, source) in SERIES {
         let dotted = format!("{}.{key}", settings.prefix);
-        if !settings.allows(&dotted) || (scope == Scope::Active && !node.is_active) {
+        if !settings.allows(&dotted) || (scope == Scope::Leader && !node.is_leader) {
             continue;
         }
         let (name, (kind, lines)) =

@@ -17,6 +17,8 @@ pub struct NodeState {
     pub is_unsealed: Option<bool>,
     /// Whether it is the unsealed leader, and has a quorum.
     pub is_active: bool,
+    /// Whether it is the unsealed leader, even without a quorum.
+    pub is_leader: bool,
     /// The monotonic time.
     pub now: Duration,
     /// Further series. Samples with the same name must be adjacent.

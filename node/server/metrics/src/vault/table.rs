@@ -2,7 +2,7 @@
 
 use super::page::Page;
 use crate::sample::Labels;
-use Scope::{Active, Cluster, Node, Peer};
+use Scope::{Cluster, Leader, Node, Peer};
 use Source::{Calls, Computed, Counter, Counters, Durations, Gauges, Latency, Statuses};
 
 /// Which nodes export a series, and which labels they add.
@@ -10,8 +10,8 @@ use Source::{Calls, Computed, Counter, Counters, Durations, Gauges, Latency, Sta
 pub(super) enum Scope {
     /// Every node, without labels.
     Node,
-    /// Only the active node, without labels.
-    Active,
+    /// Only the leader, without labels. It goes on without a quorum, so that alerts fire.
+    Leader,
     /// Every node, with `cluster`.
     Cluster,
     /// Every node, with `cluster` and `peer_id`.
@@ -45,9 +45,9 @@ pub(super) const SERIES: &[(&str, Scope, Source)] = &[
     ("audit.log_request_failure", Node, Counter(|page| audit_failures(page, "request"))),
     ("audit.log_response", Node, Calls(|page| Some(audit_records(page, "response")))),
     ("audit.log_response_failure", Node, Counter(|page| audit_failures(page, "response"))),
-    ("autopilot.failure_tolerance", Active, Gauges("conclave_autopilot_failure_tolerance")),
-    ("autopilot.healthy", Active, Gauges("conclave_autopilot_healthy")),
-    ("autopilot.node.healthy", Active, Gauges(MEMBERS)),
+    ("autopilot.failure_tolerance", Leader, Gauges("conclave_autopilot_failure_tolerance")),
+    ("autopilot.healthy", Leader, Gauges("conclave_autopilot_healthy")),
+    ("autopilot.node.healthy", Leader, Gauges(MEMBERS)),
     ("barrier.get", Node, Calls(|page| page.get("conclave_state_reads_total"))),
     ("core.active", Cluster, Computed(|page| Some(page.node.is_active.into()))),
     ("core.handle_login_request", Node, Latency(REQUESTS, is_login)),
@@ -56,20 +56,20 @@ pub(super) const SERIES: &[(&str, Scope, Source)] = &[
     ("core.leadership_lost", Node, Durations("conclave_raft_leadership_seconds")),
     ("core.response_status_code", Node, Statuses),
     ("core.unsealed", Cluster, Computed(|page| page.node.is_unsealed.map(f64::from))),
-    ("expire.num_irrevocable_leases", Active, Gauges("conclave_lease_revocations_failing")),
-    ("expire.num_leases", Active, Computed(leases_and_tokens)),
+    ("expire.num_irrevocable_leases", Leader, Gauges("conclave_lease_revocations_failing")),
+    ("expire.num_leases", Leader, Computed(leases_and_tokens)),
     ("identity.entity.alias.count", Cluster, Gauges("conclave_entity_aliases")),
     ("identity.entity.count", Cluster, Gauges(ENTITIES)),
-    ("identity.num_entities", Active, Computed(entities)),
+    ("identity.num_entities", Leader, Computed(entities)),
     ("quota.lease_count.counter", Cluster, Gauges("conclave_lease_quota_used")),
     ("quota.lease_count.max", Cluster, Gauges("conclave_lease_quota_max")),
     ("quota.lease_count.violation", Cluster, Counter(|page| page.total(LEASE_REFUSALS))),
     ("quota.rate_limit.violation", Cluster, Counter(|page| page.total(RATE_REFUSALS))),
     ("raft.apply", Node, Counter(|page| page.total("conclave_raft_proposal_seconds_count"))),
     ("raft.commitTime", Node, Latency("conclave_raft_proposal_seconds", |_| true)),
-    ("raft.leader.dispatchLog", Active, Latency("conclave_log_fsync_seconds", |_| true)),
-    ("raft.leader.lastContact", Active, Latency(LAST_CONTACT, |_| true)),
-    ("raft.peers", Active, Computed(members)),
+    ("raft.leader.dispatchLog", Leader, Latency("conclave_log_fsync_seconds", |_| true)),
+    ("raft.leader.lastContact", Leader, Latency(LAST_CONTACT, |_| true)),
+    ("raft.peers", Leader, Computed(members)),
     ("raft.state.leader", Node, Counter(|page| page.total("conclave_raft_elections_won_total"))),
     ("raft_storage.stats.applied_index", Peer, Gauges(APPLIED)),
     ("raft_storage.stats.commit_index", Peer, Gauges(COMMITTED)),

@@ -51,6 +51,7 @@ impl Node {
         let (status, mut node) = (self.status.report(), NodeState::default());
         node.is_unsealed = (!self.base.is_tiebreaker()).then_some(!status.sealed);
         node.is_active = !status.sealed && !status.leads_since.is_empty();
+        node.is_leader = !status.sealed && status.leader_id == status.node_id;
         (node.cluster, node.name) = (status.cluster_name, status.node_name);
         (node.now, node.samples) =
             (self.base.ports.clock.monotonic(), self.autopilot.member_gauges());

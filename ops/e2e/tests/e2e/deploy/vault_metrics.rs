@@ -167,6 +167,7 @@ fn a_leader_without_a_quorum_is_not_active() -> anyhow::Result<()> {
     let node = &nodes[leader];
     wait_until("the loss of the quorum", || value(node, "vault_core_active") < 1.0);
     assert!(value(node, "vault_core_leadership_lost_count") > 0.0);
+    assert!(value(node, "vault_autopilot_healthy").is_finite());
     assert_eq!(node.api.get("sys/leader")["leader_address"], "");
     let mut status = Command::new(built("conclave"));
     status.env_clear().env("CONCLAVE_ADDR", &node.api.address).args(["status", "-field=is_self"]);

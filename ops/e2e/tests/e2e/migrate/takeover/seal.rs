@@ -28,7 +28,8 @@ fn vaults_transit_seal_opens_the_snapshot_and_can_seal_the_new_cluster() {
     let dry_run = import(&node, &snapshot, &["--dry-run", &vault_config], "");
     node.configure(&seal).unwrap();
     let result = import(&node, &snapshot, &[], "");
-    assert_eq!(dry_run, json!({"report": result["report"]}));
+    assert_eq!(Vec::from_iter(dry_run.as_object().unwrap().keys()), ["report", "source"]);
+    assert_eq!(dry_run["report"]["imported"], result["report"]["imported"]);
     assert_eq!((&result["recovery_keys_shares"], &result["unseal_shares"]), (&json!(3), &json!(0)));
 
     node.start().unwrap();

@@ -59,6 +59,11 @@ fn a_team_of_format_6_remains_readable() -> anyhow::Result<()> {
     check_fixture("6-team")
 }
 
+#[test]
+fn a_takeover_of_format_6_remains_readable() -> anyhow::Result<()> {
+    check_fixture("6-takeover")
+}
+
 fn check_fixture(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
     let mut expected: Expected =
@@ -90,6 +95,10 @@ fn check_fixture(format: &str) -> anyhow::Result<()> {
     let restored = copy.api.send_raw("PUT", "sys/storage/raft/snapshot-force", &[], &backup)?;
     assert!(restored.is_success(), "{restored}");
     expected.requests.retain(|request| !request.is_of_membership);
+    // A restore ends wrapping tokens, so their origins can be deleted at any moment.
+    expected
+        .requests
+        .retain(|request| !request.expect.values().any(|it| it == "sys/wrapping/wrap"));
     expected.check(&copy, "restored backup");
     Ok(())
 }
@@ -117,7 +126,7 @@ struct Recorded {
     body: Option<Value>,
     /// The expected values, by JSON pointer.
     expect: BTreeMap<String, Value>,
-    /// A restore keeps the members and topology of its target.
+    /// A restore keeps the members, topology and trial period of its target.
     #[serde(default)]
     is_of_membership: bool,
 }

@@ -53,10 +53,11 @@ pub(super) async fn dismiss(cx: &mut Context<'_>, body: Dismissal) -> Result<Res
             call.dismiss(cx.tx)?;
         }
     }
-    match ids.first() {
-        None => Ok(Response::empty()),
-        Some(id) => Err(Error::invalid(format!(
-            "this namespace has no call {id:?} with an unknown outcome, so none was dismissed"
+    match ids.len() {
+        0 => Ok(Response::empty()),
+        count => Err(Error::invalid(format!(
+            "this namespace has no call with an unknown outcome for {count} of the 'ids', so none \
+             was dismissed"
         ))),
     }
 }

@@ -17,9 +17,11 @@ pub(crate) fn report_missing(root: &View, mounts: &[Mount]) {
     let has_ttl = |id: &str| {
         root.peek(&format!("sys/token/id/{id}")).ok().flatten().is_some_and(|it| it.is_set("ttl"))
     };
-    let expected: [(&str, &dyn Fn() -> bool); 6] = [
+    let expected: [(&str, &dyn Fn() -> bool); 7] = [
         ("core/audit", &|| root.contains("core/local-audit")),
         ("core/local-auth", &|| root.contains("core/local-mounts")),
+        // A Vault that records its version also stores defaults in the identity mount.
+        ("logical/", &|| has_any(root, "core/versions/")),
         ("sys/expire/id/", &|| root.keys("sys/token/id/").any(has_ttl)),
         ("sys/policy/default", &|| true),
         ("sys/token/id/", &|| has_any(root, "sys/token/accessor/")),

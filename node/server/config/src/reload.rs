@@ -6,6 +6,7 @@ use crate::{NodeConfig, Storage, StorageKind};
 
 impl NodeConfig {
     /// The keys and blocks whose changes a reload does not apply.
+    #[expect(clippy::too_many_lines, reason = "a table with one row per key")]
     pub fn changes_needing_restart(&self, new: &Self) -> Vec<&'static str> {
         let mut storage = Storage { space: self.storage.space, ..new.storage.clone() };
         if storage.kind == StorageKind::InMemory {

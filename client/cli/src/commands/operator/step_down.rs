@@ -22,6 +22,7 @@ impl StepDown {
         } else {
             format!("Stepped down: {}", context.node_address()?)
         };
+        #[expect(clippy::disallowed_methods, reason = "the CLI runs on the real clock")]
         let warning = tokio::time::timeout(WARNING_WAIT_MAX, unknown_calls_warning(context)).await;
         Ok(Output::success(format, &message).with_notes(warning.ok().flatten().unwrap_or_default()))
     }

@@ -23,6 +23,7 @@ fn missing_records_are_refused_or_reported() {
         ("core/_mounts", 1),
         ("core/_local-mounts", 1),
         ("core/_auth", 1),
+        ("logical", 2),
         ("sys/policy", 2),
         ("sys/expire", 2),
         ("sys/token/id", 2),

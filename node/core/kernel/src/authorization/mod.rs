@@ -16,9 +16,9 @@ use conclave_mount::Page;
 use conclave_policy::{AccessRequest, Acl, Capability, Decision, Denial, Factor, PageLimit, Usage};
 use serde_json::{Map, Value};
 
-use crate::closed_object::ClosedObject;
 use crate::acl_cache::{AclCache, ChildNamespace, TokenRights};
 use crate::canonical::CanonicalPath;
+use crate::closed_object::ClosedObject;
 use crate::namespaces::NamespaceRecord;
 use crate::request::{self, ReadLevel};
 use crate::routing::{self, Location, Target};
@@ -123,7 +123,8 @@ fn authorize(
     let capability = capability(request, target, &caller, tx)?;
     let requested = AccessRequest::new(location.path.as_str(), capability);
     let acl = deciding_acl(kernel, &requested, &caller.record, &rights, now_ms, tx)?;
-    let parameters = acl.reads_parameters().then(|| parameters(request, target.ok())).transpose()?;
+    let parameters =
+        acl.reads_parameters().then(|| parameters(request, target.ok())).transpose()?;
     let mut variant_for = |acl: &Acl| {
         letter_case::for_policy(acl, location.path.as_str(), target.ok(), capability, tx)
     };
@@ -344,7 +345,9 @@ fn capability(
     tx: &mut Transaction,
 ) -> Result<Capability, Error> {
     let exists = match (request.operation, target) {
-        (Operation::Write, Ok(target)) => exists(request, target, caller, tx)? || ClosedObject::find(target, tx)?.is_some(),
+        (Operation::Write, Ok(target)) => {
+            exists(request, target, caller, tx)? || ClosedObject::find(target, tx)?.is_some()
+        }
         _ => true,
     };
     Ok(Capability::of(request.operation, exists))
@@ -431,7 +434,8 @@ fn parameters(request: &Request, target: Option<&Target>) -> Result<Map<String, 
     if !body.is_empty() {
         return serde_json::from_slice(&body).map_err(|error| Error::from_json(&error));
     }
-    let lists = if target.is_some_and(Target::is_plugin) { request.query_lists() } else { Map::new() };
+    let lists =
+        if target.is_some_and(Target::is_plugin) { request.query_lists() } else { Map::new() };
     Ok(query.into_iter().map(|(name, value)| (name, Value::String(value))).chain(lists).collect())
 }
 

@@ -32,7 +32,15 @@ fn mounts_that_terraform_destroyed_are_restored_whole_by_a_new_leader() {
     let paths = "sys/mounts sys/policies/acl/shop shop/data/db shop/metadata/db shop/data/api/key \
                  shop/metadata/api/key shop/data/unmanaged?version=1 legacy/db transit/keys/orders";
     let read_all = |api: &Api| -> Vec<Value> {
-        paths.split(' ').map(|path| api.retrying(&[503]).get(path)["data"].clone()).collect()
+        let read = |path| {
+            let mut data = api.retrying(&[503]).get(path)["data"].take();
+            // Deleting and undeleting a version both count as updates.
+            data.as_object_mut()
+                .unwrap()
+                .retain(|name, _| name != "updated_time" && name != "last_updated_by");
+            data
+        };
+        paths.split(' ').map(read).collect()
     };
     let before = read_all(&api);
 

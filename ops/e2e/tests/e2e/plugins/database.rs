@@ -263,7 +263,8 @@ fn a_vault_snapshot_carries_connections_keys_and_leases() {
     node.api = node.api.with_token(result["root_token"].as_str().unwrap());
     node.start().unwrap();
     node.unseal(&serde_json::from_value::<Vec<String>>(result["unseal_keys_b64"].clone()).unwrap());
-    node.api.retrying(&[503]).post("sys/resume", Value::Null);
+    // Vault keeps running for the comparisons.
+    node.api.retrying(&[503]).post("sys/resume", json!({"force": true}));
     assert_eq!(node.api.get("db/config/main")["data"], vault.api.get("db/config/main")["data"]);
     assert_eq!(key(&node.api), key(&vault.api));
     node.api.post("db/rotate-role/batch", Value::Null);

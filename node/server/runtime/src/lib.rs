@@ -9,7 +9,6 @@
 
 // The commands of `conclaved`.
 pub mod commands;
-pub mod dev;
 
 // The node and its API listeners.
 pub mod listener;
@@ -71,15 +70,12 @@ pub mod ledger;
 pub mod recovery;
 pub mod restore;
 
-// The process: engines, logs and memory.
+// The process: engines, audit devices and memory.
 pub mod audit;
 mod engines;
-mod host_info;
-pub mod logging;
 mod memory_budget;
 mod plugins;
 mod process_check;
-mod service_manager;
 
 // Basic types.
 mod errors;
@@ -89,7 +85,10 @@ pub mod peer;
 
 pub use conclave_backup as backup;
 pub use conclave_config::{self as config, KeyServiceFactory};
+pub use conclave_dev as dev;
 pub use conclave_metrics as metrics;
+pub use conclave_process::logging;
+use conclave_process::{host_info, service_manager};
 pub use conclave_system::{self as system, files};
 pub use conclave_tls as tls;
 pub use conclave_workers as workers;

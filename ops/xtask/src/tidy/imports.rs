@@ -219,10 +219,13 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-metrics", &[]),
     ("conclave-gateway", &["core", "metrics", "mount", "proto"]),
     ("conclave-workers", &["core", "gateway", "mount"]),
+    ("conclave-process", &["config", "json-log", "mount", "system"]),
+    ("conclave-dev", &["config", "process", "proto", "system", "tls"]),
     (
         "conclave-runtime",
         &[
-            "json-log",
+            "dev",
+            "process",
             "metrics",
             "workers",
             "catalog",

@@ -5,27 +5,27 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use conclave_ports::Ports;
+use conclave_system::files::write_private;
+use conclave_tls::{DevCa, make_dev_ca, sign_dev_server};
 use serde_json::json;
 
-use super::cluster::DevOptions;
-use crate::files::write_private;
-use crate::tls::{DevCa, make_dev_ca, sign_dev_server};
+use crate::cluster::DevOptions;
 
 /// One node's addresses and files.
 #[derive(Debug, Clone)]
-pub(super) struct NodeLayout {
-    pub(super) name: String,
-    pub(super) api: SocketAddr,
-    pub(super) cluster: SocketAddr,
-    pub(super) data_dir: PathBuf,
-    pub(super) config: PathBuf,
-    pub(super) log: PathBuf,
+pub(crate) struct NodeLayout {
+    pub(crate) name: String,
+    pub(crate) api: SocketAddr,
+    pub(crate) cluster: SocketAddr,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) config: PathBuf,
+    pub(crate) log: PathBuf,
     /// Whether its API listener has no TLS.
-    pub(super) plain: bool,
+    pub(crate) plain: bool,
 }
 
 impl NodeLayout {
-    pub(super) fn api_addr(&self) -> String {
+    pub(crate) fn api_addr(&self) -> String {
         let scheme = if self.plain { "http" } else { "https" };
         format!("{scheme}://{}", self.api)
     }
@@ -51,17 +51,17 @@ impl DevSeal {
 }
 
 /// The files of a whole cluster.
-pub(super) struct Layout {
-    pub(super) base: PathBuf,
+pub(crate) struct Layout {
+    pub(crate) base: PathBuf,
     /// The CA of the API listeners, if they use TLS.
-    pub(super) ca_file: Option<PathBuf>,
-    pub(super) nodes: Vec<NodeLayout>,
+    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) nodes: Vec<NodeLayout>,
 }
 
 impl Layout {
     /// Creates the files of a new cluster, or reuses existing ones so that the nodes keep their
     /// addresses.
-    pub(super) fn prepare(options: &DevOptions, ports: &Ports) -> anyhow::Result<Self> {
+    pub(crate) fn prepare(options: &DevOptions, ports: &Ports) -> anyhow::Result<Self> {
         let DevOptions { nodes, base_port, seal, .. } = *options;
         let base = options.data_dir.canonicalize().context("the data directory")?;
         let ca_file = |nodes: &[NodeLayout]| {
@@ -184,7 +184,7 @@ fn write_node(
     options: &DevOptions,
 ) -> anyhow::Result<()> {
     let directory = base.join(&node.name);
-    crate::files::make_private_dir(&directory)?;
+    conclave_system::files::make_private_dir(&directory)?;
     let peers: Vec<_> = all
         .iter()
         .filter(|peer| peer.name != node.name)
@@ -247,7 +247,7 @@ fn existing_nodes(base: &Path) -> anyhow::Result<Vec<NodeLayout>> {
             return Ok(nodes);
         }
         let parsed =
-            crate::config::NodeConfig::load(std::slice::from_ref(&config), &Default::default())?;
+            conclave_config::NodeConfig::load(std::slice::from_ref(&config), &Default::default())?;
         let listener = &parsed.listeners[0];
         nodes.push(NodeLayout {
             api: reachable(listener.address.to_string().parse().context("listener address")?),
@@ -268,7 +268,7 @@ mod tests {
     fn prepare(base: &Path, base_port: Option<u16>, seal: Option<DevSeal>) -> anyhow::Result<()> {
         let data_dir = base.to_path_buf();
         let options = DevOptions { nodes: 1, data_dir, base_port, seal, ..DevOptions::default() };
-        Layout::prepare(&options, &crate::system::ports()).map(drop)
+        Layout::prepare(&options, &conclave_system::ports()).map(drop)
     }
 
     #[test]
@@ -281,7 +281,7 @@ mod tests {
             ..DevOptions::default()
         };
         for plain_http in [true, false] {
-            let layout = Layout::prepare(&options(plain_http), &crate::system::ports());
+            let layout = Layout::prepare(&options(plain_http), &conclave_system::ports());
             let layout = layout.expect("made, then found again");
             assert_eq!(layout.ca_file, None);
             assert!(layout.nodes[0].api_addr().starts_with("http://127.0.0.1:"));
@@ -301,7 +301,7 @@ mod tests {
             plain_http: true,
             ..DevOptions::default()
         };
-        let error = Layout::prepare(&plain_http, &crate::system::ports()).map(drop);
+        let error = Layout::prepare(&plain_http, &conclave_system::ports()).map(drop);
         let error = error.expect_err("it has TLS");
         assert!(error.to_string().contains("omit --plain-http"), "{error}");
         let error = prepare(temporary.path(), Some(41_300), None).expect_err("another port");

@@ -8,11 +8,11 @@ use std::process::Stdio;
 use anyhow::Context;
 use tokio::process::{Child, Command};
 
-use super::layout::NodeLayout;
+use crate::layout::NodeLayout;
 
 /// A running node. It exits when its standard input closes, so it never outlives this process.
-pub(super) struct NodeProcess {
-    pub(super) layout: NodeLayout,
+pub(crate) struct NodeProcess {
+    pub(crate) layout: NodeLayout,
     child: Child,
     reported: bool,
     /// Its log, positioned after the lines that were shown or that an earlier run wrote.
@@ -20,7 +20,7 @@ pub(super) struct NodeProcess {
 }
 
 impl NodeProcess {
-    pub(super) fn start(layout: NodeLayout, flags: &[OsString]) -> anyhow::Result<Self> {
+    pub(crate) fn start(layout: NodeLayout, flags: &[OsString]) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("the path of conclaved")?;
         let log = std::fs::OpenOptions::new()
             .create(true)
@@ -32,11 +32,11 @@ impl NodeProcess {
         let mut command = Command::new(program);
         // Only the generated file, which is read last, may set addresses and storage. Clear the
         // environment variables that would override it.
-        for (name, _) in crate::config::variables().filter(|(_, key)| !key.starts_with("log_")) {
+        for (name, _) in conclave_config::variables().filter(|(_, key)| !key.starts_with("log_")) {
             command.env_remove(name);
         }
         let child = command
-            .env_remove(crate::service_manager::SOCKET_VARIABLE)
+            .env_remove(conclave_process::service_manager::SOCKET_VARIABLE)
             .args(["server", "--exit-with-parent"])
             .args(flags)
             .arg("--config")
@@ -50,17 +50,17 @@ impl NodeProcess {
     }
 
     /// Copies the new lines of its log to standard error, which may be closed.
-    pub(super) fn show_log(&mut self) {
+    pub(crate) fn show_log(&mut self) {
         let _ = std::io::copy(&mut self.unread_log, &mut std::io::stderr());
     }
 
     /// The process ID; 0 once it has exited.
-    pub(super) fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.child.id().unwrap_or(0)
     }
 
     /// Returns the process's exit status and log tail, on the first call after it has exited.
-    pub(super) fn newly_ended(&mut self) -> Option<Exit> {
+    pub(crate) fn newly_ended(&mut self) -> Option<Exit> {
         if self.reported {
             return None;
         }
@@ -69,17 +69,17 @@ impl NodeProcess {
         Some(Exit { status: status.to_string(), log_tail: log_tail(&self.layout.log) })
     }
 
-    pub(super) fn restart_command(&self) -> String {
+    pub(crate) fn restart_command(&self) -> String {
         format!("conclaved server --config {}", self.layout.config.display())
     }
 
     /// Stops the node gracefully, and kills it after a timeout.
-    pub(super) async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         drop(self.child.stdin.take());
         if tokio::select! {
             biased;
             _ = self.child.wait() => false,
-            () = conclave_ports::Clock::sleep(&crate::system::SystemClock, STOP_MAX) => true,
+            () = conclave_ports::Clock::sleep(&conclave_system::SystemClock, STOP_MAX) => true,
         } {
             let _ = self.child.kill().await;
         }
@@ -87,11 +87,11 @@ impl NodeProcess {
 }
 
 /// How a node exited.
-pub(super) struct Exit {
+pub(crate) struct Exit {
     /// Its exit code or signal.
-    pub(super) status: String,
+    pub(crate) status: String,
     /// The end of its log; empty if there is none.
-    pub(super) log_tail: String,
+    pub(crate) log_tail: String,
 }
 
 /// The last lines of a log, indented. They are shown because a temporary log is deleted with its

@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use conclave_system::files::write_private;
 use serde::{Deserialize, Serialize};
-
-use crate::files::write_private;
 
 /// What a script needs to use the cluster: the content of `--ready-file`.
 #[derive(Clone, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ impl Phases {
         Self(spinner)
     }
 
-    pub(super) fn begin(&self, phase: &'static str) {
+    pub(crate) fn begin(&self, phase: &'static str) {
         match &self.0 {
             Some(spinner) => spinner.set_message(phase),
             None => eprintln!("{phase}"),

@@ -57,7 +57,7 @@ struct State {
 
 impl LogControl {
     /// The log of this process, once it is installed.
-    pub(crate) fn installed() -> Option<&'static Self> {
+    pub fn installed() -> Option<&'static Self> {
         INSTALLED.get()
     }
 
@@ -70,18 +70,21 @@ impl LogControl {
     }
 
     /// The level of loggers without an override.
-    pub(crate) fn configured_level(&self) -> LogLevel {
+    pub fn configured_level(&self) -> LogLevel {
         self.outputs.lock().configured
     }
 
     /// The level of each logger.
-    pub(crate) fn levels(&self) -> BTreeMap<&'static str, LogLevel> {
+    pub fn levels(&self) -> BTreeMap<&'static str, LogLevel> {
         let state = self.outputs.lock();
         LOGGERS.into_iter().map(|logger| (logger, state.level_of(logger))).collect()
     }
 
     /// Overrides the level of one logger, or of all. `None` restores the configured level.
-    pub(crate) fn override_level(
+    ///
+    /// # Errors
+    /// [`LoggingError::Gone`] while the process exits.
+    pub fn override_level(
         &self,
         logger: Option<&str>,
         level: Option<LogLevel>,
@@ -95,7 +98,10 @@ impl LogControl {
     }
 
     /// Also appends the log to `path`, or to `conclave.log` if that is a directory.
-    pub(crate) fn set_file(&self, path: Option<&Path>) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// The file cannot be opened.
+    pub fn set_file(&self, path: Option<&Path>) -> io::Result<()> {
         let open =
             |path| File::options().append(true).create(true).open(file_at(path)).map(Arc::new);
         self.outputs.lock().file = path.map(open).transpose()?;
@@ -103,7 +109,7 @@ impl LogControl {
     }
 
     /// Streams future log lines at `level`, regardless of the configured level.
-    pub(crate) fn monitor(&self, level: LogLevel, format: LogFormat) -> BoxStream<'static, Bytes> {
+    pub fn monitor(&self, level: LogLevel, format: LogFormat) -> BoxStream<'static, Bytes> {
         monitor::start(self, level, format)
     }
 
@@ -120,7 +126,10 @@ impl LogControl {
 
 /// Checks that the log could be appended to `path`. It creates no file, which might belong to the
 /// wrong user.
-pub(crate) fn check_file(path: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// The file or its directory is not writable.
+pub fn check_file(path: &Path) -> io::Result<()> {
     let file = std::path::absolute(file_at(path))?;
     let checked = if file.try_exists()? { file } else { file.with_file_name("") };
     Ok(access(checked, Access::WRITE_OK)?)

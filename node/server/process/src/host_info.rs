@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 /// Builds the response. Values that the system does not provide are empty or zero.
-pub(crate) fn collect(data_directory: &Path, now_ms: u64) -> Value {
+pub fn collect(data_directory: &Path, now_ms: u64) -> Value {
     let system = rustix::system::uname();
     let text = |name: &std::ffi::CStr| name.to_string_lossy().into_owned();
     let uptime = u64::try_from(rustix::system::sysinfo().uptime).unwrap_or_default();

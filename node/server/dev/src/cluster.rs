@@ -9,16 +9,16 @@ use std::time::Duration;
 use anyhow::Context;
 use conclave_proto::v1::operator_client::OperatorClient;
 use conclave_proto::{ErrorCode, v1};
+use conclave_system as system;
 use tonic::transport::Channel;
 
-use super::child::NodeProcess;
-use super::client::{
+use crate::child::NodeProcess;
+use crate::client::{
     is_ready, mount_secret, operator_of, register_plugin, replace_root_token, status,
 };
-use super::layout::{DevSeal, Layout};
-use super::phases::Phases;
-use super::report::{Ready, ReadyNode};
-use crate::system;
+use crate::layout::{DevSeal, Layout};
+use crate::phases::Phases;
+use crate::report::{Ready, ReadyNode};
 
 /// The options of `conclaved dev`.
 #[derive(Default)]
@@ -68,7 +68,7 @@ impl DevCluster {
     /// # Errors
     /// Files cannot be written or a process cannot be started.
     pub fn start(options: &DevOptions) -> anyhow::Result<Self> {
-        crate::files::make_private_dir(&options.data_dir)?;
+        conclave_system::files::make_private_dir(&options.data_dir)?;
         let layout = Layout::prepare(options, &system::ports())?;
         let processes = layout
             .nodes
@@ -135,11 +135,10 @@ impl DevCluster {
     }
 
     /// Registers each executable file. One that is not a plugin only causes a warning.
-    pub(crate) async fn register_plugins(
-        &self,
-        directory: &Path,
-        token: &str,
-    ) -> anyhow::Result<()> {
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub async fn register_plugins(&self, directory: &Path, token: &str) -> anyhow::Result<()> {
         for entry in directory.read_dir().context("cannot read --plugin-dir")? {
             let file = entry?.path();
             if file.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
@@ -259,7 +258,8 @@ impl DevCluster {
         })
     }
 
-    pub(crate) fn show_logs(&mut self) {
+    /// Prints what the nodes have logged since the last call.
+    pub fn show_logs(&mut self) {
         self.processes.iter_mut().for_each(NodeProcess::show_log);
     }
 

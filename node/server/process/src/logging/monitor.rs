@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use conclave_ports::Clock as _;
+use conclave_system::SystemClock;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use serde_json::{Map, Value};
@@ -14,7 +15,6 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 use super::{LogControl, LogFormat, LogLevel, Outputs, logger_of};
-use crate::system::SystemClock;
 
 /// One client that follows the log.
 pub(super) struct Monitor {

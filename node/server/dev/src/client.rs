@@ -19,10 +19,10 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use super::layout::{Layout, NodeLayout};
+use crate::layout::{Layout, NodeLayout};
 
 /// A client that connects on first use. With TLS, it trusts only the development CA.
-pub(super) fn operator_of(
+pub(crate) fn operator_of(
     layout: &Layout,
     node: &NodeLayout,
 ) -> anyhow::Result<OperatorClient<Channel>> {
@@ -30,14 +30,14 @@ pub(super) fn operator_of(
 }
 
 /// Whether the node passes its health check.
-pub(super) async fn is_ready(layout: &Layout, node: &NodeLayout) -> anyhow::Result<bool> {
+pub(crate) async fn is_ready(layout: &Layout, node: &NodeLayout) -> anyhow::Result<bool> {
     let mut client = HealthClient::new(channel_to(layout, node)?);
     let response = client.check(HealthCheckRequest::default()).await;
     Ok(response.is_ok_and(|response| response.get_ref().status() == ServingStatus::Serving))
 }
 
 /// Mounts KV at `secret/`.
-pub(super) async fn mount_secret(
+pub(crate) async fn mount_secret(
     layout: &Layout,
     node: &NodeLayout,
     root_token: &str,
@@ -52,7 +52,7 @@ pub(super) async fn mount_secret(
 }
 
 /// Replaces the initial root token with one whose value is `chosen`.
-pub(super) async fn replace_root_token(
+pub(crate) async fn replace_root_token(
     layout: &Layout,
     node: &NodeLayout,
     first: &str,
@@ -68,7 +68,7 @@ pub(super) async fn replace_root_token(
 }
 
 /// Registers a program under its file name. The leader detects its type.
-pub(super) async fn register_plugin(
+pub(crate) async fn register_plugin(
     layout: &Layout,
     token: &str,
     file: &Path,
@@ -106,7 +106,7 @@ fn channel_to(layout: &Layout, node: &NodeLayout) -> anyhow::Result<Channel> {
     let Some(ca_file) = &layout.ca_file else { return Ok(endpoint.connect_lazy()) };
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca_file).context("the development CA")?)?;
-    let mut config = rustls::ClientConfig::builder_with_provider(crate::tls::provider())
+    let mut config = rustls::ClientConfig::builder_with_provider(conclave_tls::provider())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
@@ -124,6 +124,6 @@ fn channel_to(layout: &Layout, node: &NodeLayout) -> anyhow::Result<Channel> {
 }
 
 /// The node's status, or `None` if it is unreachable.
-pub(super) async fn status(client: &mut OperatorClient<Channel>) -> Option<v1::NodeStatusResponse> {
+pub(crate) async fn status(client: &mut OperatorClient<Channel>) -> Option<v1::NodeStatusResponse> {
     client.status(v1::NodeStatusRequest {}).await.ok().map(tonic::Response::into_inner)
 }

@@ -8,19 +8,21 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use rustix::time::{ClockId, clock_gettime};
 
 /// Names the service manager's socket.
-pub(crate) const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
+pub const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 
 /// Reports that the listeners accept connections. The node may still be sealed.
-pub(crate) fn notify_ready() {
+pub fn notify_ready() {
     notify("READY=1");
 }
 
-pub(crate) fn notify_reloading() {
+/// Reports that the configuration is being reloaded.
+pub fn notify_reloading() {
     let now = clock_gettime(ClockId::Monotonic);
     notify(&format!("RELOADING=1\nMONOTONIC_USEC={}", now.tv_sec * 1_000_000 + now.tv_nsec / 1000));
 }
 
-pub(crate) fn notify_stopping() {
+/// Reports that the process is shutting down.
+pub fn notify_stopping() {
     notify("STOPPING=1");
 }
 

@@ -88,6 +88,7 @@ impl Core {
     /// `NotInitialized` if there is no mount table, `Internal` if it is corrupt.
     pub fn new(parts: CoreParts, options: CoreOptions) -> Result<Self, Error> {
         let pipeline = Pipeline::open(parts, options.settings, extensions())?;
+        conclave_lost_writes::keep_journal(&pipeline.kernel)?;
         Ok(Self {
             history: History::new(&pipeline.kernel),
             pipeline,
@@ -120,6 +121,11 @@ impl Core {
         }
         let barrier = new.commit(tx).await.map_err(errors::from_barrier)?;
         Ok((barrier, root_token))
+    }
+
+    /// Counts the credentials that a forced promotion would end. It blocks, and needs no quorum.
+    pub fn ended_by_new_epoch(&self) -> conclave_access::EndedCredentials {
+        conclave_access::EndedCredentials::count(&self.pipeline.kernel)
     }
 
     /// Serves a client's request. [`Self::access`] determines the node on which it must run. `local`
@@ -321,6 +327,11 @@ impl Core {
     /// `PermissionDenied` if it is unknown, used or expired.
     pub async fn join_token_secret(&self, id: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
         join_tokens::load_secret(self.kernel(), id).await
+    }
+
+    /// Whether a join token is for a tiebreaker; `None` if it specifies no role.
+    pub async fn join_token_is_for_tiebreaker(&self, id: &[u8]) -> Result<Option<bool>, Error> {
+        join_tokens::is_for_tiebreaker(self.kernel(), id).await
     }
 
     /// Consumes a join token. One of concurrent calls succeeds; the others get `PermissionDenied`.

@@ -9,10 +9,11 @@ mod ceremony_audit;
 mod core;
 mod deprecated;
 mod maintenance;
+mod repair;
 
 pub use self::core::{Core, CoreOptions};
 pub use ceremony_audit::{Ceremony, CeremonyTrail};
-pub use conclave_access::{HygieneGauges, Usage};
+pub use conclave_access::{EndedCredentials, HygieneGauges, Usage};
 pub use conclave_audit as audit;
 pub use conclave_history as history;
 pub use conclave_kernel::audit_devices::{AuditHead, AuditSinks, NoAuditSinks, WantedDevice};

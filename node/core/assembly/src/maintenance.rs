@@ -48,6 +48,7 @@ impl Maintenance {
         round.after(from_reserve(cleanup::sweep_disabled_mounts(kernel, id)).await)?;
         round.after(from_reserve(conclave_identity_api::sweep(kernel, id)).await)?;
         round.after(from_reserve(cleanup::sweep_engines(kernel, id)).await)?;
+        round.after(from_reserve(conclave_lost_writes::sweep(kernel, id)).await)?;
         round.after(conclave_oidc::rotate_due_key(kernel, &self.oidc_keys, id).await)
     }
 }

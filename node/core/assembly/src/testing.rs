@@ -5,6 +5,7 @@
 
 mod bench;
 mod fake_node;
+mod fork;
 mod logins;
 mod requests;
 

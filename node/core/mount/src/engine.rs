@@ -390,6 +390,31 @@ pub trait Engine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Counts the valid credentials that a new [epoch](Storage::epoch) would end. Must only read.
+    ///
+    /// # Errors
+    /// As a read.
+    fn limited_use_credentials(
+        &self,
+        _now_ms: u64,
+        _: &mut dyn Storage,
+    ) -> Result<u64, EngineError> {
+        Ok(0)
+    }
+
+    /// Repairs a row that a forced promotion lost; see [`repair`](crate::repair). The request's path
+    /// is the row's. An external system may be changed only in a [job](Context::schedule).
+    ///
+    /// # Errors
+    /// As a write. The row is reported, and retried.
+    fn repair(
+        &self,
+        cx: &mut Context<'_>,
+        lost: &mut crate::repair::LostRow<'_>,
+    ) -> Result<(), EngineError> {
+        self.router(&cx.request.mount.options).map_or(Ok(()), |router| router.repair(cx, lost))
+    }
+
     /// [`Engine::renew`] with a context. The core calls this.
     fn renew_lease<'a>(
         &'a self,
@@ -422,6 +447,19 @@ pub trait Engine: Send + Sync + 'static {
     /// The credential that revoking this lease removes; `None` if there is nothing to remove.
     fn credential(&self, _lease: &Lease) -> Option<crate::Credential> {
         None
+    }
+
+    /// What revoking this lease reads. After a forced promotion, the core uses it to revoke a lease
+    /// whose mount or connection was lost. Must only read.
+    ///
+    /// # Errors
+    /// As a read.
+    fn revocation_inputs(
+        &self,
+        _lease: &Lease,
+        _storage: &mut dyn Storage,
+    ) -> Result<crate::RevocationInputs, EngineError> {
+        Ok(crate::RevocationInputs::default())
     }
 
     /// Whether `path` holds settings that revocation needs. Operators can read and write them through

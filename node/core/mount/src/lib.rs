@@ -97,6 +97,8 @@ mod time;
 // Storage.
 mod cache;
 mod event;
+pub mod lost_value;
+pub mod repair;
 mod storage;
 pub mod stored_secrets;
 mod transactional;
@@ -146,7 +148,10 @@ pub use hint::Hint;
 pub use http_head::HttpHead;
 pub use issue::{Issued, PendingIssue};
 pub use job_failure::JobFailure;
-pub use lease::{Credential, EFFECT_LIMIT_MAX, Effect, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease};
+pub use lease::{
+    Credential, EFFECT_LIMIT_MAX, Effect, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease,
+    RevocationInputs,
+};
 pub use login::{IssuedLogin, LOGIN_PRIVATE_BYTES_MAX, Login, LoginDetails, Renewal, TokenKind};
 pub use networks::Networks;
 pub use page::Page;

@@ -6,7 +6,7 @@
 //! recovery.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
 use conclave_ports::Ports;
@@ -52,7 +52,10 @@ pub struct Barrier {
     pub(crate) listings: Mutex<ListingCache>,
     pub(crate) path_cache: PathCache,
     pub(crate) core_cache: CoreCache,
+    pub(crate) commit_hook: OnceLock<CommitHook>,
 }
+
+type CommitHook = Box<dyn Fn(&Arc<Barrier>, &mut Transaction) + Send + Sync>;
 
 impl Barrier {
     /// Initializes an empty cluster. Use [`NewBarrier`] to write initial rows in the same log
@@ -138,6 +141,7 @@ impl Barrier {
             listings: Mutex::default(),
             path_cache: PathCache::default(),
             core_cache: CoreCache::default(),
+            commit_hook: OnceLock::new(),
         })
     }
 
@@ -183,6 +187,14 @@ impl Barrier {
             *current = (Arc::new(newer), root);
         }
         Ok(())
+    }
+
+    /// Sets a hook that can add writes to each transaction as it commits. Only the first call counts.
+    pub fn before_commit(
+        &self,
+        hook: impl Fn(&Arc<Self>, &mut Transaction) + Send + Sync + 'static,
+    ) {
+        self.commit_hook.get_or_init(|| Box::new(hook));
     }
 
     /// The cluster ID.

@@ -23,6 +23,8 @@ use crate::transaction::{PendingWrite, Transaction};
 const BATCH_BYTES_MAX: usize = (1 << 20) + (256 << 10);
 /// The largest response that is stored for replay to a retried request.
 const REPLY_BYTES_MAX: usize = 4096;
+/// An upper bound for the tags, lengths and revision of one write or condition.
+const FRAME_BYTES: usize = 32;
 
 /// The ID and plaintext response of an idempotent request.
 #[derive(Debug, Clone)]
@@ -75,13 +77,16 @@ impl Transaction {
     /// # Errors
     /// `Ledger` if the commit fails, or with `TooLarge` if the writes exceed one entry. `Damaged`
     /// if a replayed response cannot be decrypted.
-    pub async fn commit(self, tag: Option<RequestTag>) -> Result<CommitOutcome, BarrierError> {
+    pub async fn commit(mut self, tag: Option<RequestTag>) -> Result<CommitOutcome, BarrierError> {
         if self.is_empty() && tag.is_none() {
             return Ok(CommitOutcome::Applied { revision: self.view.revision() });
         }
         let tag = tag.as_ref();
         self.check_size(tag)?;
         let barrier = Arc::clone(&self.barrier);
+        if let Some(hook) = barrier.commit_hook.get() {
+            hook(&barrier, &mut self);
+        }
         // Loading the view's keys (its keyring) also refreshes the barrier's keys, which a restore
         // may have replaced. If the view is older than a restore, the transaction's conditions
         // fail.
@@ -157,17 +162,35 @@ impl Transaction {
     /// # Errors
     /// `Ledger`, with `TooLarge`, if they do not.
     pub fn check_size(&self, tag: Option<&RequestTag>) -> Result<(), BarrierError> {
-        let writes = self.writes.iter().map(|(key, pending)| {
-            name_bytes(key) + pending.value.as_ref().map_or(0, |value| value.len() + OVERHEAD_BYTES)
-        });
-        let erased = self.erased.iter().map(name_bytes);
-        let bytes =
-            writes.chain(erased).chain(self.event.as_ref().map(PendingEvent::bytes)).sum::<usize>()
-                + tag.map_or(0, |tag| stored_reply(&tag.reply).len());
+        let bytes = self.written_bytes() + tag.map_or(0, |tag| stored_reply(&tag.reply).len());
         if bytes > BATCH_BYTES_MAX {
             return Err(LedgerError::TooLarge { bytes, bytes_max: BATCH_BYTES_MAX }.into());
         }
         Ok(())
+    }
+
+    /// A low estimate of the space that its log entry has left.
+    pub fn spare_bytes(&self) -> usize {
+        let keys = self
+            .rows
+            .iter()
+            .map(|read| &read.key)
+            .chain(self.core_reads.iter().map(|read| &read.0));
+        let read_bytes: usize = keys.map(|key| name_bytes(key) + FRAME_BYTES).sum();
+        let listed_bytes: usize =
+            self.directories.keys().flatten().map(|name| name.len() + FRAME_BYTES).sum();
+        let frame_bytes =
+            (self.writes.len() + self.erased.len()) * FRAME_BYTES + 2 * REPLY_BYTES_MAX;
+        BATCH_BYTES_MAX
+            .saturating_sub(self.written_bytes() + read_bytes + listed_bytes + frame_bytes)
+    }
+
+    fn written_bytes(&self) -> usize {
+        let writes = self.writes.iter().map(|(key, pending)| {
+            name_bytes(key) + pending.value.as_ref().map_or(0, |value| value.len() + OVERHEAD_BYTES)
+        });
+        let erased = self.erased.iter().map(name_bytes);
+        writes.chain(erased).chain(self.event.as_ref().map(PendingEvent::bytes)).sum()
     }
 }
 

@@ -261,6 +261,24 @@ pub trait LedgerView: Send + Sync {
     /// The epoch, which starts at 1. Each restore and each quorum recovery increments it.
     fn epoch(&self) -> u64;
 
+    /// The cluster time at which the epoch began, or 0 in the first. For a quorum recovery or forced
+    /// promotion, that is the time of the last write before it.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    fn epoch_began_ms(&self) -> Result<u64, LedgerError> {
+        Ok(0)
+    }
+
+    /// The revision and time at which the epoch began, if a forced promotion or quorum recovery
+    /// began it.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    fn recovery(&self) -> Result<Option<ReadPoint>, LedgerError> {
+        Ok(None)
+    }
+
     /// Reads a row.
     ///
     /// # Errors

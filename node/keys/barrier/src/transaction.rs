@@ -294,6 +294,18 @@ impl Transaction {
         self.writes.is_empty() && self.erased.is_empty() && self.session.is_none()
     }
 
+    /// Calls `visit` with each row written so far, and whether it is deleted. During the call, the
+    /// transaction is in that row's namespace.
+    pub fn each_write(&mut self, mut visit: impl FnMut(&mut Self, &Path, bool)) {
+        let describe =
+            |it: &PendingWrite| (it.namespace_keys.clone(), it.path.clone(), it.value.is_none());
+        for (keys, path, is_deletion) in Vec::from_iter(self.writes.values().map(describe)) {
+            let entered = self.enter(keys);
+            visit(self, &path, is_deletion);
+            self.enter(entered);
+        }
+    }
+
     fn write(&mut self, path: &Path, value: Option<Bytes>) -> Result<(), BarrierError> {
         let key = self.row_key(path)?;
         self.erased.extend(self.old_row_key(path)?);

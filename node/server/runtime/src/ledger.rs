@@ -141,6 +141,18 @@ impl LedgerView for RaftView {
         self.state.time_and_epoch().1
     }
 
+    fn epoch_began_ms(&self) -> Result<u64, LedgerError> {
+        Ok(read(|| self.state.epochs())?.last().map_or(0, |change| change.stamped_ms))
+    }
+
+    fn recovery(&self) -> Result<Option<ReadPoint>, LedgerError> {
+        let last = if self.epoch() > 1 { read(|| self.state.epochs())?.pop() } else { None };
+        let last = last.filter(|change| change.cause() == v1::epoch_change::Cause::Recovered);
+        Ok(last.and_then(|it| {
+            Some(ReadPoint { revision: it.log_id?.index, leader_ms: it.stamped_ms })
+        }))
+    }
+
     fn get(&self, key: &Key) -> Result<Option<Row>, LedgerError> {
         ROWS_READ.fetch_add(1, Ordering::Relaxed);
         let row = read(|| self.view.get_at(&key.segments, key.flat))?;

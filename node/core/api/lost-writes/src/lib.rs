@@ -1,12 +1,53 @@
-//! The report of the writes that a forced promotion lost.
+//! Repairs and reports the writes that a forced promotion lost.
 //!
-//! A node that returns compares its old state with the cluster's ([`compare`]), and the leader
-//! stores the result ([`Report::store`]). A report has names, but never values.
+//! The histories of the old cluster and this one are equal up to the *fork*. The old cluster's later
+//! history is a *branch*, of which each old node has a prefix.
+//!
+//! 1. After a promotion, each commit records in the `journal` what it replaces of the fork's state.
+//! 2. A [`Returned`] node compares its old state with the cluster's, and uploads the lost rows,
+//!    unless a node with at least as much log has done so.
+//! 3. The leader stores them in their namespace, and queues those that are new ([`receive`]).
+//! 4. It passes each queued row to its owner ([`repair`]): an engine, or an [`Area`] of the core. The
+//!    repair, its findings and the removal from the queue are one entry, so each happens once.
+//! 5. The uploaded values are erased ([`sweep`]). The findings alert until they are acknowledged.
+//!
+//! The repair knows no specific engine. The report has names, but never values.
 
+mod journal;
+
+// The returned node.
 mod comparison;
+mod rekey;
+mod returned;
+mod side;
+
+// The leader.
+mod area;
+mod job;
+mod leases;
+mod old_rows;
+mod owners;
+mod sweep;
+mod upload;
+
+// The report.
+mod findings;
 mod report;
 mod routes;
 
+mod layout;
+mod phase;
+
+pub use area::{Area, AreaContext};
 pub use comparison::compare;
+pub use findings::{is_unacknowledged, mark_restored};
+pub use job::repair;
+pub use journal::keep_journal;
+pub use layout::FEATURE_LEVEL;
+pub use leases::repairs as lease_repairs;
+pub use old_rows::OldRows;
 pub use report::Report;
+pub use returned::{Returned, Wait};
 pub use routes::routes;
+pub use sweep::sweep;
+pub use upload::receive;

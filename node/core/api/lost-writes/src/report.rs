@@ -1,9 +1,12 @@
 //! One returned node's report, stored at `lost-writes/<epoch>-<node ID>`. Tags are never reused.
 
-use conclave_barrier::{MountId, Owner, Path};
+use conclave_barrier::Transaction;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, rows};
 use prost::Message;
+
+use crate::findings::Summary;
+use crate::layout::{self, Branch, Position, reports};
 
 /// The changes that a node had, and the promoted cluster lacks.
 #[derive(Clone, PartialEq, Message)]
@@ -24,6 +27,11 @@ pub struct Report {
     /// What could not be compared.
     #[prost(string, repeated, tag = "6")]
     pub(crate) warnings: Vec<String>,
+    /// The history that the node uploads; empty if it uploads nothing.
+    #[prost(string, tag = "7")]
+    pub(crate) branch: String,
+    #[prost(message, optional, tag = "8")]
+    pub(crate) position: Option<Position>,
 }
 
 /// The last change of one row.
@@ -50,11 +58,7 @@ impl Report {
 
     /// Notes that a part of the node's data could not be compared.
     pub fn warn(&mut self, part: &str, reason: &str) {
-        match self.warnings.len() {
-            ..WARNINGS_MAX => self.warnings.push(format!("{part} was not compared: {reason}")),
-            WARNINGS_MAX => self.warnings.push("further warnings are omitted".to_owned()),
-            _ => {}
-        }
+        add_warning(&mut self.warnings, part, reason);
     }
 
     /// Stores the report of member `node_id`, or replaces it. Runs on the leader.
@@ -63,15 +67,54 @@ impl Report {
     /// A member is too old, or the write failed.
     pub async fn store(&self, kernel: &Kernel, node_id: u64) -> Result<(), Error> {
         kernel.require_feature_level(FEATURE_LEVEL, "the report of lost writes")?;
-        let row = path(Some(format!("{}-{node_id}", self.epoch)));
-        update(&kernel.barrier, |tx, _| rows::write(tx, &row, self)).await
+        let can_alert = kernel.operator.feature_level() >= layout::FEATURE_LEVEL;
+        update(&kernel.barrier, |tx, _| self.put(tx, node_id, can_alert)).await
+    }
+
+    pub(crate) fn put(
+        &self,
+        tx: &mut Transaction,
+        node_id: u64,
+        can_alert: bool,
+    ) -> Result<(), Error> {
+        let row = reports(Some(format!("{}-{node_id}", self.epoch)));
+        let (stored, mut new) = (rows::read::<Self>(tx, &row)?, self.clone());
+        // A repeated comparison no longer finds the deletions that have been repaired.
+        if let Some(stored) = stored.as_ref().filter(|it| it.writes.len() > self.writes.len()) {
+            new.writes.clone_from(&stored.writes);
+        }
+        if stored.as_ref() == Some(&new) {
+            return Ok(());
+        }
+        if can_alert {
+            let is_news = !self.warnings.is_empty() || !self.is_uploaded(tx)?;
+            Summary::change(tx, |it| Summary { is_alerting: it.is_alerting || is_news, ..it })?;
+        }
+        rows::write(tx, &row, &new)
+    }
+
+    /// Whether the cluster has received the node's lost rows, from it or from another.
+    pub(crate) fn is_uploaded(&self, tx: &mut Transaction) -> Result<bool, Error> {
+        let Some(position) = self.position else { return Ok(self.entries == 0) };
+        let branch = Branch::load(tx, &self.branch)?;
+        Ok(branch.is_some_and(|it| it.finished >= Some(position)))
+    }
+
+    /// The node's own warnings, and what the upload of its history could not read.
+    pub(crate) fn all_warnings(&self, tx: &mut Transaction) -> Result<Vec<String>, Error> {
+        let branch = self.position.map_or(Ok(None), |_| Branch::load(tx, &self.branch))?;
+        Ok([self.warnings.clone(), branch.unwrap_or_default().gaps].concat())
     }
 }
 
-/// The row of a report, or their directory.
-pub(crate) fn path(name: Option<String>) -> Path {
-    let segments = std::iter::once("lost-writes".to_owned()).chain(name).collect();
-    Path { owner: Owner::Cluster, mount: MountId::CORE, segments, flat: false }
+pub(crate) fn add_warning(warnings: &mut Vec<String>, part: &str, reason: &str) {
+    let warning = format!("{part} was not compared: {reason}");
+    match warnings.len() {
+        _ if warnings.contains(&warning) => {}
+        ..WARNINGS_MAX => warnings.push(warning),
+        WARNINGS_MAX => warnings.push("further warnings are omitted".to_owned()),
+        _ => {}
+    }
 }
 
 const FEATURE_LEVEL: u32 = 4;
@@ -89,5 +132,7 @@ mod tests {
             Report { writes, omitted: 5, warnings: vec![warning], ..Report::new("x", 2, 3) };
         let golden = b"\x0a\x01x\x10\x02\x18\x03\x22\x0b\x0a\x01n\x12\x01m\x1a\x01k\x20\x04\x28\x05\x32\x01w";
         assert_eq!(report.encode_to_vec(), golden);
+        let report = Report { branch: "b".into(), position: Some(Position::default()), ..report };
+        assert_eq!(report.encode_to_vec()[golden.len()..], *b"\x3a\x01b\x42\x00");
     }
 }

@@ -3,57 +3,187 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::{Path, Transaction};
-use conclave_kernel::endpoint::{Context, Endpoint, delete, get};
-use conclave_kernel::{Error, Response, errors, rows};
-use conclave_mount::effects::{DELETES, SHOWS};
-use serde_json::json;
+use conclave_kernel::endpoint::{Context, Endpoint, delete, get, post};
+use conclave_kernel::errors::from_barrier;
+use conclave_kernel::{Error, Response, rows};
+use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
+use conclave_mount::fields::Integer;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value, json};
 
-use crate::report::{LostWrite, Report, path};
+use crate::findings::{OPEN_RANKS, RANKS, StoredFinding, Summary, WAITING};
+use crate::layout::{Branch, FEATURE_LEVEL, Stage, cluster, reports};
+use crate::report::{LostWrite, Report};
 
-/// The routes that read and delete the reports.
+/// The routes that read, acknowledge and delete the report.
 pub fn routes() -> Vec<Endpoint> {
     vec![
         get(PATH, "List the writes that forced promotions lost.", read).does(SHOWS).sudo(),
         delete(PATH, "Delete the reports of lost writes.", clear).does(DELETES).sudo(),
+        post(ACKNOWLEDGE, "End the alert about lost writes.", acknowledge)
+            .does(CHANGES)
+            .controls()
+            .sudo(),
     ]
 }
 
-async fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (mut reports, mut merged) = (Vec::new(), BTreeMap::<_, Vec<String>>::new());
-    for row in stored(cx.tx)? {
-        let Report { node, epoch, entries, writes, omitted, warnings } =
-            rows::read(cx.tx, &row)?.unwrap_or_default();
-        for write in writes {
-            merged.entry((epoch, write)).or_default().push(node.clone());
-        }
+#[derive(Deserialize, JsonSchema)]
+struct Query {
+    /// The `next` of the previous page.
+    after: Option<String>,
+    /// The most findings to return. The default and maximum is 1000.
+    limit: Option<Integer>,
+}
+
+async fn read(cx: &mut Context<'_>, query: Query) -> Result<Response, Error> {
+    let (kernel, tx) = (cx.kernel, &mut *cx.tx);
+    let after = query.after.filter(|after| !after.is_empty());
+    let limit = query.limit.and_then(|Integer(limit)| usize::try_from(limit).ok());
+    let limit = limit.filter(|limit| (1..PAGE_MAX).contains(limit)).unwrap_or(PAGE_MAX);
+    let (summary, stored) = (Summary::load(tx)?, load_reports(tx)?);
+    let (findings, next) = page(tx, summary, after.as_deref().unwrap_or("0-"), limit)?;
+    let findings: Result<Vec<_>, _> = findings.iter().map(|it| it.to_json(kernel, tx)).collect();
+    let counts: Vec<u64> =
+        RANKS.iter().map(|rank| count(tx, &summary.path(&[rank]))).collect::<Result<_, _>>()?;
+    let incomplete = incomplete(tx, &stored)?;
+    let may_delete = incomplete.is_empty() && !summary.needs_old_data;
+    let mut reports = Vec::new();
+    for report in &stored {
         reports.push(json!({
-            "node": node, "epoch": epoch, "entries": entries, "omitted": omitted,
-            "warnings": warnings,
+            "node": report.node, "epoch": report.epoch, "entries": report.entries,
+            "omitted": report.omitted, "warnings": report.all_warnings(tx)?,
+            "may_delete_set_aside": may_delete,
         }));
+    }
+    Response::json(&json!({
+        "reports": reports, "writes": if after.is_none() { writes(&stored) } else { Vec::new() },
+        "findings": findings?, "next": next, "total": counts.iter().sum::<u64>(),
+        "open": counts[..OPEN_RANKS].iter().sum::<u64>(), "complete": incomplete.is_empty(),
+        "incomplete": incomplete, "acknowledged": !summary.is_alerting,
+    }))
+}
+
+/// The findings after a cursor, and the next cursor.
+fn page(
+    tx: &mut Transaction,
+    summary: Summary,
+    after: &str,
+    limit: usize,
+) -> Result<(Vec<StoredFinding>, Option<String>), Error> {
+    let cursor = after.split_once('-').filter(|(rank, _)| RANKS.contains(rank));
+    let (first, id) =
+        cursor.ok_or_else(|| Error::invalid("'after' must be the 'next' of the previous page"))?;
+    let mut found = Vec::<StoredFinding>::new();
+    for rank in RANKS.into_iter().filter(|rank| *rank >= first) {
+        if found.len() > limit {
+            break;
+        }
+        let page =
+            tx.list(&summary.path(&[rank]), (rank == first).then_some(id), limit + 1 - found.len());
+        for name in page.map_err(from_barrier)?.names {
+            found.extend(rows::read::<StoredFinding>(tx, &summary.path(&[rank, &name]))?);
+        }
+    }
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+    let next = found.last().filter(|_| has_more).map(|last| format!("{}-{}", last.rank(), last.id));
+    found.sort_by_cached_key(|it| (it.rank(), it.namespace.clone(), it.object.clone()));
+    Ok((found, next))
+}
+
+/// The changed storage keys of all reports.
+fn writes(reports: &[Report]) -> Vec<Value> {
+    let mut merged = BTreeMap::<_, Vec<&str>>::new();
+    for report in reports {
+        for write in &report.writes {
+            merged.entry((report.epoch, write)).or_default().push(&report.node);
+        }
     }
     let writes = merged.into_iter().map(|((epoch, write), nodes)| {
         let LostWrite { namespace, mount, key, revision } = write;
-        let operation = if revision == 0 { "delete" } else { "write" };
+        let operation = if *revision == 0 { "delete" } else { "write" };
         json!({
             "epoch": epoch, "namespace": namespace, "mount": mount, "key": key,
-            "operation": operation, "revision": (revision > 0).then_some(revision), "nodes": nodes,
+            "operation": operation, "revision": (*revision > 0).then_some(revision), "nodes": nodes,
         })
     });
-    Response::json(&json!({"reports": reports, "writes": Vec::from_iter(writes)}))
+    writes.collect()
 }
 
+/// Why the findings do not cover everything that the returned nodes have.
+fn incomplete(tx: &mut Transaction, reports: &[Report]) -> Result<Vec<String>, Error> {
+    let mut reasons = Vec::new();
+    for report in reports {
+        let node = &report.node;
+        reasons.extend(report.all_warnings(tx)?.iter().map(|warning| format!("{node}: {warning}")));
+        if !report.is_uploaded(tx)? {
+            reasons.push(format!("{node} has not uploaded all its lost writes"));
+        }
+    }
+    for name in Branch::names(tx)? {
+        // Its node's report may have been cleared.
+        if reasons.is_empty()
+            && Branch::load(tx, &name)?.is_some_and(|it| it.stage() != Stage::Done)
+        {
+            reasons.push("a node has not uploaded all its lost writes".to_owned());
+        }
+    }
+    let waiting = Summary::load(tx)?.path(&[WAITING]);
+    let unfinished = count(tx, &cluster(&["queue"]))? + count(tx, &waiting)?;
+    reasons.extend((unfinished > 0).then(|| format!("unfinished repairs: {unfinished}")));
+    Ok(reasons)
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct AcknowledgeBody {
+    /// Acknowledge the report although it is incomplete.
+    force: Option<bool>,
+}
+
+async fn acknowledge(cx: &mut Context<'_>, body: AcknowledgeBody) -> Result<Response, Error> {
+    cx.kernel.require_feature_level(FEATURE_LEVEL, "acknowledging lost writes")?;
+    let stored = load_reports(cx.tx)?;
+    if let Some(reason) = incomplete(cx.tx, &stored)?.first().filter(|_| body.force != Some(true)) {
+        return Err(Error::invalid(format!(
+            "the report is incomplete ({reason}); wait, or set 'force'"
+        )));
+    }
+    Summary::change(cx.tx, |it| Summary { generation: it.generation, ..Summary::default() })?;
+    Ok(Response::empty())
+}
+
+/// A running repair continues, and what was repaired is not repaired again.
 async fn clear(cx: &mut Context<'_>) -> Result<Response, Error> {
-    for row in stored(cx.tx)? {
-        cx.tx.delete(&row).map_err(errors::from_barrier)?;
+    if cx.kernel.operator.feature_level() >= FEATURE_LEVEL {
+        let is_unfinished = !incomplete(cx.tx, &[])?.is_empty();
+        Summary::change(cx.tx, |it| Summary {
+            generation: it.generation + 1,
+            is_alerting: it.is_alerting && is_unfinished,
+            needs_old_data: false,
+        })?;
+    }
+    for row in report_rows(cx.tx)? {
+        cx.tx.delete(&row).map_err(from_barrier)?;
     }
     Ok(Response::empty())
 }
 
-fn stored(tx: &mut Transaction) -> Result<Vec<Path>, Error> {
-    let page = tx.list(&path(None), None, REPORTS_MAX).map_err(errors::from_barrier)?;
-    Ok(page.names.into_iter().map(|name| path(Some(name))).collect())
+fn load_reports(tx: &mut Transaction) -> Result<Vec<Report>, Error> {
+    report_rows(tx)?.iter().filter_map(|row| rows::read(tx, row).transpose()).collect()
+}
+
+fn report_rows(tx: &mut Transaction) -> Result<Vec<Path>, Error> {
+    let page = tx.list(&reports(None), None, REPORTS_MAX).map_err(from_barrier)?;
+    Ok(page.names.into_iter().map(|name| reports(Some(name))).collect())
+}
+
+fn count(tx: &mut Transaction, directory: &Path) -> Result<u64, Error> {
+    tx.count(directory, false).map_err(from_barrier)
 }
 
 const PATH: &str = "sys/storage/raft/region/lost-writes";
+const ACKNOWLEDGE: &str = "sys/storage/raft/region/lost-writes/acknowledge";
 /// The reports that one request reads or deletes.
 const REPORTS_MAX: usize = 256;
+const PAGE_MAX: usize = 1000;

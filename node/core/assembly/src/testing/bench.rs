@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use conclave_barrier::ledger::LedgerError;
+use conclave_barrier::ledger::{LedgerError, ReadPoint};
 use conclave_barrier::{Barrier, Transaction};
 use conclave_engines::{Cubbyhole, Kv};
 use conclave_kernel::audit_devices::NoAuditSinks;
@@ -42,6 +42,8 @@ pub struct Bench {
     pub root_token: String,
     /// The settings of cores that are opened later.
     pub settings: Settings,
+    /// The last shared write of each promotion in its history.
+    pub(super) forks: Vec<ReadPoint>,
 }
 
 impl Bench {
@@ -71,6 +73,7 @@ impl Bench {
             workers,
             root_token: root_token.to_string(),
             settings: Settings::default(),
+            forks: Vec::new(),
         };
         let mount = json!({"type": "kv", "options": {"version": "2"}});
         bench.write("sys/mounts/secret", &mount).unwrap();
@@ -86,6 +89,27 @@ impl Bench {
     /// Restarts the node with these settings.
     pub fn with_settings(self, settings: Settings) -> Self {
         Self { settings, ..self }.restarted()
+    }
+
+    /// An independent cluster with the state so far, like a node that receives no more entries.
+    pub fn freeze(&self) -> Self {
+        let ledger = Arc::new(self.ledger.copy());
+        let world = Arc::new(self.world.diverging(&ledger));
+        let barrier = Barrier::open(ledger.clone(), world.ports(), self.barrier.root_key());
+        let copy = Self {
+            core: self.core.clone(),
+            engines: self.engines.clone(),
+            barrier: Arc::new(barrier.unwrap()),
+            ledger,
+            ports: world.ports(),
+            world,
+            node: Arc::default(),
+            workers: Arc::default(),
+            root_token: self.root_token.clone(),
+            settings: self.settings.clone(),
+            forks: self.forks.clone(),
+        };
+        copy.restarted()
     }
 
     /// Reopens the core, and keeps an engine that replaced KV.

@@ -133,6 +133,16 @@ impl<'a> MountHost<'a> {
 }
 
 impl Kernel {
+    /// The last error of a mount's job, which may be empty; `None` if the job is not scheduled.
+    pub fn job_error(
+        &self,
+        tx: &mut Transaction,
+        mount: &[u8],
+        job: &str,
+    ) -> Result<Option<String>, Error> {
+        Ok(job_record::load(tx, &job_record::id_of(mount, job))?.map(|job| job.error))
+    }
+
     /// Runs a route of a mount in `tx`, without authorization or audit. `tx` must be in the mount's
     /// namespace. The route must issue no token or lease.
     pub async fn serve_in_mount(
@@ -311,6 +321,10 @@ impl Host for MountHost<'_> {
 
     fn restored_ms(&self) -> Result<u64, Error> {
         Ok(Pause::at(self.tx)?.restored_ms())
+    }
+
+    fn epoch_began_ms(&self) -> Result<u64, Error> {
+        self.tx.view().epoch_began_ms().map_err(crate::errors::from_ledger)
     }
 
     fn refuse_in_trial(&self) -> Result<(), Error> {

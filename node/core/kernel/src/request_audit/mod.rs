@@ -24,7 +24,7 @@ use entry::{AuditedResponse, Entry, Refusal};
 
 pub(crate) use login::TokenOutcome;
 pub(crate) use rate_limited::log_rate_limited;
-pub use rotation::log_rotation;
+pub use rotation::{log_repair, log_rotation};
 
 /// The audit state of one request. Every path through the pipeline ends in [`Self::conclude`].
 pub(crate) struct AuditContext<'a> {

@@ -25,12 +25,13 @@ pub use reply::{IntoResponse, Json, Reply};
 pub use table::RouteTable;
 
 use crate::effects::Effects;
+use crate::repair::LostRow;
 use crate::token_fields::without_unset_extension;
 use crate::trash::Trash;
 use crate::{
     Access, BodyFields, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin,
-    Lease, MountOptions, Operation, Purpose, Request, Response, Route, Storage, TokenFields,
-    UndoneChanges, names, pattern,
+    Lease, MountOptions, Operation, Purpose, Request, Response, RevocationInputs, Route, Storage,
+    TokenFields, UndoneChanges, names, pattern,
 };
 use empty_entries::EmptyEntries;
 use handler::{Argument, BoxedHandler, Renewing};
@@ -39,7 +40,9 @@ type Done<'a> = BoxFuture<'a, Result<(), EngineError>>;
 type LeaseHook = Box<dyn for<'a> Fn(Context<'a>, &'a Lease) -> Done<'a> + Send + Sync>;
 type LoginRoleHook = fn(&Request, &mut dyn Storage) -> Option<String>;
 type UndoneHook = fn(&mut dyn Storage, &mut UndoneChanges) -> Result<(), EngineError>;
+type RepairHook = fn(&mut Context<'_>, &mut LostRow<'_>) -> Result<(), EngineError>;
 type CaseHook = fn(&mut dyn Storage) -> Result<bool, EngineError>;
+type InputsHook = fn(&Lease, &mut dyn Storage) -> Result<RevocationInputs, EngineError>;
 type TokenFieldsHook =
     fn(&BTreeMap<String, String>, &mut dyn Storage) -> Result<Option<TokenFields>, EngineError>;
 
@@ -62,11 +65,13 @@ pub struct Router {
     trial_jobs: Vec<&'static str>,
     password_checks: Vec<(&'static str, BoxedHandler)>,
     undone: Vec<UndoneHook>,
+    repairs: Vec<(&'static str, RepairHook)>,
     trash: Option<&'static dyn Trash>,
     renew: Option<LeaseHook>,
     revoke: Option<LeaseHook>,
     revokes_locally: bool,
     credential: fn(&Lease) -> Option<Credential>,
+    revocation_inputs: InputsHook,
     repairable: &'static [&'static str],
     renew_login: Option<Box<dyn for<'a> RenewalHandler<'a>>>,
     token_fields: Option<TokenFieldsHook>,
@@ -91,11 +96,13 @@ impl Router {
             trial_jobs: Vec::new(),
             password_checks: Vec::new(),
             undone: Vec::new(),
+            repairs: Vec::new(),
             trash: None,
             renew: None,
             revoke: None,
             revokes_locally: false,
             credential: |_| None,
+            revocation_inputs: |_, _| Ok(RevocationInputs::default()),
             repairable: &[],
             renew_login: None,
             token_fields: None,
@@ -162,6 +169,12 @@ impl Router {
         self
     }
 
+    /// Adds a hook for the lost rows that match `pattern`. See [`Engine::repair`].
+    pub fn repairs(mut self, pattern: &'static str, hook: RepairHook) -> Self {
+        self.repairs.push((pattern, hook));
+        self
+    }
+
     /// Makes deletions restorable. See [`Engine::trash`].
     pub fn with_trash(self, trash: &'static dyn Trash) -> Self {
         Self { trash: Some(trash), ..self }
@@ -187,6 +200,11 @@ impl Router {
     /// [`Engine::credential`].
     pub fn with_credential(self, credential: fn(&Lease) -> Option<Credential>) -> Self {
         Self { credential, ..self }
+    }
+
+    /// Sets [`Engine::revocation_inputs`].
+    pub fn with_revocation_inputs(self, hook: InputsHook) -> Self {
+        Self { revocation_inputs: hook, ..self }
     }
 
     /// Lists the routes that configure revocation, which operators can still reach after the mount
@@ -471,6 +489,19 @@ impl Engine for Router {
         self.undone.iter().try_for_each(|hook| hook(storage, undone))
     }
 
+    fn repair(&self, cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+        let row = lost.path;
+        if row.starts_with("empty-entries/") {
+            lost.ignore();
+            return Ok(());
+        }
+        for (pattern, hook) in self.repairs.iter().filter(|it| pattern::matches(it.0, row)) {
+            cx.pattern = pattern;
+            hook(cx, lost)?;
+        }
+        Ok(())
+    }
+
     fn trash(&self) -> Option<&'static dyn Trash> {
         self.trash
     }
@@ -485,6 +516,14 @@ impl Engine for Router {
 
     fn credential(&self, lease: &Lease) -> Option<Credential> {
         (self.credential)(lease)
+    }
+
+    fn revocation_inputs(
+        &self,
+        lease: &Lease,
+        storage: &mut dyn Storage,
+    ) -> Result<RevocationInputs, EngineError> {
+        (self.revocation_inputs)(lease, storage)
     }
 
     fn is_repairable(&self, path: &str) -> bool {

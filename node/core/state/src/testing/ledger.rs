@@ -24,6 +24,8 @@ struct State {
     directories: BTreeMap<Vec<Bytes>, u64>,
     sessions: BTreeMap<Bytes, Session>,
     restores: u64,
+    /// When the epoch began, if a promotion began it.
+    promoted: Option<ReadPoint>,
     /// Counts the rows and names that were read, across all views.
     reads: Arc<AtomicU64>,
 }
@@ -157,11 +159,28 @@ impl MemoryLedger {
         let state = Arc::make_mut(&mut state);
         state.revision += 1;
         state.restores += 1;
+        state.promoted = None;
         let revision = state.revision;
         state.core_revision = revision;
         state.rows.values_mut().for_each(|row| row.revision = revision);
         state.directories.values_mut().for_each(|directory| *directory = revision);
         state.sessions.clear();
+    }
+
+    /// An independent ledger with the same state and time.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        let state = Mutex::new(self.state.lock().unwrap().clone());
+        Self { state, now_ms: self.now_ms.load(Ordering::Relaxed).into(), ..Self::new() }
+    }
+
+    /// Starts a new epoch in which rows keep their revisions, like a forced promotion.
+    pub fn promote(&self) {
+        let mut state = self.state.lock().unwrap();
+        let state = Arc::make_mut(&mut state);
+        state.revision += 1;
+        state.restores += 1;
+        state.promoted = Some(ReadPoint { revision: state.revision, leader_ms: state.stamped_ms });
     }
 
     /// Returns and resets the number of rows and names that were read.
@@ -386,6 +405,10 @@ impl LedgerView for State {
 
     fn epoch(&self) -> u64 {
         1 + self.restores
+    }
+
+    fn recovery(&self) -> Result<Option<ReadPoint>, LedgerError> {
+        Ok(self.promoted)
     }
 
     fn get(&self, key: &Key) -> Result<Option<Row>, LedgerError> {

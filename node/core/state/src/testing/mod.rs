@@ -39,6 +39,14 @@ impl World {
         Self { ledger: Some(ledger.clone()), ..Self::default() }
     }
 
+    /// A world that follows another ledger, and has other random numbers.
+    #[must_use]
+    pub fn diverging(&self, ledger: &Arc<MemoryLedger>) -> Self {
+        let mut seed = [0; 8];
+        self.fill(&mut seed);
+        Self { counter: u64::from_be_bytes(seed).into(), ..Self::following(ledger) }
+    }
+
     /// The clock, randomness and tasks of this world.
     pub fn ports(self: &Arc<Self>) -> Ports {
         Ports { clock: self.clone(), rng: self.clone(), spawn: self.clone() }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_core::Error;
-use conclave_lost_writes::Report;
+use conclave_lost_writes::{Wait, is_unacknowledged};
 use conclave_store::identity::QuarantineReason;
 
 use super::{lost_writes, retried};
@@ -32,8 +32,10 @@ pub(crate) struct Rejoiner {
 #[derive(Default)]
 struct Progress {
     failures: FailureStreak,
-    /// A report that the leader has not stored yet.
-    unsent: Option<Report>,
+    /// What keeps the node from uploading the rest of its lost writes.
+    wait: Option<Wait>,
+    /// The pause after a failed upload. It grows, because each attempt reads both states.
+    backoff: Duration,
 }
 
 impl Rejoiner {
@@ -61,10 +63,35 @@ impl Rejoiner {
         let progress = Progress::default();
         self.base.spawn_periodic("rejoin", self, RETRY_INTERVAL, progress, |this, progress| {
             Box::pin(async move {
-                let outcome = this.advance(&mut progress.unsent).await;
+                let outcome = this.advance(&mut progress.wait).await;
                 progress.failures.report("rejoining after a promotion", &outcome);
+                progress.backoff = match outcome.is_err() && this.base.phase().is_unsealed() {
+                    true => (progress.backoff * 2).clamp(POLL_INTERVAL, BACKOFF_MAX),
+                    false => Duration::ZERO,
+                };
+                this.base.ports.clock.sleep(progress.backoff).await;
             })
         });
+        let failures = FailureStreak::default();
+        self.base.spawn_periodic("repair", self, RETRY_INTERVAL, failures, |this, failures| {
+            Box::pin(
+                async move { failures.report("the repair of lost writes", &this.repair().await) },
+            )
+        });
+    }
+
+    /// Sets the gauge and, on the leader, repairs the lost writes that nodes have uploaded.
+    async fn repair(&self) -> Result<(), Error> {
+        let gauge = metrics::gauge!("conclave_lost_writes_unacknowledged");
+        while let Phase::Unsealed(running, core) = self.base.phase() {
+            let was_promoted = running.state.applied().epoch > 1;
+            gauge.set(u8::from(is_unacknowledged(core.kernel())?));
+            if !(was_promoted && running.raft.leads() && core.repair_lost_writes().await?) {
+                return Ok(());
+            }
+        }
+        gauge.set(0);
+        Ok(())
     }
 
     /// Polls the members that refuse this node, as every member of a promoted cluster does. It also
@@ -80,11 +107,11 @@ impl Rejoiner {
         self.replica.fence_if_excluded(store, peers).await;
     }
 
-    async fn advance(&self, unsent: &mut Option<Report>) -> Result<(), Error> {
+    async fn advance(&self, wait: &mut Option<Wait>) -> Result<(), Error> {
         if self.base.phase().is_unsealed() {
-            return self.report(unsent).await;
+            return self.report(wait).await;
         }
-        *unsent = None;
+        *wait = None;
         let Phase::Quarantined(quarantine) = self.base.phase() else { return Ok(()) };
         self.unsealer.retain_root_key(None);
         if quarantine.reason == QuarantineReason::Fenced
@@ -95,22 +122,21 @@ impl Rejoiner {
         Ok(())
     }
 
-    async fn report(&self, unsent: &mut Option<Report>) -> Result<(), Error> {
+    async fn report(&self, wait: &mut Option<Wait>) -> Result<(), Error> {
         let data_dir = &self.base.config.storage.path;
         let Some(returning) = Returning::load(data_dir).map_err(retried)? else { return Ok(()) };
         let old_data = returning.old_data(data_dir);
-        let report = match unsent.take() {
-            Some(report) => report,
-            None => {
-                let (base, raft) = (self.base.clone(), self.base.phase().serving()?.0.raft.clone());
-                raft.read_barrier().await.map_err(retried)?;
-                let build = move || lost_writes::build(&base, &returning);
-                tokio::task::spawn_blocking(build).await.map_err(retried)??
-            }
-        };
-        lost_writes::send(&self.base, &*self.transport, unsent.insert(report)).await?;
+        if let Some(wait) = wait
+            && !wait.is_over(self.base.core()?.kernel()).await?
+        {
+            return Ok(());
+        }
+        *wait = lost_writes::upload(&self.base, &self.unsealer.seals, &*self.transport, returning)
+            .await?;
+        if wait.is_some() {
+            return Ok(());
+        }
         Returning::finish(data_dir).map_err(retried)?;
-        *unsent = None;
         tracing::warn!(
             old_data = %old_data.display(),
             "this node has rejoined; `conclave operator region lost-writes` lists what only it had"
@@ -120,4 +146,5 @@ impl Rejoiner {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(120);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,0 +1,292 @@
+//! The stored findings, in the order of the report, and their acknowledgement.
+
+use conclave_barrier::{MountId, NamespaceId, Path, Transaction};
+use conclave_kernel::errors::from_barrier;
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::transaction::{has_children, update};
+use conclave_kernel::{Error, Kernel, rows};
+use conclave_mount::repair::{Finding, Severity, Status};
+use prost::Message;
+use serde_json::{Value, json};
+
+use crate::layout::{cluster, hash, reports, row_at};
+
+/// Whether lost writes await an operator's acknowledgement, in this node's newest state.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn is_unacknowledged(kernel: &Kernel) -> Result<bool, Error> {
+    let mut tx = kernel.transaction();
+    Ok(tx.view().epoch() > 1 && Summary::load(&mut tx)?.is_alerting)
+}
+
+/// Closes the finding of an object in the namespace of `tx`, if it has one.
+///
+/// # Errors
+/// As a write.
+pub fn mark_restored(tx: &mut Transaction, kind: &str, object: &str) -> Result<(), Error> {
+    let id = finding_id(tx.namespace(), kind, object);
+    let Some(found) = take(tx, &id)? else { return Ok(()) };
+    StoredFinding { status: RESTORED, command: String::new(), ..found }.put(tx)
+}
+
+/// The state of the whole report.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Summary {
+    /// Clearing the report raises it, and the earlier findings are swept.
+    #[prost(uint64, tag = "1")]
+    pub(crate) generation: u64,
+    #[prost(bool, tag = "2")]
+    pub(crate) is_alerting: bool,
+    /// Whether an unacknowledged finding may refer to the set-aside data.
+    #[prost(bool, tag = "3")]
+    pub(crate) needs_old_data: bool,
+}
+
+impl Summary {
+    /// Reports that were stored without a summary are unacknowledged.
+    pub(crate) fn load(tx: &mut Transaction) -> Result<Self, Error> {
+        match rows::read(tx, &cluster(&["summary"]))? {
+            Some(summary) => Ok(summary),
+            None => Ok(Self { is_alerting: has_children(tx, &reports(None))?, ..Self::default() }),
+        }
+    }
+
+    pub(crate) fn change(
+        tx: &mut Transaction,
+        change: impl FnOnce(Self) -> Self,
+    ) -> Result<(), Error> {
+        let (row, changed) = (cluster(&["summary"]), change(Self::load(tx)?));
+        if rows::read(tx, &row)? == Some(changed) {
+            Ok(())
+        } else {
+            rows::write(tx, &row, &changed)
+        }
+    }
+
+    pub(crate) fn alert(tx: &mut Transaction) -> Result<(), Error> {
+        Self::change(tx, |summary| Self { is_alerting: true, ..summary })
+    }
+
+    /// A path below the current findings.
+    pub(crate) fn path(self, names: &[&str]) -> Path {
+        cluster(&[&["findings", &self.generation.to_string()], names].concat())
+    }
+}
+
+/// A finding with its whole path. Tags are never reused.
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+pub(crate) struct StoredFinding {
+    #[prost(string, tag = "1")]
+    pub(crate) id: String,
+    #[prost(uint64, tag = "2")]
+    epoch: u64,
+    #[prost(bytes = "vec", tag = "3")]
+    pub(crate) namespace_id: Vec<u8>,
+    #[prost(string, tag = "4")]
+    pub(crate) namespace: String,
+    #[prost(string, tag = "5")]
+    kind: String,
+    #[prost(string, tag = "6")]
+    pub(crate) object: String,
+    /// An index of [`SEVERITIES`].
+    #[prost(uint32, tag = "7")]
+    severity: u32,
+    /// An index of [`STATUSES`].
+    #[prost(uint32, tag = "8")]
+    status: u32,
+    #[prost(string, tag = "9")]
+    consequence: String,
+    #[prost(string, tag = "10")]
+    command: String,
+    /// The mount of the awaited job; empty if a row of the core is awaited.
+    #[prost(bytes = "vec", tag = "11")]
+    job_mount: Vec<u8>,
+    /// The job or row that exists until the repair is finished.
+    #[prost(string, tag = "12")]
+    awaited: String,
+    #[prost(bool, tag = "13")]
+    is_leading: bool,
+}
+
+impl StoredFinding {
+    pub(crate) fn new(
+        finding: &Finding,
+        epoch: u64,
+        (namespace_id, namespace): (NamespaceId, &str),
+        mount: Option<&MountRecord>,
+    ) -> Self {
+        let prefix = mount.map_or("", |mount| &mount.path);
+        let object = [prefix, &finding.object].concat();
+        let mut command = finding.command.replace("{mount}", &quoted(prefix));
+        if command.is_empty() && finding.status == Status::Restorable {
+            command = format!("conclave operator region lost-writes restore {}", quoted(&object));
+        }
+        if command.starts_with("conclave ") && !namespace.is_empty() {
+            command = format!("VAULT_NAMESPACE={} {command}", quoted(namespace));
+        }
+        let (job_mount, awaited) = match mount.filter(|_| !finding.awaited_job.is_empty()) {
+            Some(mount) => (mount.id.clone(), finding.awaited_job.clone()),
+            None => (Vec::new(), finding.awaited_row.clone()),
+        };
+        Self {
+            id: finding_id(namespace_id, &finding.kind, &object),
+            epoch,
+            namespace_id: namespace_id.0.to_vec(),
+            namespace: namespace.to_owned(),
+            kind: finding.kind.clone(),
+            object,
+            severity: finding.severity as u32,
+            status: finding.status as u32,
+            consequence: finding.consequence.clone(),
+            command,
+            job_mount,
+            awaited,
+            is_leading: false,
+        }
+    }
+
+    /// A finding about the whole cluster, which sorts first.
+    pub(crate) fn leading(finding: &Finding, epoch: u64) -> Self {
+        Self { is_leading: true, ..Self::new(finding, epoch, (NamespaceId::ROOT, ""), None) }
+    }
+
+    pub(crate) fn is_repair(&self) -> bool {
+        self.status == Status::Repaired as u32
+    }
+
+    /// Replaces the object's earlier finding, and raises the alert.
+    pub(crate) fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
+        take(tx, &self.id)?;
+        self.put(tx)?;
+        Summary::alert(tx)
+    }
+
+    /// Stores the finding of a row that no owner has claimed, unless its object has one.
+    pub(crate) fn store_generic(&self, tx: &mut Transaction) -> Result<(), Error> {
+        if self.severity != Severity::Info as u32 {
+            Summary::change(tx, |it| Summary { is_alerting: true, needs_old_data: true, ..it })?;
+        }
+        if find(tx, &self.id)?.is_some() { Ok(()) } else { self.store(tx) }
+    }
+
+    fn put(&self, tx: &mut Transaction) -> Result<(), Error> {
+        let summary = Summary::load(tx)?;
+        if !self.awaited.is_empty() {
+            rows::write(tx, &summary.path(&[WAITING, &self.id]), &())?;
+        }
+        rows::write(tx, &summary.path(&[self.rank(), &self.id]), self)
+    }
+
+    pub(crate) fn rank(&self) -> &'static str {
+        let is_open = self.status < Status::Repaired as u32 || !self.awaited.is_empty();
+        let first = if is_open { 1 } else { OPEN_RANKS };
+        RANKS[if self.is_leading { 0 } else { first + self.severity.min(2) as usize }]
+    }
+
+    /// The last error of the unfinished repair, which may be empty; `None` once it is finished.
+    fn progress(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Option<String>, Error> {
+        if !self.job_mount.is_empty() {
+            return kernel.job_error(tx, &self.job_mount, &self.awaited);
+        }
+        let row = row_at(MountId::CORE, &self.awaited);
+        let exists = !self.awaited.is_empty() && tx.revision_of(&row).map_err(from_barrier)? > 0;
+        Ok(exists.then(String::new))
+    }
+
+    pub(crate) fn to_json(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Value, Error> {
+        let status = if self.awaited.is_empty() {
+            STATUSES.get(self.status as usize)
+        } else {
+            Some(&"repairing")
+        };
+        Ok(json!({
+            "id": self.id, "epoch": self.epoch, "namespace": self.namespace, "kind": self.kind,
+            "object": self.object, "severity": SEVERITIES.get(self.severity as usize),
+            "status": status, "consequence": self.consequence, "command": self.command,
+            "error": self.progress(kernel, tx)?.unwrap_or_default(),
+        }))
+    }
+}
+
+/// Closes the findings whose jobs have finished.
+pub(crate) async fn follow_jobs(kernel: &Kernel) -> Result<(), Error> {
+    let (mut tx, mut finished) = (kernel.transaction(), Vec::new());
+    let directory = Summary::load(&mut tx)?.path(&[WAITING]);
+    for id in tx.scan(&directory, FOLLOWED_MAX).map_err(from_barrier)?.names {
+        if let Some(found) = find(&mut tx, &id)?
+            && found.progress(kernel, &mut tx)?.is_none()
+        {
+            finished.push(id);
+        }
+    }
+    drop(tx);
+    for ids in finished.chunks(CLOSED_PER_ENTRY) {
+        let close = |tx: &mut Transaction, id: &String| {
+            let Some(found) = take(tx, id)? else { return Ok(()) };
+            StoredFinding { job_mount: Vec::new(), awaited: String::new(), ..found }.put(tx)
+        };
+        update(&kernel.barrier, |tx, _| ids.iter().try_for_each(|id| close(tx, id))).await?;
+    }
+    Ok(())
+}
+
+/// Removes a finding.
+pub(crate) fn take(tx: &mut Transaction, id: &str) -> Result<Option<StoredFinding>, Error> {
+    let Some(found) = find(tx, id)? else { return Ok(None) };
+    let summary = Summary::load(tx)?;
+    for directory in [found.rank(), WAITING] {
+        tx.delete(&summary.path(&[directory, id])).map_err(from_barrier)?;
+    }
+    Ok(Some(found))
+}
+
+fn find(tx: &mut Transaction, id: &str) -> Result<Option<StoredFinding>, Error> {
+    let summary = Summary::load(tx)?;
+    RANKS.iter().find_map(|rank| rows::read(tx, &summary.path(&[rank, id])).transpose()).transpose()
+}
+
+fn finding_id(namespace: NamespaceId, kind: &str, object: &str) -> String {
+    hash(&[&namespace.0, kind.as_bytes(), object.as_bytes()])
+}
+
+/// Quotes a name for a shell: tenants choose names, and operators paste commands.
+fn quoted(name: &str) -> String {
+    if name.chars().all(|it| it.is_alphanumeric() || "/._-@:".contains(it)) {
+        return name.to_owned();
+    }
+    format!("'{}'", name.replace('\'', r"'\''"))
+}
+
+/// The leading findings, the open ones by severity, and the closed ones by severity.
+pub(crate) const RANKS: [&str; 7] = ["0", "1", "2", "3", "4", "5", "6"];
+pub(crate) const OPEN_RANKS: usize = 4;
+pub(crate) const WAITING: &str = "waiting";
+const SEVERITIES: [&str; 3] = ["critical", "warning", "info"];
+const STATUSES: [&str; 4] = ["needs_operator", "restorable", "repaired", "restored"];
+const RESTORED: u32 = 3;
+/// The most unfinished repairs that one round checks.
+const FOLLOWED_MAX: usize = 1024;
+const CLOSED_PER_ENTRY: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_format_is_stable() {
+        let finding = Finding::new(Severity::Warning, Status::Repaired, "k", "o", "c");
+        let stored = StoredFinding {
+            id: "i".into(),
+            namespace_id: vec![3],
+            namespace: "n".into(),
+            job_mount: vec![1],
+            ..StoredFinding::leading(&finding.command("d").until_gone("r"), 2)
+        };
+        let golden = "0a016910021a010322016e2a016b32016f380140024a01635201645a01016201726801";
+        assert_eq!(hex::encode(stored.encode_to_vec()), golden);
+        let summary = Summary { generation: 2, is_alerting: true, needs_old_data: true };
+        assert_eq!(hex::encode(summary.encode_to_vec()), "080210011801");
+    }
+}

@@ -1,0 +1,301 @@
+//! The leader's job, which works through the queue. All its progress is stored, so any leader resumes it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_barrier::{CommitOutcome, MountId, NamespaceId, Path, Transaction};
+use conclave_kernel::errors::{contain_panic, from_barrier};
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::pipeline::Pipeline;
+use conclave_kernel::request_audit::log_repair;
+use conclave_kernel::reserve::{self, Claim};
+use conclave_kernel::transaction::{self, ATTEMPTS_MAX, update};
+use conclave_kernel::{Error, ErrorCode, Kernel, rows};
+use conclave_mount::Storage as _;
+use conclave_mount::repair::{Finding, LostRow, OldState as _, Severity, Status};
+
+use crate::area::{Area, AreaContext, Scope};
+use crate::findings::{self, StoredFinding};
+use crate::layout::{Branch, Header, Part, cluster, id_of, row_id};
+use crate::old_rows::OldRows;
+use crate::owners;
+use crate::phase::{BASE_BYTES_MAX, Phase, is_mergeable};
+
+/// Repairs some of the uploaded rows, and returns whether more are due. Runs on the leader.
+///
+/// # Errors
+/// A write failed. A row whose owner fails becomes a finding instead, and is retried.
+pub async fn repair(pipeline: &Pipeline, areas: &[Area]) -> Result<bool, Error> {
+    let kernel = &*pipeline.kernel;
+    if transaction::has_children(&mut kernel.transaction(), &cluster(&["queue"]))? {
+        let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+        let names = Branch::names(&mut tx)?;
+        for phase in Phase::all() {
+            for name in &names {
+                let branch = Branch::load(&mut tx, name)?.filter(|it| phase.is_ready(it.stage()));
+                let Some(branch) = branch else { continue };
+                let step = Step { kernel, pipeline, areas, name, branch, phase };
+                let due = step.due(&mut tx, now_ms)?;
+                if !due.is_empty() {
+                    drop(tx);
+                    reserve::scope(phase.stage().claim(), Box::pin(step.run(&due))).await?;
+                    return Ok(true);
+                }
+            }
+        }
+    }
+    findings::follow_jobs(kernel).await.map(|()| false)
+}
+
+/// One phase of one branch.
+struct Step<'a> {
+    kernel: &'a Kernel,
+    pipeline: &'a Pipeline,
+    areas: &'a [Area],
+    name: &'a str,
+    branch: Branch,
+    phase: Phase,
+}
+
+/// An entry of the queue.
+struct Queued {
+    entry: Path,
+    part: Part,
+    row_id: String,
+}
+
+/// What a row's owners have decided.
+#[derive(Default)]
+struct Outcome {
+    /// The namespace that stores the row; `None` if it was deleted.
+    home: Option<NamespaceId>,
+    mount: Option<Arc<MountRecord>>,
+    findings: Vec<StoredFinding>,
+    generic: Option<StoredFinding>,
+    /// The new header of a row that stays queued.
+    unfinished: Option<Header>,
+    base: Option<Bytes>,
+}
+
+impl Step<'_> {
+    fn due(&self, tx: &mut Transaction, now_ms: u64) -> Result<Vec<Queued>, Error> {
+        let directory = cluster(&["queue", self.name, &(self.phase as i32).to_string()]);
+        let (mut due, mut cursor) = (Vec::new(), None);
+        loop {
+            let (names, next) =
+                tx.scan_page(&directory, cursor.as_ref(), BATCH_ROWS).map_err(from_barrier)?;
+            for (namespace, row_id) in names.iter().filter_map(|name| name.split_once('-')) {
+                let namespace = NamespaceId(id_of(&hex::decode(namespace).unwrap_or_default())?);
+                let part = Part { branch: self.name.to_owned(), namespace };
+                let entry = part.queued(self.phase as i32, row_id);
+                if rows::read::<u64>(tx, &entry)?.is_some_and(|retry_ms| retry_ms <= now_ms) {
+                    due.push(Queued { entry, part, row_id: row_id.to_owned() });
+                }
+            }
+            cursor = next;
+            if cursor.is_none() || !due.is_empty() {
+                return Ok(due);
+            }
+        }
+    }
+
+    /// Rows share an entry if they can. After a failure they run alone, to find the one that fails.
+    async fn run(&self, mut due: &[Queued]) -> Result<(), Error> {
+        while !due.is_empty()
+            && let Ok(Some(done)) = contain_panic(self.attempt(due)).await
+        {
+            due = &due[done..];
+        }
+        for queued in due {
+            if let Err(error) = contain_panic(self.run_alone(queued)).await {
+                reserve::scope(Claim::FirstHalf, Box::pin(self.postpone(queued, &error))).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_alone(&self, queued: &Queued) -> Result<(), Error> {
+        for _ in 0..ATTEMPTS_MAX {
+            if self.attempt(std::slice::from_ref(queued)).await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(Error::new(ErrorCode::Busy, "other writes keep changing the object"))
+    }
+
+    /// Commits the rows up to the first whose owner writes, so that each owner has a whole entry and
+    /// sees earlier repairs. Returns their number, or `None` after a conflict.
+    async fn attempt(&self, due: &[Queued]) -> Result<Option<usize>, Error> {
+        let kernel = self.kernel;
+        let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+        let latest = Branch::load(&mut transaction::aside(&kernel.barrier, &mut tx), self.name)?;
+        if latest.is_none_or(|it| it.fork != self.branch.fork || !self.phase.is_ready(it.stage())) {
+            // Another upload has begun, so the rows stay queued.
+            return Ok(Some(due.len()));
+        }
+        let mut outcomes = Vec::new();
+        while let Some(queued) = due.get(outcomes.len()).filter(|_| tx.is_empty()) {
+            outcomes.push(self.offer(&mut tx, queued, now_ms).await?);
+        }
+        for (queued, outcome) in due.iter().zip(&outcomes) {
+            self.record(&mut tx, queued, outcome)?;
+        }
+        if !matches!(tx.commit(None).await.map_err(from_barrier)?, CommitOutcome::Applied { .. }) {
+            return Ok(None);
+        }
+        for outcome in &outcomes {
+            for finding in &outcome.findings {
+                if finding.is_repair() {
+                    let namespace = NamespaceId(id_of(&finding.namespace_id)?);
+                    log_repair(kernel, namespace, outcome.mount.as_ref(), &finding.object).await;
+                }
+            }
+        }
+        Ok(Some(outcomes.len()))
+    }
+
+    /// Enters the namespace that stores a row, and reads its header. `None` if the row is done, or
+    /// was deleted with that namespace.
+    fn header(&self, tx: &mut Transaction, queued: &Queued) -> Result<Option<Header>, Error> {
+        let home = queued.part.home(tx)?.unwrap_or(NamespaceId::ROOT);
+        if tx.revision_of(&queued.entry).map_err(from_barrier)? == 0 {
+            return Ok(None);
+        }
+        match self.kernel.enter(tx, home) {
+            Err(error) if error.code == ErrorCode::NotFound => return Ok(None),
+            entered => entered?,
+        }
+        if self.phase == Phase::Last {
+            let mount = MountId::CORE.0.to_vec();
+            return Ok(Some(Header { mount, path: queued.row_id.clone(), ..Header::default() }));
+        }
+        rows::read(tx, &queued.part.header(&queued.row_id))
+    }
+
+    async fn offer(
+        &self,
+        tx: &mut Transaction,
+        queued: &Queued,
+        now_ms: u64,
+    ) -> Result<Outcome, Error> {
+        let Some(header) = self.header(tx, queued)? else { return Ok(Outcome::default()) };
+        let (kernel, fork, namespace) = (self.kernel, self.branch.fork, queued.part.namespace);
+        let (row, home) = (header.row()?, tx.namespace());
+        let old_mount = rows::read::<MountRecord>(tx, &queued.part.mount(row.mount))?;
+        let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
+        // An operator may have restored a namespace that only the old cluster had.
+        let own = if table.path_of(namespace).is_some() { namespace } else { home };
+        kernel.enter(tx, own)?;
+        let mount = kernel.mounts.at(tx)?.by_id(&row.mount.0).cloned();
+
+        let mut old = OldRows::open(kernel, tx, queued.part.clone(), row.mount, fork.revision)?;
+        let path = &header.path;
+        let (value, base, fate) =
+            (old.get(path)?.map(|it| it.value), old.base(path)?, old.fate(path)?);
+        let mut lost = LostRow::new(path, &mut old);
+        (lost.value, lost.base, lost.fate, lost.fork) = (value.clone(), base, fate, fork);
+        (lost.revision, lost.cursor) = (header.revision, header.cursor.clone());
+        // The fate must still hold at the commit.
+        tx.revision_of(&row).map_err(from_barrier)?;
+        let mut cx = AreaContext {
+            kernel,
+            pipeline: self.pipeline,
+            tx,
+            now_ms,
+            row: &row,
+            namespace,
+            mount: mount.as_deref(),
+            old_mount_record: old_mount.as_ref(),
+            branch: self.name,
+            shared: fork.revision,
+        };
+        let generic = match self.phase {
+            Phase::Last => {
+                Area::run(self.areas, Scope::Last, &mut cx, &mut lost).await.map(|()| None)?
+            }
+            _ => owners::offer(self.areas, &mut cx, &mut lost).await?,
+        };
+
+        let locate = |finding: &Finding| {
+            let id = finding.namespace.map_or(own, NamespaceId);
+            let path = table.by_id(id).map_or("", |namespace| &namespace.path);
+            StoredFinding::new(finding, self.branch.epoch, (id, path), mount.as_deref())
+        };
+        let is_kept = is_mergeable(&row, mount.as_ref().is_some_and(|mount| mount.is_auth()));
+        let cursor = lost.is_unfinished().then(|| lost.cursor.clone());
+        Ok(Outcome {
+            home: Some(home),
+            findings: lost.findings().iter().map(locate).collect(),
+            generic: generic.as_ref().map(locate),
+            unfinished: cursor.map(|cursor| Header { cursor, ..header.clone() }),
+            base: value.filter(|value| is_kept && value.len() <= BASE_BYTES_MAX),
+            mount,
+        })
+    }
+
+    fn record(
+        &self,
+        tx: &mut Transaction,
+        queued: &Queued,
+        outcome: &Outcome,
+    ) -> Result<(), Error> {
+        outcome.findings.iter().try_for_each(|finding| finding.store(tx))?;
+        outcome.generic.iter().try_for_each(|finding| finding.store_generic(tx))?;
+        if rows::read::<u64>(tx, &queued.entry)?.is_some_and(|retry_ms| retry_ms > 0) {
+            findings::take(tx, &queued.failure_id())?;
+        }
+        if let Some(home) = outcome.home {
+            self.kernel.enter(tx, home)?;
+            if let Some(header) = &outcome.unfinished {
+                return rows::write(tx, &queued.part.header(&queued.row_id), header);
+            }
+            let base = queued.part.base(&queued.row_id);
+            match &outcome.base {
+                Some(value) => tx.put(&base, value.clone()),
+                None => tx.delete(&base),
+            }
+            .map_err(from_barrier)?;
+        }
+        tx.delete(&queued.entry).map_err(from_barrier)
+    }
+
+    /// Reports a row that could not be repaired, and lets the others go first.
+    async fn postpone(&self, queued: &Queued, error: &Error) -> Result<(), Error> {
+        let kernel = self.kernel;
+        update(&kernel.barrier, |tx, now_ms| {
+            let Some(retry_ms) = rows::read::<u64>(tx, &queued.entry)? else { return Ok(()) };
+            if retry_ms == 0 {
+                tracing::warn!(?error, "a lost write could not be repaired, and will be retried");
+                // A sealed namespace hides the row's name.
+                let header = self.header(tx, queued).ok().flatten().unwrap_or_default();
+                let (id, mounts) = (queued.part.namespace, kernel.mounts.at(tx)?);
+                let (table, mount) = (kernel.namespaces.current(), mounts.by_id(&header.mount));
+                let object = [if mount.is_some() { "" } else { "sys/" }, &header.path].concat();
+                let text = format!("The repair failed, and is retried: {}", error.message);
+                let finding = Finding::new(
+                    Severity::Critical,
+                    Status::NeedsOperator,
+                    "failure",
+                    object,
+                    text,
+                );
+                let place = (id, table.path_of(id).unwrap_or_default());
+                let mut stored =
+                    StoredFinding::new(&finding, self.branch.epoch, place, mount.map(Arc::as_ref));
+                stored.id = queued.failure_id();
+                stored.store(tx)?;
+            }
+            rows::write(tx, &queued.entry, &(now_ms + RETRY_MS))
+        })
+        .await
+    }
+}
+
+impl Queued {
+    fn failure_id(&self) -> String {
+        row_id(&self.entry)
+    }
+}
+
+const BATCH_ROWS: usize = 64;
+const RETRY_MS: u64 = 30_000;

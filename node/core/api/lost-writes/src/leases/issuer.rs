@@ -1,0 +1,189 @@
+//! Decides through which mount a lost lease's credential can be revoked.
+
+use conclave_barrier::NamespaceId;
+use conclave_kernel::expiration::LeaseId;
+use conclave_kernel::leases::{LeaseRecord, view_for};
+use conclave_kernel::mounts::{MountRecord, MountStorage, disabled};
+use conclave_kernel::{Error, ErrorCode, rows};
+use conclave_mount::repair::{Fate, Finding, OldState, Severity, Status};
+use conclave_mount::{Entry, Lease, Storage};
+use prost::Message;
+
+use crate::AreaContext;
+
+/// The mount that issued a lease, as far as either cluster knows it.
+pub(super) struct Issuer {
+    pub(super) reach: Reach,
+    /// Names the external user for the report.
+    pub(super) credential: String,
+    /// Whether there may be something to remove in an external system.
+    is_external: bool,
+    /// The mount's path in this cluster, if it is enabled.
+    path: Option<String>,
+}
+
+/// How this cluster reaches the external system.
+pub(super) enum Reach {
+    /// Through the mount itself.
+    Mount,
+    /// Perhaps through the mount, whose connection was deleted here or has another address.
+    Uncertain,
+    /// With the old cluster's settings.
+    Copy(Box<MountCopy>),
+    /// Not at all.
+    None,
+}
+
+/// A disabled mount with only the rows that a revocation reads. It serves no requests, and the
+/// cleanup erases it after its last revocation.
+pub(super) struct MountCopy {
+    mount: MountRecord,
+    rows: Vec<(String, Entry)>,
+}
+
+/// The part of a stored mount table that lists the mounts.
+#[derive(Message)]
+struct Table {
+    #[prost(message, repeated, tag = "1")]
+    mounts: Vec<MountRecord>,
+}
+
+impl Issuer {
+    /// Fails while the lease's namespace is sealed.
+    pub(super) fn find(
+        cx: &mut AreaContext<'_>,
+        id: &LeaseId,
+        lease: &LeaseRecord,
+    ) -> Result<Self, Error> {
+        let (kernel, namespace) = (cx.kernel, id.namespace());
+        let table = match kernel.in_namespace(cx.tx, namespace, |tx| kernel.mounts.at(tx)) {
+            Err(error) if error.code == ErrorCode::NotFound => None,
+            table => Some(table?),
+        };
+        let namespaces = kernel.namespaces.peek(&kernel.barrier, cx.tx)?;
+        let is_open = namespace == NamespaceId::ROOT || namespaces.path_of(namespace).is_some();
+        let own = table.as_ref().and_then(|table| table.by_id(&lease.mount));
+        let mut issuer = Self {
+            reach: Reach::None,
+            credential: "its credential".to_owned(),
+            is_external: true,
+            path: own.filter(|_| is_open).map(|mount| mount.path.clone()),
+        };
+        let mount = match own {
+            Some(own) => Some(MountRecord::clone(own)),
+            None => old_record(cx, namespace, &lease.mount)?,
+        };
+        let Some(mount) = mount else { return Ok(issuer) };
+        let Ok(engine) = kernel.engines.of(&mount) else { return Ok(issuer) };
+        let view = view_for(kernel, id, lease, &mount, cx.now_ms);
+        if let Some(credential) = engine.credential(&view).filter(|one| !one.name.is_empty()) {
+            issuer.credential = format!("the credential {:?}", credential.name);
+        }
+        issuer.is_external = !engine.revokes_locally();
+        if table.is_some() {
+            issuer.reach = reach(cx, namespace, mount, issuer.path.is_some(), &view)?;
+        }
+        Ok(issuer)
+    }
+
+    /// Whether the lease can be active. Moving or disabling a mount ends its leases.
+    pub(super) fn can_hold(&self, id: &LeaseId, lease: &LeaseRecord) -> bool {
+        matches!(self.reach, Reach::Mount | Reach::Uncertain)
+            && self.path.as_deref() == id.shown().get(..lease.mount_path_bytes as usize)
+    }
+
+    /// The lease's finding. It needs an operator if the credential may be out of reach.
+    pub(super) fn finding(&self, id: &LeaseId, severity: Severity, text: &str) -> Finding {
+        let advice = match self.reach {
+            Reach::None if self.is_external => Some(format!(
+                "This cluster cannot revoke {}, so remove it in the external system.",
+                self.credential
+            )),
+            Reach::Uncertain => Some(UNCERTAIN.to_owned()),
+            _ => None,
+        };
+        let (severity, status, text) = match advice {
+            Some(advice) => (Severity::Critical, Status::NeedsOperator, format!("{text} {advice}")),
+            None => (severity, Status::Repaired, text.to_owned()),
+        };
+        Finding::new(severity, status, "lease", id.shown(), text).in_namespace(id.namespace().0)
+    }
+}
+
+impl MountCopy {
+    /// Returns the copy's mount ID. **Queue a revocation in the same transaction.**
+    pub(super) fn store(
+        &self,
+        cx: &mut AreaContext<'_>,
+        namespace: NamespaceId,
+    ) -> Result<Vec<u8>, Error> {
+        cx.kernel.in_namespace(cx.tx, namespace, |tx| {
+            for (row, entry) in &self.rows {
+                MountStorage::new(tx, &self.mount).put(row, entry.value.clone())?;
+            }
+            disabled::add(tx, &self.mount).map(|()| self.mount.id.clone())
+        })
+    }
+}
+
+fn reach(
+    cx: &mut AreaContext<'_>,
+    namespace: NamespaceId,
+    mut mount: MountRecord,
+    is_enabled: bool,
+    lease: &Lease,
+) -> Result<Reach, Error> {
+    let (engine, mut old) = (cx.kernel.engines.of(&mount)?, cx.old_mount(namespace, mount.id())?);
+    let inputs = engine.revocation_inputs(lease, &mut old)?;
+    let Some(connection) = inputs.rows.first() else {
+        return Ok(if is_enabled { Reach::Mount } else { Reach::None });
+    };
+    let mut rows = Vec::new();
+    for row in &inputs.rows {
+        rows.extend(old.get(row)?.map(|entry| (row.clone(), entry)));
+    }
+    if is_enabled {
+        let (mut has_rows, fate) = (true, old.fate(connection)?);
+        let own = cx.kernel.in_namespace(cx.tx, namespace, |tx| {
+            let mut storage = MountStorage::new(tx, &mount);
+            for (row, _) in &rows {
+                has_rows &= storage.contains(row)?;
+            }
+            engine.revocation_inputs(lease, &mut storage)
+        })?;
+        let is_known = rows.first().is_some_and(|(row, _)| row == connection);
+        match (has_rows, fate) {
+            (true, Fate::Deleted) if !is_known => return Ok(Reach::Uncertain),
+            (true, _) if own.address == inputs.address || !is_known => return Ok(Reach::Mount),
+            // This cluster may have followed the database to another region.
+            (true, Fate::Rewritten) => return Ok(Reach::Uncertain),
+            _ => mount.accessor += "_lost",
+        }
+    } else if rows.len() < inputs.rows.len() {
+        return Ok(Reach::None);
+    }
+    // The original keeps its ID, because it may be in use or be restored.
+    mount.id.iter_mut().for_each(|byte| *byte ^= COPY_MASK);
+    Ok(Reach::Copy(Box::new(MountCopy { mount, rows })))
+}
+
+/// The record of a mount that is not in this cluster's table.
+fn old_record(
+    cx: &mut AreaContext<'_>,
+    namespace: NamespaceId,
+    id: &[u8],
+) -> Result<Option<MountRecord>, Error> {
+    let mut core = match cx.old_mount(namespace, rows::mounts().mount) {
+        Err(error) if error.code == ErrorCode::NotFound => return Ok(None),
+        core => core?,
+    };
+    let core: &mut dyn Storage = &mut core;
+    let Table { mounts } = core.load("mounts")?.unwrap_or_default();
+    match mounts.into_iter().find(|mount| mount.id == id) {
+        None => core.load(&format!("removed-mounts/{}", hex::encode(id))),
+        found => Ok(found),
+    }
+}
+
+const COPY_MASK: u8 = 0xff;
+const UNCERTAIN: &str = "Its connection was deleted or has another address here, so check the external system afterwards.";

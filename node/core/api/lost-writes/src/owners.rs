@@ -1,0 +1,88 @@
+//! Passes one lost row to its owners, and describes a row that none of them claims.
+
+use std::sync::Arc;
+
+use conclave_barrier::MountId;
+use conclave_kernel::{Error, ErrorCode};
+use conclave_mount::Request;
+use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+
+use crate::area::{Area, AreaContext, Scope};
+use crate::phase::first_name;
+
+/// Runs the row's hooks. Returns a generic finding if the row needs one.
+pub(crate) async fn offer(
+    areas: &[Area],
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<Option<Finding>, Error> {
+    if cx.tx.namespace() != cx.namespace || cx.row.mount != MountId::CORE && cx.mount.is_none() {
+        Area::run(areas, Scope::Unmounted, cx, lost).await?;
+        return Ok((!lost.is_claimed() && lost.value.is_some()).then(|| unmounted(cx)));
+    }
+    match cx.mount {
+        None => Area::run(areas, Scope::Core(lost.path), cx, lost).await?,
+        Some(mount) if mount.is_built_in() => {
+            let text = "Tokens lack what they stored here in the old cluster.";
+            let finding =
+                Finding::new(Severity::Info, Status::NeedsOperator, &mount.kind, "", text);
+            return Ok(lost.value.is_some().then_some(finding));
+        }
+        Some(mount) if mount.upgrading => {
+            return Err(Error::new(ErrorCode::InvalidRequest, "its mount is being upgraded"));
+        }
+        Some(mount) => {
+            Area::run(areas, Scope::Mounted, cx, lost).await?;
+            let (kernel, engine) = (cx.kernel, cx.kernel.engines.of(mount)?);
+            let view = Arc::new(mount.view(&kernel.settings));
+            let request = Request::internal(lost.path, cx.now_ms, view);
+            kernel.in_mount(cx.tx, mount, &request, |cx| engine.repair(cx, lost))?;
+        }
+    }
+    if !lost.is_claimed() {
+        Area::run(areas, Scope::Fallback, cx, lost).await?;
+    }
+    let name = first_name(cx.row);
+    let is_companion = name == "trash" || cx.mount.is_none() && COMPANIONS.contains(&name);
+    let is_reported = lost.is_claimed() || !lost.findings().is_empty();
+    Ok(if is_reported || is_companion { None } else { unclaimed(cx, lost) })
+}
+
+fn unmounted(cx: &AreaContext<'_>) -> Finding {
+    let (kind, object) = match cx.old_mount_record.filter(|_| cx.tx.namespace() == cx.namespace) {
+        Some(mount) if mount.is_auth() => ("mount", format!("sys/{}", mount.path)),
+        Some(mount) => ("mount", format!("sys/mounts/{}", mount.path)),
+        None => ("namespace", "sys/namespaces".to_owned()),
+    };
+    let text =
+        format!("The old cluster wrote to a {kind} that this cluster lacks. {ONLY_SET_ASIDE}");
+    Finding::new(Severity::Warning, Status::NeedsOperator, kind, object.trim_end_matches('/'), text)
+}
+
+fn unclaimed(cx: &AreaContext<'_>, lost: &LostRow<'_>) -> Option<Finding> {
+    let text = match (&lost.value, lost.fate) {
+        (None, _) if !lost.is_removal() => return None,
+        (None, _) => "The old cluster deleted this record, and it exists again.".to_owned(),
+        (_, Fate::Absent) => format!("The old cluster created this record. {ONLY_SET_ASIDE}"),
+        (_, Fate::Unchanged) => format!("The old cluster changed this record. {ONLY_SET_ASIDE}"),
+        _ => format!(
+            "Both clusters changed this record, and this one's change stays. {ONLY_SET_ASIDE}"
+        ),
+    };
+    let object = [if cx.mount.is_some() { "" } else { "sys/" }, lost.path].concat();
+    Some(Finding::new(Severity::Warning, Status::NeedsOperator, "record", object, text))
+}
+
+const ONLY_SET_ASIDE: &str = "Only the set-aside data has the lost value.";
+/// Rows of the core that only accompany another change.
+const COMPANIONS: &[&str] = &[
+    "lease-tidy",
+    "namespace-secrets",
+    "namespaces",
+    "policies-on-logins",
+    "quota-changes",
+    "removed-mounts",
+    "retained-mounts",
+    "retained-namespaces",
+    "token-tidy",
+];

@@ -19,6 +19,7 @@ pub use conclave_proto::v1::{
 use crate::client::Client;
 use crate::cluster::Route;
 use crate::error::Error;
+use crate::logical::Operation;
 use crate::retry::Replay;
 
 /// Administers the cluster and its nodes. Returned by [`Client::operator`].
@@ -157,6 +158,28 @@ impl Operator {
             })
             .await?;
         Ok(JoinToken { token: created.token, ttl_ms: created.ttl_ms })
+    }
+
+    /// Creates a join token that admits only a tiebreaker or, with `false`, only another node.
+    /// The latter may take a tiebreaker's name.
+    pub async fn create_join_token_with_role(
+        &self,
+        ttl_ms: u64,
+        tiebreaker: bool,
+    ) -> Result<JoinToken, Error> {
+        let (logical, path) = (self.client.logical(), "sys/storage/raft/join-token");
+        let body = serde_json::json!({"ttl_ms": ttl_ms, "tiebreaker": tiebreaker});
+        let created = logical.call(Operation::Write, path, Some(&body)).await?.value()?;
+        match (created["token"].as_str(), created["ttl_ms"].as_u64()) {
+            (Some(token), Some(ttl_ms)) if created["tiebreaker"] == tiebreaker => {
+                Ok(JoinToken { token: token.to_owned(), ttl_ms })
+            }
+            _ => Err(Error::Refused {
+                code: crate::ErrorCode::UnsupportedOperation,
+                message: "the server cannot bind a role to a join token; upgrade it".into(),
+                data: None,
+            }),
+        }
     }
 
     /// Removes the member with this name or decimal Raft ID. The ID cannot be used again.

@@ -45,6 +45,9 @@ struct JoinTokenRecord {
     /// The token is valid only in this epoch, because a restore can undo its use.
     #[prost(uint64, tag = "3")]
     epoch: u64,
+    /// Whether the node must be a tiebreaker, or must not. Since feature level 6.
+    #[prost(bool, optional, tag = "4")]
+    tiebreaker: Option<bool>,
 }
 
 /// Creates a join token.
@@ -63,7 +66,13 @@ pub async fn create(kernel: &Kernel, ttl: Duration) -> Result<JoinToken, Error> 
 /// `PermissionDenied` if the token is unknown, used or expired.
 pub async fn load_secret(kernel: &Kernel, id: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
     let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
-    read(&mut tx, id, now_ms)
+    Ok(read(&mut tx, id, now_ms)?.0)
+}
+
+/// Whether a join token is for a tiebreaker; `None` if it specifies no role.
+pub async fn is_for_tiebreaker(kernel: &Kernel, id: &[u8]) -> Result<Option<bool>, Error> {
+    let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    Ok(read(&mut tx, id, now_ms)?.1)
 }
 
 /// Consumes a join token. Exactly one of several concurrent calls succeeds.
@@ -86,6 +95,17 @@ impl JoinToken {
 
     /// Stores the token with a TTL.
     pub fn store(&self, tx: &mut Transaction, ttl: Duration, now_ms: u64) -> Result<(), Error> {
+        self.store_with_role(tx, ttl, now_ms, None)
+    }
+
+    /// Stores a token that specifies whether its node is a tiebreaker.
+    pub fn store_with_role(
+        &self,
+        tx: &mut Transaction,
+        ttl: Duration,
+        now_ms: u64,
+        tiebreaker: Option<bool>,
+    ) -> Result<(), Error> {
         if ttl.is_zero() || ttl > TTL_MAX {
             return Err(Error::invalid(format!(
                 "a join token's 'ttl' must be from 1 to {} seconds",
@@ -97,6 +117,7 @@ impl JoinToken {
             secret: self.secret.to_vec(),
             expires_ms: now_ms.saturating_add(ttl_ms),
             epoch: tx.view().epoch(),
+            tiebreaker,
         };
         let row = rows::join_token(&self.id);
         rows::write(tx, &row, &record)
@@ -124,14 +145,18 @@ impl JoinToken {
     }
 }
 
-fn read(tx: &mut Transaction, id: &[u8], now_ms: u64) -> Result<Zeroizing<Vec<u8>>, Error> {
+fn read(
+    tx: &mut Transaction,
+    id: &[u8],
+    now_ms: u64,
+) -> Result<(Zeroizing<Vec<u8>>, Option<bool>), Error> {
     if id.is_empty() || id.len() > ID_BYTES_MAX {
         return Err(refused());
     }
     let record: JoinTokenRecord = rows::read(tx, &rows::join_token(id))?.ok_or_else(refused)?;
     let secret = Zeroizing::new(record.secret);
     let is_over = record.expires_ms <= now_ms || record.epoch != tx.view().epoch();
-    if is_over { Err(refused()) } else { Ok(secret) }
+    if is_over { Err(refused()) } else { Ok((secret, record.tiebreaker)) }
 }
 
 fn refused() -> Error {
@@ -147,7 +172,10 @@ mod tests {
 
     #[test]
     fn golden_layout() {
-        let record = JoinTokenRecord { secret: vec![1, 2], expires_ms: 300, epoch: 1 };
+        let record =
+            JoinTokenRecord { secret: vec![1, 2], expires_ms: 300, epoch: 1, tiebreaker: None };
         assert_eq!(hex::encode(record.encode_to_vec()), "0a02010210ac021801");
+        let record = JoinTokenRecord { tiebreaker: Some(false), ..record };
+        assert_eq!(hex::encode(record.encode_to_vec()), "0a02010210ac0218012000");
     }
 }

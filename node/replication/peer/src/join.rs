@@ -75,8 +75,14 @@ pub(crate) struct JoinService {
 impl Join for JoinService {
     async fn show_seal(
         &self,
-        _request: Request<v1::ShowSealRequest>,
+        request: Request<v1::ShowSealRequest>,
     ) -> Result<Response<v1::ShowSealReply>, Status> {
+        // A node that is misconfigured would decrypt the root key before its join is refused.
+        if metadata::decode_show_seal(&request)
+            .is_some_and(|name| self.handler.is_tiebreaker_name(&name))
+        {
+            return Err(Status::permission_denied(JoinRefusal::EXPECTS_TIEBREAKER));
+        }
         let record = self.handler.show_seal().map_err(refusal_status)?;
         Ok(Response::new(into_reply(record)))
     }

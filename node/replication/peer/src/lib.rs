@@ -14,6 +14,7 @@ mod deprecated;
 mod failure;
 mod handshakes;
 mod join;
+mod link;
 mod listener;
 mod liveness;
 mod metadata;
@@ -21,12 +22,14 @@ mod probe;
 mod promotion;
 mod proof;
 mod recorder;
+mod relay;
 mod resumption;
 mod reused_stream;
 mod route;
 pub mod seal_challenge;
 mod service;
 mod sighting;
+mod split;
 mod status;
 mod token;
 mod unseal;
@@ -50,8 +53,9 @@ pub use join::{JoinError, JoinOptions, VerifiedJoin, join_cluster, most_informat
 pub use listener::{PeerServer, PeerServerError};
 pub use probe::{PeerStatus, peer_status, probe};
 pub use recorder::FrameRecorder;
-pub use seal_challenge::{SEAL_ANSWER_ID, derive_seal_answer, seal_record_of};
+pub use seal_challenge::{SEAL_ANSWER_ID, derive_seal_answer, seal_record_for, seal_record_of};
 pub use sighting::{Announcement, Sighting};
+pub use split::{PromotionKey, exchange_notices};
 pub use status::MemberReport;
 pub use token::{JoinToken, read_join_secret};
 pub use unseal::{UnsealContext, UnsealError, UnsealKey, seal_root_key};
@@ -119,8 +123,18 @@ pub trait PeerHandler: Send + Sync + 'static {
         MissingPlugins::default()
     }
 
+    /// The node's settings that matter when it leads, for status responses.
+    fn leader_settings(&self) -> Option<Vec<String>> {
+        None
+    }
+
     /// The node's own verdict on its health, for status responses.
     fn health_report(&self) -> Option<HealthReport> {
+        None
+    }
+
+    /// The node's connections to other members. Without them, it relays for nobody.
+    fn transport(&self) -> Option<&TonicTransport> {
         None
     }
 
@@ -143,6 +157,20 @@ pub trait PeerHandler: Send + Sync + 'static {
         _request: v1::PromotionRequest,
     ) -> BoxFuture<'_, Result<v1::PromotionReply, Status>> {
         Box::pin(async { Err(Status::unimplemented("this node takes no part in promotions")) })
+    }
+
+    /// Whether only a tiebreaker may join under this name.
+    fn is_tiebreaker_name(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// Records a notice from a current or former member, and returns this node's own.
+    fn split_notice(
+        &self,
+        _sender: &SpkiPin,
+        _notice: &v1::SplitNotice,
+    ) -> Option<v1::SplitNotice> {
+        None
     }
 
     /// The seal record, which is not secret, for a node that joins by the seal challenge.
@@ -178,6 +206,13 @@ pub enum JoinRefusal {
 impl JoinRefusal {
     /// The reason that an uninitialized node returns.
     pub const ALONE: &str = "it belongs to no cluster";
+    /// The reason for a node that would hold keys, although the cluster expects a tiebreaker.
+    pub const EXPECTS_TIEBREAKER: &str = "the node's name or join token is a tiebreaker's: set \
+        `tiebreaker = true` in its `storage` block or, to let it hold keys, join it with a token \
+        from `conclave operator join-token -tiebreaker=false`";
+    /// The reason for a tiebreaker whose join token excludes that role.
+    pub const EXPECTS_KEY_HOLDER: &str = "the join token is not for a tiebreaker: create one with \
+        `conclave operator join-token -tiebreaker`";
 }
 
 /// The maximum message size in either direction.

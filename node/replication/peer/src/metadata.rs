@@ -6,9 +6,10 @@
 //! | Message | Entries |
 //! |---|---|
 //! | Join request | [`LABELS`] |
+//! | Request for the seal record | [`NODE_NAME`] |
 //! | Join redirect | [`LEADER`] |
 //! | Announcement | [`REACHED`] |
-//! | Status response | [`LABELS`], [`MISSING_PLUGINS`], [`HEALTH`] |
+//! | Status response | [`LABELS`], [`MISSING_PLUGINS`], [`LEADER_SETTINGS`], [`HEALTH`] |
 //! | Status refusal | [`HEALTH`] |
 
 use std::collections::BTreeMap;
@@ -32,6 +33,16 @@ pub(crate) fn encode_join(message: v1::JoinRequest, labels: &Labels) -> Request<
 pub(crate) fn decode_join(request: Request<v1::JoinRequest>) -> (v1::JoinRequest, Labels) {
     let labels = labels(request.metadata()).unwrap_or_default();
     (request.into_inner(), labels)
+}
+
+pub(crate) fn encode_show_seal(name: Option<&str>) -> Request<v1::ShowSealRequest> {
+    let mut request = Request::new(v1::ShowSealRequest {});
+    insert(request.metadata_mut(), NODE_NAME, name.map(Vec::from));
+    request
+}
+
+pub(crate) fn decode_show_seal(request: &Request<v1::ShowSealRequest>) -> Option<String> {
+    text(request.metadata(), NODE_NAME)
 }
 
 pub(crate) fn encode_redirect(mut refusal: Status, leader: Option<String>) -> Status {
@@ -74,11 +85,13 @@ pub(crate) fn encode_status(
     message: v1::StatusReply,
     report: MemberReport,
 ) -> Response<v1::StatusReply> {
-    let MemberReport { labels, missing_plugins, health } = report;
+    let MemberReport { labels, missing_plugins, health, leader_settings } = report;
     let mut response = Response::new(message);
     let metadata = response.metadata_mut();
     insert(metadata, LABELS, labels.map(|labels| labels.to_bytes()));
     insert(metadata, MISSING_PLUGINS, Some(missing_plugins.to_bytes()));
+    let settings = leader_settings.map(|settings| settings.join("\n").into_bytes());
+    insert(metadata, LEADER_SETTINGS, settings.filter(|it| it.len() <= SETTINGS_BYTES_MAX));
     insert(metadata, HEALTH, health.map(|health| health.to_bytes()));
     response
 }
@@ -103,6 +116,8 @@ fn report(metadata: &MetadataMap) -> MemberReport {
     let missing_plugins = get(metadata, MISSING_PLUGINS).unwrap_or_default();
     MemberReport {
         labels: labels(metadata),
+        leader_settings: text(metadata, LEADER_SETTINGS)
+            .map(|list| list.lines().map(str::to_owned).collect()),
         missing_plugins: MissingPlugins::from_bytes(&missing_plugins),
         health: get(metadata, HEALTH).and_then(|bytes| HealthReport::from_bytes(&bytes)),
     }
@@ -110,6 +125,10 @@ fn report(metadata: &MetadataMap) -> MemberReport {
 
 fn labels(metadata: &MetadataMap) -> Option<Labels> {
     Labels::from_bytes(&get(metadata, LABELS)?)
+}
+
+fn text(metadata: &MetadataMap, key: &'static str) -> Option<String> {
+    String::from_utf8(get(metadata, key)?.into()).ok()
 }
 
 fn get(metadata: &MetadataMap, key: &'static str) -> Option<Bytes> {
@@ -124,6 +143,10 @@ fn insert(metadata: &mut MetadataMap, key: &'static str, value: Option<Vec<u8>>)
 
 const LABELS: &str = "conclave-labels-bin";
 const MISSING_PLUGINS: &str = "conclave-missing-plugins-bin";
+const NODE_NAME: &str = "conclave-node-name-bin";
+/// One setting on each line.
+const LEADER_SETTINGS: &str = "conclave-leader-settings-bin";
+const SETTINGS_BYTES_MAX: usize = 2048;
 const HEALTH: &str = "conclave-health-bin";
 /// The leader's peer address, as `host:port`.
 const LEADER: &str = "conclave-leader";
@@ -146,7 +169,12 @@ mod tests {
     fn a_status_has_the_released_encoding() {
         let health = Some(HealthReport::new(Vec::new(), vec![3]));
         let missing_plugins = MissingPlugins::new(7, vec![2]);
-        let report = MemberReport { labels: Some(in_region()), missing_plugins, health };
+        let report = MemberReport {
+            labels: Some(in_region()),
+            missing_plugins,
+            health,
+            leader_settings: Some(Vec::new()),
+        };
         let response = encode_status(v1::StatusReply::default(), report.clone());
         let entry = |key| get(response.metadata(), key).unwrap().to_vec();
         assert_eq!(entry("conclave-labels-bin"), b"\x0a\x02eu");

@@ -29,8 +29,8 @@ use ring::hkdf;
 use tonic::Response;
 use zeroize::Zeroizing;
 
-use crate::JoinError;
 use crate::connect::{HELLO_TIMEOUT, dial, single_channel};
+use crate::{JoinError, JoinRefusal, metadata};
 
 /// The token ID that selects the seal challenge. Real join token IDs are always longer.
 pub const SEAL_ANSWER_ID: &[u8] = b"seal";
@@ -56,6 +56,19 @@ pub async fn seal_record_of(
     ports: &Ports,
     address: &str,
 ) -> Result<SealRecord, JoinError> {
+    seal_record_for(identity, ports, address, None).await
+}
+
+/// [`seal_record_of`] for the node `name`, which is going to decrypt the root key.
+///
+/// # Errors
+/// Also [`JoinError::Refused`], if the name is a tiebreaker's.
+pub async fn seal_record_for(
+    identity: &Arc<NodeIdentity>,
+    ports: &Ports,
+    address: &str,
+    name: Option<&str>,
+) -> Result<SealRecord, JoinError> {
     let unreachable =
         |reason: String| JoinError::Unreachable { address: address.to_owned(), reason };
     // Any server will do, because the cluster's shares cannot open a forged record.
@@ -63,10 +76,15 @@ pub async fn seal_record_of(
     let connection = dialed.map_err(|error| unreachable(error.to_string()))?;
     let exchange = async {
         let mut client = JoinClient::new(single_channel(connection));
-        let response = client.show_seal(v1::ShowSealRequest {}).await.map(Response::into_inner);
-        response.map_err(|status| JoinError::NotReady {
-            address: address.to_owned(),
-            reason: status.message().to_owned(),
+        let response =
+            client.show_seal(metadata::encode_show_seal(name)).await.map(Response::into_inner);
+        response.map_err(|status| {
+            let (address, reason) = (address.to_owned(), status.message().to_owned());
+            if reason == JoinRefusal::EXPECTS_TIEBREAKER {
+                JoinError::Refused { address, reason }
+            } else {
+                JoinError::NotReady { address, reason }
+            }
         })
     };
     let reply = ports

@@ -187,6 +187,7 @@ impl Peer for PeerService {
         let report = MemberReport {
             labels: Some(self.handler.labels()),
             missing_plugins: self.handler.missing_plugins(),
+            leader_settings: self.handler.leader_settings(),
             health: self.handler.health_report(),
         };
         Ok(metadata::encode_status(v1::StatusReply { info: self.handler.info(), ..reply }, report))

@@ -19,6 +19,8 @@ pub struct MemberReport {
     pub missing_plugins: MissingPlugins,
     /// Its own verdict on its health. `None` if its version has none.
     pub health: Option<HealthReport>,
+    /// Its settings that matter when it leads. `None` if its version does not report them.
+    pub leader_settings: Option<Vec<String>>,
 }
 
 impl TonicTransport {

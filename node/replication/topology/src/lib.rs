@@ -12,19 +12,25 @@ mod missing_plugins;
 mod record;
 
 mod cluster;
+mod diagnosis;
+mod mesh;
 mod reachability;
 mod switchover;
 mod zones;
 
 mod commit_history;
+mod hand_back;
 
 #[cfg(test)]
 mod tests;
 
 pub use cluster::{Cluster, Health, Member, Step, UnknownRegion};
 pub use commit_history::CommitHistory;
+pub use diagnosis::{Diagnosis, Observation};
+pub use hand_back::HandBack;
 pub use health_report::{Cause, HealthReport, Problem};
 pub use labels::Labels;
+pub use mesh::Mesh;
 pub use missing_plugins::MissingPlugins;
 pub use reachability::Reachability;
 pub use record::{Record, Switchover};

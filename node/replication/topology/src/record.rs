@@ -28,6 +28,10 @@ pub struct Record {
     /// The switchover in progress.
     #[prost(message, optional, tag = "6")]
     pub switchover: Option<Switchover>,
+    /// The names under which only a tiebreaker may join. A name stays when its member is removed.
+    /// Since feature level 6.
+    #[prost(string, repeated, tag = "7")]
+    pub tiebreakers: Vec<String>,
 }
 
 /// A planned move of the voters to one region.
@@ -49,6 +53,20 @@ impl Record {
             self.labels.remove(&id);
         } else {
             self.labels.insert(id, labels.clone());
+        }
+    }
+
+    /// Whether the last member with this name was a tiebreaker.
+    pub fn is_tiebreaker(&self, name: &str) -> bool {
+        self.tiebreakers.iter().any(|known| known == name)
+    }
+
+    /// Records whether the member with this name is a tiebreaker.
+    pub fn set_tiebreaker(&mut self, name: &str, is_tiebreaker: bool) {
+        if !is_tiebreaker {
+            self.tiebreakers.retain(|known| known != name);
+        } else if !self.is_tiebreaker(name) {
+            self.tiebreakers.push(name.to_owned());
         }
     }
 

@@ -207,6 +207,7 @@ fn the_stored_format_is_stable() {
     let record = Record {
         epoch: 1,
         labels: [(2, Labels { region: "r".into(), zone: "z".into(), tiebreaker: true })].into(),
+        tiebreakers: Vec::new(),
         standbys: vec![3],
         preferred_region: "p".into(),
         voter_region: "v".into(),
@@ -242,4 +243,13 @@ fn leadership_settles_on_a_voter_that_has_the_plugins() {
 #[test]
 fn the_wire_format_of_missing_plugins_is_stable() {
     assert_eq!(MissingPlugins::new(7, vec![1, 3]).encode_to_vec(), [8, 7, 18, 2, 1, 3]);
+}
+
+#[test]
+fn the_names_of_tiebreakers_have_a_stable_layout() {
+    let mut record = Record::default();
+    for (name, is_tiebreaker) in [("a", true), ("b", true), ("b", true), ("a", false)] {
+        record.set_tiebreaker(name, is_tiebreaker);
+    }
+    assert_eq!(prost::Message::encode_to_vec(&record), b"\x3a\x01b");
 }

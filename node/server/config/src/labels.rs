@@ -1,4 +1,5 @@
-//! The keys of the `storage` block that place a node: `region`, `zone` and `tiebreaker`.
+//! The keys of the `storage` block that place a node: `region`, `zone` and `tiebreaker`, and
+//! the settings that each role needs or excludes.
 
 use conclave_topology::Labels;
 
@@ -39,6 +40,24 @@ pub(crate) fn check_tiebreaker(root: &Section, config: &NodeConfig) -> Result<()
         return Err(root.unsupported("storage", reason));
     }
     Ok(())
+}
+
+impl NodeConfig {
+    /// Names the settings that the cluster loses when a node without them leads. It omits their
+    /// values, which may be secret or differ between regions.
+    #[must_use]
+    pub fn leader_settings(&self) -> Vec<String> {
+        let backups = self.backups.iter().map(|it| format!("`backup \"{}\"`", it.name));
+        let others = [
+            ("an `audit` block", !self.audit.devices.is_empty()),
+            ("`plugin_directory`", self.plugins.is_some()),
+            ("`peer_unseal`", self.peer_unseal.allow),
+            ("`join_secret_file`", self.join_secret_file.is_some()),
+        ];
+        backups
+            .chain(others.iter().filter(|(_, is_set)| *is_set).map(|(name, _)| (*name).to_owned()))
+            .collect()
+    }
 }
 
 fn read_name(storage: &mut Section, key: &str) -> Result<Option<String>, ConfigError> {

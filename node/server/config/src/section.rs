@@ -426,6 +426,10 @@ impl Section {
     /// because the intended setting may be security-relevant.
     pub(crate) fn finish(self, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
         for (key, given) in self.unread() {
+            // Ignoring it would let a node hold keys that was meant to have none.
+            if nearest(key, ["tiebreaker"]).is_some() && as_boolean(&given.value) != Some(false) {
+                return Err(self.unsupported(key, "set `tiebreaker` in the `storage` block"));
+            }
             let nearest = nearest(key, self.known.iter().map(String::as_str));
             let key = self.key(key);
             if given.location.is_strict() && nearest.is_some() {

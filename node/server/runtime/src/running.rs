@@ -2,6 +2,7 @@
 //! sealed.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
 use conclave_barrier::SealRecord;
@@ -26,6 +27,7 @@ pub(crate) struct Running {
     pub(crate) store: Arc<MemberStore>,
     /// Whether the log had a command when Raft started, even if it is not applied yet.
     had_commands: bool,
+    awaits_handshake: AtomicBool,
 }
 
 impl Running {
@@ -37,7 +39,26 @@ impl Running {
         let ledger =
             Arc::new(RaftLedger::new(raft.clone(), state.clone()).with_space(store.space.clone()));
         let (cluster_id, node_id) = (store.cluster_id, store.node_id);
-        Ok(Arc::new(Self { cluster_id, node_id, raft, state, ledger, store, had_commands }))
+        Ok(Arc::new(Self {
+            cluster_id,
+            node_id,
+            raft,
+            state,
+            ledger,
+            store,
+            had_commands,
+            awaits_handshake: false.into(),
+        }))
+    }
+
+    /// Whether Raft started before the start-up handshake passed. **It must receive no message from
+    /// a peer meanwhile**, because the disk may have lost votes and acknowledged entries.
+    pub(crate) fn awaits_handshake(&self) -> bool {
+        self.awaits_handshake.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_awaits_handshake(&self, awaits: bool) {
+        self.awaits_handshake.store(awaits, Ordering::Release);
     }
 
     /// Stops Raft, and then closes the store.

@@ -1,7 +1,7 @@
 //! The node's status, as `sys/seal-status`, `sys/health` and `sys/leader` report it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use conclave_barrier::SealRecord;
 use conclave_gateway::{NodeStatus, Readiness};
@@ -18,7 +18,7 @@ use crate::phase::Phase;
 use crate::running::Running;
 use crate::seal_migration::SealMigrator;
 use crate::topology::Topology;
-use crate::unseal::Unsealer;
+use crate::unseal::{Unsealer, applied_seal_record};
 
 /// Collects the status from the phase and the services.
 pub(crate) struct StatusReporter {
@@ -33,6 +33,8 @@ pub(crate) struct StatusReporter {
     leadership: Mutex<Option<(u64, u64)>>,
     /// The last term in which it led.
     won_term: AtomicU64,
+    /// The seal record in the snapshot and log of a starting node.
+    pub(crate) stored_seal: OnceLock<SealRecord>,
 }
 
 impl StatusReporter {
@@ -53,6 +55,7 @@ impl StatusReporter {
             migrator: migrator.clone(),
             leadership: Mutex::default(),
             won_term: AtomicU64::default(),
+            stored_seal: OnceLock::new(),
         })
     }
 
@@ -62,7 +65,10 @@ impl StatusReporter {
 
     pub(crate) fn report_readiness(&self) -> (NodeStatus, Readiness) {
         let (status, health) = (self.describe(), self.health.report());
-        let readiness = Readiness::new(health.is_ready(), health.refuses_writes(), health.causes());
+        let mut readiness =
+            Readiness::new(health.is_ready(), health.refuses_writes(), health.causes());
+        readiness.state_age_ms =
+            self.base.phase().running().and_then(|it| self.health.state_age_ms(it));
         (NodeStatus { reason: self.reason(&health), ..status }, readiness)
     }
 
@@ -72,6 +78,10 @@ impl StatusReporter {
             if problem.is(Cause::SEALED) || problem.is(Cause::UNINITIALIZED) {
                 let refusal = self.base.check_may_hold_keys().err();
                 refusal.map_or_else(|| self.unsealer.auto_unseal_failure(), |error| error.message)
+            } else if problem.is(Cause::STARTING)
+                && self.base.phase().store().is_some_and(|it| self.unsealer.may_serve_cut_off(it))
+            {
+                format!("{}; {CUT_OFF_ADVICE}", problem.message)
             } else {
                 problem.message.clone()
             }
@@ -96,6 +106,12 @@ impl StatusReporter {
             Phase::Starting(store) => {
                 describe_identity(store.cluster_id, store.node_id, &mut status);
                 status.applied_index = store.state.applied_id().map_or(0, |id| id.index);
+                if let Some(record) =
+                    applied_seal_record(store).or_else(|| self.stored_seal.get().cloned())
+                {
+                    describe_seal(record, &mut status);
+                }
+                self.describe_unseal_attempt(&mut status);
             }
             Phase::Quarantined(quarantine) => {
                 describe_identity(quarantine.cluster_id, quarantine.node_id, &mut status);
@@ -188,3 +204,6 @@ fn describe_seal(record: SealRecord, status: &mut NodeStatus) {
     }
     status.cluster_name = record.cluster_name;
 }
+
+const CUT_OFF_ADVICE: &str =
+    "if it is cut off, `conclave operator unseal` lets it serve local reads from its old state";

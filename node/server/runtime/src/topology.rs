@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use conclave_core::Error;
 use conclave_raft::RaftStatus;
-use conclave_topology::{HealthReport, Labels, MissingPlugins, Record};
+use conclave_topology::{Cause, HealthReport, Labels, MissingPlugins, Record};
 use prost::Message;
 
 use crate::base::Base;
@@ -18,12 +18,15 @@ pub(crate) struct Topology {
 
 #[derive(Default)]
 struct Known {
+    /// The problems that a split of the cluster causes.
+    split_causes: Vec<Cause>,
     /// The labels in each member's latest status response.
     reported: BTreeMap<u64, Labels>,
     /// The plugins that each member, including this node, last reported as missing.
     missing_plugins: BTreeMap<u64, MissingPlugins>,
     /// The health reports of the other members that responded to their latest status request.
     health: BTreeMap<u64, HealthReport>,
+    leader_settings: BTreeMap<u64, Option<Vec<String>>>,
     /// The record as it was last read.
     record: Option<Record>,
 }
@@ -49,6 +52,28 @@ impl Topology {
         labels
     }
 
+    /// Whether the current or last member with this name is a tiebreaker. A sealed node knows only
+    /// what it had read before.
+    pub(crate) fn is_tiebreaker_name(&self, name: &str) -> bool {
+        let record = self.record().ok().or_else(|| self.known().record.clone());
+        let members = self.base.phase().store().map(|store| store.applied_members());
+        let mut named = members.iter().flatten().filter(|member| member.name == name);
+        record.is_some_and(|record| record.is_tiebreaker(name))
+            || named.any(|member| self.labels(member.node_id).tiebreaker)
+    }
+
+    /// A member's settings that matter when it leads, if it has reported them.
+    pub(crate) fn leader_settings(&self, node_id: u64) -> Option<Vec<String>> {
+        if self.base.phase().store().is_some_and(|store| store.node_id == node_id) {
+            return Some(self.base.config.leader_settings());
+        }
+        self.known().leader_settings.get(&node_id)?.clone()
+    }
+
+    pub(crate) fn set_leader_settings(&self, node_id: u64, settings: Option<Vec<String>>) {
+        self.known().leader_settings.insert(node_id, settings);
+    }
+
     pub(crate) fn on_report(&self, node_id: u64, labels: Labels) {
         self.known().reported.insert(node_id, labels);
     }
@@ -72,9 +97,18 @@ impl Topology {
         };
     }
 
+    pub(crate) fn split_causes(&self) -> Vec<Cause> {
+        self.known().split_causes.clone()
+    }
+
+    pub(crate) fn replace_split_causes(&self, causes: Vec<Cause>) -> Vec<Cause> {
+        std::mem::replace(&mut self.known().split_causes, causes)
+    }
+
     pub(crate) fn forget_former_members(&self, status: &RaftStatus) {
         let is_member = |id: u64| status.members.iter().any(|view| view.member.node_id == id);
         self.known().health.retain(|id, _| is_member(*id));
+        self.known().leader_settings.retain(|id, _| is_member(*id));
         self.known().reported.retain(|id, _| is_member(*id));
         self.known().missing_plugins.retain(|id, _| is_member(*id));
     }
@@ -122,5 +156,7 @@ impl Topology {
 
 /// The feature level that introduced the record.
 pub(crate) const FEATURE_LEVEL: u32 = 4;
+/// The feature level from which it has the names of tiebreakers.
+pub(crate) const NAMES_LEVEL: u32 = 6;
 /// The record's name among the cluster's internal secrets.
 const RECORD: &str = "topology";

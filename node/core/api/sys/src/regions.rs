@@ -1,4 +1,4 @@
-//! `sys/storage/raft/region/{switch,prefer}`. Autopilot does the work, and its state shows the result.
+//! `sys/storage/raft/region/…`. The node does the work, and autopilot's state shows the result.
 
 use conclave_kernel::endpoint::{Context, Endpoint, delete, post};
 use conclave_kernel::{Error, Response};
@@ -22,13 +22,21 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             .does(DELETES)
             .cluster_action()
             .sudo(),
+        post(FORGET, "Give up on a member that a promotion lost.", forget)
+            .does(CHANGES)
+            .cluster_action()
+            .sudo(),
+        post(YIELD, "End this cluster in favor of its rival.", yield_to)
+            .does(CHANGES)
+            .cluster_action()
+            .sudo(),
     ]
 }
 
 async fn switch(cx: &mut Context<'_>, body: SwitchBody) -> Result<Response, Error> {
     let force = body.force.is_some_and(|flag| flag.0);
     cx.kernel.operator.switch_region(Some(required(body.region)?), force).await?;
-    Ok(Response::empty())
+    Ok(Response { warnings: cx.kernel.operator.switchover_warnings(), ..Response::empty() })
 }
 
 async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -43,6 +51,16 @@ async fn prefer(cx: &mut Context<'_>, body: PreferBody) -> Result<Response, Erro
 
 async fn prefer_none(cx: &mut Context<'_>) -> Result<Response, Error> {
     cx.kernel.operator.prefer_region(String::new()).await?;
+    Ok(Response::empty())
+}
+
+async fn forget(cx: &mut Context<'_>, body: MemberBody) -> Result<Response, Error> {
+    cx.kernel.operator.forget_lost_member(body.member).await?;
+    Ok(Response::empty())
+}
+
+async fn yield_to(cx: &mut Context<'_>, body: MemberBody) -> Result<Response, Error> {
+    cx.kernel.operator.yield_to_rival(body.member).await?;
     Ok(Response::empty())
 }
 
@@ -68,5 +86,15 @@ struct PreferBody {
     region: String,
 }
 
+#[derive(Deserialize, JsonSchema)]
+struct MemberBody {
+    /// Name of the lost member, or of any member of the rival.
+    #[serde(default)]
+    #[schemars(!default)]
+    member: String,
+}
+
+const FORGET: &str = "sys/storage/raft/region/forget";
+const YIELD: &str = "sys/storage/raft/region/yield";
 const SWITCH: &str = "sys/storage/raft/region/switch";
 const PREFER: &str = "sys/storage/raft/region/prefer";

@@ -97,8 +97,23 @@ pub trait Operator: KeyCeremonies {
         Box::pin(async { Err(Error::not_found()) })
     }
 
+    /// Names what the future voters of the switchover in progress lack.
+    fn switchover_warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Sets the region in which the leader should be; empty for any. Runs on the leader.
     fn prefer_region(&self, _region: String) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async { Err(Error::not_found()) })
+    }
+
+    /// Gives up on a member that a forced promotion lost.
+    fn forget_lost_member(&self, _name: String) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async { Err(Error::not_found()) })
+    }
+
+    /// Ends this cluster in favor of the rival that has a member of this name.
+    fn yield_to_rival(&self, _name: String) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async { Err(Error::not_found()) })
     }
 

@@ -24,7 +24,8 @@ pub(super) async fn attempt(run: &Execution<'_>, local: LocalRead) -> Result<Out
         authorization::decide_routed(kernel, request, routed, &approved.factors, now_ms, &mut tx)?;
     // The mounts may have changed since the node classified the request.
     let is_login = target.is_login() && request.codes.is_empty();
-    if !(is_login || target.may_read_stale(request.operation))
+    let is_seal = || target.is_for_this_node() && target.template() == "sys/seal";
+    if !(is_login || target.may_read_stale(request.operation) || is_seal())
         || request.wrap.is_some()
         || permit.charged().is_some()
         || permit.awaited().is_some()

@@ -29,6 +29,8 @@ fn an_invalid_label_or_a_tiebreaker_with_a_key_is_an_error() {
         (r#"zone = "a" autopilot_redundancy_zone = "b""#, "", "alias"),
         ("tiebreaker = true retry_join_as_non_voter = true", "", "retry_join_as_non_voter"),
         ("tiebreaker = true", r#"seal "awskms" {}"#, "never has a key"),
+        ("", "tiebreaker = true", "in the `storage` block"),
+        ("", "peer_unseal { Tie_Breaker = true }", "in the `storage` block"),
         ("tiebreaker = true", "peer_unseal { allow = true }", "never has a key"),
     ] {
         let error = read(storage, rest, &Overrides::default()).expect_err(cause).to_string();

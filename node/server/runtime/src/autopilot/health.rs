@@ -7,8 +7,8 @@ use conclave_core::AutopilotConfig;
 use conclave_proto::v1;
 use conclave_raft::{MemberView, RaftStatus};
 use conclave_topology::{
-    Cause, Cluster, CommitHistory, Health, HealthReport, Labels, Member, MissingPlugins,
-    Reachability,
+    Cause, Cluster, CommitHistory, HandBack, Health, HealthReport, Labels, Member, Mesh,
+    MissingPlugins, Reachability,
 };
 
 /// The members as of the latest check.
@@ -27,6 +27,8 @@ pub(super) struct ClusterHealth {
     /// another, and leadership should not follow it.
     plugins_changed_at: Duration,
     commits: CommitHistory,
+    pub(super) last_leader: Option<u64>,
+    pub(super) hand_back: HandBack,
 }
 
 /// The result of checking one member.
@@ -111,6 +113,25 @@ impl ClusterHealth {
             server.lag_time = server.applied_index().map(|index| self.commits.lag(index, sent_at));
             self.servers.insert(server.member.node_id, server);
         }
+        self.count_state_ages(status.node_id);
+        let replaced =
+            status.leader_id.and_then(|id| self.last_leader.replace(id).filter(|last| *last != id));
+        if let Some(lost) =
+            replaced.and_then(|id| self.servers.get(&id)).filter(|it| !it.is_running)
+        {
+            self.hand_back.record_loss(&lost.labels.region, now);
+        }
+    }
+
+    /// A member that is out of sync lags by the age of its state. If this node is such a member, it
+    /// cannot tell the lag of those that it does not reach.
+    fn count_state_ages(&mut self, own: u64) {
+        let age = |server: &Server| server.verdict.as_ref()?.stale_ms.map(Duration::from_millis);
+        let is_stale = self.servers.get(&own).and_then(age).is_some();
+        for server in self.servers.values_mut() {
+            let is_known = !is_stale || server.silent_since.is_none();
+            server.lag_time = server.lag_time.max(age(server)).filter(|_| is_known);
+        }
     }
 
     pub(super) fn record_commit(&mut self, index: u64, now: Duration) {
@@ -139,7 +160,8 @@ impl ClusterHealth {
             Health::Unhealthy
         } else if !server.is_running || !self.is_stable(server.member.node_id, config) {
             Health::Healthy
-        } else if self.has_elapsed(quiet_since, STEADY_MS)
+        } else if self.checked_at
+            >= quiet_since + self.hand_back.wait(&server.labels.region, self.checked_at)
             && self.reachability().is_callable(server.member.node_id)
         {
             Health::Steady
@@ -157,8 +179,15 @@ impl ClusterHealth {
         if self.is_changing {
             return 0;
         }
-        let quorum = self.voters().count() / 2 + 1;
-        self.voters().filter(|server| server.is_dependable()).count().saturating_sub(quorum)
+        self.mesh().failure_tolerance()
+    }
+
+    pub(super) fn mesh(&self) -> Mesh<'_> {
+        let mut mesh = Mesh::new(self.voters().count());
+        for (id, server) in self.servers.iter().filter(|(_, server)| server.is_dependable()) {
+            mesh.add(*id, server.voter, server.verdict.as_ref().map_or(&[], |it| &it.relayed));
+        }
+        mesh
     }
 
     /// Whether a learner has been healthy for long enough to vote.
@@ -178,7 +207,13 @@ impl ClusterHealth {
             let since = server.silent_since.map(|since| since.max(leading_since));
             since.is_some_and(|since| self.has_elapsed(since, config.dead_server_threshold_ms))
         };
-        let mut dead = self.servers.values().filter(is_dead);
+        // A silent region may only be cut off, and its members may be promoted.
+        let region_responds = |server: &&Server| {
+            let mut responding = self.servers.values().filter(|other| other.silent_since.is_none());
+            let region = &server.labels.region;
+            region.is_empty() || responding.any(|other| other.labels.region == *region)
+        };
+        let mut dead = self.servers.values().filter(is_dead).filter(region_responds);
         dead.find(|server| has_spare_voter || !server.voter).map(|server| &server.member)
     }
 
@@ -202,6 +237,13 @@ impl ClusterHealth {
             info.map_or(0, |info| info.feature_level)
         };
         self.servers.values().map(level).min().unwrap_or(0)
+    }
+
+    /// Whether the member with this name passed its latest check, and not before `since`.
+    pub(super) fn is_working(&self, name: &[u8], since: Duration) -> bool {
+        let mut working =
+            self.servers.values().filter(|it| it.is_running && it.contact_at >= since);
+        working.any(|server| server.member.name.as_bytes() == name)
     }
 
     /// A running member whose version is too old for the cluster's data.
@@ -285,8 +327,7 @@ impl Server {
     }
 }
 
-/// How long a voter must pass every check before it is made the leader by preference. A flapping
-/// link then causes no elections.
+/// How long a node leads before it gives way to a voter that more members can call.
 const STEADY_MS: u64 = 5000;
 
 #[cfg(test)]
@@ -364,6 +405,15 @@ mod tests {
         ] {
             assert_eq!(removal(&[(0, 1, members), (59, 1, members)]), None);
             assert_eq!(removal(&[(0, 1, members), (60, 1, members)]), removed, "{members}");
+        }
+    }
+
+    #[test]
+    fn a_dead_member_is_removed_only_while_its_region_responds() {
+        for (members, removed) in [("UUUdd", None), ("UUUD", None), ("UUUud", Some(5))] {
+            let mut health = after(&[(0, 1, members), (60, 1, members)]);
+            health.servers.range_mut(4..).for_each(|(_, it)| it.labels.region = "west".into());
+            assert_eq!(health.next_removal(&config()).map(|it| it.node_id), removed, "{members}");
         }
     }
 

@@ -1,14 +1,16 @@
 //! Carries out the decisions of [`conclave_topology`] on the leader, and stores the operator's intent.
 
+use std::collections::BTreeSet;
+
 use conclave_core::{AutopilotConfig, Error};
 use conclave_raft::RaftStatus;
-use conclave_topology::{Cluster, Step};
+use conclave_topology::{Cluster, HandBack, Step};
 
 use super::{Autopilot, is_settled_at};
 use crate::errors::from_membership;
 use crate::hand_over;
 use crate::running::Running;
-use crate::topology::FEATURE_LEVEL;
+use crate::topology::{FEATURE_LEVEL, NAMES_LEVEL};
 
 impl Autopilot {
     /// Stores a switchover, which this leader or a later one then carries out.
@@ -30,6 +32,30 @@ impl Autopilot {
         Ok(())
     }
 
+    /// Names what the future voters of the switchover lack, compared with the current ones.
+    pub(crate) fn switchover_warnings(&self) -> Result<Vec<String>, Error> {
+        let (running, topology) = (self.base.phase().serving()?.0.clone(), &self.topology);
+        let members = running.raft.status().members;
+        let voters = members.iter().filter(|view| view.voter).map(|view| view.member.node_id);
+        let current: BTreeSet<_> =
+            voters.filter_map(|id| topology.leader_settings(id)).flatten().collect();
+        let describe = |id: u64| {
+            let name = running.member_name(id);
+            let Some(own) = topology.leader_settings(id) else {
+                return Some(format!("{name} does not report its settings; compare them by hand"));
+            };
+            let mut lacking =
+                Vec::from_iter(current.iter().filter(|it| !own.contains(it)).cloned());
+            if topology.missing_plugins(id).count() > 0 {
+                lacking.push("the programs of registered plugins".to_owned());
+            }
+            (!lacking.is_empty())
+                .then(|| format!("the new voter {name} lacks {}", lacking.join(", ")))
+        };
+        let future = topology.record()?.switchover.map(|it| it.voters).unwrap_or_default();
+        Ok(future.into_iter().filter_map(describe).collect())
+    }
+
     pub(crate) async fn cancel_switchover(&self) -> Result<(), Error> {
         self.topology.update(|record| record.switchover = None).await
     }
@@ -44,6 +70,7 @@ impl Autopilot {
                 ));
             }
         }
+        self.health().hand_back = HandBack::default();
         self.topology.update(|record| record.preferred_region.clone_from(&region)).await
     }
 
@@ -59,11 +86,25 @@ impl Autopilot {
         if !is_current || self.membership.feature_level() < FEATURE_LEVEL {
             return Ok(());
         }
-        self.topology.update(|record| cluster.update(record)).await?;
+        let stores_names = self.membership.feature_level() >= NAMES_LEVEL;
+        let updated = self.topology.update(|record| {
+            cluster.update(record);
+            for view in status.members.iter().filter(|_| stores_names) {
+                let labels = record.labels.get(&view.member.node_id);
+                let is_tiebreaker = labels.is_some_and(|labels| labels.tiebreaker);
+                record.set_tiebreaker(&view.member.name, is_tiebreaker);
+            }
+        });
+        updated.await?;
         match cluster.next_step(&self.topology.record()?) {
             None => Ok(()),
             Some(Step::Transfer(to)) => {
-                hand_over::transfer(&self.base, running, Some(to)).await.map_err(from_membership)
+                hand_over::transfer(&self.base, running, Some(to))
+                    .await
+                    .map_err(from_membership)?;
+                // The new leader may fail before the next check has seen it lead.
+                self.health().last_leader = Some(to);
+                Ok(())
             }
             Some(Step::SetVoters(ids)) => {
                 let voters = Vec::from_iter(ids.iter().map(|id| running.member_name(*id)));

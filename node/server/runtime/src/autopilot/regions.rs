@@ -52,6 +52,8 @@ pub(super) fn add_to_state(
     state["regions"] = json!(groups(health, cluster, region_of));
     state["redundancy_zones"] = json!(groups(health, cluster, zone_of));
     state["preferred_region"] = json!(record.preferred_region);
+    let wait = health.hand_back.wait(&record.preferred_region, health.checked_at);
+    state["hand_back_wait_ms"] = json!(wait.as_millis() as u64);
     state["voter_region"] = json!(record.voter_region);
     state["switchover"] = record.switchover.as_ref().map_or(Value::Null, |switchover| {
         json!({
@@ -107,7 +109,9 @@ fn groups<'a>(
     groups.remove("");
     for (name, group) in &mut groups {
         let is_lost = |member: &Member| key(&member.labels) == *name;
-        group.survives_loss = !health.is_changing && cluster.survives_loss(is_lost);
+        group.survives_loss = !health.is_changing
+            && cluster.survives_loss(is_lost)
+            && health.mesh().survives_loss(|id| key(&health.servers[&id].labels) == *name);
         group.failure_tolerance = group.healthy_servers.saturating_sub(1);
     }
     groups

@@ -5,6 +5,7 @@
 
 pub(crate) mod history;
 mod local;
+mod seal;
 pub(crate) mod wire;
 
 use std::pin::{Pin, pin};
@@ -132,6 +133,9 @@ impl Forwarder {
             .await;
         let explain = |reply: ErrorReply| reply.map(|error| self.health.explain(running, error));
         match result.unwrap_or_else(|| Err(sealed().into())) {
+            Err(reply) if seal::lacks_quorum(core, &request, &reply.error) => {
+                Box::pin(self.seal_alone(running, core, &request, &hangup)).await
+            }
             Err(reply) if may_succeed_on_leader(core, &request, &reply.error) => {
                 let spent = self.base.ports.clock.monotonic().saturating_sub(began);
                 let forwarded = self.forward_read(running, core, request, spent);

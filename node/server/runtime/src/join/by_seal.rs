@@ -17,7 +17,9 @@ use futures::stream::FuturesOrdered;
 use super::{Credential, Joiner, WARNING_INTERVAL};
 use crate::base::Transition;
 use crate::errors::{from_seal, not_initialized};
-use crate::peer::{SEAL_ANSWER_ID, derive_seal_answer, most_informative, seal_record_of};
+use crate::peer::{
+    JoinError, SEAL_ANSWER_ID, derive_seal_answer, most_informative, seal_record_for,
+};
 use crate::phase::Phase;
 
 /// A join that waits for the root key to be decrypted. Its seal record is not authenticated yet.
@@ -48,7 +50,10 @@ impl Joiner {
         let has_peers = !peers.is_empty();
         if has_peers && self.join_secret.is_none() && self.pending_record().is_none() {
             // The cluster may have been initialized since this node last contacted it.
-            let _ = self.fetch_seal_record(peers, self.joins_as_replica()).await;
+            match self.fetch_seal_record(peers, self.joins_as_replica()).await {
+                Err(error) if error.code == ErrorCode::PermissionDenied => return Err(error),
+                _ => {}
+            }
         }
         let missing = if has_peers { not_joined_yet } else { not_initialized };
         let record = self.unsealer.unmask(self.pending_record().ok_or_else(missing)?).await?;
@@ -91,29 +96,46 @@ impl Joiner {
                 "a tiebreaker joins only with a join token or the join secret",
             ));
         }
-        let record = self.first_seal_record(&addresses).await?;
+        let record = self.first_seal_record(&addresses, Some(self.base.node_name())).await?;
         self.set_pending(PendingJoin { record, addresses, non_voter });
         Ok(())
     }
 
     /// The seal record of the first address that has one. All are contacted at once, so that their
     /// look-ups and timeouts do not add up.
+    ///
+    /// # Errors
+    /// `PermissionDenied` if a member knows `name` as a tiebreaker's.
     pub(super) async fn first_seal_record(
         &self,
         addresses: &[String],
+        name: Option<&str>,
     ) -> Result<SealRecord, Error> {
-        let mut requests = FuturesOrdered::new();
+        let (ports, mut requests) = (&self.base.ports, FuturesOrdered::new());
         for address in addresses {
-            requests.push_back(seal_record_of(self.replica.tls(), &self.base.ports, address));
+            requests.push_back(seal_record_for(self.replica.tls(), ports, address, name));
         }
-        let mut errors = Vec::new();
-        while let Some(response) = requests.next().await {
-            match response {
-                Ok(record) => return Ok(record),
-                Err(error) => errors.push(error),
-            }
+        let (mut record, mut errors) = (None, Vec::new());
+        while record.is_none()
+            && let Some(response) = requests.next().await
+        {
+            record = response.map_err(|error| errors.push(error)).ok();
         }
-        Err(match most_informative(errors) {
+        if name.is_some() {
+            // A sealed member cannot read the names, so the others get a moment to object.
+            let others = async {
+                while let Some(response) = requests.next().await {
+                    errors.extend(response.err());
+                }
+            };
+            let _ = ports.within(OBJECTION_WAIT_MAX, others).await;
+        }
+        if let Some(refusal) = errors.iter().find(|it| matches!(it, JoinError::Refused { .. })) {
+            self.clear_pending();
+            self.unsealer.reset_shares();
+            return Err(self.targets().error(refusal, ErrorCode::PermissionDenied));
+        }
+        record.ok_or_else(|| match most_informative(errors) {
             Some(error) => self.targets().error(&error, ErrorCode::InvalidRequest),
             None => Error::invalid("no address of a member is known; name one in the request"),
         })
@@ -183,5 +205,6 @@ fn not_joined_yet() -> Error {
     )
 }
 
+const OBJECTION_WAIT_MAX: Duration = Duration::from_millis(500);
 /// Bounds how long a waiting node keeps the old seal record after a rekey.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -162,7 +162,7 @@ impl Joiner {
             let request = JoinRequest { non_voter, ..JoinRequest::default() };
             let attempt = async {
                 // A join blocks `sys/init`, so it must not wait for peers that are not up yet.
-                self.first_seal_record(&self.peer_addresses()).await?;
+                self.first_seal_record(&self.peer_addresses(), None).await?;
                 self.join_cluster(request, Origin::Files).await
             };
             if let Err(error) = attempt.await {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use conclave_core::{Error, ErrorCode};
 
 use crate::config::Address;
-use crate::peer::JoinError;
+use crate::peer::{JoinError, JoinRefusal};
 
 /// The addresses that a join request may dial.
 pub(super) enum JoinTargets {
@@ -42,8 +42,11 @@ impl JoinTargets {
             | JoinError::NotReady { .. }
             | JoinError::NoLeader { .. } => (code, Some(NO_MEMBER)),
             JoinError::NotAccepted { .. } => (ErrorCode::PermissionDenied, Some(NOT_ACCEPTED)),
-            JoinError::Refused { .. }
-            | JoinError::NotTheCluster { .. }
+            JoinError::Refused { reason, .. } => {
+                let fixed = [JoinRefusal::EXPECTS_TIEBREAKER, JoinRefusal::EXPECTS_KEY_HOLDER];
+                (code, fixed.into_iter().find(|text| reason == text).or(Some(REFUSED)))
+            }
+            JoinError::NotTheCluster { .. }
             | JoinError::BadAnswer { .. }
             | JoinError::Token(_)
             | JoinError::SecretFile { .. } => (code, Some(REFUSED)),

@@ -74,19 +74,37 @@ pub(super) struct Freshness {
     /// The oldest one whose revision it has not.
     pending: Option<Confirmation>,
     link: Link,
+    /// The age that the state already had when operators restarted the allowance.
+    accepted_age: Duration,
 }
 
 impl Freshness {
     pub(super) fn new(max_staleness: Duration, outage_allowance: Duration) -> Self {
-        Self { max_staleness, outage_allowance, applied: None, pending: None, link: Link::Up }
+        Self {
+            max_staleness,
+            outage_allowance,
+            applied: None,
+            pending: None,
+            link: Link::Up,
+            accepted_age: Duration::ZERO,
+        }
     }
 
     pub(super) fn reset(&mut self) {
         *self = Self::new(self.max_staleness, self.outage_allowance);
     }
 
+    /// Counts the outage allowance from `now`. `point` is the last applied entry and its time.
+    pub(super) fn restart_allowance(&mut self, point: ReadPoint, now: Moment) {
+        self.accepted_age = Duration::from_millis(now.wall_ms.saturating_sub(point.leader_ms));
+        (self.applied, self.link) = (Some(Confirmation { sent: now, point }), Link::CutOff);
+    }
+
     /// Records a response of the leader. `revision` is this node's applied revision.
     pub(super) fn confirm(&mut self, confirmation: Confirmation, revision: u64) {
+        if !self.accepted_age.is_zero() {
+            self.reset();
+        }
         if confirmation.point.revision <= revision {
             (self.applied, self.pending, self.link) = (Some(confirmation), None, Link::Up);
             return;
@@ -105,7 +123,7 @@ impl Freshness {
         self.applied.take_if(|applied| now.since(applied.sent).is_none());
         self.link = match self.link {
             Link::Up | Link::Behind => Link::Failing(sent),
-            Link::Failing(since) if sent >= since + patience => Link::CutOff,
+            Link::Failing(since) if sent >= since.saturating_add(patience) => Link::CutOff,
             unchanged => unchanged,
         };
     }
@@ -116,13 +134,13 @@ impl Freshness {
 
     /// An upper bound of the state's age, if one is known.
     pub(super) fn age(&self, now: Moment) -> Option<Duration> {
-        now.since(self.applied?.sent)
+        Some(now.since(self.applied?.sent)? + self.accepted_age)
     }
 
     /// Whether the leader does not respond, but the outage allowance has not run out.
     pub(super) fn bridges_outage(&self, now: Moment) -> bool {
         matches!(self.link, Link::Failing(_) | Link::CutOff)
-            && self.age(now).is_some_and(|age| age <= self.outage_allowance)
+            && self.age(now).is_some_and(|age| age <= self.outage_allowance + self.accepted_age)
     }
 
     /// Decides on a request. `None` if it must wait for the next confirmation or failure.
@@ -137,7 +155,7 @@ impl Freshness {
                     return Some(Admission::Serve(LocalRead::new(point, None, true)));
                 }
                 let is_recent = match self.link {
-                    Link::CutOff => age <= self.outage_allowance,
+                    Link::CutOff => age <= self.outage_allowance + self.accepted_age,
                     _ => age <= self.max_staleness && !demand.has_failed,
                 };
                 if is_recent && demand.has_own_writes {

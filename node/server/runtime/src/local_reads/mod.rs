@@ -18,7 +18,7 @@ use bytes::Bytes;
 use conclave_barrier::ledger::ReadPoint;
 use conclave_core::{Error, ErrorCode, Request};
 use conclave_proto::v1;
-use conclave_raft::PeerTransport;
+use conclave_raft::{PeerTransport, Target};
 use futures::future::select;
 use tokio::sync::{Notify, watch};
 
@@ -131,6 +131,11 @@ impl LocalReads {
         self.freshness(running).is_some_and(|freshness| freshness.is_cut_off())
     }
 
+    /// An upper bound of the state's age, if one is known.
+    pub(crate) fn age(&self, running: &Running) -> Option<Duration> {
+        self.freshness(running)?.age(self.now())
+    }
+
     /// Whether this node is a read replica that serves through an outage, so that load balancers
     /// must keep it. A voter does not count: its readiness means that the quorum can rely on it.
     pub(crate) fn bridges_outage(&self, running: &Running) -> bool {
@@ -138,6 +143,15 @@ impl LocalReads {
             |member: &v1::Member| member.node_id == running.node_id && !member.voter_wanted;
         self.freshness(running).is_some_and(|freshness| freshness.bridges_outage(self.now()))
             && running.applied_membership().members.iter().any(is_replica)
+    }
+
+    /// Starts the outage allowance of a restarted node, with the key holders' consent. The age of
+    /// its state counts from the last entry that it applied.
+    pub(crate) fn restart_allowance(&self, running: &Arc<Running>) {
+        self.track(running);
+        let point =
+            ReadPoint { revision: applied(running), leader_ms: running.state.applied().stamped_ms };
+        self.tracked.send_modify(|tracked| tracked.freshness.restart_allowance(point, self.now()));
     }
 
     /// Requests one confirmation, and returns whether the leader responded.
@@ -163,9 +177,13 @@ impl LocalReads {
         let (revision, now, was_cut_off) =
             (applied(&running), self.now(), self.is_cut_off(&running));
         self.own_writes().forget_up_to(revision);
+        // The allowance is not for a leader that another member reaches.
+        let is_rerouting = |leader: Target| self.transport.is_rerouting(leader.node_id);
+        let awaits_relay = point.is_none() && running.remote_leader().is_some_and(is_rerouting);
+        let patience = if awaits_relay { Duration::MAX } else { timeout * PATIENCE_TIMEOUTS };
         self.tracked.send_modify(|Tracked { freshness, .. }| match point {
             Some(point) => freshness.confirm(Confirmation { sent, point }, revision),
-            None => freshness.fail(sent.monotonic, now, timeout * PATIENCE_TIMEOUTS),
+            None => freshness.fail(sent.monotonic, now, patience),
         });
         self.report(was_cut_off);
         point.is_some()

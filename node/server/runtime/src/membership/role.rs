@@ -1,12 +1,11 @@
 //! The role of a joining node, from its request, its labels and the cluster's topology.
 
 use conclave_core::Error;
-use conclave_topology::Labels;
 
 use super::Membership;
-use crate::peer::{SEAL_ANSWER_ID, VerifiedJoin};
+use crate::peer::{JoinRefusal, SEAL_ANSWER_ID, VerifiedJoin};
 use crate::running::Running;
-use crate::topology::FEATURE_LEVEL;
+use crate::topology::{FEATURE_LEVEL, NAMES_LEVEL};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
@@ -48,18 +47,37 @@ impl Membership {
         Ok(if is_spare { Role::Standby } else { Role::Voter })
     }
 
+    /// Refuses a node whose configuration disagrees with the cluster on whether it is a tiebreaker.
+    /// The join token decides if it specifies that, and otherwise the node's name.
+    pub(super) fn check_expected_role(
+        &self,
+        join: &VerifiedJoin,
+        by_token: Option<bool>,
+    ) -> Result<(), Error> {
+        let by_name = self.topology.is_tiebreaker_name(&join.request().name).then_some(true);
+        match (by_token.or(by_name), join.labels().tiebreaker) {
+            (Some(true), false) => Err(Error::invalid(JoinRefusal::EXPECTS_TIEBREAKER)),
+            (Some(false), true) => Err(Error::invalid(JoinRefusal::EXPECTS_KEY_HOLDER)),
+            _ => Ok(()),
+        }
+    }
+
     /// Stores a new member's labels and role. During an upgrade, autopilot stores the labels later.
     pub(super) async fn store_role(
         &self,
         node_id: u64,
-        labels: &Labels,
+        join: &VerifiedJoin,
         role: Role,
     ) -> Result<(), Error> {
-        if self.feature_level() < FEATURE_LEVEL {
+        let (labels, level) = (join.labels(), self.feature_level());
+        if level < FEATURE_LEVEL {
             return Ok(());
         }
         let stored = self.topology.update(|record| {
             record.set_labels(node_id, labels);
+            if level >= NAMES_LEVEL {
+                record.set_tiebreaker(&join.request().name, labels.tiebreaker);
+            }
             if role == Role::Standby {
                 record.add_standby(node_id);
             }

@@ -8,8 +8,8 @@ use conclave_core::{
     Response, Served, Token, WatchStream, packed,
 };
 use conclave_gateway::{
-    Consistency, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Readiness, Service,
-    SnapshotBytes, TlsStatus,
+    Consistency, EpochVerdict, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus,
+    Readiness, Service, SnapshotBytes, TlsStatus,
 };
 use conclave_topology::Cause;
 use futures::future::BoxFuture;
@@ -61,6 +61,18 @@ impl Service for Node {
         hangup: Hangup,
     ) -> BoxFuture<'_, Result<Response, Error>> {
         self.call_with_consistency(request, hangup, Consistency::default())
+    }
+
+    fn epoch(&self) -> Option<http::HeaderValue> {
+        self.promoter.epoch.header()
+    }
+
+    fn check_epoch(&self, seen: &http::HeaderValue) -> EpochVerdict {
+        self.promoter.epoch.check(
+            seen,
+            || self.base.phase(),
+            |name| self.autopilot.is_working(name),
+        )
     }
 
     fn reads_locally(&self) -> bool {
@@ -142,7 +154,7 @@ impl Service for Node {
     }
 
     fn last_view(&self) -> Option<serde_json::Value> {
-        self.health.replication.last_view(&self.topology)
+        self.health.last_view()
     }
 
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {
@@ -254,6 +266,16 @@ impl Service for Node {
 }
 
 impl Node {
+    /// Lets the status of a node that keeps waiting for its peers describe the seal, even if a power
+    /// cut has discarded its state.
+    pub(super) async fn load_stored_seal(self: std::sync::Arc<Self>) {
+        self.base.wait_for_handshake().await;
+        let Phase::Starting(store) = self.base.phase() else { return };
+        if let Ok(record) = crate::promotion::stored_seal_record(&store).await {
+            self.status.stored_seal.get_or_init(|| record);
+        }
+    }
+
     /// Refuses a request for a reason that the phase alone would misreport.
     fn check_may_serve(&self, request: &Request) -> Result<(), Error> {
         self.base.check_not_initializing()?;
@@ -287,6 +309,10 @@ impl Node {
             let transition = self.base.lock_transition().await;
             if matches!(self.base.phase(), Phase::Uninitialized) {
                 self.joiner.submit_share(&transition, share, reset).await?;
+            } else if let (Phase::Starting(store), Some(local), false) =
+                (self.base.phase(), &self.local_reads, migrate)
+            {
+                self.unsealer.submit_share_cut_off(&transition, store, local, share, reset).await?;
             } else {
                 self.unsealer.submit_share(&transition, share, reset, migrate).await?;
             }

@@ -201,6 +201,7 @@ impl Node {
         self.unsealer.spawn_credential_renewal();
         self.migrator.spawn();
         self.housekeeper.spawn_handshake();
+        self.base.ports.spawn.spawn("stored seal", Box::pin(self.clone().load_stored_seal()));
         self.auditor.spawn_anchoring();
         self.announcer.spawn();
         self.autopilot.spawn();

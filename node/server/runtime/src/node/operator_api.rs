@@ -48,7 +48,7 @@ impl Operator for Node {
     }
 
     fn autopilot_state(&self) -> BoxFuture<'_, Result<Value, Error>> {
-        Box::pin(self.autopilot.state())
+        Box::pin(async { Ok(self.promoter.add_to_state(self.autopilot.state().await?)) })
     }
 
     fn switch_region(
@@ -62,8 +62,21 @@ impl Operator for Node {
         }
     }
 
+    fn switchover_warnings(&self) -> Vec<String> {
+        let unchecked = |error| vec![format!("the new voters were not checked: {error}")];
+        self.autopilot.switchover_warnings().unwrap_or_else(unchecked)
+    }
+
     fn prefer_region(&self, region: String) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(self.autopilot.prefer_region(region))
+    }
+
+    fn forget_lost_member(&self, name: String) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.promoter.forget(name))
+    }
+
+    fn yield_to_rival(&self, name: String) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.promoter.yield_to(name))
     }
 
     fn rotate_api_ca(&self, domains: Vec<String>) -> BoxFuture<'_, Result<Value, Error>> {

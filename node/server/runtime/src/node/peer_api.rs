@@ -11,7 +11,9 @@ use tonic::Status;
 use zeroize::Zeroizing;
 
 use super::Node;
-use crate::peer::{JoinRefusal, PeerDirectory, PeerHandler, Sighting, VerifiedJoin};
+use crate::peer::{
+    JoinRefusal, PeerDirectory, PeerHandler, Sighting, TonicTransport, VerifiedJoin,
+};
 use crate::tls::SpkiPin;
 
 impl PeerDirectory for Node {
@@ -30,7 +32,11 @@ impl PeerDirectory for Node {
 
 impl PeerHandler for Node {
     fn consensus(&self) -> Option<Raft> {
-        self.base.phase().running().map(|running| running.raft.clone())
+        self.base
+            .phase()
+            .running()
+            .filter(|running| !running.awaits_handshake())
+            .map(|running| running.raft.clone())
     }
 
     fn greet(&self, request: &v1::GreetRequest) -> Result<v1::GreetReply, Status> {
@@ -71,6 +77,10 @@ impl PeerHandler for Node {
         Some(self.autopilot.node_info())
     }
 
+    fn transport(&self) -> Option<&TonicTransport> {
+        Some(&self.health.transport)
+    }
+
     fn health_report(&self) -> Option<HealthReport> {
         Some(self.health.report())
     }
@@ -97,6 +107,18 @@ impl PeerHandler for Node {
         request: v1::PromotionRequest,
     ) -> BoxFuture<'_, Result<v1::PromotionReply, Status>> {
         Box::pin(self.promoter.serve_peer(request))
+    }
+
+    fn leader_settings(&self) -> Option<Vec<String>> {
+        Some(self.base.config.leader_settings())
+    }
+
+    fn is_tiebreaker_name(&self, name: &str) -> bool {
+        self.topology.is_tiebreaker_name(name)
+    }
+
+    fn split_notice(&self, sender: &SpkiPin, notice: &v1::SplitNotice) -> Option<v1::SplitNotice> {
+        self.replica.split.receive(&*self.replica, sender.as_bytes(), notice)
     }
 
     fn show_seal(&self) -> Result<SealRecord, JoinRefusal> {

@@ -9,14 +9,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use conclave_barrier::{RootKey, SealRecord};
 use conclave_core::{Error, ErrorCode, NODE_ROUTES, Operation, Request, Response};
+use conclave_mount::RouteTable as _;
 use conclave_mount::fields::Boolean;
-use conclave_mount::{RouteTable as _, format_time};
 use conclave_ports::Ports;
-use conclave_promotion::{Host as _, Plan, PromotionError, Survivor, last_id};
+use conclave_promotion::{Host as _, Plan, PromotionError};
 use conclave_seal::{Ceremony, Share, share_recipient};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::preview::Preview;
 use super::{INTERVAL, Promoter, stored_state};
 use crate::audit::fields;
 use crate::data_dir::MemberStore;
@@ -27,8 +28,10 @@ use crate::key_ceremonies::unmasked_record;
 pub(super) struct Attempt {
     shares: Ceremony,
     last_share_at: Duration,
+    /// The region to which the holders of `shares` have agreed.
+    region: String,
     /// When the last survey ended, and its plan or the reason why there is none.
-    survey: Option<(Duration, Result<Plan, String>)>,
+    survey: Option<(Duration, Result<Preview, String>)>,
 }
 
 #[derive(Deserialize)]
@@ -36,6 +39,7 @@ struct Body<'a> {
     #[serde(default, borrow)]
     key: Option<std::borrow::Cow<'a, str>>,
     reset: Option<Boolean>,
+    region: Option<String>,
 }
 
 impl Attempt {
@@ -43,6 +47,7 @@ impl Attempt {
         Self {
             shares: Ceremony::new(ports.rng.clone()),
             last_share_at: Duration::ZERO,
+            region: String::new(),
             survey: None,
         }
     }
@@ -75,11 +80,12 @@ impl Promoter {
         };
         if request.operation == Operation::Read {
             let mut attempt = self.attempt.lock().await;
-            return Response::json(&self.status(&store, &mut attempt).await?);
+            let region = self.region(request.query.get("region").cloned(), &attempt);
+            return Response::json(&self.status(&store, &mut attempt, &region).await?);
         }
-        let share = parse_share(&request.body)?;
+        let (share, region) = parse_body(&request.body)?;
         let audit = self.auditor.begin(PATH, json!({"reset": share.is_none()})).await?;
-        let status = self.submit(&store, share).await;
+        let status = self.submit(&store, share, region).await;
         audit.end(status.as_ref().map(|status| fields(status.clone()))).await;
         let route = NODE_ROUTES.find_pattern(Operation::Write, PATH);
         let warning = route.and_then(|route| route.warn_of_unknown_fields(&request.body));
@@ -87,23 +93,43 @@ impl Promoter {
     }
 
     /// Adds a share, or discards all with `None`.
-    async fn submit(&self, store: &Arc<MemberStore>, share: Option<Share>) -> Result<Value, Error> {
+    async fn submit(
+        &self,
+        store: &Arc<MemberStore>,
+        share: Option<Share>,
+        region: Option<String>,
+    ) -> Result<Value, Error> {
         let mut attempt = self.attempt.lock().await;
+        let region = self.region(region, &attempt);
         let Some(share) = share else {
             attempt.shares.reset();
-            return self.status(store, &mut attempt).await;
+            return self.status(store, &mut attempt, &self.topology.own().region).await;
         };
-        let plan = self.plan(store, &mut attempt).await.map_err(Error::invalid)?;
+        let preview = self.plan(store, &mut attempt).await.map_err(Error::invalid)?;
+        let preview = preview.in_region(&region)?;
+        if attempt.shares.progress().given > 0 && region != attempt.region {
+            return Err(Error::invalid("the earlier shares are for another 'region'; reset them"));
+        }
+        attempt.region = region;
         let record = match self.base.core() {
             Ok(core) => unmasked_record(&core)?,
             Err(_) => self.unsealer.unmask(seal_record(store).await?).await?,
         };
         attempt.last_share_at = self.base.ports.clock.monotonic();
-        let root_key = attempt.shares.submit(&record, share).map_err(from_seal)?;
-        let mut status = self.render(&Ok(plan.clone()), &record, &attempt);
+        let root_key = attempt.shares.submit(&record, share).map_err(|error| {
+            let mut error = from_seal(error);
+            error.message = format!(
+                "{}; this node needs the shares that were valid at {}, because no later rekey has \
+                 reached it",
+                error.message, preview.shares_valid_at
+            );
+            error
+        })?;
+        let mut status = self.render(&Ok(preview.clone()), &record, &attempt);
         if let Some(root_key) = root_key {
             attempt.survey = None;
-            status["epoch"] = self.promote(store, &plan, root_key).await?.into();
+            status["epoch"] = self.promote(store, &preview.plan, root_key).await?.into();
+            self.publish();
             status["complete"] = true.into();
             status["progress"] = status["t"].clone();
         }
@@ -135,72 +161,92 @@ impl Promoter {
         &self,
         store: &Arc<MemberStore>,
         attempt: &mut Attempt,
+        region: &str,
     ) -> Result<Value, Error> {
-        let plan = self.plan(store, attempt).await;
+        let plan = match self.plan(store, attempt).await {
+            Ok(preview) => Ok(preview.in_region(region)?),
+            refused => refused,
+        };
         Ok(self.render(&plan, &seal_record(store).await?, attempt))
     }
 
+    /// The region of the voters: the requested one, that of the earlier shares, or this node's.
+    fn region(&self, requested: Option<String>, attempt: &Attempt) -> String {
+        let has_shares = attempt.shares.progress().given > 0;
+        let default = if has_shares { &attempt.region } else { &self.topology.own().region };
+        requested.filter(|region| !region.is_empty()).unwrap_or_else(|| default.clone())
+    }
+
     /// Surveys the members, unless that has only just been done. A refusal discards the shares.
-    async fn plan(&self, store: &MemberStore, attempt: &mut Attempt) -> Result<Plan, String> {
+    async fn plan(&self, store: &MemberStore, attempt: &mut Attempt) -> Result<Preview, String> {
         let clock = &self.base.ports.clock;
         if let Some((at, plan)) = &attempt.survey
             && clock.monotonic() < *at + SURVEY_AGE_MAX
         {
             return plan.clone();
         }
-        let plan = store.promotion.survey(self).await.map_err(|error| error.to_string());
-        if plan.is_err() {
-            attempt.shares.reset();
-        }
+        let plan = match store.promotion.survey(self).await {
+            Ok(plan) => Ok(self.preview(store, plan).await),
+            Err(error) => {
+                attempt.shares.reset();
+                Err(self.explain(error).await)
+            }
+        };
         attempt.survey = Some((clock.monotonic(), plan.clone()));
         plan
     }
 
+    /// A node that is out of sync explains a working quorum as its status does.
+    async fn explain(&self, refusal: PromotionError) -> String {
+        if matches!(refusal, PromotionError::QuorumResponds | PromotionError::LeaderHeard(_))
+            && let Some(diagnosis) = self.health.diagnose().await.filter(|it| !it.lacks_quorum())
+        {
+            return diagnosis.to_string();
+        }
+        refusal.to_string()
+    }
+
     /// The response. It names no member while the cluster has a quorum.
-    fn render(&self, plan: &Result<Plan, String>, record: &SealRecord, attempt: &Attempt) -> Value {
-        let (reason, plan) = (plan.as_ref().err(), plan.as_ref().ok());
-        let now_ms = self.base.ports.clock.wall_ms();
-        json!({
-            "possible": plan.is_some(),
-            "reason": reason.map_or("", String::as_str),
-            "chosen": plan.map(|plan| &plan.chosen.member.name),
-            "state_age_ms": plan.map(|plan| now_ms.saturating_sub(plan.chosen.position.stamped_ms)),
-            "survivors": Vec::from_iter(plan.iter().flat_map(|plan| &plan.survivors).map(describe)),
-            "lost": Vec::from_iter(plan.iter().flat_map(|plan| &plan.lost).map(|lost| &lost.name)),
+    fn render(
+        &self,
+        plan: &Result<Preview, String>,
+        record: &SealRecord,
+        attempt: &Attempt,
+    ) -> Value {
+        let mut status = json!({
+            "possible": false,
+            "reason": plan.as_ref().err().map_or("", String::as_str),
+            "chosen": null,
+            "state_age_ms": null,
+            "survivors": [],
+            "lost": [],
             "t": share_recipient(record).map_or(1, |recipient| recipient.threshold),
             "progress": attempt.shares.progress().given,
             "complete": false,
-        })
+        });
+        if let Ok(preview) = plan {
+            preview.describe(&mut status, self.base.ports.clock.wall_ms());
+        }
+        status
     }
 }
 
-fn describe(Survivor { member, position, .. }: &Survivor) -> Value {
-    let last = last_id(position).unwrap_or_default();
-    json!({
-        "name": member.name,
-        "node_id": member.node_id,
-        "last_index": last.index,
-        "last_term": last.term,
-        "last_write_time": format_time(position.stamped_ms),
-        "last_contact_ms": position.last_contact_ms,
-    })
-}
-
-/// The request's share, or `None` for a reset.
-fn parse_share(body: &[u8]) -> Result<Option<Share>, Error> {
+/// The request's share, or `None` for a reset, and its region.
+fn parse_body(body: &[u8]) -> Result<(Option<Share>, Option<String>), Error> {
     let body: &[u8] = if body.is_empty() { b"{}" } else { body };
-    let Body { key, reset } = serde_json::from_slice(body).map_err(|e| Error::from_json(&e))?;
+    let Body { key, reset, region } =
+        serde_json::from_slice(body).map_err(|e| Error::from_json(&e))?;
     match (key.as_deref().unwrap_or_default().trim(), reset == Some(Boolean(true))) {
-        ("", true) => Ok(None),
+        ("", true) => Ok((None, region)),
         ("", false) | (_, true) => Err(Error::invalid("specify either 'key' or 'reset'")),
         (text, false) => match hex::decode(text).or_else(|_| BASE64.decode(text)) {
-            Ok(bytes) => Ok(Some(bytes.into())),
+            Ok(bytes) => Ok((Some(bytes.into()), region)),
             Err(_) => Err(Error::invalid("'key' must be a valid hex or base64 string")),
         },
     }
 }
 
-async fn seal_record(store: &Arc<MemberStore>) -> Result<SealRecord, Error> {
+pub(crate) async fn seal_record(store: &Arc<MemberStore>) -> Result<SealRecord, Error> {
     let (_, parts) = store.raft_arguments();
     let found = tokio::task::spawn_blocking(move || stored_state::seal_record(&parts)).await;
     found.map_err(internal)?.map_err(internal)?.ok_or_else(|| {

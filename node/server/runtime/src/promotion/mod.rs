@@ -4,10 +4,14 @@
 //! that return later, and `lost_writes.rs` reports what only they had.
 
 mod ceremony;
+mod client_epoch;
 mod lost_writes;
+mod preview;
 mod rejoiner;
+mod split;
 mod stored_state;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +21,7 @@ use conclave_promotion::Host;
 use conclave_proto::v1;
 use conclave_proto::v1::promotion_request::Step;
 use conclave_raft::{Raft, RaftConfig, RaftParts};
+use conclave_topology::Switchover;
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, oneshot};
 use tonic::Status;
@@ -24,21 +29,28 @@ use tonic::Status;
 use crate::auditor::Auditor;
 use crate::base::Base;
 use crate::failure_streak::FailureStreak;
+use crate::health::HealthCheck;
 use crate::housekeeping::Housekeeper;
 use crate::phase::Phase;
+use crate::replica::Replica;
 use crate::topology::Topology;
 use crate::unseal::Unsealer;
 use ceremony::Attempt;
+use client_epoch::ClientEpoch;
 
+pub(crate) use ceremony::seal_record as stored_seal_record;
 pub(crate) use rejoiner::Rejoiner;
 
 /// Collects the operators' shares, and stops and restarts Raft for the protocol.
 pub(crate) struct Promoter {
+    pub(crate) epoch: ClientEpoch,
     base: Arc<Base>,
+    replica: Arc<Replica>,
     topology: Arc<Topology>,
     unsealer: Arc<Unsealer>,
     housekeeper: Arc<Housekeeper>,
     auditor: Arc<Auditor>,
+    health: Arc<HealthCheck>,
     /// Held for a whole request, so that unauthenticated clients cause one survey at a time.
     attempt: Mutex<Attempt>,
 }
@@ -46,22 +58,28 @@ pub(crate) struct Promoter {
 impl Promoter {
     pub(crate) fn new(
         base: &Arc<Base>,
+        replica: &Arc<Replica>,
         topology: &Arc<Topology>,
         unsealer: &Arc<Unsealer>,
         housekeeper: &Arc<Housekeeper>,
         auditor: &Arc<Auditor>,
+        health: &Arc<HealthCheck>,
     ) -> Arc<Self> {
         Arc::new(Self {
+            epoch: ClientEpoch::default(),
             base: base.clone(),
+            replica: replica.clone(),
             topology: topology.clone(),
             unsealer: unsealer.clone(),
             housekeeper: housekeeper.clone(),
             auditor: auditor.clone(),
+            health: health.clone(),
             attempt: Mutex::new(Attempt::new(&base.ports)),
         })
     }
 
     pub(crate) fn spawn(self: &Arc<Self>) {
+        self.spawn_split_monitor();
         self.base.spawn_periodic("voter region", self, INTERVAL, None, |this, recorded| {
             Box::pin(async move {
                 // The next round retries a failure.
@@ -101,6 +119,7 @@ impl Promoter {
     }
 
     /// As the first leader after a promotion, records where the voters are, as a switchover does.
+    /// If the chosen survivor is in another region, a switchover takes its vote.
     /// `recorded` is the term of the last promotion for which that is done.
     async fn record_voter_region(&self, recorded: &mut Option<u64>) -> Result<(), Error> {
         let Phase::Unsealed(running, _) = self.base.phase() else { return Ok(()) };
@@ -109,16 +128,27 @@ impl Promoter {
             return Ok(());
         };
         let membership = running.applied_membership();
-        if !running.raft.leads() || promotion.membership.as_ref() != Some(&membership) {
+        let first_voters = promotion.membership.unwrap_or_default().configs;
+        if !running.raft.leads() || first_voters != membership.configs {
             return Ok(());
         }
-        let (record, region) = (self.topology.record()?, &self.topology.own().region);
-        let voters = membership.members.iter().filter(|member| member.voter_wanted);
-        let labels = Vec::from_iter(voters.map(|voter| self.topology.labels(voter.node_id)));
-        if record.voter_region != *region
-            && labels.iter().all(|labels| labels.tiebreaker || labels.region == *region)
-        {
-            self.topology.update(|record| record.set_voter_region(region)).await?;
+        let record = self.topology.record()?;
+        let votes = |id: u64| first_voters.iter().any(|set| set.node_ids.contains(&id));
+        let voters = membership.members.iter().filter(|member| {
+            votes(member.node_id) && !self.topology.labels(member.node_id).tiebreaker
+        });
+        let wanted = voters.clone().filter(|member| member.voter_wanted);
+        let mut goal = Switchover::default();
+        goal.voters = wanted.map(|member| member.node_id).collect();
+        let regions = goal.voters.iter().map(|id| self.topology.labels(*id).region);
+        let mut regions = BTreeSet::from_iter(regions);
+        if let Some(region) = regions.pop_first().filter(|_| regions.is_empty()) {
+            if goal.voters.len() < voters.count() && record.switchover.is_none() {
+                goal.region = region;
+                self.topology.update(|record| record.switchover = Some(goal.clone())).await?;
+            } else if record.voter_region != region && record.switchover.is_none() {
+                self.topology.update(|record| record.set_voter_region(&region)).await?;
+            }
         }
         *recorded = Some(promotion.term);
         Ok(())
@@ -146,6 +176,10 @@ impl Host for Promoter {
             }
             self.housekeeper.spawn_handshake();
         })
+    }
+
+    fn remember_lost(&self, term: u64, lost: Vec<v1::Member>) -> io::Result<()> {
+        self.replica.split.prepare(term, lost)
     }
 
     fn reconcile(&self, config: RaftConfig, parts: RaftParts) -> BoxFuture<'_, io::Result<()>> {

@@ -4,13 +4,14 @@
 mod directory;
 mod quarantine;
 mod returning;
+mod split_host;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use conclave_core::{Core, Error};
-use conclave_promotion::Lineage;
+use conclave_promotion::{Lineage, SplitMonitor};
 use conclave_proto::v1;
 use conclave_raft::{Quarantined, SnapshotParts};
 use conclave_store::identity::Identity;
@@ -28,6 +29,7 @@ use crate::tls::{ClusterCa, NodeIdentity};
 
 /// Owns the data directory, and starts the node up to [`Phase::Sealed`].
 pub(crate) struct Replica {
+    pub(crate) split: SplitMonitor,
     base: Arc<Base>,
     directory: DataDir,
     transport: Arc<TonicTransport>,
@@ -45,6 +47,7 @@ impl Replica {
         transport: &Arc<TonicTransport>,
     ) -> Arc<Self> {
         Arc::new(Self {
+            split: SplitMonitor::new(directory.identities.clone()),
             base: base.clone(),
             directory: directory.clone(),
             transport: transport.clone(),
@@ -76,13 +79,15 @@ impl Replica {
     /// `Uninitialized`.
     pub(crate) fn open(&self) -> anyhow::Result<()> {
         let Some(identity) = self.identity() else { return Ok(()) };
+        self.split.load()?;
+        // A quarantined node may rejoin by itself, so its role must not change either.
+        self.check_role()?;
         if let Some((reason, message)) = self.directory.identities.quarantine() {
             let cluster_id = identity.cluster_id.as_ref().try_into().unwrap_or_default();
             let node_id = identity.node_id;
             self.enter_quarantine(Quarantine { cluster_id, node_id, reason, message });
             return Ok(());
         }
-        self.check_role()?;
         let store = self.open_store(identity)?;
         store.check_certificate(self.tls()).inspect_err(|_| store.close())?;
         self.base.set_phase(Phase::Starting(store));
@@ -106,12 +111,27 @@ impl Replica {
     pub(crate) async fn run_handshake(&self) -> bool {
         let Phase::Starting(store) = self.base.phase() else { return false };
         let (outcome, transition) = loop {
-            let outcome = store.promotion.handshake(&store.handshake).await;
+            // A store cannot be reopened while this task holds it.
+            let outcome = tokio::select! {
+                outcome = store.promotion.handshake(&store.handshake) => outcome,
+                () = self.base.wait_for_phase(|phase| phase.store().is_none()) => return false,
+            };
             let transition = self.base.lock_transition().await;
             if !store.promotion.is_pending() {
                 break (outcome, transition);
             }
         };
+        let early = self.base.phase().running().filter(|it| it.awaits_handshake()).cloned();
+        if let Some(running) = early.filter(|it| Arc::ptr_eq(&it.store, &store)) {
+            match outcome {
+                Ok(()) => running.set_awaits_handshake(false),
+                Err(Quarantined { why, text }) => {
+                    self.quarantine(&transition, &store, why, &text);
+                    running.stop().await;
+                }
+            }
+            return false;
+        }
         if !matches!(self.base.phase(), Phase::Starting(now) if Arc::ptr_eq(&now, &store)) {
             return false;
         }

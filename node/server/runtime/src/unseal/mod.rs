@@ -1,6 +1,7 @@
 //! Unsealing with key shares, and sealing. `auto.rs` unseals without an operator.
 
 mod auto;
+mod cut_off;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -21,10 +22,12 @@ use crate::phase::Phase;
 use crate::running::Running;
 use crate::seal_migration::SealMigrator;
 
+pub(crate) use cut_off::applied_seal_record;
+
 /// Moves the node between [`Phase::Sealed`] and [`Phase::Unsealed`].
 pub(crate) struct Unsealer {
     base: Arc<Base>,
-    seals: Arc<Seals>,
+    pub(crate) seals: Arc<Seals>,
     identities: IdentityStore,
     launcher: CoreLauncher,
     migrator: Arc<SealMigrator>,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::api::Api;
 use crate::commands::monitor::sleep;
 use crate::commands::operator::autopilot::{names, read_state};
-use crate::{Context, Failure, Output};
+use crate::{Context, Failure, Output, output, terminal};
 
 #[derive(Debug, Args)]
 pub(crate) struct Switch {
@@ -35,7 +35,8 @@ impl Switch {
             return Ok(Output::success(format, "No switchover is in progress now."));
         };
         let body = json!({"region": region, "force": self.force});
-        api.write("starting the switchover", PATH, &body).await?;
+        let started = api.write("starting the switchover", PATH, &body).await?;
+        started.warnings.iter().for_each(|warning| terminal::warn(&output::printable(warning)));
         if self.detach {
             return Ok(Output::success(format, &format!("The voters are moving to {region}.")));
         }

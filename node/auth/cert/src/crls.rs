@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_mount::repair::{Fate, Finding, LostRow};
 use conclave_mount::{Context, EngineError, Hint, Response, TlsOptions, format_time};
 use conclave_x509::path::describe;
 use conclave_x509::{Certificate, Crl, Serial, pem};
@@ -79,6 +80,19 @@ pub(crate) async fn refresh(mut cx: Context<'_>) -> Result<(), EngineError> {
         ));
     }
     store(&mut cx, &new)
+}
+
+/// Adds the revocations of a CRL that a forced promotion lost.
+pub(crate) fn repair(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    let Some(old) = lost.decode::<CrlRecord>()? else { return Ok(()) };
+    match cx.load::<CrlRecord>(lost.path)? {
+        Some(own) => store(cx, &own.with_entries_of(&old))?,
+        None if lost.fate == Fate::Absent => store(cx, &old)?,
+        None => return Ok(()),
+    }
+    let consequence = "the certificates on the old cluster's CRL are refused here too";
+    lost.report(Finding::access_removed(lost.path, consequence));
+    Ok(())
 }
 
 /// Returns a certificate of the chain that a CRL revokes, if there is one.

@@ -46,6 +46,7 @@ pub fn auth() -> Router {
             delete("crls/:name", "Delete a CRL.", crls::delete).does(DELETES),
         ])
         .local_job("crls/:name", crls::refresh)
+        .repairs("crls/:name", crls::repair)
         .on_renew_login(login::renew)
         .with_login_role(login::role_name)
         .with_token_fields(roles::token_fields)

@@ -97,6 +97,24 @@ impl CrlRecord {
         })
     }
 
+    /// Adds the revocations of another record.
+    pub(crate) fn with_entries_of(self, other: &Self) -> Self {
+        let entries = BTreeSet::from_iter(self.entries().chain(other.entries()));
+        let issuers = BTreeSet::from_iter(entries.iter().map(|(_, issuer)| issuer.clone()));
+        let positions = BTreeMap::from_iter(issuers.iter().zip(0_u32..));
+        let (serials, issuer_positions) =
+            entries.into_iter().map(|(serial, issuer)| (serial, positions[&issuer])).unzip();
+        Self { serials, issuer_positions, issuers: Vec::from_iter(issuers), ..self }
+    }
+
+    /// Serial numbers and their issuers. An empty issuer stands for all.
+    fn entries(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+        self.serials.iter().enumerate().map(|(index, serial)| {
+            let position = self.issuer_positions.get(index).copied().unwrap_or(0);
+            (serial.clone(), self.issuers.get(position as usize).cloned().unwrap_or_default())
+        })
+    }
+
     fn headers(&self) -> Vec<Header> {
         let Self { this_update, is_delta, .. } = *self;
         let first = Header { issuer: self.issuer.clone(), this_update, is_delta };

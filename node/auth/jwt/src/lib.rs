@@ -74,6 +74,10 @@ fn router(kind: &'static str) -> Router {
                 .concurrent(),
         ])
         .local_job("state/:slot", oidc::expire)
+        .repairs("state/*row", |_, lost| {
+            lost.ignore();
+            Ok(())
+        })
         .with_login_role(login::role_name)
         .with_token_fields(role::token_fields)
 }

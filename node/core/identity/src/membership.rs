@@ -75,6 +75,13 @@ pub fn direct(tx: &mut Transaction, member_id: &str) -> Result<Vec<GroupRecord>,
     Ok(groups)
 }
 
+/// The group IDs and roster numbers in the value of a `memberships` row.
+pub fn decode(value: &[u8]) -> Result<Vec<(String, u64)>, Error> {
+    let record = MembershipsRecord::decode(value);
+    let record = record.map_err(|_| Error::internal("cannot decode group memberships"))?;
+    Ok(record.groups.into_iter().map(|it| (it.group_id, it.roster)).collect())
+}
+
 /// The ids of a group's members, sorted.
 pub fn members(
     tx: &mut Transaction,

@@ -8,9 +8,11 @@
 
 mod commit;
 mod dispatch;
+mod internal;
 mod issue;
 mod limits;
 mod local;
+mod nested;
 mod plugin;
 pub mod preflight;
 mod retry;
@@ -21,6 +23,7 @@ mod use_count;
 
 use std::sync::{Arc, OnceLock};
 
+use conclave_barrier::Transaction;
 use conclave_mount::{Client, Computed, HttpHead};
 use conclave_ports::Elapsed;
 use futures::future::BoxFuture;
@@ -147,6 +150,16 @@ impl StepRunner for Execution<'_> {
             let served = self.pipeline.run(step, self.client, 0, &STEP_APPROVAL, None).await;
             served.map(|reply| reply.response).map_err(|reply| reply.error)
         })
+    }
+
+    fn run_nested<'a>(
+        &'a self,
+        outer: &'a Call<'a>,
+        request: Request,
+        known: Option<Response>,
+        tx: &'a mut Transaction,
+    ) -> BoxFuture<'a, Result<Option<Response>, Error>> {
+        Box::pin(nested::run(self, outer, request, known, tx))
     }
 }
 

@@ -21,6 +21,7 @@ mod ancestor;
 mod decision;
 mod explain;
 mod lint;
+pub mod narrowing;
 pub mod overlap;
 mod review;
 

@@ -23,6 +23,7 @@ mod store;
 mod acme;
 mod crl;
 mod gauges;
+mod repair;
 mod tidy;
 mod trash;
 
@@ -51,10 +52,16 @@ pub fn engine() -> Router {
         .serving(routes::config::routes())
         .serving(routes::tidy::routes())
         .serving(acme::routes())
+        .repairs(catalog::ROW, catalog::repair::catalog)
+        .repairs("keys/:id", |_, lost| {
+            lost.ignore();
+            Ok(())
+        })
         .with_trash(&trash::Deleted)
         .on_local_revoke(routes::revoke::lease)
         .with_credential(|lease| Some(routes::revoke::serial_of(lease)))
         .with_undone_changes(store::revocations::undone)
+        .repairs("*row", repair::row)
         .local_job(crl::JOB, crl::job)
         .local_job(gauges::JOB, gauges::job)
         .local_job(tidy::STEP_JOB, tidy::step)

@@ -26,6 +26,10 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-sim-runtime", &[]),
     ("conclave-promotion", &["proto", "raft", "store"]),
     ("conclave-lost-writes", &["barrier", "kernel", "mount"]),
+    (
+        "conclave-lost-access",
+        &["access", "barrier", "kernel", "lost-writes", "mfa", "mount", "policy"],
+    ),
     ("conclave-team", &["barrier", "kernel", "mfa", "mount", "policy"]),
     ("conclave-plugin-mounts", &["barrier", "kernel", "mount", "plugin"]),
     ("conclave-barrier", &["memory"]),
@@ -181,7 +185,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
     ("conclave-catalog", &["barrier", "kernel", "mount"]),
     ("conclave-mfa", &["barrier", "kernel", "mount", "otp"]),
-    ("conclave-oidc", &["barrier", "jose", "kernel", "mount", "policy"]),
+    ("conclave-oidc", &["barrier", "jose", "kernel", "lost-writes", "mount", "policy"]),
     ("conclave-identity-api", &["barrier", "kernel", "mfa", "mount"]),
     (
         "conclave-sys-api",
@@ -191,6 +195,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "hcl",
             "identity-api",
             "kernel",
+            "lost-writes",
             "mount",
             "oidc",
             "policy",
@@ -200,6 +205,7 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "conclave-core",
         &[
+            "lost-access",
             "access",
             "catalog",
             "lost-writes",

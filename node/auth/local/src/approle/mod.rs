@@ -37,6 +37,7 @@ pub(crate) mod import;
 mod issued;
 mod login;
 mod record;
+mod repair;
 mod role_id;
 mod roles;
 mod secret_id;
@@ -130,6 +131,7 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
                 .removes(),
         ])
         .with_name_rule(conclave_mount::names::is_generic)
+        .repairs("*row", repair::row)
         .with_complete_fields()
         .on_unknown_path(|path| {
             crate::unknown_path(path == "role" || ROUTER.has_path(path.trim_end_matches('/')))
@@ -193,6 +195,14 @@ impl Engine for AppRole {
 
     fn serve<'a>(&'a self, cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {
         ROUTER.serve(cx)
+    }
+
+    fn limited_use_credentials(
+        &self,
+        now_ms: u64,
+        storage: &mut dyn Storage,
+    ) -> Result<u64, EngineError> {
+        repair::count_limited(now_ms, storage)
     }
 
     fn sweep(&self, now_ms: u64, storage: &mut dyn Storage) -> Result<(), EngineError> {

@@ -102,6 +102,11 @@ pub(super) fn cost_of(hash: &str) -> u32 {
     HashParts::from_str(hash).map_or(COST, |parts| parts.get_cost())
 }
 
+/// A hash that no password has: its digest is zero.
+pub(super) fn unmatchable(cost: u32) -> String {
+    format!("$2b${cost:02}${}", ".".repeat(53))
+}
+
 fn dummy_hash(cost: u32) -> String {
     DUMMY_HASH.replacen("$10$", &format!("${cost:02}$"), 1)
 }

@@ -16,6 +16,7 @@ mod name;
 mod password;
 mod policies;
 mod record;
+mod repair;
 mod users;
 
 #[cfg(test)]
@@ -38,20 +39,23 @@ use record::UserRecord;
 
 static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     let user = "Create, update, read or delete a user. The password is never returned.";
-    Router::auth("userpass").on_unknown_path(|path| crate::unknown_path(path == "users")).serving([
-        post("login/:user", "Log in with a username and password.", login::log_in)
-            .does(LOGS_IN.on("users/:username").secret(&["password"]))
-            .public()
-            .concurrent(),
-        list("users/", "List users.", users::list).does(SHOWS),
-        get("users/:user", user, users::read).does(SHOWS.user_data(&["alias_metadata"])),
-        post("users/:user", user, users::write).does(CHANGES_USER).creates("users/:user"),
-        delete("users/:user", user, users::delete).does(DELETES),
-        post("users/:user/password", "Update a user's password.", password::write)
-            .does(CHANGES_USER),
-        post("users/:user/policies", "Update a user's token policies.", policies::write)
-            .does(CHANGES_USER),
-    ])
+    Router::auth("userpass")
+        .on_unknown_path(|path| crate::unknown_path(path == "users"))
+        .serving([
+            post("login/:user", "Log in with a username and password.", login::log_in)
+                .does(LOGS_IN.on("users/:username").secret(&["password"]))
+                .public()
+                .concurrent(),
+            list("users/", "List users.", users::list).does(SHOWS),
+            get("users/:user", user, users::read).does(SHOWS.user_data(&["alias_metadata"])),
+            post("users/:user", user, users::write).does(CHANGES_USER).creates("users/:user"),
+            delete("users/:user", user, users::delete).does(DELETES),
+            post("users/:user/password", "Update a user's password.", password::write)
+                .does(CHANGES_USER),
+            post("users/:user/policies", "Update a user's token policies.", policies::write)
+                .does(CHANGES_USER),
+        ])
+        .repairs("*row", repair::row)
 });
 
 /// The userpass auth method.

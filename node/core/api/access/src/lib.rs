@@ -14,9 +14,11 @@
 // Handlers.
 mod consequences;
 mod dry_run;
+mod ended;
 mod hygiene;
 mod policy_holders;
 mod preflight;
+mod sources;
 mod usage;
 mod what_can;
 mod who_can;
@@ -47,7 +49,9 @@ mod template;
 use conclave_kernel::endpoint::{Endpoint, post};
 use conclave_mount::effects::SHOWS;
 
+pub use ended::EndedCredentials;
 pub use hygiene::HygieneGauges;
+pub use sources::{PolicySource, policy_sources};
 pub use usage::Usage;
 
 /// The routes of access reviews. They use POST, which keeps secrets' paths out of URLs.

@@ -19,6 +19,7 @@ mod keys;
 mod methods;
 mod pending;
 mod record;
+pub mod repair;
 mod requirement;
 mod settings;
 mod trash;

@@ -18,6 +18,8 @@ pub struct FakeNode {
     pub actions: Mutex<Vec<String>>,
     /// Whether actions never return.
     pub hang: AtomicBool,
+    /// Whether only the leader reports its health.
+    pub is_split: AtomicBool,
     /// Whether key ceremonies may be started without a token.
     pub open: AtomicBool,
     /// The `emulate_vault` setting.
@@ -66,7 +68,14 @@ impl Operator for FakeNode {
             api_addr: format!("https://127.0.0.{node_id}:8200"),
             leader: node_id == 1,
             voter: true,
-            health: None,
+            health: (node_id == 1 && self.is_split.load(Ordering::Relaxed)).then(|| {
+                crate::MemberHealth {
+                    sealed: false,
+                    applied_index: 9,
+                    state_hash: Vec::new(),
+                    unfit: false,
+                }
+            }),
         };
         Box::pin(ready(Ok(MemberList { members: vec![member(1), member(2)], index: 9, epoch: 1 })))
     }

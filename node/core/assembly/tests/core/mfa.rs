@@ -525,7 +525,7 @@ fn codes_follow_the_wall_clock_after_it_is_corrected() {
 }
 
 /// The code that an authenticator app shows for this URL.
-fn code_at(url: &str, now_ms: u64) -> String {
+pub(crate) fn code_at(url: &str, now_ms: u64) -> String {
     let query = url.split_once('?').unwrap().1.split('&');
     let field: BTreeMap<&str, &str> = query.map(|pair| pair.split_once('=').unwrap()).collect();
     let number = |name: &str| field[name].parse::<u64>().unwrap();

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use conclave_audit::GrantingPolicy;
-use conclave_policy::{Acl, Capability, Factor, RuleId, Usage};
+use conclave_policy::{Acl, Capability, Factor, Policy, RuleId, Usage};
 
 use super::list_page::ListPage;
 use crate::acl_cache::TokenRights;
@@ -62,6 +62,13 @@ impl Permit {
             basis,
             replay: OnceLock::new(),
         }
+    }
+
+    /// The permit of the cluster's own actions.
+    pub(crate) fn internal() -> Self {
+        let acl = Arc::new(Acl::compile(&[Policy::root().into()], None, 0));
+        let bare = Self::bare(TokenRights { acl, identity: None }, Basis::Open);
+        Self { caller: Some(Caller::internal()), sudo: true, ..bare }
     }
 
     /// Whether a handler may run. For a retry, a stored response can replace this denial.

@@ -5,6 +5,8 @@
 //!   is stored until the pass completes, so the next leader restarts the pass.
 //! - A token that was revoked without its children keeps its record until a later pass has turned
 //!   all of them into orphans.
+//! - While a member is unreachable, the tokens that it may know are deleted only if they are revoked.
+//!   If that member is promoted, the repair can then take each deletion for a revocation.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -41,6 +43,8 @@ struct State {
     pass: Option<Pass>,
     /// The epoch and revision at which the last completed pass began.
     settled: Option<Position>,
+    /// When a pass first found a member unreachable, in cluster time; 0 while all respond.
+    split_ms: u64,
 }
 
 #[derive(Clone)]
@@ -61,6 +65,13 @@ enum Cursor {
     Tokens(Option<ScanCursor>),
     Cubbyholes(Option<ScanCursor>),
     End,
+}
+
+#[derive(Clone, Copy)]
+struct Retention {
+    /// The revision at which the last completed pass began.
+    settled: Option<u64>,
+    split_ms: u64,
 }
 
 enum Verdict {
@@ -115,9 +126,13 @@ impl State {
 
     async fn advance(&mut self, kernel: &Kernel) -> Result<(), Error> {
         let Some(pass) = &mut self.pass else { return Ok(()) };
+        if matches!(pass.cursor, Cursor::Tokens(None)) {
+            self.split_ms = split_since(kernel, self.split_ms).await?;
+        }
         let settled = self.settled.map(|settled| settled.revision);
+        let kept = Retention { settled, split_ms: self.split_ms };
         let (removed, next) = match &pass.cursor {
-            Cursor::Tokens(after) => sweep_records(kernel, after.as_ref(), settled).await?,
+            Cursor::Tokens(after) => sweep_records(kernel, after.as_ref(), kept).await?,
             Cursor::Cubbyholes(after) => sweep_cubbyholes(kernel, after.clone()).await?,
             Cursor::End => (0, Cursor::End),
         };
@@ -151,11 +166,21 @@ async fn conclude(kernel: &Kernel, pass: &Pass) -> Result<(), Error> {
     .await
 }
 
-/// Sweeps one batch of tokens. `settled` is the revision at which the last completed pass began.
+/// The next value of [`State::split_ms`].
+async fn split_since(kernel: &Kernel, split_ms: u64) -> Result<u64, Error> {
+    let Ok(list) = kernel.operator.members().await else { return Ok(split_ms) };
+    let responding = list.members.iter().filter(|member| member.health.is_some()).count();
+    if !(1..list.members.len()).contains(&responding) || kernel.is_disk_full() {
+        return Ok(0);
+    }
+    Ok(if split_ms > 0 { split_ms } else { transaction::begin(&kernel.barrier).await?.1 })
+}
+
+/// Sweeps one batch of tokens.
 async fn sweep_records(
     kernel: &Kernel,
     after: Option<&ScanCursor>,
-    settled: Option<u64>,
+    kept: Retention,
 ) -> Result<(u64, Cursor), Error> {
     let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
     let page = tx.scan_page(&rows::tokens(), after, BATCH_NAMES);
@@ -163,8 +188,7 @@ async fn sweep_records(
     let mut found = Vec::new();
     let requested = load(&mut tx)?.unwrap_or_default();
     for hash in names.iter().filter_map(|name| rows::decode_hash(name)) {
-        if !matches!(classify(kernel, &mut tx, &hash, now_ms, settled, &requested)?, Verdict::Keep)
-        {
+        if !matches!(classify(kernel, &mut tx, &hash, now_ms, kept, &requested)?, Verdict::Keep) {
             found.push(hash);
         }
     }
@@ -175,7 +199,7 @@ async fn sweep_records(
             let mut removed = 0;
             let requested = tidy::load(tx)?.unwrap_or_default();
             for hash in &found {
-                let verdict = classify(kernel, tx, hash, now_ms, settled, &requested)?;
+                let verdict = classify(kernel, tx, hash, now_ms, kept, &requested)?;
                 removed += execute(&kernel.barrier, tx, hash, verdict)?;
             }
             Ok(removed)
@@ -191,15 +215,16 @@ fn classify(
     tx: &mut Transaction,
     hash: &[u8; 32],
     now_ms: u64,
-    settled: Option<u64>,
+    Retention { settled, split_ms }: Retention,
     requested: &TidyRequest,
 ) -> Result<Verdict, Error> {
     let row = tx.get(&rows::token(hash)).map_err(errors::from_barrier)?;
     let Some(row) = row else { return Ok(Verdict::Keep) };
     let record = TokenRecord::decode(row.value)
         .map_err(|error| Error::internal(format!("a token cannot be read: {error}")))?;
+    let is_shared = (1..=split_ms).contains(&record.created_ms);
     if record.revoked_alone {
-        return Ok(match settled.is_some_and(|began| row.revision <= began) {
+        return Ok(match !is_shared && settled.is_some_and(|began| row.revision <= began) {
             true => Verdict::Remove(record),
             false => Verdict::Keep,
         });
@@ -207,6 +232,7 @@ fn classify(
     if record.is_tombstone(now_ms) {
         return Ok(Verdict::Keep);
     }
+    let now_ms = if is_shared { record.created_ms } else { now_ms };
     let is_selected = requested.orders.iter().any(|order| order.selects(&record));
     if is_selected || !has_namespace(kernel, tx, &record)? || !is_valid(tx, &record, now_ms)? {
         return Ok(Verdict::Remove(record));

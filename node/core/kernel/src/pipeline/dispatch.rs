@@ -116,7 +116,7 @@ async fn show_closed(
     Ok(response)
 }
 
-async fn run_handler(
+pub(super) async fn run_handler(
     run: &Execution<'_>,
     call: &Call<'_>,
     target: &Target,

@@ -56,6 +56,10 @@ impl<'a> Location<'a> {
         Self { namespace: ROOT.clone(), path, is_unknown_namespace, mounts: None }
     }
 
+    pub(crate) fn within(namespace: Arc<NamespaceRecord>, path: &'a CanonicalPath) -> Self {
+        Self { namespace, ..Self::in_root(Cow::Borrowed(path), false) }
+    }
+
     /// Prefixes `path` with the namespace's path.
     pub fn full_path(&self, path: &str) -> String {
         [self.namespace.path.as_str(), path].concat()

@@ -22,6 +22,14 @@ pub struct Caller {
     pub record: Arc<TokenRecord>,
 }
 
+impl Caller {
+    /// The cluster itself, as the trash and policy versions name it.
+    pub fn internal() -> Self {
+        let record = TokenRecord { display_name: "conclave".into(), ..TokenRecord::default() };
+        Self { hash: [0; 32], sent_hash: [0; 32], record: Arc::new(record) }
+    }
+}
+
 /// Checks the token and every ancestor in the request's view. Their rows become conditions of the
 /// commit, so a concurrent revocation makes it fail. Unknown, revoked and expired tokens get the
 /// same error.

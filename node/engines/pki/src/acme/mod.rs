@@ -20,6 +20,7 @@ pub(crate) mod validation;
 
 mod admin;
 pub(crate) mod import;
+pub(crate) mod repair;
 pub(crate) mod tidy;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, SHOWS, USES};

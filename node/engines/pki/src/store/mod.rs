@@ -6,7 +6,7 @@
 pub(crate) mod expiry;
 pub(crate) mod revocations;
 
-use conclave_mount::Context;
+use conclave_mount::{Context, Storage};
 use conclave_x509::{Certificate, Serial};
 use prost::Message;
 
@@ -44,7 +44,11 @@ impl Stored {
     }
 
     pub(crate) fn load(cx: &mut Context<'_>, serial: &Serial) -> Result<Option<Self>> {
-        let Some(Record { der, authority, role, account }) = cx.load(&row(serial))? else {
+        Self::read(cx.storage(), serial)
+    }
+
+    pub(crate) fn read(storage: &mut dyn Storage, serial: &Serial) -> Result<Option<Self>> {
+        let Some(Record { der, authority, role, account }) = storage.load(&row(serial))? else {
             return Ok(None);
         };
         let certificate = Certificate::from_der(&der).internal()?;

@@ -4,6 +4,7 @@
 //! which later logins must present.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use conclave_mount::repair::{Fate, Finding, LostRow};
 use conclave_mount::{Context, EngineError, Json, Response, format_time};
 use conclave_provider::{existing, make_uuid, require};
 use prost::Message;
@@ -94,6 +95,27 @@ impl Entry {
         }
         cx.store(&format!("{list}/{name}"), &self)
     }
+}
+
+/// Takes over the entries that a forced promotion lost. An entry of either list only refuses logins.
+pub(crate) fn repair(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    match lost.path.split_once('/') {
+        Some(("tidy", _)) => lost.ignore(),
+        Some((list @ (ACCESS_LIST | DENY_LIST), _)) => {
+            let Some(entry) = lost.decode::<Entry>()? else { return Ok(()) };
+            lost.ignore();
+            if lost.fate == Fate::Absent && !cx.storage().contains(lost.path)? {
+                tidy::ensure_scheduled(cx, list)?;
+                cx.store(lost.path, &entry)?;
+                lost.report(Finding::access_removed(
+                    list,
+                    "the old cluster's new entries apply here too",
+                ));
+            }
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {

@@ -19,7 +19,9 @@ pub(crate) mod tidy;
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS, USES};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
-use conclave_provider::{delete_row, list_plural, list_rows, login_role, read_row, role_of_token};
+use conclave_provider::{
+    delete_row, list_plural, list_rows, login_role, read_row, repair, role_of_token,
+};
 
 use crate::keys::RootKey;
 use config::Config;
@@ -111,6 +113,10 @@ pub fn auth() -> Router {
         .job(ROOT, run::<RootKey<Config>>)
         .held_in_trial(ROOT)
         .with_undone_changes(undone)
+        .repairs("config/client", repair::lost::<RootKey<Config>>)
+        .job("repair/config/client", repair::run::<RootKey<Config>>)
+        .repairs("rotation/*job", repair::lost_rotation)
+        .repairs("*row", access_list::repair)
         .local_job("tidy/:list", tidy::run)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))

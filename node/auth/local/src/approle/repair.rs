@@ -1,0 +1,118 @@
+//! Role IDs and secret IDs across a forced promotion. The core repairs the settings of roles.
+
+use conclave_mount::lost_value::argument;
+use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::{Context, EngineError, Storage};
+
+use super::record::{DELETED_ROLES, ROLES, RoleRecord};
+use super::secret_id::{SECRET_IDS, SecretIdRecord};
+
+pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    match lost.path.split_once('/').unwrap_or((lost.path, "")) {
+        (ROLES, name) => role(cx, lost, name)?,
+        (SECRET_IDS, rest) => secret_id(cx, lost, rest)?,
+        ("closed-objects", _) => {}
+        _ => lost.ignore(),
+    }
+    Ok(())
+}
+
+/// Ends a replaced role ID, and the secret IDs of a role that was deleted and created again.
+fn role(cx: &mut Context<'_>, lost: &mut LostRow<'_>, name: &str) -> Result<(), EngineError> {
+    let versions = lost.decode::<RoleRecord>()?.zip(lost.decode_base::<RoleRecord>()?);
+    let Some(((old, base), own)) = versions.zip(RoleRecord::load(cx.storage(), name)?) else {
+        return Ok(());
+    };
+    let (new, mut next) = (RoleRecord::new(&cx.random()), own.clone());
+    if old.role_id != base.role_id && own.role_id == base.role_id {
+        next.role_id = new.role_id;
+        let consequence = "the old cluster replaced the role ID, so it has a new one here; give it to the clients";
+        lost.report(reissue(
+            Severity::Critical,
+            "read",
+            &format!("role/{name}/role-id"),
+            consequence,
+        ));
+    }
+    if old.storage_id != base.storage_id && own.storage_id == base.storage_id {
+        cx.store(&format!("{DELETED_ROLES}/{}", own.storage_id), &())?;
+        (next.storage_id, next.key) = (new.storage_id, new.key);
+        let consequence = "the old cluster deleted the role and created it again, so all its secret IDs are destroyed";
+        lost.report(reissue(
+            Severity::Critical,
+            "write -f",
+            &format!("role/{name}/secret-id"),
+            consequence,
+        ));
+    }
+    if next != own {
+        next.store(cx.storage(), name, Some(&own.role_id))?;
+        lost.decline();
+    }
+    Ok(())
+}
+
+fn secret_id(cx: &mut Context<'_>, lost: &mut LostRow<'_>, row: &str) -> Result<(), EngineError> {
+    let Some((storage_id, accessor)) = row.split_once('/') else { return Ok(()) };
+    lost.ignore();
+    let own = SecretIdRecord::load_any(cx.storage(), storage_id, accessor)?;
+    let old = lost.decode::<SecretIdRecord>()?;
+    if let Some(own) = own.filter(|_| matches!(lost.fate, Fate::Unchanged | Fate::Rewritten)) {
+        // A custom secret ID can be registered again, with tighter limits.
+        if old.is_some_and(|old| old.created_ms == own.created_ms) {
+            return Ok(());
+        }
+        own.remove(cx.storage(), storage_id, accessor)?;
+        if own.is_valid(cx.storage().epoch(), cx.request.now_ms)
+            && let Some(name) = role_name(lost.old.rows(), storage_id)?
+        {
+            let object = format!("role/{name}/secret-id-accessor/{accessor}");
+            lost.report(Finding::access_removed(
+                &object,
+                "the old cluster destroyed it, so it is destroyed here too",
+            ));
+        }
+    } else if lost.fate == Fate::Absent
+        && old.is_some_and(|old| old.is_valid(old.uses_epoch, cx.request.now_ms))
+        && let Some(name) = role_name(lost.old.rows(), storage_id)?
+    {
+        let consequence = "secret IDs that only the old cluster issued are invalid here";
+        lost.report(reissue(
+            Severity::Warning,
+            "write -f",
+            &format!("role/{name}/secret-id"),
+            consequence,
+        ));
+    }
+    Ok(())
+}
+
+fn reissue(severity: Severity, verb: &str, path: &str, consequence: &str) -> Finding {
+    let kind =
+        if severity == Severity::Critical { "replaced-credential" } else { "lost-credential" };
+    Finding::new(severity, Status::NeedsOperator, kind, path, consequence)
+        .command(format!("conclave {verb} {}", argument(path)))
+}
+
+fn role_name(storage: &mut dyn Storage, storage_id: &str) -> Result<Option<String>, EngineError> {
+    for name in storage.list(ROLES, None, usize::MAX)?.names {
+        if RoleRecord::load(storage, &name)?.is_some_and(|role| role.storage_id == storage_id) {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
+}
+
+/// Counts the valid secret IDs with a use limit.
+pub(super) fn count_limited(now_ms: u64, storage: &mut dyn Storage) -> Result<u64, EngineError> {
+    let mut count = 0;
+    for name in storage.list(ROLES, None, usize::MAX)?.names {
+        let Some(role) = RoleRecord::load(storage, &name)? else { continue };
+        let directory = format!("{SECRET_IDS}/{}", role.storage_id);
+        for accessor in storage.list(&directory, None, usize::MAX)?.names {
+            let record = SecretIdRecord::load(storage, &role, &accessor, now_ms)?;
+            count += u64::from(record.is_some_and(|record| record.uses_left > 0));
+        }
+    }
+    Ok(count)
+}

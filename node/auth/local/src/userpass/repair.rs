@@ -1,0 +1,39 @@
+//! Ends the passwords that the old cluster replaced before a forced promotion was repaired.
+
+use conclave_mount::lost_value::argument;
+use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::{Context, EngineError};
+
+use super::hash;
+use super::record::UserRecord;
+
+/// The new password is not installed: whoever set it may have no access to this cluster.
+pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    if lost.path == "hash-cost" {
+        lost.ignore();
+    }
+    let name = lost.path.strip_prefix("users/").filter(|_| lost.fate != Fate::Deleted);
+    if let Some(name) = name
+        && let Some((old, base)) =
+            lost.decode::<UserRecord>()?.zip(lost.decode_base::<UserRecord>()?)
+        && let Some(mut own) = UserRecord::load(cx.storage(), name)?
+        && old.password_hash != base.password_hash
+    {
+        if own.password_hash == base.password_hash {
+            own.password_hash = hash::unmatchable(hash::cost_of(&own.password_hash));
+            own.store(cx.storage(), name)?;
+            let consequence = "the old cluster changed the password; neither password works here until you restore the user or set another";
+            let restore = "conclave operator region lost-writes restore -overwrite";
+            let finding = Finding::new(
+                Severity::Critical,
+                Status::NeedsOperator,
+                "password",
+                lost.path,
+                consequence,
+            );
+            lost.report(finding.command(format!("{restore} {}", argument(lost.path))));
+        }
+        lost.decline();
+    }
+    Ok(())
+}

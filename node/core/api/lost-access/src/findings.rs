@@ -1,0 +1,33 @@
+//! The findings about access. All have one kind, so the last one about an object stands.
+
+use conclave_mount::lost_value::argument;
+use conclave_mount::repair::{ACCESS, Finding, Severity, Status};
+
+pub(crate) fn repaired(object: &str, consequence: impl Into<String>) -> Finding {
+    Finding::access_removed(object, consequence)
+}
+
+/// A change that may have removed access, and is not fully applied.
+pub(crate) fn unapplied(object: &str, consequence: impl Into<String>) -> Finding {
+    Finding::new(Severity::Critical, Status::NeedsOperator, ACCESS, object, consequence)
+}
+
+pub(crate) fn deleted(object: &str) -> Finding {
+    repaired(object, "the old cluster deleted it, so it is deleted here too")
+}
+
+pub(crate) fn not_deleted(object: &str, reason: &str) -> Finding {
+    unapplied(object, format!("the old cluster deleted it, but {reason}"))
+        .command(format!("conclave delete {}", argument(object)))
+}
+
+/// The row must be declined, so that its value is kept.
+pub(crate) fn not_written(object: &str, consequence: impl Into<String>) -> Finding {
+    let restore = "conclave operator region lost-writes restore -overwrite";
+    unapplied(object, consequence).command(format!("{restore} {}", argument(object)))
+}
+
+pub(crate) const MAY_GRANT: &str =
+    "it still applies here, because deleting it may lift a restriction";
+pub(crate) const IS_NEWER: &str =
+    "it stays here, because it was created or restored after the promotion";

@@ -1,0 +1,47 @@
+//! Applies the revocations and removals of access that a forced promotion lost.
+//!
+//! One rule covers every object: compare the old cluster's version with that of the fork, and apply
+//! the part of the difference that provably only removes access. A part that may restrict but is not
+//! proven becomes a critical finding. The rest is left to be restored by an operator.
+//!
+//! - Each step is checked against the current state, so no order of steps grants access.
+//! - Objects are read and changed through their routes, so deletions go to the trash.
+//! - Credentials that no route shows, such as passwords, are repaired by their engines.
+
+// Owners of rows.
+mod identity;
+mod memberships;
+mod objects;
+mod policies;
+mod tables;
+mod tokens;
+mod way_in;
+
+// Proofs.
+mod holders;
+mod restrictions;
+mod settings;
+
+// Building blocks.
+mod findings;
+mod requests;
+
+use conclave_lost_writes::Area;
+
+/// The hooks for the repair's job.
+pub fn repairs() -> Vec<Area> {
+    vec![
+        Area::new("tokens", tokens::repair),
+        Area::new("token-tidy", tokens::repair_prefixes),
+        Area::asynchronous("policies", |cx, lost| Box::pin(policies::repair(cx, lost))),
+        Area::asynchronous("identity", |cx, lost| Box::pin(identity::repair(cx, lost))),
+        Area::asynchronous("token-roles", |cx, lost| Box::pin(objects::of_system(cx, lost))),
+        Area::asynchronous("oidc", |cx, lost| Box::pin(objects::of_system(cx, lost))),
+        Area::mounted(|cx, lost| Box::pin(objects::of_auth_mount(cx, lost))),
+        Area::asynchronous("mounts", |cx, lost| Box::pin(tables::mounts(cx, lost))),
+        Area::asynchronous("namespace-shards", |cx, lost| Box::pin(tables::namespaces(cx, lost))),
+        Area::asynchronous("namespaces", |cx, lost| Box::pin(tables::namespaces(cx, lost))),
+        Area::new("namespace-secrets", tables::sealed_namespace),
+        Area::last(|cx, lost| Box::pin(way_in::check(cx, lost))),
+    ]
+}

@@ -1,0 +1,163 @@
+//! Objects that one row stores and one path manages: the users, roles and settings of auth methods,
+//! token roles, and the objects of the OIDC provider.
+
+use std::collections::BTreeSet;
+
+use conclave_kernel::{Error, Operation, errors};
+use conclave_lost_writes::AreaContext;
+use conclave_mount::RouteTable;
+use conclave_mount::effects::Action;
+use conclave_mount::repair::{Fate, LostRow};
+use serde_json::{Map, Value, json};
+
+use crate::findings;
+use crate::holders::Holder;
+use crate::requests::{self, read_as, scratch};
+use crate::settings::{Merge, Versions, entries};
+
+/// Storage directories, and the API paths of their objects.
+const SYSTEM: [(&str, &str); 6] = [
+    ("token-roles/", "auth/token/roles/"),
+    ("oidc/assignments/", ASSIGNMENTS),
+    ("oidc/clients/", "identity/oidc/client/"),
+    ("oidc/providers/", "identity/oidc/provider/"),
+    ("oidc/roles/", "identity/oidc/role/"),
+    ("oidc/scopes/", "identity/oidc/scope/"),
+];
+const ASSIGNMENTS: &str = "identity/oidc/assignment/";
+
+pub(crate) async fn of_system(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    let row = lost.path;
+    if ["oidc/client-ids/", "oidc/key-users/"].iter().any(|index| row.starts_with(index)) {
+        lost.ignore();
+    }
+    let path = SYSTEM.iter().find_map(|(rows, api)| Some([api, row.strip_prefix(rows)?].concat()));
+    let Some(path) = path else { return Ok(()) };
+    repair(cx, lost, &path, &path).await
+}
+
+pub(crate) async fn of_auth_mount(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    let Some(mount) = cx.mount.filter(|it| it.is_auth() && it.plugin().is_none()) else {
+        return Ok(());
+    };
+    let engine = cx.kernel.engines.of(mount)?;
+    let routes = engine.routes(&mount.options);
+    let is_object = |name: &String| {
+        let read = routes.find_route(Operation::Read, name);
+        let effects =
+            read.and_then(|it| engine.effects(&mount.options, Operation::Read, it.pattern));
+        effects.is_some_and(|it| it.action == Action::Show)
+            && routes.find_route(Operation::Write, name).is_some()
+    };
+    let names = [lost.path.to_owned(), lost.path.replacen("roles/", "role/", 1)];
+    let Some(name) = names.into_iter().find(is_object) else { return Ok(()) };
+    repair(cx, lost, &format!("{}{name}", mount.path), &name).await
+}
+
+/// `name` is `path` without its mount.
+async fn repair(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    path: &str,
+    name: &str,
+) -> Result<(), Error> {
+    if matches!(lost.fate, Fate::Absent | Fate::Deleted) {
+        if lost.value.is_none() {
+            lost.ignore();
+            if lost.fate == Fate::Absent
+                && cx.tx.get(cx.row).map_err(errors::from_barrier)?.is_some()
+            {
+                lost.report(findings::not_deleted(name, findings::IS_NEWER));
+            }
+        }
+        return Ok(());
+    }
+    let stored = cx.tx.get(cx.row).map_err(errors::from_barrier)?.map(|row| row.value);
+    let current = &read_as(cx, path, stored).await?;
+    let old = &read_as(cx, path, lost.value.clone()).await?;
+    // An OIDC client's secret is revoked by deleting the client and creating it again.
+    let is_replaced = cx.mount.is_none() && old["client_secret"] != current["client_secret"];
+    if lost.value.is_none() || is_replaced {
+        return delete(cx, lost, path, name, current).await;
+    }
+    let base = &read_as(cx, path, lost.base.clone()).await?;
+    let mut merge = Merge::of(cx, Holder::Role(path), Versions { base, old, current }).await?;
+    // Writing a configuration can call an external system, or reset a credential that is not shown.
+    if !merge.changes.is_empty()
+        && (name.starts_with("config") || !write(cx, path, current, &merge.changes).await?)
+    {
+        merge.refuse();
+    }
+    merge.report(lost, name);
+    Ok(())
+}
+
+async fn delete(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    path: &str,
+    name: &str,
+    current: &Value,
+) -> Result<(), Error> {
+    let only_grants = cx.mount.is_none() || current.get("token_policies").is_some();
+    // The user of a mapping can still log in without it.
+    let mapped = current.get("policies").or(current.get("value")).map(entries);
+    let is_safe = match mapped.filter(|_| !only_grants && entries(&current["groups"]).is_empty()) {
+        Some(policies) => Holder::Role(path).may_lose(cx, &policies, &[]).await?,
+        None => only_grants,
+    };
+    let nobody = json!({"entity_ids": [], "group_ids": []});
+    let finding = if !is_safe {
+        findings::not_deleted(name, findings::MAY_GRANT)
+    } else if requests::delete(cx, path).await? {
+        findings::deleted(name)
+    } else if path.starts_with(ASSIGNMENTS)
+        && requests::send(cx, Operation::Write, path, &nobody).await?
+    {
+        findings::repaired(name, "the old cluster deleted it; it was in use here, and is now empty")
+    } else {
+        findings::not_deleted(name, "it was still in use here")
+    };
+    lost.report(finding);
+    if lost.value.is_some() {
+        lost.decline();
+    }
+    Ok(())
+}
+
+/// Writes the changes, if a trial shows that nothing else changes with them. Some routes keep
+/// omitted fields, and others reset them.
+async fn write(
+    cx: &mut AreaContext<'_>,
+    path: &str,
+    current: &Value,
+    changes: &Map<String, Value>,
+) -> Result<bool, Error> {
+    let mut wanted = current.as_object().cloned().unwrap_or_default();
+    wanted.retain(|field, _| current.get(format!("token_{field}")).is_none());
+    wanted.extend(changes.clone());
+    let mut all = wanted.clone();
+    all.retain(|_, value| !value.is_null());
+    for body in [changes.clone(), all].map(Value::Object) {
+        let trial = &mut scratch(cx);
+        if requests::try_in(cx, trial, Operation::Write, path, &body).await?.is_none() {
+            continue;
+        }
+        let shown = requests::read(cx, trial, path).await?;
+        let set = |value: &Value| BTreeSet::from_iter(entries(value));
+        let is_as_wanted = |(field, value): (&String, &Value)| {
+            let is_list = value.is_array() || (value.is_string() && changes.contains_key(field));
+            shown[field] == *value || (is_list && set(&shown[field]) == set(value))
+        };
+        if wanted.iter().all(is_as_wanted) {
+            return requests::send(cx, Operation::Write, path, &body).await;
+        }
+    }
+    Ok(false)
+}

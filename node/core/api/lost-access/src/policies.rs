@@ -1,0 +1,190 @@
+//! Deleted and narrowed ACL policies, and added denials.
+
+use conclave_kernel::policy_store::{self, DEFAULT_POLICY, PolicyRecord};
+use conclave_kernel::{Error, Operation};
+use conclave_lost_writes::AreaContext;
+use conclave_mount::repair::{Fate, LostRow};
+use conclave_policy::narrowing::{narrow, only_removes};
+use conclave_policy::overlap::Outline;
+use conclave_policy::{Policy, RuleView};
+use serde_json::json;
+
+use crate::findings;
+use crate::requests::{self, scratch};
+use crate::restrictions::{Restrictions, only_denies, policy_path};
+
+pub(crate) async fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    let Some(name) = lost.path.strip_prefix("policies/") else { return Ok(()) };
+    let current = policy_store::load(cx.tx, name, 0)?;
+    let is_shared =
+        matches!(lost.fate, Fate::Unchanged | Fate::Rewritten) || name == DEFAULT_POLICY;
+    match (lost.decode::<PolicyRecord>()?, current) {
+        (None, Some(current)) if is_shared => delete(cx, lost, name, &current).await,
+        (Some(old), Some(current)) if is_shared => edit(cx, lost, name, &old, &current).await,
+        (Some(old), current) if lost.fate == Fate::Absent => {
+            create(cx, lost, name, &old, current).await
+        }
+        (Some(_), _) => Ok(()),
+        (None, current) => {
+            lost.ignore();
+            if current.is_some() && lost.fate == Fate::Absent {
+                lost.report(findings::not_deleted(&policy_path(name), findings::IS_NEWER));
+            }
+            Ok(())
+        }
+    }
+}
+
+async fn delete(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    name: &str,
+    current: &PolicyRecord,
+) -> Result<(), Error> {
+    let path = &policy_path(name);
+    let is_safe = Restrictions::load(cx).await?.uncovered_by(&[name.into()]).is_empty();
+    if is_safe && requests::delete(cx, path).await? {
+        lost.report(findings::deleted(path));
+        return Ok(());
+    }
+    let policy = parse(&current.text)?;
+    let text = narrow(&current.text, &policy, &emptied(policy.clone()));
+    let reason = match write(cx, name, current, text.as_deref()).await? {
+        true => "its rules may restrict other policies; here they stay, and grant nothing",
+        false => findings::MAY_GRANT,
+    };
+    lost.report(findings::not_deleted(path, reason));
+    Ok(())
+}
+
+async fn create(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    name: &str,
+    old: &PolicyRecord,
+    current: Option<PolicyRecord>,
+) -> Result<(), Error> {
+    let (path, policy) = (&policy_path(name), parse(&old.text)?);
+    if let Some(current) = current.filter(|_| lost.base.is_some()) {
+        return edit(cx, lost, name, old, &current).await;
+    }
+    let body = json!({"policy": old.text, "cas": -1});
+    let is_new = lost.base.is_none() && old.expires_ms == 0;
+    if is_new && only_denies(&policy) && requests::send(cx, Operation::Write, path, &body).await? {
+        lost.report(findings::repaired(
+            path,
+            "the old cluster's new policy only denies, so it is created here too",
+        ));
+    } else if policy.rules().any(|rule| Outline::of(&rule).restricts) {
+        lost.report(findings::not_written(
+            path,
+            "the restrictions of the old cluster's new policy do not apply here",
+        ));
+        lost.decline();
+    }
+    Ok(())
+}
+
+async fn edit(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    name: &str,
+    old: &PolicyRecord,
+    current: &PolicyRecord,
+) -> Result<(), Error> {
+    let path = &policy_path(name);
+    let Some(base) = base(cx, lost, name)? else {
+        lost.report(findings::not_written(path, UNPROVEN));
+        lost.decline();
+        return Ok(());
+    };
+    let restrictions = Restrictions::load(cx).await?;
+    let (before, after) = (parse(&base.text)?, parse(&old.text)?);
+    let is_covering = |rule: &Outline| restrictions.limited_by(rule).any(|other| other != name);
+    let text = match current.text == base.text && only_removes(&before, &after, is_covering) {
+        true => Some(old.text.clone()),
+        false => narrow(&current.text, &before, &after),
+    };
+    let is_written = write(cx, name, current, text.as_deref()).await?;
+    let text = text.unwrap_or_default();
+    let ends_sooner = old.expires_ms != base.expires_ms && old.expires_ms > 0;
+    if !is_written
+        || ends_sooner
+        || misses_restriction(&restrictions, &before, &after, &parse(&text)?)
+    {
+        lost.report(findings::not_written(path, UNPROVEN));
+    } else if text != current.text {
+        lost.report(findings::repaired(
+            path,
+            "what the old cluster removed or denied is refused here too",
+        ));
+    }
+    match is_written && text == old.text && old.expires_ms == base.expires_ms {
+        true => lost.ignore(),
+        false => lost.decline(),
+    }
+    Ok(())
+}
+
+/// Whether `merged` lacks a rule that the old cluster wrote, and that may refuse a request.
+fn misses_restriction(all: &Restrictions, base: &Policy, old: &Policy, merged: &Policy) -> bool {
+    let is_like = |one: &RuleView<'_>, other: &RuleView<'_>| {
+        one.path == other.path && one.expires_ms == other.expires_ms && {
+            let mut grant = one.grant.clone();
+            grant.capabilities = other.grant.capabilities;
+            grant == *other.grant && one.grant.denies() == other.grant.denies()
+        }
+    };
+    let is_missing =
+        |rule: &RuleView<'_>| !base.rules().chain(merged.rules()).any(|it| is_like(&it, rule));
+    old.rules().filter(is_missing).any(|rule| {
+        let outline = Outline::of(&rule);
+        outline.restricts
+            || base.rules().any(|it| it.path == rule.path)
+            || all.limited_by(&outline).next().is_some()
+    })
+}
+
+/// The policy at the fork. `default` exists without a row.
+fn base(
+    cx: &mut AreaContext<'_>,
+    lost: &LostRow<'_>,
+    name: &str,
+) -> Result<Option<PolicyRecord>, Error> {
+    if lost.base.is_some() || lost.fate != Fate::Absent {
+        return lost.decode_base();
+    }
+    let tx = &mut scratch(cx);
+    policy_store::delete(tx, name)?;
+    policy_store::load(tx, name, 0)
+}
+
+/// Returns whether the policy has this text afterwards.
+async fn write(
+    cx: &mut AreaContext<'_>,
+    name: &str,
+    current: &PolicyRecord,
+    text: Option<&str>,
+) -> Result<bool, Error> {
+    let Some(text) = text.filter(|text| *text != current.text) else { return Ok(text.is_some()) };
+    // Any write extends a policy of format 1 to the namespaces that were created after it.
+    if current.version > 0
+        && !current.covers_later_namespaces
+        && !cx.kernel.namespaces.at(cx.tx)?.is_empty()
+    {
+        return Ok(false);
+    }
+    let body = json!({"policy": text, "cas": current.version});
+    requests::send(cx, Operation::Patch, &policy_path(name), &body).await
+}
+
+fn parse(text: &str) -> Result<Policy, Error> {
+    Policy::parse("policy", text).map_err(|_| Error::internal("a stored policy does not parse"))
+}
+
+fn emptied(mut policy: Policy) -> Policy {
+    policy.retain(|_| false);
+    policy
+}
+
+const UNPROVEN: &str = "the old cluster's edit may restrict access, but is not fully applied, because it may also grant access";

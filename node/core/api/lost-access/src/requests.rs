@@ -1,0 +1,73 @@
+//! Reads and changes objects through their routes.
+
+use bytes::Bytes;
+use conclave_barrier::Transaction;
+use conclave_kernel::transaction::aside;
+use conclave_kernel::{Error, ErrorCode, Operation, Response, errors};
+use conclave_lost_writes::AreaContext;
+use serde_json::Value;
+
+/// A transaction for trials, which is never committed. It lacks the hook's own writes.
+pub(crate) fn scratch(cx: &mut AreaContext<'_>) -> Transaction {
+    aside(&cx.kernel.barrier, cx.tx)
+}
+
+/// Sends a request in `tx`. Returns `None` if the handler refuses it.
+pub(crate) async fn try_in(
+    cx: &mut AreaContext<'_>,
+    tx: &mut Transaction,
+    operation: Operation,
+    path: &str,
+    body: &Value,
+) -> Result<Option<Response>, Error> {
+    use ErrorCode::{InvalidRequest, NotFound, UnsupportedOperation};
+    match cx.pipeline.act(tx, operation, path, encode(body), cx.now_ms).await {
+        Err(Error { code: InvalidRequest | NotFound | UnsupportedOperation, .. }) => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+/// Sends a request as a part of the repair. Returns `false`, without writing, if it is refused.
+pub(crate) async fn send(
+    cx: &mut AreaContext<'_>,
+    operation: Operation,
+    path: &str,
+    body: &Value,
+) -> Result<bool, Error> {
+    let trial = &mut scratch(cx);
+    if try_in(cx, trial, operation, path, body).await?.is_none() {
+        return Ok(false);
+    }
+    cx.pipeline.act(cx.tx, operation, path, encode(body), cx.now_ms).await.map(|_| true)
+}
+
+pub(crate) async fn delete(cx: &mut AreaContext<'_>, path: &str) -> Result<bool, Error> {
+    send(cx, Operation::Delete, path, &Value::Null).await
+}
+
+/// The object's settings in `tx`; `null` if it has none.
+pub(crate) async fn read(
+    cx: &mut AreaContext<'_>,
+    tx: &mut Transaction,
+    path: &str,
+) -> Result<Value, Error> {
+    let response = try_in(cx, tx, Operation::Read, path, &Value::Null).await?;
+    let Some(data) = response.and_then(|it| it.data) else { return Ok(Value::Null) };
+    serde_json::from_slice(&data).map_err(|_| Error::internal("an object's settings are not JSON"))
+}
+
+/// The settings that the object would have if the lost row had this value.
+pub(crate) async fn read_as(
+    cx: &mut AreaContext<'_>,
+    path: &str,
+    value: Option<Bytes>,
+) -> Result<Value, Error> {
+    let Some(value) = value else { return Ok(Value::Null) };
+    let tx = &mut scratch(cx);
+    tx.put(cx.row, value).map_err(errors::from_barrier)?;
+    read(cx, tx, path).await
+}
+
+fn encode(body: &Value) -> Bytes {
+    if body.is_null() { Bytes::new() } else { body.to_string().into() }
+}

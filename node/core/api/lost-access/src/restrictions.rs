@@ -1,0 +1,79 @@
+//! Finds the policies of a namespace that a rule limits.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_kernel::transaction::read_each;
+use conclave_kernel::{Error, errors, policy_store, rows};
+use conclave_lost_writes::AreaContext;
+use conclave_policy::overlap::Outline;
+use conclave_policy::{AccessRequest, Acl, Capability, Policy};
+
+use crate::requests::scratch;
+
+/// The rules of all policies.
+#[derive(Default)]
+pub(crate) struct Restrictions {
+    rules: BTreeMap<String, Vec<Outline>>,
+    /// The policies that may rewrite themselves, so that a rule that only allows cannot limit them.
+    pub(crate) administrators: BTreeSet<String>,
+    /// Whether a denied path depends on the caller's identity.
+    pub(crate) denies_by_identity: bool,
+}
+
+impl Restrictions {
+    /// A change of any policy or identity then makes the commit fail.
+    pub(crate) async fn load(cx: &mut AreaContext<'_>) -> Result<Self, Error> {
+        cx.tx.revision_of(&rows::authority()).map_err(errors::from_barrier)?;
+        let (names, mut this) = (policy_store::names(&mut scratch(cx))?, Self::default());
+        read_each(&cx.kernel.barrier, cx.tx, &names, |tx, name| {
+            if let Some(policy) = policy_store::load_parsed(tx, name)? {
+                this.add(name, policy);
+            }
+            Ok(())
+        })
+        .await?;
+        Ok(this)
+    }
+
+    fn add(&mut self, name: &str, policy: Policy) {
+        self.denies_by_identity |=
+            policy.rules().any(|it| it.grant.denies() && !it.selectors.is_empty());
+        self.rules.insert(name.into(), policy.rules().map(|rule| Outline::of(&rule)).collect());
+        let (acl, path) = (Acl::compile(&[policy.into()], None, 0), policy_path(name));
+        if acl.decide(&AccessRequest::new(&path, Capability::Update)).allowed {
+            self.administrators.insert(name.into());
+        }
+    }
+
+    /// The policies that allow more without `rule` than with it.
+    pub(crate) fn limited_by<'a>(&'a self, rule: &'a Outline) -> impl Iterator<Item = &'a String> {
+        let all = self.rules.iter();
+        all.filter(|(name, _)| rule.restricts || !self.administrators.contains(*name))
+            .filter(|(_, rules)| rules.iter().any(|wider| rule.limits(wider)))
+            .map(|(name, _)| name)
+    }
+
+    /// The policies whose holders may gain access by losing `taken`.
+    pub(crate) fn uncovered_by(&self, taken: &[String]) -> BTreeSet<String> {
+        let mut uncovered = BTreeSet::new();
+        for name in taken.iter().map(|name| stored_name(name)) {
+            for rule in self.rules.get(&name).into_iter().flatten() {
+                uncovered.extend(self.limited_by(rule).filter(|it| **it != name).cloned());
+            }
+        }
+        uncovered
+    }
+}
+
+/// Whether giving this policy to a token can only remove access.
+pub(crate) fn only_denies(policy: &Policy) -> bool {
+    policy.rules().next().is_some() && policy.rules().all(|rule| rule.grant.denies())
+}
+
+pub(crate) fn stored_name(name: &str) -> String {
+    name.trim().to_lowercase()
+}
+
+pub(crate) fn policy_path(name: &str) -> String {
+    format!("sys/policies/acl/{name}")
+}

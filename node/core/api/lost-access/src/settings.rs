@@ -1,0 +1,202 @@
+//! The three-way merge of an object's settings, which takes only the changes that remove access.
+
+use conclave_kernel::{Error, policy_store};
+use conclave_lost_writes::AreaContext;
+use conclave_mount::repair::LostRow;
+use serde_json::{Map, Value};
+
+use crate::findings;
+use crate::holders::Holder;
+use crate::restrictions::{Restrictions, only_denies, stored_name};
+
+/// An object's settings, or one of them, in the three states.
+pub(crate) struct Versions<'a> {
+    /// `null` if it is unknown.
+    pub(crate) base: &'a Value,
+    pub(crate) old: &'a Value,
+    pub(crate) current: &'a Value,
+}
+
+#[derive(Default)]
+pub(crate) struct Merge {
+    /// The fields to write.
+    pub(crate) changes: Map<String, Value>,
+    /// The fields with a change that may restrict, but cannot be applied.
+    pub(crate) unproven: Vec<String>,
+    /// Whether there are other changes, such as grants.
+    pub(crate) has_rest: bool,
+}
+
+/// How a field restricts. Vault's API gives a name the same meaning everywhere.
+enum Meaning {
+    Policies,
+    /// A caller must match one entry.
+    Allowed,
+    /// The same, but an empty list allows everyone.
+    Bound,
+    /// `true` restricts.
+    Requirement,
+    /// A smaller number restricts, but 0 selects a default.
+    Limit,
+    Label,
+    Unknown,
+}
+
+impl Meaning {
+    fn of(field: &str) -> Self {
+        match field {
+            // GitHub's mappings have their policies in `value`.
+            "policies" | "token_policies" | "allowed_policies" | "value" => Self::Policies,
+            "assignments" | "entity_ids" | "group_ids" | "redirect_uris" | "allowed_client_ids" => {
+                Self::Allowed
+            }
+            "bind_secret_id" | "disabled" | "disallow_reauthentication" => Self::Requirement,
+            "name" | "display_name" => Self::Label,
+            "allowed_policies_glob" => Self::Unknown,
+            _ if field.contains("bound_") || field.starts_with("allowed_") => Self::Bound,
+            _ if ["ttl", "period", "num_uses"].iter().any(|it| field.ends_with(it)) => Self::Limit,
+            _ => Self::Unknown,
+        }
+    }
+}
+
+impl Merge {
+    pub(crate) async fn of(
+        cx: &mut AreaContext<'_>,
+        holder: Holder<'_>,
+        Versions { base, old, current }: Versions<'_>,
+    ) -> Result<Self, Error> {
+        let (mut merge, has_base) = (Self::default(), !base.is_null());
+        for (field, old) in old.as_object().into_iter().flatten() {
+            let values = Versions { base: &base[field], old, current: &current[field] };
+            // A deprecated name is shown only after it was written.
+            let is_alias = !current[format!("token_{field}")].is_null();
+            if old == values.base || old == values.current || is_alias {
+                continue;
+            }
+            match if has_base { Meaning::of(field) } else { Meaning::Unknown } {
+                Meaning::Policies => merge.policies(cx, holder, field, &values).await?,
+                Meaning::Allowed => merge.list(field, &values, true),
+                Meaning::Bound if old.is_array() => merge.list(field, &values, false),
+                Meaning::Requirement if *old == true => merge.set(field, old.clone()),
+                Meaning::Limit if values.is_lowered() => merge.set(field, old.clone()),
+                Meaning::Requirement | Meaning::Limit | Meaning::Label => merge.has_rest = true,
+                Meaning::Bound | Meaning::Unknown => merge.unproven.push(field.clone()),
+            }
+        }
+        Ok(merge)
+    }
+
+    /// Records that the changes could not be written.
+    pub(crate) fn refuse(&mut self) {
+        self.unproven.extend(std::mem::take(&mut self.changes).into_iter().map(|(name, _)| name));
+    }
+
+    /// Claims the row only if nothing is left to restore.
+    pub(crate) fn report(mut self, lost: &mut LostRow<'_>, object: &str) {
+        self.unproven.sort_unstable();
+        self.unproven.dedup();
+        if !self.unproven.is_empty() {
+            let fields = self.unproven.join(", ");
+            let consequence = format!(
+                "the old cluster changed {fields}; that is not applied, because it may also grant access"
+            );
+            lost.report(findings::not_written(object, consequence));
+        } else if !self.changes.is_empty() {
+            let fields = Vec::from_iter(self.changes.keys().cloned()).join(", ");
+            let consequence = format!("the old cluster's restriction of {fields} applies here too");
+            lost.report(findings::repaired(object, consequence));
+        }
+        if self.has_rest || !self.unproven.is_empty() {
+            lost.decline();
+        }
+    }
+
+    fn set(&mut self, field: &str, value: Value) {
+        self.changes.insert(field.into(), value);
+    }
+
+    fn list(&mut self, field: &str, values: &Versions<'_>, may_be_empty: bool) {
+        let (kept, taken, added) = values.entries();
+        if !may_be_empty && entries(values.old).is_empty() {
+            self.has_rest = true;
+        } else if field.ends_with("bound_cidrs") && entries(values.current).is_empty() {
+            self.set(field, values.old.clone());
+        } else if !may_be_empty && (kept.is_empty() || entries(values.base).is_empty()) {
+            self.unproven.push(field.into());
+        } else {
+            self.has_rest |= !added.is_empty();
+            if !taken.is_empty() {
+                self.set(field, kept.into());
+            }
+        }
+    }
+
+    async fn policies(
+        &mut self,
+        cx: &mut AreaContext<'_>,
+        holder: Holder<'_>,
+        field: &str,
+        values: &Versions<'_>,
+    ) -> Result<(), Error> {
+        let (mut kept, taken, added) = values.entries();
+        if !taken.is_empty() && !holder.may_lose(cx, &taken, &kept).await? {
+            self.unproven.push(field.into());
+            kept = entries(values.current);
+            for name in taken {
+                let others = Vec::from_iter(kept.iter().filter(|it| **it != name).cloned());
+                if holder.may_lose(cx, &[name], &others).await? {
+                    kept = others;
+                }
+            }
+        }
+        // Without this list, a token role allows all policies of its caller.
+        if field == "allowed_policies" && kept.is_empty() {
+            self.unproven.push(field.into());
+            return Ok(());
+        }
+        let mut others = Vec::new();
+        for name in added {
+            let policy = policy_store::load_parsed(cx.tx, &stored_name(&name))?;
+            if policy.as_ref().is_some_and(only_denies) { &mut kept } else { &mut others }
+                .push(name);
+        }
+        if !others.is_empty() {
+            self.has_rest = true;
+            if !Restrictions::load(cx).await?.uncovered_by(&others).is_empty() {
+                self.unproven.push(field.into());
+            }
+        }
+        if kept != entries(values.current) {
+            self.set(
+                field,
+                if values.current.is_string() { kept.join(",").into() } else { kept.into() },
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Versions<'_> {
+    /// The current entries that the old cluster kept, those that it took, and the ones it added.
+    fn entries(&self) -> (Vec<String>, Vec<String>, Vec<String>) {
+        let [base, old, current] = [self.base, self.old, self.current].map(entries);
+        let added = old.iter().filter(|it| !base.contains(it) && !current.contains(it));
+        let added = added.cloned().collect();
+        let (kept, taken) =
+            current.into_iter().partition(|it| old.contains(it) || !base.contains(it));
+        (kept, taken, added)
+    }
+
+    fn is_lowered(&self) -> bool {
+        let numbers = self.old.as_u64().zip(self.current.as_u64());
+        self.current == self.base && numbers.is_some_and(|(old, now)| (1..now).contains(&old))
+    }
+}
+
+/// The entries of a list, or of a comma-separated string.
+pub(crate) fn entries(value: &Value) -> Vec<String> {
+    let listed = value.as_array().into_iter().flatten().filter_map(Value::as_str);
+    let all = listed.chain(value.as_str().into_iter().flat_map(|it| it.split(',')));
+    all.filter(|it| !it.is_empty()).map(String::from).collect()
+}

@@ -1,0 +1,103 @@
+//! Revoked tokens. Deleting a record also ends the children and leases made since the fork.
+//!
+//! The sweep keeps expired tokens while a member is unreachable, so a deletion is a revocation.
+
+use conclave_kernel::tokens::tidy::{self, TidyRequest};
+use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::{Error, leases, rows};
+use conclave_lost_writes::AreaContext;
+use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+
+use crate::findings;
+
+pub(crate) fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    let Some(hash) = lost.path.strip_prefix("tokens/").and_then(rows::decode_hash) else {
+        return Ok(());
+    };
+    lost.ignore();
+    let old = lost.decode::<TokenRecord>()?;
+    let Some(current) = tokens::load(cx.tx, &hash)? else {
+        return old.map_or(Ok(()), |old| unknown(cx, lost, &hash, &old));
+    };
+    // The parent of an auth mount's tokens follows the mount table.
+    if matches!(lost.fate, Fate::Absent | Fate::Deleted)
+        || !current.has_accessor()
+        || current.revoked_alone
+    {
+        return Ok(());
+    }
+    let barrier = &cx.kernel.barrier;
+    // A token's ID can be used again after its revocation.
+    let consequence = match old.filter(|old| old.created_ms == current.created_ms) {
+        None => {
+            tokens::delete(barrier, cx.tx, &hash, &current)?;
+            "the old cluster revoked it, so it is revoked here too, with its children and leases"
+        }
+        Some(old) if old.revoked_alone => {
+            tokens::revoke_alone(barrier, cx.tx, &hash, current.clone())?;
+            "the old cluster revoked it, so it is revoked here too; its children stay valid"
+        }
+        Some(old) if current.wraps() && !old.wraps() => {
+            tokens::mark_unwrapped(barrier, cx.tx, &hash, &current)?;
+            "its response was unwrapped in the old cluster"
+        }
+        Some(old) if lost.fate == Fate::Unchanged && old.expires_ms < current.expires_ms => {
+            let expires_ms = old.expires_ms;
+            leases::update_token_expiry(cx.tx, &hash, (current.expires_ms, expires_ms))?;
+            tokens::put(cx.tx, &hash, &TokenRecord { expires_ms, ..current.clone() })?;
+            "the old cluster shortened its TTL, which applies here too"
+        }
+        Some(_) => return Ok(()),
+    };
+    if current.lives(cx.now_ms) {
+        let object = format!("auth/token/accessors/{}", current.accessor);
+        lost.report(findings::repaired(&object, consequence).in_namespace(current.namespace()?.0));
+    }
+    Ok(())
+}
+
+/// A tombstone revokes a batch token, an OIDC sign-in or a client certificate.
+fn unknown(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    hash: &[u8; 32],
+    old: &TokenRecord,
+) -> Result<(), Error> {
+    if old.is_tombstone(cx.now_ms) {
+        tokens::put(cx.tx, hash, old)?;
+        let consequence = "the batch tokens, wrapping tokens and sign-ins that the old cluster ended are refused here too";
+        lost.report(findings::repaired("auth/token/revoke", consequence));
+    } else if lost.fate == Fate::Absent && old.has_accessor() && old.lives(cx.now_ms) {
+        let consequence =
+            "tokens that only the old cluster issued are invalid; their clients must log in again";
+        lost.report(Finding::new(
+            Severity::Info,
+            Status::Repaired,
+            "token",
+            "auth/token/create",
+            consequence,
+        ));
+    }
+    Ok(())
+}
+
+/// Continues the revocations by prefix that the old cluster had not finished.
+pub(crate) fn repair_prefixes(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    lost.ignore();
+    for mut order in lost.decode::<TidyRequest>()?.unwrap_or_default().orders {
+        let mut pending = tidy::load(cx.tx)?.unwrap_or_default();
+        order.ordered_ms = order.ordered_ms.min(lost.fork.fork_ms);
+        if !pending.orders.contains(&order) {
+            pending.orders.push(order);
+            tidy::store(cx.tx, &pending)?;
+        }
+        let consequence = "the old cluster's revocations of tokens by prefix are continued here";
+        lost.report(
+            findings::repaired("sys/leases/revoke-prefix", consequence).until_gone("token-tidy"),
+        );
+    }
+    Ok(())
+}

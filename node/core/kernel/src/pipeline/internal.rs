@@ -1,0 +1,86 @@
+//! Runs a route's handler for the cluster itself, so that its trash entries and indexes are kept.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_barrier::Transaction;
+use conclave_mount::{Client, Computed};
+
+use super::{Execution, Pipeline, dispatch};
+use crate::authorization::Permit;
+use crate::call::{Call, Progress, STEP_APPROVAL};
+use crate::canonical::CanonicalPath;
+use crate::engine_call::FollowUp;
+use crate::observer::Deferred;
+use crate::request::{PassCodes, ReadLevel};
+use crate::request_audit::AuditContext;
+use crate::routing::{Location, Target};
+use crate::{Error, Operation, Request, Response};
+
+impl Pipeline {
+    /// Runs the handler of a path in the namespace of `tx`, **without authorization or audit**, even
+    /// if the namespace is locked. The handler must do all its work in `tx`, and issue nothing.
+    pub async fn act(
+        &self,
+        tx: &mut Transaction,
+        operation: Operation,
+        path: &str,
+        body: Bytes,
+        now_ms: u64,
+    ) -> Result<Response, Error> {
+        let (kernel, path) = (&*self.kernel, &CanonicalPath::new(path, operation)?);
+        let namespace = kernel.namespaces.peek(&kernel.barrier, tx)?.by_id(tx.namespace()).cloned();
+        let location = &Location::within(namespace.unwrap_or_default(), path);
+        let target = Target::find(kernel, &*kernel.mounts.at(tx)?, path, operation)?;
+        let request = &Request {
+            // The deletion of a step is not undone when its mount or namespace is restored.
+            id: "internal/0".into(),
+            operation,
+            path: path.as_str().into(),
+            namespace: location.namespace.path.clone(),
+            token: None,
+            body,
+            query: BTreeMap::new(),
+            client: None,
+            headers: BTreeMap::new(),
+            forwarded_from: String::new(),
+            idempotency: None,
+            read_level: ReadLevel::default(),
+            wrap: None,
+            codes: PassCodes::default(),
+            kv_mount: String::new(),
+            time_limit: Duration::ZERO,
+        };
+        let run = Execution {
+            pipeline: self,
+            kernel,
+            request,
+            client: &Client::default(),
+            path,
+            approved: &STEP_APPROVAL,
+            unique: kernel.ports.random(),
+            computed: &Computed::default(),
+            progress: &Progress::default(),
+            head: &OnceLock::new(),
+            audit: &AuditContext::new(kernel, request),
+        };
+        let Execution { client, approved, unique, computed, audit, .. } = run;
+        let (permit, deferred) = (&Permit::internal(), &Deferred::default());
+        let call = Call {
+            request,
+            location,
+            permit,
+            now_ms,
+            unique,
+            computed,
+            client,
+            audit,
+            deferred,
+            approved,
+        };
+        let follow_up = &mut FollowUp::default();
+        Box::pin(dispatch::run_handler(&run, &call, &target, tx, follow_up, &mut false)).await
+    }
+}

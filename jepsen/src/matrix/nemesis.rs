@@ -3,6 +3,7 @@
 //! A fault touches only the cell's own processes and files: partitions use proxies, clock jumps a
 //! preloaded library, and full disks the nodes' size limit.
 
+mod links;
 mod regions;
 
 use std::time::Duration;
@@ -50,6 +51,8 @@ pub(crate) enum Nemesis {
     Switchover,
     /// Lose the voters' region, promote the replicas, and bring the old region back
     Promotion,
+    /// Cut one direction of one link, while every node must serve
+    BrokenLink,
 }
 
 impl Nemesis {
@@ -84,7 +87,10 @@ impl<'a> Injector<'a> {
         let (cluster, mut nodes) = (&mut testbed.cluster, 0..testbed.nodes.len());
         let (mut links, mut clocks) = (None, None);
         match nemesis {
-            Nemesis::PartitionLeader | Nemesis::PartitionOneWay | Nemesis::PartitionBridge => {
+            Nemesis::PartitionLeader
+            | Nemesis::PartitionOneWay
+            | Nemesis::PartitionBridge
+            | Nemesis::BrokenLink => {
                 links = Some(crate::links::interpose(cluster, &testbed.admin).await?);
             }
             Nemesis::Clock => {
@@ -134,6 +140,9 @@ impl<'a> Injector<'a> {
             record(FAULT_EFFECT, &effect);
         }
         time::sleep(FAULT_DURATION).await;
+        if matches!(self.nemesis, Nemesis::BrokenLink | Nemesis::PartitionBridge) {
+            self.check_availability(history).await.with_context(|| description.clone())?;
+        }
         self.heal(&fault).await.with_context(|| format!("after {description}"))?;
         record(FAULT_STOP, &description);
         self.testbed.wait_healthy().await.with_context(|| format!("after {description}"))?;
@@ -146,6 +155,8 @@ impl<'a> Injector<'a> {
     fn choose(&mut self, round: usize, leader: usize) -> Fault {
         if self.nemesis.is_regional() {
             return self.choose_region(round, leader);
+        } else if self.nemesis == Nemesis::BrokenLink {
+            return self.choose_link(round, leader);
         }
         let count = self.testbed.nodes.len();
         let minority = count / 2;
@@ -176,6 +187,7 @@ impl<'a> Injector<'a> {
             Nemesis::PartitionLeader | Nemesis::PartitionBridge => {
                 format!("separate {targets} from {others}")
             }
+            Nemesis::BrokenLink => format!("cut the link from {targets} to {others}"),
             Nemesis::Clock => format!("move the clock of {targets}"),
             Nemesis::Membership => format!("remove {targets}"),
             Nemesis::DiskFull => format!("fill the disk of {targets}"),
@@ -194,7 +206,10 @@ impl<'a> Injector<'a> {
                 Nemesis::Kill => cluster.signal(node, Signal::KILL)?,
                 Nemesis::Pause => cluster.signal(node, Signal::STOP)?,
                 Nemesis::Upgrade => cluster.signal(node, Signal::TERM)?,
-                Nemesis::PartitionLeader | Nemesis::PartitionOneWay | Nemesis::PartitionBridge => {
+                Nemesis::PartitionLeader
+                | Nemesis::PartitionOneWay
+                | Nemesis::PartitionBridge
+                | Nemesis::BrokenLink => {
                     self.cut(fault, node);
                 }
                 Nemesis::Clock => self.clocks().set(node, JUMPS_S[(fault.round + index) % 2])?,
@@ -234,9 +249,8 @@ impl<'a> Injector<'a> {
                 let full = members.iter().any(|member| member.name == target && member.unfit);
                 full.then(|| format!("{target} reports that it cannot lead"))
             }
-            Nemesis::PartitionBridge | Nemesis::SlowLink => {
-                failed_request(history, start, &fault.others)
-            }
+            Nemesis::PartitionBridge | Nemesis::BrokenLink => self.relayed_link(fault).await,
+            Nemesis::SlowLink => failed_request(history, start, &fault.others),
             Nemesis::Promotion => {
                 let state = self.testbed.autopilot_state(fault.others[0]).await?;
                 state["servers"][&target]
@@ -258,7 +272,10 @@ impl<'a> Injector<'a> {
             match self.nemesis {
                 Nemesis::Kill | Nemesis::Upgrade => self.restart(node).await?,
                 Nemesis::Pause => cluster.signal(node, Signal::CONT)?,
-                Nemesis::PartitionLeader | Nemesis::PartitionOneWay | Nemesis::PartitionBridge => {
+                Nemesis::PartitionLeader
+                | Nemesis::PartitionOneWay
+                | Nemesis::PartitionBridge
+                | Nemesis::BrokenLink => {
                     self.links().heal();
                 }
                 Nemesis::Clock => self.clocks().set(node, 0)?,
@@ -274,6 +291,9 @@ impl<'a> Injector<'a> {
     }
 
     fn cut(&self, fault: &Fault, node: usize) {
+        if self.nemesis == Nemesis::BrokenLink {
+            return self.links().cut(node, fault.others[0]);
+        }
         let both_ways = self.nemesis != Nemesis::PartitionOneWay;
         for &other in &fault.others {
             if both_ways || fault.is_inbound() {

@@ -121,6 +121,12 @@ impl Links {
         self.network.lock().blocked.insert(node);
     }
 
+    /// Ends a [`block`](Self::block). Cuts stay.
+    pub fn unblock(&self, node: usize) {
+        self.network.lock().blocked.remove(&node);
+        self.network.healed.notify_all();
+    }
+
     /// Heals the cuts between two nodes.
     pub fn reconnect(&self, one: usize, two: usize) {
         self.network.lock().cuts.retain(|link| ![(one, two), (two, one)].contains(link));

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Fault, Injector, Nemesis};
 use crate::matrix::client::configure;
+use crate::matrix::history::{Event, FAULT_EFFECT, FAULT_START, FAULT_STOP, History};
 use crate::matrix::testbed::{RECOVERY_MAX, Testbed, node_name, poll};
 use crate::time;
 
@@ -97,10 +98,44 @@ impl Injector<'_> {
     /// other, and the replicas receive what was committed.
     pub(super) async fn promote(&mut self, fault: &Fault) -> anyhow::Result<()> {
         pairs(&fault.targets, &fault.targets).for_each(|(from, to)| self.links().cut(from, to));
+        // Otherwise a replica would relay between them.
+        fault.targets.iter().for_each(|&node| self.links().block(node));
         time::sleep(IN_FLIGHT_MAX).await;
         self.testbed.cluster.catch_up(&self.testbed.admin, fault.others[0]).await?;
         self.lose_region(fault).await?;
+        fault.targets.iter().for_each(|&node| self.links().unblock(node));
+        self.submit_shares(fault).await
+    }
 
+    /// Promotes the other region while the voters keep their quorum. Returns the nodes of the old
+    /// half and of the promoted one.
+    pub(in crate::matrix) async fn split(
+        &mut self,
+        round: usize,
+        history: &History,
+    ) -> anyhow::Result<[Vec<usize>; 2]> {
+        let fault = self.choose_region(round, self.testbed.wait_healthy().await?);
+        self.testbed.cluster.catch_up(&self.testbed.admin, fault.others[0]).await?;
+        record(history, FAULT_START, &self.describe(&fault));
+        self.links().isolate(&fault.targets);
+        self.submit_shares(&fault).await?;
+        record(history, FAULT_EFFECT, "the cluster has two halves");
+        Ok([fault.targets, fault.others])
+    }
+
+    /// Ends a [`Self::split`], and waits until the old half has joined the promoted one.
+    pub(in crate::matrix) async fn reunite(
+        &mut self,
+        [old, promoted]: &[Vec<usize>; 2],
+        history: &History,
+    ) -> anyhow::Result<()> {
+        self.links().heal();
+        record(history, FAULT_STOP, "reconnect the halves");
+        self.wait_rejoined(old, promoted[0]).await?;
+        self.testbed.wait_healthy().await.map(drop)
+    }
+
+    async fn submit_shares(&self, fault: &Fault) -> anyhow::Result<()> {
         let survivor = self.testbed.nodes[fault.others[0]].anonymous();
         let (mut shares, mut last) = (self.testbed.cluster.unseal_keys(), Value::Null);
         let promoted = poll(RECOVERY_MAX, "the promotion", async || {
@@ -123,21 +158,30 @@ impl Injector<'_> {
             for (old, new) in pairs(&fault.targets, &fault.others) {
                 self.links().reconnect(old, new);
             }
-            let rejoined = async || {
-                let state = self.testbed.autopilot_state(fault.others[0]).await?;
-                let is_member = |&node: &usize| state["servers"][node_name(node)].is_object();
-                fault.targets.iter().all(is_member).then_some(())
-            };
-            Box::pin(poll(RECOVERY_MAX, "the old region to rejoin", rejoined)).await?;
+            self.wait_rejoined(&fault.targets, fault.others[0]).await?;
         }
         set_delay(self.links(), self.testbed.cluster.size(), ONE_WAY);
         self.links().heal();
         Ok(())
     }
 
+    async fn wait_rejoined(&self, old: &[usize], survivor: usize) -> anyhow::Result<()> {
+        let rejoined = async || {
+            let state = self.testbed.autopilot_state(survivor).await?;
+            let is_member = |&node: &usize| state["servers"][node_name(node)].is_object();
+            old.iter().all(is_member).then_some(())
+        };
+        Box::pin(poll(RECOVERY_MAX, "the old region to rejoin", rejoined)).await
+    }
+
     async fn random_pause(&mut self) {
         time::sleep(Duration::from_millis(self.random.next() % PAUSE_MS_MAX)).await;
     }
+}
+
+fn record(history: &History, f: &str, description: &str) {
+    let value = json!({"description": description});
+    history.record(Event { f: f.to_owned(), value, ..Event::default() });
 }
 
 fn set_delay(links: &Links, count: usize, delay: Duration) {

@@ -83,6 +83,10 @@ impl Access {
             && !self.certified_id(caller).is_some_and(is_admitted)
     }
 
+    pub(crate) fn is_member_key(&self, pin: &SpkiPin) -> bool {
+        self.directory.member_by_pin(pin).is_some()
+    }
+
     /// Checks that the connection's key belongs to the sender `from`.
     pub(crate) fn check(&self, caller: &Caller, from: u64, kind: Kind) -> Result<(), Status> {
         if self.may_send(caller, from, kind) {
@@ -91,6 +95,12 @@ impl Access {
         metrics::counter!("conclave_peer_refused_total").increment(1);
         tracing::debug!(remote = %caller.remote, pin = %caller.pin, from, "peer message refused");
         Err(Status::permission_denied(NOT_A_MEMBER))
+    }
+
+    /// Checks that the caller is or was a member, under any ID.
+    pub(crate) fn check_ever_admitted(&self, caller: &Caller) -> Result<(), Status> {
+        let id = self.directory.member_by_pin(&caller.pin).or_else(|| self.certified_id(caller));
+        id.map(drop).ok_or_else(|| Status::permission_denied(NOT_A_MEMBER))
     }
 
     /// Whether the caller's ID belongs to another member. After a recovery, the old and the new

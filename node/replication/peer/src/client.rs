@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,28 +25,30 @@ use tonic::{Code, Response, Status};
 use crate::append_stream::{REPLY_TIMEOUT, open_append};
 use crate::connect::{dial, single_channel};
 use crate::failure::{Failure, ForwardError};
+use crate::link::{Link, OnReroute};
 use crate::liveness::Receipts;
+use crate::relay::Neighbor;
 use crate::reused_stream::{ReplyStream, ReusedStream};
 use crate::route::{Origin, Route};
 use crate::{Announcement, MESSAGE_BYTES_MAX, metadata, resumption};
 
 /// Implements [`PeerTransport`] over gRPC, and sends the peer RPCs that are not part of Raft.
 pub struct TonicTransport {
+    this: Weak<Self>,
     origin: Origin,
     peers: Mutex<BTreeMap<u64, Arc<Channels>>>,
     /// The addresses that members announced. They take precedence over the membership's.
     announced: Mutex<BTreeMap<u64, String>>,
 }
 
-/// A peer's connections, valid for one address and key.
+/// A peer's connections, valid for one address, key and path.
 struct Channels {
-    route: Arc<Route>,
+    link: Arc<Link>,
+    generation: u64,
     replication: Channel,
     control: Channel,
     snapshot: Channel,
     forward: Channel,
-    /// The receipts on the replication and snapshot connections.
-    receipts: Receipts,
     /// The heartbeat stream, on the control connection.
     heartbeats: ReusedStream<v1::AppendRequest, v1::AppendReply>,
     /// The ReadIndex stream, on the control connection.
@@ -61,7 +63,12 @@ impl TonicTransport {
     }
 
     pub(crate) fn with_origin(origin: Origin) -> Arc<Self> {
-        Arc::new(Self { origin, peers: Mutex::default(), announced: Mutex::default() })
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            origin,
+            peers: Mutex::default(),
+            announced: Mutex::default(),
+        })
     }
 
     /// Forwards a request at most once. After [`ForwardError::Lost`] its outcome is unknown.
@@ -180,13 +187,41 @@ impl TonicTransport {
     /// the member presents its key there.
     pub fn add_hint(&self, target: &Target, address: SocketAddr) {
         if let Some(channels) = self.channels(target) {
-            channels.route.add_hint(address);
+            channels.link.route.add_hint(address);
         }
     }
 
     /// The IP address at which this node connects to a member.
     pub fn address_of(&self, node_id: u64) -> Option<SocketAddr> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner).get(&node_id)?.route.address()
+        self.peers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&node_id)?
+            .link
+            .route
+            .address()
+    }
+
+    /// The members that this node calls through another member, each with its relay.
+    pub fn relays(&self) -> BTreeMap<u64, u64> {
+        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.iter().filter_map(|(id, channels)| Some((*id, channels.link.relay_id()?))).collect()
+    }
+
+    /// Whether a member has just responded to another one, so that calls to it should soon succeed.
+    pub fn is_rerouting(&self, node_id: u64) -> bool {
+        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.get(&node_id).is_some_and(|channels| channels.link.is_rerouting())
+    }
+
+    pub(crate) fn neighbors(&self) -> Vec<Neighbor> {
+        let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let direct = peers.values().filter(|it| it.link.relay_id().is_none() && it.is_current());
+        let neighbor = |channels: &Arc<Channels>| {
+            let (route, control) = (channels.link.route.clone(), channels.control.clone());
+            Some(Neighbor { address: route.working_address()?, route, control })
+        };
+        direct.filter_map(neighbor).collect()
     }
 
     /// Closes the connections to all nodes that are not in `members`.
@@ -260,38 +295,42 @@ impl TonicTransport {
         .boxed()
     }
 
-    /// The peer's connections, replaced if its address or key changed. `None` if it has no key pin.
+    /// The peer's connections, replaced if its address, key or path changed. `None` if it has no key pin.
     fn channels(&self, target: &Target) -> Option<Arc<Channels>> {
         let pin = SpkiPin::from_bytes(&target.member.spki_pin)?;
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         let announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
         let address = announced.get(&target.node_id).unwrap_or(&target.member.cluster_addr);
-        if let Some(channels) = peers.get(&target.node_id)
-            && channels.route.pin == pin
-            && channels.route.advertised == *address
-        {
-            return Some(channels.clone());
-        }
-        let route = Route::new(&self.origin, target.node_id, address, pin);
-        let channels = Arc::new(Channels::open(route));
+        let is_valid = |route: &Route| route.pin == pin && route.advertised == *address;
+        let link = match peers.get(&target.node_id).filter(|known| is_valid(&known.link.route)) {
+            Some(known) if known.is_current() => return Some(known.clone()),
+            Some(known) => known.link.clone(),
+            None => {
+                Link::new(Route::new(&self.origin, target.node_id, address, pin), self.this.clone())
+            }
+        };
+        let channels = Arc::new(Channels::open(link));
         peers.insert(target.node_id, channels.clone());
         Some(channels)
     }
 }
 
 impl Channels {
-    fn open(route: Arc<Route>) -> Self {
-        let receipts = Receipts::default();
+    fn open(link: Arc<Link>) -> Self {
         Self {
-            replication: route.channel(receipts.clone()),
-            control: route.channel(Receipts::default()),
-            snapshot: route.channel(receipts.clone()),
-            forward: route.channel(Receipts::default()),
-            route,
-            receipts,
+            generation: link.generation(),
+            replication: link.channel(link.receipts.clone(), OnReroute::Close),
+            control: link.channel(Receipts::default(), OnReroute::Drain),
+            snapshot: link.channel(link.receipts.clone(), OnReroute::Drain),
+            forward: link.channel(Receipts::default(), OnReroute::Drain),
+            link,
             heartbeats: ReusedStream::default(),
             read_points: ReusedStream::default(),
         }
+    }
+
+    fn is_current(&self) -> bool {
+        self.generation == self.link.generation()
     }
 
     async fn read_index(
@@ -371,7 +410,8 @@ impl PeerTransport for TonicTransport {
         };
         let (node_id, ports) = (target.node_id, self.origin.ports.clone());
         if requests.size_hint().1.is_none_or(|most| most > 1) {
-            let (channel, receipts) = (channels.replication.clone(), channels.receipts.clone());
+            let (channel, receipts) =
+                (channels.replication.clone(), channels.link.receipts.clone());
             return open_append(node_id, channel, receipts, requests, ports).boxed();
         }
         async move {
@@ -403,7 +443,7 @@ impl PeerTransport for TonicTransport {
 
     fn delivery_count(&self, node_id: u64) -> u64 {
         let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
-        peers.get(&node_id).map_or(0, |channels| channels.receipts.count())
+        peers.get(&node_id).map_or(0, |channels| channels.link.receipts.count())
     }
 
     fn offer_snapshot(

@@ -12,6 +12,7 @@ use conclave_tls::{Expect, NodeIdentity, peer_client_config};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -47,10 +48,20 @@ pub(crate) async fn handshake(
     addresses: &[SocketAddr],
     expect: Expect,
 ) -> io::Result<TlsStream<TcpStream>> {
+    let tcp = step(ports, "the TCP connection", TCP_TIMEOUT, connect_any(addresses)).await?;
+    secure(identity, ports, tcp, expect).await
+}
+
+/// Completes the TLS handshake on a connection.
+pub(crate) async fn secure<Io: AsyncRead + AsyncWrite + Unpin>(
+    identity: &Arc<NodeIdentity>,
+    ports: &Ports,
+    connection: Io,
+    expect: Expect,
+) -> io::Result<TlsStream<Io>> {
     let config = peer_client_config(identity, expect).map_err(io::Error::other)?;
     let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
-    let tcp = step(ports, "the TCP connection", TCP_TIMEOUT, connect_any(addresses)).await?;
-    let tls = Box::pin(TlsConnector::from(config).connect(name, tcp));
+    let tls = Box::pin(TlsConnector::from(config).connect(name, connection));
     step(ports, "the TLS handshake", TLS_TIMEOUT, tls).await
 }
 
@@ -85,10 +96,10 @@ pub(crate) fn endpoint() -> Endpoint {
 }
 
 /// A connector that yields one existing connection.
-struct Once(Option<TlsStream<TcpStream>>);
+pub(crate) struct Once<Io>(pub(crate) Option<Io>);
 
-impl Service<Uri> for Once {
-    type Response = TokioIo<TlsStream<TcpStream>>;
+impl<Io> Service<Uri> for Once<Io> {
+    type Response = TokioIo<Io>;
     type Error = io::Error;
     type Future = std::future::Ready<io::Result<Self::Response>>;
 

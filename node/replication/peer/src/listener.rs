@@ -11,7 +11,9 @@ use conclave_ports::{Ports, yield_once};
 use conclave_proto::v1::join_server::JoinServer;
 use conclave_proto::v1::peer_server::PeerServer as PeerGrpc;
 use conclave_proto::v1::promotion_server::PromotionServer;
+use conclave_proto::v1::relay_server::RelayServer;
 use conclave_proto::v1::snapshot_resumption_server::SnapshotResumptionServer;
+use conclave_proto::v1::split_server::SplitServer;
 use conclave_tls::{NodeIdentity, TlsError, peer_server_config};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, select};
@@ -33,6 +35,7 @@ use crate::handshakes::{Handshake, Handshakes};
 use crate::join::JoinService;
 use crate::liveness::Monitored;
 use crate::recorder::FrameRecorder;
+use crate::relay::{RELAY_MESSAGE_BYTES_MAX, RelayService};
 use crate::service::PeerService;
 use crate::{MESSAGE_BYTES_MAX, PeerDirectory, PeerHandler};
 
@@ -118,6 +121,7 @@ impl PeerServer {
             pin: self.identity.pin(),
             process_key: self.ports.random(),
         };
+        let relay = RelayServer::new(RelayService::new(peer.clone(), self.ports.clone()));
         Server::builder()
             .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
@@ -126,7 +130,9 @@ impl PeerServer {
             .max_concurrent_streams(STREAMS_MAX)
             .http2_max_header_list_size(HEADER_BYTES_MAX)
             .max_frame_size(FRAME_BYTES_MAX)
+            .add_service(SplitServer::new(peer.clone()))
             .add_service(PromotionServer::new(peer.clone()))
+            .add_service(relay.max_decoding_message_size(RELAY_MESSAGE_BYTES_MAX))
             .add_service(SnapshotResumptionServer::new(peer.clone()))
             .add_service(
                 PeerGrpc::new(peer)

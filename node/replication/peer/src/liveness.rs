@@ -50,6 +50,7 @@ pub(crate) struct Monitored<Io> {
     /// The part of a due receipt that is still to be written.
     receipt: &'static [u8],
     receipts: Receipts,
+    is_wanted: Box<dyn Fn(Duration) -> bool + Send>,
 }
 
 impl<Io: AsyncRead + AsyncWrite + Unpin> Monitored<Io> {
@@ -70,7 +71,14 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Monitored<Io> {
             bytes_since_receipt: 0,
             receipt: &[],
             receipts: Receipts::default(),
+            is_wanted: Box::new(|_| true),
         }
+    }
+
+    /// Reports the length of the current silence at every tick, and closes the connection once
+    /// `is_wanted` returns false.
+    pub(crate) fn keep_while(self, is_wanted: impl Fn(Duration) -> bool + Send + 'static) -> Self {
+        Self { is_wanted: Box::new(is_wanted), ..self }
     }
 
     fn poll_receive(
@@ -94,6 +102,9 @@ impl<Io: AsyncRead + AsyncWrite + Unpin> Monitored<Io> {
         while self.tick.poll_unpin(context).is_ready() {
             self.tick = self.clock.sleep(TICK);
             self.silent_ticks = self.silent_ticks.map(|ticks| ticks + 1);
+            if !(self.is_wanted)(TICK * self.silent_ticks.unwrap_or(0)) {
+                return Err(io::Error::other("the link has changed to another path"));
+            }
             if self.bytes_since_receipt >= RECEIPT_BYTES_MIN && self.receipt.is_empty() {
                 (self.receipt, self.bytes_since_receipt) = (&RECEIPT, 0);
             }

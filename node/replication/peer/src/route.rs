@@ -10,24 +10,17 @@ use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conclave_ports::Ports;
 use conclave_resolver::Resolver;
 use conclave_tls::{Expect, NodeIdentity, SpkiPin};
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
-use http::Uri;
-use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio_rustls::client::TlsStream;
-use tonic::transport::Channel;
-use tower_service::Service;
 
-use crate::connect::{endpoint, handshake, look_up, step};
-use crate::liveness::{Monitored, Receipts};
+use crate::connect::{handshake, look_up, step};
 
 /// What all routes of a node share.
 #[derive(Clone)]
@@ -37,10 +30,10 @@ pub(crate) struct Origin {
     pub(crate) resolver: Resolver,
 }
 
-/// The way to one member, valid for one advertised address and key.
+/// The direct way to one member, valid for one advertised address and key.
 pub(crate) struct Route {
-    origin: Origin,
-    node_id: u64,
+    pub(crate) origin: Origin,
+    pub(crate) node_id: u64,
     /// The member's `host:port`.
     pub(crate) advertised: String,
     pub(crate) pin: SpkiPin,
@@ -82,9 +75,10 @@ impl Route {
         })
     }
 
-    /// A channel that connects on first use and reconnects after failures.
-    pub(crate) fn channel(self: &Arc<Self>, receipts: Receipts) -> Channel {
-        endpoint().connect_with_connector_lazy(Dialer { route: Arc::clone(self), receipts })
+    /// The address, if the member presented its key there and no connection has failed since.
+    pub(crate) fn working_address(&self) -> Option<SocketAddr> {
+        let state = self.state.borrow();
+        state.address.filter(|_| !state.is_failing && !state.handshake_time.is_zero())
     }
 
     pub(crate) fn address(&self) -> Option<SocketAddr> {
@@ -109,11 +103,11 @@ impl Route {
         }
     }
 
-    async fn connect(self: &Arc<Self>) -> io::Result<TlsStream<TcpStream>> {
+    pub(crate) async fn connect(self: &Arc<Self>) -> io::Result<TlsStream<TcpStream>> {
         let connected = async {
             let address = self.wait_for_address().await?;
             let usual = self.state.borrow().handshake_time;
-            let limit = WAIT_MIN.max(usual * HANDSHAKE_SLACK);
+            let limit = connection_limit(usual);
             let connecting = step(&self.origin.ports, "connecting", limit, self.timed(address));
             let (stream, took) = connecting.await?;
             Ok::<_, io::Error>((stream, address, took))
@@ -251,31 +245,9 @@ impl State {
     }
 }
 
-/// The connector of a route's channels.
-struct Dialer {
-    route: Arc<Route>,
-    receipts: Receipts,
-}
-
-impl Service<Uri> for Dialer {
-    type Response = TokioIo<Monitored<TlsStream<TcpStream>>>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Self::Response>>;
-
-    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    /// Connects in a task, because tonic polls the future only while a request is waiting, and a
-    /// heartbeat gives up sooner than a long link completes a handshake.
-    fn call(&mut self, _uri: Uri) -> Self::Future {
-        let (route, (sender, connected)) = (Arc::clone(&self.route), oneshot::channel());
-        let connecting = async move { drop(sender.send(route.connect().await)) };
-        self.route.origin.ports.spawn.spawn_contained("peer connection", connecting.boxed());
-        let (clock, receipts) = (Arc::clone(&self.route.origin.ports.clock), self.receipts.clone());
-        let monitored = move |stream| TokioIo::new(Monitored::client(stream, clock, receipts));
-        async move { connected.await.map_err(io::Error::other)?.map(monitored) }.boxed()
-    }
+/// How long a request waits for a connection, if the last handshake took `usual`.
+pub(crate) fn connection_limit(usual: Duration) -> Duration {
+    WAIT_MIN.max(usual * HANDSHAKE_SLACK)
 }
 
 /// How long a request waits for a connection on a fast link.

@@ -2,6 +2,7 @@
 
 mod calls;
 mod joins;
+mod relays;
 mod routes;
 mod slow_links;
 
@@ -161,6 +162,7 @@ fn append(from: u64, index: u64) -> v1::AppendRequest {
 
 /// The fake node behind the server, which is both its directory and its handler.
 struct Host {
+    transport: std::sync::OnceLock<Arc<TonicTransport>>,
     members: Mutex<BTreeMap<SpkiPin, u64>>,
     removed: Mutex<Vec<u64>>,
     echo: Option<Arc<Echo>>,
@@ -184,6 +186,9 @@ impl PeerDirectory for Host {
 }
 
 impl PeerHandler for Host {
+    fn transport(&self) -> Option<&TonicTransport> {
+        self.transport.get().map(Arc::as_ref)
+    }
     fn consensus(&self) -> Option<Raft> {
         self.echo.clone().map(|echo| echo as Raft)
     }
@@ -301,6 +306,7 @@ struct Running {
 
 fn host() -> Host {
     Host {
+        transport: std::sync::OnceLock::new(),
         members: Mutex::default(),
         removed: Mutex::default(),
         echo: Some(Arc::default()),

@@ -1,5 +1,6 @@
 //! Discovers the cluster's members and leader, and selects the node for each attempt.
 
+mod currency;
 mod nearest;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use crate::error::Error;
 use crate::options::ConnectOptions;
 use crate::retry::Failure;
 use crate::runtime;
+use currency::Currency;
 use nearest::Distance;
 
 /// The nodes that may serve a call.
@@ -44,6 +46,8 @@ pub(crate) struct Cluster {
     /// The configured addresses without TLS.
     plain: Vec<Address>,
     state: Mutex<State>,
+    /// Held while a request looks for a current node.
+    currency_check: tokio::sync::Mutex<()>,
     /// Wakes the discovery task.
     discovery_wanted: Arc<Notify>,
 }
@@ -62,6 +66,7 @@ struct Node {
     /// After a failure, other nodes are preferred until this time.
     suspect_until: Option<Instant>,
     distance: Distance,
+    currency: Currency,
 }
 
 impl Cluster {
@@ -78,6 +83,7 @@ impl Cluster {
             overrides,
             connections_per_node: config.connections_per_node.clamp(1, CONNECTIONS_PER_NODE_MAX),
             state: Mutex::new(State { nodes: BTreeMap::new(), leader: None, cursor: 0 }),
+            currency_check: tokio::sync::Mutex::default(),
             discovery_wanted: Arc::new(Notify::new()),
         };
         for address in addresses {
@@ -152,6 +158,7 @@ impl Cluster {
         if let Some(node) = self.lock().nodes.get_mut(address) {
             node.suspect_until = Some(now + SUSPECT_FOR);
             node.distance = Distance::Unknown;
+            node.currency.doubt();
         }
     }
 
@@ -249,6 +256,7 @@ impl Cluster {
             configured,
             suspect_until: None,
             distance: Distance::Unknown,
+            currency: Currency::Unknown,
         })
     }
 
@@ -290,7 +298,8 @@ impl State {
         self.cursor = self.cursor.wrapping_add(1);
         let mut healthy = self.nearest(tried, now);
         if healthy.is_empty() {
-            healthy = self.nodes.keys().filter(|n| self.is_healthy(n, now)).collect();
+            let is_eligible = self.eligibility(tried, now);
+            healthy = self.nodes.keys().filter(|node| is_eligible(node)).collect();
         }
         if !healthy.is_empty() {
             return healthy[self.cursor % healthy.len()].clone();

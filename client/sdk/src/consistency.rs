@@ -56,9 +56,35 @@ pub async fn with_state_age<F: Future>(calls: F) -> (F::Output, Option<Duration>
     (output, age)
 }
 
+/// The state that served one attempt.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ServedState {
+    age: Option<Duration>,
+    /// Whether the node used its outage allowance. It then changed nothing.
+    pub(crate) is_cut_off: bool,
+}
+
+impl ServedState {
+    /// Runs one attempt. Its age counts only once it is [accepted](Self::accept).
+    pub(crate) fn of<F: Future>(attempt: F) -> impl Future<Output = (F::Output, Self)> {
+        // The block below would otherwise store it twice.
+        let attempt = Box::pin(attempt);
+        ATTEMPT.scope(Cell::default(), async { (attempt.await, ATTEMPT.with(Cell::get)) })
+    }
+
+    pub(crate) fn accept(self) {
+        record_age(self.age);
+    }
+}
+
 /// Passes the age in a response's headers to [`with_state_age`].
 pub(crate) fn observe_age(headers: &HeaderMap) {
-    record_age(number(headers, STATE_AGE).map(Duration::from_millis));
+    let Some(age_ms) = number(headers, STATE_AGE) else { return };
+    let age = Some(Duration::from_millis(age_ms));
+    let state = ServedState { age, is_cut_off: headers.contains_key(CUT_OFF) };
+    if ATTEMPT.try_with(|attempt| attempt.set(state)).is_err() {
+        state.accept();
+    }
 }
 
 fn record_age(age: Option<Duration>) {
@@ -71,11 +97,13 @@ pub(crate) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
 }
 
 tokio::task_local! {
+    static ATTEMPT: Cell<ServedState>;
     static OLDEST: Cell<Option<Duration>>;
 }
 
 pub(crate) const CONSISTENCY: &str = "x-conclave-consistency";
 pub(crate) const LAST_WRITE: &str = "x-conclave-last-write";
+const CUT_OFF: &str = "x-conclave-cut-off";
 const STATE_AGE: &str = "x-conclave-state-age-ms";
 
 #[cfg(test)]

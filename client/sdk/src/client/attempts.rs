@@ -9,6 +9,7 @@ use super::{CallError, Client};
 use crate::channel::Channel;
 use crate::cluster::{Choice, Route};
 use crate::connect::{Kind, NotSent};
+use crate::consistency::ServedState;
 use crate::liveness::SILENCE_MAX;
 use crate::retry::{Failure, Progress, Verdict};
 use crate::runtime;
@@ -51,14 +52,22 @@ impl Client {
             let budget_max = limit - limit / 10;
             let budget = self.connect_budget(route, connect_timeouts).min(budget_max);
             choice.channel.budget.set(budget);
+            choice.channel.rest.allows_older_epoch = matches!(route, Route::Node(_));
             let used_grpc = !choice.channel.uses_http();
             let timeout = (!progress.can_retry()).then(|| progress.time_left(now) + TIMEOUT_MARGIN);
             choice.channel.begin_attempt(timeout);
-            let outcome = tokio::select! {
+            let (outcome, state) = tokio::select! {
                 biased;
-                result = attempt(choice.channel.clone()) => Ok(result),
-                failure = self.give_up(&choice, limit, progress, &caller_retries) => Err(failure),
+                done = ServedState::of(attempt(choice.channel.clone())) => (Ok(done.0), done.1),
+                failure = self.give_up(&choice, limit, progress, &caller_retries) => {
+                    (Err(failure), ServedState::default())
+                }
             };
+            if state.is_cut_off && cluster.avoid(&choice.address, route, &mut tried, progress).await
+            {
+                continue;
+            }
+            state.accept();
             let failure = match outcome {
                 Ok(Ok(response)) => {
                     cluster.succeeded(&choice.address);

@@ -36,6 +36,7 @@ impl Cluster {
                 runtime::sleep(INTERVAL).await;
                 let Some(cluster) = cluster.upgrade() else { return };
                 cluster.measure_all();
+                cluster.check_currency();
             }
         });
     }
@@ -66,10 +67,10 @@ impl State {
         if self.nodes.values().any(|node| node.distance == Distance::Unreported) {
             return Vec::new();
         }
+        let is_eligible = self.eligibility(tried, now);
         let measured = self.nodes.iter().filter_map(|(address, node)| {
             let Distance::Measured { round_trip, .. } = node.distance else { return None };
-            (self.is_healthy(address, now) && !tried.contains(address))
-                .then_some((address, round_trip))
+            (is_eligible(address) && !tried.contains(address)).then_some((address, round_trip))
         });
         let limit = measured.clone().map(|(_, time)| time).min().unwrap_or_default() + WINDOW;
         measured.filter(|(_, time)| *time <= limit).map(|(address, _)| address).collect()

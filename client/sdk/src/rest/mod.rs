@@ -37,19 +37,41 @@ use tower_service::Service;
 
 use crate::connect::{Connector, NotSent, describe};
 use crate::consistency::{CONSISTENCY, observe_age};
+use crate::{ConnectOptions, SeenEpoch};
 
 /// A pool of HTTP/1.1 connections to one node.
 #[derive(Clone)]
-pub(crate) struct Rest(Arc<(Client<Connector, Body>, Connector)>);
+pub(crate) struct Rest {
+    pool: Arc<Pool>,
+    /// Whether the node may be in an older epoch, because the caller has selected it.
+    pub(crate) allows_older_epoch: bool,
+}
+
+struct Pool {
+    client: Client<Connector, Body>,
+    connector: Connector,
+    epoch: SeenEpoch,
+}
 
 impl Rest {
-    pub(crate) fn new(connector: Connector, closes_connections: bool) -> Self {
+    pub(crate) fn new(connector: Connector, options: &ConnectOptions) -> Self {
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIME)
-            .pool_max_idle_per_host(if closes_connections { 0 } else { usize::MAX })
+            .pool_max_idle_per_host(if options.closes_connections { 0 } else { usize::MAX })
             .build(connector.clone());
-        Self(Arc::new((client, connector)))
+        let epoch = options.seen_epoch.clone().unwrap_or_default();
+        Self { pool: Arc::new(Pool { client, connector, epoch }), allows_older_epoch: false }
+    }
+
+    pub(crate) fn epoch(&self) -> &SeenEpoch {
+        &self.pool.epoch
+    }
+
+    pub(crate) fn add_epoch(&self, request: &mut HeaderMap) {
+        if !self.allows_older_epoch {
+            self.pool.epoch.add_to(request);
+        }
     }
 
     /// Serves a gRPC request by calling the HTTP API.
@@ -82,18 +104,19 @@ impl Rest {
         if response.status().is_success() || is_health {
             return Ok(response);
         }
-        Err(reply::error(&self.0.1.address, response).await)
+        Err(reply::error(&self.pool.connector.address, response).await)
     }
 
     /// Sends a request and returns the response, whatever its status.
-    async fn exchange(
+    pub(crate) async fn exchange(
         &self,
         method: Method,
         target: &str,
         mut headers: HeaderMap,
         body: Body,
     ) -> Result<Response<Incoming>, Status> {
-        let (client, connector) = &*self.0;
+        let Pool { client, connector, epoch } = &*self.pool;
+        self.add_epoch(&mut headers);
         let address = &connector.address;
         if let Some(authorization) = connector.proxy_authorization() {
             headers.insert(PROXY_AUTHORIZATION, authorization);
@@ -103,6 +126,7 @@ impl Rest {
         *request.uri_mut() = uri.parse().map_err(|_| invalid("the path is too long"))?;
         (*request.method_mut(), *request.headers_mut()) = (method, headers);
         let response = client.request(request).await.inspect(|it| observe_age(it.headers()));
+        let response = response.inspect(|it| epoch.observe(it.headers()));
         response.map_err(|error| match NotSent::find(&error) {
             Some(failure) if error.is_connect() => failure.into(),
             Some(NotSent { kind, message }) => {

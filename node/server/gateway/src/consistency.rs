@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use conclave_core::ReadLevel;
-use http::{HeaderMap, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Request};
 
 use crate::error::ApiError;
 use crate::head::single;
@@ -21,8 +21,13 @@ pub struct Consistency {
 impl Consistency {
     /// Reports the age of the state in the response, whether that is a success or an error.
     pub fn report_age_ms(&self, age_ms: u64) {
+        self.report_state(age_ms, false);
+    }
+
+    /// Also reports whether the node is cut off from the leader, so that clients try another.
+    pub fn report_state(&self, age_ms: u64, is_cut_off: bool) {
         if let Some(cell) = &self.age.0 {
-            cell.get_or_init(|| age_ms);
+            cell.get_or_init(|| (age_ms, is_cut_off));
         }
     }
 
@@ -41,7 +46,7 @@ impl Consistency {
             Some("linearizable") => false,
             Some(_) => return Err(invalid(CONSISTENCY, "\"linearizable\" or \"stale\"")),
         };
-        let wants_leader = headers.get(FORWARD).is_some_and(|value| value == "active-node");
+        let wants_leader = headers.get(&FORWARD).is_some_and(|value| value == "active-node");
         let written = single(headers, LAST_WRITE)?.map_or(Ok(0), str::parse::<u64>);
         let written = written.map_err(|_| invalid(LAST_WRITE, "a revision, in decimal"))?;
         let revision_min = match level {
@@ -53,9 +58,10 @@ impl Consistency {
     }
 }
 
-/// A request extension that carries the state's age to the response headers.
+/// A request extension that carries the state's age, and whether the node is cut off, to the
+/// response headers.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct StateAge(Option<Arc<OnceLock<u64>>>);
+pub(crate) struct StateAge(Option<Arc<OnceLock<(u64, bool)>>>);
 
 impl StateAge {
     pub(crate) fn attach<B>(request: &mut Request<B>, reads_locally: bool) -> Self {
@@ -67,8 +73,11 @@ impl StateAge {
     }
 
     pub(crate) fn add_header(&self, headers: &mut HeaderMap) {
-        if let Some(&age_ms) = self.0.as_deref().and_then(OnceLock::get) {
+        if let Some(&(age_ms, is_cut_off)) = self.0.as_deref().and_then(OnceLock::get) {
             headers.insert(STATE_AGE, age_ms.into());
+            if is_cut_off {
+                headers.insert(CUT_OFF, HeaderValue::from_static("true"));
+            }
         }
     }
 }
@@ -76,5 +85,6 @@ impl StateAge {
 const CONSISTENCY: &str = "x-conclave-consistency";
 /// Unlike `X-Vault-Index`, this may name a revision that a recovery has discarded.
 const LAST_WRITE: &str = "x-conclave-last-write";
-const FORWARD: &str = "x-vault-forward";
+static FORWARD: HeaderName = HeaderName::from_static("x-vault-forward");
+const CUT_OFF: &str = "x-conclave-cut-off";
 const STATE_AGE: &str = "x-conclave-state-age-ms";

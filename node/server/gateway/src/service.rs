@@ -97,12 +97,15 @@ pub struct Readiness {
     pub writes_refused: bool,
     /// The names of the node's problems.
     pub causes: Vec<String>,
+    /// An upper bound of the age of the node's state, if it knows one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state_age_ms: Option<u64>,
 }
 
 impl Readiness {
     /// Describes a node.
     pub fn new(ready: bool, writes_refused: bool, causes: Vec<String>) -> Self {
-        Self { ready, writes_refused, causes }
+        Self { ready, writes_refused, causes, state_age_ms: None }
     }
 }
 
@@ -198,6 +201,16 @@ pub trait Service: Send + Sync + 'static {
         _hangup: Hangup,
     ) -> BoxFuture<'_, Result<Response, Error>> {
         self.call(request)
+    }
+
+    /// The `X-Conclave-Epoch` header of responses, if the cluster was ever promoted or recovered.
+    fn epoch(&self) -> Option<http::HeaderValue> {
+        None
+    }
+
+    /// Checks that header of a request.
+    fn check_epoch(&self, _seen: &http::HeaderValue) -> crate::EpochVerdict {
+        crate::EpochVerdict::Current
     }
 
     /// Whether this node is configured to serve reads from its own state.

@@ -5,11 +5,11 @@ use conclave_mount::fields::parse_bool;
 use http::{HeaderValue, Method, Request, StatusCode, header};
 
 use super::{HttpApi, HttpResult, json_response, require_method, sdk};
-use crate::NodeStatus;
 use crate::error::ApiError;
 use crate::head::{self, Query};
 use crate::request_body::RequestBody;
 use crate::status::{ca_pem, health_json, is_leader, leader_json, seal_status_json, to_json};
+use crate::{NodeStatus, Readiness};
 
 impl HttpApi {
     /// `sys/health`. The status code reports the node's state, and load balancers can override it.
@@ -18,8 +18,7 @@ impl HttpApi {
         let (status, readiness) = self.dispatcher.health();
         let service = &self.dispatcher.service;
         let breaks_ties = service.is_tiebreaker() && service.unready_reason(&status).is_none();
-        let code =
-            health_code(&status, readiness.ready, breaks_ties, &head::query(request.uri())?)?;
+        let code = health_code(&status, &readiness, breaks_ties, &head::query(request.uri())?)?;
         let body = health_json(&status, &readiness, &self.dispatcher)?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
         Ok(json_response(code, if bodiless { Bytes::new() } else { body }))
@@ -61,7 +60,7 @@ impl HttpApi {
 /// The status code for the node's state, or the query's override for that state.
 fn health_code(
     status: &NodeStatus,
-    is_ready: bool,
+    readiness: &Readiness,
     breaks_ties: bool,
     query: &Query,
 ) -> Result<StatusCode, ApiError> {
@@ -77,8 +76,11 @@ fn health_code(
         ("tiebreakercode", 472)
     } else if status.sealed || status.quarantined {
         ("sealedcode", 503)
-    } else if !is_ready {
+    } else if !readiness.ready {
         ("haunhealthycode", 474)
+    } else if query.contains_key("cutoffcode") && readiness.causes.iter().any(|it| it == "cut_off")
+    {
+        ("cutoffcode", 474)
     } else if is_leader(status) || standby_is_ok {
         ("activecode", 200)
     } else {

@@ -14,7 +14,7 @@ use super::*;
 
 #[test]
 fn the_sdk_honors_each_read_level_over_grpc_and_http() {
-    let (cluster, runtime) = (start("10m", "1h"), Runtime::new().unwrap());
+    let (mut cluster, runtime) = (start("10m", "1h"), Runtime::new().unwrap());
     let (east, west) = (cluster.api("east"), cluster.api("west"));
     east.post("sys/mounts/transit", json!({"type": "transit"}));
     east.post("transit/keys/k", json!({}));
@@ -53,10 +53,23 @@ fn the_sdk_honors_each_read_level_over_grpc_and_http() {
     let strict = runtime.block_on(Client::connect(config)).unwrap().kv("secret");
     let error = runtime.block_on(strict.get("app", None)).unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::Unavailable));
+
+    // A client of both nodes uses the replica only once the voter is gone.
+    let clients = [ConnectOptions::default(), ConnectOptions::default().with_http1_only()];
+    let clients = clients.map(|options| {
+        let config = Config::new([&east.address, &west.address]).with_token(west.token());
+        runtime.block_on(Client::connect_with(config, options)).unwrap()
+    });
+    let latest = (write(&east).0, None);
+    for client in &clients {
+        wait_until("current reads", || (0..6).all(|_| get(client, ReadLevel::Stale) == latest));
+    }
+    cluster.kill("east");
+    assert!(clients.iter().all(|client| get(client, ReadLevel::Stale).1.is_some()));
 }
 
 #[test]
-fn the_cli_and_the_agent_use_the_nearest_node_that_can_serve_them() {
+fn the_cli_and_the_agent_use_the_nearest_current_node() {
     let mut cluster = start("1s", "1h");
     let (east, west) = (cluster.api("east"), cluster.api("west"));
     let addresses = format!("{},{}", distant(&east), west.address);
@@ -64,10 +77,15 @@ fn the_cli_and_the_agent_use_the_nearest_node_that_can_serve_them() {
         run(cluster.cli("west", arguments).env("CONCLAVE_ADDR", &addresses)).trim().to_owned()
     };
     let get = ["kv", "get", "-field=password", "secret/app"];
+    wait_until("near reads", || {
+        let before = metric(&west, "conclave_local_reads_total");
+        (0..4).for_each(|_| assert_eq!(cli(&cluster, &get), "s3cr3t"));
+        metric(&west, "conclave_local_reads_total") >= before + 4
+    });
     // From here on, the value shows which node served a read.
     cut_off(&cluster);
     east.post(SECRET, json!({"data": {"password": "east"}}));
-    wait_until("near reads", || (0..4).all(|_| cli(&cluster, &get) == "s3cr3t"));
+    wait_until("current reads", || (0..4).all(|_| cli(&cluster, &get) == "east"));
 
     let [config, token, output] =
         ["agent.json", "token", "output"].map(|name| cluster.directory().join(name));
@@ -80,9 +98,9 @@ fn the_cli_and_the_agent_use_the_nearest_node_that_can_serve_them() {
         "template": {"contents": template, "destination": output},
     });
     fs::write(&config, settings.to_string()).unwrap();
-    wait_until("a near template", || {
+    wait_until("a current template", || {
         cli(&cluster, &["agent", "-config", config.to_str().unwrap()]);
-        fs::read_to_string(&output).unwrap() == "s3cr3t"
+        fs::read_to_string(&output).unwrap() == "east"
     });
 
     // The write fails over, and the next command does not accept the replica's older state.
@@ -96,8 +114,6 @@ fn the_cli_and_the_agent_use_the_nearest_node_that_can_serve_them() {
 fn the_proxy_reads_nearby_but_never_misses_a_write_that_it_forwarded() {
     let cluster = start("1s", "1h");
     let (east, west) = (cluster.api("east"), cluster.api("west"));
-    cut_off(&cluster);
-    write(&east);
 
     let (port, config) = (free_port(), cluster.directory().join("proxy.json"));
     let listener = json!({"tcp": {"address": format!("127.0.0.1:{port}"), "tls_disable": true}});
@@ -109,6 +125,8 @@ fn the_proxy_reads_nearby_but_never_misses_a_write_that_it_forwarded() {
 
     let proxy = Api::new(&format!("http://127.0.0.1:{port}"), west.token(), None);
     wait_until("near reads", || (0..4).all(|_| age(&read(&proxy)).is_some()));
+    cut_off(&cluster);
+    wait_until("current reads", || write(&east).0 == version(&read(&proxy)));
     assert_eq!(write(&proxy).0, version(&read(&proxy)));
 }
 

@@ -26,6 +26,24 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No node of {{ $labels.job }} accepts writes; run `conclave status`."
+      - alert: ConclaveMembersNotFenced
+        expr: max by (job) (conclave_region_members_not_fenced) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Members that {{ $labels.job }} lost in a promotion may still serve; run `conclave operator region status`."
+      - alert: ConclaveRivalCluster
+        expr: max by (job) (conclave_region_rivals) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} is split into clusters that each accept writes; end one with `conclave operator region yield`."
+      - alert: ConclaveLinkRelayed
+        expr: conclave_peer_relayed_links > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reaches a member only through a relay; run `conclave status`."
       - alert: ConclaveNoChildProcesses
         expr: conclave_node_problem{cause="no_child_processes"} == 1
         for: 5m
@@ -50,6 +68,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A certificate authority of {{ $labels.job }} expires soon."
+      - alert: ConclaveLostWrites
+        expr: max by (job) (conclave_lost_writes_unacknowledged) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A forced promotion of {{ $labels.job }} lost writes; see `conclave operator region lost-writes`."
       - alert: ConclavePaused
         expr: max by (job) (conclave_core_paused) == 1
         for: 5m

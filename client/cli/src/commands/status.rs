@@ -7,7 +7,7 @@ use conclave_sdk::{Error, NodeStatus, Paused};
 use serde_json::{Value, json};
 
 use super::monitor::sleep;
-use super::operator::last_view::warn_without_quorum;
+use super::operator::last_view::warn_if_out_of_sync;
 use crate::{Context, Failure, Format, Output, Style, exit, output, response};
 
 #[derive(Debug, Args)]
@@ -38,15 +38,13 @@ impl Status {
             other => Failure::local(Failure::from(other).to_string()),
         })?;
         let health = read(context, "sys/health", &[("tiebreakercode", "200")]).await;
-        let knows_leader = status.leader_id != 0;
         let health = Box::pin(complete(context, &mut status, health.unwrap_or_default())).await;
         let paused = paused.as_ref();
         let Some(field) = &self.field else {
             let notes = tls_warnings(context).await.unwrap_or_default();
             let shown = render_with(&status, paused, &health, format).with_notes(&notes);
-            let shows_leader = format.is_table() && knows_leader;
-            return Ok(if shows_leader {
-                warn_without_quorum(context, shown).await
+            return Ok(if format.is_table() {
+                warn_if_out_of_sync(context, shown).await
             } else {
                 shown
             });

@@ -12,6 +12,15 @@ pub struct HealthReport {
     /// The other members that it can call.
     #[prost(uint64, repeated, tag = "2")]
     pub reached: Vec<u64>,
+    /// Those of them that it can call only through another member.
+    #[prost(uint64, repeated, tag = "3")]
+    pub relayed: Vec<u64>,
+    /// Its leader, if a quorum has confirmed its state just now.
+    #[prost(uint64, optional, tag = "4")]
+    pub leader: Option<u64>,
+    /// The age of its state in milliseconds, while it is out of sync with a leader.
+    #[prost(uint64, optional, tag = "5")]
+    pub stale_ms: Option<u64>,
 }
 
 /// One finding. It carries its effects, so a peer need not know the causes of a later version.
@@ -48,7 +57,7 @@ pub struct Cause {
 impl HealthReport {
     /// Creates a report.
     pub fn new(problems: Vec<Problem>, reached: Vec<u64>) -> Self {
-        Self { problems, reached }
+        Self { problems, reached, ..Self::default() }
     }
 
     /// Decodes a peer's report.
@@ -171,8 +180,17 @@ causes! {
     DISK_FULL, "disk_full", UNHEALTHY,
         "this node's disk is full; delete data, free space or raise `data_bytes_max`";
     DISK_SLOW, "disk_slow", UNHEALTHY, "this node's disk is too slow for a leader";
+    RELAYED, "relayed", WARNING, "this node reaches a member only through another one";
     NO_CHILD_PROCESSES, "no_child_processes", WARNING,
         "this node cannot run child processes, which database drivers and plugins need";
+    LOST_WRITES, "lost_writes", WARNING,
+        "a forced promotion lost writes; review and acknowledge `conclave operator region lost-writes`";
+    NOT_FENCED, "not_fenced", WARNING,
+        "members that a promotion lost are not yet fenced, and may still serve clients; see \
+         `conclave operator region status`";
+    RIVAL_CLUSTER, "rival_cluster", WARNING,
+        "the cluster is split into rivals that each accept writes; end one with `conclave operator \
+         region yield`";
     MISSING_PLUGINS, "missing_plugins", WARNING, "this node cannot run some registered plugins";
 }
 

@@ -61,7 +61,10 @@ impl Contacts {
     /// Whether `own` could form a quorum with the other `voters` if `leader` stopped: it has
     /// connected in both directions with every voter, except those that the leader cannot reach.
     pub(crate) fn is_connected(&self, own: u64, leader: u64, voters: &[u64]) -> bool {
-        self.links().is_connected(own, leader, voters)
+        // A link that the leader relays would stop with it.
+        let relays = self.transport.relays();
+        voters.iter().all(|id| relays.get(id) != Some(&leader))
+            && self.links().is_connected(own, leader, voters)
     }
 
     pub(crate) fn record_reply(&self, node_id: u64, reply: &Result<v1::AnnounceReply, PeerError>) {

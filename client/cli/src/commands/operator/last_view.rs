@@ -9,22 +9,15 @@ use super::autopilot::label;
 use crate::commands::monitor::sleep;
 use crate::{Context, Format, Output, exit, output};
 
-/// Adds a warning if the first configured node reaches too few voters, because it still names its
-/// last leader.
-pub(crate) async fn warn_without_quorum(context: &Context, output: Output) -> Output {
-    let members = tokio::select! {
-        members = fetch(context) => members.unwrap_or_default(),
-        () = sleep(WARNING_WAIT_MAX) => return output,
-    };
-    let (reachable, voters) = count_voters(&members);
-    if members.is_empty() || reachable > voters / 2 {
-        return output;
+/// Adds the diagnosis of the first configured node, if that is out of sync with a leader.
+pub(crate) async fn warn_if_out_of_sync(context: &Context, output: Output) -> Output {
+    tokio::select! {
+        members = fetch(context) => match members {
+            Some(members) => output.with_notes(&format!("WARNING! {}\n", diagnosis(&members))),
+            None => output,
+        },
+        () = sleep(WARNING_WAIT_MAX) => output,
     }
-    output.with_notes(&format!(
-        "WARNING! No quorum: {} reaches {reachable} of {voters} voters, so its view may be out of \
-         date.\n",
-        own_name(&members),
-    ))
 }
 
 /// Completes once the node has no quorum, so that the command need not use up its retries.
@@ -66,49 +59,24 @@ fn table(members: &[Value]) -> String {
         ]
     };
     let header = ["ID", "Name", "Role", "Health", "API Address", "Region"];
-    let (reachable, voters) = count_voters(members);
-    // A node may reach every voter although no leader reaches it.
-    let problem = match reachable > voters / 2 {
-        true => "This node is not in sync with a leader; `conclave status` shows the reason.\n",
-        false => "No quorum. ",
-    };
     format!(
-        "{problem}This is the last view of {}, and may be out of date.\n\n{}\n\
-         Voters reachable: {reachable} of {voters}. A quorum needs {}.\n",
-        own_name(members),
+        "{}\nThis is the last view of {}, and may be out of date.\n\n{}",
+        diagnosis(members),
+        own(members, "name").unwrap_or("this node"),
         output::table(&header, &Vec::from_iter(members.iter().map(row))),
-        voters / 2 + 1,
     )
 }
 
-fn own_name(members: &[Value]) -> &str {
-    let own = members.iter().find(|member| member["is_self"] == true);
-    own.and_then(|member| member["name"].as_str()).unwrap_or("this node")
+/// The node has none in the first moments of an outage, or if its version is older.
+fn diagnosis(members: &[Value]) -> &str {
+    own(members, "diagnosis").unwrap_or("This node is not in sync with a leader.")
 }
 
-/// The numbers of reachable voters and of all voters.
-fn count_voters(members: &[Value]) -> (usize, usize) {
-    let voters = members.iter().filter(|member| member["voter"] == true);
-    (voters.clone().filter(|member| member["reachable"] == true).count(), voters.count())
+fn own<'a>(members: &'a [Value], field: &str) -> Option<&'a str> {
+    members.iter().find(|member| member["is_self"] == true)?[field].as_str()
 }
 
 /// The first node may be down although another has served the command.
 const WARNING_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Long enough for an election, or for the request to reach another node.
 const INTERVAL: Duration = Duration::from_secs(4);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_view_reports_no_quorum_only_if_it_lacks_one() {
-        for reachable in 0..=4 {
-            let members =
-                [0, 1, 2, 3].map(|id| json!({"voter": true, "reachable": id < reachable}));
-            let text = table(&members);
-            assert_eq!(text.contains("No quorum"), reachable < 3, "{text}");
-            assert_eq!(text.contains("not in sync"), reachable >= 3, "{text}");
-        }
-    }
-}

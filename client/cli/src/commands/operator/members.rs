@@ -64,7 +64,7 @@ impl List {
         };
         // A token that may not read this can still list the members.
         let state = autopilot::read_state(&context.plain_api().await?).await.unwrap_or_default();
-        Ok(last_view::warn_without_quorum(context, render(&membership, &state, format)).await)
+        Ok(last_view::warn_if_out_of_sync(context, render(&membership, &state, format)).await)
     }
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use conclave_core::{AutopilotConfig, Error, FEATURE_LEVEL};
 use conclave_proto::v1;
 use conclave_raft::RaftStatus;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 
 use crate::base::Base;
 use crate::data_dir::Space;
@@ -103,10 +103,12 @@ impl Autopilot {
             self.base.ports.clock.sleep(SETTLE_POLL).await;
         }
         let (config, record) = (self.settings()?, self.topology.record()?);
-        let status = self.check_members(&running, &config).await;
+        let checked = join(self.check_members(&running, &config), self.own_health.diagnose());
+        let (status, diagnosis) = checked.await;
         let (level, wall_ms) = (self.membership.feature_level(), self.base.ports.clock.wall_ms());
         let health = self.health();
         let mut state = state::render(&health, status.leader_id, level, wall_ms);
+        state["diagnosis"] = diagnosis.map(|diagnosis| diagnosis.to_string()).into();
         regions::add_to_state(
             &mut state,
             &health,
@@ -254,6 +256,12 @@ impl Autopilot {
 
     fn settings(&self) -> Result<AutopilotConfig, Error> {
         self.base.core()?.autopilot_config()
+    }
+
+    /// Whether the member with this name has just responded as part of this cluster.
+    pub(crate) fn is_working(&self, name: &[u8]) -> bool {
+        let now = self.base.ports.clock.monotonic();
+        self.health().is_working(name, now.saturating_sub(CHECK_INTERVAL + CHECK_TIME_MAX * 2))
     }
 
     /// The health of each current member.

@@ -86,7 +86,7 @@ impl Forwarder {
                 Err(_) if !read.is_final => {}
                 result => {
                     if let Some(age_ms) = read.age_ms {
-                        consistency.report_age_ms(age_ms);
+                        consistency.report_state(age_ms, read.is_final);
                         count(if read.is_final { "outage" } else { "local" });
                     } else {
                         count("confirmed");

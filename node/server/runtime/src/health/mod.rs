@@ -3,15 +3,16 @@
 //! [`HealthCheck::report`] is the only such decision. `sys/health`, the status, the metrics and the
 //! autopilot of every member show its result. [`Cause`] lists the effects of each finding.
 
+mod links;
 mod replication;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conclave_core::{Core, Error, ErrorCode};
 use conclave_raft::{RaftStatus, was_removed};
 use conclave_store::identity::QuarantineReason;
-use conclave_topology::{Cause, HealthReport, Problem};
+use conclave_topology::{Cause, HealthReport, Observation, Problem};
 
 use crate::base::Base;
 use crate::contacts::Contacts;
@@ -28,6 +29,9 @@ use replication::ReplicationCheck;
 /// Combines the phase, the replication and the node's resources into one report.
 pub(crate) struct HealthCheck {
     pub(crate) replication: Arc<ReplicationCheck>,
+    pub(crate) transport: Arc<TonicTransport>,
+    /// The latest poll of the members, while this node is out of sync.
+    observation: Mutex<Option<Observation>>,
     base: Arc<Base>,
     topology: Arc<Topology>,
     space: Arc<Space>,
@@ -46,6 +50,8 @@ impl HealthCheck {
     ) -> Arc<Self> {
         Arc::new(Self {
             replication: ReplicationCheck::new(base, transport, contacts),
+            transport: transport.clone(),
+            observation: Mutex::default(),
             base: base.clone(),
             topology: topology.clone(),
             space: space.clone(),
@@ -56,6 +62,8 @@ impl HealthCheck {
 
     pub(crate) fn spawn(self: &Arc<Self>) {
         self.replication.spawn();
+        self.base
+            .spawn_periodic("diagnosis", self, INTERVAL, (), |this, ()| Box::pin(this.observe()));
         self.base.spawn_periodic("health", self, INTERVAL, Vec::new(), |this, logged| {
             Box::pin(async move { this.publish(logged) })
         });
@@ -67,9 +75,10 @@ impl HealthCheck {
             Ok(()) => self.problems_in(&self.base.phase()),
             Err(error) => vec![Cause::STARTING.with_message(error.message)],
         };
+        problems.extend(self.topology.split_causes().into_iter().map(Problem::from));
         let failure = self.base.process_check.failure();
         problems.extend(failure.map(|why| Cause::NO_CHILD_PROCESSES.with_message(why)));
-        HealthReport::new(problems, self.contacts.reached())
+        self.with_links(HealthReport::new(problems, self.contacts.reached()))
     }
 
     /// Names the cause in the error of a request that got no response from a leader.
@@ -125,6 +134,8 @@ impl HealthCheck {
         faults.extend(running.raft.has_slow_disk().then_some(Cause::DISK_SLOW));
         if let Some(core) = core {
             problems.extend(self.refusals(core, &status, &faults));
+            let has_lost_writes = conclave_lost_writes::is_unacknowledged(core.kernel());
+            problems.extend(has_lost_writes.unwrap_or(false).then(|| Cause::LOST_WRITES.into()));
         }
         problems.extend(faults.into_iter().map(|cause| self.describe_fault(cause)));
         let missing = self.topology.missing_plugins(running.node_id).count();
@@ -181,6 +192,7 @@ impl HealthCheck {
         let (report, number) = (self.report(), |flag| f64::from(u8::from(flag)));
         metrics::gauge!("conclave_node_ready").set(number(report.is_ready()));
         metrics::gauge!("conclave_node_writes_refused").set(number(report.refuses_writes()));
+        metrics::gauge!("conclave_peer_relayed_links").set(report.relayed.len() as f64);
         for cause in Cause::ALL {
             metrics::gauge!("conclave_node_problem", "cause" => cause.name)
                 .set(number(report.has(*cause)));

@@ -20,13 +20,11 @@ use conclave_proto::v1;
 use conclave_proto::v1::read_index_reply::Outcome;
 use conclave_raft::{PeerError, PeerTransport, RaftStatus, Target};
 use conclave_topology::Cause;
-use serde_json::{Value, json};
 
 use crate::base::Base;
 use crate::contacts::Contacts;
 use crate::peer::TonicTransport;
 use crate::running::Running;
-use crate::topology::Topology;
 
 /// Follows this node's replication, also while it is sealed.
 pub(crate) struct ReplicationCheck {
@@ -43,6 +41,8 @@ struct History {
     led: Option<(u64, Duration)>,
     /// When this node last applied a confirmed read index.
     caught_up_at: Option<Duration>,
+    /// When it requested that index.
+    confirmed_at: Option<Duration>,
     has_connected: bool,
     /// Whether the latest call to a leader returned a read index.
     has_read_index: bool,
@@ -131,27 +131,21 @@ impl ReplicationCheck {
         [Cause::NO_LEADER, Cause::NO_CLUSTER_TIME].contains(&cause).then_some(cause)
     }
 
-    /// The members in this node's applied state, and which of them it reaches. `None` while it
-    /// shares the state of a quorum, because the member list then needs a token.
-    pub(crate) fn last_view(&self, topology: &Topology) -> Option<Value> {
-        let phase = self.base.phase();
-        if let Some(running) = phase.running() {
-            self.problem(running, &running.raft.status())?;
+    /// An upper bound of the age of this node's state. A leader with a quorum has 0.
+    pub(super) fn state_age(&self, status: &RaftStatus) -> Option<Duration> {
+        if status.is_leader && status.has_quorum {
+            return Some(Duration::ZERO);
         }
-        let (store, reached) = (phase.store()?, self.contacts.reached());
-        let membership = store.state.applied().membership?.membership?;
-        let render = |v1::Member { node_id, name, api_addr, .. }: &v1::Member| {
-            json!({
-                "node_id": node_id,
-                "name": name,
-                "api_addr": api_addr,
-                "region": topology.labels(*node_id).region,
-                "voter": membership.configs.iter().any(|voters| voters.node_ids.contains(node_id)),
-                "reachable": *node_id == store.node_id || reached.contains(node_id),
-                "is_self": *node_id == store.node_id,
-            })
-        };
-        Some(membership.members.iter().map(render).collect())
+        let history = self.history();
+        // A leader notices the loss of its quorum late.
+        let led_at = history.led.map(|(_, at)| at.saturating_sub(self.election()));
+        Some(self.now().saturating_sub(history.confirmed_at.max(led_at)?))
+    }
+
+    /// This node's leader, unless the next confirmation of its state is overdue.
+    pub(super) fn confirmed_leader(&self, status: &RaftStatus) -> Option<u64> {
+        let is_recent = self.state_age(status)? <= CATCH_UP_INTERVAL + self.election();
+        status.leader_id.filter(|_| is_recent)
     }
 
     async fn run_round(&self) {
@@ -165,6 +159,7 @@ impl ReplicationCheck {
         let (Some(leader), raft) = (running.remote_leader(), running.raft.clone()) else { return };
         let request = v1::ReadIndexRequest { from: running.node_id, term: raft.status().term };
         drop(running);
+        let sent_at = self.now();
         // Not Raft's read barrier, which gives up on a follower that lags under load.
         let reply = self.transport.read_index(&leader, request);
         let reply = self
@@ -181,7 +176,8 @@ impl ReplicationCheck {
         let Some(Outcome::Point(point)) = outcome else { return };
         let limit = self.election() * LAG_ELECTIONS;
         if self.base.ports.within(limit, raft.wait_applied(point.index)).await.is_ok() {
-            self.history().caught_up_at = Some(self.now());
+            let mut history = self.history();
+            (history.caught_up_at, history.confirmed_at) = (Some(self.now()), Some(sent_at));
         }
     }
 

@@ -104,7 +104,15 @@ impl Node {
             Self {
                 tickets: Tickets::new(&base, &auditor),
                 history: HistoryWriter::new(&base, &transport),
-                promoter: Promoter::new(&base, &topology, &unsealer, &housekeeper, &auditor),
+                promoter: Promoter::new(
+                    &base,
+                    &replica,
+                    &topology,
+                    &unsealer,
+                    &housekeeper,
+                    &auditor,
+                    &health,
+                ),
                 rejoiner: Rejoiner::new(&base, &replica, &joiner, &unsealer, &contacts, &transport),
                 base,
                 metrics,

@@ -88,7 +88,7 @@ fn a_region_that_is_cut_off_shows_its_lag_and_its_last_view() {
                 cluster.cli("west", command).env("VAULT_MAX_RETRIES", "0").output().unwrap();
             let text = String::from_utf8(output.stdout).unwrap();
             assert_eq!(output.status.code(), Some(2), "{text}");
-            text.contains("last view of west-1") && text.contains("Voters reachable: 0 of 1")
+            text.contains("last view of west-1") && text.contains("reaches 0 of 1 voters")
         });
         cluster.restart("west");
     }

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::commands::operator::autopilot::{lag, names, read_state};
 use crate::commands::operator::last_view;
-use crate::{Context, Failure, Output, output};
+use crate::{Context, Failure, Output, exit, output};
 
 pub(super) async fn run(context: &Context) -> Result<Output, Failure> {
     let (format, api) = (context.format()?, context.api().await?);
@@ -18,17 +18,27 @@ pub(super) async fn run(context: &Context) -> Result<Output, Failure> {
         Err(failure) if failure.code() == Some(ErrorCode::PermissionDenied) => return Err(failure),
         Err(failure) => return last_view::read(context, format).await.ok_or(failure),
     };
-    if format.is_table() {
-        return Ok(last_view::warn_without_quorum(context, Output::new(render(&state))).await);
+    let diagnosis = state["diagnosis"].as_str();
+    // As with a last view, no script must take an outdated state for the current one.
+    let code = diagnosis.map_or(exit::SUCCESS, |_| exit::SERVER_ERROR);
+    if let Some(diagnosis) = diagnosis.filter(|_| format.is_table()) {
+        let text = format!("{diagnosis}\nThis view may be out of date.\n\n{}", render(&state));
+        return Ok(Output::new(text).with_code(code));
+    } else if format.is_table() {
+        return Ok(last_view::warn_if_out_of_sync(context, Output::new(render(&state))).await);
     }
-    let fields = FIELDS.into_iter().map(|field| (field, state[field].clone()));
-    Ok(Output::document(format, &fields.collect()))
+    let fields = FIELDS
+        .into_iter()
+        .chain(diagnosis.map(|_| "diagnosis"))
+        .map(|field| (field, state[field].clone()));
+    Ok(Output::document(format, &fields.collect()).with_code(code))
 }
 
 fn render(state: &Value) -> String {
     let tables = [table("Region", &state["regions"]), table("Zone", &state["redundancy_zones"])];
     let tables = Vec::from_iter(tables.into_iter().flatten());
-    if tables.is_empty() {
+    let rivals = Vec::from_iter(state["rivals"].as_array().into_iter().flatten().map(names));
+    if tables.is_empty() && rivals.is_empty() && state["not_fenced"][0].is_null() {
         return "No member has a `region` or `zone` in its `storage` block.\n".to_owned();
     }
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -38,6 +48,8 @@ fn render(state: &Value) -> String {
         ("Voter Region", text(&state["voter_region"])),
         ("Switching To", text(&state["switchover"]["region"])),
         ("Waiting For", names(&state["switchover"]["waiting_for"])),
+        ("Not Yet Fenced", names(&state["not_fenced"])),
+        ("Rival Cluster", rivals.join("; ")),
     ];
     let summary = summary.into_iter().filter(|(_, value)| !value.is_empty());
     let summary = Vec::from_iter(summary.map(|(key, value)| vec![key.to_owned(), value]));
@@ -60,5 +72,13 @@ fn table(title: &str, groups: &Value) -> Option<String> {
         .then(|| output::table(&[title, "Healthy", "Voters", "Lag", "If Lost"], &rows))
 }
 
-const FIELDS: [&str; 6] =
-    ["leader", "regions", "redundancy_zones", "preferred_region", "voter_region", "switchover"];
+const FIELDS: [&str; 8] = [
+    "leader",
+    "regions",
+    "redundancy_zones",
+    "preferred_region",
+    "voter_region",
+    "switchover",
+    "not_fenced",
+    "rivals",
+];

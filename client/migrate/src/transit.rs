@@ -138,7 +138,13 @@ async fn assemble_backup(source: &Reader, mount: &str, key: &Value) -> Result<St
     policy["latest_version"] = key["latest_version"].clone();
     policy["auto_rotate_period"] = period_s.saturating_mul(1_000_000_000).into();
     policy["keys"] = versions.collect();
-    Ok(BASE64_STANDARD.encode(json!({"policy": policy}).to_string()))
+    let mut backup = json!({"policy": policy});
+    if key["skipped_versions"].is_array() {
+        backup["sparse_keys"] = backup["policy"]["keys"].take();
+        // Vault must reject it, because it would allocate an entry for every skipped number.
+        backup["archived_keys"] = "sparse".into();
+    }
+    Ok(BASE64_STANDARD.encode(backup.to_string()))
 }
 
 const OTHER_KEY: &str = "the target has other key material, which is never overwritten; delete that \

@@ -20,12 +20,23 @@ pub(super) async fn compare(pass: &Pass<'_>, mount: &str, path: &str) -> Result<
         return Ok(outcome);
     }
     let oldest = number("min_encryption_version").max(number("min_decryption_version")).max(1);
-    for version in oldest..=number("latest_version") {
+    for version in versions(&key, oldest, number("latest_version")) {
         if !has_same_material(pass, mount, &key, version).await? {
             return Ok(differs(format!("the key material of version {version} differs")));
         }
     }
     Ok(outcome)
+}
+
+/// The numbers from `first` to `latest`, without those that a Conclave key has skipped.
+fn versions(key: &Value, mut first: u64, latest: u64) -> impl Iterator<Item = u64> + use<> {
+    let mut runs = Vec::new();
+    for gap in key["skipped_versions"].as_array().into_iter().flatten() {
+        let [from, to] = [0, 1].map(|end: usize| gap[end].as_u64().unwrap_or(0));
+        runs.push(first..from);
+        first = first.max(to.saturating_add(1));
+    }
+    runs.into_iter().flatten().chain(first..=latest)
 }
 
 /// Whether the target decrypts a random data key of the source, or else computes the same HMAC.

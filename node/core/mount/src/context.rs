@@ -166,6 +166,14 @@ pub trait Host: Storage {
         Ok(0)
     }
 
+    /// See [`Context::epoch_began_ms`].
+    ///
+    /// # Errors
+    /// As a read.
+    fn epoch_began_ms(&self) -> Result<u64, EngineError> {
+        Ok(0)
+    }
+
     /// See [`Context::refuse_in_trial`].
     ///
     /// # Errors
@@ -484,6 +492,15 @@ impl<'a> Context<'a> {
     /// As a read.
     pub fn restored_ms(&mut self) -> Result<u64, EngineError> {
         self.backend.host().restored_ms()
+    }
+
+    /// The cluster time at which the [epoch](Storage::epoch) began, or 0 in the first. Two successors
+    /// of one state can share it.
+    ///
+    /// # Errors
+    /// As a read.
+    pub fn epoch_began_ms(&mut self) -> Result<u64, EngineError> {
+        self.backend.host().epoch_began_ms()
     }
 
     /// Fails on a cluster that was restored from another cluster's backup and is still paused. Call

@@ -13,7 +13,8 @@
 //! Whatever else changes a CRL, such as tidy or an issuer's settings, must [`rotate`].
 //!
 //! A restore brings back an old generation. It therefore counts as a rotation, to a generation that
-//! is derived from its time and lies above every earlier one.
+//! is derived from its time and lies above every earlier one. A quorum recovery or forced promotion
+//! raises the generation likewise.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -35,6 +36,8 @@ const ROW: &str = "crl";
 pub(crate) const NUMBERS_PER_GENERATION: u64 = 100_000_000;
 /// Allows ten rotations a second on average between two restores, and keeps numbers below 2^63.
 const MS_PER_GENERATION: u64 = 100;
+/// The feature level from which every node starts a generation with each epoch.
+const EPOCH_FLOOR_LEVEL: u32 = 6;
 const ENTRIES_MAX_DEFAULT: i64 = 100_000;
 
 settings! {
@@ -129,6 +132,9 @@ impl State {
         let floor = restored_ms / MS_PER_GENERATION;
         if state.generation < floor {
             (state.generation, state.rotated_at) = (floor, restored_ms / 1000);
+        }
+        if cx.storage().epoch() > 1 && cx.storage().has_feature_level(EPOCH_FLOOR_LEVEL) {
+            state.generation = state.generation.max(cx.epoch_began_ms()? / MS_PER_GENERATION);
         }
         Ok(state)
     }

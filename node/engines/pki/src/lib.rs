@@ -52,6 +52,10 @@ pub fn engine() -> Router {
         .serving(routes::config::routes())
         .serving(routes::tidy::routes())
         .serving(acme::routes())
+        .repairs("repaired/:name", |_, lost| {
+            lost.ignore();
+            Ok(())
+        })
         .repairs(catalog::ROW, catalog::repair::catalog)
         .repairs("keys/:id", |_, lost| {
             lost.ignore();

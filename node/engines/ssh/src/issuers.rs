@@ -159,7 +159,7 @@ fn all(cx: &mut Context<'_>) -> Result<Vec<(String, Arc<Authority>)>, EngineErro
     rows.filter_map(|row| at(cx, row).transpose()).collect()
 }
 
-fn find(
+pub(crate) fn find(
     cx: &mut Context<'_>,
     reference: &str,
 ) -> Result<Option<(String, Arc<Authority>)>, EngineError> {
@@ -211,6 +211,6 @@ fn view(record: &CaRecord) -> IssuerView {
     IssuerView { issuer_id: record.id(), issuer_name, public_key }
 }
 
-fn row(record: &CaRecord) -> String {
+pub(crate) fn row(record: &CaRecord) -> String {
     format!("{DIRECTORY}/{}", record.id())
 }

@@ -5,6 +5,7 @@
 
 mod ca;
 mod issuers;
+mod repair;
 mod roles;
 mod trash;
 
@@ -82,6 +83,12 @@ pub fn engine() -> Router {
                 .does(SHOWS),
             post("config/issuers", "Set the default issuer.", issuers::write_config).does(CHANGES),
         ])
+        .repairs("repaired/:name", |_, lost| {
+            lost.ignore();
+            Ok(())
+        })
+        .repairs(ca::ROW, repair::issuer)
+        .repairs("issuers/:id", repair::issuer)
         .with_trash(&trash::Deleted)
         .on_local_revoke(otp::revoke)
 }

@@ -72,6 +72,13 @@ pub fn engine() -> Router {
         .held_in_trial("rotate/:name")
         .with_trash(&key::trash::DeletedKeys)
         .with_undone_changes(key::store::undone)
+        .repairs("repaired/:name", |_, lost| {
+            lost.ignore();
+            Ok(())
+        })
+        .repairs("keys/:name", key::repair::key)
+        .repairs("archive/:name/:page", key::repair::page)
+        .repairs(routes::import::WRAPPING_ROW, key::repair::wrapping_key)
 }
 
 fn key_routes() -> impl IntoIterator<Item = Endpoint> {

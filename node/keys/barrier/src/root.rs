@@ -8,7 +8,7 @@ use crate::barrier::Barrier;
 use crate::error::{BarrierError, damaged};
 use crate::handover;
 use crate::keyring::{self, KeyringKey};
-use crate::ledger::LedgerView;
+use crate::ledger::{Ledger, LedgerView};
 use crate::records::keyring::KeyringRow;
 use crate::seal_record::{RootKey, root_key};
 use crate::system_rows;
@@ -45,6 +45,18 @@ pub(crate) struct DecryptedKeyring {
 }
 
 impl Barrier {
+    /// Unseals another history of this cluster with the current root key or a former one.
+    ///
+    /// # Errors
+    /// As [`Self::reopen`]. `WrongKey` means that the other history has rotated its root key.
+    pub fn open_fork(&self, ledger: &Arc<dyn Ledger>) -> Result<Self, BarrierError> {
+        let root = self.current_keys().1;
+        let keys = std::iter::once(&root.key).chain(&root.former);
+        keys.map(|key| Self::reopen(ledger.clone(), self.ports.clone(), key.danger_copy()))
+            .find(|opened| !matches!(opened, Err(BarrierError::WrongKey)))
+            .unwrap_or(Err(BarrierError::WrongKey))
+    }
+
     /// Decrypts the keyring of `view` with the root key that was current in that view. Returns
     /// `WrongKey` if this node cannot obtain that key.
     pub(crate) fn decrypt_keyring(

@@ -98,7 +98,7 @@ impl Rekey {
                 "require_verification": self.verify,
             });
             let begun = api.write("initializing rekey", &self.path("init"), &body).await?;
-            return Ok(render_status(&begun, false, format));
+            return Ok(render_status(&begun, false, format).with_notes(&warnings(&begun)));
         }
         if self.status {
             return Ok(render_status(&self.read_status(&api).await?, self.verify, format));
@@ -147,14 +147,16 @@ impl Rekey {
         if self.verify {
             let done = "Success! Rekey verification successful. The rekey operation is complete \
                         and the new keys are now active.";
-            return Ok(Output::message(format, done));
+            return Ok(Output::message(format, done).with_notes(&warnings(&response)));
         }
         // The response lacks the threshold, which is needed only if the shares await verification.
         let (plan, advice) = match text(&response, "verification_required") == "true" {
             true => (self.read_status(api).await.unwrap_or_default(), UNVERIFIED_SHARES_LOST),
             false => (Response::default(), SHARES_LOST),
         };
-        Ok(render_keys(&response, &plan, format).shown_once(advice))
+        Ok(render_keys(&response, &plan, format)
+            .with_notes(&warnings(&response))
+            .shown_once(advice))
     }
 
     async fn read_status(&self, api: &Api) -> Result<Response, Failure> {
@@ -169,6 +171,13 @@ impl Rekey {
             Target::Recovery => format!("sys/rekey-recovery-key/{step}"),
         }
     }
+}
+
+/// Over HTTP, these responses have their warnings among the data.
+fn warnings(response: &Response) -> String {
+    let inline = response.data["warnings"].as_array().into_iter().flatten().map(output::plain);
+    let warnings = inline.chain(response.warnings.iter().cloned()).collect();
+    Response { warnings, ..Response::default() }.warning_text()
 }
 
 fn text(response: &Response, name: &str) -> String {

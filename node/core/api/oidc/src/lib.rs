@@ -17,6 +17,7 @@ mod config;
 pub mod import;
 mod introspect;
 mod jws;
+mod key_repair;
 mod key_users;
 mod keys;
 mod mount_keys;
@@ -32,6 +33,7 @@ mod workload;
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, SHOWS, USES};
 
+pub use key_repair::key_repairs;
 pub use mount_keys::{mount_keys, set_mount_key};
 pub use rotation::{RotationSchedule, rotate_due_key};
 pub use workload::workload_token;

@@ -217,7 +217,7 @@ impl PairRecord {
 }
 
 /// Holds raw PKCS#8.
-fn private_row(id: &str) -> conclave_barrier::Path {
+pub(crate) fn private_row(id: &str) -> conclave_barrier::Path {
     rows::oidc(&["private-keys", id])
 }
 

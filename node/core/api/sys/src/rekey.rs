@@ -1,10 +1,13 @@
 //! `sys/rekey` and its aliases: replaces the key shares and the root key.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use conclave_kernel::ceremony_state::Encryption;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::key_ceremonies::{RekeyPlan, RekeyProgress, RekeyStep, Share, ShareSet};
+use conclave_kernel::operator::MemberList;
 use conclave_kernel::pgp::PgpKey;
 use conclave_kernel::{Error, ErrorCode, Operation, Response};
 use conclave_mount::fields::{Boolean, Integer};
@@ -42,7 +45,7 @@ pub(crate) async fn start(cx: &mut Context<'_>, body: StartBody) -> Result<Respo
     }
     let progress = step(cx, RekeyStep::Start(plan)).await?;
     cx.kernel.recipients.rekey.set(&progress.nonce, encryption);
-    status(cx, &progress)
+    Ok(Response { warnings: warn_of_unreached(cx).await, ..status(cx, &progress)? })
 }
 
 pub(crate) async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -65,14 +68,40 @@ pub(crate) async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
 /// Accepts a current share. The last one generates the new shares.
 pub(crate) async fn submit(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response, Error> {
     let (share, nonce) = body.share_and_nonce()?;
-    let current = step(cx, RekeyStep::Look).await?.nonce;
-    let encryption = cx.kernel.recipients.rekey.of(&current)?;
+    let current = step(cx, RekeyStep::Look).await?;
+    let encryption = cx.kernel.recipients.rekey.of(&current.nonce)?;
+    // Checked first, because nothing may delay new shares once they are in effect.
+    let is_last = current.nonce == nonce && current.given.saturating_add(1) >= current.required;
+    let warnings = if is_last { warn_of_unreached(cx).await } else { Vec::new() };
     let result = step(cx, RekeyStep::Give { nonce: nonce.clone(), share }).await;
     let progress = charge_if_invalid(cx, result)?;
     if progress.new_shares.is_empty() {
         return status(cx, &progress);
     }
-    deliver(cx, &nonce, progress, &encryption).await
+    Ok(Response { warnings, ..deliver(cx, &nonce, progress, &encryption).await? })
+}
+
+/// Names the members that do not keep up with the log. They still accept the old shares.
+async fn warn_of_unreached(cx: &Context<'_>) -> Vec<String> {
+    let (ports, revision) = (&cx.kernel.ports, cx.kernel.barrier.ledger().view().revision());
+    let deadline = ports.clock.monotonic() + CATCH_UP_MAX;
+    let behind = loop {
+        let Ok(MemberList { mut members, .. }) = cx.kernel.operator.members().await else {
+            return vec!["cannot check whether this rekey reaches every member".into()];
+        };
+        members.retain(|one| one.health.as_ref().is_none_or(|it| it.applied_index < revision));
+        if members.iter().all(|one| one.health.is_none()) || ports.clock.monotonic() > deadline {
+            break members;
+        }
+        ports.clock.sleep(CATCH_UP_MAX / 20).await;
+    };
+    let names = Vec::from_iter(behind.into_iter().map(|member| member.name)).join(", ");
+    Vec::from_iter((!names.is_empty()).then(|| {
+        format!(
+            "this rekey does not reach {names}; keep the old shares until those members have \
+             caught up, because a forced promotion or recovery there needs them"
+        )
+    }))
 }
 
 /// The response with the new shares.
@@ -119,7 +148,8 @@ pub(crate) async fn verify(cx: &mut Context<'_>, body: SubmitBody) -> Result<Res
         return VerificationView::response(&progress, shows_nonce(cx));
     }
     tracing::warn!("the new key shares were verified and are in effect");
-    secret_json(&Verified { nonce: &nonce, complete: true })
+    let verified = secret_json(&Verified { nonce: &nonce, complete: true })?;
+    Ok(Response { warnings: warn_of_unreached(cx).await, ..verified })
 }
 
 /// For a cluster without key shares.
@@ -139,6 +169,9 @@ async fn step(cx: &Context<'_>, step: RekeyStep) -> Result<RekeyProgress, Error>
     let set = if recovery { ShareSet::Recovery } else { ShareSet::Unseal };
     cx.kernel.operator.rekey_step(set, step).await
 }
+
+/// How long a member that responds may take to apply the log.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 /// Also creates recovery shares for a cluster that has none, as in OpenBao.
 const FIRST_SHARES: &str = "sys/rotate/recovery/init";

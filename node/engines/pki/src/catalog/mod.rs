@@ -8,6 +8,7 @@ pub(crate) mod deleted;
 mod issuer;
 mod path;
 mod record;
+pub(crate) mod repair;
 mod urls;
 
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! Vault's backup format: JSON with the settings, the usable versions and an archive of all versions.
+//!
+//! Vault's archive is an array with an entry for every number. A key with skipped numbers has its
+//! archive in `sparse_keys`, and a text in place of the array. Vault rejects that text, where it
+//! would otherwise allocate millions of entries.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use zeroize::Zeroizing;
 
+use super::record::Gap;
 use super::store::{CHAIN_BYTES_MAX, VERSIONS_MAX};
 use super::{Event, KeyRecord, Kind, Settings, VersionRecord, material};
 use crate::crypto::ecdsa::Curve;
@@ -33,31 +38,62 @@ pub(crate) fn write(
     let (settings, kind) = (&key.settings, key.settings.kind()?);
     let unwritable = || EngineError::internal("transit: cannot encode a backup");
     let mut policy = Policy::new(name, key, kind);
-    // The archive starts at `min_available_version`, which is 0 before the first trim.
-    let mut archive = Vec::from_iter((settings.min_available_version == 0).then(Entry::default));
+    let mut archive = BTreeMap::new();
     for version in versions {
         let entry = Entry::new(kind, settings, version).ok_or_else(unwritable)?;
         if version.number >= settings.min_decryption_version {
             policy.keys.insert(version.number, entry.clone());
         }
-        archive.push(entry);
+        archive.insert(version.number, entry);
     }
-    let backup = Backup { policy, archived_keys: Some(Archive { keys: Some(archive) }) };
-    serde_json::to_vec(&backup).map(Zeroizing::new).map_err(|_| unwritable())
+    let json = if consecutive_from(key).is_some() {
+        let archived_keys = Some("only Conclave restores a key with skipped versions");
+        serde_json::to_vec(&Backup { policy, archived_keys, sparse_keys: Some(archive) })
+    } else {
+        // The archive starts at `min_available_version`, which is 0 before the first trim.
+        let zero = (settings.min_available_version == 0).then(Entry::default);
+        let keys = Some(zero.into_iter().chain(archive.into_values()).collect());
+        let archived_keys = Some(Archive { keys });
+        serde_json::to_vec(&Backup { policy, archived_keys, sparse_keys: None })
+    };
+    json.map(Zeroizing::new).map_err(|_| unwritable())
+}
+
+/// If the key has skipped numbers that are not trimmed, the version after the last of them.
+pub(crate) fn consecutive_from(KeyRecord { settings, .. }: &KeyRecord) -> Option<u64> {
+    settings.gaps.last().map(|gap| gap.last + 1).filter(|first| *first > settings.oldest())
 }
 
 /// Decodes a backup and checks every version.
 pub(crate) fn read(json: &[u8]) -> Result<Restored, EngineError> {
-    let Backup { mut policy, archived_keys } = serde_json::from_slice(json)
-        .map_err(|_| EngineError::invalid("backup data does not contain a valid policy"))?;
+    let malformed = |_| EngineError::invalid("backup data does not contain a valid policy");
+    let Backup::<&RawValue> { mut policy, archived_keys, sparse_keys } =
+        serde_json::from_slice(json).map_err(malformed)?;
     policy.upgrade();
-    let archive = archived_keys.and_then(|archive| archive.keys).unwrap_or_default();
-    let settings = policy.settings()?;
-    let kind = settings.kind()?;
+    let mut settings = policy.settings()?;
+    let (kind, range) = (settings.kind()?, settings.oldest()..policy.latest_version);
+    let (numbers, archive): (Vec<u64>, _) = if let Some(archive) = sparse_keys {
+        (archive.range(range).map(|(number, _)| *number).collect(), archive)
+    } else {
+        let archive = archived_keys.map(|raw| serde_json::from_str::<Archive>(raw.get()));
+        let entries = archive.transpose().map_err(malformed)?.and_then(|archive| archive.keys);
+        let archive = (policy.min_available_version..).zip(entries.unwrap_or_default());
+        (range.take(VERSIONS_MAX).collect(), archive.collect())
+    };
+    let lower = std::iter::once(settings.oldest() - 1).chain(numbers.iter().copied());
+    let upper = numbers.iter().copied().chain([policy.latest_version]);
+    settings.gaps = lower.zip(upper).filter_map(|(low, high)| Gap::between(low, high)).collect();
+    if numbers.len() >= VERSIONS_MAX {
+        return Err(too_many_versions());
+    }
+    if settings.gaps.len() > GAPS_MAX {
+        return Err(EngineError::invalid(format!(
+            "it skips more than {GAPS_MAX} ranges of versions"
+        )));
+    }
     let version = |number: u64| {
         // Vault updates a version's certificates and private key in `keys` only.
-        let archived = || archive.get(usize::try_from(number - policy.min_available_version).ok()?);
-        let entry = policy.keys.get(&number).or_else(archived);
+        let entry = policy.keys.get(&number).or_else(|| archive.get(&number));
         let mut version = entry
             .ok_or_else(|| EngineError::invalid("it is missing"))
             .and_then(|entry| entry.version(kind, &policy))
@@ -67,8 +103,7 @@ pub(crate) fn read(json: &[u8]) -> Result<Restored, EngineError> {
         version.number = number;
         Ok::<_, EngineError>(version)
     };
-    let older =
-        (settings.oldest()..policy.latest_version).map(version).collect::<Result<_, _>>()?;
+    let older = numbers.into_iter().map(version).collect::<Result<_, _>>()?;
     let mut key = KeyRecord { latest: version(policy.latest_version)?, settings };
     if kind == Kind::Hmac {
         key.settings.key_size = key.latest.secret.len() as u64;
@@ -77,9 +112,11 @@ pub(crate) fn read(json: &[u8]) -> Result<Restored, EngineError> {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Backup {
+struct Backup<A> {
     policy: Policy,
-    archived_keys: Option<Archive>,
+    archived_keys: Option<A>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sparse_keys: Option<BTreeMap<u64, Entry>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -269,10 +306,8 @@ impl Policy {
             ..Settings::new(kind, self.derived, self.convergent_encryption)?
         };
         settings.check(self.latest_version)?;
-        if self.latest_version > u32::MAX.into()
-            || self.latest_version - settings.oldest() >= VERSIONS_MAX
-        {
-            return Err(EngineError::invalid(format!("it has more than {VERSIONS_MAX} versions")));
+        if self.latest_version > u32::MAX.into() {
+            return Err(too_many_versions());
         }
         Ok(settings)
     }
@@ -408,6 +443,13 @@ fn integer(number: &RawValue) -> Option<BigUint> {
 fn parse_time(time: &str) -> Option<u64> {
     time.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()
 }
+
+fn too_many_versions() -> EngineError {
+    EngineError::invalid(format!("it has more than {VERSIONS_MAX} versions"))
+}
+
+/// Each gap can add a page, and one log entry must be able to delete all pages.
+const GAPS_MAX: usize = 1000;
 
 const KDF_COUNTER: u32 = 0;
 const KDF_HKDF: u32 = 1;

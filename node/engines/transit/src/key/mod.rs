@@ -1,6 +1,7 @@
 //! Keys: their types, storage and use.
 
 mod kind;
+pub(crate) mod numbering;
 mod record;
 pub(crate) mod store;
 pub(crate) mod trash;
@@ -10,6 +11,8 @@ mod ring;
 mod version;
 
 pub(crate) mod backup;
+mod merge;
+pub(crate) mod repair;
 
 pub(crate) use kind::Kind;
 pub(crate) use record::{ConfigRecord, Event, KeyRecord, PageRecord, Settings, VersionRecord};

@@ -1,5 +1,6 @@
 //! Stored records. Tags are never reused.
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_mount::EngineError;
 use prost::Message;
 use zeroize::ZeroizeOnDrop;
@@ -16,7 +17,7 @@ pub(crate) struct KeyRecord {
     pub(crate) latest: VersionRecord,
 }
 
-/// The row `archive/NAME/PAGE`: consecutive older versions, in ascending order.
+/// The row `archive/NAME/PAGE`: older versions, in ascending order.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub(crate) struct PageRecord {
@@ -24,8 +25,18 @@ pub(crate) struct PageRecord {
     pub(crate) versions: Vec<VersionRecord>,
 }
 
+/// The row `archive/NAME/twins-PAGE`. A *twin* is a version from a lost history that cannot become
+/// one of the key's own, for example because its number is taken. It only decrypts and verifies,
+/// with the settings of the key that it came from.
+#[derive(Message)]
+#[prost(skip_debug)]
+pub(crate) struct TwinPageRecord {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) twins: Vec<KeyRecord>,
+}
+
 /// What all versions of a key share.
-#[derive(Clone, Message)]
+#[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct Settings {
     /// [`Kind::id`].
     #[prost(string, tag = "1")]
@@ -70,10 +81,42 @@ pub(crate) struct Settings {
     /// The directory of its pages below `archive/`. If empty, that is the key's name.
     #[prost(string, tag = "18")]
     pub(crate) archive: String,
+    /// The epoch that numbered the latest version; `None` for a cluster's first.
+    #[prost(message, optional, tag = "19")]
+    pub(crate) epoch: Option<Epoch>,
+    /// The numbers below the latest that never had a version, in ascending order.
+    #[prost(message, repeated, tag = "20")]
+    pub(crate) gaps: Vec<Gap>,
+    /// The numbers that have [twins](TwinPageRecord), in ascending order.
+    #[prost(uint64, repeated, tag = "21")]
+    pub(crate) twins: Vec<u64>,
+    /// The highest `min_decryption_version` that was lowered after the first epoch. A repair does
+    /// not set it again.
+    #[prost(uint64, tag = "22")]
+    pub(crate) lowered_from: u64,
+}
+
+/// An epoch. Its number alone recurs when a backup is restored into a new cluster. The default
+/// value stands for a lost history, and equals no cluster's epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub(crate) struct Epoch {
+    #[prost(uint64, tag = "1")]
+    pub(crate) number: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) began_ms: u64,
+}
+
+/// An inclusive range of skipped version numbers.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub(crate) struct Gap {
+    #[prost(uint64, tag = "1")]
+    pub(crate) first: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) last: u64,
 }
 
 /// When a key was last backed up or restored, and its latest version at that time.
-#[derive(Clone, Copy, Message)]
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(crate) struct Event {
     #[prost(uint64, tag = "1")]
     pub(crate) time_ms: u64,
@@ -105,6 +148,24 @@ pub(crate) struct VersionRecord {
     /// Restored from Vault's convergent scheme 2, in which the context is the key for the nonce.
     #[prost(bool, tag = "7")]
     pub(crate) legacy_convergent: bool,
+}
+
+/// The row `repaired/NAME`. It identifies the key that a repair wrote, so that a node with a longer
+/// log does not merge into another key of that name.
+#[derive(Message)]
+pub(crate) struct RepairRecord {
+    /// The revision of the fork.
+    #[prost(uint64, tag = "1")]
+    pub(crate) fork: u64,
+    /// The key's latest version at that time.
+    #[prost(uint64, tag = "2")]
+    pub(crate) number: u64,
+    /// That version's fingerprint.
+    #[prost(bytes = "vec", tag = "3")]
+    pub(crate) fingerprint: Vec<u8>,
+    /// Whether the lost key descended from the same key.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_related: bool,
 }
 
 /// The row `config`.
@@ -185,6 +246,10 @@ impl Settings {
         self.min_available_version.max(1)
     }
 
+    pub(crate) fn skips(&self, number: u64) -> bool {
+        self.gaps.iter().any(|gap| gap.contains(number))
+    }
+
     /// In convergent scheme 1, each request has the nonce, and the ciphertext does not.
     pub(crate) fn takes_nonce(&self) -> bool {
         self.first_scheme == 1
@@ -200,7 +265,25 @@ impl Settings {
     }
 }
 
+impl Gap {
+    /// The numbers strictly between two versions, if there are any.
+    pub(crate) fn between(lower: u64, upper: u64) -> Option<Self> {
+        (lower + 1 < upper).then(|| Self { first: lower + 1, last: upper - 1 })
+    }
+
+    pub(crate) fn contains(self, number: u64) -> bool {
+        (self.first..=self.last).contains(&number)
+    }
+}
+
 impl VersionRecord {
+    /// Compares key material. A backup can encode a private key differently, but not its public key.
+    pub(crate) fn has_key_of(&self, other: &Self) -> bool {
+        self.public == other.public
+            && (!self.public.is_empty()
+                || verify_slices_are_equal(&self.secret, &other.secret).is_ok())
+    }
+
     pub(crate) fn private_key(&self) -> Result<&[u8], EngineError> {
         if self.secret.is_empty() {
             return Err(EngineError::invalid("requested version does not contain a private part"));
@@ -234,9 +317,7 @@ mod tests {
             key_size: 13,
             backed_up: Some(Event { time_ms: 1, version: 2 }),
             restored: Some(Event { time_ms: 3, version: 4 }),
-            counter_derivation: false,
-            first_scheme: 0,
-            archive: String::new(),
+            ..Settings::default()
         };
         let latest = VersionRecord {
             number: 1,
@@ -258,6 +339,21 @@ mod tests {
         assert_eq!(hex::encode(old.encode_to_vec()), format!("{shared}800101880102"));
         let key = KeyRecord { settings, latest };
         assert_eq!(hex::encode(key.encode_to_vec()), format!("0a2a{shared}1212{version}"));
+        let twins = TwinPageRecord { twins: vec![key] };
+        assert_eq!(hex::encode(twins.encode_to_vec()), format!("0a400a2a{shared}1212{version}"));
+        let forked = Settings {
+            epoch: Some(Epoch { number: 2, began_ms: 3 }),
+            gaps: vec![Gap { first: 4, last: 5 }],
+            twins: vec![6, 7],
+            lowered_from: 8,
+            ..Settings::default()
+        };
+        assert_eq!(
+            hex::encode(forked.encode_to_vec()),
+            "9a010408021003a2010408041005aa01020607b00108"
+        );
+        let repair = RepairRecord { fork: 1, number: 2, fingerprint: vec![3], is_related: true };
+        assert_eq!(hex::encode(repair.encode_to_vec()), "080110021a01032001");
         let config = ConfigRecord { disable_upsert: true, cache_size: 10 };
         assert_eq!(hex::encode(config.encode_to_vec()), "0801100a");
     }

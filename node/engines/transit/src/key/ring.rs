@@ -5,16 +5,22 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use conclave_mount::{Context, EngineError};
+use subtle::ConstantTimeEq;
 
-use super::record::PageRecord;
+use super::numbering::{LOST, lost_version};
+use super::record::{PageRecord, TwinPageRecord};
 use super::version::Version;
 use super::{KeyRecord, Kind, Settings, store};
+use crate::crypto::Secret;
 
 /// A key and those of its older versions that one request names.
 #[derive(Clone)]
 pub(crate) struct Keyring {
     key: Arc<Key>,
     pages: BTreeMap<u64, Arc<Page>>,
+    twins: BTreeMap<u64, Arc<Page>>,
+    /// Whether the cluster is past its first epoch.
+    has_lost_history: bool,
 }
 
 struct Key {
@@ -36,8 +42,18 @@ impl Keyring {
         })?;
         let Some(key) = key else { return Ok(None) };
         let older = key.settings.min_decryption_version..key.latest.number();
-        let mut pages = BTreeMap::new();
-        for number in versions.filter(|number| older.contains(number)).map(store::page_of) {
+        let (mut pages, mut twins) = (BTreeMap::new(), BTreeMap::new());
+        for version in versions {
+            let number = store::page_of(version);
+            if key.settings.twins.binary_search(&version).is_ok()
+                && let Entry::Vacant(entry) = twins.entry(number)
+            {
+                let row = store::twin_row(key.settings.archive_of(name), number);
+                entry.insert(cx.cached(&row, Page::of_twins)?.ok_or_else(missing_page)?);
+            }
+            if !older.contains(&version) || key.settings.skips(version) {
+                continue;
+            }
             let Entry::Vacant(entry) = pages.entry(number) else { continue };
             // A page may depend on the settings: only a restore changes the type or derivation,
             // and it rewrites every page.
@@ -47,13 +63,19 @@ impl Keyring {
                 let parsed = versions.map(|version| Version::new(&key.settings, version));
                 parsed.collect::<Result<_, _>>().map(Page)
             })?;
-            entry.insert(page.ok_or_else(|| EngineError::internal("transit: a page is missing"))?);
+            entry.insert(page.ok_or_else(missing_page)?);
         }
-        Ok(Some(Self { key, pages }))
+        Ok(Some(Self { key, pages, twins, has_lost_history: cx.storage().epoch() > 1 }))
     }
 
     pub(crate) fn kind(&self) -> Kind {
         self.key.latest.kind()
+    }
+
+    /// The key's type, or that of a loaded twin if only the twin's is `wanted`.
+    pub(crate) fn kind_that(&self, wanted: impl Fn(Kind) -> bool) -> Kind {
+        let twins = self.twins.values().flat_map(|page| &page.0).map(Version::kind);
+        std::iter::once(self.kind()).chain(twins).find(|kind| wanted(*kind)).unwrap_or(self.kind())
     }
 
     pub(crate) fn settings(&self) -> &Settings {
@@ -75,10 +97,57 @@ impl Keyring {
         )))
     }
 
-    /// The version to decrypt or verify with.
-    pub(crate) fn to_consume(&self, number: u64, what: &str) -> Result<&Version, EngineError> {
+    /// Decrypts with the version of this number or with one of its twins.
+    pub(crate) fn decrypt(
+        &self,
+        number: u64,
+        decrypt: impl Fn(&Version) -> Result<Secret, EngineError>,
+    ) -> Result<Secret, EngineError> {
+        let mut result = self.to_consume(number, "ciphertext").and_then(&decrypt);
+        for twin in self.twins_of(number) {
+            result = match (result, decrypt(twin)) {
+                // PKCS #1 v1.5 padding is sometimes valid under the wrong key.
+                (Ok(one), Ok(other)) if !bool::from(one.ct_eq(&other)) => {
+                    return Err(EngineError::invalid(
+                        "invalid ciphertext: two keys with its version number decrypt it",
+                    ));
+                }
+                (Ok(plaintext), _) => Ok(plaintext),
+                (Err(_), outcome) => outcome,
+            };
+        }
+        result
+    }
+
+    /// Whether the version of this number or one of its twins accepts a signature or HMAC.
+    pub(crate) fn verify(
+        &self,
+        number: u64,
+        what: &str,
+        verify: impl Fn(&Version) -> Result<bool, EngineError>,
+    ) -> Result<bool, EngineError> {
+        let mut result = self.to_consume(number, what).and_then(&verify);
+        for twin in self.twins_of(number) {
+            result = match result {
+                Ok(is_valid) => Ok(is_valid || verify(twin).unwrap_or(false)),
+                Err(_) => verify(twin),
+            };
+        }
+        result
+    }
+
+    fn twins_of(&self, number: u64) -> impl Iterator<Item = &Version> {
+        let is_allowed = number >= self.key.settings.min_decryption_version;
+        let page = self.twins.get(&store::page_of(number)).filter(|_| is_allowed);
+        page.into_iter().flat_map(|page| &page.0).filter(move |twin| twin.number() == number)
+    }
+
+    fn to_consume(&self, number: u64, what: &str) -> Result<&Version, EngineError> {
         if number > self.key.latest.number() {
-            return Err(EngineError::invalid(format!("invalid {what}: version is too new")));
+            return Err(EngineError::invalid(match self.has_lost_history {
+                true => format!("invalid {what}: version is too new; it may have been {LOST}"),
+                false => format!("invalid {what}: version is too new"),
+            }));
         }
         if number < self.key.settings.min_decryption_version {
             return Err(EngineError::invalid(match what {
@@ -93,8 +162,24 @@ impl Keyring {
         if number == self.key.latest.number() {
             return Ok(&self.key.latest);
         }
+        if self.key.settings.skips(number) {
+            return Err(lost_version());
+        }
         let page = self.pages.get(&store::page_of(number));
         page.and_then(|page| page.0.iter().find(|version| version.number() == number))
             .ok_or_else(|| EngineError::internal("transit: a key version is missing"))
     }
+}
+
+impl Page {
+    /// Omits the twins that their own key had retired.
+    fn of_twins(mut page: TwinPageRecord) -> Result<Self, EngineError> {
+        page.twins.retain(|twin| twin.latest.number >= twin.settings.min_decryption_version);
+        let parsed = page.twins.into_iter().map(|twin| Version::new(&twin.settings, twin.latest));
+        parsed.collect::<Result<_, _>>().map(Self)
+    }
+}
+
+fn missing_page() -> EngineError {
+    EngineError::internal("transit: a page is missing")
 }

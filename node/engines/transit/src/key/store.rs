@@ -3,18 +3,17 @@
 //! `keys/NAME` holds the settings and the latest version. Older versions are in pages, so no row
 //! grows with the number of versions, and one commit can still trim or delete all of them.
 
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges};
 use prost::Message;
 
-use super::record::PageRecord;
-use super::{KeyRecord, VersionRecord};
+use super::record::{PageRecord, TwinPageRecord};
+use super::{KeyRecord, VersionRecord, numbering};
 
 /// The most versions that a key stores.
-pub(crate) const VERSIONS_MAX: u64 = 20_000;
+pub(crate) const VERSIONS_MAX: usize = 20_000;
 
 /// The most DER bytes in a certificate chain. A page of such versions stays below 1 MiB.
 pub(crate) const CHAIN_BYTES_MAX: usize = 48 << 10;
@@ -52,8 +51,11 @@ pub(crate) fn create(
         let feature = "a key with the hmac-sha256-counter derivation or convergent scheme 1";
         cx.require_feature_level(FEATURE_LEVEL, feature)?;
     }
+    if !key.settings.gaps.is_empty() {
+        cx.require_feature_level(numbering::FEATURE_LEVEL, "a key with skipped versions")?;
+    }
     let key = &mut key.clone();
-    assign_archive(cx, name, key)?;
+    prepare(cx, name, key)?;
     for (number, page) in paginate(older) {
         cx.store(&page_row(key.settings.archive_of(name), number), &page)?;
     }
@@ -87,12 +89,14 @@ pub(crate) fn release(cx: &mut Context<'_>, name: &str) -> Result<(), EngineErro
     if is_reserved(cx, name)? { cx.delete(&reserved_row(name)) } else { Ok(()) }
 }
 
-/// Gives a new key a directory of its own, if a deleted or renamed key has that of its name.
-pub(crate) fn assign_archive(
+/// Records a new key's epoch. Gives it a directory of its own, if a deleted or renamed key has that
+/// of its name.
+pub(crate) fn prepare(
     cx: &mut Context<'_>,
     name: &str,
     key: &mut KeyRecord,
 ) -> Result<(), EngineError> {
+    key.settings.epoch = numbering::epoch(cx)?;
     if cx.storage().contains(&claim_row(name))? {
         key.settings.archive = format!("~{:x}", u128::from_be_bytes(cx.random()));
     }
@@ -118,6 +122,9 @@ pub(super) fn erase_archive(cx: &mut Context<'_>, key: &KeyRecord) -> Result<(),
     for page in pages_from(key, key.settings.oldest()) {
         cx.delete(&page_row(&key.settings.archive, page))?;
     }
+    for page in twin_pages(key) {
+        cx.delete(&twin_row(&key.settings.archive, page))?;
+    }
     cx.delete(&claim_row(&key.settings.archive))
 }
 
@@ -128,16 +135,33 @@ pub(crate) fn add_version(
     key: &mut KeyRecord,
     mut version: VersionRecord,
 ) -> Result<(), EngineError> {
-    if key.latest.number - key.settings.oldest() + 1 >= VERSIONS_MAX {
+    if is_full(key) {
         let message = format!("a key stores at most {VERSIONS_MAX} versions; trim it first");
         return Err(EngineError::invalid(message));
     }
-    (version.number, version.created_ms) = (key.latest.number + 1, cx.wall_time_ms());
-    let previous = std::mem::replace(&mut key.latest, version);
-    edit_page(cx, key.settings.archive_of(name), page_of(previous.number), |versions| {
-        versions.push(previous)
-    })?;
+    (version.number, version.created_ms) = (numbering::next(cx, key)?, cx.wall_time_ms());
+    insert_version(cx, name, key, version)?;
     save(cx, name, key)
+}
+
+/// Stores a version whose number is unused. The highest is the latest. The caller saves the key.
+pub(super) fn insert_version(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &mut KeyRecord,
+    mut version: VersionRecord,
+) -> Result<(), EngineError> {
+    key.use_number(version.number);
+    if version.number > key.latest.number {
+        std::mem::swap(&mut key.latest, &mut version);
+    }
+    edit_page(cx, key.settings.archive_of(name), page_of(version.number), |versions| {
+        versions.insert(versions.partition_point(|older| older.number < version.number), version);
+    })
+}
+
+fn is_full(key: &KeyRecord) -> bool {
+    key.numbers(1).count() + key.settings.twins.len() >= VERSIONS_MAX
 }
 
 /// Overwrites the stored version that has the same number.
@@ -165,7 +189,13 @@ pub(crate) fn trim(
     key: &mut KeyRecord,
     oldest: u64,
 ) -> Result<(), EngineError> {
-    for page in page_of(key.settings.oldest())..page_of(oldest) {
+    for &page in twin_pages(key).range(..=page_of(oldest)) {
+        edit_twins(cx, key.settings.archive_of(name), page, |twins| {
+            twins.retain(|twin| twin.latest.number >= oldest);
+        })?;
+    }
+    key.settings.twins.retain(|number| *number >= oldest);
+    for &page in pages_from(key, 1).range(..page_of(oldest)) {
         cx.delete(&page_row(key.settings.archive_of(name), page))?;
     }
     edit_page(cx, key.settings.archive_of(name), page_of(oldest), |versions| {
@@ -183,7 +213,7 @@ pub(super) fn trim_bytes(
     oldest: u64,
 ) -> Result<usize, EngineError> {
     let archive = key.settings.archive_of(name);
-    let pages = (page_of(key.settings.oldest())..=page_of(oldest)).count();
+    let pages = pages_from(key, 1).range(..page_of(oldest)).count() + 1 + twin_pages(key).len();
     let rewritten = load_page(cx, archive, page_of(oldest))?.encoded_len() + key.encoded_len();
     Ok(pages * (ROW_BYTES + 3 * archive.len()) + rewritten)
 }
@@ -214,6 +244,9 @@ pub(crate) fn version(
 ) -> Result<VersionRecord, EngineError> {
     if number == key.latest.number {
         return Ok(key.latest.clone());
+    }
+    if key.settings.skips(number) {
+        return Err(numbering::lost_version());
     }
     let mut page =
         load_page(cx, key.settings.archive_of(name), page_of(number))?.versions.into_iter();
@@ -293,7 +326,11 @@ pub(crate) fn page_row(archive: &str, page: u64) -> String {
     format!("archive/{archive}/{page}")
 }
 
-fn claim_row(archive: &str) -> String {
+pub(super) fn twin_row(archive: &str, page: u64) -> String {
+    format!("archive/{archive}/twins-{page}")
+}
+
+pub(super) fn claim_row(archive: &str) -> String {
     format!("archive/{archive}/claimed")
 }
 
@@ -301,8 +338,13 @@ pub(super) fn page_of(version: u64) -> u64 {
     version / VERSIONS_PER_PAGE
 }
 
-fn pages_from(key: &KeyRecord, first: u64) -> RangeInclusive<u64> {
-    page_of(first)..=page_of(key.latest.number - 1)
+/// The pages of the older versions from `first` on.
+pub(super) fn pages_from(key: &KeyRecord, first: u64) -> BTreeSet<u64> {
+    key.numbers(first).filter(|number| *number < key.latest.number).map(page_of).collect()
+}
+
+pub(super) fn twin_pages(key: &KeyRecord) -> BTreeSet<u64> {
+    key.settings.twins.iter().copied().map(page_of).collect()
 }
 
 fn load_page(cx: &mut Context<'_>, archive: &str, page: u64) -> Result<PageRecord, EngineError> {
@@ -319,6 +361,18 @@ fn edit_page(
     edit(&mut page.versions);
     let row = page_row(archive, number);
     if page.versions.is_empty() { cx.delete(&row) } else { cx.store(&row, &page) }
+}
+
+pub(super) fn edit_twins(
+    cx: &mut Context<'_>,
+    archive: &str,
+    number: u64,
+    edit: impl FnOnce(&mut Vec<KeyRecord>),
+) -> Result<(), EngineError> {
+    let row = twin_row(archive, number);
+    let mut page: TwinPageRecord = cx.load(&row)?.unwrap_or_default();
+    edit(&mut page.twins);
+    if page.twins.is_empty() { cx.delete(&row) } else { cx.store(&row, &page) }
 }
 
 fn reserved_row(name: &str) -> String {

@@ -1,6 +1,5 @@
 //! Restores and erases deleted keys. An item's name is the key's API path, `keys/NAME`.
 
-use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_mount::trash::{self, Action, Item, Permission, Trash};
 use conclave_mount::{Context, EngineError, MountOptions, Storage};
 
@@ -112,20 +111,16 @@ fn last_shared(
     key: &KeyRecord,
     copy: &KeyRecord,
 ) -> Result<Option<u64>, EngineError> {
-    let mut low = key.settings.oldest().max(copy.settings.oldest());
-    let (mut high, mut shared) = (key.latest.number.min(copy.latest.number), None);
-    while low <= high {
-        let middle = low.midpoint(high);
-        let ours = store::version(cx, name, key, middle)?;
-        let theirs = store::version(cx, name, copy, middle)?;
-        // A backup can encode a private key differently, but not its public key.
-        if ours.public == theirs.public
-            && (!ours.public.is_empty()
-                || verify_slices_are_equal(&ours.secret, &theirs.secret).is_ok())
-        {
-            (shared, low) = (Some(middle), middle + 1);
+    let common = key.numbers(copy.settings.oldest()).filter(|number| copy.has_used(*number));
+    let common = Vec::from_iter(common);
+    let (mut low, mut high, mut shared) = (0, common.len(), None);
+    while low < high {
+        let middle = usize::midpoint(low, high);
+        let ours = store::version(cx, name, key, common[middle])?;
+        if ours.has_key_of(&store::version(cx, name, copy, ours.number)?) {
+            (shared, low) = (Some(ours.number), middle + 1);
         } else {
-            high = middle - 1;
+            high = middle;
         }
     }
     Ok(shared)

@@ -33,7 +33,16 @@ pub(crate) async fn create(mut cx: Context<'_>) -> Result<Reply<Backup>, EngineE
     let warning = (backup.len() > RESTORE_BYTES_MAX).then(|| {
         "this backup is too large for a restore request; trim the key and back it up again".into()
     });
-    Ok(Reply::new(&Backup { backup })?.with_warnings(warning))
+    let gaps = backup::consecutive_from(&key).map(|first| {
+        format!(
+            "Vault cannot restore this backup, because the key has skipped version numbers; to \
+             move it there, rewrap its data and trim it to version {first}"
+        )
+    });
+    let twins = (!key.settings.twins.is_empty()).then(|| {
+        "this backup lacks the keys in 'decrypt_only_versions'; rewrap their ciphertexts".into()
+    });
+    Ok(Reply::new(&Backup { backup })?.with_warnings([warning, gaps, twins].into_iter().flatten()))
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -97,13 +97,14 @@ impl<I: Item> Batch<I> {
         ring: Keyring,
         operation: impl Fn(&Keyring, &I) -> Result<T, EngineError> + Send + Sync + 'static,
     ) -> Result<Results<T>, EngineError> {
-        let inline_max = match ring.kind() {
+        let kind = ring.kind_that(|kind| !matches!(kind, Kind::Aead(_) | Kind::Hmac));
+        let inline_max = match kind {
             Kind::Aead(_) | Kind::Hmac => usize::MAX,
             Kind::Rsa(_) => 1,
             Kind::Ed25519 | Kind::Ecdsa(_) | Kind::MlDsa(_) => 8,
         };
         if self.items.len() <= inline_max {
-            if matches!(ring.kind(), Kind::Rsa(size) if size != KeySize::Rsa2048) {
+            if matches!(kind, Kind::Rsa(size) if size != KeySize::Rsa2048) {
                 cx.offload().await;
             }
             return self.run_inline(|item| operation(&ring, item));

@@ -338,16 +338,17 @@ impl CipherItem {
     }
 
     fn decrypt(&self, ring: &Keyring, padding: Option<&str>) -> Result<Secret, EngineError> {
-        if !ring.kind().encrypts() {
+        if !ring.kind_that(Kind::encrypts).encrypts() {
             return Err(ring.kind().lacks("message decryption"));
         }
         let ciphertext = first_of([self.ciphertext.as_deref()])
             .ok_or_else(|| EngineError::invalid("missing ciphertext to decrypt"))?;
         let (number, sealed) = text::split_version("ciphertext", ciphertext)?;
-        let version = ring.to_consume(number.max(1), "ciphertext")?;
-        let sealed = text::decode("ciphertext", Some(sealed))
-            .map_err(|_| EngineError::invalid("invalid ciphertext: could not decode base64"))?;
-        version.decrypt(&self.options(ring, padding)?, sealed)
+        ring.decrypt(number.max(1), |version| {
+            let sealed = text::decode("ciphertext", Some(sealed))
+                .map_err(|_| EngineError::invalid("invalid ciphertext: could not decode base64"))?;
+            version.decrypt(&self.options(ring, padding)?, sealed)
+        })
     }
 
     /// Early Vault releases called the first version 0.

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::view::{KeyView, describe};
 use super::{existing, ignored, is_given, refuse_unsupported, set_fields};
-use crate::key::{KeyRecord, Kind, Settings, VersionRecord, material, store, trash};
+use crate::key::{KeyRecord, Kind, Settings, VersionRecord, material, numbering, store, trash};
 use crate::text;
 
 #[derive(Deserialize, JsonSchema)]
@@ -146,7 +146,7 @@ pub(super) async fn generate(
     let mut latest = make_version(cx, settings.kind()?, settings.key_size).await?;
     (latest.number, latest.created_ms) = (1, cx.wall_time_ms());
     let mut key = KeyRecord { settings, latest };
-    store::assign_archive(cx, name, &mut key)?;
+    store::prepare(cx, name, &mut key)?;
     store::save(cx, name, &key)?;
     Ok(key)
 }
@@ -215,8 +215,11 @@ pub(crate) async fn configure(
     let name = cx.param("name");
     let mut key = existing(&mut cx, &format!("no existing key named {name} could be found"))?;
     let settings = &mut key.settings;
-    settings.min_decryption_version =
-        body.min_decryption_version.unwrap_or(settings.min_decryption_version).max(1);
+    let previous = settings.min_decryption_version;
+    settings.min_decryption_version = body.min_decryption_version.unwrap_or(previous).max(1);
+    if settings.min_decryption_version < previous && numbering::epoch(&mut cx)?.is_some() {
+        settings.lowered_from = settings.lowered_from.max(previous);
+    }
     settings.min_encryption_version =
         body.min_encryption_version.unwrap_or(settings.min_encryption_version);
     settings.deletion_allowed = body.deletion_allowed.unwrap_or(settings.deletion_allowed);

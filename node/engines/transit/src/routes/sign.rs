@@ -143,7 +143,7 @@ pub(crate) async fn verify(
         return batch.run_inline(|item| item.verify_hmac(&ring, hash))?.into_reply();
     }
     let ring = ring.ok_or_else(|| EngineError::invalid("signature verification key not found"))?;
-    let options = body.options(cx.param("urlalgorithm"), ring.kind())?;
+    let options = body.options(cx.param("urlalgorithm"), ring.kind_that(Kind::signs))?;
     batch.warn_of_unused(&["input", "context", "signature_context", "signature"], &ring);
     batch.warnings.extend(body.unused_options(cx.param("urlalgorithm"), ring.kind()));
     let named = body.hash_name(cx.param("urlalgorithm")).and_then(Hash::from_name);
@@ -311,27 +311,33 @@ impl SignItem {
         named: Option<Hash>,
     ) -> Result<Verified, EngineError> {
         let input = self.input()?;
-        // A short input is covered whole, so the signatures that Vault made of one still verify.
-        let is_cut = matches!(ring.kind(), Kind::Ecdsa(curve) if input.len() > curve.length());
-        if is_cut && options.hash.is_none() {
-            check_digest(&input, named)?;
-        }
         let (number, encoded) = text::split_version("signature", self.proof().unwrap_or_default())?;
-        let version = ring.to_consume(number, "signature")?;
-        let signature = match options.jws {
-            true => text::JWS.decode(encoded.trim_end()).ok(),
-            false => text::decode("signature", Some(encoded)).ok(),
-        };
-        let signature =
-            signature.ok_or_else(|| EngineError::invalid("invalid base64 signature value"))?;
-        Ok(Verified { valid: version.verify(options, &self.context()?, &input, &signature)? })
+        let valid = ring.verify(number, "signature", |version| {
+            // A short input is covered whole, so the signatures that Vault made of one still verify.
+            let is_cut =
+                matches!(version.kind(), Kind::Ecdsa(curve) if input.len() > curve.length());
+            if is_cut && options.hash.is_none() {
+                check_digest(&input, named)?;
+            }
+            let signature = match options.jws {
+                true => text::JWS.decode(encoded.trim_end()).ok(),
+                false => text::decode("signature", Some(encoded)).ok(),
+            };
+            let signature =
+                signature.ok_or_else(|| EngineError::invalid("invalid base64 signature value"))?;
+            version.verify(options, &self.context()?, &input, &signature)
+        })?;
+        Ok(Verified { valid })
     }
 
     fn verify_hmac(&self, ring: &Keyring, hash: Hash) -> Result<Verified, EngineError> {
         let (number, given) =
             text::split_version("HMAC to verify", self.proof().unwrap_or_default())?;
-        let expected = ring.to_consume(number, "HMAC")?.hmac(hash, &self.input()?);
-        Ok(Verified { valid: expected.ct_eq(&text::decode("hmac", Some(given))?).into() })
+        let valid = ring.verify(number, "HMAC", |version| {
+            let expected = version.hmac(hash, &self.input()?);
+            Ok(expected.ct_eq(&text::decode("hmac", Some(given))?).into())
+        })?;
+        Ok(Verified { valid })
     }
 }
 

@@ -28,6 +28,13 @@ pub(crate) struct KeyView {
     keys: Option<BTreeMap<String, VersionView>>,
     /// The newest version.
     latest_version: u64,
+    /// The first and last number of each range without versions. A rotation skips one after a
+    /// restore, quorum recovery or forced promotion.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    skipped_versions: Option<Vec<[u64; 2]>>,
+    /// The numbers under which a key from a lost history decrypts and verifies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decrypt_only_versions: Option<Vec<u64>>,
     /// The oldest stored version, or 0 if the key was never trimmed.
     min_available_version: u64,
     /// The oldest version that decrypts and verifies.
@@ -113,6 +120,8 @@ pub(super) fn describe(
     }
     let event = |Event { time_ms, version }| EventView { time: format_time(time_ms), version };
     let kdf_mode = settings.counter_derivation.then_some("hmac-sha256-counter");
+    let gaps = settings.gaps.iter().filter(|gap| gap.last >= settings.oldest());
+    let skipped = Vec::from_iter(gaps.map(|gap| [gap.first.max(settings.oldest()), gap.last]));
     Ok(Json(KeyView {
         name: name.into(),
         kind: kind.name(),
@@ -120,6 +129,8 @@ pub(super) fn describe(
         key_size: (kind == Kind::Hmac).then_some(settings.key_size),
         keys: (kind != Kind::Hmac).then_some(keys),
         latest_version: key.latest.number,
+        skipped_versions: (!skipped.is_empty()).then_some(skipped),
+        decrypt_only_versions: (!settings.twins.is_empty()).then(|| settings.twins.clone()),
         min_available_version: settings.min_available_version,
         min_decryption_version: settings.min_decryption_version,
         min_encryption_version: settings.min_encryption_version,

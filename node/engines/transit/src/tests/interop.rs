@@ -32,6 +32,20 @@ fn backups_move_between_vault_and_conclave() {
         assert_same_key(&mut vault, &back, &mut ours, &name);
     }
     archived_versions_move(&mut vault, &mut ours);
+    skipped_versions_move_after_a_trim(&mut vault, &mut ours);
+}
+
+fn skipped_versions_move_after_a_trim(vault: &mut Vault, ours: &mut Mount) {
+    ours.post("keys/gap", portable("aes256-gcm96"));
+    ours.mount.rows.restores += 1;
+    let latest = ours.post("keys/gap/rotate", json!({}))["latest_version"].take();
+    assert!(vault.send("POST", "restore", &ours.get("backup/gap")).0 >= 400);
+    let limits = json!({"min_decryption_version": latest, "min_encryption_version": latest});
+    ours.post("keys/gap/config", limits);
+    ours.post("keys/gap/trim", json!({"min_available_version": latest}));
+    vault.post("restore", ours.get("backup/gap"));
+    let sealed = ours.post("encrypt/gap", json!({"plaintext": DATA}));
+    assert_eq!(vault.post("decrypt/gap", sealed)["plaintext"], DATA);
 }
 
 /// Versions below the minimum decryption version exist only in a backup's archive.

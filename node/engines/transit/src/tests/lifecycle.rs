@@ -49,7 +49,7 @@ fn ciphertexts_decrypt_until_their_version_is_retired() {
 #[test]
 fn a_key_works_up_to_the_version_limit() {
     let (mut mount, kind) = (mount(), Kind::parse(None, "").unwrap());
-    let versions = Vec::from_iter((1..VERSIONS_MAX).map(|number| {
+    let versions = Vec::from_iter((1..VERSIONS_MAX as u64).map(|number| {
         let mut version = material::make(kind, 0).unwrap();
         version.number = number;
         version

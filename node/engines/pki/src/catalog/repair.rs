@@ -1,0 +1,140 @@
+//! Keeps the issuers and keys that the other half of a forced promotion added, so that their
+//! certificates have a CRL and OCSP. They issue nothing until an operator allows it.
+
+use conclave_mount::Context;
+use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_x509::Certificate;
+use prost::Message;
+
+use super::record::{PrivateKeyRecord, key_row};
+use super::{Catalog, CatalogRecord, ISSUING, IssuerRecord, deleted};
+use crate::error::{Cause, Result};
+
+/// Repairs the catalog, with its private keys.
+pub(crate) fn catalog(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()> {
+    let Some(theirs) = lost.decode::<CatalogRecord>()? else { return Ok(()) };
+    lost.ignore();
+    let (ours, base) = (Catalog::edit(cx)?, lost.decode_base::<CatalogRecord>()?);
+    let base = base.or_else(|| (lost.fate == Fate::Absent).then(CatalogRecord::default));
+    let mut added = CatalogRecord::default();
+    for mut key in theirs.keys.iter().cloned() {
+        let mut known = ours.keys.iter().chain(base.iter().flat_map(|base| &base.keys));
+        let row = key_row(&key.id);
+        if known.all(|own| own.public_key != key.public_key)
+            && lost.old.fate(&row)? == Fate::Absent
+            && let Some(private) = lost.old.rows().load::<PrivateKeyRecord>(&row)?
+            && claim(cx, &key.id)?
+        {
+            cx.store(&row, &private)?;
+            if ours.keys.iter().any(|own| own.name == key.name) {
+                key.name.clear();
+            }
+            let (object, text) = (format!("key/{}", key.id), "The old cluster's key was adopted.");
+            lost.report(Finding::new(Severity::Info, Status::Repaired, "pki-key", object, text));
+            added.keys.push(key);
+        }
+    }
+    for issuer in theirs.issuers.iter().filter(|issuer| find(&ours, issuer).is_none()) {
+        // Without a base, only a new key proves that this cluster did not delete the issuer.
+        let has_new_key = key_id(&added, issuer)?.is_some();
+        if base.as_ref().map_or(has_new_key, |base| find(base, issuer).is_none())
+            && claim(cx, &issuer.id)?
+        {
+            added.issuers.push(adopt(lost, &ours, issuer.clone()));
+        } else if base.is_none() {
+            lost.report(finding(Severity::Warning, issuer, NOT_ADOPTED));
+        }
+    }
+    report_changes(lost, &ours, &theirs, base.as_ref())?;
+    if added.keys.is_empty() && added.issuers.is_empty() {
+        return Ok(());
+    }
+    deleted::restore(cx, added)
+}
+
+/// Records the adoption of a key or issuer, and returns whether it is the first. A node with a
+/// longer log must not bring back one that was deleted since.
+fn claim(cx: &mut Context<'_>, id: &str) -> Result<bool> {
+    let row = format!("repaired/{id}");
+    let is_first = !cx.storage().contains(&row)?;
+    cx.store(&row, &()).map(|()| is_first)
+}
+
+fn adopt(lost: &mut LostRow<'_>, ours: &CatalogRecord, mut issuer: IssuerRecord) -> IssuerRecord {
+    let command = set_usage(&issuer);
+    lost.report(finding(Severity::Warning, &issuer, ADOPTED).command(command));
+    let settings = &mut issuer.settings;
+    settings.usage.retain(|usage| usage != ISSUING);
+    if ours.issuers.iter().any(|own| own.settings.issuer_name == settings.issuer_name) {
+        settings.issuer_name.clear();
+    }
+    issuer
+}
+
+/// Reports deleted issuers and changed settings.
+fn report_changes(
+    lost: &mut LostRow<'_>,
+    ours: &CatalogRecord,
+    theirs: &CatalogRecord,
+    base: Option<&CatalogRecord>,
+) -> Result<()> {
+    let before = base.unwrap_or(ours);
+    for issuer in before.issuers.iter().filter(|issuer| find(ours, issuer).is_some()) {
+        let key = key_id(before, issuer)?;
+        let keeps_key = key.is_none() || key_id(theirs, issuer)?.is_some();
+        if let Some(other) = find(theirs, issuer).filter(|_| keeps_key) {
+            if other.settings.encode_to_vec() != issuer.settings.encode_to_vec() {
+                lost.report(finding(Severity::Warning, issuer, CHANGED).command(set_usage(other)));
+            }
+        } else if base.is_some()
+            || key.map(|id| lost.old.fate(&key_row(id))).transpose()? != Some(Fate::Absent)
+        {
+            let command = format!("conclave delete {{mount}}issuer/{}", issuer.id);
+            lost.report(finding(Severity::Critical, issuer, DELETED).command(command));
+        }
+    }
+    let settings = |catalog: &CatalogRecord| {
+        [
+            ("config/issuers", catalog.default_issuer.clone().into_bytes()),
+            ("config/issuers", vec![catalog.default_follows_latest_issuer.into()]),
+            ("config/keys", catalog.default_key.clone().into_bytes()),
+            ("config/urls", catalog.urls.encode_to_vec()),
+            ("config/cluster", catalog.cluster.encode_to_vec()),
+        ]
+    };
+    for ((object, old), (_, new)) in settings(before).into_iter().zip(settings(theirs)) {
+        if old != new {
+            let text = "The old cluster had other settings. Check them, and repeat its change.";
+            let found =
+                Finding::new(Severity::Warning, Status::NeedsOperator, "config", object, text);
+            lost.report(found.command(format!("conclave read {{mount}}{object}")));
+        }
+    }
+    Ok(())
+}
+
+fn find<'a>(catalog: &'a CatalogRecord, issuer: &IssuerRecord) -> Option<&'a IssuerRecord> {
+    catalog.issuers.iter().find(|own| own.der == issuer.der)
+}
+
+fn key_id<'a>(catalog: &'a CatalogRecord, issuer: &IssuerRecord) -> Result<Option<&'a str>> {
+    let certificate = Certificate::from_der(&issuer.der).internal()?;
+    Ok(catalog.key_for(&certificate.public_key).map(|key| key.id.as_str()))
+}
+
+fn finding(severity: Severity, issuer: &IssuerRecord, text: &str) -> Finding {
+    let object = format!("issuer/{}", issuer.id);
+    Finding::new(severity, Status::NeedsOperator, "pki-issuer", object, text)
+}
+
+fn set_usage(IssuerRecord { id, settings, .. }: &IssuerRecord) -> String {
+    format!("conclave patch {{mount}}issuer/{id} usage={}", settings.usage.join(","))
+}
+
+const ADOPTED: &str = "The old cluster's issuer was adopted for CRLs and OCSP. It issues no \
+    certificates until you allow that.";
+const NOT_ADOPTED: &str = "This cluster lacks an issuer of the old cluster. Unless it was deleted \
+    here, import its certificate again.";
+const CHANGED: &str = "The issuer had another usage, name or other settings in the old cluster.";
+const DELETED: &str = "The old cluster lacked this issuer or its key. Unless it was added after the \
+    promotion, it was deleted there, and it issues certificates again.";

@@ -1,0 +1,64 @@
+//! Keeps the CA keys that the other half of a forced promotion added. Hosts may trust them already.
+
+use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::{Context, EngineError, ErrorCode};
+
+use crate::ca::{self, CaRecord};
+use crate::issuers;
+
+/// Repairs `config/ca` or `issuers/ID`. An adopted key has no name and is not the default, so no
+/// role signs with it.
+pub(crate) fn issuer(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    lost.ignore();
+    report_deletion(cx, lost)?;
+    let Some(mut record) = lost.decode::<CaRecord>()? else { return Ok(()) };
+    let (id, name) = (record.id(), std::mem::take(&mut record.name));
+    let command = match lost.path {
+        ca::ROW => format!("conclave write {{mount}}config/issuers default={id}"),
+        _ => format!("conclave write {{mount}}issuer/{id} issuer_name={name}"),
+    };
+    // A node with a longer log must not bring back an adopted key that was deleted since.
+    let marker = format!("repaired/{id}");
+    let (text, command) = match issuers::find(cx, &id)? {
+        Some((_, own)) if lost.path != ca::ROW && own.name == name => return Ok(()),
+        Some(_) => ("This CA key was the old cluster's default, or had another name.", command),
+        None if cx.storage().contains(&marker)? => return Ok(()),
+        None if may_be_destroyed(lost, &record)? => (NOT_ADOPTED, EXPORT.into()),
+        None => match issuers::add(cx, &record) {
+            Err(error) if error.code == ErrorCode::InvalidRequest => (NOT_ADOPTED, EXPORT.into()),
+            added => added.and_then(|()| cx.store(&marker, &())).map(|()| (ADOPTED, command))?,
+        },
+    };
+    lost.report(finding(Severity::Warning, &id, text).command(command));
+    Ok(())
+}
+
+/// Whether this cluster may have had the key. A change of the default moves keys between rows.
+fn may_be_destroyed(lost: &mut LostRow<'_>, record: &CaRecord) -> Result<bool, EngineError> {
+    let is_changed = |fate| matches!(fate, Fate::Rewritten | Fate::Deleted);
+    Ok(is_changed(lost.old.fate(&issuers::row(record))?)
+        || lost.old.is_lost(ca::ROW)? && is_changed(lost.old.fate(ca::ROW)?))
+}
+
+fn report_deletion(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    let is_shared = matches!(lost.fate, Fate::Unchanged | Fate::Rewritten);
+    let Some(own) = cx.load::<CaRecord>(lost.path)?.filter(|_| is_shared) else { return Ok(()) };
+    let (id, old) = (own.id(), lost.old.rows());
+    if !old.contains(&issuers::row(&own))?
+        && old.load::<CaRecord>(ca::ROW)?.is_none_or(|default| default.id() != id)
+    {
+        let text = "The old cluster deleted or replaced this CA key, but it still signs.";
+        let command = format!("conclave delete {{mount}}issuer/{id}");
+        lost.report(finding(Severity::Critical, &id, text).command(command));
+    }
+    Ok(())
+}
+
+fn finding(severity: Severity, id: &str, text: &str) -> Finding {
+    Finding::new(severity, Status::NeedsOperator, "ssh-ca", format!("issuer/{id}"), text)
+}
+
+const ADOPTED: &str = "The old cluster's CA key was adopted, but no role signs with it yet.";
+const NOT_ADOPTED: &str = "The old cluster's CA key was not adopted: this cluster may have deleted \
+    it, or cannot add it. Hosts that trust only that key refuse new certificates.";
+const EXPORT: &str = "conclaved export-backup DATA/set-aside-N old.snap";

@@ -1,0 +1,92 @@
+//! Version numbers, which stay unique when the cluster's history forks.
+//!
+//! A restore, quorum recovery or forced promotion starts an epoch, and may leave versions behind in
+//! a *lost history*. So a key's first rotation in an epoch skips a *gap* of numbers. Its length is
+//! random, because two successors of one state can share their epoch and rotate at the same instant.
+
+use conclave_mount::{Context, EngineError};
+
+use super::record::{Epoch, Gap, KeyRecord};
+
+/// The level that introduced epochs, gaps and twins.
+pub(super) const FEATURE_LEVEL: u32 = 6;
+
+/// Why a number in a gap has no version.
+pub(super) const LOST: &str =
+    "made in a lost history, which a restore, quorum recovery or forced promotion discarded";
+
+/// The current epoch; `None` in the first one, or while a member cannot read gaps.
+pub(crate) fn epoch(cx: &mut Context<'_>) -> Result<Option<Epoch>, EngineError> {
+    let number = cx.storage().epoch();
+    if number <= 1 || cx.require_feature_level(FEATURE_LEVEL, "a gap in key versions").is_err() {
+        return Ok(None);
+    }
+    Ok(Some(Epoch { number, began_ms: cx.epoch_began_ms()? }))
+}
+
+/// Chooses the number of the key's next version, and records its epoch.
+pub(super) fn next(cx: &mut Context<'_>, key: &mut KeyRecord) -> Result<u64, EngineError> {
+    let next = key.latest.number.max(key.settings.twins.last().copied().unwrap_or(0)) + 1;
+    match epoch(cx)? {
+        Some(epoch) if key.settings.epoch != Some(epoch) => {
+            key.settings.epoch = Some(epoch);
+            Ok(skip(next, u64::from_be_bytes(cx.random())))
+        }
+        _ => Ok(next),
+    }
+}
+
+/// Skips a fraction of the unused numbers, so they never run out: at first, 1 to 18 million.
+fn skip(next: u64, random: u64) -> u64 {
+    let unused = NUMBER_MAX.saturating_sub(next);
+    next + unused / 2048 + random % (unused / 128).max(1)
+}
+
+pub(super) fn lost_version() -> EngineError {
+    EngineError::invalid(format!("this cluster lacks the key version: it was {LOST}"))
+}
+
+impl KeyRecord {
+    /// The numbers of the stored versions from `first` on, in ascending order.
+    pub(crate) fn numbers(&self, first: u64) -> impl Iterator<Item = u64> {
+        let (first, gaps) = (first.max(self.settings.oldest()), &self.settings.gaps);
+        let latest = self.latest.number;
+        let starts = std::iter::once(first).chain(gaps.iter().map(|gap| gap.last + 1));
+        let ends = gaps.iter().map(|gap| gap.first - 1).chain([latest]);
+        starts.zip(ends).flat_map(move |(start, end)| start.max(first)..=end.min(latest))
+    }
+
+    /// Whether the key has a version with this number, or has trimmed one.
+    pub(super) fn has_used(&self, number: u64) -> bool {
+        number <= self.latest.number && !self.settings.skips(number)
+    }
+
+    /// Updates the gaps for a new version. Call it before that version becomes the latest.
+    pub(super) fn use_number(&mut self, number: u64) {
+        let gaps = &mut self.settings.gaps;
+        gaps.extend(Gap::between(self.latest.number, number));
+        if let Some(index) = gaps.iter().position(|gap| gap.contains(number)) {
+            let Gap { first, last } = gaps[index];
+            let parts = [Gap::between(first - 1, number), Gap::between(number, last + 1)];
+            gaps.splice(index..=index, parts.into_iter().flatten());
+        }
+    }
+}
+
+/// Leaves room for further rotations within a client's signed 32-bit integer.
+const NUMBER_MAX: u64 = 2_140_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_rise_and_fit_32_bits_after_any_number_of_epochs() {
+        let last = (0..100_000_u64).fold(1, |latest, round| {
+            let next = skip(latest + 1, round.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+            assert!(next > latest + if round < 500 { 20_000 } else { 0 });
+            next
+        });
+        assert!(i32::try_from(last).is_ok());
+    }
+}

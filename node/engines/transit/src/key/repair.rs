@@ -1,0 +1,252 @@
+//! Repairs the keys that the other half of a forced promotion changed, and reports the rest.
+
+use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::{Context, EngineError};
+
+use super::merge::WholeKey;
+use super::record::RepairRecord;
+use super::{KeyRecord, PageRecord, Settings, VersionRecord, numbering, store};
+use crate::crypto::hash::Hash;
+
+/// Repairs the row `keys/NAME`, with its pages.
+pub(crate) fn key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    lost.ignore();
+    let name = cx.param("name");
+    let current = store::load(cx, name)?;
+    let Some(theirs) = lost.decode::<KeyRecord>()? else {
+        if current.is_some() && lost.fate != Fate::Deleted {
+            let finding = open(lost, Severity::Critical, "transit-key-deletion", DELETED_THERE);
+            lost.report(finding.command(format!("conclave delete {{mount}}keys/{name}")));
+        }
+        return Ok(());
+    };
+    cx.require_feature_level(numbering::FEATURE_LEVEL, "repairing a transit key")?;
+    let theirs = WholeKey::load(lost.old.rows(), name, theirs)?;
+    let ours = current.map(|key| WholeKey::load(cx.storage(), name, key)).transpose()?;
+    let (row, fork) = (format!("repaired/{name}"), lost.fork.revision);
+    let earlier = cx.load::<RepairRecord>(&row)?.filter(|earlier| earlier.fork == fork);
+    if is_destroyed(lost, earlier.as_ref(), ours.as_ref(), &theirs)? {
+        if !ours.is_some_and(|ours| theirs.versions().all(|version| ours.holds(version))) {
+            lost.report(open(lost, Severity::Warning, MISSING, DELETED_HERE).command(EXPORT));
+        }
+        return Ok(());
+    }
+    let is_created = ours.is_none();
+    let mut ours = if let Some(ours) = ours {
+        ours
+    } else {
+        let key = theirs.first_part(cx, name)?;
+        store::release(cx, name)?;
+        WholeKey::load(cx.storage(), name, key)?
+    };
+    // One half may have trimmed every shared version.
+    let has_ancestor = earlier.map_or(lost.fate != Fate::Absent, |earlier| earlier.is_related);
+    let is_related = ours.has_type_of(&theirs)
+        && (ours.shares_version(&theirs) || has_ancestor && !ours.overlaps(&theirs));
+    let merged = ours.merge(cx, name, &theirs, is_related)?;
+    if is_created || merged.first_added.is_some() {
+        let text = if ours.key.settings.twins.is_empty() { ADOPTED } else { ADOPTED_TWINS };
+        lost.report(Finding::new(Severity::Info, Status::Repaired, "transit-key", lost.path, text));
+    }
+    if merged.has_more {
+        lost.again();
+    } else {
+        report_unusable(lost, &ours, &theirs, merged.first_added, is_related);
+        if is_related {
+            raise_minimum(lost, &mut ours, &theirs);
+            report_settings(lost, &ours.key.settings, &theirs.key.settings);
+            report_additions(lost, lost.path, ours.versions(), theirs.versions());
+        }
+    }
+    let (number, fingerprint) = (ours.key.latest.number, fingerprint(&ours.key.latest));
+    cx.store(&row, &RepairRecord { fork, number, fingerprint, is_related })?;
+    store::save(cx, name, &ours.key)
+}
+
+/// Checks a row below `archive/`. Only an addition to an older version leaves its key's row as it is.
+pub(crate) fn page(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    lost.ignore();
+    if cx.param("page").parse::<u64>().is_ok() {
+        let theirs: PageRecord = lost.decode()?.unwrap_or_default();
+        let ours: PageRecord = cx.load(lost.path)?.unwrap_or_default();
+        let object = store::key_row(cx.param("name"));
+        report_additions(lost, &object, ours.versions.iter(), theirs.versions.iter());
+    }
+    Ok(())
+}
+
+/// Keeps the other half's key for imports, unless this mount has its own.
+pub(crate) fn wrapping_key(
+    cx: &mut Context<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), EngineError> {
+    let (status, text) = match lost.decode::<VersionRecord>()? {
+        Some(key) if !cx.storage().contains(lost.path)? => {
+            cx.store(lost.path, &key)?;
+            (Status::Repaired, "The old cluster's wrapping key was adopted.")
+        }
+        _ => (Status::NeedsOperator, "Keys wrapped for the old cluster must be wrapped again."),
+    };
+    lost.report(Finding::new(Severity::Info, status, "transit-wrapping-key", "wrapping_key", text));
+    Ok(())
+}
+
+/// Whether this cluster has deleted or replaced the key, before or after an earlier repair.
+fn is_destroyed(
+    lost: &mut LostRow<'_>,
+    earlier: Option<&RepairRecord>,
+    ours: Option<&WholeKey>,
+    theirs: &WholeKey,
+) -> Result<bool, EngineError> {
+    let archive = &theirs.key.settings.archive;
+    // The other half took it out of the trash, and this cluster purged it.
+    if !archive.is_empty() && lost.old.fate(&store::claim_row(archive))? == Fate::Deleted {
+        return Ok(true);
+    }
+    let Some(ours) = ours else { return Ok(lost.fate != Fate::Absent || earlier.is_some()) };
+    let settings = &ours.key.settings;
+    if let Some(earlier) = earlier.filter(|earlier| earlier.number >= settings.oldest()) {
+        let version = ours.versions().find(|version| version.number == earlier.number);
+        return Ok(version.is_none_or(|version| fingerprint(version) != earlier.fingerprint));
+    }
+    let is_replaced = settings.restored != theirs.key.settings.restored
+        && settings.restored.is_some_and(|event| event.time_ms >= lost.fork.fork_ms);
+    Ok(match lost.fate {
+        // A key that is back from the trash names its directory.
+        Fate::Deleted => is_replaced || settings.archive.is_empty() || !ours.shares_version(theirs),
+        Fate::Rewritten => is_replaced,
+        _ => false,
+    })
+}
+
+/// It outlives the key, so it must not reveal it.
+fn fingerprint(version: &VersionRecord) -> Vec<u8> {
+    Hash::Sha256.hmac(&version.hmac_key, b"conclave repaired key")
+}
+
+fn raise_minimum(lost: &mut LostRow<'_>, ours: &mut WholeKey, theirs: &WholeKey) {
+    let (minimum, other) = (ours.minimum_after(theirs), &theirs.key.settings);
+    let settings = &mut ours.key.settings;
+    let previous = settings.min_decryption_version;
+    if settings.lowered_from != other.lowered_from
+        && settings.lowered_from >= other.min_decryption_version
+    {
+        return;
+    }
+    if minimum > previous {
+        settings.min_decryption_version = minimum;
+        if settings.min_encryption_version > 0 {
+            settings.min_encryption_version = settings.min_encryption_version.max(minimum);
+        }
+        let text = format!(
+            "The old cluster retired the versions below {minimum}, so they no longer decrypt or \
+             verify. If this cluster has used them since, allow them again and rewrap that data."
+        );
+        let finding = Finding::new(Severity::Warning, Status::Repaired, RETIRED, lost.path, text);
+        lost.report(finding.command(set_minimum(lost.path, previous)));
+    }
+    if ours.allows_retired(theirs) {
+        let finding = open(lost, Severity::Critical, RETIRED, STILL_ALLOWED);
+        lost.report(finding.command(set_minimum(lost.path, other.min_decryption_version)));
+    }
+}
+
+/// Reports the lost versions that this cluster's own limits exclude.
+fn report_unusable(
+    lost: &mut LostRow<'_>,
+    ours: &WholeKey,
+    theirs: &WholeKey,
+    first_added: Option<u64>,
+    is_related: bool,
+) {
+    let (settings, usable) = (&ours.key.settings, theirs.key.settings.min_decryption_version);
+    let mut trimmed = theirs.key.numbers(usable).take_while(|number| *number < settings.oldest());
+    if trimmed.any(|number| !is_related || settings.skips(number)) {
+        lost.report(open(lost, Severity::Critical, MISSING, TRIMMED_HERE).command(EXPORT));
+    } else if let Some(first) = first_added.map(|first| first.max(usable))
+        && first < settings.min_decryption_version
+    {
+        let finding = open(lost, Severity::Warning, MISSING, RETIRED_HERE);
+        lost.report(finding.command(set_minimum(lost.path, first)));
+    }
+}
+
+fn report_settings(lost: &mut LostRow<'_>, ours: &Settings, theirs: &Settings) {
+    let fields = |key: &Settings| {
+        [
+            format!("deletion_allowed={}", key.deletion_allowed),
+            format!("auto_rotate_period={}", key.auto_rotate_period_ms / 1000),
+            // This cluster's value stays if it cannot be undone, or is stricter.
+            format!("exportable={}", key.exportable || ours.exportable),
+            format!(
+                "allow_plaintext_backup={}",
+                key.allow_plaintext_backup || ours.allow_plaintext_backup
+            ),
+            format!(
+                "min_encryption_version={}",
+                key.min_encryption_version.max(ours.min_encryption_version)
+            ),
+        ]
+    };
+    let (current, path) = (fields(ours), lost.path);
+    let differing = Vec::from_iter(fields(theirs).into_iter().filter(|it| !current.contains(it)));
+    if !differing.is_empty() {
+        let text = "The old cluster had other settings for this key.";
+        let command = format!("conclave write {{mount}}{path}/config {}", differing.join(" "));
+        lost.report(open(lost, Severity::Info, "transit-key-settings", text).command(command));
+    }
+    let oldest = theirs.oldest().min(ours.min_decryption_version);
+    if oldest > ours.oldest() {
+        let text = "The old cluster trimmed versions that this cluster still stores.";
+        let command = format!("conclave write {{mount}}{path}/trim min_available_version={oldest}");
+        lost.report(open(lost, Severity::Warning, "transit-key-trim", text).command(command));
+    }
+}
+
+/// Reports a certificate chain or private key that only the other half added to a shared version.
+fn report_additions<'a>(
+    lost: &mut LostRow<'_>,
+    object: &str,
+    ours: impl Iterator<Item = &'a VersionRecord>,
+    theirs: impl Iterator<Item = &'a VersionRecord>,
+) {
+    let ours = std::collections::BTreeMap::from_iter(ours.map(|own| (own.number, own)));
+    let mut pairs = theirs.filter_map(|other| Some((*ours.get(&other.number)?, other)));
+    if pairs.any(|(own, other)| {
+        own.has_key_of(other)
+            && (own.secret.is_empty() && !other.secret.is_empty()
+                || !other.certificates.is_empty() && own.certificates != other.certificates)
+    }) {
+        let text = "A version had another certificate chain, or its private key, in the old \
+                    cluster. Repeat set-certificate or import_version.";
+        let kind = "transit-key-import";
+        lost.report(Finding::new(Severity::Warning, Status::NeedsOperator, kind, object, text));
+    }
+}
+
+/// A finding for the operator about the row's key.
+fn open(lost: &LostRow<'_>, severity: Severity, kind: &'static str, text: &str) -> Finding {
+    Finding::new(severity, Status::NeedsOperator, kind, lost.path, text)
+}
+
+fn set_minimum(path: &str, minimum: u64) -> String {
+    format!("conclave write {{mount}}{path}/config min_decryption_version={minimum}")
+}
+
+const MISSING: &str = "transit-key-versions";
+const RETIRED: &str = "transit-key-minimum";
+const EXPORT: &str = "conclaved export-backup DATA/set-aside-N old.snap";
+
+const ADOPTED: &str = "The old cluster's versions of this key were adopted.";
+const ADOPTED_TWINS: &str = "The old cluster's versions of this key were adopted. Some only decrypt \
+    and verify, and cannot be exported: rewrap their ciphertexts.";
+const DELETED_THERE: &str = "The old cluster deleted this key, but it still decrypts and signs. \
+    Unless this cluster's data needs it, set deletion_allowed and delete it again.";
+const DELETED_HERE: &str = "This cluster deleted or replaced the key, so the old cluster's \
+    ciphertexts do not decrypt. To read them, restore the old data into a separate cluster.";
+const TRIMMED_HERE: &str = "The old cluster made versions below this key's min_available_version, \
+    so their ciphertexts do not decrypt. To read them, restore the old data into a separate cluster.";
+const RETIRED_HERE: &str = "The old cluster made versions below this key's min_decryption_version. \
+    Their ciphertexts decrypt once you lower it.";
+const STILL_ALLOWED: &str = "Versions that the old cluster retired still decrypt, because its \
+    minimum would retire this cluster's versions too. Rewrap their data, then raise the minimum.";

@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use protox::prost_reflect::DescriptorPool;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 4] = [
+    const FILES: [&str; 5] = [
         "conclave/v1/storage.proto",
         "conclave/v1/peer.proto",
         "conclave/v1/promotion.proto",
+        "conclave/v1/split.proto",
         "conclave/v1/client.proto",
     ];
     for file in FILES {

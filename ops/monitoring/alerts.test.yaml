@@ -41,6 +41,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclaveNoFailureTolerance"}', value: 1 }
           - { labels: '{alertname="ConclaveSealed"}', value: 1 }
+  # A promoted cluster finds that its lost members were promoted too.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_region_members_not_fenced{job="conclave", instance="a"}', values: 2x10 }
+      - { series: 'conclave_region_rivals{job="conclave", instance="a"}', values: 1x10 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="ConclaveMembersNotFenced"}', value: 1 }
+          - { labels: '{alertname="ConclaveRivalCluster"}', value: 1 }
   # One node cannot call the leader, whose disk fills after 10 minutes. A tiebreaker is never ready.
   - interval: 1m
     input_series:
@@ -84,6 +95,16 @@ tests:
           - { labels: '{alertname="ConclaveRegionDown"}', value: 1 }
           - { labels: '{alertname="ConclaveRegionLagging"}', value: 1 }
           - { labels: '{alertname="ConclaveSiteRedundancyLost"}', value: 1 }
+  # Lost writes alert until they are acknowledged.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_lost_writes_unacknowledged{job="conclave", instance="a"}', values: 1x10 0x5 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ConclaveLostWrites"}', value: 1 }
+      - { expr: ALERTS, eval_time: 15m, exp_samples: [] }
   # A pause raises one alert for the cluster.
   - interval: 1m
     input_series:

@@ -57,7 +57,7 @@ impl Dialer {
             uses_http: Arc::new(AtomicBool::new(uses_http || http1.is_forwarded())),
             grpc: Arc::new(Grpc::new(endpoint, self.connector_with(address, true, &budget)?)),
             attempt: None,
-            rest: Rest::new(http1, self.options.closes_connections),
+            rest: Rest::new(http1, &self.options),
             budget,
         })
     }
@@ -140,6 +140,7 @@ impl Channel {
             header.set_timeout(timeout);
             request.headers_mut().extend(header.into_parts().0.into_headers());
         }
+        self.rest.add_epoch(request.headers_mut());
         let (mut grpc, liveness) = self.grpc.connection();
         if let Some(attempt) = &self.attempt {
             attempt.liveness.get_or_init(|| liveness);
@@ -150,6 +151,7 @@ impl Channel {
         };
         let failure = match sent {
             Ok(response) if is_grpc(&response) => {
+                self.rest.epoch().observe(response.headers());
                 observe_age(response.headers());
                 return Ok(response);
             }

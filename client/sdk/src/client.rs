@@ -90,6 +90,7 @@ impl Client {
     /// Like [`Self::connect`], with a proxy or other transport settings.
     pub async fn connect_with(config: Config, mut options: ConnectOptions) -> Result<Self, Error> {
         let identity = Identity::new(config.token.as_ref(), &config.namespace, &config.headers)?;
+        options.seen_epoch.get_or_insert_default();
         let cluster = Arc::new(Cluster::new(&config, options.clone())?);
         if config.discover {
             cluster.refresh().await;

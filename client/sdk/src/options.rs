@@ -4,7 +4,7 @@ use std::fmt;
 
 use conclave_egress::{Proxy, ProxyRules};
 
-use crate::{Address, Error, LastWrite, ReadLevel};
+use crate::{Address, Error, LastWrite, ReadLevel, SeenEpoch};
 
 /// Transport settings for [`Client::connect_with`](crate::Client::connect_with).
 ///
@@ -21,6 +21,7 @@ pub struct ConnectOptions {
     pub(crate) closes_connections: bool,
     pub(crate) read_level: ReadLevel,
     pub(crate) last_write: Option<LastWrite>,
+    pub(crate) seen_epoch: Option<SeenEpoch>,
     #[cfg(test)]
     pub(crate) resolver: Option<conclave_resolver::Resolver>,
 }
@@ -65,6 +66,12 @@ impl ConnectOptions {
     /// each other's writes.
     pub fn with_last_write(self, last_write: LastWrite) -> Self {
         Self { last_write: Some(last_write), ..self }
+    }
+
+    /// Makes the client track the cluster's epoch in `seen_epoch`, which other clients of the same
+    /// cluster may share.
+    pub fn with_seen_epoch(self, seen_epoch: SeenEpoch) -> Self {
+        Self { seen_epoch: Some(seen_epoch), ..self }
     }
 
     pub(crate) fn proxy_for(&self, address: &Address) -> Result<Option<Proxy>, Error> {

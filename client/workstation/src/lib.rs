@@ -13,6 +13,7 @@ mod offline;
 mod process_tree;
 mod profile;
 mod project;
+mod saved_epoch;
 
 pub use draft::{Draft, merge};
 pub use hidden_input::read_hidden;
@@ -22,6 +23,7 @@ pub use offline::OfflineCopies;
 pub use process_tree::ProcessTree;
 pub use profile::{Profile, Profiles, SignIn};
 pub use project::{Project, can_divert_token};
+pub use saved_epoch::SavedEpoch;
 
 /// A problem with a local file or its content. The message contains no secret.
 #[derive(Debug, thiserror::Error)]

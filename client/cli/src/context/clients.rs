@@ -1,6 +1,6 @@
 //! Creates the clients that commands use, and decides which responses are wrapped.
 
-use conclave_sdk::{Client, Config, ConnectOptions, LastWrite, Operation};
+use conclave_sdk::{Client, Config, ConnectOptions, LastWrite, Operation, SeenEpoch};
 
 use super::Context;
 use crate::api::Curl;
@@ -40,7 +40,8 @@ impl Context {
         self.refuse_printing()?;
         let environment = self.environment.with_defaults(configured, "AGENT_ADDR");
         let config = Self::new(self.global.clone(), environment, self.style).config(None)?;
-        Ok((config, self.options()?.with_last_write(LastWrite::default())))
+        let options = self.options()?.with_seen_epoch(SeenEpoch::default());
+        Ok((config, options.with_last_write(LastWrite::default())))
     }
 
     /// An API client whose responses are not wrapped. It rejects `-wrap-ttl`, but ignores the

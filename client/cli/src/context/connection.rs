@@ -90,6 +90,7 @@ impl Context {
                 Some(url) => ConnectOptions::default().with_proxy(url),
                 None => ConnectOptions::default().with_proxy_from_environment(),
             };
+        let options = options.with_seen_epoch(self.seen_epoch());
         Ok(options.with_read_level(self.read_level()?).with_last_write(self.last_write()))
     }
 

@@ -6,7 +6,8 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use conclave_sdk::{LastWrite, ReadLevel};
+use conclave_sdk::{LastWrite, ReadLevel, SeenEpoch};
+use conclave_workstation::SavedEpoch;
 
 use super::Context;
 use crate::Failure;
@@ -41,8 +42,21 @@ impl Context {
         saved.current.clone()
     }
 
-    /// Saves the revision of this command's last write, if it wrote.
+    pub(super) fn seen_epoch(&self) -> SeenEpoch {
+        let load = |cache: PathBuf| SavedEpoch::load(&cache, &self.endpoints());
+        self.saved_epoch.get_or_init(|| self.cache_directory().map(load).unwrap_or_default()).seen()
+    }
+
+    /// Ignores the epoch that earlier commands saw. Call it before any client is created.
+    pub(crate) fn allow_older_epoch(&self) {
+        self.saved_epoch.get_or_init(SavedEpoch::default);
+    }
+
+    /// Saves the cluster's epoch, and the revision of this command's last write if it wrote.
     pub(crate) fn save_last_write(&self) {
+        if let Some(epoch) = self.saved_epoch.get() {
+            epoch.save();
+        }
         if let Some(SavedWrite { file: Some(file), loaded, current }) = self.saved_write.get()
             && current.revision() != *loaded
         {

@@ -21,6 +21,7 @@ pub(crate) struct Context {
     environment: Environment,
     /// Replaces the SDK's timeouts, unless the environment sets one.
     default_timeout: OnceLock<Duration>,
+    saved_epoch: OnceLock<conclave_workstation::SavedEpoch>,
     saved_write: OnceLock<consistency::SavedWrite>,
     selection: profile::Selection,
     pub(crate) style: Style,
@@ -32,6 +33,7 @@ impl Context {
             global,
             environment,
             default_timeout: OnceLock::new(),
+            saved_epoch: OnceLock::new(),
             saved_write: OnceLock::new(),
             selection: profile::Selection::default(),
             style,

@@ -59,10 +59,10 @@ impl Client {
                 }
                 match reply::error_code(response.headers()) {
                     Some(ErrorCode::Sealed | ErrorCode::NoLeader | ErrorCode::Quarantined) => {
-                        Err(reply::error(&channel.rest.0.1.address, response).await)
+                        Err(reply::error(&channel.rest.pool.connector.address, response).await)
                     }
                     Some(ErrorCode::Unavailable) if fails_over => {
-                        Err(reply::error(&channel.rest.0.1.address, response).await)
+                        Err(reply::error(&channel.rest.pool.connector.address, response).await)
                     }
                     _ => Ok(tonic::Response::new(response)),
                 }

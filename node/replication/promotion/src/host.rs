@@ -16,6 +16,14 @@ pub trait Host: Send + Sync {
     /// after [`Participant::handshake`](crate::Participant::handshake).
     fn suspend(&self) -> BoxFuture<'_, ()>;
 
+    /// Durably records the members that the promotion in `term` is about to exclude.
+    ///
+    /// # Errors
+    /// The disk failed, which aborts the promotion.
+    fn remember_lost(&self, _term: u64, _lost: Vec<v1::Member>) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Runs [`conclave_raft::reconcile_storage_on`] on the node's async runtime.
     fn reconcile(&self, config: RaftConfig, parts: RaftParts) -> BoxFuture<'_, io::Result<()>>;
 }

@@ -18,6 +18,8 @@
 //! has in its log never happened. If that node is lost too, a promotion in a higher term replaces
 //! the pending one.
 //!
+//! Afterwards, [`SplitMonitor`] calls the lost members until each is fenced, and detects rivals.
+//!
 //! # Invariants
 //!
 //! - The chosen log has every entry that any survivor has applied, so no survivor's state is undone.
@@ -28,6 +30,7 @@
 
 mod host;
 mod participant;
+mod split;
 
 mod lineage;
 mod plan;
@@ -38,3 +41,4 @@ pub use lineage::{Lineage, Successor};
 pub use participant::Participant;
 pub use plan::{Plan, Survivor, VOTERS_MAX};
 pub use position::{last_id, read_position};
+pub use split::{NodeView, SplitError, SplitHost, SplitMonitor};

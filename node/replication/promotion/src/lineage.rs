@@ -7,19 +7,23 @@ use std::io;
 
 use conclave_proto::v1;
 use conclave_proto::v1::promotion_request::Step;
+use conclave_raft::Quarantined;
+use conclave_store::identity::QuarantineReason;
 use conclave_store::log::Log;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
 use crate::host::{RESPONSE_WAIT_MAX, Transport, lists, members, target};
-use crate::position::{index, log_has};
+use crate::position::{first_id, index, log_has};
 
 /// Identifies the history that a node belongs to.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Lineage {
-    node_id: u64,
-    term: u64,
-    decided: Vec<v1::PromotionRecord>,
+    pub(crate) node_id: u64,
+    pub(crate) term: u64,
+    /// The entry of the latest promotion or recovery.
+    pub(crate) origin: Option<v1::LogId>,
+    pub(crate) decided: Vec<v1::PromotionRecord>,
 }
 
 /// The cluster that has replaced a node's own.
@@ -50,7 +54,8 @@ impl Lineage {
     pub fn new(node_id: u64, ids: [Option<v1::LogId>; 2], history: v1::PromotionHistory) -> Self {
         let terms = ids.into_iter().flatten().map(|id| id.term);
         let term = terms.chain(history.decided.last().map(|last| last.term)).max().unwrap_or(0);
-        Self { node_id, term, decided: history.decided }
+        let origins = ids[1].into_iter().chain(history.decided.last().map(first_id));
+        Self { node_id, term, origin: origins.max_by_key(|id| id.term), decided: history.decided }
     }
 
     /// Polls `peers` concurrently, and returns the cluster that replaced this node's, if any of
@@ -75,7 +80,30 @@ impl Lineage {
     }
 
     fn successor_in(&self, reply: v1::PromotionReply) -> Option<Successor> {
-        let theirs = reply.history.filter(|_| reply.established)?.decided;
+        self.successor_after(&reply.history.filter(|_| reply.established)?.decided)
+    }
+
+    /// Describes a rival to which this node's cluster has yielded, whatever their terms. The
+    /// histories part at the earliest promotion or recovery that only one of them has.
+    pub(crate) fn rival_as_successor(
+        &self,
+        ours: &[v1::PromotionRecord],
+        theirs: &[v1::PromotionRecord],
+    ) -> Option<Successor> {
+        let only_theirs = theirs.iter().filter(|record| !ours.contains(record));
+        let only_ours = ours.iter().filter(|record| !theirs.contains(record));
+        let epoch = only_theirs.clone().next()?.epoch;
+        let recovery = self.origin.filter(|id| ours.iter().all(|record| record.term != id.term));
+        let before = recovery.map(|id| v1::LogId { index: id.index.saturating_sub(1), ..id });
+        let forks = only_theirs.chain(only_ours).map(|record| (record.fork, record.committed));
+        let forks = forks.chain(before.map(|id| (Some(id), Some(id))));
+        let (fork, committed) = forks.min_by_key(|(fork, _)| index(*fork))?;
+        let committed = index(committed).unwrap_or(0);
+        Some(Successor { epoch, was_member: true, fork, committed, ..Successor::default() })
+    }
+
+    /// Returns the cluster with these committed promotions, if they exclude this node.
+    pub(crate) fn successor_after(&self, theirs: &[v1::PromotionRecord]) -> Option<Successor> {
         let excludes = |record: &&v1::PromotionRecord| {
             record.term > self.term && !lists(&record.membership, self.node_id)
         };
@@ -99,6 +127,15 @@ impl Lineage {
 }
 
 impl Successor {
+    pub(crate) fn quarantine(&self) -> Quarantined {
+        let text = format!(
+            "this node is no longer a member: the cluster was promoted without it (epoch {}); use \
+             another node",
+            self.epoch
+        );
+        Quarantined { why: QuarantineReason::Fenced, text }
+    }
+
     /// Returns the last index that the successor shares with the replaced node's `log`, whose last
     /// entry is `last`.
     ///

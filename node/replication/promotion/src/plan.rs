@@ -27,6 +27,8 @@ pub struct Plan {
     pub survivors: Vec<Survivor>,
     /// The members that did not respond.
     pub lost: Vec<v1::Member>,
+    /// The IDs of the survivors that may become voters: all, unless the caller removes some.
+    pub eligible: Vec<u64>,
 }
 
 impl Plan {
@@ -54,22 +56,32 @@ impl Plan {
         let lost = members(membership).iter().filter(|member| !responds(member.node_id));
         let lost = lost.cloned().collect();
         survivors.retain(|one| lists(membership, one.member.node_id));
-        Ok(Self { chosen, survivors, lost })
+        let eligible = survivors.iter().map(|one| one.member.node_id).collect();
+        Ok(Self { chosen, survivors, lost, eligible })
     }
 
-    /// Builds the proposal for the chosen node: the new term and membership. `coordinator` is
-    /// always made a voter, because it may be the only unsealed node.
-    pub(crate) fn proposal(&self, coordinator: u64) -> v1::PromotionRecord {
-        let chosen = self.chosen.member.node_id;
-        let mut voters = Vec::from_iter(self.survivors.iter().map(|one| one.member.node_id));
-        voters.sort_by_key(|id| ![chosen, coordinator].contains(id));
+    /// Returns the IDs of the future voters. `coordinator`, which runs the plan, is preferred because
+    /// it may be the only unsealed node.
+    #[must_use]
+    pub fn voters(&self, coordinator: u64) -> Vec<u64> {
+        let mut voters = self.eligible.clone();
+        voters.sort_by_key(|id| ![self.chosen.member.node_id, coordinator].contains(id));
         voters.truncate(VOTERS_MAX);
-        voters.sort_unstable();
+        voters
+    }
+
+    /// Builds the proposal for the chosen node: the new term and membership. That node must be
+    /// elected, so it votes at first even if it is not eligible. It then lacks `voter_wanted`.
+    pub(crate) fn proposal(&self, coordinator: u64) -> v1::PromotionRecord {
+        let (chosen, mut voters) = (self.chosen.member.node_id, self.voters(coordinator));
         let old = members(&self.chosen.position.membership);
         let members = old.iter().filter(|member| !self.lost.contains(member)).map(|member| {
             v1::Member { voter_wanted: voters.contains(&member.node_id), ..member.clone() }
         });
         let members = members.collect();
+        voters.push(chosen);
+        voters.sort_unstable();
+        voters.dedup();
         let highest = self.survivors.iter().map(|one| one.position.term).max().unwrap_or(0);
         let rank = old.iter().take_while(|member| member.node_id != chosen).count() as u64;
         let round = (highest / TERMS_AHEAD + 2).saturating_mul(TERMS_AHEAD);
@@ -83,6 +95,11 @@ impl Plan {
             ..v1::PromotionRecord::default()
         }
     }
+}
+
+/// Whether an entry is from the history that began in term `first`, and has reached about `last`.
+pub(crate) fn is_in_branch(id: v1::LogId, first: u64, last: u64) -> bool {
+    (first..last.saturating_add(TERMS_APART / 2)).contains(&id.term)
 }
 
 /// The maximum number of survivors that become voters. The others become read replicas.

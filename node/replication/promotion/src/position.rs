@@ -4,7 +4,7 @@ use std::io;
 
 use conclave_proto::v1::cluster_change::Kind;
 use conclave_proto::v1::entry::Payload;
-use conclave_proto::v1::{Command, Entry, LogId, ReplicaPosition, SnapshotHeader};
+use conclave_proto::v1::{Command, Entry, LogId, PromotionRecord, ReplicaPosition, SnapshotHeader};
 use conclave_store::log::Log;
 use conclave_store::state::State;
 use prost::Message as _;
@@ -51,6 +51,12 @@ pub fn read_position(
 #[must_use]
 pub fn last_id(position: &ReplicaPosition) -> Option<LogId> {
     position.tail.last().copied().or(position.committed)
+}
+
+/// Returns the ID of the log entry that starts a promotion's epoch.
+pub(crate) fn first_id(record: &PromotionRecord) -> LogId {
+    let index = index(record.fork).map_or(0, |index| index + 1);
+    LogId { term: record.term, leader_id: 0, index }
 }
 
 /// Returns the last entry's term and index, a sort key that orders logs as Raft's elections do.

@@ -6,6 +6,7 @@
 //! node/boot                frame "CONCBOT1": the boot counter
 //! node/out                 frame "CONCOUT1": why the node is quarantined
 //! node/promotions          frame "CONCPRO1": the forced promotions that the node knows
+//! node/split               frame "CONCSPL1": the members that those promotions lost
 //! node/sealed-on-purpose   exists if an operator sealed the node
 //! ```
 //!
@@ -35,6 +36,7 @@ const IDENTITY: FramedFile = FramedFile { path: "node/identity", magic: *b"CONCI
 const BOOT: FramedFile = FramedFile { path: "node/boot", magic: *b"CONCBOT" };
 const QUARANTINE: FramedFile = FramedFile { path: "node/out", magic: *b"CONCOUT" };
 const PROMOTIONS: FramedFile = FramedFile { path: "node/promotions", magic: *b"CONCPRO" };
+const SPLIT: FramedFile = FramedFile { path: "node/split", magic: *b"CONCSPL" };
 const SEALED_PATH: &str = "node/sealed-on-purpose";
 /// A longer quarantine message is truncated.
 const QUARANTINE_MESSAGE_BYTES_MAX: usize = 4 << 10;
@@ -197,6 +199,22 @@ impl IdentityStore {
     /// Any I/O error.
     pub fn save_promotions(&self, history: &crate::v1::PromotionHistory) -> io::Result<()> {
         PROMOTIONS.write(self.disk.as_ref(), history)
+    }
+
+    /// Reads what this node knows of the members that promotions lost.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn split(&self) -> Result<crate::v1::SplitRecord, IdentityError> {
+        Ok(SPLIT.read(self.disk.as_ref())?.unwrap_or_default())
+    }
+
+    /// Durably replaces [`Self::split`].
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn save_split(&self, record: &crate::v1::SplitRecord) -> io::Result<()> {
+        SPLIT.write(self.disk.as_ref(), record)
     }
 
     /// The node's identity. `None` until one is saved.

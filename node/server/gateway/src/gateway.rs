@@ -31,7 +31,7 @@ use crate::http::HttpApi;
 use crate::request_body::{Drainer, RequestBody, is_long};
 use crate::runtime::{PortsExecutor, PortsTimer};
 use crate::subscriptions::Subscriptions;
-use crate::{GatewayConfig, Proxies, ResponseHeaders, Service};
+use crate::{GatewayConfig, Proxies, ResponseHeaders, Service, epoch};
 
 /// The body of a response: buffered or streaming.
 pub(crate) type ResponseBody = Either<Full<Bytes>, tonic::body::Body>;
@@ -66,6 +66,7 @@ pub struct Gateway {
 }
 
 struct Inner {
+    service: Arc<dyn Service>,
     builder: Builder<PortsExecutor>,
     http: HttpApi,
     grpc: GrpcApi,
@@ -92,8 +93,9 @@ impl Gateway {
         limits: Limits,
     ) -> Self {
         let admission = Arc::new(Admission::new(&config, &limits, ports.clone()));
-        let dispatcher = Dispatcher::new(service, ports.clone(), &config, &limits);
+        let dispatcher = Dispatcher::new(Arc::clone(&service), ports.clone(), &config, &limits);
         let inner = Inner {
+            service,
             builder: connection_builder(&ports, &limits),
             http: HttpApi::new(
                 dispatcher.clone(),
@@ -278,28 +280,33 @@ impl Inner {
             Some(proxies) => proxies.client_address(peer.address, request.headers()),
             None => Ok(peer.address),
         };
-        match client {
-            Ok(address) if address == peer.address => {}
-            Ok(address) => (peer.address, peer.port) = (address, 0),
+        let checked = client.and_then(|address| {
+            if address != peer.address {
+                (peer.address, peer.port) = (address, 0);
+            }
+            epoch::check(&*self.service, request.headers())
+        });
+        let void = match checked {
+            Ok(void) => void,
             Err(error) if is_grpc(&request) => {
                 return self.grpc.error_response(error).map(Either::Right);
             }
-            Err(error) => return self.finish(self.http.error_response(error, peer), omits_body),
-        }
+            Err(error) => return self.finish(self.http.refusal(&request, error, peer), omits_body),
+        };
         if is_grpc(&request) {
             let future = Box::pin(self.grpc.serve(request, peer));
-            let response = AssertUnwindSafe(future).catch_unwind().await;
-            return response
-                .unwrap_or_else(|_| {
-                    self.grpc.error_response(ApiError::internal("a gRPC handler panicked"))
-                })
-                .map(Either::Right);
+            let mut response = AssertUnwindSafe(future).catch_unwind().await.unwrap_or_else(|_| {
+                self.grpc.error_response(ApiError::internal("a gRPC handler panicked"))
+            });
+            epoch::add_headers(&*self.service, void, response.headers_mut());
+            return response.map(Either::Right);
         }
         let response =
             AssertUnwindSafe(Box::pin(self.http.serve(request, peer))).catch_unwind().await;
-        let response = response.unwrap_or_else(|_| {
+        let mut response = response.unwrap_or_else(|_| {
             self.http.error_response(ApiError::internal("an HTTP handler panicked"), peer)
         });
+        epoch::add_headers(&*self.service, void, response.headers_mut());
         self.finish(response, omits_body)
     }
 

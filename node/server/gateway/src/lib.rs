@@ -25,6 +25,7 @@ mod consistency;
 mod deprecated;
 mod disconnect_probe;
 mod dispatcher;
+mod epoch;
 mod error;
 mod frame_budget;
 mod guarded_io;
@@ -56,6 +57,7 @@ pub use consistency::Consistency;
 #[expect(deprecated, reason = "released names")]
 pub use deprecated::{from_wire_code, wire_code};
 pub use dispatcher::SpawnOnDrop;
+pub use epoch::EpochVerdict;
 pub use gateway::{Ending, Gateway};
 pub use hangup::Hangup;
 pub use proxies::Proxies;

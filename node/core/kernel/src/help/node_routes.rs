@@ -78,6 +78,8 @@ struct UnsealBody {
 
 #[derive(JsonSchema)]
 struct PromoteBody {
+    /// Region whose survivors become the voters. The default is this node's.
+    region: Option<String>,
     /// An unseal or recovery key share, in hex or base64.
     key: Option<String>,
     /// Discard the shares submitted so far.

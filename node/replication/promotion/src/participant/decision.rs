@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use super::Participant;
 use crate::host::{Host, PromotionError, lists, members};
 use crate::plan::{Plan, Survivor};
-use crate::position::{index, last_id, order};
+use crate::position::{first_id, index, last_id, order};
 
 impl Participant {
     /// Prepares every survivor, and decides the promotion if the plan still holds.
@@ -129,12 +129,6 @@ impl Participant {
         }
         self.adopt(record).await
     }
-}
-
-/// Returns the ID of the log entry that starts a promotion's epoch.
-pub(super) fn first_id(record: &v1::PromotionRecord) -> v1::LogId {
-    let index = index(record.fork).map_or(0, |index| index + 1);
-    v1::LogId { term: record.term, leader_id: 0, index }
 }
 
 /// Returns the ID of the log entry that makes the survivors the members.

@@ -11,9 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use conclave_proto::v1;
+use conclave_proto::v1::epoch_change::Cause;
 use conclave_proto::v1::promotion_request::Step;
 use conclave_raft::{PeerError, Quarantined, RaftConfig, RaftParts, StartupHandshake};
-use conclave_store::identity::{IdentityError, IdentityStore, QuarantineReason};
+use conclave_store::identity::{IdentityError, IdentityStore};
 use futures::future::{BoxFuture, try_join};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -21,7 +22,8 @@ use tokio::sync::{Mutex, watch};
 
 use crate::host::{Host, PromotionError, RESPONSE_WAIT_MAX, Transport, lists, members, target};
 use crate::lineage::Lineage;
-use crate::position::{index, read_position};
+use crate::position::{first_id, index, read_position};
+use crate::split::NodeView;
 
 /// Runs the protocol on a member's open storage, whether or not Raft is running.
 pub struct Participant {
@@ -69,7 +71,7 @@ impl Participant {
     /// Raft rejects messages from the cluster that was replaced.
     #[must_use]
     pub fn raft_config(&self) -> RaftConfig {
-        let promoted = self.last_decided().map(|record| decision::first_id(&record));
+        let promoted = self.last_decided().map(|record| first_id(&record));
         RaftConfig { recovery: promoted.or(self.config.recovery), ..self.config.clone() }
     }
 
@@ -109,8 +111,27 @@ impl Participant {
     /// Returns this node's [`Lineage`], which detects promotions that excluded it.
     #[must_use]
     pub fn lineage(&self) -> Lineage {
-        let ids = [self.parts.log.state().last, self.config.recovery];
+        let applied = self.last_recovery().and_then(|change| change.log_id);
+        let recovery = applied.into_iter().chain(self.config.recovery).max_by_key(|id| id.term);
+        let ids = [self.parts.log.state().last, recovery];
         Lineage::new(self.config.node_id, ids, self.history.borrow().clone())
+    }
+
+    /// Returns the latest promotion or quorum recovery that this node has applied.
+    #[must_use]
+    pub fn last_recovery(&self) -> Option<v1::EpochChange> {
+        let state = Some(&self.parts.state).filter(|state| state.time_and_epoch().1 > 1)?;
+        state.epochs().ok()?.into_iter().rfind(|change| change.cause() == Cause::Recovered)
+    }
+
+    /// Describes this node to its [`SplitMonitor`](crate::SplitMonitor), except for its labels.
+    #[must_use]
+    pub fn view(&self) -> NodeView {
+        let applied = self.parts.state.applied().membership.unwrap_or_default();
+        let lineage = self.lineage();
+        let is_current = applied.log_id.map(|id| id.term) >= lineage.origin.map(|id| id.term);
+        let members = applied.membership.filter(|_| is_current).unwrap_or_default().members;
+        NodeView { lineage, members, ..NodeView::default() }
     }
 
     /// Polls `peers` for a promotion that excluded this node. The future keeps no file open.
@@ -124,15 +145,8 @@ impl Participant {
     ) -> BoxFuture<'static, Result<(), Quarantined>> {
         let (lineage, transport) = (self.lineage(), self.transport.clone());
         Box::pin(async move {
-            let Some(successor) = lineage.find_successor(&*transport, &peers).await else {
-                return Ok(());
-            };
-            let text = format!(
-                "this node is no longer a member: the cluster was promoted without it (epoch {}); \
-                 use another node",
-                successor.epoch
-            );
-            Err(Quarantined { why: QuarantineReason::Fenced, text })
+            let successor = lineage.find_successor(&*transport, &peers).await;
+            successor.map_or(Ok(()), |successor| Err(successor.quarantine()))
         })
     }
 
@@ -228,6 +242,9 @@ impl Participant {
         if record.term <= before.term {
             return Err(PromotionError::Overtaken);
         }
+        let mut lost = members(&before.membership).to_vec();
+        lost.retain(|member| record.lost.contains(&member.node_id));
+        host.remember_lost(record.term, lost)?;
         tracing::warn!(term = record.term, "Raft stops for a forced promotion");
         self.store(|history| history.pending.push(record))?;
         self.was_running.fetch_or(host.raft().is_some(), Ordering::AcqRel);

@@ -100,6 +100,21 @@ impl HttpApi {
         response
     }
 
+    /// Builds the response for a request that is refused before [`Self::serve`].
+    pub(crate) fn refusal(
+        &self,
+        request: &Request<RequestBody>,
+        error: ApiError,
+        peer: Peer,
+    ) -> Response<ResponseBody> {
+        let code = error.code as u32;
+        let mut response = self.error_response(error, peer);
+        if sdk::is_client(request.headers()) {
+            response.headers_mut().insert(sdk::ERROR_CODE, code.into());
+        }
+        response
+    }
+
     /// Builds the response for an error.
     pub(crate) fn error_response(&self, error: ApiError, peer: Peer) -> Response<ResponseBody> {
         let body = match &error.data {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use conclave_promotion::{Lineage, Successor};
 use conclave_proto::v1;
+use conclave_raft::Quarantined;
 use futures::future::try_join;
 
 use super::Replica;
@@ -18,7 +19,20 @@ impl Replica {
         let (node_id, promotion) = (store.node_id, &store.promotion);
         let check = try_join(promotion.check_not_replaced(peers), promotion.check_not_removed());
         drop(store);
-        let Err(fenced) = check.await else { return };
+        if let Err(fenced) = check.await {
+            self.fence(node_id, fenced).await;
+        }
+    }
+
+    /// Quarantines this node if the cluster that replaces its own has called it.
+    pub(crate) async fn fence_if_notified(&self) {
+        let Some(node_id) = self.base.phase().store().map(|store| store.node_id) else { return };
+        if let Err(fenced) = self.split.check_not_replaced(self).await {
+            self.fence(node_id, fenced).await;
+        }
+    }
+
+    async fn fence(&self, node_id: u64, fenced: Quarantined) {
         let transition = self.base.lock_transition().await;
         let phase = self.base.phase();
         if let Some(store) = phase.store().filter(|store| store.node_id == node_id) {
@@ -30,7 +44,7 @@ impl Replica {
         }
     }
 
-    /// Polls a fenced node's former peers. If they were promoted without it, moves its data aside,
+    /// Polls a fenced node's former peers. If they are exactly one successor, moves its data aside,
     /// enters [`Phase::Uninitialized`] and returns true.
     pub(crate) async fn leave_if_replaced(self: &Arc<Self>) -> anyhow::Result<bool> {
         if self.former.load().is_none() {
@@ -38,11 +52,13 @@ impl Replica {
             tokio::task::spawn_blocking(move || this.read_cluster()).await??;
         }
         let Some(former) = self.former.load_full() else { return Ok(false) };
-        let successor = former.0.find_successor(&*self.transport, &former.1).await;
+        let polled = former.0.find_successor(&*self.transport, &former.1).await;
+        let successor = self.split.choose_successor(&**self, polled).await;
         let Some(successor) = successor.filter(|it| it.was_member) else { return Ok(false) };
         let _transition = self.base.lock_transition().await;
         // After a failure here, the next start completes the move.
-        self.leave(successor).inspect_err(|error| self.base.fail(format!("{error:#}")))?;
+        let left = self.split.reset(|| self.leave(successor));
+        left.inspect_err(|error| self.base.fail(format!("{error:#}")))?;
         Ok(true)
     }
 

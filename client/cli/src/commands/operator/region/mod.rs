@@ -3,6 +3,7 @@
 mod lost_writes;
 mod prefer;
 mod promote;
+mod split;
 mod status;
 mod switch;
 
@@ -20,7 +21,17 @@ pub(crate) enum Region {
     Switch(switch::Switch),
     /// Make the surviving nodes the cluster, after the loss of the voters' region
     Promote(promote::Promote),
-    /// List the writes that only the nodes lost in a promotion had
+    /// Give up on a destroyed member that a promotion lost, and stop trying to fence it
+    Forget {
+        /// Name of the lost member
+        member: String,
+    },
+    /// End this cluster in favor of its rival; its own writes become lost writes there
+    Yield {
+        /// Name of any member of the cluster to keep
+        member: String,
+    },
+    /// Report, show and restore the writes that a promotion lost
     LostWrites(lost_writes::LostWrites),
 }
 
@@ -29,6 +40,8 @@ impl Region {
         match self {
             Self::Promote(promote) => promote.run(context).await,
             Self::LostWrites(report) => report.run(context).await,
+            Self::Forget { member } => split::forget(context, member).await,
+            Self::Yield { member } => split::yield_to(context, member).await,
             Self::Status => status::run(context).await,
             Self::Prefer(prefer) => prefer.run(context).await,
             Self::Switch(switch) => switch.run(context).await,

@@ -14,6 +14,9 @@ pub(crate) struct Promote {
     /// Show the survivors and the age of their state, and change nothing
     #[arg(long, conflicts_with = "reset")]
     dry_run: bool,
+    /// Region whose survivors become the voters [default: that of the contacted node]
+    #[arg(long, conflicts_with = "reset")]
+    region: Option<String>,
     /// Discard the key shares submitted so far
     #[arg(long)]
     reset: bool,
@@ -35,15 +38,16 @@ impl Promote {
             return Ok(Output::success(format, "Discarded the submitted key shares."));
         }
         let (mut status, mut keys) = (Value::Null, self.keys.clone());
+        let region = self.region.as_deref();
         if keys.is_empty() {
-            status = operator.promotion_status(&address).await?;
+            status = operator.promotion_status_in(&address, region).await?;
             if status["possible"] == true && !self.dry_run {
                 eprintln!("{}\n{WARNING}", render(&status));
                 keys.push(context.prompt("Key Share (will be hidden): ")?);
             }
         }
         for key in keys {
-            status = operator.submit_promotion_share(&address, &key).await?;
+            status = operator.submit_promotion_share_in(&address, &key, region).await?;
             if status["complete"] == true {
                 break;
             }
@@ -66,15 +70,20 @@ fn render(status: &Value) -> String {
         ("Most Advanced", text("chosen")),
         ("State Age", age(&status["state_age_ms"])),
         ("Lost Members", Vec::from_iter(items("lost").map(output::plain)).join(", ")),
+        ("Voter Region", text("region")),
+        ("Voters", Vec::from_iter(items("voters").map(output::plain)).join(", ")),
+        ("Failure Tolerance", text("failure_tolerance")),
+        ("Shares Valid At", text("shares_valid_at")),
         ("Key Shares", format!("{}/{}", text("progress"), text("t"))),
     ]);
     let row = |survivor: &Value| {
-        let fields =
-            ["name", "last_index", "last_write_time"].map(|it| output::plain(&survivor[it]));
+        let fields = ["name", "region", "last_index", "last_write_time"]
+            .map(|it| output::plain(&survivor[it]));
         fields.into_iter().chain([age(&survivor["last_contact_ms"])]).collect()
     };
-    let titles = ["Survivor", "Last Entry", "Last Write", "Without Leader"];
-    let table = output::table(&titles, &Vec::from_iter(items("survivors").map(row)));
+    let titles = ["Survivor", "Region", "Last Entry", "Last Write", "Without Leader"];
+    let mut table = output::table(&titles, &Vec::from_iter(items("survivors").map(row)));
+    table.extend(items("consequences").map(|it| format!("\n{}\n", output::plain(it))));
     let done = format!("\nSuccess! The survivors are the cluster, in epoch {}.\n", text("epoch"));
     format!("{summary}\n{table}{}", if status["complete"] == true { &done } else { "" })
 }

@@ -1,0 +1,58 @@
+//! Gives the [`SplitMonitor`](conclave_promotion::SplitMonitor) this node's phase, keys and network.
+
+use std::time::Duration;
+
+use conclave_peer::{PromotionKey, exchange_notices};
+use conclave_promotion::{NodeView, SplitHost};
+use conclave_proto::v1;
+use futures::future::BoxFuture;
+use prost::Message as _;
+
+use super::Replica;
+use crate::phase::Phase;
+
+impl SplitHost for Replica {
+    fn view(&self) -> Option<NodeView> {
+        let (phase, mut view) = (self.base.phase(), NodeView::default());
+        match &phase {
+            Phase::Quarantined(_) => {
+                let former = self.former.load_full().unwrap_or_default();
+                ((view.lineage, view.members), view.fenced) = ((*former).clone(), true);
+            }
+            Phase::Uninitialized if self.identity().is_none() => view.fenced = true,
+            _ => view = phase.store()?.promotion.view(),
+        }
+        view.labels = self.base.config.labels.to_bytes();
+        Some(view)
+    }
+
+    fn now(&self) -> Duration {
+        self.base.ports.clock.monotonic()
+    }
+
+    fn prove(&self, promotion: &v1::PromotionRecord) -> Option<Vec<u8>> {
+        Some(self.promotion_key()?.prove(&promotion.encode_to_vec()))
+    }
+
+    fn verify(&self, promotion: &v1::PromotionRecord, proof: &[u8]) -> bool {
+        self.promotion_key().is_some_and(|key| key.verify(&promotion.encode_to_vec(), proof))
+    }
+
+    fn exchange<'a>(
+        &'a self,
+        peer: &'a v1::Member,
+        notice: v1::SplitNotice,
+        limit: Duration,
+    ) -> BoxFuture<'a, Option<v1::SplitNotice>> {
+        let ports = &self.base.ports;
+        let reply = Box::pin(exchange_notices(self.tls(), ports, peer, notice));
+        Box::pin(async move { ports.within(limit, reply).await.ok()? })
+    }
+}
+
+impl Replica {
+    fn promotion_key(&self) -> Option<PromotionKey> {
+        let Phase::Unsealed(running, core) = self.base.phase() else { return None };
+        Some(PromotionKey::derive(&core.barrier().root_key(), &running.cluster_id))
+    }
+}

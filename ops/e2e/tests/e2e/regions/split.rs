@@ -1,0 +1,200 @@
+//! Clusters that keep running beside a promoted one, and the clients of both.
+
+use std::process::Command;
+
+use conclave_sdk::{Client, Config, ConnectOptions, SeenEpoch};
+use conclave_testkit::{Api, Regions, Service, free_ports, run, wait_until};
+use serde_json::{Value, json};
+
+#[test]
+fn an_old_half_that_forgot_the_survivor_is_reported_avoided_and_fenced() {
+    let builder = Regions::builder().voters("east", 1).replicas("east", 1).replicas("west", 1);
+    let mut cluster = builder.replicas("gone", 1).start();
+    let (east, west) = (cluster.api("east"), cluster.api("west"));
+    cluster.kill("gone");
+    cluster.isolate("west");
+    east.retrying(&[400, 503]).post(REMOVE, json!({"server_id": "west-1"}));
+    // The survivor knows neither the ID nor the key of this member.
+    cluster.kill("east-2");
+    east.retrying(&[400, 503]).post(REMOVE, json!({"server_id": "east-2"}));
+    std::fs::remove_dir_all(cluster.nodes[1].directory().join("data")).unwrap();
+    cluster.restart("east-2");
+    promote(&cluster, "west", &[]);
+    put(&cluster.api("east-2"), "old");
+    clients_avoid_the_old_half(&cluster);
+
+    cluster.kill("west");
+    move_node(&mut cluster, 2);
+    cluster.wait_for_state("west", |it| it["not_fenced"] == json!(["east-1", "east-2", "gone-1"]));
+    wait_for_cause(&west, "not_fenced", true);
+    assert!(run(&mut cluster.cli("west", &["status"])).contains("not yet fenced"));
+    assert!(run(&mut region(&cluster, "west", &["status"])).contains("Not Yet Fenced"));
+    assert!(west.metrics().contains("conclave_region_members_not_fenced 3"));
+    for name in ["gone-1", "east-2"] {
+        run(&mut region(&cluster, "west", &["forget", name]));
+    }
+
+    cluster.links.heal();
+    cluster.wait_for_state("west", |state| member_count(state) == 3);
+    wait_for_cause(&west, "not_fenced", false);
+    wait_for_lost_write(&west, "old");
+}
+
+fn clients_avoid_the_old_half(cluster: &Regions) {
+    let (east, west) = (cluster.api("east"), cluster.api("west"));
+    let addresses = [east.address.clone(), west.address.clone()];
+    for list in [addresses.join(","), format!("{},{}", west.address, east.address)] {
+        run(cluster.cli("", &["kv", "put", "secret/new", "a=b"]).env("VAULT_ADDR", list));
+    }
+    let refused = cluster.cli("east", &["kv", "put", "secret/new", "a=b"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("older epoch"), "{refused:?}");
+    run(&mut cluster.cli("east", &["status"]));
+
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    for options in [ConnectOptions::default(), ConnectOptions::default().with_http1_only()] {
+        let seen = SeenEpoch::default();
+        let write = |addresses: &[String]| {
+            let config = Config::new(addresses.to_vec()).with_token(west.token());
+            let options = options.clone().with_seen_epoch(seen.clone());
+            let client = runtime.block_on(Client::connect_with(config, options)).unwrap();
+            for _ in 0..3 {
+                runtime.block_on(client.kv("secret").put("new", json!({}), None)).unwrap();
+            }
+        };
+        write(&addresses[1..]);
+        write(&addresses);
+        let current = seen.export().unwrap();
+        // The epochs of a rehearsal on a copy, and of a cluster that was rebuilt since.
+        for other in [format!("9{current}"), "9:00:00".to_owned()] {
+            seen.raise(&other);
+            write(&addresses[1..]);
+            assert_eq!(seen.export().unwrap(), current);
+        }
+        let forged = west.with_header("X-Conclave-Epoch", &format!("9{current}00"));
+        forged.expect(503, "GET", "secret/data/new", Value::Null);
+        west.get("secret/data/new");
+    }
+
+    let (port, config) = (free_ports(1).unwrap(), cluster.directory().join("proxy.json"));
+    let listener = json!({"tcp": {"address": format!("127.0.0.1:{port}"), "tls_disable": true}});
+    std::fs::write(&config, json!({"api_proxy": {}, "listener": listener}).to_string()).unwrap();
+    let mut command = cluster.cli("", &["proxy", "-config", config.to_str().unwrap()]);
+    command.env("VAULT_ADDR", addresses.join(","));
+    let _proxy = Service::start(&mut command, port, &cluster.directory().join("proxy.log"));
+    let proxy = Api::new(&format!("http://127.0.0.1:{port}"), west.token(), None);
+    proxy.retrying(&[404]).get("secret/data/new");
+    for _ in 0..4 {
+        proxy.with_header("X-Conclave-Epoch", "1::").post("secret/data/new", json!({"data": {}}));
+    }
+    east.expect(404, "GET", "secret/data/new", Value::Null);
+}
+
+#[test]
+fn rivals_raise_an_alarm_until_one_yields() {
+    let builder = Regions::builder().voters("east", 1).replicas("west", 1);
+    let mut cluster = builder.replicas("asia", 1).start();
+    cluster.kill("east");
+    cluster.isolate("west");
+    std::thread::scope(|scope| {
+        scope.spawn(|| promote(&cluster, "west", &[]));
+        promote(&cluster, "asia", &[]);
+    });
+    // The operator's choice must hold against the higher term.
+    let mut names = ["west-1", "asia-1"];
+    names.sort_by_key(|name| {
+        cluster.wait_for_state(name, |_| true)["servers"][name]["last_term"].as_u64().unwrap()
+    });
+    let [winner, loser] = names;
+    put(&cluster.api(winner), "kept");
+    put(&cluster.api(loser), "yielded");
+    cluster.links.heal();
+    cluster.restart("east");
+    for node in &cluster.nodes {
+        wait_for_cause(&node.api, "rival_cluster", true);
+    }
+    let state = cluster.wait_for_state(winner, |state| state["not_fenced"] == json!([loser]));
+    assert_eq!(state["rivals"], json!([[loser]]));
+    assert!(!cluster.nodes[0].directory().join("data/set-aside-1").exists());
+
+    assert!(!region(&cluster, loser, &["yield", loser]).output().unwrap().status.success());
+    run(&mut region(&cluster, loser, &["yield", winner]));
+    wait_for_lost_write(&cluster.api(winner), "yielded");
+    for node in &cluster.nodes {
+        node.api.retrying(&[501, 503]).get("secret/data/kept");
+        wait_for_cause(&node.api, "rival_cluster", false);
+        wait_for_cause(&node.api, "not_fenced", false);
+    }
+}
+
+#[test]
+fn only_the_requested_region_keeps_votes() {
+    let builder = Regions::builder().voters("east", 1).replicas("west", 1);
+    let mut cluster = builder.replicas("asia", 1).start();
+    cluster.kill("east");
+    let plan = wait_for_plan(&cluster.api("west"));
+    assert_eq!((&plan["voters"], &plan["failure_tolerance"]), (&json!(["west-1"]), &json!(0)));
+    let [chosen, other] =
+        if plan["chosen"] == "west-1" { ["west", "asia"] } else { ["asia", "west"] };
+    let submit = |status, region: &str| {
+        let body = json!({"key": cluster.shares[0], "region": region});
+        cluster.api(chosen).expect(status, "PUT", PROMOTE, body);
+    };
+    submit(400, "east");
+    submit(200, other);
+    submit(400, chosen);
+    let output = promote(&cluster, chosen, &["-region", other]);
+    for text in ["Failure Tolerance", "Shares Valid At", "also votes until"] {
+        assert!(output.contains(text), "{output}");
+    }
+    cluster.wait_for_state(other, |state| {
+        state["voters"] == json!([format!("{other}-1")]) && state["voter_region"] == other
+    });
+}
+
+/// Starts a stopped node on another cluster address.
+fn move_node(cluster: &mut Regions, index: usize) {
+    let node = &mut cluster.nodes[index];
+    node.cluster_address = format!("127.0.0.1:{}", free_ports(1).unwrap());
+    cluster.links.interpose(index, node).unwrap();
+    let name = node.name.clone();
+    cluster.restart(&name);
+}
+
+fn promote(cluster: &Regions, selector: &str, flags: &[&str]) -> String {
+    wait_for_plan(&cluster.api(selector));
+    run(region(cluster, selector, &["promote"]).args(flags).args(&cluster.shares[..2]))
+}
+
+fn region(cluster: &Regions, selector: &str, arguments: &[&str]) -> Command {
+    cluster.cli(selector, &[&["operator", "region"], arguments].concat())
+}
+
+fn put(api: &Api, name: &str) {
+    api.retrying(&[501, 503]).post(&format!("secret/data/{name}"), json!({"data": {"value": 1}}));
+}
+
+fn member_count(state: &Value) -> usize {
+    state["servers"].as_object().unwrap().len()
+}
+
+fn wait_for_plan(api: &Api) -> Value {
+    api.retrying(&[503]).wait_for(PROMOTE, |plan| plan["possible"] == true)
+}
+
+#[track_caller]
+fn wait_for_cause(api: &Api, cause: &str, is_present: bool) {
+    wait_until(cause, || {
+        let (status, health) = api.request("GET", "sys/health", Value::Null);
+        status != 0 && health.to_string().contains(cause) == is_present
+    });
+}
+
+#[track_caller]
+fn wait_for_lost_write(api: &Api, name: &str) {
+    api.retrying(&[503]).wait_for("sys/storage/raft/region/lost-writes", |report| {
+        report["data"]["writes"].as_array().into_iter().flatten().any(|it| it["key"] == name)
+    });
+}
+
+const PROMOTE: &str = "sys/storage/raft/region/promote";
+const REMOVE: &str = "sys/storage/raft/remove-peer";

@@ -1,7 +1,7 @@
 //! A namespace, as it exists in both the snapshot and the new cluster.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -32,6 +32,8 @@ pub(crate) struct Namespace {
     pub(crate) accessors: RefCell<BTreeMap<String, String>>,
     /// Whether `auth/token/` has a `max_lease_ttl` of its own.
     pub(crate) has_token_max_ttl: Cell<bool>,
+    /// The policies that imported objects name, and that have no record.
+    pub(crate) missing_policies: RefCell<BTreeSet<String>>,
     pub(crate) target: Rc<Target>,
 }
 
@@ -45,8 +47,11 @@ impl Namespace {
     /// Conclave's name for a policy of Vault. They differ only if Conclave refuses Vault's.
     pub(crate) fn policy_name(&self, name: &str) -> String {
         let stored = name.trim().to_lowercase();
-        if policy_store::is_name(&stored) || !self.source.contains(&format!("sys/policy/{stored}"))
-        {
+        if !self.source.contains(&format!("sys/policy/{stored}")) {
+            self.missing_policies.borrow_mut().insert(stored);
+            return name.to_owned();
+        }
+        if policy_store::is_name(&stored) {
             return name.to_owned();
         }
         format!("renamed-{}", hex::encode(&digest(&SHA256, stored.as_bytes()).as_ref()[..16]))

@@ -108,6 +108,9 @@ pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, Import
     target.flush()?;
     behavior::compare_configuration(&namespaces[0], cluster.emulates_vault);
     behavior::compare_version(&namespaces[0], &mounts);
+    if may_be_partial {
+        namespaces.iter().for_each(|it| damage::report_missing_policies(it));
+    }
     leftovers::report(&namespaces, &mounts);
 
     let sealed = created.into_iter().filter(|namespace| !namespace.shares.is_empty());

@@ -24,13 +24,21 @@ pub(crate) struct Vault {
     pub(crate) more_shares: String,
     /// The settings and `api_addr` in its configuration file.
     pub(crate) file: Option<(conclave_kernel::Settings, String)>,
+    /// Whether the import reads a copy of its files.
+    pub(crate) may_be_partial: bool,
     mounts: usize,
 }
 
 impl Default for Vault {
     fn default() -> Self {
         let state = snapshot::barrier("", &SEAL_KEY, &DATA_KEY);
-        let mut vault = Self { state, more_shares: String::new(), file: None, mounts: 0 };
+        let mut vault = Self {
+            state,
+            more_shares: String::new(),
+            file: None,
+            may_be_partial: false,
+            mounts: 0,
+        };
         vault.put("core/versions/2.0.1", json!({}));
         vault.mount_with("identity/", "identity", json!({"uuid": "identity-uuid"}));
         vault.mount_with("cubbyhole/", "cubbyhole", json!({"uuid": "cubbyhole-uuid"}));
@@ -72,8 +80,14 @@ impl Vault {
     }
 
     pub(crate) fn import(&self) -> Imported {
+        self.try_import().unwrap()
+    }
+
+    pub(crate) fn try_import(&self) -> Result<Imported, crate::ImportError> {
         let shares = format!("{} {}", hex::encode(SEAL_KEY), self.more_shares);
-        Imported::new(snapshot::unseal(&self.state, Vec::new(), &shares).unwrap(), self)
+        let mut records = snapshot::unseal(&self.state, Vec::new(), &shares).unwrap();
+        records.may_be_partial = self.may_be_partial;
+        Imported::new(records, self)
     }
 }
 
@@ -85,16 +99,15 @@ pub(crate) struct Imported {
 }
 
 impl Imported {
-    fn new(records: Records, vault: &Vault) -> Self {
+    fn new(records: Records, vault: &Vault) -> Result<Self, crate::ImportError> {
         let bench = Bench::new();
         let bench = engines(&bench).into_iter().fold(bench, Bench::with_engine);
         let delete = bench.request(Operation::Delete, "sys/mounts/secret", b"");
         block_on(bench.core.execute(&delete)).unwrap();
         let mut cluster = Cluster::new(bench.core.clone(), &bench.root_token);
         (cluster.vault.settings, cluster.vault.api_addr) = vault.file.clone().unzip();
-        let imported = crate::import(records, cluster);
-        let crate::Imported { report, namespace_shares } = imported.unwrap();
-        Self { bench, report, namespace_shares }
+        let crate::Imported { report, namespace_shares } = crate::import(records, cluster)?;
+        Ok(Self { bench, report, namespace_shares })
     }
 
     /// The `data` of a read as root.

@@ -95,7 +95,10 @@ async fn check_origin(pass: &Pass<'_>) -> Result<(), Error> {
     // Unlike `sys/health`, this returns 200 on a standby.
     let status = pass.target.object("sys/seal-status").await?.unwrap_or_default();
     let id = text(&origin, "vault_cluster_id");
-    if status["sealed"] != true && (id.is_empty() || status["cluster_id"] != id) {
+    if status["sealed"] == true {
+        return Err(Error::Unreadable("Vault is sealed; unseal it first".into()));
+    }
+    if id.is_empty() || status["cluster_id"] != id {
         return Err(Error::UnrelatedVault(id.to_owned()));
     }
     check_access(&pass.target, "Vault").await

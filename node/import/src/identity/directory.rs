@@ -66,21 +66,20 @@ impl Directory {
         path: &str,
         add: impl Fn(&mut Self, &Item) -> Result,
     ) -> Result {
-        let mut unread = holder.identity.keys(path).count();
-        holder.identity.scan(path, |_, record| {
-            let bucket: Bucket = protobuf::decode(&decompress(record)?)?;
-            for item in &bucket.items {
-                if let Err(error) = add(self, item) {
-                    self.is_incomplete |= !matches!(error, Error::Discarded(_));
-                    holder
-                        .identity
-                        .object(&format!("{path}{}", item.id), || Err::<(), _>(error))?;
-                }
-            }
-            unread -= 1;
-            Ok(())
-        })?;
-        self.is_incomplete |= unread > 0;
+        for key in holder.identity.keys(path).map(|name| format!("{path}{name}")) {
+            let mut read = || -> Result {
+                let record = holder.identity.get_raw(&key)?.unwrap_or_default();
+                let bucket: Bucket = protobuf::decode(&decompress(&record)?)?;
+                bucket.items.iter().try_for_each(|item| match add(self, item) {
+                    Err(error @ Error::Discarded(_)) => holder.target.journal.record(&key, error),
+                    outcome => outcome,
+                })
+            };
+            read().map_err(|error| {
+                let key = conclave_report::printable(&format!("{}identity/{key}", holder.path));
+                Error::Fatal(format!("cannot read {key}: {error}; {UNREADABLE}"))
+            })?;
+        }
         Ok(())
     }
 
@@ -105,3 +104,6 @@ impl Directory {
         Ok(decoded)
     }
 }
+
+const UNREADABLE: &str = "without its identities, users who are disabled or denied could get access; \
+    copy Vault's storage again, or use an earlier snapshot";

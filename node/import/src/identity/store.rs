@@ -35,7 +35,7 @@ pub(super) fn all(directory: &mut Directory, namespaces: &Namespaces<'_>) -> Res
         is_complete &=
             writer.object("group", &group.id, &group.name, || writer.group(group, &subgroups))?;
     }
-    directory.is_incomplete |= !is_complete;
+    directory.is_incomplete = !is_complete;
     report_missing_mounts(directory, namespaces)
 }
 

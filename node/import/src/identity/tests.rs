@@ -124,6 +124,29 @@ fn ids_of_an_openbao_namespace_and_aliases_of_missing_mounts_are_kept() {
 }
 
 #[test]
+fn an_unreadable_identity_ends_the_import() {
+    let items = vec![Item { id: id(1), any: Any { value: vec![0xff] } }];
+    for record in [vec![0xff], Bucket { items }.encode_to_vec()] {
+        for key in ["buckets/2", "group/buckets/2", "local-aliases/buckets/2"] {
+            let mut vault = vault(&[entity(1, "ada", "ada")], &[]);
+            vault.put_raw(&format!("{IDENTITY}packer/{key}"), &record);
+            let error = vault.try_import().err().unwrap().to_string();
+            assert!(error.starts_with(&format!("cannot read identity/packer/{key}")), "{error}");
+        }
+    }
+}
+
+#[test]
+fn a_policy_that_a_copy_of_files_lacks_is_reported() {
+    let mut vault = vault(&[entity(1, "kept", "ada"), entity(2, "lost", "bob")], &[]);
+    vault.put("sys/policy/kept", json!({"Raw": r#"path "a" { capabilities = ["deny"] }"#}));
+    assert_findings(&vault.import(), &[]);
+    vault.may_be_partial = true;
+    let findings = vault.import().findings().concat();
+    assert!(findings.contains("acl/lost: ") && !findings.contains("acl/kept"), "{findings}");
+}
+
+#[test]
 fn no_login_loses_its_second_factor() {
     let by_group = Enforcement {
         id: id(50),
@@ -142,10 +165,14 @@ fn no_login_loses_its_second_factor() {
         ["ada", "bob"].map(|name| log_in(&imported, name).is_ok_and(has_token))
     };
     assert_eq!(logs_in(&|_| ()), [false, true]);
-    let bucket = format!("{IDENTITY}packer/group/buckets/1");
-    for damaged in [bucket.as_str(), "sys/login-mfa/enforcement/1"] {
-        assert_eq!(logs_in(&|vault| vault.put_raw(damaged, [0xff])), [false, false], "{damaged}");
-    }
+    let damage = |vault: &mut Vault| vault.put_raw("sys/login-mfa/enforcement/1", [0xff]);
+    assert_eq!(logs_in(&damage), [false, false]);
+    let lose_group = |vault: &mut Vault| {
+        let any = Any { value: Group { id: "odd".into(), ..group(10, &[1]) }.encode_to_vec() };
+        let bucket = Bucket { items: vec![Item { id: id(10), any }] };
+        vault.put_raw(&format!("{IDENTITY}packer/group/buckets/1"), bucket.encode_to_vec());
+    };
+    assert_eq!(logs_in(&lose_group), [false, false]);
     let many = |vault: &mut Vault| {
         for number in 0..200 {
             let (name, entity_ids) = (format!("a{number}"), vec![id(99)]);

@@ -23,13 +23,19 @@ fn mutated_records_cause_findings_but_no_panic_and_no_leak() {
             let (path, Ok(value)) = (records.path(index), records.value(index)) else { continue };
             let mut value = decompress(&value).unwrap().into_owned();
             let [choice, position, replacement] = numbers(seed, path);
-            // An unreadable mount table ends the import.
-            if choice.is_multiple_of(3) && !path.ends_with("mounts") && !path.ends_with("auth") {
+            // These can end the import, so most seeds spare them.
+            let is_vital =
+                path.ends_with("mounts") || path.ends_with("auth") || path.contains("/packer/");
+            if choice.is_multiple_of(3) && (!is_vital || seed.is_multiple_of(4)) {
                 mutate(&mut value, position, replacement);
             }
             vault.put_raw(path, value);
         }
-        findings.extend(vault.import().findings());
+        match vault.try_import() {
+            Ok(imported) => findings.extend(imported.findings()),
+            Err(error) if seed.is_multiple_of(4) => findings.push(error.to_string()),
+            Err(error) => panic!("{error}"),
+        }
     }
     assert_eq!(findings.iter().find(|finding| finding.contains("canary")), None);
     // The unchanged snapshot has this finding too.

@@ -39,6 +39,7 @@ use storage::Storage;
 pub(crate) use compression::decompress;
 pub(crate) use keyring::Rotation;
 pub use origin::Origin;
+pub(crate) use origin::version_numbers;
 pub use shares::{SharePrompt, ShareSource};
 pub(crate) use unseal::SealConfig;
 

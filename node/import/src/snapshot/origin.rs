@@ -30,10 +30,7 @@ pub(super) enum Format {
 impl Origin {
     pub(super) fn new(format: Format, storage: &Storage) -> Self {
         let versions = storage.below(VERSIONS).map(|index| &storage.path(index)[VERSIONS.len()..]);
-        let numbers = |version: &&str| -> Vec<u32> {
-            version.split(['.', '-', '+']).map_while(|number| number.parse().ok()).collect()
-        };
-        let version = versions.max_by_key(numbers).map(conclave_report::printable);
+        let version = versions.max_by_key(|it| version_numbers(it)).map(conclave_report::printable);
         Self { format, time: None, index: None, has_peers: false, version }
     }
 
@@ -93,6 +90,11 @@ impl Origin {
             Format::ConsulExport => ("consul_export", "Consul export"),
         }
     }
+}
+
+/// A version of Vault in a form that can be compared.
+pub(crate) fn version_numbers(version: &str) -> Vec<u32> {
+    version.split(['.', '-', '+']).map_while(|number| number.parse().ok()).collect()
 }
 
 fn age(seconds: i64) -> String {

@@ -2,6 +2,7 @@
 
 use conclave_mount::format_duration;
 
+use crate::snapshot::version_numbers;
 use crate::{Mount, Namespace};
 
 pub(crate) fn compare_configuration(root: &Namespace, emulates_vault: bool) {
@@ -38,12 +39,11 @@ pub(crate) fn compare_configuration(root: &Namespace, emulates_vault: bool) {
 
 /// Conclave behaves like a current Vault, so the import of an older one is also an upgrade.
 pub(crate) fn compare_version(root: &Namespace, mounts: &[Mount]) {
-    let numbers = |version: &str| -> Vec<u32> {
-        version.split(['.', '-', '+']).map_while(|number| number.parse().ok()).collect()
-    };
     // Vault has recorded its versions since 1.9.
-    let version = root.source.keys("core/versions/").map(numbers).max().unwrap_or_default();
-    for (since, types, change) in CHANGES.iter().filter(|(since, ..)| version < numbers(since)) {
+    let version = root.source.keys("core/versions/").map(version_numbers).max().unwrap_or_default();
+    for (since, types, change) in
+        CHANGES.iter().filter(|(since, ..)| version < version_numbers(since))
+    {
         let message = format!("as in Vault {since} and later, {change}");
         if types.is_empty() {
             root.source.note_at("sys/", &message);

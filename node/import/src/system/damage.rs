@@ -1,7 +1,7 @@
 //! Detects an incomplete copy of Vault's storage, by the records that Vault always writes.
 
 use super::mounts::Entry;
-use crate::{Error, Mount, Result, View};
+use crate::{Error, Mount, Namespace, Result, View};
 
 /// Without a mount table, the records of its mounts would be taken for those of deleted ones.
 pub(crate) fn check_tables(root: &View, entries: &[Entry]) -> Result {
@@ -41,6 +41,19 @@ pub(crate) fn report_missing(root: &View, mounts: &[Mount]) {
         } else {
             source.note_at("", "the mount has no records; check that it is empty in Vault too");
         }
+    }
+}
+
+/// Vault allows the name of a policy that does not exist, so only the operator knows whether it was
+/// lost. Runs after the import of all objects.
+pub(crate) fn report_missing_policies(namespace: &Namespace) {
+    let names = namespace.missing_policies.take();
+    for name in names.iter().filter(|name| !["", "default", "root"].contains(&name.as_str())) {
+        namespace.source.mounted("sys/", "sys/").note_at(
+            &format!("policies/acl/{name}"),
+            "tokens, roles or identities name this policy, but it has no record; if Vault has it, \
+             its grants and denials are lost, so copy Vault's storage again",
+        );
     }
 }
 

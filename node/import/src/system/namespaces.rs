@@ -97,6 +97,7 @@ pub(crate) fn connect(
             cubbyhole_uuid: uuid_of("cubbyhole"),
             has_token_max_ttl: false.into(),
             accessors: Default::default(),
+            missing_policies: Default::default(),
             target: target.clone(),
         })
     };

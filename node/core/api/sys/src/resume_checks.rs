@@ -87,7 +87,9 @@ impl Checks {
             match self.find_in_namespace(kernel, &path, id) {
                 Ok(found) => logins.extend(found),
                 Err(error) => {
-                    self.add(format!("namespace /{path}"), Err(untestable(&error.message)))
+                    let is_sealed = error.code == ErrorCode::Sealed;
+                    let cause = if is_sealed { untestable(&error.message) } else { error };
+                    self.add(format!("namespace /{path}"), Err(cause));
                 }
             }
         }

@@ -59,6 +59,7 @@ fn resume_finds_stale_passwords_and_a_trial_keeps_the_keys() {
     output(cli(&node, "operator resume -trial"), 2);
 
     new.post("sys/pause", Null);
+    assert!(output(back(&node, &vault, ""), 2)[1].contains("unseal it first"));
     vault.unseal(&shares);
     vault.wait_until_active();
     report(back(&node, &vault, ""), 0);

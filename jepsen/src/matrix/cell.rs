@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::history::{self, Event, FAULT_EFFECT, FAULT_START, History, Kind, operations};
 use super::nemesis::{Injector, Nemesis};
 use super::testbed::{RECOVERY_MAX, Testbed, poll};
-use super::workload::{Driver, Workload};
+use super::workload::{Driver, Repair, Workload};
 use super::{check, name, report};
 use crate::seed::Seed;
 use crate::{cluster, members, time};
@@ -119,8 +119,14 @@ impl Cell {
             injector.upgrade_all().await?;
             history.record(Event { f: UPGRADED_FIRST.to_owned(), ..Event::default() });
         }
-        let faults = Box::pin(self.inject_faults(&mut injector, history));
-        Box::pin(self.workload.run(Driver { nodes, history, rate, seed }, faults)).await?;
+        let driver = Driver { nodes, history, rate, seed };
+        if self.workload == Workload::Repair {
+            let duration = Duration::from_secs(self.load.seconds);
+            Box::pin(Repair::run(driver, &mut injector, duration)).await?;
+        } else {
+            let faults = Box::pin(self.inject_faults(&mut injector, history));
+            Box::pin(self.workload.run(driver, faults)).await?;
+        }
         members::wait_equal(&admin, self.nodes + usize::from(self.nemesis.is_regional())).await
     }
 

@@ -136,7 +136,7 @@ impl Matrix {
     fn cells(&self) -> Vec<Cell> {
         let mut cells = Vec::new();
         for nemesis in selected(&self.nemesis) {
-            for workload in selected(&self.workload) {
+            for workload in selected(&self.workload).filter(|it| it.runs_under(nemesis)) {
                 let alternating = [3, 5][(nemesis as usize + workload as usize) % 2];
                 let nodes = self.nodes.unwrap_or(alternating);
                 cells.push(Cell { workload, nemesis, nodes, load: self.options.load });
@@ -154,13 +154,15 @@ impl Matrix {
 impl Options {
     /// Reports missing programs before any cell starts. Returns the output directory.
     fn prepare(&self, cells: &[Cell]) -> anyhow::Result<PathBuf> {
+        let exist = !cells.is_empty() && cells.iter().all(|it| it.workload.runs_under(it.nemesis));
+        ensure!(exist, "the repair workload needs --nemesis promotion");
         let current = cell::digest(&cluster::conclaved())?;
         if cells.iter().any(|cell| cell.nemesis == Nemesis::Upgrade) {
             let old = self.old.as_ref().context("the upgrade nemesis needs --old PATH")?;
             ensure!(cell::digest(old)? != current, "--old is the same program as the new server");
         }
         check::porcupine()?;
-        if cells.iter().any(|cell| cell.workload == Workload::Leases) {
+        if cells.iter().any(|cell| matches!(cell.workload, Workload::Leases | Workload::Repair)) {
             conclave_testkit::program("postgres");
         }
         self.out.clone().map_or_else(|| Ok(crate::report::directory()?.join("matrix")), Ok)

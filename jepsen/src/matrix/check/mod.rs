@@ -1,5 +1,6 @@
 //! Decides whether a history is valid, and whether it proves anything.
 
+pub(super) mod repair;
 mod staleness;
 mod watch;
 
@@ -22,7 +23,7 @@ pub(super) fn history(workload: Workload, path: &Path) -> anyhow::Result<()> {
             Some("credential")
         }
         Workload::Transit => Some("transit"),
-        Workload::BoundedStaleness => None,
+        Workload::BoundedStaleness | Workload::Repair => None,
     };
     if let Some(model) = model {
         run(Command::new(porcupine()?).arg(model).arg(path))?;
@@ -36,6 +37,7 @@ pub(super) fn history(workload: Workload, path: &Path) -> anyhow::Result<()> {
         Workload::Watch => watch::check(&events),
         Workload::Leases => no_users_remain(&events),
         Workload::BoundedStaleness => staleness::check(&events),
+        Workload::Repair => repair::check(&events),
         _ => Ok(()),
     }
 }

@@ -53,9 +53,13 @@ fn grid(summaries: &[Summary], show: impl Fn(&Summary) -> String) -> Vec<Vec<Str
     let workloads: BTreeSet<_> = summaries.iter().map(|summary| summary.cell.workload).collect();
     let mut rows = vec![vec!["Nemesis".to_owned()]];
     rows[0].extend(workloads.iter().map(name));
-    for cells in sorted.chunks(workloads.len()) {
+    for cells in sorted.chunk_by(|one, next| one.cell.nemesis == next.cell.nemesis) {
         let heading = std::iter::once(name(&cells[0].cell.nemesis));
-        rows.push(heading.chain(cells.iter().map(|summary| show(summary))).collect());
+        let shown = workloads.iter().map(|workload| {
+            let summary = cells.iter().find(|summary| summary.cell.workload == *workload);
+            summary.map(|summary| show(summary)).unwrap_or_default()
+        });
+        rows.push(heading.chain(shown).collect());
     }
     rows
 }

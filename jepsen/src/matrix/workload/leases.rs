@@ -12,8 +12,8 @@ use crate::response::ResponseExt;
 use crate::task;
 
 pub(super) struct Leases {
-    sql: tokio_postgres::Client,
-    server: Postgres,
+    pub(super) sql: tokio_postgres::Client,
+    pub(super) server: Postgres,
 }
 
 #[derive(Clone)]
@@ -34,7 +34,7 @@ impl Leases {
         Ok(Self { sql, server })
     }
 
-    async fn users(&self) -> anyhow::Result<Vec<String>> {
+    pub(super) async fn users(&self) -> anyhow::Result<Vec<String>> {
         let rows = self.sql.query("SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%'", &[]);
         Ok(rows.await?.iter().map(|row| row.get(0)).collect())
     }
@@ -98,6 +98,6 @@ impl Issuer for Leases {
 }
 
 /// Nodes behind proxies connect from their own loopback addresses.
-const ACCESS: &str = "host all all 127.0.0.0/8 scram-sha-256";
+const ACCESS: &str = "host all all 127.0.0.0/8 md5";
 /// One issue in this many also takes a lease that is left to expire.
 const EXPIRING_INTERVAL: usize = 8;

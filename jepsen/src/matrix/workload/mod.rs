@@ -5,6 +5,7 @@ mod credentials;
 mod driver;
 mod kv;
 mod leases;
+mod repair;
 mod staleness;
 mod tokens;
 mod transit;
@@ -13,11 +14,13 @@ mod watch;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
+use super::nemesis::Nemesis;
 use certificates::Certificates;
 use credentials::Credentials;
 pub(super) use driver::Driver;
 use kv::Kv;
 use leases::Leases;
+pub(super) use repair::Repair;
 use staleness::Staleness;
 use tokens::{SingleUse, TokenTrees};
 use transit::Transit;
@@ -44,6 +47,8 @@ pub(crate) enum Workload {
     Certificates,
     /// Read KV secrets from each node's own state, within a staleness bound
     BoundedStaleness,
+    /// Work in both halves of a split cluster, and check the repair; only under `promotion`
+    Repair,
 }
 
 impl Workload {
@@ -63,7 +68,13 @@ impl Workload {
             Self::Transit => driver.run(Transit::default(), faults).await,
             Self::Certificates => driver.run(Credentials::new(Certificates), faults).await,
             Self::BoundedStaleness => driver.run(Staleness::default(), faults).await,
+            Self::Repair => anyhow::bail!("this workload controls its own faults"),
         }
+    }
+
+    /// Whether the matrix has a cell for it under `nemesis`.
+    pub(super) fn runs_under(self, nemesis: Nemesis) -> bool {
+        self != Self::Repair || nemesis == Nemesis::Promotion
     }
 
     /// What the workload adds to the configuration of the node at an index.
@@ -76,6 +87,7 @@ impl Workload {
         match self {
             Self::Register | Self::Transactions => &["read", "write", "cas"],
             Self::BoundedStaleness => &["read", "write"],
+            Self::Repair => &["write", "rotate", "encrypt", "revoke", "lease", "restore"],
             Self::Watch => &["write", "poll"],
             Self::Revocation | Self::Leases | Self::Certificates => &["issue", "check", "revoke"],
             Self::SingleUse => &["issue", "check", "use"],

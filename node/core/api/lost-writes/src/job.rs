@@ -12,7 +12,7 @@ use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::transaction::{self, ATTEMPTS_MAX, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, rows};
 use conclave_mount::Storage as _;
-use conclave_mount::repair::{Finding, LostRow, OldState as _, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, OldState as _, Severity, Status};
 
 use crate::area::{Area, AreaContext, Scope};
 use crate::findings::{self, StoredFinding};
@@ -75,6 +75,8 @@ struct Outcome {
     /// The new header of a row that stays queued.
     unfinished: Option<Header>,
     base: Option<Bytes>,
+    /// Whether this cluster now has a row that the fork lacked.
+    is_adopted: bool,
 }
 
 impl Step<'_> {
@@ -225,6 +227,9 @@ impl Step<'_> {
         let cursor = lost.is_unfinished().then(|| lost.cursor.clone());
         Ok(Outcome {
             home: Some(home),
+            is_adopted: fate == Fate::Absent
+                && own == namespace
+                && tx.get(&row).map_err(from_barrier)?.is_some(),
             findings: lost.findings().iter().map(locate).collect(),
             generic: generic.as_ref().map(locate),
             unfinished: cursor.map(|cursor| Header { cursor, ..header.clone() }),
@@ -248,6 +253,9 @@ impl Step<'_> {
             self.kernel.enter(tx, home)?;
             if let Some(header) = &outcome.unfinished {
                 return rows::write(tx, &queued.part.header(&queued.row_id), header);
+            }
+            if outcome.is_adopted {
+                rows::write(tx, &queued.part.adopted(&queued.row_id), &())?;
             }
             let base = queued.part.base(&queued.row_id);
             match &outcome.base {

@@ -18,6 +18,7 @@
 //! fork-journal/<row>                                see `journal`
 //! repair-rows/<branch>/<namespace>/headers/<row>    the path and revision of a lost row
 //! repair-rows/<branch>/<namespace>/bases/<row>      the last repaired value of an access setting
+//! repair-rows/<branch>/<namespace>/adopted/<row>    marks a new row that this cluster has had
 //! repair-rows/<branch>/<namespace>/mounts/<mount>   the old cluster's mount record
 //! repair-values/<branch>/<namespace><mount>/<path…> a lost value, until the queue is empty
 //! ```
@@ -169,6 +170,10 @@ impl Part {
 
     pub(crate) fn base(&self, row_id: &str) -> Path {
         self.below(&["bases", row_id])
+    }
+
+    pub(crate) fn adopted(&self, row_id: &str) -> Path {
+        self.below(&["adopted", row_id])
     }
 
     pub(crate) fn mount(&self, mount: MountId) -> Path {

@@ -111,7 +111,14 @@ impl OldState for OldRows {
 
     fn fate(&mut self, path: &str) -> Result<Fate, Error> {
         let row = row_at(self.mount, path);
-        self.current.as_mut().map_or(Ok(Fate::Absent), |tx| journal::fate(tx, &row, self.shared))
+        let Some(tx) = &mut self.current else { return Ok(Fate::Absent) };
+        // A longer log must not bring back what was adopted from a shorter one, and then deleted.
+        if tx.revision_of(&row).map_err(from_barrier)? == 0
+            && rows::read::<()>(&mut self.uploaded, &self.part.adopted(&row_id(&row)))?.is_some()
+        {
+            return Ok(Fate::Deleted);
+        }
+        journal::fate(tx, &row, self.shared)
     }
 
     fn base(&mut self, path: &str) -> Result<Option<Bytes>, Error> {

@@ -14,7 +14,7 @@ use prost::Message as _;
 use crate::comparison::compare;
 use crate::findings::StoredFinding;
 use crate::journal;
-use crate::layout::{Branch, FEATURE_LEVEL, Header, Part, Position, Stage};
+use crate::layout::{Branch, FEATURE_LEVEL, Header, Part, Position, Stage, row_id};
 use crate::phase::{Phase, first_name};
 use crate::report::{Report, add_warning};
 use crate::side::{Side, Sides};
@@ -63,7 +63,8 @@ impl Returned {
         let mut report =
             Report { branch: branch.clone(), position: Some(position), ..self.report.clone() };
         let is_readable = self.fill(&mut report, old, current);
-        let findings = self.findings.iter().map(|it| StoredFinding::leading(it, epoch)).collect();
+        let leading = || self.findings.iter().map(|it| StoredFinding::leading(it, epoch)).collect();
+        let findings = if is_readable { Vec::new() } else { leading() };
         deliver(Upload { report: Some(report), findings, ..Upload::default() }.encode_to_vec())?;
         if !is_readable {
             return Ok(Some(Wait::restart()));
@@ -81,8 +82,19 @@ impl Returned {
         let mut fork = Fork::default();
         (fork.revision, fork.fork_ms, fork.old_ms) = (self.shared, self.fork_ms, view.stamped_ms());
         let state = Branch { epoch, fork, position, ..Branch::default() };
-        let next = Upload { branch, state, is_first: true, ..Upload::default() };
-        Uploader { sides: &sides, deliver, next, bytes: 0, visited: 0, is_cut_off: false }.run()
+        let next =
+            Upload { branch, state, is_first: true, findings: leading(), ..Upload::default() };
+        let has_journal = self.journal_gap(old).is_none();
+        Uploader {
+            sides: &sides,
+            has_journal,
+            deliver,
+            next,
+            bytes: 0,
+            visited: 0,
+            is_cut_off: false,
+        }
+        .run()
     }
 
     /// Adds the changed names to the report. Returns whether the old state can be read at all.
@@ -90,15 +102,21 @@ impl Returned {
         let compared = compare(old, current.clone(), self.shared, report);
         // The branch records the gaps, because another node may fill them.
         report.warnings.clone_from(&self.report.warnings);
-        if self.now_ms >= self.fork_ms.saturating_add(journal::RETENTION_MS) {
-            report.warn("what both clusters changed", "the promotion was over 90 days ago");
-        }
-        let level =
-            cluster_secrets::get(&mut old.transaction(old.ledger().view()), FEATURE_LEVEL_RECORD);
-        if level.ok().flatten().is_some_and(|level| level[..] < FEATURE_LEVEL.to_be_bytes()[..]) {
-            report.warn("what both clusters changed", "the promotion preceded the upgrade");
+        if let Some(reason) = self.journal_gap(old) {
+            report.warn("what is new, or was changed in both clusters,", reason);
         }
         compared.inspect_err(|error| report.warn("the old data", &error.message)).is_ok()
+    }
+
+    /// Why the journal may lack changes since the fork.
+    fn journal_gap(&self, old: &Arc<Barrier>) -> Option<&'static str> {
+        if self.now_ms >= self.fork_ms.saturating_add(journal::RETENTION_MS) {
+            return Some("the promotion was over 90 days ago");
+        }
+        let tx = &mut old.transaction(old.ledger().view());
+        let level = cluster_secrets::get(tx, FEATURE_LEVEL_RECORD).ok()??;
+        (level[..] < FEATURE_LEVEL.to_be_bytes()[..])
+            .then_some("the promotion preceded the upgrade")
     }
 }
 
@@ -154,6 +172,8 @@ fn is_sealed<T>(entered: Result<T, Error>) -> bool {
 
 struct Uploader<'a, 'd> {
     sides: &'a Sides,
+    /// Without the journal, a row that seems new may be one that this cluster has destroyed.
+    has_journal: bool,
     deliver: &'a mut Deliver<'d>,
     /// The message that is being filled.
     next: Upload,
@@ -328,7 +348,17 @@ impl Uploader<'_, '_> {
         }
         let value = if revision > 0 { old.get(row).map_err(from_barrier)? } else { None };
         let value = value.map(|row| row.value);
-        let phase = (value.is_none() || value != current).then_some(phase as i32);
+        let is_equal = value.is_some() && value == current;
+        if is_equal && fate == Fate::Unchanged {
+            // A name re-encryption rewrites every row. Only an earlier upload needs correcting.
+            let part = Part { branch: self.next.branch.clone(), namespace: tree.namespace };
+            let tx = &mut self.sides.begin(Side::Current, tree.home)?;
+            if tx.revision_of(&part.header(&row_id(row))).map_err(from_barrier)? == 0 {
+                return Ok(None);
+            }
+        }
+        let phase =
+            (!is_equal && (self.has_journal || fate != Fate::Absent)).then_some(phase as i32);
         let (mount, path) = (row.mount.0.to_vec(), row.segments.join("/"));
         let header =
             Header { mount, path, revision, position: state.position, cursor: String::new() };

@@ -73,7 +73,7 @@ pub(crate) struct UploadedRow {
     pub(crate) header: Header,
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub(crate) value: Option<Bytes>,
-    /// `None` if both clusters have this value, so that there is nothing to repair.
+    /// `None` if the row is not to be repaired, and only completes the old state.
     #[prost(enumeration = "Phase", optional, tag = "3")]
     pub(crate) phase: Option<i32>,
 }

@@ -15,5 +15,6 @@ mod model;
 mod oidc;
 mod people;
 mod projects;
+mod repair;
 mod sys;
 mod token;

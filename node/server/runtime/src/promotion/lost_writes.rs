@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use conclave_barrier::ledger::Ledger as _;
 use conclave_barrier::{Barrier, Route};
 use conclave_core::Error;
 use conclave_lost_writes::{FEATURE_LEVEL, Report, Returned, Wait, compare};

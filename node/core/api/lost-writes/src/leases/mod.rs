@@ -43,9 +43,7 @@ fn lease(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> 
         (Some(old), None) if lost.fate != Fate::Absent || lost.base.is_some() => {
             revoke(cx, &id, old, "The old cluster extended this lease, but it has ended here.")?
         }
-        (Some(old), Some(own))
-            if old.issued_ms <= lost.fork.fork_ms || own.renewed_ms > old.renewed_ms =>
-        {
+        (Some(old), Some(own)) if lost.fate != Fate::Absent || own.renewed_ms > old.renewed_ms => {
             keep_earlier_expiry(cx, &id, old, own)?
         }
         (Some(old), _) => adopt(cx, lost, &id, old)?,
@@ -126,8 +124,7 @@ fn keep_earlier_expiry(
         "The old cluster renewed the lease of {}. It may expire earlier than its client expects.",
         issuer.credential
     );
-    let command = format!("conclave lease renew {}", id.shown());
-    Ok(issuer.finding(id, Severity::Info, &text).command(command))
+    Ok(issuer.finding(id, Severity::Info, &text))
 }
 
 /// Ends the lease if this cluster has it, and queues the revocation of its credential.

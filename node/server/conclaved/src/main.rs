@@ -6,7 +6,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use conclave_memory::WipeOnFree;
-use conclave_server::commands::{audit, dev, recover, rejoin, reload, server, snapshot};
+use conclave_server::commands::{
+    audit, dev, export_backup, recover, rejoin, reload, server, snapshot,
+};
 use conclave_server::import_vault;
 use conclave_setup::{AddNode, RecoverAdmin, Setup};
 use tikv_jemallocator::Jemalloc;
@@ -46,6 +48,9 @@ enum Command {
     /// Make this node the only member, after a quorum was lost permanently
     #[command(after_help = "Example:\n  conclaved recover --config conclave.hcl --confirm")]
     Recover(recover::Arguments),
+    /// Write a backup of set-aside data, or of a stopped node's
+    #[command(after_help = "Example:\n  conclaved export-backup data/set-aside-1 old.snap")]
+    ExportBackup(export_backup::Arguments),
     /// Create a cluster from a Raft snapshot of Vault or OpenBao
     #[command(after_help = IMPORT_EXAMPLES)]
     ImportVault(import_vault::Arguments),
@@ -118,6 +123,7 @@ fn main() -> ExitCode {
         Command::Reload(arguments) => reload::run(arguments),
         Command::Rejoin(arguments) => rejoin::run(arguments),
         Command::Recover(arguments) => recover::run(arguments),
+        Command::ExportBackup(arguments) => export_backup::run(arguments),
         Command::ImportVault(arguments) => return finish(import_vault::run(arguments)),
         Command::Dev(arguments) => dev::run(arguments),
         Command::Snapshot(command) => snapshot::run(command),

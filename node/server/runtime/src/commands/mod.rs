@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod dev;
+pub mod export_backup;
 pub mod recover;
 pub mod rejoin;
 pub mod reload;

@@ -29,6 +29,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     let survivor = Survivor::lock(&config.storage)?;
     let found = survivor.found().clone();
     print!("{}", describe(&found));
+    survivor.check_startable()?;
     if !arguments.confirm {
         println!(
             "\nNothing was changed. Compare the survivors: the one with the highest last entry (term first,"
@@ -42,6 +43,10 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
         !config.storage.path.join(TIEBREAKER_MARKER).try_exists()?,
         "a tiebreaker cannot be unsealed: move its data to a machine that may hold keys, delete \
          {TIEBREAKER_MARKER} there, and recover with the cluster's seal in the configuration"
+    );
+    anyhow::ensure!(
+        !config.labels.tiebreaker,
+        "a tiebreaker cannot be the only member: remove `tiebreaker` from the configuration"
     );
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let recovery = runtime.block_on(survivor.recover(&config.audit))?;

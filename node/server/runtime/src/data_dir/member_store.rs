@@ -180,14 +180,23 @@ pub(crate) fn open_log(
 
 /// Opens the state machine with the limits that the server and the offline commands share.
 pub(crate) fn open_state(storage: &Storage, boot_id: [u8; 16]) -> anyhow::Result<State> {
-    let directory = storage.path.join("state");
-    set_aside_if_marked(&storage.path, &directory)?;
+    open_state_in(&storage.path, storage.state_engine, storage.state_cache_bytes, boot_id)
+}
+
+/// Like [`open_state`], for a directory without a configuration.
+pub(crate) fn open_state_in(
+    data_dir: &Path,
+    engine: state::EngineKind,
+    cache_bytes: u64,
+    boot_id: [u8; 16],
+) -> anyhow::Result<State> {
+    let directory = data_dir.join("state");
+    set_aside_if_marked(data_dir, &directory)?;
     let config = StateConfig {
         overlay_bytes_max: OVERLAY_BYTES_MAX,
         undo_bytes_max: UNDO_BYTES_MAX,
         checkpoint_entries: state::CHECKPOINT_ENTRIES,
     };
-    let (engine, cache_bytes) = (storage.state_engine, storage.state_cache_bytes);
     let (state, rebuilt) = state::open_directory(&directory, engine, cache_bytes, config, boot_id)
         .context("the state machine cannot be opened")?;
     if let Some(rebuilt) = rebuilt {

@@ -17,7 +17,9 @@ use crate::config::Storage;
 use crate::tls::NodeIdentity;
 use layout::REJOIN_ADVICE;
 
-pub(crate) use member_store::{MemberStore, StoreParts, damage_marker, open_log, open_state};
+pub(crate) use member_store::{
+    MemberStore, StoreParts, damage_marker, open_log, open_state, open_state_in,
+};
 pub(crate) use returning::Returning;
 pub(crate) use space::Space;
 pub(crate) use threads::OnDamage;

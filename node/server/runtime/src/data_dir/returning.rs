@@ -21,7 +21,7 @@ pub(crate) struct Returning {
     aside: String,
     /// Whether all of the old data is there.
     #[prost(bool, tag = "3")]
-    is_moved: bool,
+    pub(crate) is_moved: bool,
 }
 
 impl Returning {

@@ -18,15 +18,18 @@ use anyhow::Context;
 use conclave_core::{CeremonyTrail, WantedDevice};
 use conclave_ports::Clock as _;
 use conclave_store::disk::{Disk, RealDisk};
+use conclave_store::high_water::HighWaterStore;
 use conclave_store::state::EngineKind;
 use serde_json::json;
 
 use crate::audit::{AuditDevices, ceremony, fields};
 use crate::config::{AuditConfig, Storage};
-use crate::data_dir::{open_log, open_state};
+use crate::data_dir::layout::FIRST_START_MARKER;
+use crate::data_dir::{Returning, open_log, open_state};
 use crate::errors::internal;
 use crate::files::append;
 use crate::system::{SystemClock, boot_id};
+use crate::tls::NodeIdentity;
 
 pub use survivor_files::{Found, Recovery, SurvivorFiles};
 
@@ -85,10 +88,45 @@ impl Survivor {
     /// Durably makes this node the only member, in a new epoch. Each call starts another epoch.
     ///
     /// # Errors
-    /// The node's own data does not list it as a member, or the disk cannot be written.
+    /// The node's own data does not list it as a member, a file that it needs to start is missing
+    /// or damaged, or the disk cannot be written.
     pub fn take_over(self) -> anyhow::Result<Recovery> {
+        self.check_startable()?;
         self.append_history(&self.files.plan()?)?;
         self.files.take_over()
+    }
+
+    /// Refuses a directory on which the recovered node could not start.
+    pub(crate) fn check_startable(&self) -> anyhow::Result<()> {
+        self.check_files().map_err(|cause| {
+            anyhow::anyhow!(
+                "this node could not start after a recovery, so nothing was changed: {cause:#}; \
+                 recover another survivor, or run `conclaved export-backup {} FILE` and restore \
+                 that backup into a new cluster",
+                self.data_dir.display()
+            )
+        })
+    }
+
+    fn check_files(&self) -> anyhow::Result<()> {
+        let (data_dir, found) = (&self.data_dir, self.found());
+        let exists = |file| data_dir.join(file).try_exists();
+        anyhow::ensure!(!exists(FIRST_START_MARKER)?, "its first start did not finish");
+        anyhow::ensure!(
+            Returning::load(data_dir)?.is_none_or(|returning| returning.is_moved),
+            "it was fenced by a forced promotion, and is setting its data aside"
+        );
+        for file in ["tls/node.key", "tls/node.crt"] {
+            anyhow::ensure!(exists(file)?, "{file} is missing");
+        }
+        let issued_to = NodeIdentity::load_or_make(data_dir, &found.name)?.node_id();
+        anyhow::ensure!(
+            issued_to.map_or(found.members.len() <= 1, |id| id == found.node_id),
+            "tls/node.crt and tls/ca.crt are not those of node {}",
+            found.node_id
+        );
+        HighWaterStore::open(self.disk.clone()).context("opening the peer progress file")?;
+        Ok(())
     }
 
     /// Appends a line to the recovery history, before anything is changed.

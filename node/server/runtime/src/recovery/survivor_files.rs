@@ -150,9 +150,14 @@ impl SurvivorFiles {
         Ok(recovery)
     }
 
-    /// Applies every entry that the node has, because any of them may have been acknowledged. Returns
-    /// the state, and the index up to which `successor` shares its history.
+    /// Returns [`Self::apply_all`], and the index up to which `successor` shares its history.
     pub(crate) fn replay(self, successor: &Successor) -> anyhow::Result<(State, u64)> {
+        let last = self.found.last.unwrap_or_default();
+        Ok((self.apply_all()?, successor.shared_index(&self.log, last)?))
+    }
+
+    /// Applies every entry that the node has, because any of them may have been acknowledged.
+    pub(crate) fn apply_all(&self) -> anyhow::Result<State> {
         let (state, last) = (&self.state, self.found.last.unwrap_or_default());
         if index(self.found.snapshot) > index(self.found.applied)
             && let Some(mut reader) = self.snapshots.latest()?
@@ -172,7 +177,7 @@ impl SurvivorFiles {
             })?;
         }
         outcome?;
-        Ok((state.clone(), successor.shared_index(&self.log, last)?))
+        Ok(state.clone())
     }
 
     /// Durably writes the vote and the entries. If the state or a snapshot is ahead of the log,

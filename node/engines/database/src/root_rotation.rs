@@ -66,6 +66,9 @@ async fn begin(
     let name = cx.param("name");
     check_possible(pool)?;
     connection.account.begin(cx, pool, Action::SetOwnPassword, "").await?;
+    if let Some(plugin) = pool.external() {
+        plugin.expect_password(&connection.account.pending);
+    }
     cx.store(&connection_row(name), &connection)?;
     cx.effect(&job(name))
 }

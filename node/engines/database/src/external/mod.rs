@@ -5,7 +5,7 @@
 
 mod wire;
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use conclave_mount::catalog::{self, PluginType, Program};
@@ -13,6 +13,8 @@ use conclave_mount::{Context, EngineError, redact};
 use conclave_plugin::json::{from_struct, to_struct};
 use conclave_plugin::{Instance, Namespace, PluginError, PluginHost, with_sandbox_hint};
 use conclave_ports::Ports;
+use conclave_provider::Secret;
+use prost::Message;
 use serde_json::Value;
 
 use crate::details::Details;
@@ -36,11 +38,15 @@ pub(crate) struct External {
     time_max: Duration,
     connection: Connection,
     details: Details,
+    /// The password that a root rotation is setting; empty if none has begun.
+    next_password: Mutex<String>,
     current: tokio::sync::Mutex<Option<Arc<Initialized>>>,
 }
 
 struct Initialized {
     instance: Instance,
+    /// The password that the instance logs in with.
+    password: Secret,
     /// The settings as the plugin returned them.
     details: Details,
 }
@@ -72,9 +78,15 @@ impl External {
             ports: cx.ports().clone(),
             time_max: cx.plugin_host().and_then(|host| host.database_timeout()).unwrap_or(TIME_MAX),
             details: connection.details()?,
+            next_password: connection.account.pending.clone().into(),
             connection,
             current: Default::default(),
         })
+    }
+
+    /// Announces a root rotation to the requests that still use this revision of the connection.
+    pub(crate) fn expect_password(&self, password: &str) {
+        password.clone_into(&mut self.next_password.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Has the plugin check the settings. Returns the settings that it wants stored, as JSON.
@@ -125,9 +137,8 @@ impl External {
             public_key: credential.public_key.clone(),
             subject: credential.subject.clone(),
         };
-        let instance = &self.instance().await?.instance;
-        let response = instance.call_within(CREATION_TIME_MAX, wire::NEW_USER, &request).await;
-        let username: String = response.map_err(|error| self.failure(&error, &request.password))?;
+        let username: String =
+            self.call(CREATION_TIME_MAX, wire::NEW_USER, &request, &request.password).await?;
         match username.len() {
             1..=USERNAME_BYTES_MAX => Ok(username),
             _ => Err(FailureKind::Unknown.with("the plugin returned an invalid username")),
@@ -136,15 +147,13 @@ impl External {
 
     /// Renews or deletes a user, or replaces its password or key.
     pub(crate) async fn apply(&self, change: &Change) -> Result<(), Failure> {
-        let (instance, limit) = (&self.instance().await?.instance, self.time_max);
         let statements = wire::Statements { commands: change.statements.clone() };
         let (username, secret) =
             (change.username.clone(), change.password.as_deref().unwrap_or(""));
-        let failure = |error| self.failure(&error, secret);
         if change.action == Action::Revoke {
             let limit = change.action.time_max();
             let request = wire::DeleteUserRequest { username, statements };
-            return instance.call_within(limit, wire::DELETE_USER, &request).await.map_err(failure);
+            return self.call(limit, wire::DELETE_USER, &request, secret).await;
         }
         let mut request = wire::UpdateUserRequest { username, ..Default::default() };
         if let Some(time) = change.expires_ms.map(wire::timestamp) {
@@ -157,7 +166,45 @@ impl External {
         } else {
             request.password = Some(wire::NewCredential { value: secret.to_owned(), statements });
         }
-        instance.call_within(limit, wire::UPDATE_USER, &request).await.map_err(failure)
+        self.call(self.time_max, wire::UPDATE_USER, &request, secret).await
+    }
+
+    /// A plugin may log in again for each call, with the password that it was initialized with. So a
+    /// call that a root rotation has locked out is repeated. `sent` is the call's own secret.
+    async fn call<R: Message + Default>(
+        &self,
+        limit: Duration,
+        method: &str,
+        request: &impl Message,
+        sent: &str,
+    ) -> Result<R, Failure> {
+        let used = self.instance().await?;
+        let mut outcome = used.instance.call_within(limit, method, request).await;
+        // The rotation checks the outcome of its own call.
+        if matches!(outcome, Err(PluginError::Status(_)))
+            && !self.next_password().is_same(&Secret(sent.to_owned()))
+            && let Some(next) = self.follow_rotation(&used).await
+        {
+            outcome = next.instance.call_within(limit, method, request).await;
+        }
+        outcome.map_err(|error| self.failure(&error, sent))
+    }
+
+    /// Replaces the instance `used`, if the next password has taken the place of its own.
+    async fn follow_rotation(&self, used: &Initialized) -> Option<Arc<Initialized>> {
+        let (username, next) = (&self.connection.account.username, self.next_password());
+        if next.is_empty()
+            || next.is_same(&used.password)
+            || self.open(username, &used.password, true).await.is_ok()
+        {
+            return None;
+        }
+        let opened = Arc::new(self.open(username, &next, true).await.ok()?);
+        Some(self.current.lock().await.insert(opened).clone())
+    }
+
+    fn next_password(&self) -> Secret {
+        Secret(self.next_password.lock().unwrap_or_else(PoisonError::into_inner).clone())
     }
 
     async fn instance(&self) -> Result<Arc<Initialized>, Failure> {
@@ -175,8 +222,8 @@ impl External {
     async fn connect(&self, verify: bool) -> Result<Initialized, Failure> {
         let account = &self.connection.account;
         match self.open(&account.username, &account.password, verify).await {
-            Err(_) if account.is_rotating() => {
-                self.open(&account.username, &account.pending, verify).await
+            Err(_) if !self.next_password().is_empty() => {
+                self.open(&account.username, &self.next_password(), verify).await
             }
             result => result,
         }
@@ -207,6 +254,7 @@ impl External {
                 instance.call_within(CREATION_TIME_MAX, wire::INITIALIZE, &request).await?;
             Ok(Initialized {
                 instance,
+                password: Secret(password.to_owned()),
                 details: Details(from_struct(config).into_iter().collect()),
             })
         };
@@ -220,7 +268,7 @@ impl External {
         };
         let (account, mut secrets) =
             (&self.connection.account, self.details.clone().remove_plugin_secrets());
-        secrets.extend([sent, &account.password, &account.pending].map(str::to_owned));
+        secrets.extend([sent, &account.password, &self.next_password()].map(str::to_owned));
         let variables = self.target.iter().flat_map(|(_, program)| &program.env);
         secrets
             .extend(variables.filter_map(|variable| Some(variable.split_once('=')?.1.to_owned())));

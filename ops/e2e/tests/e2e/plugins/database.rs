@@ -116,6 +116,21 @@ fn a_root_password_survives_an_error_or_a_crash_after_the_change() {
 
 #[test]
 #[ignore = "needs go"]
+fn requests_succeed_while_the_root_password_changes() {
+    let fixture = start(1, "");
+    let api = &fixture.api;
+    // The plugin logs in for each call, and responds this long after it has made a change.
+    api.post("db/config/main", json!({"delay": "1s"}));
+    std::thread::scope(|scope| {
+        scope.spawn(|| api.post("db/rotate-root/main", Value::Null));
+        wait_until("the new password", || fixture.user("root")["credential"] != ROOT_PASSWORD);
+        let issued = api.get("db/creds/main");
+        assert_eq!(fixture.issued_user(&issued)["credential"], issued["data"]["password"]);
+    });
+}
+
+#[test]
+#[ignore = "needs go"]
 fn a_static_role_keeps_the_password_that_was_set_before_an_outage() {
     let fixture = start(1, "");
     let (api, file) = (&fixture.api, |name: &str| fixture.shared().join(name));

@@ -114,6 +114,31 @@ impl Credential {
     }
 }
 
+/// What the revocation of a lease reads from its mount.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct RevocationInputs {
+    /// The rows, beginning with the connection's settings.
+    pub rows: Vec<String>,
+    /// Identifies the external system that those settings name. It is only compared.
+    pub address: String,
+}
+
+impl RevocationInputs {
+    /// The connection whose settings are in `row`.
+    ///
+    /// # Errors
+    /// The row cannot be read or decoded.
+    pub fn of<M: prost::Message + Default>(
+        storage: &mut dyn crate::Storage,
+        row: &str,
+        address: impl FnOnce(M) -> String,
+    ) -> Result<Self, EngineError> {
+        let address = storage.load(row)?.map(address).unwrap_or_default();
+        Ok(Self { rows: vec![row.to_owned()], address })
+    }
+}
+
 impl Context<'_> {
     /// Revokes the leases that need a [`Credential::connection`]. Call it before deleting that
     /// connection's settings. The revocations stay in effect even if the request fails.

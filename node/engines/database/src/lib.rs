@@ -20,6 +20,7 @@
 mod connections;
 mod credentials;
 pub mod import;
+mod lost;
 mod password_check;
 mod roles;
 mod root_rotation;
@@ -44,12 +45,33 @@ mod warnings;
 
 use conclave_mount::effects::{CHANGES, DELETES, READS, SHOWS, USES};
 use conclave_mount::{Router, delete, get, list, post};
+use conclave_provider::repair;
 
 pub use driver_process::enable_driver_processes;
 pub use plugin::BUILT_IN_PLUGINS;
 
 /// The engine of type `database`.
 pub fn engine() -> Router {
+    routes()
+        .job("rotate-root/:name", root_rotation::run)
+        .job("rotate-role/:name", static_roles::run)
+        .held_in_trial("rotate-root/:name")
+        .with_password_check("config/:name", password_check::connection)
+        .with_password_check("static-roles/:name", password_check::static_role)
+        .with_undone_changes(undone::rotations)
+        .repairs("config/:name", repair::lost::<records::Connection>)
+        .job("repair/config/:name", repair::run::<records::Connection>)
+        .repairs("static-roles/:name", repair::lost::<records::StaticRole>)
+        .job("repair/static-roles/:name", repair::run::<records::StaticRole>)
+        .with_trash(&trash::Deleted)
+        .on_renew(credentials::renew)
+        .on_revoke(credentials::revoke)
+        .with_credential(credentials::describe)
+        .with_revocation_inputs(lost::revocation_inputs)
+        .repairable(&["config/:name", "roles/:name"])
+}
+
+fn routes() -> Router {
     Router::secrets("database")
         .serving([
             list("config/", "List connections.", connections::list).does(SHOWS),
@@ -104,17 +126,6 @@ pub fn engine() -> Router {
                 .does(CHANGES.on("static-roles/:name"))
                 .controls(),
         ])
-        .job("rotate-root/:name", root_rotation::run)
-        .job("rotate-role/:name", static_roles::run)
-        .held_in_trial("rotate-root/:name")
-        .with_password_check("config/:name", password_check::connection)
-        .with_password_check("static-roles/:name", password_check::static_role)
-        .with_undone_changes(undone::rotations)
-        .with_trash(&trash::Deleted)
-        .on_renew(credentials::renew)
-        .on_revoke(credentials::revoke)
-        .with_credential(credentials::describe)
-        .repairable(&["config/:name", "roles/:name"])
 }
 
 const CONNECTION_SECRETS: &[&str] =

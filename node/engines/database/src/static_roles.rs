@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use conclave_mount::{
     Context, EngineError, ErrorCode, Hint, JobFailure, Json, Reply, Response, format_time,
 };
+use conclave_provider::repair;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -111,6 +112,12 @@ pub(crate) async fn credentials(mut cx: Context<'_>) -> Result<Reply<Credentials
             "a rotation has not finished, so the database may no longer accept this credential; \
              see 'last_error' in static-roles/{name}"
         )
+    });
+    let is_unchecked = cx.storage().contains(&repair::job(&static_role_row(name)))?;
+    let warning = warning.or_else(|| {
+        let text =
+            "the database may not accept this credential until a forced promotion is repaired";
+        is_unchecked.then(|| text.to_owned())
     });
     let reply = Reply::new(&Credentials {
         ttl: role.account.due_ms.saturating_sub(cx.wall_time_ms()).saturating_add(500) / 1000,
@@ -229,7 +236,7 @@ async fn check_reachable(pool: &Pool, failure: &Failure) -> Result<(), Failure> 
     pool.ping().await.map_err(|_| FailureKind::Unknown.with(&failure.message))
 }
 
-async fn begin(cx: &mut Context<'_>, mut role: StaticRole) -> Result<(), EngineError> {
+pub(crate) async fn begin(cx: &mut Context<'_>, mut role: StaticRole) -> Result<(), EngineError> {
     let name = cx.param("name");
     let pool = Pool::of(cx, &role.db_name)?;
     pool.connection.check_allows(name)?;

@@ -20,6 +20,14 @@ pub(crate) fn delete(cx: &mut Context<'_>, row: &str) -> Result<(), EngineError>
 pub(crate) struct Deleted;
 
 impl Trash for Deleted {
+    fn kind_at(&self, path: &str) -> Option<&'static str> {
+        match path.split_once('/')? {
+            ("config", _) => Some("connection"),
+            ("roles" | "static-roles", _) => Some("role"),
+            _ => None,
+        }
+    }
+
     fn restore(&self, cx: &mut Context<'_>, item: &Item<'_>, row: &str) -> Result<(), EngineError> {
         let kind = item.kind;
         if row != item.name {

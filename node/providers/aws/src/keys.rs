@@ -4,7 +4,8 @@
 //! user had before: any other key was left by an interrupted attempt.
 
 use conclave_cloud::aws::Credentials;
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Storage};
+use conclave_provider::repair::{Repair, Stored};
 use conclave_provider::rotation::{Key, PATIENCE, Rotate, Step};
 use conclave_provider::{Schedule, Secret, existing, require};
 use prost::Message;
@@ -100,5 +101,36 @@ impl<C: RootConfig + Clone> Rotate for RootKey<C> {
 
     async fn delete(&self, id: &str) -> Result<(), EngineError> {
         self.keys.delete(id).await
+    }
+}
+
+impl<C: RootConfig> Repair for RootKey<C> {
+    const IS_ROOT: bool = true;
+
+    fn read(storage: &mut dyn Storage, row: &str) -> Result<Option<Stored>, EngineError> {
+        let Some(mut config) = storage.load::<C>(row)? else { return Ok(None) };
+        let Access { access_key, secret_key, .. } = config.access();
+        let key = Key::new(std::mem::take(access_key), std::mem::take(secret_key));
+        Ok(Some(Stored::new(row, "", key, &config)))
+    }
+
+    async fn check(cx: &mut Context<'_>, _: &str, key: &Key) -> Result<(), EngineError> {
+        check_key(C::client(cx).await?, key).await
+    }
+
+    fn adopt(cx: &mut Context<'_>, row: &str, key: &Key) -> Result<(), EngineError> {
+        let mut config: C = existing(cx, row)?;
+        let access = config.access();
+        (access.access_key, access.secret_key) = (key.id.clone(), key.secret.clone());
+        cx.store(row, &config)
+    }
+}
+
+/// Succeeds if AWS authenticates the key, whatever its permissions are.
+pub(crate) async fn check_key(client: Client, key: &Key) -> Result<(), EngineError> {
+    let client = client.with_credentials(Credentials::new(&key.id, &*key.secret, ""));
+    match client.iam().call("ListAccessKeys", &[]).await {
+        Err(error) if error.code == "AccessDenied" => Ok(()),
+        outcome => Ok(outcome?),
     }
 }

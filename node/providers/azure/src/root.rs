@@ -2,7 +2,8 @@
 
 use conclave_cloud::azure::Source;
 use conclave_cloud::text;
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Storage};
+use conclave_provider::repair::{Repair, Stored};
 use conclave_provider::rotation::{Key, PATIENCE, Rotate};
 use conclave_provider::{Schedule, Secret, existing, make_uuid, require};
 use serde_json::{Value, json};
@@ -81,5 +82,28 @@ impl<C: Config> Rotate for RootSecret<C> {
             self.client.remove_passwords(text(&application, "id")?, "keyId", id).await?;
         }
         Ok(())
+    }
+}
+
+impl<C: Config> Repair for RootSecret<C> {
+    const IS_ROOT: bool = true;
+
+    fn read(storage: &mut dyn Storage, row: &str) -> Result<Option<Stored>, EngineError> {
+        let Some(mut config) = storage.load::<C>(row)? else { return Ok(None) };
+        let key = Key::new("", std::mem::take(&mut config.access().client_secret));
+        let account = config.access().client_id.clone();
+        Ok(Some(Stored::new(row, &account, key, &config)))
+    }
+
+    async fn check(cx: &mut Context<'_>, _: &str, key: &Key) -> Result<(), EngineError> {
+        let Self { access, client, .. } = Self::open(cx).await?;
+        let identity = access.identity(&client.environment, Source::Secret(key.secret.to_string()));
+        Ok(identity.token(&client.cloud, &client.environment.graph).await.map(drop)?)
+    }
+
+    fn adopt(cx: &mut Context<'_>, row: &str, key: &Key) -> Result<(), EngineError> {
+        let mut config: C = existing(cx, row)?;
+        config.access().client_secret = key.secret.clone();
+        cx.store(row, &config)
     }
 }

@@ -8,6 +8,7 @@ mod view;
 mod federation;
 mod login;
 mod password;
+pub mod repair;
 pub mod rotation;
 mod schedule;
 #[cfg(any(test, feature = "testing"))]

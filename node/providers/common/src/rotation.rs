@@ -72,6 +72,13 @@ pub struct Key {
     pub replaces: String,
 }
 
+impl Key {
+    /// A key that replaces none. A password has an empty `id`.
+    pub fn new(id: impl Into<String>, secret: Secret) -> Self {
+        Self { id: id.into(), secret, replaces: String::new() }
+    }
+}
+
 #[derive(Message)]
 #[prost(skip_debug)]
 pub(crate) struct Rotation {
@@ -101,10 +108,18 @@ pub const ROOT: &str = "rotation/root";
 /// # Errors
 /// The key cannot be rotated.
 pub async fn start<R: Rotate>(mut cx: Context<'_>) -> Result<(), EngineError> {
-    let job = R::job(&cx);
+    begin::<R>(&mut cx).await
+}
+
+/// [`start`] as a step of another handler.
+///
+/// # Errors
+/// The key cannot be rotated.
+pub async fn begin<R: Rotate>(cx: &mut Context<'_>) -> Result<(), EngineError> {
+    let job = R::job(cx);
     let mut rotation: Rotation = cx.load(&job)?.unwrap_or_default();
     if rotation.phase.is_none() {
-        rotation.phase = Some(Phase::Creating(R::open(&mut cx).await?.prepare(&mut cx).await?));
+        rotation.phase = Some(Phase::Creating(R::open(cx).await?.prepare(cx).await?));
         cx.store(&job, &rotation)?;
     }
     cx.effect(&job)

@@ -3,6 +3,7 @@
 use prost::Message;
 use serde_json::{Value, json};
 
+use crate::repair::Candidates;
 use crate::rotation::{Key, Phase, Rotation};
 use crate::testing::{assert_fails, assert_layouts, fields_of};
 use crate::{Schedule, Secret, Setting};
@@ -54,6 +55,8 @@ fn golden_layout() {
     let fields = json!({"rotation_period": 1, "rotation_schedule": "a", "rotation_window": 3});
     assert_eq!(hex::encode(schedule(fields).encode_to_vec()), "0a02080112030a01611a0208032200");
     let key = Key { id: "a".into(), secret: Secret("b".into()), replaces: "c".into() };
+    let candidates = Candidates { lost: vec![key.clone()], rejected: Some(Key::default()) };
+    assert_eq!(hex::encode(candidates.encode_to_vec()), "0a0b0a016112030a01621a016312021200");
     let phases = [Phase::Creating("a".into()), Phase::Activating(key), Phase::Retiring("c".into())];
     let encode = |phase| hex::encode(Rotation { last_ms: 1, phase: Some(phase) }.encode_to_vec());
     assert_eq!(phases.map(encode), ["0801120161", "08011a0b0a016112030a01621a0163", "0801220163"]);

@@ -2,13 +2,14 @@
 
 use conclave_cloud::gcp::{self, CLOUD_PLATFORM};
 use conclave_cloud::{Error, text};
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Storage};
+use conclave_provider::repair::{Repair, Stored};
 use conclave_provider::rotation::{Key, PATIENCE, Rotate};
 use conclave_provider::{Schedule, Secret, existing, require};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::access::{Access, Config, ROW, connect};
+use crate::access::{Access, Config, ROW, cloud, connect};
 use crate::client::{Client, account_path};
 use crate::keys::{self, PublicKey};
 
@@ -72,5 +73,36 @@ impl<C: Config> Rotate for RootKey<C> {
 
     async fn delete(&self, id: &str) -> Result<(), EngineError> {
         Ok(self.client.delete(&format!("{}/keys/{id}", self.account)).await?)
+    }
+}
+
+impl<C: Config> Repair for RootKey<C> {
+    const IS_ROOT: bool = true;
+
+    fn read(storage: &mut dyn Storage, row: &str) -> Result<Option<Stored>, EngineError> {
+        let Some(mut config) = storage.load::<C>(row)? else { return Ok(None) };
+        let Access { private_key_id, credentials, client_email, .. } = config.access();
+        let key = Key::new(std::mem::take(private_key_id), std::mem::take(credentials));
+        let account = client_email.clone();
+        Ok(Some(Stored::new(row, &account, key, &config)))
+    }
+
+    async fn check(cx: &mut Context<'_>, row: &str, key: &Key) -> Result<(), EngineError> {
+        let (access, cloud) = (existing::<C>(cx, row)?.access().clone(), cloud(cx));
+        let token = gcp::Key::parse(&key.secret)?.token(&cloud, CLOUD_PLATFORM).await?;
+        let account = account_path(&access.project_id, &access.client_email);
+        let url = access.endpoints(&cloud).url("iam", &format!("{account}/keys"));
+        match cloud.json(Method::GET, &url, &token.value, None).await {
+            // Only a rotation needs this permission.
+            Ok(_) | Err(Error { status: 403, .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn adopt(cx: &mut Context<'_>, row: &str, key: &Key) -> Result<(), EngineError> {
+        let mut config: C = existing(cx, row)?;
+        let access = config.access();
+        (access.private_key_id, access.credentials) = (key.id.clone(), key.secret.clone());
+        cx.store(row, &config)
     }
 }

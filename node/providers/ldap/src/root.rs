@@ -1,6 +1,8 @@
 //! Storing a mount's configuration, and rotating the password of its bind account.
 
-use conclave_mount::{Context, EngineError};
+use conclave_mount::repair::LostRow;
+use conclave_mount::{Context, EngineError, Storage};
+use conclave_provider::repair::{self, Repair, Stored};
 use conclave_provider::rotation::{self, Key, ROOT, Rotate};
 use conclave_provider::{Schedule, Secret, require};
 use prost::Message;
@@ -55,6 +57,15 @@ pub(crate) struct Root<C> {
 }
 
 impl<C: MountConfig> Root<C> {
+    /// The hook for a lost [`NEXT_PASSWORD`], which the directory may have.
+    pub(crate) fn lost_next_password(
+        cx: &mut Context<'_>,
+        lost: &mut LostRow<'_>,
+    ) -> Result<(), EngineError> {
+        lost.ignore();
+        repair::compare::<Self>(cx, lost, CONFIG)
+    }
+
     /// Binds with the stored password.
     pub(crate) async fn check_password(mut cx: Context<'_>) -> Result<(), EngineError> {
         let mut config = C::load(&mut cx)?;
@@ -102,6 +113,33 @@ impl<C: MountConfig> Rotate for Root<C> {
     /// The new password has already replaced the old one.
     async fn delete(&self, _: &str) -> Result<(), EngineError> {
         Ok(())
+    }
+}
+
+impl<C: MountConfig> Repair for Root<C> {
+    const IS_ROOT: bool = true;
+
+    fn read(storage: &mut dyn Storage, row: &str) -> Result<Option<Stored>, EngineError> {
+        let Some(mut config) = storage.load::<C>(row)? else { return Ok(None) };
+        let key = Key::new("", Secret(std::mem::take(&mut config.connection().bindpass.0)));
+        let mut stored = Stored::new(row, &config.connection().bind_name(), key, &config);
+        stored.pending = storage.load(NEXT_PASSWORD)?.unwrap_or_default();
+        Ok(Some(stored))
+    }
+
+    async fn check(cx: &mut Context<'_>, _: &str, key: &Key) -> Result<(), EngineError> {
+        let mut config = C::load(cx)?;
+        config.connection().bindpass = Verbatim(key.secret.0.clone());
+        let directory = Directory::open(cx, config.connection())?;
+        // Connecting also accepts the password of an unfinished rotation.
+        let mut client = directory.connect().await?;
+        Ok(client.bind(&directory.settings.bind_name(), &key.secret).await?)
+    }
+
+    fn adopt(cx: &mut Context<'_>, row: &str, key: &Key) -> Result<(), EngineError> {
+        let mut config = C::load(cx)?;
+        config.connection().bindpass = Verbatim(key.secret.0.clone());
+        cx.store(row, &config)
     }
 }
 

@@ -19,7 +19,7 @@ pub struct LeaseRecord {
     pub private: bytes::Bytes,
     /// The keyed hash of the owning token, or empty.
     #[prost(bytes = "vec", tag = "4")]
-    pub(crate) owner: Vec<u8>,
+    pub owner: Vec<u8>,
     /// The issue time.
     #[prost(uint64, tag = "5")]
     pub issued_ms: u64,
@@ -35,6 +35,7 @@ pub struct LeaseRecord {
     /// The expiry that no renewal can exceed.
     #[prost(uint64, tag = "9")]
     pub(crate) latest_ms: u64,
+    /// Whether it can be renewed.
     #[prost(bool, tag = "10")]
     pub renewable: bool,
     /// Whether the lease is provisional: its credential may not exist, and no client has received

@@ -39,6 +39,15 @@ pub(super) fn put(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Re
     rows::write(tx, &rows::lease(id.as_str()), lease)
 }
 
+/// Stores a lease that another cluster issued, and replaces one with its ID. Quotas do not apply.
+pub fn adopt(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
+    if let Some(replaced) = load(tx, id)? {
+        remove(tx, id, &replaced)?;
+    }
+    put(tx, id, lease)?;
+    lease.owner.as_slice().try_into().map_or(Ok(()), |owner| token_index::hold(tx, id, owner))
+}
+
 pub(super) fn set_expiry(
     tx: &mut Transaction,
     id: &LeaseId,
@@ -99,7 +108,7 @@ pub(super) async fn find_below(
 }
 
 /// The lease as its engine sees it.
-pub(super) fn view_for(
+pub fn view_for(
     kernel: &Kernel,
     id: &LeaseId,
     lease: &LeaseRecord,

@@ -9,9 +9,9 @@ pub(crate) mod static_roles;
 mod users;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, READS, SHOWS, USES};
-use conclave_mount::{Router, delete, get, list, post};
+use conclave_mount::{RevocationInputs, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
-use conclave_provider::{delete_row, list_rows, read_row};
+use conclave_provider::{delete_row, list_rows, read_row, repair};
 
 use crate::keys::RootKey;
 use config::Config;
@@ -58,6 +58,18 @@ pub fn engine() -> Router {
         .job(ROOT, run::<RootKey<Config>>)
         .held_in_trial(ROOT)
         .with_undone_changes(undone)
+        .repairs("config/root", repair::lost::<RootKey<Config>>)
+        .job("repair/config/root", repair::run::<RootKey<Config>>)
+        .repairs("rotation/*job", repair::lost_rotation)
+        .repairs("static-roles/:name", repair::lost::<StaticKey>)
+        .job("repair/static-roles/:name", repair::run::<StaticKey>)
+        .repairs("static-roles/:name", repair::write_again)
+        .repairs("static-users/:name", repair::ignore)
+        .with_revocation_inputs(|_, storage| {
+            RevocationInputs::of(storage, "config/root", |config: Config| {
+                config.access.iam_endpoint
+            })
+        })
         .job("rotation/static/:name", run::<StaticKey>)
         .job("delete-keys/:user/:ids", static_roles::delete_keys)
         .job("delete-user/:name", users::delete_abandoned)

@@ -1,7 +1,8 @@
 //! Existing IAM users whose access key is rotated periodically.
 
 use conclave_cloud::aws::assume_role;
-use conclave_mount::{Context, EngineError, Hint, Json, format_time};
+use conclave_mount::{Context, EngineError, Hint, Json, Storage, format_time};
+use conclave_provider::repair::{Repair, Stored};
 use conclave_provider::rotation::{self, Key, Rotate};
 use conclave_provider::{
     Rotated, Schedule, Seconds, Secret, Setting, View, existing, require, settings,
@@ -12,7 +13,7 @@ use serde::Serialize;
 use super::config::Config;
 use crate::access::Client;
 use crate::iam::Entity;
-use crate::keys::{RootConfig, UserKeys};
+use crate::keys::{RootConfig, UserKeys, check_key};
 
 settings! {
     pub(crate) struct StaticRole, StaticRoleRequest {
@@ -234,6 +235,40 @@ impl Rotate for StaticKey {
 
     async fn delete(&self, id: &str) -> Result<(), EngineError> {
         self.keys.delete(id).await
+    }
+}
+
+impl Repair for StaticKey {
+    const IS_ROOT: bool = false;
+    /// A rotation deletes every key but the one that it replaces.
+    const PREFERS_LOST: bool = true;
+
+    fn read(storage: &mut dyn Storage, row: &str) -> Result<Option<Stored>, EngineError> {
+        let Some(mut role) = storage.load::<StaticRole>(row)? else { return Ok(None) };
+        let key =
+            Key::new(std::mem::take(&mut role.access_key), std::mem::take(&mut role.secret_key));
+        (role.rotated_ms, role.previous_key) = (0, String::new());
+        Ok(Some(Stored::new(row, &role.username, key, &role)))
+    }
+
+    async fn check(cx: &mut Context<'_>, row: &str, key: &Key) -> Result<(), EngineError> {
+        let role: StaticRole = existing(cx, row)?;
+        require!(key.id != role.previous_key, "the key has been replaced");
+        check_key(Config::client(cx).await?, key).await
+    }
+
+    fn adopt(cx: &mut Context<'_>, row: &str, key: &Key) -> Result<(), EngineError> {
+        let mut role: StaticRole = existing(cx, row)?;
+        role.previous_key = std::mem::replace(&mut role.access_key, key.id.clone());
+        role.secret_key = key.secret.clone();
+        cx.store(row, &role)
+    }
+
+    async fn rotate(cx: &mut Context<'_>, _: &str) -> Result<bool, EngineError> {
+        if rotation::is_running(cx, &Self::job(cx))? {
+            return Ok(false);
+        }
+        rotation::begin::<Self>(cx).await.map(|()| true)
     }
 }
 

@@ -8,7 +8,7 @@ mod resource;
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
-use conclave_provider::{delete_row, list_rows, login_role, read_row, role_of_token};
+use conclave_provider::{delete_row, list_rows, login_role, read_row, repair, role_of_token};
 
 use crate::root::RootSecret;
 use settings::{AuthConfig, Role, read_config, write_config, write_role};
@@ -40,6 +40,9 @@ pub fn auth() -> Router {
         .job(ROOT, run::<RootSecret<AuthConfig>>)
         .held_in_trial(ROOT)
         .with_undone_changes(undone)
+        .repairs("config", repair::lost::<RootSecret<AuthConfig>>)
+        .job("repair/config", repair::run::<RootSecret<AuthConfig>>)
+        .repairs("rotation/*job", repair::lost_rotation)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
 }

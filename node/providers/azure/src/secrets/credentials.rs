@@ -7,6 +7,7 @@ use conclave_cloud::text;
 use conclave_mount::fields::Pairs;
 use conclave_mount::{
     Context, Credential, EFFECT_LIMIT_MAX, EngineError, Hint, Issued, Lease, NewLease, Reply,
+    RevocationInputs, Storage,
 };
 use conclave_provider::{existing, require};
 use schemars::JsonSchema;
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::EngineConfig;
 use super::grant::Grant;
 use super::roles::Role;
-use crate::access::connect;
+use crate::access::{ROW, connect};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct CredentialsRequest {
@@ -80,6 +81,18 @@ pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
 /// The display name of the lease's application or password, and the application's object ID.
 pub(crate) fn describe(lease: &Lease) -> Option<Credential> {
     String::from_utf8_lossy(&lease.private).strip_prefix("grants/").map(Credential::named)
+}
+
+pub(crate) fn revocation_inputs(
+    lease: &Lease,
+    storage: &mut dyn Storage,
+) -> Result<RevocationInputs, EngineError> {
+    let tenant = |config: EngineConfig| config.access.tenant_id;
+    let mut inputs = RevocationInputs::of(storage, ROW, tenant)?;
+    inputs
+        .rows
+        .extend(String::from_utf8_lossy(&lease.private).split(' ').next().map(str::to_owned));
+    Ok(inputs)
 }
 
 /// How long an issuance waits for Entra ID to replicate its new objects.

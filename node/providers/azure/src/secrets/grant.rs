@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conclave_cloud::{Error, text};
+use conclave_mount::repair::{Fate, LostRow};
 use conclave_mount::{Context, EngineError};
 use conclave_provider::make_uuid;
 use conclave_provider::rotation::PATIENCE;
@@ -75,6 +76,19 @@ pub(crate) async fn reconcile(mut cx: Context<'_>) -> Result<(), EngineError> {
     }
     grant.provision(&connect::<EngineConfig>(&mut cx).await?).await?;
     cx.store(&grant.row(), &grant)
+}
+
+/// The hook for a lost grant. Its lease or role has the finding, and needs the row for a revocation.
+pub(crate) fn adopt(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    lost.ignore();
+    let Some(grant) = lost.decode::<Grant>()? else { return Ok(()) };
+    if lost.fate != Fate::Absent || cx.storage().contains(lost.path)? {
+        return Ok(());
+    }
+    if grant.is_revoked {
+        cx.schedule(lost.path, Duration::ZERO)?;
+    }
+    cx.store(lost.path, &grant)
 }
 
 impl Grant {

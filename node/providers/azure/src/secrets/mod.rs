@@ -10,7 +10,7 @@ pub mod import;
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
 use conclave_mount::{Context, EngineError, Hint, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
-use conclave_provider::{Setting, list_rows, settings};
+use conclave_provider::{Setting, list_rows, repair, settings};
 use serde_json::json;
 
 use crate::access::{Access, Config, ROW};
@@ -47,6 +47,11 @@ pub fn engine() -> Router {
         .job(ROOT, run::<RootSecret<EngineConfig>>)
         .held_in_trial(ROOT)
         .with_undone_changes(undone)
+        .repairs("config", repair::lost::<RootSecret<EngineConfig>>)
+        .job("repair/config", repair::run::<RootSecret<EngineConfig>>)
+        .repairs("rotation/*job", repair::lost_rotation)
+        .repairs("grants/:name", grant::adopt)
+        .with_revocation_inputs(credentials::revocation_inputs)
         .job("grants/:name", grant::reconcile)
         .on_revoke(credentials::revoke)
         .with_credential(credentials::describe)

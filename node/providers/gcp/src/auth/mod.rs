@@ -10,7 +10,7 @@ pub(crate) mod token;
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
-use conclave_provider::{delete_row, list_plural, list_rows, login_role, role_of_token};
+use conclave_provider::{delete_row, list_plural, list_rows, login_role, repair, role_of_token};
 
 use crate::root::RootKey;
 use config::AuthConfig;
@@ -49,6 +49,9 @@ pub fn auth() -> Router {
         .job(ROOT, run::<RootKey<AuthConfig>>)
         .held_in_trial(ROOT)
         .with_undone_changes(undone)
+        .repairs("config", repair::lost::<RootKey<AuthConfig>>)
+        .job("repair/config", repair::run::<RootKey<AuthConfig>>)
+        .repairs("rotation/*job", repair::lost_rotation)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
         .on_renew_login(login::renew)

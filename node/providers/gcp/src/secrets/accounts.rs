@@ -189,7 +189,7 @@ impl Account {
         self.plan_key(cx).await
     }
 
-    async fn plan_key(&mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+    pub(super) async fn plan_key(&mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
         if self.issues_tokens() {
             (self.public_key, self.private_key) = keys::generate(cx, self.path()).await?;
         }

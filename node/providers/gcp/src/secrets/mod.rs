@@ -6,14 +6,17 @@ pub(crate) mod impersonation;
 
 pub(crate) mod bindings;
 mod dataset;
+mod lost;
 pub(crate) mod policy;
 pub(crate) mod rollout;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
-use conclave_mount::{Context, EngineError, Json, Response, Router, delete, get, list, post};
+use conclave_mount::{
+    Context, EngineError, Json, Response, RevocationInputs, Router, delete, get, list, post,
+};
 use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{
-    Seconds, Setting, View, delete_row, list_plural, list_rows, read_row, settings,
+    Seconds, Setting, View, delete_row, list_plural, list_rows, read_row, repair, settings,
 };
 
 use crate::access::{Access, Config, KEY_FIELDS, ROW};
@@ -92,6 +95,14 @@ pub fn engine() -> Router {
         .job(ROOT, run::<RootKey<EngineConfig>>)
         .held_in_trial(ROOT)
         .with_undone_changes(undone)
+        .repairs("config", repair::lost::<RootKey<EngineConfig>>)
+        .job("repair/config", repair::run::<RootKey<EngineConfig>>)
+        .repairs("rotation/*job", repair::lost_rotation)
+        .repairs("roleset/:name", lost::account)
+        .repairs("static-account/:name", lost::account)
+        .job("repair/:kind/:name", repair::run::<accounts::Account>)
+        .repairs("revoked-keys/:id", repair::ignore)
+        .with_revocation_inputs(|_, storage| RevocationInputs::of(storage, ROW, |()| String::new()))
         .job("rollout/*row", rollout::run)
         .job("revoked-keys/:id", credentials::delete_again)
         .on_renew(credentials::renew)

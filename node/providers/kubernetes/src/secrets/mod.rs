@@ -9,7 +9,7 @@ mod objects;
 pub mod import;
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
-use conclave_mount::{Router, delete, get, list, post};
+use conclave_mount::{RevocationInputs, Router, delete, get, list, post};
 
 /// The secrets engine of type `kubernetes`.
 pub fn engine() -> Router {
@@ -38,5 +38,10 @@ pub fn engine() -> Router {
         .job("abandoned/:id", objects::delete_abandoned)
         .on_revoke(objects::revoke)
         .with_credential(objects::describe)
+        .with_revocation_inputs(|_, storage| {
+            RevocationInputs::of(storage, "config", |connection: crate::api::Connection| {
+                connection.host
+            })
+        })
         .repairable(&["config"])
 }

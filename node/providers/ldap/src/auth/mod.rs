@@ -8,9 +8,9 @@ pub(crate) mod mappings;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
 use conclave_mount::{Router, delete, get, list, post};
-use conclave_provider::{delete_row, list_rows, read_row, rotation};
+use conclave_provider::{delete_row, list_rows, read_row, repair, rotation};
 
-use crate::root::Root;
+use crate::root::{NEXT_PASSWORD, Root};
 use config::Config;
 use mappings::{Group, User};
 
@@ -52,6 +52,10 @@ pub fn auth() -> Router {
         .held_in_trial(rotation::ROOT)
         .with_password_check("config", Root::<Config>::check_password)
         .with_undone_changes(rotation::undone)
+        .repairs("config", repair::lost::<Root<Config>>)
+        .job("repair/config", repair::run::<Root<Config>>)
+        .repairs(NEXT_PASSWORD, Root::<Config>::lost_next_password)
+        .repairs(rotation::ROOT, repair::ignore)
         .with_lockout(LOGIN)
         .case_sensitive_if(|rows| Ok(config::stored(rows)?.is_some_and(|c| c.case_sensitive_names)))
         .with_token_fields(|_, rows| Ok(config::stored(rows)?.map(|config| config.token.0)))

@@ -9,14 +9,15 @@ pub(crate) mod static_roles;
 
 pub(crate) mod dynamic;
 mod ldif;
+mod lost;
 
 pub mod import;
 
 use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
 use conclave_mount::{Context, Credential, EngineError, Lease, Router, delete, get, list, post};
-use conclave_provider::{decode, delete_row, list_rows, read_row, rotation};
+use conclave_provider::{decode, delete_row, list_rows, read_row, repair, rotation};
 
-use crate::root::Root;
+use crate::root::{NEXT_PASSWORD, Root};
 use config::Config;
 
 /// The `ldap` secrets engine.
@@ -30,6 +31,30 @@ pub fn openldap() -> Router {
 }
 
 fn router(kind: &'static str) -> Router {
+    routes(kind)
+        .job(rotation::ROOT, rotation::run::<Root<Config>>)
+        .held_in_trial(rotation::ROOT)
+        .with_password_check("config", Root::<Config>::check_password)
+        .with_undone_changes(rotation::undone)
+        .repairs("config", repair::lost::<Root<Config>>)
+        .job("repair/config", repair::run::<Root<Config>>)
+        .repairs(NEXT_PASSWORD, Root::<Config>::lost_next_password)
+        .repairs(rotation::ROOT, repair::ignore)
+        .job("account/:id", account::run)
+        .with_password_check("account/:id", account::check_password)
+        .with_undone_changes(account::undone)
+        .repairs("account/:id", lost::account)
+        .job("repair/account/:id", repair::run::<account::Account>)
+        .repairs("static-role/*name", repair::write_again)
+        .repairs("library/*name", repair::write_again)
+        .with_revocation_inputs(lost::revocation_inputs)
+        .on_renew(renew)
+        .on_revoke(revoke)
+        .with_credential(describe)
+        .repairable(&["config"])
+}
+
+fn routes(kind: &'static str) -> Router {
     let rotate_root = rotation::start::<Root<Config>>;
     let named = [
         list("static-role/*name", "List the static roles below a path.", list_rows).does(SHOWS),
@@ -86,17 +111,6 @@ fn router(kind: &'static str) -> Router {
             list("library/", "List the sets of accounts.", list_rows).does(SHOWS),
         ])
         .serving(named.map(|endpoint| endpoint.lowercase()))
-        .job(rotation::ROOT, rotation::run::<Root<Config>>)
-        .held_in_trial(rotation::ROOT)
-        .with_password_check("config", Root::<Config>::check_password)
-        .with_undone_changes(rotation::undone)
-        .job("account/:id", account::run)
-        .with_password_check("account/:id", account::check_password)
-        .with_undone_changes(account::undone)
-        .on_renew(renew)
-        .on_revoke(revoke)
-        .with_credential(describe)
-        .repairable(&["config"])
 }
 
 async fn renew(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::plugins::fixture::{Fixture, install_in};
 
 /// Mounts a secrets plugin at `p/` and a database plugin at `db/`. Their accounts are files in `shared`.
-fn mount(api: &Api, plugins: &Path, shared: &Path, database_delay: &str) {
+pub(crate) fn mount(api: &Api, plugins: &Path, shared: &Path, database_delay: &str) {
     let (api, (command, sha256)) = (api.retrying(&[503]), install_in(plugins, &test_plugin()));
     for kind in ["secret", "database"] {
         let entry = json!({"command": command, "sha256": sha256, "args": [kind]});
@@ -40,7 +40,7 @@ fn start(nodes: u8, config: &str, database_delay: &str) -> Fixture {
     fixture
 }
 
-fn accounts(shared: &Path) -> BTreeSet<String> {
+pub(crate) fn accounts(shared: &Path) -> BTreeSet<String> {
     let names = shared.read_dir().unwrap().map(|it| it.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name.starts_with("account-")).collect()
 }
@@ -52,7 +52,7 @@ fn unknown(api: &Api) -> Vec<Value> {
     calls.filter(|call| call["operation"] != "periodic").cloned().collect()
 }
 
-fn assert_static_password_works(api: &Api, shared: &Path) {
+pub(crate) fn assert_static_password_works(api: &Api, shared: &Path) {
     let is_settled = |read: &Value| read["data"].is_object() && read["warnings"].is_null();
     let read = api.retrying(&[503]).wait_for("db/static-creds/static", is_settled);
     let user: Value = serde_json::from_slice(&fs::read(shared.join("static")).unwrap()).unwrap();

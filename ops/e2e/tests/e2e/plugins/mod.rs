@@ -3,7 +3,7 @@
 mod catalog;
 mod database;
 mod fixture;
-mod hand_over;
+pub(crate) mod hand_over;
 mod import;
 mod kernels;
 mod missing;

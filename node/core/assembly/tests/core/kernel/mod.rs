@@ -6,7 +6,7 @@ mod engine_contract;
 mod engine_services;
 mod idempotency;
 mod join_tokens;
-mod leases;
+pub(crate) mod leases;
 mod listing;
 mod lockout;
 mod mount_changes;

@@ -12,18 +12,18 @@ use futures::future::{BoxFuture, pending, ready};
 
 /// A fake external system that stores keys.
 #[derive(Default)]
-pub(super) struct FakeSystem {
-    pub(super) keys: Mutex<BTreeSet<String>>,
+pub(crate) struct FakeSystem {
+    pub(crate) keys: Mutex<BTreeSet<String>>,
     /// Creating and revoking keys fails.
-    pub(super) is_down: AtomicBool,
+    pub(crate) is_down: AtomicBool,
     /// Creating a key takes effect, but never returns.
-    pub(super) hangs: AtomicBool,
+    pub(crate) hangs: AtomicBool,
     /// The number of attempts to revoke a key.
-    pub(super) revocations: AtomicUsize,
+    pub(crate) revocations: AtomicUsize,
 }
 
 impl FakeSystem {
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.keys.lock().unwrap().len()
     }
 
@@ -66,7 +66,7 @@ pub(crate) fn lease_bench() -> Bench {
 }
 
 /// A bench whose `secret/` mount creates keys in an external system.
-pub(super) fn external_bench() -> (Bench, Arc<FakeSystem>) {
+pub(crate) fn external_bench() -> (Bench, Arc<FakeSystem>) {
     let (mut bench, external) = (Bench::new(), Arc::new(FakeSystem::default()));
     let engine = LeasingEngine { kind: "kv", outside: Some(external.clone()) };
     bench.core = bench.core_with(Arc::new(engine));

@@ -19,7 +19,6 @@ mod path;
 mod response;
 mod terminal;
 mod token_store;
-mod values;
 
 mod failure;
 
@@ -33,6 +32,7 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, Parser};
 use conclave_conventions::{environment, exit, flags, output, style, width};
 use conclave_formats::{duration, input, numbers, yaml};
+use conclave_workstation::values;
 
 use api::Api;
 use commands::Cli;

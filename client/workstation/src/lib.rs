@@ -14,6 +14,7 @@ mod process_tree;
 mod profile;
 mod project;
 mod saved_epoch;
+pub mod values;
 
 pub use draft::{Draft, merge};
 pub use hidden_input::read_hidden;

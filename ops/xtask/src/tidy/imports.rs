@@ -335,7 +335,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-dotenv", &[]),
     ("conclave-formats", &["hcl", "sdk"]),
     ("conclave-references", &[]),
-    ("conclave-workstation", &["dotenv", "hcl", "references", "sdk"]),
+    ("conclave-workstation", &["dotenv", "formats", "hcl", "references", "sdk"]),
     ("conclave-jepsen", &["fakes", "proto", "sdk", "testkit"]),
     (
         "conclave-benches",

@@ -35,7 +35,7 @@ impl Syntax {
 
     pub(super) fn parse(self, text: &str, source: &str) -> Result<Map<String, Value>, Failure> {
         let fields = match self {
-            Self::Json => return values::object_from(text, source),
+            Self::Json => return Ok(values::object_from(text, source)?),
             Self::Yaml => parse_yaml(text),
             Self::Env | Self::Shell => conclave_dotenv::parse(text).map(|assignments| {
                 conclave_dotenv::warnings(&assignments).iter().for_each(|it| terminal::warn(it));

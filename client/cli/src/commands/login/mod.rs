@@ -150,7 +150,7 @@ impl Login {
                 data.insert(TOKEN.to_owned(), token.trim().into());
                 Ok(data)
             }
-            arguments => values::parse(arguments, std::io::stdin()),
+            arguments => Ok(values::parse(arguments, std::io::stdin())?),
         }
     }
 

@@ -75,7 +75,7 @@ impl HealthCheck {
         };
         let text = input::file(file);
         let text = text.map_err(|error| Failure::local(format!("cannot read {file}: {error}")))?;
-        values::object_from(&text, file)
+        Ok(values::object_from(&text, file)?)
     }
 }
 

@@ -2,12 +2,14 @@
 
 use std::io::{self, Read};
 
+use conclave_formats::{input, numbers};
 use serde_json::{Map, Value};
 
-use crate::{Failure, input, numbers};
+use crate::Error;
 
 /// Standard input, or a test's replacement.
-pub(crate) trait Input: Read {
+pub trait Input: Read {
+    /// Whether a value must be asked for with a prompt.
     fn is_terminal(&self) -> bool {
         false
     }
@@ -22,25 +24,19 @@ impl Input for io::Stdin {
 impl Input for &[u8] {}
 
 /// Asks for a value on the terminal, without echo.
-pub(crate) fn prompt(key: &str) -> io::Result<String> {
-    conclave_workstation::read_hidden(&format!("Value of {key} (will be hidden): "))
+pub fn prompt(key: &str) -> io::Result<String> {
+    crate::read_hidden(&format!("Value of {key} (will be hidden): "))
 }
 
 /// Parses the arguments after a path. A repeated key makes a list. `stdin` is read at most once.
 ///
 /// The content of `key=@file` and `key=-` is decoded as text and loses its byte order mark.
-pub(crate) fn parse(
-    arguments: &[String],
-    stdin: impl Input,
-) -> Result<Map<String, Value>, Failure> {
+pub fn parse(arguments: &[String], stdin: impl Input) -> Result<Map<String, Value>, Error> {
     parse_with(arguments, stdin, |bytes| input::decode(&bytes))
 }
 
 /// Like [`parse`], for a secret: the content of `key=@file` and `key=-` is kept byte for byte.
-pub(crate) fn parse_exact(
-    arguments: &[String],
-    stdin: impl Input,
-) -> Result<Map<String, Value>, Failure> {
+pub fn parse_exact(arguments: &[String], stdin: impl Input) -> Result<Map<String, Value>, Error> {
     parse_with(arguments, stdin, |bytes| {
         let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
         let found = if is_utf16 { "UTF-16" } else { "not UTF-8 text" };
@@ -54,7 +50,7 @@ fn parse_with(
     arguments: &[String],
     stdin: impl Input,
     decode_value: fn(Vec<u8>) -> io::Result<String>,
-) -> Result<Map<String, Value>, Failure> {
+) -> Result<Map<String, Value>, Error> {
     let (is_terminal, mut stdin) = (stdin.is_terminal(), Some(stdin));
     // `None` is standard input.
     let mut read = |file: Option<&str>, decode: fn(Vec<u8>) -> io::Result<String>| {
@@ -76,12 +72,12 @@ fn parse_with(
                 let file = argument.strip_prefix('@');
                 let source = file.unwrap_or(STDIN);
                 let json = read(file, |bytes| input::decode(&bytes))
-                    .map_err(|error| Failure::local(format!("cannot read {source}: {error}")))?;
+                    .map_err(|error| Error(format!("cannot read {source}: {error}")))?;
                 object.extend(object_from(&json, source)?);
             }
             Some(("", _)) | None => return Err(malformed(argument)),
             Some((key, value)) => {
-                let failed = |error| Failure::local(format!("cannot read {STDIN}: {error}"));
+                let failed = |error| Error(format!("cannot read {STDIN}: {error}"));
                 let value = match value.strip_prefix('@') {
                     None if value == "-" && is_terminal => prompt(key).map_err(failed)?,
                     None if value == "-" => read(None, decode_value).map_err(failed)?,
@@ -100,8 +96,8 @@ fn parse_with(
 }
 
 /// The name of a file that does not exist may be a secret that starts with `@`.
-fn unreadable(key: &str, path: &str, error: &io::Error) -> Failure {
-    Failure::local(if std::path::Path::new(path).exists() {
+fn unreadable(key: &str, path: &str, error: &io::Error) -> Error {
+    Error(if std::path::Path::new(path).exists() {
         format!("cannot read {path}: {error}")
     } else {
         format!("cannot read the file for {key}: {error}; write a literal @ as '{key}=\\@...'")
@@ -120,26 +116,27 @@ fn add(object: &mut Map<String, Value>, key: &str, value: Value) {
 }
 
 /// Parses the `key=value` values of a repeatable flag.
-pub(crate) fn pairs(arguments: &[String]) -> Result<Map<String, Value>, Failure> {
+pub fn pairs(arguments: &[String]) -> Result<Map<String, Value>, Error> {
     let pair = |argument: &String| match argument.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), Value::from(value))),
-        _ => Err(Failure::local("invalid flag value; use -flag=key=value".into())),
+        _ => Err(Error("invalid flag value; use -flag=key=value".into())),
     };
     arguments.iter().filter(|argument| !argument.is_empty()).map(pair).collect()
 }
 
-pub(crate) fn object_from(text: &str, source: &str) -> Result<Map<String, Value>, Failure> {
+/// Parses a JSON object. `source` names its origin in errors.
+pub fn object_from(text: &str, source: &str) -> Result<Map<String, Value>, Error> {
     match numbers::parse(text.as_bytes()) {
         Ok(Value::Object(object)) if text.trim_start().starts_with('{') => Ok(object),
-        Ok(_) => Err(Failure::local(format!("{source} must contain a JSON object"))),
+        Ok(_) => Err(Error(format!("{source} must contain a JSON object"))),
         // A syntax error names its kind and position, never the text, which may be secret.
-        Err(error) => Err(Failure::local(format!("invalid JSON in {source}: {error}"))),
+        Err(error) => Err(Error(format!("invalid JSON in {source}: {error}"))),
     }
 }
 
 /// The argument is not quoted, because it may be a secret whose key was forgotten.
-fn malformed(_: &str) -> Failure {
-    Failure::local("invalid argument; use key=value, key=@file, key=-, @file.json or -".into())
+fn malformed(_: &str) -> Error {
+    Error("invalid argument; use key=value, key=@file, key=-, @file.json or -".into())
 }
 
 #[cfg(test)]

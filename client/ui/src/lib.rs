@@ -104,6 +104,7 @@ const FILES: &[(&str, &str)] = files![
     "pages/kv.js",
     "pages/leak.js",
     "pages/leases.js",
+    "pages/lost.js",
     "pages/logins.js",
     "pages/mfa.js",
     "pages/mounts.js",

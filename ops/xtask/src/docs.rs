@@ -54,6 +54,7 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/integrations/README.md",
     "docs/access-history.md",
     "docs/leaks.md",
+    "docs/lost-writes.md",
     "docs/mfa.md",
     "docs/namespaces.md",
     "docs/oidc-provider.md",

@@ -8,6 +8,7 @@ import { requires } from "../lib/permissions.js";
 import { namespace } from "../lib/route.js";
 import { duration, time } from "../lib/text.js";
 import { badge, empty, filtered, header, muted, paged, saved, table, warnings } from "../lib/views.js";
+import { lostValues } from "./lost.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Page} from "../lib/route.js" */
@@ -30,6 +31,7 @@ const CONTAINERS = ["mount", "auth", "namespace"];
 /** @type {Page} */
 export const trash = async () => [
   header("Trash", [], !namespace() && requires("sudo", CONFIG, button("Set retention", configure))),
+  await lostValues(),
   await paged(
     (after) => request("GET", "sys/trash", { query: after ? { after } : {} }),
     "entries",

@@ -9,6 +9,14 @@ pub(crate) struct Deleted(
 );
 
 impl Trash for Deleted {
+    fn kind_at(&self, path: &str) -> Option<&'static str> {
+        match path.split_once('/')? {
+            ("role", _) => Some("role"),
+            ("users", _) => Some("user"),
+            _ => None,
+        }
+    }
+
     fn restore(
         &self,
         cx: &mut Context<'_>,

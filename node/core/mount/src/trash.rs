@@ -35,6 +35,12 @@ pub trait Trash: Send + Sync {
         false
     }
 
+    /// The kind of the object at this API path, if its item's record is the object's row. Such an
+    /// object is also restored by [`Self::restore`] after a forced promotion has lost it.
+    fn kind_at(&self, _path: &str) -> Option<&'static str> {
+        None
+    }
+
     /// Restores the item under `name`.
     ///
     /// # Errors

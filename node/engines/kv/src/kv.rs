@@ -2,9 +2,10 @@
 
 use std::sync::LazyLock;
 
+use conclave_mount::repair::LostRow;
 use conclave_mount::stored_secrets::StoredSecrets;
 use conclave_mount::trash::Trash;
-use conclave_mount::{Engine, EngineError, MountOptions, Router, Storage, Transactional};
+use conclave_mount::{Context, Engine, EngineError, MountOptions, Router, Storage, Transactional};
 
 use crate::unversioned::UnversionedRecord;
 use crate::{v1, v2};
@@ -75,6 +76,10 @@ impl Engine for Kv {
 
     fn trash(&self) -> Option<&'static dyn Trash> {
         Some(&Self { _private: () })
+    }
+
+    fn repair(&self, cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+        crate::repair::repair(cx, lost)
     }
 
     fn upgrade(

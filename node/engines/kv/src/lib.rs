@@ -18,6 +18,7 @@ mod cubbyhole;
 
 mod age;
 mod listing;
+mod repair;
 mod trash;
 mod unversioned;
 mod value_limit;

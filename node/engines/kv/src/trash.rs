@@ -1,11 +1,12 @@
 //! Restores and erases deleted secrets of both KV versions.
 
 use conclave_mount::trash::{Action, Item, Permission, Trash};
-use conclave_mount::{Context, Engine, EngineError, Event, MountOptions, Storage};
+use conclave_mount::{Context, Engine, EngineError, Event, MountOptions, Storage, Transactional};
 use prost::Message;
 
 use crate::unversioned::UnversionedRecord;
 use crate::v2::deleted::{self, SECRET, VERSION};
+use crate::v2::{Kv2, lost};
 use crate::{Kv, v1};
 
 impl Trash for Kv {
@@ -69,6 +70,11 @@ impl Trash for Kv {
     }
 
     fn purge(&self, cx: &mut Context<'_>, item: &Item<'_>) -> Result<(), EngineError> {
-        if item.kind == VERSION { deleted::purge_version(cx, item) } else { self.expire(cx, item) }
+        if item.kind != VERSION {
+            return self.expire(cx, item);
+        }
+        let current = Kv2.version(item.name, cx.storage())?;
+        lost::destroy(cx, item.name, current.as_slice())?;
+        deleted::purge_version(cx, item)
     }
 }

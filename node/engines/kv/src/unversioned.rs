@@ -6,7 +6,7 @@ use bytes::Bytes;
 use conclave_mount::effects::{ALL, CHANGES, DELETES, Effects, READS, ROUTINE, SHOWS};
 use conclave_mount::{
     Context, EngineError, Event, MountOptions, Operation, Request, Response, Router, delete, get,
-    list, post, scan,
+    list, lost_value, post, scan,
 };
 use prost::Message;
 use serde_json::value::RawValue;
@@ -104,8 +104,9 @@ async fn remove<E: Unversioned>(mut cx: Context<'_>) -> Result<(), EngineError> 
     let (request, row) = (cx.request, secret_row::<E>(cx.request)?);
     if let Some(kind) = E::TRASH_KIND
         && let Some(stored) = cx.storage().get(&row)?
+        && !cx.storage().keep_deleted(kind, &request.path, stored.value)?
     {
-        cx.storage().keep_deleted(kind, &request.path, stored.value)?;
+        lost_value::erase(cx.storage(), &request.path)?;
     }
     cx.delete(&row)?;
     emit::<E>(cx, "kv-v1/delete")

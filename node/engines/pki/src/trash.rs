@@ -23,6 +23,10 @@ impl Trash for Deleted {
         }
     }
 
+    fn kind_at(&self, path: &str) -> Option<&'static str> {
+        path.starts_with("roles/").then_some("role")
+    }
+
     fn restore(&self, cx: &mut Context<'_>, item: &Item<'_>, path: &str) -> Result<()> {
         ensure!(path == item.name, "a role or CA cannot be renamed; omit 'to'");
         if item.kind == deleted::KIND {

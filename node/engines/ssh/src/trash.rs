@@ -33,6 +33,10 @@ impl Trash for Deleted {
         vec![Permission::new(capability, "", path)]
     }
 
+    fn kind_at(&self, path: &str) -> Option<&'static str> {
+        path.starts_with("roles/").then_some(ROLE)
+    }
+
     fn restore(
         &self,
         cx: &mut Context<'_>,

@@ -117,9 +117,11 @@ fn parse(format: Format, data: &[u8]) -> serde_json::Result<(u64, Fields<'_>)> {
     struct Versioned<'a> {
         #[serde(borrow)]
         data: Fields<'a>,
+        /// A value that a promotion lost has no version in this cluster.
+        #[serde(default)]
         metadata: Metadata,
     }
-    #[derive(Deserialize)]
+    #[derive(Default, Deserialize)]
     struct Metadata {
         version: u64,
     }

@@ -30,6 +30,15 @@ pub fn mark_restored(tx: &mut Transaction, kind: &str, object: &str) -> Result<(
     StoredFinding { status: RESTORED, command: String::new(), ..found }.put(tx)
 }
 
+/// Removes a finding whose lost values an operator has purged.
+///
+/// # Errors
+/// As a write.
+pub fn withdraw(tx: &mut Transaction, kind: &str, object: &str) -> Result<(), Error> {
+    let id = finding_id(tx.namespace(), kind, object);
+    take(tx, &id).map(drop)
+}
+
 /// The state of the whole report.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Summary {

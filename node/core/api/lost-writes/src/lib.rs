@@ -40,7 +40,7 @@ mod phase;
 
 pub use area::{Area, AreaContext};
 pub use comparison::compare;
-pub use findings::{is_unacknowledged, mark_restored};
+pub use findings::{is_unacknowledged, mark_restored, withdraw};
 pub use job::repair;
 pub use journal::keep_journal;
 pub use layout::FEATURE_LEVEL;

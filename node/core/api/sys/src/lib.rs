@@ -58,6 +58,7 @@ pub use mounts::import_mount;
 pub use namespaces::import;
 pub use policies::parse_policy;
 pub use rotate::rotate_if_due;
+pub use trash::lost::repairs as keep_lost_values;
 pub use trash::sweep as sweep_trash;
 pub use ui_headers::ui_headers;
 pub use version_history::{VERSION, first_version, record_first_version, record_version};
@@ -89,6 +90,7 @@ pub fn routes() -> Vec<Endpoint> {
         policy_routes(),
         policy_versions::routes(),
         trash::routes(),
+        trash::lost::routes(),
         audit_routes(),
         key_routes::routes(),
         leases::routes(),

@@ -14,6 +14,7 @@ use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, ROUTINE, SHOWS, USES};
 
 pub use lookup::{find, find_accessor};
+pub use roles::role_settings;
 pub use trash::TRASH_KINDS;
 
 /// The routes of `auth/token/`.

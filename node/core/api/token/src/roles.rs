@@ -32,6 +32,16 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&RoleView::new(&name, &role))
 }
 
+/// The body of a write that gives any role these settings.
+pub fn role_settings(role: &RoleRecord) -> serde_json::Value {
+    let mut body = serde_json::json!(RoleView::new("", role));
+    // A read omits these if they are empty.
+    body["token_bound_cidrs"] = role.bound_cidrs.clone().into();
+    body["token_num_uses"] = role.num_uses.into();
+    body.as_object_mut().and_then(|fields| fields.remove("name"));
+    body
+}
+
 pub(crate) fn exists(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
     Ok(tokens::load_role(tx, name)?.is_some())
 }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use conclave_barrier::Transaction;
 use futures::future::BoxFuture;
 use serde_json::Value;
 
 use super::Context;
+use crate::call::Call;
 use crate::canonical::CanonicalPath;
 use crate::namespaces::NamespaceRecord;
 use crate::routing::Target;
@@ -17,6 +19,14 @@ use crate::{Error, Operation, Request, Response, authorization};
 /// Runs a step through the whole pipeline.
 pub(crate) trait StepRunner: Sync {
     fn run_step<'a>(&'a self, step: &'a Request) -> BoxFuture<'a, Result<Response, Error>>;
+
+    fn run_nested<'a>(
+        &'a self,
+        outer: &'a Call<'a>,
+        request: Request,
+        known: Option<Response>,
+        tx: &'a mut Transaction,
+    ) -> BoxFuture<'a, Result<Option<Response>, Error>>;
 }
 
 impl<'a> Context<'a> {
@@ -64,6 +74,17 @@ impl<'a> Context<'a> {
             quotas.charge_again(kernel, &route, &path, &step)?;
             steps.run_step(&step).await
         })
+    }
+
+    /// Authorizes, audits and runs one [step](Self::step) in this request's transaction, with its
+    /// approvals. The step must use only storage. A `known` response replaces its handler.
+    pub async fn run_nested(
+        &mut self,
+        step: Request,
+        known: Option<Response>,
+    ) -> Result<Response, Error> {
+        let response = self.steps.run_nested(self.call, step, known, self.tx).await?;
+        response.map_or_else(|| self.restart(), Ok)
     }
 
     /// Routes and authorizes a [step](Self::step) without sending or auditing it. A step that needs

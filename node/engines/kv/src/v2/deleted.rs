@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use conclave_mount::trash::{self, Item};
-use conclave_mount::{Caller, Context, EngineError, Storage};
+use conclave_mount::{Caller, Context, EngineError, Storage, lost_value};
 use prost::Message;
 
 use super::events::EventType;
@@ -61,6 +61,7 @@ pub(super) fn discard(
     record: &SecretRecord,
 ) -> Result<(), EngineError> {
     if !storage.keep_deleted(SECRET, name, DeletedRecord::of_secret(record.clone()))? {
+        lost_value::erase(storage, name)?;
         return record.remove(storage, name);
     }
     SecretRecord::unlink(storage, name)

@@ -26,6 +26,7 @@ pub(crate) mod ages;
 pub(crate) mod deleted;
 mod events;
 pub mod import;
+pub(crate) mod lost;
 mod merge;
 mod metadata_update;
 mod query;

@@ -5,9 +5,9 @@ use conclave_mount::{Context, EngineError, Request, Response, Storage};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::deleted;
 use super::events::EventType;
 use super::record::{ConfigRecord, SecretRecord};
+use super::{deleted, lost};
 
 #[derive(Deserialize, JsonSchema)]
 #[schemars(extend("required" = ["versions"]))]
@@ -68,7 +68,8 @@ pub(super) async fn destroy(
     body: VersionsRequest,
 ) -> Result<Response, EngineError> {
     let (name, numbers) = (cx.param("path"), body.numbers()?);
-    let warnings = Vec::from_iter(deleted::destroy(&mut cx, name, &numbers)?);
+    let mut warnings = Vec::from_iter(deleted::destroy(&mut cx, name, &numbers)?);
+    warnings.extend(lost::destroy(&mut cx, name, &numbers)?);
     update(cx, EventType::Destroy, |record, request, storage| {
         record.destroy(storage, &numbers, &request.caller)
     })?;

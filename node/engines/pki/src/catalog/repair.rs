@@ -2,9 +2,11 @@
 //! certificates have a CRL and OCSP. They issue nothing until an operator allows it.
 
 use conclave_mount::Context;
+use conclave_mount::lost_value::{self, LostValue};
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 use conclave_x509::Certificate;
 use prost::Message;
+use serde_json::json;
 
 use super::record::{PrivateKeyRecord, key_row};
 use super::{Catalog, CatalogRecord, ISSUING, IssuerRecord, deleted};
@@ -46,10 +48,35 @@ pub(crate) fn catalog(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()
         }
     }
     report_changes(lost, &ours, &theirs, base.as_ref())?;
+    keep_urls(cx, lost, base.as_ref().unwrap_or(&ours), &theirs)?;
     if added.keys.is_empty() && added.issuers.is_empty() {
         return Ok(());
     }
     deleted::restore(cx, added)
+}
+
+/// Offers the changed URLs for a restore.
+fn keep_urls(
+    cx: &mut Context<'_>,
+    lost: &mut LostRow<'_>,
+    before: &CatalogRecord,
+    theirs: &CatalogRecord,
+) -> Result<()> {
+    let settings = |it: &CatalogRecord| {
+        [("config/urls", json!(it.urls)), ("config/cluster", json!(it.cluster))]
+    };
+    let now_ms = cx.request.now_ms;
+    for ((path, old), (_, new)) in settings(before).into_iter().zip(settings(theirs)) {
+        if old != new {
+            LostValue::settings("configuration", "", new.to_string()).keep(
+                cx.storage(),
+                path,
+                now_ms,
+            )?;
+            lost.report(lost_value::finding(path, "The old cluster had other URLs.", ""));
+        }
+    }
+    Ok(())
 }
 
 /// Records the adoption of a key or issuer, and returns whether it is the first. A node with a
@@ -98,8 +125,6 @@ fn report_changes(
             ("config/issuers", catalog.default_issuer.clone().into_bytes()),
             ("config/issuers", vec![catalog.default_follows_latest_issuer.into()]),
             ("config/keys", catalog.default_key.clone().into_bytes()),
-            ("config/urls", catalog.urls.encode_to_vec()),
-            ("config/cluster", catalog.cluster.encode_to_vec()),
         ]
     };
     for ((object, old), (_, new)) in settings(before).into_iter().zip(settings(theirs)) {

@@ -2,56 +2,187 @@
 
 use std::collections::BTreeMap;
 
-use clap::Args;
-use serde_json::Value;
+use clap::{Args, Subcommand};
+use conclave_sdk::Operation;
+use serde_json::{Value, json};
 
-use crate::{Context, Failure, Output, output};
+use crate::commands::confirmation::Confirmation;
+use crate::{Context, Failure, Output, output, path};
 
 #[derive(Debug, Args)]
 pub(crate) struct LostWrites {
-    /// Delete the reports
+    /// Delete the reports, but not the lost values
     #[arg(long)]
     clear: bool,
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List the values of this namespace that can be restored
+    List,
+    /// Print a lost value
+    Show(Selection),
+    /// Restore a lost value; a KV version 2 secret gets a new version
+    Restore {
+        #[command(flatten)]
+        selection: Selection,
+        /// Restore a mount to another path, or a secret to another path in its mount
+        #[arg(long, value_name = "PATH")]
+        to: Option<String>,
+        /// Replace the current object
+        #[arg(long)]
+        overwrite: bool,
+    },
+    /// Permanently erase the lost values at a path
+    Purge {
+        #[command(flatten)]
+        selection: Selection,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// End the report's alert, until further lost writes arrive
+    Acknowledge {
+        /// Acknowledge an incomplete report
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Selection {
+    /// Select the value with this ID
+    #[arg(long, value_name = "ID")]
+    id: Option<String>,
+    /// Select the version that had this number in the old cluster
+    #[arg(long, value_name = "NUMBER")]
+    version: Option<u64>,
+    /// Path as `lost-writes list` shows it
+    #[arg(value_name = "PATH")]
+    path: String,
+}
+
+impl Selection {
+    /// The path and parameters of a request.
+    fn request(&self, verb: &str) -> Result<(String, BTreeMap<String, String>), Failure> {
+        let all = [("id", self.id.clone()), ("version", self.version.map(|it| it.to_string()))];
+        let given = all.into_iter().filter_map(|(name, value)| Some((name.into(), value?)));
+        Ok((format!("sys/lost-writes/{verb}/{}", path::clean(&self.path)?), given.collect()))
+    }
 }
 
 impl LostWrites {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, api) = (context.format()?, context.api().await?);
-        if self.clear {
-            api.delete("deleting the reports", PATH).await?;
-            return Ok(Output::success(format, "Deleted the reports of lost writes."));
-        }
-        let response = api.read(PATH, &BTreeMap::new()).await?;
-        let data = response.ok_or_else(|| Failure::no_value(PATH))?.data;
-        Ok(if format.is_table() { render(&data) } else { Output::document(format, &data) })
+        let print = |data: &Value, table: fn(&Value) -> Output| match format.is_table() {
+            true => table(data),
+            false => Output::document(format, data),
+        };
+        Ok(match &self.action {
+            Some(_) if self.clear => {
+                return Err(Failure::local("-clear takes no subcommand".into()));
+            }
+            None if self.clear => {
+                api.delete("deleting the reports", PATH).await?;
+                Output::success(format, "Deleted the reports of lost writes.")
+            }
+            None => print(&read_pages(context, PATH, "findings").await?, report),
+            Some(Action::List) => {
+                print(&read_pages(context, VALUES, "values").await?["values"], values)
+            }
+            Some(Action::Show(selection)) => {
+                let ((route, query), api) =
+                    (selection.request("show")?, context.wrapping_api().await?);
+                let response =
+                    api.call("reading the lost value", Operation::Read, &route, &query, None);
+                response.await?.show(format, None)?
+            }
+            Some(Action::Restore { selection, to, overwrite }) => {
+                let (route, mut body) = selection.request("restore")?;
+                body.extend(
+                    to.as_deref().map(path::clean).transpose()?.map(|to| ("to".into(), to)),
+                );
+                body.extend(overwrite.then(|| ("overwrite".into(), "true".into())));
+                let response = api.write("restoring the lost value", &route, &json!(body)).await?;
+                let table =
+                    |it: &Value| Output::new(format!("Success! Restored {}\n", text(it, "path")));
+                print(&response.data, table).with_notes(&response.warning_text())
+            }
+            Some(Action::Purge { selection, confirmation }) => {
+                let ((route, body), path) = (selection.request("purge")?, &selection.path);
+                confirmation.ask(context, &format!("Permanently erase lost values at {path}"))?;
+                while api.write("purging lost values", &route, &json!(body)).await?.data["more"]
+                    == true
+                {}
+                Output::success(format, &format!("Purged lost values at: {path}"))
+            }
+            Some(Action::Acknowledge { force }) => {
+                let route = format!("{PATH}/acknowledge");
+                api.write("acknowledging the report", &route, &json!({"force": force})).await?;
+                Output::success(format, "Acknowledged the report of lost writes.")
+            }
+        })
     }
 }
 
-fn render(data: &Value) -> Output {
-    let (reports, writes) = (items(&data["reports"]), items(&data["writes"]));
-    if reports.is_empty() {
-        return Output::new("No node has reported since a forced promotion.\n".to_owned());
+/// The first page, with the items of `list` from all pages.
+async fn read_pages(context: &Context, path: &str, list: &str) -> Result<Value, Failure> {
+    let (api, missing) = (context.api().await?, || Failure::no_value(path));
+    let mut all = api.read(path, &BTreeMap::new()).await?.ok_or_else(missing)?.data;
+    while let Some(next) = all["next"].as_str().filter(|next| !next.is_empty()) {
+        let page = api.read(path, &[("after".into(), next.into())].into()).await?;
+        let page = page.ok_or_else(missing)?.data;
+        all[list] = [items(&all[list]), items(&page[list])].concat().into();
+        all["next"] = page["next"].clone();
     }
-    let cells = |object: &Value, fields: &[&str]| {
-        Vec::from_iter(fields.iter().map(|field| output::plain(&object[*field])))
-    };
-    let rows = reports.iter().map(|report| cells(report, &["node", "epoch", "entries", "omitted"]));
+    Ok(all)
+}
+
+fn values(list: &Value) -> Output {
+    Output::new(match items(list) {
+        [] => "Nothing to restore.\n".to_owned(),
+        all => table(all, &["Path", "Kind", "Version", "ID"], &["path", "kind", "version", "id"]),
+    })
+}
+
+fn report(data: &Value) -> Output {
+    let [reports, findings, writes] = ["reports", "findings", "writes"].map(|it| items(&data[it]));
     let titles = ["Returned Node", "Epoch", "Lost Entries", "Not Listed"];
-    let mut text = output::table(&titles, &Vec::from_iter(rows));
-    if !writes.is_empty() {
-        let rows = writes.iter().map(|write| {
-            let path = cells(write, &["namespace", "mount", "key"]).concat();
-            [vec![path], cells(write, &["operation", "epoch", "nodes"])].concat()
-        });
-        text += "\n";
-        text += &output::table(&["Path", "Operation", "Epoch", "Nodes"], &Vec::from_iter(rows));
+    let mut parts = vec![match reports {
+        [] => "No node has reported since a forced promotion.\n".to_owned(),
+        _ => table(reports, &titles, &["node", "epoch", "entries", "omitted"]),
+    }];
+    parts.extend(findings.iter().map(|it| {
+        let [severity, status, object] =
+            ["severity", "status", "namespace+object"].map(|name| text(it, name));
+        let lines = ["consequence", "error", "command"].map(|name| text(it, name));
+        let lines =
+            lines.iter().filter(|line| !line.is_empty()).flat_map(|line| ["  ", line, "\n"]);
+        format!("{object} ({severity}, {})\n{}", status.replace('_', " "), String::from_iter(lines))
+    }));
+    // Older nodes report only storage keys.
+    if findings.is_empty() && !writes.is_empty() {
+        let fields = ["namespace+mount+key", "operation", "epoch", "nodes"];
+        parts.push(table(writes, &["Path", "Operation", "Epoch", "Nodes"], &fields));
     }
-    let warnings = reports.iter().flat_map(|report| {
-        let node = output::plain(&report["node"]);
-        let line = move |warning| format!("warning: {node}: {}\n", output::plain(warning));
-        items(&report["warnings"]).iter().map(line)
+    let of_nodes = reports.iter().map(|it| (text(it, "node"), &it["warnings"]));
+    let all = of_nodes.chain([("the report is incomplete".to_owned(), &data["incomplete"])]);
+    let warnings = all.flat_map(|(source, list)| {
+        items(list).iter().map(move |it| format!("warning: {source}: {}\n", output::plain(it)))
     });
-    Output::new(text).with_notes(&String::from_iter(warnings))
+    Output::new(parts.join("\n")).with_notes(&String::from_iter(warnings))
+}
+
+fn table(objects: &[Value], titles: &[&str], fields: &[&str]) -> String {
+    let row = |object| Vec::from_iter(fields.iter().map(|field| text(object, field)));
+    output::table(titles, &Vec::from_iter(objects.iter().map(row)))
+}
+
+/// The text of a field, or of several that `+` joins.
+fn text(object: &Value, fields: &str) -> String {
+    let values = fields.split('+').map(|field| &object[field]).filter(|value| !value.is_null());
+    output::printable(&String::from_iter(values.map(output::plain)))
 }
 
 fn items(list: &Value) -> &[Value] {
@@ -59,3 +190,4 @@ fn items(list: &Value) -> &[Value] {
 }
 
 const PATH: &str = "sys/storage/raft/region/lost-writes";
+const VALUES: &str = "sys/lost-writes/values";

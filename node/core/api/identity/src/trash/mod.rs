@@ -30,7 +30,7 @@ pub const TRASH_KINDS: &[Kind] = &[
 ];
 
 /// The path of an entity or group: by name, unless no request path can have that name.
-pub(crate) fn path(kind: &str, id: &str, name: &str) -> String {
+pub fn path(kind: &str, id: &str, name: &str) -> String {
     let path = format!("identity/{kind}/name/{name}").to_lowercase();
     match conclave_mount::path::check(&path) {
         Ok(()) => path,

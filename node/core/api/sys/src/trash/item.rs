@@ -65,7 +65,7 @@ pub(super) fn expire(
     take(kernel, tx, &owner, &request, &item, |cx| owner.hooks.expire(cx, &item))
 }
 
-fn authorize(
+pub(super) fn authorize(
     scope: &Scope<'_>,
     owner: &Owner,
     item: &Item<'_>,
@@ -80,7 +80,7 @@ fn authorize(
 }
 
 /// The path to check against the ACL, whose rules may have a user or role in any letter case.
-fn policy_path(
+pub(super) fn policy_path(
     scope: &Scope<'_>,
     owner: &Owner,
     inside: &str,

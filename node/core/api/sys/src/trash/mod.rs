@@ -21,6 +21,7 @@ mod guards;
 mod holders;
 mod list;
 mod logins;
+pub(crate) mod lost;
 mod opening;
 mod purge;
 mod restore;

@@ -1,5 +1,6 @@
 //! Secrets engines and auth methods in the trash.
 
+use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, disabled};
@@ -57,6 +58,11 @@ pub(crate) fn keep(
     };
     restorable::keep(cx.tx, &entry, &deleted)?;
     rows::write(cx.tx, &rows::retained_mount(&mount.id), &()).map(|()| true)
+}
+
+/// The record of a mount without quotas.
+pub(super) fn encode(mount: &MountRecord, extras: Extras) -> Bytes {
+    DeletedMount { id: mount.id.clone(), extras, ..DeletedMount::default() }.encode_to_vec().into()
 }
 
 pub(super) fn record(tx: &mut Transaction, entry: &Entry) -> Result<MountRecord, Error> {

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::index::{self, Order};
 use super::scope::{Found, Scope};
-use super::{guards, item, kinds, mount, namespace};
+use super::{guards, item, kinds, lost, mount, namespace};
 
 /// The most entries that one log entry erases.
 const BATCH_ENTRIES: usize = 64;
@@ -33,6 +33,11 @@ pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response,
     let (mut purged, mut warning) = (0, None);
     for id in ids.iter().take(BATCH_ENTRIES) {
         let Some(Found { entry, owner, .. }) = scope.load(cx.tx, id)? else { continue };
+        // A lost mount or namespace at the same path is another one, and a marker is one version.
+        if owner.as_ref().map_or(kinds::of(&entry).is_some(), |it| !it.hooks.is_marker(&entry.kind))
+        {
+            lost::erase_at(cx.tx, owner.as_ref(), &entry.name)?;
+        }
         if let Some(owner) = owner {
             item::purge(&scope, cx.tx, &owner, &entry)?;
             let at = owner.mount.path.trim_end_matches('/');

@@ -217,7 +217,7 @@ fn may_agree(scope: &Scope<'_>, to: &str) -> Result<(), Error> {
 }
 
 /// The path to restore to.
-fn target(scope: &Scope<'_>, found: &Found, to: Option<&str>) -> Result<String, Error> {
+pub(super) fn target(scope: &Scope<'_>, found: &Found, to: Option<&str>) -> Result<String, Error> {
     let to = to.map(|to| to.strip_suffix('/').unwrap_or(to)).filter(|to| *to != found.path);
     let Some(to) = to else { return Ok(found.path.clone()) };
     conclave_mount::path::check(to)

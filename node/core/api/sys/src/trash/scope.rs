@@ -45,6 +45,7 @@ pub(super) struct Found {
 }
 
 /// The mount of a secret or key, and its engine's hooks.
+#[derive(Clone)]
 pub(super) struct Owner {
     pub(super) mount: Arc<MountRecord>,
     pub(super) hooks: &'static dyn Trash,
@@ -71,7 +72,7 @@ impl<'a> Scope<'a> {
             usage: Some(&usage),
             ..AccessRequest::new(call.location.path.as_str(), Capability::Update)
         };
-        if call.request.operation.reads() && cx.route.pattern != "sys/trash" {
+        if call.request.operation.reads() && cx.route.pattern.starts_with("sys/trash/") {
             approved.extend(cx.acl().required_factors(&own, &[]).unwrap_or_default());
         }
         Ok(Self {

@@ -1,0 +1,314 @@
+//! Mounts and namespaces that only the old cluster created.
+//!
+//! Each is *parked*: stored under its own ID as if it were in the trash, from which its restore
+//! therefore does not differ. `trash/parked/<id>` stays after a purge, so that a node with a longer
+//! log does not park it again.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_barrier::{MountId, NamespaceId, NamespaceKeys, Path, Transaction};
+use conclave_kernel::mounts::{self, MountRecord, disabled};
+use conclave_kernel::namespaces::{self, NamespaceRecord};
+use conclave_kernel::tokens::auth_mount;
+use conclave_kernel::{Error, errors, policy_store, restorable, rows};
+use conclave_lost_writes::AreaContext;
+use conclave_mount::Storage;
+use conclave_mount::effects::Detail;
+use conclave_mount::lost_value::{self, LostValue};
+use conclave_mount::repair::{Fate, Finding, LostRow, OldState, Severity, Status};
+use prost::Message;
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::objects::offer;
+use super::stored::{Stored, storage};
+use crate::mounts::extras::ExtrasTable;
+use crate::trash::apply::apply;
+use crate::trash::scope::Scope;
+use crate::trash::{kinds, mount, namespace};
+
+const MOUNTS: &str = "mounts";
+
+/// The stored mount table.
+#[derive(Message)]
+struct MountList {
+    #[prost(message, repeated, tag = "1")]
+    mounts: Vec<MountRecord>,
+    #[prost(message, optional, tag = "2")]
+    of_tokens: Option<MountRecord>,
+}
+
+/// One shard of the stored namespace table.
+#[derive(Message)]
+struct NamespaceList {
+    #[prost(message, repeated, tag = "1")]
+    namespaces: Vec<NamespaceRecord>,
+}
+
+pub(super) fn is_container(kind: &str) -> bool {
+    matches!(kind, "mount" | mount::AUTH_KIND | namespace::KIND)
+}
+
+/// Copies a row into its parked mount or namespace.
+pub(super) fn keep_row(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    let is_parked = match cx.old_mount_record {
+        _ if cx.tx.namespace() != cx.namespace => park_namespace(cx, lost, cx.namespace)?,
+        Some(mount) => lost.fate == Fate::Absent && park_mount(cx, lost, mount)?,
+        None => false,
+    };
+    if !is_parked || lost.is_unfinished() {
+        return Ok(());
+    }
+    lost.ignore();
+    // Nothing would expire the trash of a mount, whose index is in its namespace.
+    let is_orphan = lost.path.starts_with("trash/") && cx.tx.namespace() == cx.namespace;
+    if is_orphan || cx.row.mount == MountId::CORE && lost.path.starts_with("namespace-secrets/") {
+        return Ok(());
+    }
+    cx.kernel.enter(cx.tx, cx.namespace)?;
+    match lost.value.clone() {
+        Some(value) => cx.tx.put(cx.row, value),
+        None => cx.tx.delete(cx.row),
+    }
+    .map_err(errors::from_barrier)
+}
+
+/// Parks the new mounts that have no rows, and keeps the lost settings of the others.
+pub(super) fn keep_mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    let old = lost.decode::<MountList>()?.unwrap_or_default();
+    let base = lost.decode_base::<MountList>()?.unwrap_or_default();
+    let table = cx.kernel.mounts.at(cx.tx)?;
+    for theirs in old.mounts.iter().chain(&old.of_tokens) {
+        let is_same = |it: &&MountRecord| it.id == theirs.id;
+        let Some(ours) = table.mounts().chain([table.of_tokens()]).find(is_same) else {
+            park_mount(cx, lost, theirs)?;
+            if lost.is_unfinished() {
+                break;
+            }
+            continue;
+        };
+        let base = base.mounts.iter().chain(&base.of_tokens).find(is_same).unwrap_or(ours);
+        let path = kinds::api_path(kind_of(ours), &format!("{}tune", ours.path));
+        let [mut changed, before, now] = [theirs, base, ours].map(tuning);
+        if let Some(fields) = changed.as_object_mut() {
+            fields.retain(|name, value| *value != before[name] && *value != now[name]);
+        }
+        if changed != json!({}) {
+            let mut value = LostValue::settings("configuration", "", changed.to_string());
+            value.row = MOUNTS.into();
+            offer(&mut storage(cx.tx, None), lost, &path, &value, true, cx.now_ms)?;
+        }
+        if [base, ours].iter().all(|it| it.path != theirs.path || it.lock_out != theirs.lock_out) {
+            let text = format!(
+                "The old cluster moved it, or changed its user lockout. Its path there is {}.",
+                theirs.path
+            );
+            lost.report(Finding::new(
+                Severity::Warning,
+                Status::NeedsOperator,
+                "mount-change",
+                &path,
+                text,
+            ));
+        }
+    }
+    lost.ignore();
+    Ok(())
+}
+
+/// Claims a shard whose only changes are new namespaces, which their own rows report.
+pub(super) fn claim_new_namespaces(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    let Some(NamespaceList { mut namespaces }) = lost.decode()? else { return Ok(()) };
+    let base = lost
+        .decode_base::<NamespaceList>()?
+        .map_or_else(|| rows::read(cx.tx, cx.row), |it| Ok(Some(it)))?;
+    let is_shared = |it: &NamespaceRecord| it.made_after < lost.fork.revision;
+    namespaces.retain(is_shared);
+    if base.unwrap_or_default().namespaces.into_iter().filter(is_shared).eq(namespaces) {
+        lost.ignore();
+    }
+    Ok(())
+}
+
+fn tuning(mount: &MountRecord) -> Value {
+    json!({
+        "description": mount.description,
+        "options": mount.options,
+        "default_lease_ttl": mount.default_lease_ttl_ms / 1000,
+        "max_lease_ttl": mount.max_lease_ttl_ms / 1000,
+        "listing_visibility": mount.listing_visibility,
+        "audit_non_hmac_request_keys": mount.audit_non_hmac_request_keys,
+        "audit_non_hmac_response_keys": mount.audit_non_hmac_response_keys,
+        "passthrough_request_headers": mount.passthrough_request_headers,
+        "allowed_response_headers": mount.allowed_response_headers,
+        "token_type": mount.token_type,
+    })
+}
+
+/// Returns whether the mount is parked. Parking takes a log entry of its own.
+fn park_mount(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    mount: &MountRecord,
+) -> Result<bool, Error> {
+    let (marker, parked) = (rows::retained_mount(&mount.id), disabled::load(cx.tx, &mount.id)?);
+    // The trash's own markers are empty.
+    if rows::read(cx.tx, &marker)? == Some(true) {
+        // A longer log may have tuned or upgraded it.
+        let path = parked.as_ref().map_or(&mount.path, |it| &it.path).clone();
+        let newest = MountRecord { path, ..mount.clone() };
+        return if parked.as_ref() == Some(&newest) {
+            Ok(true)
+        } else {
+            disabled::add(cx.tx, &newest).map(|()| true)
+        };
+    }
+    let old: &mut dyn OldState = &mut cx.old_mount(cx.namespace, MountId::CORE)?;
+    let base = old.base(MOUNTS)?.and_then(|it| MountList::decode(it).ok()).unwrap_or_default();
+    let is_new = old.is_lost(MOUNTS)? && base.mounts.iter().all(|it| it.id != mount.id);
+    if !is_new || parked.is_some() || !begin_parking(cx.tx, &mount.id, &marker)? {
+        return Ok(false);
+    }
+    disabled::add(cx.tx, mount)?;
+    let extras = old.rows().load::<ExtrasTable>("mount-extras")?.unwrap_or_default();
+    let shown =
+        json!({"type": mount.shown_kind(), "accessor": mount.accessor, "config": tuning(mount)});
+    let record = mount::encode(mount, extras.of(&mount.accessor));
+    let name = mount.path.trim_end_matches('/');
+    keep(cx, kind_of(mount), name, &shown, record)?;
+    lost.report(lost_value::finding(name, "This mount is missing, with all its data.", ""));
+    lost.again();
+    Ok(true)
+}
+
+/// Like [`park_mount`]. It parks the outermost namespace first.
+fn park_namespace(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    id: NamespaceId,
+) -> Result<bool, Error> {
+    let (kernel, marker) = (cx.kernel, rows::retained_namespace(&id.0));
+    let table = kernel.namespaces.at(cx.tx)?;
+    if table.by_id(id).is_some() {
+        return Ok(rows::read(cx.tx, &marker)? == Some(true));
+    }
+    let Some(old) = old_namespace(cx, id)? else { return Ok(false) };
+    let parent = old.parent()?;
+    let is_nested = parent != NamespaceId::ROOT && table.path_of(parent).is_none();
+    if is_nested && (!park_namespace(cx, lost, parent)? || lost.is_unfinished()) {
+        return Ok(false);
+    }
+    kernel.enter(cx.tx, parent)?;
+    if !begin_parking(cx.tx, &old.id, &marker)? {
+        return Ok(false);
+    }
+    let name = old.path.rsplit_terminator('/').next().unwrap_or_default();
+    let shown = json!({"id": namespaces::display_id(&old.id), "path": old.path, "custom_metadata": old.custom_metadata});
+    // The trash's record has the ID as its first field, as does Protobuf's wrapper for bytes.
+    keep(cx, namespace::KIND, name, &shown, old.id.encode_to_vec().into())?;
+    let seal = if old.seal.is_some() { " It returns without its own seal." } else { "" };
+    let text = format!("This namespace is missing, with all its data.{seal}");
+    lost.report(lost_value::finding(name, &text, "").in_namespace(parent.0));
+    lost.again();
+
+    let secret = Zeroizing::new(kernel.ports.random::<{ NamespaceKeys::SECRET_BYTES }>());
+    cx.tx.put(&rows::namespace_secret(id), secret.to_vec().into()).map_err(errors::from_barrier)?;
+    let above = cx.tx.enter(Some(Arc::new(NamespaceKeys::new(id, &secret))));
+    mounts::create_table(cx.tx)?;
+    cx.tx.enter(above);
+    let made_after = cx.tx.view().revision();
+    let parked = NamespaceRecord { removed: true, seal: None, made_after, ..old };
+    table.insert(cx.tx, parked, kernel.operator.feature_level()).map(|()| true)
+}
+
+fn old_namespace(cx: &AreaContext<'_>, id: NamespaceId) -> Result<Option<NamespaceRecord>, Error> {
+    let old: &mut dyn Storage = &mut cx.old_mount(NamespaceId::ROOT, MountId::CORE)?;
+    for shard in old.list("namespace-shards", None, usize::MAX)?.names {
+        let list: NamespaceList =
+            old.load(&format!("namespace-shards/{shard}"))?.unwrap_or_default();
+        if let Some(found) = list.namespaces.into_iter().find(|it| it.id == id.0) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+/// Writes the marker that holds off the cleanup, unless the container was parked before.
+fn begin_parking(tx: &mut Transaction, id: &[u8], marker: &Path) -> Result<bool, Error> {
+    let row = rows::trash(&format!("parked/{}", hex::encode(id)));
+    if rows::read::<()>(tx, &row)?.is_some() {
+        return Ok(false);
+    }
+    rows::write(tx, &row, &())?;
+    rows::write(tx, marker, &true).map(|()| true)
+}
+
+fn keep(
+    cx: &mut AreaContext<'_>,
+    kind: &str,
+    name: &str,
+    shown: &Value,
+    record: Bytes,
+) -> Result<(), Error> {
+    let mut value = LostValue::settings(kind, &kinds::api_path(kind, ""), shown.to_string());
+    value.record = Some(record);
+    value.keep(&mut storage(cx.tx, None), name, cx.now_ms)
+}
+
+fn kind_of(mount: &MountRecord) -> &'static str {
+    if mount.is_auth() { mount::AUTH_KIND } else { "mount" }
+}
+
+/// Returns warnings.
+pub(super) fn restore(
+    scope: &Scope<'_>,
+    tx: &mut Transaction,
+    stored: &Stored,
+    to: &str,
+) -> Result<Vec<String>, Error> {
+    let (kernel, entry) = (scope.kernel, &stored.found.entry);
+    stage(tx, stored)?;
+    if entry.kind == namespace::KIND {
+        let (here, id) = (tx.namespace(), namespace::record(kernel, tx, entry)?.id()?);
+        kernel.enter(tx, id)?;
+        // The parents of its tokens are cluster-wide rows, which were lost.
+        let (table, mut renewed) = (kernel.mounts.at(tx)?, Vec::new());
+        for mount in table.mounts().filter(|mount| mount.is_auth()) {
+            renewed.push(auth_mount::create_parent(&kernel.ports, tx, mount.clone())?);
+        }
+        table.rewrite(tx, |mounts| {
+            mounts.retain(|mount| !mount.is_auth());
+            mounts.extend(renewed);
+        })?;
+        policy_store::invalidate_acls(tx)?;
+        kernel.enter(tx, here)?;
+    } else if kernel.mounts.at(tx)?.by_accessor(&mount::record(tx, entry)?.accessor).is_some() {
+        return Err(Error::invalid("another mount has the same accessor; disable it first"));
+    }
+    let mut warnings = apply(scope, tx, &stored.found, to)?.warnings;
+    scope.call.note(Detail::Object(kinds::api_path(&entry.kind, to)));
+    warnings.push("its quotas and rotation schedules are not restored; write those again".into());
+    Ok(warnings)
+}
+
+/// Releases the container's rows to the cleanup.
+pub(super) fn erase(tx: &mut Transaction, stored: &Stored) -> Result<(), Error> {
+    let entry = &stored.found.entry;
+    stage(tx, stored)?;
+    if entry.kind == namespace::KIND {
+        namespace::erase(tx, entry)
+    } else {
+        mount::erase(tx, entry)
+    }?;
+    tx.delete(&restorable::record_row(entry)).map_err(errors::from_barrier)
+}
+
+/// Puts the record where the trash reads it.
+fn stage(tx: &mut Transaction, Stored { found, value }: &Stored) -> Result<(), Error> {
+    let record = value.record.clone().unwrap_or_default();
+    tx.put(&restorable::record_row(&found.entry), record).map_err(errors::from_barrier)
+}

@@ -1,0 +1,49 @@
+//! `sys/lost-writes`: shows, restores and purges the values that a forced promotion lost.
+//!
+//! The repair stores each as a [`LostValue`](conclave_mount::lost_value::LostValue). Unlike an entry
+//! of the trash it does not expire, and its path may be in use.
+//!
+//! - Showing or restoring a value is authorized and audited as the ordinary read or write.
+//! - A restore removes the value, so that no copy outlives a later destroy.
+
+mod list;
+mod requests;
+mod stored;
+
+// What the repair keeps.
+mod containers;
+mod objects;
+mod system;
+
+use conclave_kernel::endpoint::{Endpoint, get, post};
+use conclave_lost_writes::Area;
+use conclave_mount::effects::{ALL, CHANGES, DELETES, ROUTINE, SHOWS};
+
+pub(super) use stored::erase_at;
+
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        get("sys/lost-writes/values", "List the values that a promotion lost.", list::list)
+            .does(SHOWS),
+        get("sys/lost-writes/show/*path", "Read a lost value.", requests::show)
+            .does(ROUTINE.secret(ALL)),
+        post("sys/lost-writes/restore/*path", "Restore a lost value.", requests::restore)
+            .does(CHANGES),
+        post("sys/lost-writes/purge/*path", "Permanently erase lost values.", requests::purge)
+            .does(DELETES)
+            .removes(),
+    ]
+}
+
+/// The hooks that keep lost values. They must follow the hooks that repair the same rows.
+pub fn repairs() -> Vec<Area> {
+    let mut areas = Vec::from(system::DIRECTORIES.map(|it| Area::new(it, system::keep)));
+    areas.extend([
+        Area::asynchronous("oidc", |cx, lost| Box::pin(system::keep_oidc(cx, lost))),
+        Area::new("mounts", containers::keep_mounts),
+        Area::new("namespace-shards", containers::claim_new_namespaces),
+        Area::unmounted(|cx, lost| Box::pin(async move { containers::keep_row(cx, lost) })),
+        Area::fallback(|cx, lost| Box::pin(objects::keep(cx, lost))),
+    ]);
+    areas
+}

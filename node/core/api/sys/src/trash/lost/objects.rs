@@ -1,0 +1,149 @@
+//! The roles, users and configurations of any engine. A lost row belongs to the object whose ordinary
+//! read it changes.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::mounts::{MountRecord, MountStorage};
+use conclave_kernel::transaction::aside;
+use conclave_kernel::{Error, ErrorCode, Kernel, Operation, Response};
+use conclave_lost_writes::AreaContext;
+use conclave_mount::lost_value::{self, LostValue};
+use conclave_mount::repair::{Fate, LostRow};
+use conclave_mount::{Engine, Request, Storage, effects, pattern, trash};
+use conclave_policy::Capability;
+use serde_json::Value;
+
+use super::stored::{Stored, storage};
+use crate::trash::item;
+use crate::trash::scope::{Owner, Scope, item_of};
+
+/// The kind of an object that is one row, and nothing else.
+const OBJECT: &str = "object";
+
+pub(super) async fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    let (kernel, Some(mount), Some(record)) = (cx.kernel, cx.mount, lost.value.clone()) else {
+        return Ok(());
+    };
+    let (Ok(engine), None) = (kernel.engines.of(mount), mount.plugin()) else { return Ok(()) };
+    for path in candidates(&**engine, mount, lost.path) {
+        let scratch = &mut aside(&kernel.barrier, cx.tx);
+        MountStorage::new(scratch, mount).delete(lost.path)?;
+        let without = read(kernel, scratch, mount, &path).await?;
+        MountStorage::new(scratch, mount).put(lost.path, record.clone())?;
+        let shown = read(kernel, scratch, mount, &path).await?;
+        let Some(shown) = shown.filter(|it| Some(it) != without.as_ref()) else { continue };
+        let rows = &mut MountStorage::new(cx.tx, mount);
+        if lost.fate == Fate::Deleted && trash::rows(rows, &path)?.is_empty() {
+            break;
+        }
+        let kind = engine.trash().and_then(|it| it.kind_at(&path)).unwrap_or(OBJECT);
+        let mut value = LostValue::settings(kind, "", shown);
+        (value.record, value.row) = (Some(record), lost.path.into());
+        let exists = rows.contains(lost.path)?;
+        return offer(rows, lost, &path, &value, exists, cx.now_ms);
+    }
+    Ok(())
+}
+
+/// Keeps and reports an object's settings. If they are too large, the row gets the generic finding.
+pub(super) fn offer(
+    rows: &mut dyn Storage,
+    lost: &mut LostRow<'_>,
+    name: &str,
+    value: &LostValue,
+    exists: bool,
+    now_ms: u64,
+) -> Result<(), Error> {
+    let text = match exists {
+        true => format!("The old cluster's changes to this {} are missing.", value.kind),
+        false => format!("This {} is missing.", value.kind),
+    };
+    match value.keep(rows, name, now_ms) {
+        Err(error) if error.code == ErrorCode::TooLarge => Ok(()),
+        kept => kept.map(|()| lost.report(lost_value::finding(name, &text, ""))),
+    }
+}
+
+/// The paths that show and write settings, and that end like the row.
+fn candidates(engine: &dyn Engine, mount: &MountRecord, row: &str) -> Vec<String> {
+    let (routes, last) = (engine.routes(&mount.options), row.rsplit('/').next().unwrap_or(row));
+    let serving = |operation| routes.iter().filter(move |it| it.operations.contains(&operation));
+    let paths = serving(Operation::Write).map(|route| match route.pattern.rsplit_once('/') {
+        _ if pattern::matches(route.pattern, row) => row.to_owned(),
+        Some((head, tail)) if tail.starts_with([':', '*']) => format!("{head}/{last}"),
+        _ => route.pattern.to_owned(),
+    });
+    let shows = |path: &String| {
+        let route = serving(Operation::Read).find(|it| pattern::matches(it.pattern, path));
+        let declared =
+            route.and_then(|it| engine.effects(&mount.options, Operation::Read, it.pattern));
+        declared.is_some_and(|it| it.action == effects::Action::Show)
+    };
+    let mut paths =
+        Vec::from_iter(paths.filter(|it| it.rsplit('/').next() == Some(last)).filter(shows));
+    paths.sort_by_key(|path| path != row);
+    paths
+}
+
+/// The data of the ordinary read, if the engine finds any.
+pub(super) async fn read(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    mount: &MountRecord,
+    path: &str,
+) -> Result<Option<Bytes>, Error> {
+    let request =
+        Request::internal(path, tx.view().stamped_ms(), Arc::new(mount.view(&kernel.settings)));
+    match kernel.read_mount(tx, mount, &Request { operation: Operation::Read, ..request }).await {
+        Err(error) if error.code == ErrorCode::Busy => Err(error),
+        response => Ok(response.ok().and_then(|it| it.data)),
+    }
+}
+
+/// Returns whether it replaces an object, and warnings. `path` is that of the ordinary write.
+pub(super) async fn restore(
+    cx: &mut Context<'_>,
+    scope: &Scope<'_>,
+    owner: &Owner,
+    Stored { found, value }: &Stored,
+    path: &str,
+) -> Result<(bool, Vec<String>), Error> {
+    let (mut write, name) = (cx.step(Operation::Write, path, Value::Null), &found.entry.name);
+    let exists = match value.record {
+        Some(_) => storage(cx.tx, Some(owner)).contains(&value.row)?,
+        None => {
+            read(cx.kernel, cx.tx, &owner.mount, &path[owner.mount.path.len()..]).await?.is_some()
+        }
+    };
+    // The trash restores an auth method's role without the credentials that it has issued.
+    let keeps_logins = exists && value.kind == "role" && owner.mount.is_auth();
+    let Some(record) = value.record.clone().filter(|_| !keeps_logins) else {
+        write.body.clone_from(&value.data);
+        return Ok((exists, cx.run_nested(write, None).await?.warnings));
+    };
+    cx.run_nested(write, Some(Response::empty())).await?;
+    let password_rows = cx.kernel.engines.of(&owner.mount)?.password_rows();
+    let has_password = password_rows.iter().any(|it| pattern::matches(it, &value.row));
+    if has_password && exists {
+        return Err(Error::invalid(
+            "this would replace a password that may have been rotated since; show the lost value, \
+             and write its settings again",
+        ));
+    }
+    let mut rows = storage(cx.tx, Some(owner));
+    if value.kind == OBJECT {
+        scope.require(
+            Capability::Update,
+            &item::policy_path(scope, owner, name, Capability::Update)?,
+        )?;
+        rows.put(&value.row, record)?;
+        let warning = "write it again to schedule its password's rotation";
+        return Ok((exists, Vec::from_iter(has_password.then(|| warning.to_owned()))));
+    }
+    rows.delete(&value.row)?;
+    rows.put(&item_of(&found.entry).row(), record)?;
+    item::restore(scope, cx.tx, owner, &found.entry, &found.path).map(|()| (exists, Vec::new()))
+}

@@ -1,0 +1,199 @@
+//! The requests that show, restore and purge the lost values at a path.
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::transaction::aside;
+use conclave_kernel::{Error, Operation, Request, Response};
+use conclave_mount::effects::Detail;
+use conclave_mount::fields::{Boolean, Integer};
+use conclave_mount::trash::Action;
+use conclave_mount::{Transactional, lost_value};
+use conclave_policy::Capability;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::stored::{Stored, ValueKey, mount_path, not_found, storage};
+use super::{containers, objects, system};
+use crate::trash::scope::{Owner, Scope, item_of};
+use crate::trash::{item, kinds};
+
+/// The kinds of findings that restoring an object's newest value resolves.
+const RESOLVED: [&str; 3] = [lost_value::FINDING_KIND, "access", "password"];
+
+/// The most values that one log entry erases.
+const PURGED_MAX: usize = 64;
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Selection {
+    /// The value's ID, from `sys/lost-writes/values`.
+    id: Option<String>,
+    /// The version that a secret had in the old cluster.
+    version: Option<Integer>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct RestoreBody {
+    /// The value's ID. The default is the newest value at the path.
+    id: Option<String>,
+    /// The version that a secret had in the old cluster.
+    version: Option<Integer>,
+    /// Another path for a mount, or for a secret within its mount.
+    to: Option<String>,
+    /// Replace the current object. A secret with versions gets a new version in any case.
+    overwrite: Option<Boolean>,
+}
+
+impl Selection {
+    /// Up to `limit` values at the request's path, newest first. Fails if there are none.
+    fn find(&self, cx: &mut Context<'_>, limit: usize) -> Result<Vec<Stored>, Error> {
+        let (path, mut found) = (cx.name(), Vec::new());
+        for key in ValueKey::all(cx.kernel, cx.tx, path)? {
+            if found.len() < limit && self.id.as_ref().is_none_or(|id| *id == key.id) {
+                // The listing is a condition of the commit already.
+                let stored = key.load(&mut aside(&cx.kernel.barrier, cx.tx))?;
+                if self.version.is_none_or(|Integer(it)| it == stored.value.version) {
+                    found.push(stored);
+                }
+            }
+        }
+        if found.is_empty() { Err(not_found()) } else { Ok(found) }
+    }
+
+    /// The newest value. A deleted version also needs the permission to undelete it.
+    fn open(&self, cx: &mut Context<'_>, scope: &Scope<'_>) -> Result<Stored, Error> {
+        let stored = self.find(cx, 1)?.pop().ok_or_else(not_found)?;
+        if let Some(owner) = &stored.found.owner
+            && (1..=cx.call.now_ms).contains(&stored.value.deletion_ms)
+        {
+            item::authorize(scope, owner, &item_of(&stored.found.entry), Action::Restore)?;
+        }
+        Ok(stored)
+    }
+}
+
+pub(super) async fn show(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
+    let scope = Scope::of(cx)?;
+    let stored = selection.open(cx, &scope)?;
+    let (path, data) = match Secret::of(cx, &stored)? {
+        Some(secret) => {
+            (secret.path(&stored.found.entry.name), secret.engine.body(secret.data, None))
+        }
+        None => (settings_path(&stored), stored.value.data.clone()),
+    };
+    // A rule may allow reading only the current version.
+    let query = (stored.value.version > 0).then(|| json!({"version": stored.value.version}));
+    let read = cx.step(Operation::Read, &path, query.unwrap_or_default());
+    let read = Request { wrap: cx.call.request.wrap, ..read };
+    cx.run_nested(read, Some(Response { data: Some(data), ..Response::empty() })).await
+}
+
+pub(super) async fn restore(cx: &mut Context<'_>, body: RestoreBody) -> Result<Response, Error> {
+    let (scope, RestoreBody { id, version, to, overwrite }) = (Scope::of(cx)?, body);
+    let stored = Selection { id, version }.open(cx, &scope)?;
+    let Stored { found, value } = &stored;
+    let to = &crate::trash::restore::target(&scope, found, to.as_deref())?;
+    let may_overwrite = matches!(overwrite, Some(Boolean(true)));
+    let (exists, mut warnings) = if containers::is_container(&value.kind) {
+        (false, containers::restore(&scope, cx.tx, &stored, to)?)
+    } else if let Some(secret) = Secret::of(cx, &stored)? {
+        secret.restore(cx, &scope, &stored, to).await?
+    } else if *to != found.path {
+        return Err(Error::invalid("only a secret or mount can be renamed; omit 'to'"));
+    } else if let Some(owner) = &found.owner {
+        Box::pin(objects::restore(cx, &scope, owner, &stored, &settings_path(&stored))).await?
+    } else {
+        Box::pin(system::restore(cx, &scope, &stored)).await?
+    };
+    // This follows the authorization, so that it reveals nothing. The error discards the writes.
+    if exists && !may_overwrite {
+        return Err(Error::invalid(
+            "the object exists; compare it with the lost value, and replace it with 'overwrite' \
+             (CLI: -overwrite)",
+        ));
+    }
+    let others = ValueKey::all(cx.kernel, cx.tx, &found.path)?;
+    if others.first().is_some_and(|newest| newest.id == found.entry.id) {
+        for kind in RESOLVED {
+            conclave_lost_writes::mark_restored(cx.tx, kind, &found.path)?;
+        }
+    }
+    if found.owner.is_some() && value.record.is_none() {
+        conclave_lost_writes::mark_restored(cx.tx, &value.kind, &found.path)?;
+    }
+    warnings.extend((others.len() > 1).then(|| "this path has further lost values".to_owned()));
+    stored.remove(cx.tx)?;
+    let response = Response::json(&json!({"id": found.entry.id, "path": to, "kind": value.kind}))?;
+    Ok(Response { warnings, ..response })
+}
+
+pub(super) fn purge(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
+    let (scope, all) = (Scope::of(cx)?, selection.find(cx, PURGED_MAX + 1)?);
+    for stored in all.iter().take(PURGED_MAX) {
+        let entry = &stored.found.entry;
+        match &stored.found.owner {
+            Some(owner) => item::authorize(&scope, owner, &item_of(entry), Action::Purge)?,
+            None => {
+                scope.require(Capability::Delete, &kinds::api_path(&entry.kind, &entry.name))?
+            }
+        }
+        if containers::is_container(&entry.kind) {
+            containers::erase(cx.tx, stored)?;
+        }
+        stored.remove(cx.tx)?;
+    }
+    let path = cx.name();
+    if ValueKey::all(cx.kernel, cx.tx, path)?.is_empty() {
+        conclave_lost_writes::withdraw(cx.tx, lost_value::FINDING_KIND, path)?;
+    }
+    Response::json(&json!({"purged": all.len().min(PURGED_MAX), "more": all.len() > PURGED_MAX}))
+}
+
+fn settings_path(Stored { found, value }: &Stored) -> String {
+    let route = value.route.as_deref().unwrap_or_default();
+    [mount_path(found.owner.as_ref()), route, &found.entry.name].concat()
+}
+
+/// A lost secret, and the API that its mount has now.
+struct Secret<'a> {
+    owner: &'a Owner,
+    engine: &'static dyn Transactional,
+    data: &'a RawValue,
+}
+
+impl<'a> Secret<'a> {
+    fn of(cx: &Context<'_>, Stored { found, value }: &'a Stored) -> Result<Option<Self>, Error> {
+        let (Some(owner), None) = (&found.owner, &value.route) else { return Ok(None) };
+        let engine = cx.kernel.engines.of(&owner.mount)?.transactional(&owner.mount.options);
+        let parts = engine.zip(serde_json::from_slice(&value.data).ok());
+        let (engine, data) = parts.ok_or_else(|| Error::internal("a lost secret is unreadable"))?;
+        Ok(Some(Self { owner, engine, data }))
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}{}", self.owner.mount.path, self.engine.path(name))
+    }
+
+    /// Returns whether it replaces a value for good, and warnings.
+    async fn restore(
+        &self,
+        cx: &mut Context<'_>,
+        scope: &Scope<'_>,
+        Stored { found, .. }: &Stored,
+        to: &str,
+    ) -> Result<(bool, Vec<String>), Error> {
+        let name = to.strip_prefix(&self.owner.mount.path);
+        let name = name.ok_or_else(|| Error::invalid("'to' must be a path in the same mount"))?;
+        if to != found.path {
+            item::authorize(scope, self.owner, &item_of(&found.entry), Action::Rename)?;
+            cx.call.note(Detail::Copy { from: found.entry.name.clone(), to: name.into() });
+        }
+        let version = self.engine.version(name, &mut storage(cx.tx, Some(self.owner)))?;
+        let (mount, path) = (&self.owner.mount, self.engine.path(name));
+        let exists =
+            version.is_none() && objects::read(cx.kernel, cx.tx, mount, &path).await?.is_some();
+        let write = cx.step(Operation::Write, &self.path(name), Value::Null);
+        let write = Request { body: self.engine.body(self.data, version), ..write };
+        Ok((exists, cx.run_nested(write, None).await?.warnings))
+    }
+}

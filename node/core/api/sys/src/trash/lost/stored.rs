@@ -1,0 +1,87 @@
+//! Finds and removes stored values. Those of system objects are in the core's own rows.
+
+use conclave_barrier::{MountId, Transaction};
+use conclave_kernel::mounts::{MountRecord, MountStorage};
+use conclave_kernel::trash::Entry;
+use conclave_kernel::{Error, ErrorCode, Kernel};
+use conclave_mount::Storage;
+use conclave_mount::lost_value::{self, LostValue};
+
+use crate::trash::scope::{Found, Owner};
+
+/// A lost value, described as an entry of the trash so that the same checks apply.
+pub(super) struct Stored {
+    pub(super) found: Found,
+    pub(super) value: LostValue,
+}
+
+/// Where a value is stored.
+pub(super) struct ValueKey {
+    pub(super) owner: Option<Owner>,
+    pub(super) name: String,
+    pub(super) id: String,
+}
+
+impl ValueKey {
+    /// The values at `path`, newest first.
+    pub(super) fn all(
+        kernel: &Kernel,
+        tx: &mut Transaction,
+        path: &str,
+    ) -> Result<Vec<Self>, Error> {
+        let mount = kernel.mounts.at(tx)?.find(path).cloned();
+        let (owner, mut all) = (mount.and_then(|it| Owner::new(kernel, it)), Vec::new());
+        for owner in owner.map(Some).into_iter().chain([None]) {
+            let name = path.strip_prefix(mount_path(owner.as_ref())).unwrap_or_default();
+            if !name.is_empty() {
+                let ids = lost_value::ids(&mut storage(tx, owner.as_ref()), name)?.into_iter();
+                all.extend(ids.map(|id| Self { owner: owner.clone(), name: name.into(), id }));
+            }
+        }
+        Ok(all)
+    }
+
+    pub(super) fn load(self, tx: &mut Transaction) -> Result<Stored, Error> {
+        let Self { owner, name, id } = self;
+        let rows: &mut dyn Storage = &mut storage(tx, owner.as_ref());
+        let value: LostValue = rows.load(&lost_value::row(&name, &id))?.ok_or_else(not_found)?;
+        let (mut entry, path) = (Entry::default(), [mount_path(owner.as_ref()), &name].concat());
+        entry.mount = owner.as_ref().map(|it| it.mount.id.clone()).unwrap_or_default();
+        (entry.id, entry.kind, entry.name) = (id, value.kind.clone(), name);
+        Ok(Stored { found: Found { entry, path, owner }, value })
+    }
+}
+
+impl Stored {
+    pub(super) fn remove(&self, tx: &mut Transaction) -> Result<(), Error> {
+        let Found { entry, owner, .. } = &self.found;
+        Ok(storage(tx, owner.as_ref()).delete(&lost_value::row(&entry.name, &entry.id))?)
+    }
+}
+
+/// Erases the lost values of an object that is purged from the trash.
+pub(in crate::trash) fn erase_at(
+    tx: &mut Transaction,
+    owner: Option<&Owner>,
+    name: &str,
+) -> Result<(), Error> {
+    lost_value::erase(&mut storage(tx, owner), name)
+}
+
+/// The rows of a mount, or of the core.
+pub(super) fn storage<'a>(tx: &'a mut Transaction, owner: Option<&Owner>) -> MountStorage<'a> {
+    let core = MountRecord { id: MountId::CORE.0.to_vec(), ..MountRecord::default() };
+    MountStorage::new(tx, owner.map_or(&core, |it| &it.mount))
+}
+
+pub(super) fn mount_path(owner: Option<&Owner>) -> &str {
+    owner.map_or("", |it| &it.mount.path)
+}
+
+pub(super) fn not_found() -> Error {
+    Error::new(
+        ErrorCode::NotFound,
+        "this namespace has no such lost value; it may have been restored or purged; see \
+         'sys/lost-writes/values'",
+    )
+}

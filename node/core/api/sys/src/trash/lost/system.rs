@@ -1,0 +1,211 @@
+//! Lost policies, token roles and identity objects. Each is kept as the body of its ordinary write.
+
+use bytes::Bytes;
+use conclave_barrier::Transaction;
+use conclave_identity_api::trash_path;
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::identity::{
+    AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUPS, GroupRecord, alias_key,
+};
+use conclave_kernel::password_policy::PasswordPolicyRecord;
+use conclave_kernel::policy_store::{self, PolicyRecord};
+use conclave_kernel::transaction::aside;
+use conclave_kernel::wall_time::WallTime;
+use conclave_kernel::{Error, Operation, restorable, rows};
+use conclave_lost_writes::AreaContext;
+use conclave_mount::Storage;
+use conclave_mount::lost_value::LostValue;
+use conclave_mount::repair::{Fate, LostRow};
+use prost::Message;
+use serde_json::{Value, json};
+
+use super::objects::offer;
+use super::stored::{Stored, storage};
+use crate::trash::apply::apply;
+use crate::trash::policy;
+use crate::trash::scope::Scope;
+
+pub(super) const DIRECTORIES: [&str; 4] =
+    ["policies", "password-policies", "token-roles", "identity"];
+
+/// The directories below `identity/` whose rows return with an entity, alias or group.
+const INDEXES: [&str; 7] = [
+    "entity-names",
+    "entity-alias-names",
+    "group-names",
+    "group-alias-names",
+    "members",
+    "memberships",
+    "told",
+];
+
+struct Object {
+    kind: &'static str,
+    path: String,
+    body: Value,
+    /// An empty entity or group with its ID, by which other lost objects refer to it.
+    record: Option<Vec<u8>>,
+}
+
+pub(super) fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    let (wall, rows) = (cx.kernel.wall_time(cx.now_ms), &mut storage(cx.tx, None));
+    let Some(mut old) = describe(lost.old.rows(), lost.path, wall)? else {
+        let table = lost.path.strip_prefix("identity/").and_then(|it| it.split('/').next());
+        if lost.value.is_some() && table.is_some_and(|it| INDEXES.contains(&it)) {
+            lost.ignore();
+        }
+        return Ok(());
+    };
+    let current = describe(rows, lost.path, wall)?;
+    if current.as_ref().is_some_and(|it| it.body == old.body) {
+        lost.ignore();
+        return Ok(());
+    }
+    // One cluster has renamed it.
+    if current.as_ref().is_some_and(|it| it.path != old.path) {
+        old.path = format!("identity/{}/id/{}", old.kind, last_segment(lost.path));
+    }
+    let mut value = LostValue::settings(old.kind, "", old.body.to_string());
+    value.record = old.record.filter(|_| lost.fate == Fate::Absent).map(Bytes::from);
+    value.row = lost.path.into();
+    offer(rows, lost, &old.path, &value, current.is_some(), cx.now_ms)
+}
+
+/// Keeps what the ordinary read shows of an OIDC object.
+pub(super) async fn keep_oidc(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    let name = last_segment(lost.path);
+    let kinds = ["role", "scope", "assignment", "client"];
+    let kind = kinds.into_iter().find(|kind| lost.path == format!("oidc/{kind}s/{name}"));
+    let (Some(kind), Some(record)) = (kind, lost.value.clone()) else { return Ok(()) };
+    let current = storage(cx.tx, None).get(lost.path)?;
+    if current.as_ref().is_some_and(|it| it.value == record) {
+        return Ok(());
+    }
+    let (path, scratch) =
+        (format!("identity/oidc/{kind}/{name}"), &mut aside(&cx.kernel.barrier, cx.tx));
+    storage(scratch, None).put(lost.path, record)?;
+    let shown = cx.pipeline.act(scratch, Operation::Read, &path, Bytes::new(), cx.now_ms).await?;
+    let mut body = parse(&shown.data.unwrap_or_default())?;
+    if let (Some(fields), "client") = (body.as_object_mut(), kind) {
+        fields.retain(|name, _| name != "client_id" && name != "client_secret");
+    }
+    let mut value = LostValue::settings(&format!("oidc-{kind}"), "", body.to_string());
+    value.row = lost.path.into();
+    offer(&mut storage(cx.tx, None), lost, &path, &value, current.is_some(), cx.now_ms)
+}
+
+fn parse(json: &[u8]) -> Result<Value, Error> {
+    serde_json::from_slice(json).map_err(|_| Error::internal("a lost value is not JSON"))
+}
+
+fn describe(rows: &mut dyn Storage, row: &str, wall: WallTime) -> Result<Option<Object>, Error> {
+    let (directory, name) = row.trim_start_matches("identity/").split_once('/').unwrap_or_default();
+    let object =
+        |kind, route: &str, body| Object { kind, path: [route, name].concat(), body, record: None };
+    Ok(match directory {
+        "policies" => rows.load(row)?.map(|it: PolicyRecord| {
+            let mut body = json!({"policy": it.text});
+            if it.expires_ms > 0 {
+                body["expiration"] = wall.format(it.expires_ms).into();
+            }
+            if it.cas_required {
+                body["cas_required"] = true.into();
+            }
+            object("policy", policy::PREFIX, body)
+        }),
+        "password-policies" => rows.load(row)?.map(|it: PasswordPolicyRecord| {
+            object("password-policy", "sys/policies/password/", json!({"policy": it.text}))
+        }),
+        "token-roles" => rows.load(row)?.map(|it| {
+            object("token-role", "auth/token/roles/", conclave_token_api::role_settings(&it))
+        }),
+        "entity-aliases" => rows.load(row)?.map(|it: AliasRecord| {
+            let mut body = alias(&it);
+            body["custom_metadata"] = json!(it.custom_metadata);
+            object("entity-alias", "identity/entity-alias/id/", body)
+        }),
+        "group-aliases" => {
+            rows.load(row)?.map(|it| object("group-alias", "identity/group-alias/id/", alias(&it)))
+        }
+        "entities" => rows.load(row)?.map(entity),
+        "groups" => rows.load(row)?.map(|it| group(rows, it)).transpose()?,
+        _ => None,
+    })
+}
+
+fn alias(alias: &AliasRecord) -> Value {
+    json!({"name": alias.name, "mount_accessor": alias.accessor, "canonical_id": alias.owner_id})
+}
+
+fn entity(entity: EntityRecord) -> Object {
+    let EntityRecord { id, name, metadata, policies, disabled, created_ms, .. } = entity;
+    let body =
+        json!({"name": name, "metadata": metadata, "policies": policies, "disabled": disabled});
+    let path = trash_path("entity", &id, &name);
+    let empty = EntityRecord { id, name, created_ms, updated_ms: created_ms, ..Default::default() };
+    Object { kind: "entity", path, body, record: Some(empty.encode_to_vec()) }
+}
+
+fn group(rows: &mut dyn Storage, group: GroupRecord) -> Result<Object, Error> {
+    let GroupRecord { id, name, metadata, policies, external, created_ms, roster, .. } = group;
+    let kind = if external { "external" } else { "internal" };
+    let mut body = json!({"name": name, "type": kind, "metadata": metadata, "policies": policies});
+    if !external {
+        for (field, list) in [("member_entity_ids", "entities"), ("member_group_ids", "groups")] {
+            let directory = format!("identity/members/{id}/{roster}/{list}");
+            body[field] = rows.list(&directory, None, usize::MAX)?.names.into();
+        }
+    }
+    let (path, updated_ms) = (trash_path("group", &id, &name), created_ms);
+    let empty = GroupRecord { id, name, external, created_ms, updated_ms, ..Default::default() };
+    Ok(Object { kind: "group", path, body, record: Some(empty.encode_to_vec()) })
+}
+
+/// Returns whether it replaces an object, and warnings.
+pub(super) async fn restore(
+    cx: &mut Context<'_>,
+    scope: &Scope<'_>,
+    stored: &Stored,
+) -> Result<(bool, Vec<String>), Error> {
+    let Stored { found, value } = stored;
+    let (mut body, mut path) = (parse(&value.data)?, found.path.clone());
+    let exists =
+        storage(cx.tx, None).contains(&value.row)? || is_name_taken(cx.tx, &value.kind, &body)?;
+    if let Some(name) = path.strip_prefix(policy::PREFIX) {
+        let current = policy_store::load(cx.tx, name, cx.call.now_ms)?;
+        if body["cas_required"] == true || current.as_ref().is_some_and(|it| it.cas_required) {
+            body["cas"] = current.map_or(json!(-1), |it| it.version.into());
+        }
+    } else if value.kind.ends_with("-alias") && !storage(cx.tx, None).contains(&value.row)? {
+        path = format!("identity/{}", value.kind);
+    } else if let Some(record) = value.record.as_ref().filter(|_| !exists) {
+        // The trash's record has the object as its first field, as does Protobuf's wrapper for bytes.
+        rows::write(cx.tx, &restorable::record_row(&found.entry), record)?;
+        apply(scope, cx.tx, found, &found.path)?;
+    }
+    let write = cx.step(Operation::Write, &path, body);
+    let mut warnings = cx.run_nested(write, None).await?.warnings;
+    if value.kind == "oidc-client" && !exists {
+        warnings.push("the client has a new ID and secret".into());
+    }
+    Ok((exists, warnings))
+}
+
+/// Whether the write would change an identity object that has another ID.
+fn is_name_taken(tx: &mut Transaction, kind: &str, body: &Value) -> Result<bool, Error> {
+    let [name, accessor] =
+        ["name", "mount_accessor"].map(|it| body[it].as_str().unwrap_or_default());
+    Ok(match kind {
+        "entity" => ENTITIES.by_name(tx, name)?.is_some(),
+        "group" => GROUPS.by_name(tx, name)?.is_some(),
+        "entity-alias" => ENTITY_ALIASES.find(tx, &alias_key(accessor, name))?.is_some(),
+        _ => false,
+    })
+}
+
+fn last_segment(row: &str) -> &str {
+    row.rsplit('/').next().unwrap_or(row)
+}

@@ -1,0 +1,257 @@
+//! The versions and metadata that a forced promotion lost.
+//!
+//! Both clusters may have used one version number, so a version is identified by its secret's object
+//! ID, its number, its time and its data. No version from before the fork is copied.
+
+use conclave_mount::lost_value::{self, LostValue, argument};
+use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::{Context, EngineError, Storage, trash};
+use prost::Message;
+use serde_json::{Value, json};
+
+use super::deleted::{self, VERSION};
+use super::record::{ROW_BYTES, SecretRecord, VersionMetadata};
+
+/// Has the last version that was examined, by fork and object ID, so that a node with a longer log
+/// does not bring back one that was restored or purged.
+pub(crate) const PROGRESS: &str = "lost-versions";
+
+/// A version's time is that of its request, which can precede the log entries before its own.
+const REQUEST_MS_MAX: u64 = 5_000;
+
+/// The most data that one log entry keeps. A larger version gets an entry of its own.
+const STEP_BYTES_MAX: usize = 256 << 10;
+
+/// The most deletions or lost values of one name that are read.
+const EXAMINED_MAX: usize = 32;
+
+pub(crate) fn has_secret(storage: &mut dyn Storage, name: &str) -> Result<bool, EngineError> {
+    SecretRecord::exists(storage, name)
+}
+
+pub(crate) fn repair(
+    cx: &mut Context<'_>,
+    lost: &mut LostRow<'_>,
+    name: &str,
+) -> Result<(), EngineError> {
+    let is_versioned = cx.request.mount.options.get("version").is_some_and(|it| it == "2");
+    let (now_ms, storage) = (cx.request.now_ms, cx.storage());
+    let Some(old) = lost.decode::<SecretRecord>()? else {
+        if lost.is_removal() {
+            lost.report(deletion(name, "metadata delete"));
+        }
+        return lost_value::erase(storage, name);
+    };
+    let current = SecretRecord::load(storage, name)?;
+    let mut shared = current.clone().filter(|it| it.object_id == old.object_id);
+    if let Some(shared) = &shared {
+        report_removals(lost, name, &old, shared, now_ms);
+    } else if let (Some(_), Fate::Unchanged | Fate::Rewritten) = (&current, lost.fate) {
+        let text =
+            "The old cluster deleted it and created it again; its earlier versions are back.";
+        lost.report(Finding::new(
+            Severity::Warning,
+            Status::NeedsOperator,
+            "secret-deletion",
+            name,
+            text,
+        ));
+    }
+    for row in trash::rows(storage, name)?.iter().take(EXAMINED_MAX) {
+        shared =
+            shared.or(deleted::secret_at(storage, row)?.filter(|it| it.object_id == old.object_id));
+    }
+    if lost.fate == Fate::Deleted && shared.is_none() {
+        lost.report(erased(name));
+        return Ok(());
+    }
+    if is_versioned && lost.cursor.is_empty() {
+        keep_metadata(storage, lost, name, &old, &current.unwrap_or_default())?;
+    }
+    keep_versions(storage, lost, name, &old, shared.as_ref())
+}
+
+/// The finding of a lost deletion, which the `conclave kv` subcommand repeats.
+pub(crate) fn deletion(name: &str, subcommand: &str) -> Finding {
+    let text = "The old cluster deleted it, but it is readable again.";
+    Finding::new(Severity::Warning, Status::NeedsOperator, "secret-deletion", name, text)
+        .command(format!("conclave kv {subcommand} {}", argument(name)))
+}
+
+pub(crate) fn erased(name: &str) -> Finding {
+    let text = "The old cluster's write is only in its set-aside data, because this cluster has \
+                erased or moved the secret.";
+    Finding::new(Severity::Warning, Status::NeedsOperator, "secret", name, text)
+}
+
+/// `shared` is this cluster's record of the same secret.
+fn keep_versions(
+    storage: &mut dyn Storage,
+    lost: &mut LostRow<'_>,
+    name: &str,
+    old: &SecretRecord,
+    shared: Option<&SecretRecord>,
+) -> Result<(), EngineError> {
+    let progress = format!("{PROGRESS}/{}", old.data_path(lost.fork.revision)?);
+    let (mut last, mut bytes) = (storage.load::<u64>(&progress)?.unwrap_or_default(), 0);
+    let kept = lost_value::ids(storage, name)?;
+    for version in &old.versions {
+        let id = lost_value::id(version.created_ms, version.number);
+        if version.destroyed && kept.contains(&id) {
+            storage.delete(&lost_value::row(name, &id))?;
+        }
+        if version.destroyed || version.number <= last {
+            continue;
+        }
+        let is_shared = match shared.and_then(|it| same_version(it, version)) {
+            _ if version.has_row() => !lost.old.is_lost(&old.data_path(version.number)?)?,
+            Some(ours) => ours.destroyed || ours.data == version.data,
+            None => false,
+        };
+        // Without a record of the version, only its time shows whether this cluster once had it.
+        let is_known = shared.is_some_and(|it| version.number >= it.oldest_version);
+        if is_shared || (!is_known && version.created_ms + REQUEST_MS_MAX < lost.fork.fork_ms) {
+            if shared.is_none() {
+                let text =
+                    "The old cluster moved, copied or restored a secret to this path; repeat that.";
+                lost.report(Finding::new(
+                    Severity::Warning,
+                    Status::NeedsOperator,
+                    "secret",
+                    name,
+                    text,
+                ));
+            }
+            continue;
+        }
+        let mut value = LostValue::secret(VERSION, old.data(lost.old.rows(), version)?);
+        let size = value.data.len() + ROW_BYTES + 4 * name.len();
+        if bytes > 0 && bytes + size > STEP_BYTES_MAX {
+            lost.again_from("versions");
+            break;
+        }
+        (value.version, value.deletion_ms) = (version.number, version.deletion_ms);
+        value.store(storage, name, &id)?;
+        (last, bytes) = (version.number, bytes + size);
+    }
+    if bytes == 0 {
+        return Ok(());
+    }
+    let rival = match lost.fate {
+        Fate::Unchanged => "",
+        Fate::Absent if !has_secret(storage, name)? => "",
+        _ => "; this cluster has changed the secret too",
+    };
+    let text = format!("The old cluster's writes up to its version {last} are missing{rival}.");
+    lost.report(lost_value::finding(name, &text, &format!("-version={last} ")));
+    Ok(storage.put(&progress, last.encode_to_vec().into())?)
+}
+
+fn same_version<'a>(
+    record: &'a SecretRecord,
+    version: &VersionMetadata,
+) -> Option<&'a VersionMetadata> {
+    record.version(version.number).filter(|it| it.created_ms == version.created_ms)
+}
+
+fn keep_metadata(
+    storage: &mut dyn Storage,
+    lost: &mut LostRow<'_>,
+    name: &str,
+    old: &SecretRecord,
+    current: &SecretRecord,
+) -> Result<(), EngineError> {
+    let (wanted, base) = (settings(old), lost.decode_base::<SecretRecord>()?);
+    if old.metadata_version == 0 || base.iter().chain([current]).any(|it| settings(it) == wanted) {
+        return Ok(());
+    }
+    // It sorts before every version, so that the default of a restore is the newest data.
+    let id = lost_value::id(0, old.metadata_version);
+    let value = LostValue::settings("kv-v2-metadata", "metadata/", wanted.to_string());
+    let text = "The old cluster had other metadata.";
+    let mut finding = lost_value::finding(name, text, &format!("-id={id} "));
+    finding.kind.clone_from(&value.kind);
+    lost.report(finding);
+    value.store(storage, name, &id)
+}
+
+fn settings(record: &SecretRecord) -> Value {
+    json!({
+        "max_versions": record.max_versions,
+        "cas_required": record.cas_required,
+        "delete_version_after": format!("{}ms", record.delete_version_after_ms),
+        "custom_metadata": record.custom_metadata,
+        "metadata_cas_required": record.metadata_cas_required,
+    })
+}
+
+/// Reports what the old cluster did to the versions that both have.
+fn report_removals(
+    lost: &mut LostRow<'_>,
+    name: &str,
+    old: &SecretRecord,
+    current: &SecretRecord,
+    now_ms: u64,
+) {
+    let fork_ms = lost.fork.fork_ms;
+    let change = |theirs: &VersionMetadata| {
+        let ours = same_version(current, theirs).filter(|it| !it.destroyed)?;
+        match (theirs.is_deleted(now_ms), ours.is_deleted(now_ms)) {
+            _ if theirs.destroyed => Some("destroy"),
+            (true, false) if theirs.deletion_ms + REQUEST_MS_MAX >= fork_ms => Some("delete"),
+            (false, true) if ours.deletion_ms <= fork_ms => Some("undelete"),
+            _ => None,
+        }
+    };
+    for (verb, severity, text) in [
+        ("destroy", Severity::Critical, "Versions that the old cluster destroyed exist again."),
+        ("delete", Severity::Warning, "Versions that the old cluster deleted are readable again."),
+        (
+            "undelete",
+            Severity::Warning,
+            "Versions that the old cluster undeleted are deleted again.",
+        ),
+    ] {
+        let changed = old.versions.iter().filter(|it| change(it) == Some(verb));
+        let numbers = Vec::from_iter(changed.map(|it| it.number.to_string())).join(",");
+        if !numbers.is_empty() {
+            let kind = format!("version-{verb}");
+            let command = format!("conclave kv {verb} -versions={numbers} {}", argument(name));
+            lost.report(
+                Finding::new(severity, Status::NeedsOperator, kind, name, text).command(command),
+            );
+        }
+    }
+}
+
+/// Extends a destroy request to the lost versions that have the same data, or a number that names no
+/// version in this cluster. Returns a warning if others remain.
+pub(crate) fn destroy(
+    cx: &mut Context<'_>,
+    name: &str,
+    numbers: &[u64],
+) -> Result<Option<String>, EngineError> {
+    let (mount, storage) = (&cx.request.mount.path, cx.storage());
+    let ids = lost_value::ids(storage, name)?;
+    if ids.is_empty() {
+        return Ok(None);
+    }
+    let (live, mut remains) = (SecretRecord::load(storage, name)?.unwrap_or_default(), ids.len());
+    let selected = live.versions.iter().filter(|it| !it.destroyed && numbers.contains(&it.number));
+    let destroyed = selected.take(EXAMINED_MAX).map(|version| live.data(storage, version));
+    let destroyed = destroyed.collect::<Result<Vec<_>, _>>()?;
+    for row in ids.iter().take(EXAMINED_MAX).map(|id| lost_value::row(name, id)) {
+        let value: LostValue = storage.load(&row)?.unwrap_or_default();
+        let is_named = value.version > live.current_version && numbers.contains(&value.version);
+        if is_named || destroyed.contains(&value.data) {
+            storage.delete(&row)?;
+            remains -= 1;
+        }
+    }
+    Ok((remains > 0).then(|| {
+        format!(
+            "a forced promotion lost other values of this secret; erase them with `conclave \
+             operator region lost-writes purge {mount}{name}`"
+        )
+    }))
+}

@@ -45,6 +45,9 @@ pub struct Successor {
     /// The log index up to which both histories are known to be equal.
     #[prost(uint64, tag = "5")]
     committed: u64,
+    /// The key pins of its members, if they sent a notice.
+    #[prost(bytes = "vec", repeated, tag = "6")]
+    pub(crate) pins: Vec<Vec<u8>>,
 }
 
 impl Lineage {
@@ -121,6 +124,7 @@ impl Lineage {
                 || self.node_id > committed
                 || self.decided.iter().any(|own| is_rival(&own)),
             fork: earliest.fork,
+            pins: Vec::new(),
             committed,
         })
     }

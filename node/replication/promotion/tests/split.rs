@@ -48,6 +48,20 @@ fn a_fenced_member_vouches_to_one_that_has_no_key_and_joined_later() {
 }
 
 #[test]
+fn a_node_that_waits_to_join_follows_only_its_successor_to_a_new_address() {
+    let network = Network::default();
+    let old = network.start(1, KEY, &[1, 2], None);
+    let new = network.start(2, KEY, &[2], Some(promotion(WEST, &[2], &[1])));
+    network.run();
+    let successor = now(old.monitor.choose_successor(&*old, None)).unwrap();
+    old.monitor.reset(|| old.view.lock().unwrap().members.clear());
+    new.view.lock().unwrap().members[0].cluster_addr = "moved".into();
+    let _rival = network.start(3, KEY, &[3], Some(promotion(ASIA, &[3], &[1])));
+    network.run();
+    assert_eq!(old.monitor.locate(successor).addresses, ["moved"]);
+}
+
+#[test]
 fn either_rival_can_yield_but_not_both() {
     for [kept, ended] in [[WEST, ASIA], [ASIA, WEST]] {
         let network = Network::default();
@@ -68,7 +82,8 @@ fn either_rival_can_yield_but_not_both() {
         drop(loser);
         let joined = network.start(3, KEY, &[2, 3], None);
         let origin = winner.monitor.receive(&*winner, &[], &SplitNotice::default()).unwrap().origin;
-        joined.view.lock().unwrap().lineage = Lineage::new(3, [origin; 2], Default::default());
+        joined.view.lock().unwrap().lineage =
+            Lineage::new(3, [origin; 2], PromotionHistory::default());
         winner.view.lock().unwrap().members = members(&[2, 3]);
         let straggler = start(4);
         network.run();
@@ -81,7 +96,10 @@ fn either_rival_can_yield_but_not_both() {
 #[test]
 fn the_stored_format_is_stable() {
     let record = SplitRecord {
-        promotions: vec![ProvenPromotion { record: Some(Default::default()), proof: "p".into() }],
+        promotions: vec![ProvenPromotion {
+            record: Some(PromotionRecord::default()),
+            proof: "p".into(),
+        }],
         lost: vec![LostMember { member: Some(Member::default()), term: 9, stage: 2 }],
         absorbed: vec![3],
         copies: vec![4],

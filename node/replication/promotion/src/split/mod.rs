@@ -119,6 +119,8 @@ impl SplitMonitor {
         let (mut state, view) = self.current(host)?;
         if !view.members.is_empty() {
             log_failure(self.observe(&mut state, &view, sender, notice, host.now()));
+        } else if view.fenced && is_active(notice) {
+            state.sightings.insert(sender.to_vec(), (host.now(), notice.clone()));
         }
         Some(self.notice(&state, &view, sender))
     }

@@ -57,6 +57,18 @@ impl SplitMonitor {
         }
     }
 
+    /// Updates the addresses of the cluster that this node has left its own for. Its members may move
+    /// while the node waits to join.
+    #[must_use]
+    pub fn locate(&self, mut successor: Successor) -> Successor {
+        let state = self.state();
+        let sightings = successor.pins.iter().filter_map(|pin| state.sightings.get(pin));
+        if let Some((_, notice)) = sightings.max_by_key(|(at, _)| *at) {
+            successor.addresses = notice.members.iter().map(|it| it.cluster_addr.clone()).collect();
+        }
+        successor
+    }
+
     /// Returns the members of each cluster that runs beside this node's. For a fenced node, these are
     /// the successors between which it cannot choose.
     pub fn rivals(&self, host: &dyn SplitHost) -> Vec<Vec<Member>> {
@@ -91,7 +103,7 @@ impl SplitMonitor {
     fn rival_notices(&self, host: &dyn SplitHost) -> Vec<SplitNotice> {
         let successors = Vec::from_iter(self.successors(host).into_iter().map(|(it, _)| it));
         let Some((state, view)) = self.current(host) else { return Vec::new() };
-        if view.fenced {
+        if view.fenced || view.members.is_empty() {
             return if successors.len() > 1 { successors } else { Vec::new() };
         }
         let notices = state.sightings.values().map(|(_, notice)| (branch::id(notice), notice));
@@ -103,6 +115,9 @@ impl SplitMonitor {
     /// Returns the branches that replace this one, and that no other among them has replaced.
     fn successors(&self, host: &dyn SplitHost) -> Vec<(SplitNotice, Successor)> {
         let Some((state, view)) = self.current(host) else { return Vec::new() };
+        if view.members.is_empty() {
+            return Vec::new();
+        }
         let found = state.sightings.iter().filter_map(|(sender, (_, notice))| {
             let successor = state.successor_in(host, &view, sender, notice)?;
             Some((branch::id(notice), (notice.clone(), successor)))
@@ -164,6 +179,7 @@ impl State {
             view.lineage.rival_as_successor(&ours, &theirs).filter(|_| is_known && has_yielded)
         }?;
         successor.addresses = notice.members.iter().map(|it| it.cluster_addr.clone()).collect();
+        successor.pins = notice.members.iter().map(|it| it.spki_pin.to_vec()).collect();
         Some(successor)
     }
 }

@@ -65,7 +65,7 @@ impl Replica {
     /// The promoted cluster that this node has yet to join. It must neither join nor create another.
     pub(crate) fn successor(&self) -> Option<Successor> {
         let returning = Returning::load(&self.base.config.storage.path).ok()??;
-        self.identity().is_none().then_some(returning.successor)
+        self.identity().is_none().then(|| self.split.locate(returning.successor))
     }
 
     pub(super) fn remember_cluster(&self, store: &MemberStore) {

@@ -46,7 +46,8 @@ fn clients_avoid_the_old_half(cluster: &Regions) {
     for list in [addresses.join(","), format!("{},{}", west.address, east.address)] {
         run(cluster.cli("", &["kv", "put", "secret/new", "a=b"]).env("VAULT_ADDR", list));
     }
-    let refused = cluster.cli("east", &["kv", "put", "secret/new", "a=b"]).output().unwrap();
+    let mut write = cluster.cli("east", &["kv", "put", "secret/new", "a=b"]);
+    let refused = write.env("VAULT_MAX_RETRIES", "0").output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("older epoch"), "{refused:?}");
     run(&mut cluster.cli("east", &["status"]));
 

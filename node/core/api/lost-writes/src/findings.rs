@@ -169,15 +169,23 @@ impl StoredFinding {
     pub(crate) fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
         take(tx, &self.id)?;
         self.put(tx)?;
-        Summary::alert(tx)
+        self.alert(tx)
     }
 
     /// Stores the finding of a row that no owner has claimed, unless its object has one.
     pub(crate) fn store_generic(&self, tx: &mut Transaction) -> Result<(), Error> {
-        if self.severity != Severity::Info as u32 {
-            Summary::change(tx, |it| Summary { is_alerting: true, needs_old_data: true, ..it })?;
-        }
-        if find(tx, &self.id)?.is_some() { Ok(()) } else { self.store(tx) }
+        if find(tx, &self.id)?.is_some() { self.alert(tx) } else { self.store(tx) }
+    }
+
+    /// An operator who must act may need a value that only the set-aside data has.
+    fn alert(&self, tx: &mut Transaction) -> Result<(), Error> {
+        let is_manual =
+            self.status == Status::NeedsOperator as u32 && self.severity != Severity::Info as u32;
+        Summary::change(tx, |it| Summary {
+            is_alerting: true,
+            needs_old_data: it.needs_old_data || is_manual,
+            ..it
+        })
     }
 
     fn put(&self, tx: &mut Transaction) -> Result<(), Error> {

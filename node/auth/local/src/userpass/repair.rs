@@ -7,7 +7,7 @@ use conclave_mount::{Context, EngineError};
 use super::hash;
 use super::record::UserRecord;
 
-/// The new password is not installed: whoever set it may have no access to this cluster.
+/// The new password is not installed: the caller who set it may have no access to this cluster.
 pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
     if lost.path == "hash-cost" {
         lost.ignore();

@@ -1,10 +1,16 @@
-//! The findings about access. All have one kind, so the last one about an object stands.
+//! The findings about access.
 
 use conclave_mount::lost_value::argument;
 use conclave_mount::repair::{ACCESS, Finding, Severity, Status};
 
 pub(crate) fn repaired(object: &str, consequence: impl Into<String>) -> Finding {
     Finding::access_removed(object, consequence)
+}
+
+/// An applied edit. It has its own kind, so that it does not replace the finding of an earlier edit
+/// that still needs an operator.
+pub(crate) fn restricted(object: &str, consequence: impl Into<String>) -> Finding {
+    Finding::new(Severity::Critical, Status::Repaired, "restriction", object, consequence)
 }
 
 /// A change that may have removed access, and is not fully applied.

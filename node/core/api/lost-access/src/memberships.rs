@@ -190,6 +190,6 @@ fn disable_first(
     };
     ENTITIES.replace(cx.tx, &own, &EntityRecord { disabled: true, ..own.clone() })?;
     let consequence = "the old cluster disabled it, so it is disabled here too";
-    lost.report(findings::repaired(&object("entity", id, &own.name), consequence));
+    lost.report(findings::restricted(&object("entity", id, &own.name), consequence));
     policy_store::invalidate_acls(cx.tx).map(|()| true)
 }

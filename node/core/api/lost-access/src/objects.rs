@@ -7,6 +7,7 @@ use conclave_kernel::{Error, Operation, errors};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::RouteTable;
 use conclave_mount::effects::Action;
+use conclave_mount::lost_value::argument;
 use conclave_mount::repair::{Fate, LostRow};
 use serde_json::{Map, Value, json};
 
@@ -24,6 +25,8 @@ const SYSTEM: [(&str, &str); 6] = [
     ("oidc/roles/", "identity/oidc/role/"),
     ("oidc/scopes/", "identity/oidc/scope/"),
 ];
+/// Parts of the names of the fields that a rotation changes.
+const ROTATED: [&str; 4] = ["access_key", "expiration", "private_key", "rotation"];
 const ASSIGNMENTS: &str = "identity/oidc/assignment/";
 
 pub(crate) async fn of_system(
@@ -94,8 +97,32 @@ async fn repair(
     {
         merge.refuse();
     }
+    if name.starts_with("config") && has_root_credential(cx)? {
+        merge.unproven.retain(|field| !ROTATED.iter().any(|part| field.contains(part)));
+        merge.command = Some(write_command(name, &merge.unproven, old));
+    }
     merge.report(lost, name);
     Ok(())
+}
+
+/// Such a mount's configuration cannot be restored, which would bring back a stale credential.
+fn has_root_credential(cx: &AreaContext<'_>) -> Result<bool, Error> {
+    let Some(mount) = cx.mount else { return Ok(false) };
+    let routes = cx.kernel.engines.of(mount)?.routes(&mount.options);
+    Ok(routes.iter().any(|route| route.pattern.ends_with("rotate-root")))
+}
+
+/// Only token settings have their values, because another field may contain a password.
+fn write_command(name: &str, fields: &[String], old: &Value) -> String {
+    let assign = |field: &String| match &old[field] {
+        _ if !field.starts_with("token_") => format!("{field}=VALUE"),
+        list @ Value::Array(_) => {
+            format!("{field}='{}'", entries(list).join(",").replace('\'', r"'\''"))
+        }
+        value => format!("{field}={value}"),
+    };
+    let fields = Vec::from_iter(BTreeSet::from_iter(fields).into_iter().map(assign));
+    format!("conclave write {} {}", argument(name), fields.join(" "))
 }
 
 async fn delete(

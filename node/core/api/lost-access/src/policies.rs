@@ -71,7 +71,7 @@ async fn create(
     let body = json!({"policy": old.text, "cas": -1});
     let is_new = lost.base.is_none() && old.expires_ms == 0;
     if is_new && only_denies(&policy) && requests::send(cx, Operation::Write, path, &body).await? {
-        lost.report(findings::repaired(
+        lost.report(findings::restricted(
             path,
             "the old cluster's new policy only denies, so it is created here too",
         ));
@@ -114,7 +114,7 @@ async fn edit(
     {
         lost.report(findings::not_written(path, UNPROVEN));
     } else if text != current.text {
-        lost.report(findings::repaired(
+        lost.report(findings::restricted(
             path,
             "what the old cluster removed or denied is refused here too",
         ));

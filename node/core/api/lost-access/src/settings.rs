@@ -25,6 +25,8 @@ pub(crate) struct Merge {
     pub(crate) unproven: Vec<String>,
     /// Whether there are other changes, such as grants.
     pub(crate) has_rest: bool,
+    /// What applies the unproven changes, if a restore cannot.
+    pub(crate) command: Option<String>,
 }
 
 /// How a field restricts. Vault's API gives a name the same meaning everywhere.
@@ -80,6 +82,7 @@ impl Merge {
                 Meaning::Bound if old.is_array() => merge.list(field, &values, false),
                 Meaning::Requirement if *old == true => merge.set(field, old.clone()),
                 Meaning::Limit if values.is_lowered() => merge.set(field, old.clone()),
+                Meaning::Limit if *values.current == 0 => merge.unproven.push(field.clone()),
                 Meaning::Requirement | Meaning::Limit | Meaning::Label => merge.has_rest = true,
                 Meaning::Bound | Meaning::Unknown => merge.unproven.push(field.clone()),
             }
@@ -101,11 +104,14 @@ impl Merge {
             let consequence = format!(
                 "the old cluster changed {fields}; that is not applied, because it may also grant access"
             );
-            lost.report(findings::not_written(object, consequence));
+            lost.report(match self.command.take() {
+                Some(command) => findings::unapplied(object, consequence).command(command),
+                None => findings::not_written(object, consequence),
+            });
         } else if !self.changes.is_empty() {
             let fields = Vec::from_iter(self.changes.keys().cloned()).join(", ");
             let consequence = format!("the old cluster's restriction of {fields} applies here too");
-            lost.report(findings::repaired(object, consequence));
+            lost.report(findings::restricted(object, consequence));
         }
         if self.has_rest || !self.unproven.is_empty() {
             lost.decline();

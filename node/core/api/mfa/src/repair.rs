@@ -30,7 +30,9 @@ pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Erro
         let path = path_of(rule);
         let consequence = "logins that needed MFA in the old cluster need it here too";
         lost.report(match enforce(&mut own, by_id(&base, &rule.id), rule) {
-            true => Finding::access_removed(&path, consequence),
+            true => {
+                Finding::new(Severity::Critical, Status::Repaired, "restriction", path, consequence)
+            }
             false => unapplied(
                 Severity::Critical,
                 rule,

@@ -94,7 +94,7 @@ fn a_removed_person_stays_removed() {
     east.write_policy("wide", &rule("secret/*", "read"));
     east.write_policy("dev", &rule("secret/data/prod", "deny"));
     put(&east, "identity/group", json!({"name": "dev", "policies": "dev,wide"}));
-    let invitation = put(&east, "sys/people/ada/invite", json!({"roles": "dev"}));
+    let invitation = put(&east, "sys/people/ada/invite", json!({"roles": "group:dev"}));
     let password = "correct horse battery";
     put(
         &east,

@@ -153,3 +153,14 @@ fn mounts_and_namespaces_go_only_to_the_trash() {
     put(&bare, "sys/config/trash", json!({"retention": 0}));
     assert_eq!(unrepaired(&bare.repair_from(&east)), removed);
 }
+
+#[test]
+fn a_narrowed_configuration_is_reported_with_its_command() {
+    let (east, path) = (cluster().with_engine(Arc::new(conclave_ldap::auth())), "auth/ldap/config");
+    put(&east, "sys/auth/ldap", json!({"type": "ldap"}));
+    put(&east, path, json!({"binddn": "cn=a", "bindpass": "p", "token_policies": "a,b"}));
+    let west = east.fork();
+    put(&east, path, json!({"token_policies": "a"}));
+    let report = west.repair_from(&east).to_string();
+    assert!(report.contains("conclave write auth/ldap/config token_policies='a'"), "{report}");
+}

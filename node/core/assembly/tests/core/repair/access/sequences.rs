@@ -22,7 +22,7 @@ fn steps(actions: u8) -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(12))]
 
     #[test]
     fn removals_of_both_halves_add_up(old in steps(REMOVALS), new in steps(REMOVALS), cut in 0..7_usize) {

@@ -148,17 +148,20 @@ fn values(list: &Value) -> Output {
 
 fn report(data: &Value) -> Output {
     let [reports, findings, writes] = ["reports", "findings", "writes"].map(|it| items(&data[it]));
-    let titles = ["Returned Node", "Epoch", "Lost Entries", "Not Listed"];
+    let titles = ["Returned Node", "Epoch", "Lost Entries", "Not Listed", "May Delete Old Data"];
     let mut parts = vec![match reports {
         [] => "No node has reported since a forced promotion.\n".to_owned(),
-        _ => table(reports, &titles, &["node", "epoch", "entries", "omitted"]),
+        _ => table(
+            reports,
+            &titles,
+            &["node", "epoch", "entries", "omitted", "may_delete_set_aside"],
+        ),
     }];
     parts.extend(findings.iter().map(|it| {
         let [severity, status, object] =
             ["severity", "status", "namespace+object"].map(|name| text(it, name));
-        let lines = ["consequence", "error", "command"].map(|name| text(it, name));
-        let lines =
-            lines.iter().filter(|line| !line.is_empty()).flat_map(|line| ["  ", line, "\n"]);
+        let lines = ["consequence", "error", "command"].into_iter().filter(|name| it[name] != "");
+        let lines = lines.flat_map(|name| ["  ".to_owned(), text(it, name) + "\n"]);
         format!("{object} ({severity}, {})\n{}", status.replace('_', " "), String::from_iter(lines))
     }));
     // Older nodes report only storage keys.

@@ -122,7 +122,8 @@ fn a_new_connection_returns_but_never_replaces_a_password() {
         restore(&west, path).unwrap();
         assert_eq!(settings(&west, path), settings(&east, path));
     }
-    assert_invalid(west.write(&route("restore", "db/config/old"), &json!({"overwrite": true})));
+    west.write(&route("restore", "db/config/old"), &json!({"overwrite": true})).unwrap_err();
+    assert_eq!(finding(&west.lost_writes(), "db/config/old")["status"], "needs_operator");
 }
 
 #[test]

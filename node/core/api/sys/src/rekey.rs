@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use conclave_kernel::ceremony_state::Encryption;
@@ -71,7 +72,8 @@ pub(crate) async fn submit(cx: &mut Context<'_>, body: SubmitBody) -> Result<Res
     let current = step(cx, RekeyStep::Look).await?;
     let encryption = cx.kernel.recipients.rekey.of(&current.nonce)?;
     // Checked first, because nothing may delay new shares once they are in effect.
-    let is_last = current.nonce == nonce && current.given.saturating_add(1) >= current.required;
+    let is_last = verify_slices_are_equal(current.nonce.as_bytes(), nonce.as_bytes()).is_ok()
+        && current.given.saturating_add(1) >= current.required;
     let warnings = if is_last { warn_of_unreached(cx).await } else { Vec::new() };
     let result = step(cx, RekeyStep::Give { nonce: nonce.clone(), share }).await;
     let progress = charge_if_invalid(cx, result)?;

@@ -105,7 +105,7 @@ fn writes_after_an_undone_rekey_need_an_automatic_seal_or_an_operator() {
         });
         let lost = rotate_and_encrypt(&old.api);
         post(&old.api, "sys/mounts/later", json!({"type": "kv"}));
-        post(&old.api, "sys/namespaces/later", json!({}));
+        post(&old.api, "sys/namespaces/team", json!({}));
         old.kill().unwrap();
         survivor.start().unwrap();
         promote(&api, &shares);

@@ -208,6 +208,14 @@ impl TonicTransport {
         peers.iter().filter_map(|(id, channels)| Some((*id, channels.link.relay_id()?))).collect()
     }
 
+    /// Checks the path to a member in the background. If only the outbound direction is broken, the
+    /// connections still receive data, and would notice later than a caller.
+    pub fn check_path(&self, target: &Target) {
+        if let Some(channels) = self.channels(target) {
+            channels.link.start_search();
+        }
+    }
+
     /// Whether a member has just responded to another one, so that calls to it should soon succeed.
     pub fn is_rerouting(&self, node_id: u64) -> bool {
         let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);

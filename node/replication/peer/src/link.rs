@@ -119,7 +119,7 @@ impl Link {
         Ok(Box::new(tls.await?))
     }
 
-    fn start_search(self: &Arc<Self>) {
+    pub(crate) fn start_search(self: &Arc<Self>) {
         let mut state = self.state();
         if self.now() < state.search_due {
             return;
@@ -155,6 +155,9 @@ impl Link {
                     Err(_) => continue,
                 },
             };
+            if detour.as_ref().map(|detour| detour.relay.node_id) == self.relay_id() {
+                self.state().rerouting_until = Duration::ZERO;
+            }
             return self.change_path(None, detour);
         }
     }

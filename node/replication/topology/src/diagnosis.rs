@@ -102,7 +102,8 @@ mod tests {
     fn in_no_network_does_a_diagnosis_contradict_the_facts() {
         for (size, stride) in [(3, 1), (4, 3), (6, 9_999_991)] {
             for links in (0..1_u64 << (size * size)).step_by(stride) {
-                let calls = |from: u64, to: u64| from == to || links >> (from * size + to) & 1 == 1;
+                let calls =
+                    |from: u64, to: u64| from == to || (links >> (from * size + to)) & 1 == 1;
                 let reached = |from| (0..size - 1).filter(|to| calls(from, *to)).count() as u64;
                 let has_majority = |from| reached(from) * 2 > size - 1;
                 let is_in_sync = |id| has_majority(0) && calls(0, id) && calls(id, 0);
@@ -120,7 +121,7 @@ mod tests {
                         ("No leader", !has_proof && has_majority(own)),
                         ("No quorum", !has_proof && !has_majority(own)),
                         ("No quorum", diagnosis.lacks_quorum()),
-                        (&format!("{} of {} voters", reached(own), size - 1), !has_proof),
+                        (format!("{} of {} voters", reached(own), size - 1).as_str(), !has_proof),
                     ] {
                         assert_eq!(text.contains(claim), is_true, "{links:b}: {text}");
                     }

@@ -128,6 +128,11 @@ impl Freshness {
         };
     }
 
+    /// Whether the leader responded to the latest request.
+    pub(super) fn is_connected(&self) -> bool {
+        matches!(self.link, Link::Up | Link::Behind)
+    }
+
     pub(super) fn is_cut_off(&self) -> bool {
         self.link == Link::CutOff
     }

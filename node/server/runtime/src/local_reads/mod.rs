@@ -18,7 +18,7 @@ use bytes::Bytes;
 use conclave_barrier::ledger::ReadPoint;
 use conclave_core::{Error, ErrorCode, Request};
 use conclave_proto::v1;
-use conclave_raft::{PeerTransport, Target};
+use conclave_raft::PeerTransport;
 use futures::future::select;
 use tokio::sync::{Notify, watch};
 
@@ -177,9 +177,7 @@ impl LocalReads {
         let (revision, now, was_cut_off) =
             (applied(&running), self.now(), self.is_cut_off(&running));
         self.own_writes().forget_up_to(revision);
-        // The allowance is not for a leader that another member reaches.
-        let is_rerouting = |leader: Target| self.transport.is_rerouting(leader.node_id);
-        let awaits_relay = point.is_none() && running.remote_leader().is_some_and(is_rerouting);
+        let awaits_relay = point.is_none() && self.awaits_relay(&running);
         let patience = if awaits_relay { Duration::MAX } else { timeout * PATIENCE_TIMEOUTS };
         self.tracked.send_modify(|Tracked { freshness, .. }| match point {
             Some(point) => freshness.confirm(Confirmation { sent, point }, revision),
@@ -187,6 +185,15 @@ impl LocalReads {
         });
         self.report(was_cut_off);
         point.is_some()
+    }
+
+    /// Whether another member reaches the leader, so that the outage allowance must not apply.
+    fn awaits_relay(&self, running: &Running) -> bool {
+        let Some(leader) = running.remote_leader() else { return false };
+        if self.freshness(running).is_some_and(|freshness| freshness.is_connected()) {
+            self.transport.check_path(&leader);
+        }
+        self.transport.is_rerouting(leader.node_id)
     }
 
     /// Follows a Raft node that has just started. The age stays known only after an aborted

@@ -17,8 +17,8 @@ fn a_replica_works_through_a_relay_and_explains_when_it_has_none() {
     wait_until("the token", || lookup() == 200);
 
     // Only the tiebreaker still reaches the leader.
-    cluster.links.cut(leader, replica);
-    cluster.links.cut(north, leader);
+    cluster.links.cut(replica, leader);
+    cluster.links.cut(leader, north);
     east.retrying(&[503]).post("auth/token/revoke", json!({"token": token}));
     wait_until("the revocation", || lookup() == 403);
     west.retrying(&[503]).post(SECRET, json!({"data": {"key": "x".repeat(500_000)}}));

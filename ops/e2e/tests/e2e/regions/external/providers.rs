@@ -139,6 +139,7 @@ fn a_database_plugin_is_repaired_and_a_plugin_mount_is_reported() {
     let leases = ["db/creds/account", "p/outside/creds"].map(|path| east.get(path));
     let report = repair(&cluster);
     assert_eq!(finding(&report, "p/")["status"], "needs_operator", "{report:#}");
+    assert_eq!(report["reports"][0]["may_delete_set_aside"], false);
     assert_static_password_works(&west, shared);
     assert_eq!(accounts(shared).len(), 2);
     for lease in &leases {

@@ -38,6 +38,10 @@ impl Phase {
             (None, "tokens") if fate == Fate::Absent => Self::Writes,
             (None, "tokens") => Self::Tokens,
             (None, "policies") => Self::Policies,
+            // A group is compared after its members have been repaired.
+            (None, "identity") if row.segments.get(1).is_some_and(|it| it == "groups") => {
+                Self::AuthMethods
+            }
             (None, "mounts" | "namespaces" | "namespace-shards" | "namespace-secrets") => {
                 Self::Tables
             }

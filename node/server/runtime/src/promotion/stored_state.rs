@@ -12,7 +12,8 @@ use conclave_ports::Ports;
 use conclave_proto::v1;
 use conclave_proto::v1::entry::Payload;
 use conclave_raft::RaftParts;
-use conclave_store::state::{State, row_record_key};
+use conclave_seal::Seals;
+use conclave_store::state::row_record_key;
 use prost::Message as _;
 
 use crate::ledger::view_of;
@@ -42,20 +43,37 @@ pub(super) fn seal_record(parts: &RaftParts) -> anyhow::Result<Option<SealRecord
     Ok(conclave_barrier::seal_record(&StoredState { view, replaced })?)
 }
 
-/// Unseals the state of a replaced cluster. If either cluster has changed its root key since, uses
-/// the current keyring, which has every data key from before the promotion.
-pub(super) fn open(old: &State, current: &Barrier, ports: &Ports) -> Result<Barrier, BarrierError> {
-    let open = |replaced| {
-        let ledger = Arc::new(StoredState { view: view_of(old), replaced });
-        Barrier::reopen(ledger, ports.clone(), current.root_key())
-    };
-    open(BTreeMap::new()).or_else(|_| {
-        let (view, mut replaced) = (current.ledger().view(), BTreeMap::new());
-        for key in BackupSeal::rows() {
-            replaced.insert(key.clone(), view.get(&key)?);
-        }
-        open(replaced)
-    })
+/// Unseals the state of a replaced cluster with a root key of this one, or else with this node's
+/// seals. Returns `None` if neither opens it. It blocks.
+pub(super) fn open(
+    old: &Arc<dyn LedgerView>,
+    current: &Barrier,
+    seals: &Seals,
+    ports: &Ports,
+) -> Result<Option<Barrier>, BarrierError> {
+    let ledger: Arc<dyn Ledger> =
+        Arc::new(StoredState { view: old.clone(), replaced: BTreeMap::new() });
+    match current.open_fork(&ledger) {
+        Err(BarrierError::WrongKey) => {}
+        opened => return opened.map(Some),
+    }
+    let record = conclave_barrier::seal_record(&**old)?.ok_or(BarrierError::NotInitialized)?;
+    let key = tokio::runtime::Handle::current().block_on(seals.unseal(&record));
+    let key = key.inspect_err(|error| tracing::warn!(%error, "no seal opens the set-aside data"));
+    key.ok().flatten().map(|key| Barrier::open(ledger, ports.clone(), key)).transpose()
+}
+
+/// Unseals that state with the current keyring, which has the data keys from before the promotion.
+pub(super) fn open_shared(
+    view: Arc<dyn LedgerView>,
+    current: &Barrier,
+    ports: &Ports,
+) -> Result<Barrier, BarrierError> {
+    let (keys, mut replaced) = (current.ledger().view(), BTreeMap::new());
+    for key in BackupSeal::rows() {
+        replaced.insert(key.clone(), keys.get(&key)?);
+    }
+    Barrier::open(Arc::new(StoredState { view, replaced }), ports.clone(), current.root_key())
 }
 
 /// One view with some rows replaced, as a ledger that never changes.

@@ -1,5 +1,7 @@
 //! Who may fence a node, and how rivals end, with monitors that call each other in memory.
 
+#![expect(clippy::unwrap_used, reason = "test helpers")]
+
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 

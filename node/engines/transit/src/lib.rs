@@ -77,6 +77,7 @@ pub fn engine() -> Router {
             Ok(())
         })
         .repairs("keys/:name", key::repair::key)
+        .repairs("trash/keys/:name/:id", key::repair::deleted_key)
         .repairs("archive/:name/:page", key::repair::page)
         .repairs(routes::import::WRAPPING_ROW, key::repair::wrapping_key)
 }

@@ -1,7 +1,7 @@
 //! Repairs the keys that the other half of a forced promotion changed, and reports the rest.
 
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, trash};
 
 use super::merge::WholeKey;
 use super::record::RepairRecord;
@@ -14,20 +14,71 @@ pub(crate) fn key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
     let name = cx.param("name");
     let current = store::load(cx, name)?;
     let Some(theirs) = lost.decode::<KeyRecord>()? else {
-        if current.is_some() && lost.fate != Fate::Deleted {
+        if let Some(current) = current.filter(|_| lost.fate != Fate::Deleted) {
+            let command = match current.settings.deletion_allowed {
+                true => format!("conclave delete {{mount}}keys/{name}"),
+                false => {
+                    format!("conclave write {{mount}}keys/{name}/config deletion_allowed=true")
+                }
+            };
             let finding = open(lost, Severity::Critical, "transit-key-deletion", DELETED_THERE);
-            lost.report(finding.command(format!("conclave delete {{mount}}keys/{name}")));
+            lost.report(finding.command(command));
         }
         return Ok(());
     };
+    adopt(cx, lost, current, theirs, false)
+}
+
+/// Repairs a key that the other half moved to its trash, perhaps after rotating it.
+pub(crate) fn deleted_key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    let (Some(theirs), Fate::Absent) = (lost.decode::<KeyRecord>()?, lost.fate) else {
+        return Ok(());
+    };
+    lost.ignore();
+    if !super::trash::has_versions(&theirs) {
+        return Ok(());
+    }
+    // From here on, the row stands for the key's own.
+    let (name, row) = (cx.param("name"), lost.path);
+    lost.path = row.trim_start_matches("trash/").rsplit_once('/').map_or(row, |(key, _)| key);
+    lost.fate = lost.old.fate(lost.path)?;
+    let current = store::load(cx, name)?;
+    let result = adopt(cx, lost, current, theirs, true);
+    (lost.path, lost.fate) = (row, Fate::Absent);
+    result
+}
+
+/// Merges the other half's key. If that half deleted it, it only adds versions to the same key.
+fn adopt(
+    cx: &mut Context<'_>,
+    lost: &mut LostRow<'_>,
+    current: Option<KeyRecord>,
+    theirs: KeyRecord,
+    is_deleted: bool,
+) -> Result<(), EngineError> {
+    let name = cx.param("name");
     cx.require_feature_level(numbering::FEATURE_LEVEL, "repairing a transit key")?;
     let theirs = WholeKey::load(lost.old.rows(), name, theirs)?;
     let ours = current.map(|key| WholeKey::load(cx.storage(), name, key)).transpose()?;
     let (row, fork) = (format!("repaired/{name}"), lost.fork.revision);
     let earlier = cx.load::<RepairRecord>(&row)?.filter(|earlier| earlier.fork == fork);
-    if is_destroyed(lost, earlier.as_ref(), ours.as_ref(), &theirs)? {
-        if !ours.is_some_and(|ours| theirs.versions().all(|version| ours.holds(version))) {
-            lost.report(open(lost, Severity::Warning, MISSING, DELETED_HERE).command(EXPORT));
+    // One half may have trimmed every shared version.
+    let has_ancestor = earlier.as_ref().map_or(lost.fate != Fate::Absent, |it| it.is_related);
+    let is_relative = |ours: &WholeKey| {
+        ours.has_type_of(&theirs)
+            && (ours.shares_version(&theirs) || has_ancestor && !ours.overlaps(&theirs))
+    };
+    if is_destroyed(lost, earlier.as_ref(), ours.as_ref(), &theirs)?
+        || is_deleted && !ours.as_ref().is_some_and(is_relative)
+    {
+        let is_held = ours.is_some_and(|ours| theirs.versions().all(|it| ours.holds(it)));
+        if !is_held && !merge_into_trash(cx, lost, &theirs, is_deleted)? {
+            let (kind, text) = if is_deleted {
+                ("transit-key-trash", IN_OLD_TRASH)
+            } else {
+                (MISSING, DELETED_HERE)
+            };
+            lost.report(open(lost, Severity::Warning, kind, text).command(EXPORT));
         }
         return Ok(());
     }
@@ -39,10 +90,7 @@ pub(crate) fn key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
         store::release(cx, name)?;
         WholeKey::load(cx.storage(), name, key)?
     };
-    // One half may have trimmed every shared version.
-    let has_ancestor = earlier.map_or(lost.fate != Fate::Absent, |earlier| earlier.is_related);
-    let is_related = ours.has_type_of(&theirs)
-        && (ours.shares_version(&theirs) || has_ancestor && !ours.overlaps(&theirs));
+    let is_related = is_relative(&ours);
     let merged = ours.merge(cx, name, &theirs, is_related)?;
     if is_created || merged.first_added.is_some() {
         let text = if ours.key.settings.twins.is_empty() { ADOPTED } else { ADOPTED_TWINS };
@@ -52,7 +100,7 @@ pub(crate) fn key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
         lost.again();
     } else {
         report_unusable(lost, &ours, &theirs, merged.first_added, is_related);
-        if is_related {
+        if is_related && !is_deleted {
             raise_minimum(lost, &mut ours, &theirs);
             report_settings(lost, &ours.key.settings, &theirs.key.settings);
             report_additions(lost, lost.path, ours.versions(), theirs.versions());
@@ -61,6 +109,46 @@ pub(crate) fn key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
     let (number, fingerprint) = (ours.key.latest.number, fingerprint(&ours.key.latest));
     cx.store(&row, &RepairRecord { fork, number, fingerprint, is_related })?;
     store::save(cx, name, &ours.key)
+}
+
+/// Merges the key into its copy in this cluster's trash. Returns whether there is one.
+fn merge_into_trash(
+    cx: &mut Context<'_>,
+    lost: &mut LostRow<'_>,
+    theirs: &WholeKey,
+    is_deleted: bool,
+) -> Result<bool, EngineError> {
+    /// Each row that is read takes room in the log entry.
+    const ROWS_MAX: usize = 32;
+    let (name, other) = (cx.param("name"), &theirs.key.settings);
+    for row in trash::rows(cx.storage(), lost.path)?.iter().take(ROWS_MAX) {
+        let copy: KeyRecord = cx.load(row)?.unwrap_or_default();
+        // A copy from a key backup must not regain the versions of a purged key.
+        if copy.settings.archive != other.archive_of(name)
+            || copy.settings.restored != other.restored
+        {
+            continue;
+        }
+        let mut copy = WholeKey::load(cx.storage(), name, copy)?;
+        if !copy.shares_version(theirs) {
+            continue;
+        }
+        let merged = copy.merge(cx, name, theirs, true)?;
+        if merged.has_more {
+            lost.again();
+        } else if !is_deleted {
+            let id = row.rsplit('/').next().unwrap_or_default();
+            let is_taken = cx.storage().contains(lost.path)?;
+            let to =
+                if is_taken { format!("-to={{mount}}keys/{name}-old ") } else { String::new() };
+            let command = format!("conclave trash restore -id={id} {to}{{mount}}keys/{name}");
+            lost.report(open(lost, Severity::Warning, MISSING, IN_TRASH).command(command));
+            report_unusable(lost, &copy, theirs, merged.first_added, true);
+            raise_minimum(lost, &mut copy, theirs);
+        }
+        return cx.store(row, &copy.key).map(|()| true);
+    }
+    Ok(false)
 }
 
 /// Checks a row below `archive/`. Only an addition to an older version leaves its key's row as it is.
@@ -142,7 +230,7 @@ fn raise_minimum(lost: &mut LostRow<'_>, ours: &mut WholeKey, theirs: &WholeKey)
             "The old cluster retired the versions below {minimum}, so they no longer decrypt or \
              verify. If this cluster has used them since, allow them again and rewrap that data."
         );
-        let finding = Finding::new(Severity::Warning, Status::Repaired, RETIRED, lost.path, text);
+        let finding = open(lost, Severity::Warning, RETIRED, &text);
         lost.report(finding.command(set_minimum(lost.path, previous)));
     }
     if ours.allows_retired(theirs) {
@@ -197,9 +285,12 @@ fn report_settings(lost: &mut LostRow<'_>, ours: &Settings, theirs: &Settings) {
     }
     let oldest = theirs.oldest().min(ours.min_decryption_version);
     if oldest > ours.oldest() {
-        let text = "The old cluster trimmed versions that this cluster still stores.";
-        let command = format!("conclave write {{mount}}{path}/trim min_available_version={oldest}");
-        lost.report(open(lost, Severity::Warning, "transit-key-trim", text).command(command));
+        // It has no command, because only the operator knows when a trim is safe.
+        let text = format!(
+            "The old cluster trimmed the versions below {oldest}, but this cluster may have \
+             encrypted with them since. Rewrap all data before you trim: a trim cannot be undone."
+        );
+        lost.report(open(lost, Severity::Warning, "transit-key-trim", &text));
     }
 }
 
@@ -240,8 +331,13 @@ const EXPORT: &str = "conclaved export-backup DATA/set-aside-N old.snap";
 const ADOPTED: &str = "The old cluster's versions of this key were adopted.";
 const ADOPTED_TWINS: &str = "The old cluster's versions of this key were adopted. Some only decrypt \
     and verify, and cannot be exported: rewrap their ciphertexts.";
-const DELETED_THERE: &str = "The old cluster deleted this key, but it still decrypts and signs. \
-    Unless this cluster's data needs it, set deletion_allowed and delete it again.";
+const DELETED_THERE: &str = "The old cluster deleted this key, but it still decrypts and signs, \
+    except with versions that only that cluster had, and erased. Unless this cluster's data needs \
+    it, set deletion_allowed and delete it again.";
+const IN_TRASH: &str = "This cluster deleted or replaced the key. Its copy in the trash now has the \
+    old cluster's versions: to decrypt with them, restore it before it expires.";
+const IN_OLD_TRASH: &str = "The old cluster's trash has a key of this name that this cluster \
+    lacks. To use it, restore the old data into a separate cluster.";
 const DELETED_HERE: &str = "This cluster deleted or replaced the key, so the old cluster's \
     ciphertexts do not decrypt. To read them, restore the old data into a separate cluster.";
 const TRIMMED_HERE: &str = "The old cluster made versions below this key's min_available_version, \

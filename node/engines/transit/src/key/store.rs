@@ -56,6 +56,10 @@ pub(crate) fn create(
     }
     let key = &mut key.clone();
     prepare(cx, name, key)?;
+    if key.settings.restored.is_some() {
+        // A lost history may have continued from the same backup.
+        key.settings.epoch = None;
+    }
     for (number, page) in paginate(older) {
         cx.store(&page_row(key.settings.archive_of(name), number), &page)?;
     }

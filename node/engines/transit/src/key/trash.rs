@@ -126,7 +126,7 @@ fn last_shared(
     Ok(shared)
 }
 
-fn has_versions(key: &KeyRecord) -> bool {
+pub(super) fn has_versions(key: &KeyRecord) -> bool {
     key.settings.oldest() <= key.latest.number
 }
 

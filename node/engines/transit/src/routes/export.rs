@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::signature::EcdsaKeyPair;
-use conclave_mount::{Context, EngineError, Hint, Json};
+use conclave_mount::{Context, EngineError, Hint, Json, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -27,7 +27,7 @@ pub(crate) struct Exported {
 
 type Encoder = fn(Kind, &VersionRecord) -> Result<String, EngineError>;
 
-pub(crate) async fn plain(mut cx: Context<'_>) -> Result<Json<Exported>, EngineError> {
+pub(crate) async fn plain(mut cx: Context<'_>) -> Result<Reply<Exported>, EngineError> {
     let (is_private, is_supported, what, encode): (_, fn(Kind) -> bool, _, Encoder) = match cx
         .param("type")
     {
@@ -52,7 +52,8 @@ pub(crate) async fn plain(mut cx: Context<'_>) -> Result<Json<Exported>, EngineE
     if !is_supported(kind) {
         return Err(EngineError::invalid(format!("{what} not supported for the key")));
     }
-    export(name, kind, &selected(&mut cx, name, &key)?, |version| encode(kind, version))
+    let versions = selected(&mut cx, name, &key)?;
+    reply(&key, &export(name, kind, &versions, |version| encode(kind, version))?.0)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -65,7 +66,7 @@ pub(crate) struct WrappedRequest {
 pub(crate) async fn wrapped(
     mut cx: Context<'_>,
     body: WrappedRequest,
-) -> Result<Json<Exported>, EngineError> {
+) -> Result<Reply<Exported>, EngineError> {
     let (destination, name) = (cx.param("destination"), cx.param("source"));
     let destination = store::load(&mut cx, destination)?
         .ok_or_else(|| EngineError::invalid("no such destination key to export to"))?;
@@ -79,10 +80,17 @@ pub(crate) async fn wrapped(
     }
     cx.offload().await;
     let (kind, padding) = (key.settings.kind()?, wrap::padding("hash", body.hash.as_deref())?);
-    export(name, kind, &selected(&mut cx, name, &key)?, |version| {
+    let exported = export(name, kind, &selected(&mut cx, name, &key)?, |version| {
         let private = material::to_transport(kind, version.private_key()?)?;
         Ok(text::encode(&wrap::wrap(&destination.latest.public, padding, &private)?))
-    })
+    })?;
+    reply(&key, &exported.0)
+}
+
+fn reply(key: &KeyRecord, exported: &Exported) -> Result<Reply<Exported>, EngineError> {
+    let twins = "this export lacks the keys in 'decrypt_only_versions'; rewrap their ciphertexts";
+    let warning = (!key.settings.twins.is_empty()).then(|| twins.to_owned());
+    Ok(Reply::new(exported)?.with_warnings(warning))
 }
 
 /// The version in the path, or all usable ones.

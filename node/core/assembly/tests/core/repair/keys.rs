@@ -125,6 +125,10 @@ fn versions_that_collided_before_the_upgrade_both_decrypt() {
     west.repair_from(&east);
     assert!(proofs.iter().all(|proof| proof.check(&west).is_ok()));
     assert_eq!(west.read("transit/keys/k").unwrap()["decrypt_only_versions"], json!([2]));
+    configure(&west, "k", portable());
+    let export =
+        west.query_request(conclave_kernel::Operation::Read, "transit/export/hmac-key/k", &[]);
+    assert!(west.send(&export).unwrap().warnings[0].contains("decrypt_only_versions"));
     trim(&west, "k", rotate(&west, "k"));
     assert!(proofs.iter().all(|proof| proof.check(&west).is_err()));
     assert_eq!(west.read("transit/keys/k").unwrap()["decrypt_only_versions"], Value::Null);
@@ -169,6 +173,65 @@ fn a_repair_retires_versions_and_brings_back_nothing_destroyed() {
     rotate(&east, "adopted");
     west.repair_from(&east);
     assert!(Proof::new(&east, "adopted").check(&west).is_err());
+}
+
+#[test]
+fn versions_are_adopted_whichever_half_has_the_key_in_its_trash() {
+    for (there, here) in [(true, false), (false, true), (true, true)] {
+        let east = bench();
+        post(&east, "sys/config/trash", json!({"retention": "7d"}));
+        post(&east, "transit/keys/k", json!({}));
+        let west = east.fork();
+        let proofs = [&east, &east, &west].map(|half| {
+            rotate(half, "k");
+            Proof::new(half, "k")
+        });
+        post(&east, "transit/keys/brief", json!({}));
+        delete(&east, "brief");
+        for (half, _) in [(&east, there), (&west, here)].into_iter().filter(|it| it.1) {
+            delete(half, "k");
+        }
+        let report = west.repair_from(&east);
+        assert_eq!(super::finding(&report, "transit/keys/brief")["status"], "needs_operator");
+        assert!(west.read("transit/keys/brief").is_err());
+        if here {
+            post(&west, "sys/trash/restore/transit/keys/k", json!({}));
+        }
+        assert_eq!(proofs.map(|it| it.check(&west)), [Ok(()), Ok(()), Ok(())], "{there} {here}");
+    }
+}
+
+#[test]
+fn the_commands_for_a_lost_trim_leave_all_data_readable() {
+    let east = bench();
+    post(&east, "transit/keys/k", json!({}));
+    let west = east.fork();
+    trim(&east, "k", rotate(&east, "k"));
+    let proofs = [&east, &west].map(|half| Proof::new(half, "k"));
+    for found in west.repair_from(&east)["findings"].as_array().unwrap() {
+        if let Some(write) = found["command"].as_str().unwrap().strip_prefix("conclave write ") {
+            assert_eq!(found["status"], "needs_operator");
+            let (path, fields) = write.split_once(' ').unwrap();
+            post(
+                &west,
+                path,
+                Value::from_iter(fields.split(' ').filter_map(|it| it.split_once('='))),
+            );
+        }
+    }
+    assert_eq!(proofs.map(|it| it.check(&west)), [Ok(()), Ok(())]);
+}
+
+#[test]
+fn a_key_from_an_older_backup_reuses_no_lost_number() {
+    let bench = bench();
+    post(&bench, "transit/keys/k", portable());
+    let backup = bench.read("transit/backup/k").unwrap()["backup"].take();
+    let restore = bench.ledger.back_up();
+    let lost = rotate(&bench, "k");
+    restore();
+    post(&bench, "transit/restore", json!({"backup": backup, "force": true}));
+    assert!(rotate(&bench, "k") > lost);
 }
 
 #[test]

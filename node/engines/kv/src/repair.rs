@@ -7,7 +7,7 @@ use conclave_mount::{Context, EngineError, trash};
 
 use crate::unversioned::UnversionedRecord;
 use crate::v1;
-use crate::v2::lost::{self, deletion, erased, has_secret};
+use crate::v2::lost::{self, deletion, erased, has_secret, replacement};
 
 /// Either cluster may have upgraded the mount, so the row selects the version.
 pub(crate) fn repair(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
@@ -15,6 +15,7 @@ pub(crate) fn repair(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(),
         Some((v1::SECRETS, name)) => unversioned(cx, lost, name)?,
         Some(("names", name)) => lost::repair(cx, lost, name)?,
         Some(("objects" | lost::PROGRESS, _)) => {}
+        _ if cx.storage().get(lost.path)?.map(|it| it.value) == lost.value => {}
         _ => return Ok(()),
     }
     lost.ignore();
@@ -32,7 +33,7 @@ fn unversioned(
         if !has_secret(lost.old.rows(), name)? {
             lost_value::erase(storage, name)?;
             if lost.is_removal() || is_upgraded {
-                lost.report(deletion(name, "delete"));
+                lost.report(deletion(name, "delete", lost.fate));
             }
         }
         return Ok(());
@@ -41,7 +42,11 @@ fn unversioned(
         lost.report(erased(name));
     } else if storage.load::<UnversionedRecord>(lost.path)?.is_none_or(|it| it.data != data) {
         LostValue::secret("kv-v1", data).keep(storage, name, now_ms)?;
-        lost.report(lost_value::finding(name, "The secret's last value is missing.", ""));
+        let text = "The secret's last value is missing.";
+        lost.report(match storage.contains(lost.path)? {
+            true => replacement(name, text, "", lost.fate != Fate::Unchanged),
+            false => lost_value::finding(name, text, ""),
+        });
     }
     Ok(())
 }

@@ -122,7 +122,9 @@ pub fn compare<R: Repair>(
     }
     lost.ignore();
     if old.settings != own.settings || old.account != own.account {
-        lost.report(needs_operator(&own.object, OTHER_SETTINGS));
+        let text =
+            if lost.old.fate(row)? == Fate::Unchanged { OTHER_SETTINGS } else { BOTH_WRITTEN };
+        lost.report(needs_operator(&own.object, text));
     }
     let mut keys = vec![old.key.clone(), Key::new("", old.pending.clone())];
     keys.retain(|key| *key != own.key && !key.secret.is_empty());
@@ -275,4 +277,5 @@ const ROTATION_WAIT: Duration = Duration::from_secs(2);
 
 const DELETED: &str = "The old cluster deleted it, and may have replaced or deleted its credential. Delete it again, or check that it works.";
 const OTHER_SETTINGS: &str = "The old cluster had other settings. Restoring them would replace the credential, so write them again; `conclaved export-backup` gives access to the old data.";
+const BOTH_WRITTEN: &str = "The settings differ, and this cluster has written it since the promotion. Nothing is lost unless the old cluster changed them too; `conclaved export-backup` gives access to the old data.";
 const WRITTEN: &str = "The old cluster created or changed it, so its accounts may not be rotated here. Write it again; `conclaved export-backup` gives access to the old data.";

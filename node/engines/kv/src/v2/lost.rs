@@ -38,7 +38,7 @@ pub(crate) fn repair(
     let (now_ms, storage) = (cx.request.now_ms, cx.storage());
     let Some(old) = lost.decode::<SecretRecord>()? else {
         if lost.is_removal() {
-            lost.report(deletion(name, "metadata delete"));
+            lost.report(deletion(name, "metadata delete", lost.fate));
         }
         return lost_value::erase(storage, name);
     };
@@ -72,10 +72,28 @@ pub(crate) fn repair(
 }
 
 /// The finding of a lost deletion, which the `conclave kv` subcommand repeats.
-pub(crate) fn deletion(name: &str, subcommand: &str) -> Finding {
-    let text = "The old cluster deleted it, but it is readable again.";
+pub(crate) fn deletion(name: &str, subcommand: &str, fate: Fate) -> Finding {
+    let (text, subcommand) = match fate {
+        Fate::Unchanged => ("The old cluster deleted it, but it is readable again.", subcommand),
+        _ => (
+            "The old cluster deleted it, but this cluster has changed it since. Deleting it \
+             again removes those changes too.",
+            "get",
+        ),
+    };
     Finding::new(Severity::Warning, Status::NeedsOperator, "secret-deletion", name, text)
         .command(format!("conclave kv {subcommand} {}", argument(name)))
+}
+
+/// The finding of a value whose restore replaces the current one, which may have changed too.
+pub(crate) fn replacement(name: &str, text: &str, flags: &str, is_changed: bool) -> Finding {
+    if !is_changed {
+        return lost_value::finding(name, text, &format!("-overwrite {flags}"));
+    }
+    let text =
+        format!("{text} This cluster has changed it too, which `restore -overwrite` undoes.");
+    lost_value::finding(name, &text, "")
+        .command(format!("conclave operator region lost-writes show {flags}{}", argument(name)))
 }
 
 pub(crate) fn erased(name: &str) -> Finding {
@@ -169,7 +187,8 @@ fn keep_metadata(
     let id = lost_value::id(0, old.metadata_version);
     let value = LostValue::settings("kv-v2-metadata", "metadata/", wanted.to_string());
     let text = "The old cluster had other metadata.";
-    let mut finding = lost_value::finding(name, text, &format!("-id={id} "));
+    let is_changed = lost.fate != Fate::Unchanged && current.metadata_version > 0;
+    let mut finding = replacement(name, text, &format!("-id={id} "), is_changed);
     finding.kind.clone_from(&value.kind);
     lost.report(finding);
     value.store(storage, name, &id)

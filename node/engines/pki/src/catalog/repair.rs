@@ -73,7 +73,8 @@ fn keep_urls(
                 path,
                 now_ms,
             )?;
-            lost.report(lost_value::finding(path, "The old cluster had other URLs.", ""));
+            let text = "The old cluster had other URLs. A restore replaces any set here since.";
+            lost.report(lost_value::finding(path, text, "-overwrite "));
         }
     }
     Ok(())

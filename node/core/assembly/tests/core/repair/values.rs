@@ -43,3 +43,14 @@ fn route(verb: &str, path: &str) -> String {
 fn restore(bench: &Bench, path: &str) -> Result<Value, Error> {
     bench.write(&route("restore", path), &json!({}))
 }
+
+/// Sends the restore that the object's finding prints.
+#[track_caller]
+fn follow(bench: &Bench, object: &str) {
+    let report = bench.lost_writes();
+    let command = finding(&report, object)["command"].as_str().unwrap();
+    let (_, arguments) = command.split_once(" restore ").expect(command);
+    let flags = arguments.split(' ').filter_map(|it| it.strip_prefix('-'));
+    let body = flags.map(|it| it.split_once('=').unwrap_or((it, "true"))).collect();
+    post(bench, &route("restore", object), body);
+}

@@ -8,20 +8,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_barrier::{MountId, NamespaceId, NamespaceKeys, Path, Transaction};
-use conclave_kernel::mounts::{self, MountRecord, disabled};
+use conclave_kernel::mounts::{self, MountRecord, MountStorage, disabled};
 use conclave_kernel::namespaces::{self, NamespaceRecord};
 use conclave_kernel::tokens::auth_mount;
 use conclave_kernel::{Error, errors, policy_store, restorable, rows};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::Storage;
 use conclave_mount::effects::Detail;
 use conclave_mount::lost_value::{self, LostValue};
 use conclave_mount::repair::{Fate, Finding, LostRow, OldState, Severity, Status};
+use conclave_mount::{Storage, pattern};
 use prost::Message;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::objects::offer;
+use super::objects::{Current, offer, show_command};
 use super::stored::{Stored, storage};
 use crate::mounts::extras::ExtrasTable;
 use crate::trash::apply::apply;
@@ -61,6 +61,7 @@ pub(super) fn keep_row(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Resu
         return Ok(());
     }
     lost.ignore();
+    report_rival_password(cx, lost)?;
     // Nothing would expire the trash of a mount, whose index is in its namespace.
     let is_orphan = lost.path.starts_with("trash/") && cx.tx.namespace() == cx.namespace;
     if is_orphan || cx.row.mount == MountId::CORE && lost.path.starts_with("namespace-secrets/") {
@@ -72,6 +73,30 @@ pub(super) fn keep_row(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Resu
         None => cx.tx.delete(cx.row),
     }
     .map_err(errors::from_barrier)
+}
+
+/// Reports a password that both clusters store under one path, each in a mount of its own.
+fn report_rival_password(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    let is_here = lost.value.is_some() && cx.tx.namespace() == cx.namespace;
+    let Some(theirs) = cx.old_mount_record.filter(|_| is_here) else { return Ok(()) };
+    let Some(ours) = cx.kernel.mounts.at(cx.tx)?.find(&theirs.path).cloned() else { return Ok(()) };
+    let patterns = cx.kernel.engines.of(&ours).map(|it| it.password_rows()).unwrap_or_default();
+    if patterns.iter().any(|it| pattern::matches(it, lost.path))
+        && MountStorage::new(cx.tx, &ours).contains(lost.path)?
+    {
+        let text = "Both clusters configured this, each in its own mount. If the old cluster \
+                    rotated the password, only its mount has the one that works: restore that \
+                    mount, or reset the password.";
+        let object = [theirs.path.as_str(), lost.path].concat();
+        lost.report(Finding::new(
+            Severity::Critical,
+            Status::NeedsOperator,
+            "rival-credential",
+            object,
+            text,
+        ));
+    }
+    Ok(())
 }
 
 /// Parks the new mounts that have no rows, and keeps the lost settings of the others.
@@ -91,13 +116,17 @@ pub(super) fn keep_mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
         let base = base.mounts.iter().chain(&base.of_tokens).find(is_same).unwrap_or(ours);
         let path = kinds::api_path(kind_of(ours), &format!("{}tune", ours.path));
         let [mut changed, before, now] = [theirs, base, ours].map(tuning);
+        let mut current = Current::Unchanged;
         if let Some(fields) = changed.as_object_mut() {
             fields.retain(|name, value| *value != before[name] && *value != now[name]);
+            if fields.keys().any(|name| before[name] != now[name]) {
+                current = Current::Changed;
+            }
         }
         if changed != json!({}) {
             let mut value = LostValue::settings("configuration", "", changed.to_string());
             value.row = MOUNTS.into();
-            offer(&mut storage(cx.tx, None), lost, &path, &value, true, cx.now_ms)?;
+            offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms)?;
         }
         if [base, ours].iter().all(|it| it.path != theirs.path || it.lock_out != theirs.lock_out) {
             let text = format!(
@@ -180,9 +209,25 @@ fn park_mount(
     let record = mount::encode(mount, extras.of(&mount.accessor));
     let name = mount.path.trim_end_matches('/');
     keep(cx, kind_of(mount), name, &shown, record)?;
-    lost.report(lost_value::finding(name, "This mount is missing, with all its data.", ""));
+    lost.report(missing_mount(cx, name)?);
     lost.again();
     Ok(true)
+}
+
+/// The finding of a parked mount. Its command names a path that no mount has.
+fn missing_mount(cx: &mut AreaContext<'_>, name: &str) -> Result<Finding, Error> {
+    let (table, mut to) = (cx.kernel.mounts.at(cx.tx)?, format!("{name}/"));
+    while let Some(other) =
+        table.mounts().find(|it| it.path.starts_with(&to) || to.starts_with(&it.path))
+    {
+        to.insert_str(to.len().min(other.path.len()) - 1, "-old");
+    }
+    to.pop();
+    if to == name {
+        return Ok(lost_value::finding(name, "This mount is missing, with all its data.", ""));
+    }
+    let text = "This cluster has another mount at this path, which lacks the old cluster's data.";
+    Ok(lost_value::finding(name, text, &format!("-to={} ", lost_value::argument(&to))))
 }
 
 /// Like [`park_mount`]. It parks the outermost namespace first.
@@ -212,7 +257,12 @@ fn park_namespace(
     keep(cx, namespace::KIND, name, &shown, old.id.encode_to_vec().into())?;
     let seal = if old.seal.is_some() { " It returns without its own seal." } else { "" };
     let text = format!("This namespace is missing, with all its data.{seal}");
-    lost.report(lost_value::finding(name, &text, "").in_namespace(parent.0));
+    let mut finding = lost_value::finding(name, &text, "").in_namespace(parent.0);
+    if table.all().any(|it| !it.removed && it.path == old.path) {
+        finding.consequence += " It cannot be restored while another namespace has its name.";
+        finding.command = show_command(name);
+    }
+    lost.report(finding);
     lost.again();
 
     let secret = Zeroizing::new(kernel.ports.random::<{ NamespaceKeys::SECRET_BYTES }>());

@@ -11,7 +11,7 @@ use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, ErrorCode, Kernel, Operation, Response};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::lost_value::{self, LostValue};
-use conclave_mount::repair::{Fate, LostRow};
+use conclave_mount::repair::{Fate, LostRow, Status};
 use conclave_mount::{Engine, Request, Storage, effects, pattern, trash};
 use conclave_policy::Capability;
 use serde_json::Value;
@@ -42,10 +42,34 @@ pub(super) async fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Re
         let kind = engine.trash().and_then(|it| it.kind_at(&path)).unwrap_or(OBJECT);
         let mut value = LostValue::settings(kind, "", shown);
         (value.record, value.row) = (Some(record), lost.path.into());
-        let exists = rows.contains(lost.path)?;
-        return offer(rows, lost, &path, &value, exists, cx.now_ms);
+        let current = Current::of(rows.contains(lost.path)?, lost.fate);
+        return offer(rows, lost, &path, &value, current, cx.now_ms);
     }
     Ok(())
+}
+
+/// What a restore would replace.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Current {
+    Missing,
+    Unchanged,
+    /// This cluster has written it since the fork.
+    Changed,
+}
+
+impl Current {
+    pub(super) fn of(exists: bool, fate: Fate) -> Self {
+        match fate {
+            _ if !exists => Self::Missing,
+            Fate::Unchanged => Self::Unchanged,
+            _ => Self::Changed,
+        }
+    }
+}
+
+/// The command for a value that must not be restored unseen.
+pub(super) fn show_command(name: &str) -> String {
+    format!("conclave operator region lost-writes show {}", lost_value::argument(name))
 }
 
 /// Keeps and reports an object's settings. If they are too large, the row gets the generic finding.
@@ -54,17 +78,34 @@ pub(super) fn offer(
     lost: &mut LostRow<'_>,
     name: &str,
     value: &LostValue,
-    exists: bool,
+    current: Current,
     now_ms: u64,
 ) -> Result<(), Error> {
-    let text = match exists {
-        true => format!("The old cluster's changes to this {} are missing.", value.kind),
-        false => format!("This {} is missing.", value.kind),
-    };
     match value.keep(rows, name, now_ms) {
-        Err(error) if error.code == ErrorCode::TooLarge => Ok(()),
-        kept => kept.map(|()| lost.report(lost_value::finding(name, &text, ""))),
+        Err(error) if error.code == ErrorCode::TooLarge => return Ok(()),
+        kept => kept?,
     }
+    let kind = &value.kind;
+    let (text, flags) = match current {
+        Current::Missing => (format!("This {kind} is missing."), ""),
+        _ => (format!("The old cluster's changes to this {kind} are missing."), "-overwrite "),
+    };
+    // An owner's finding that advises this restore stays the only one.
+    let advice = lost.findings().iter().rfind(|it| {
+        it.object == name
+            && it.status != Status::Repaired
+            && it.command.contains("lost-writes restore")
+    });
+    let mut finding = advice.cloned().unwrap_or_else(|| lost_value::finding(name, &text, flags));
+    if current == Current::Changed {
+        finding.consequence = format!(
+            "{}. This cluster has changed it too, which `restore -overwrite` undoes.",
+            finding.consequence.trim_end_matches('.')
+        );
+        finding.command = show_command(name);
+    }
+    lost.report(finding);
+    Ok(())
 }
 
 /// The paths that show and write settings, and that end like the row.

@@ -2,10 +2,10 @@
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::transaction::aside;
-use conclave_kernel::{Error, Operation, Request, Response};
+use conclave_kernel::{Error, Operation, Request, Response, errors};
 use conclave_mount::effects::Detail;
 use conclave_mount::fields::{Boolean, Integer};
-use conclave_mount::trash::Action;
+use conclave_mount::trash::{Action, Item};
 use conclave_mount::{Transactional, lost_value};
 use conclave_policy::Capability;
 use schemars::JsonSchema;
@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::stored::{Stored, ValueKey, mount_path, not_found, storage};
+use super::stored::{Stored, ValueKey, is_hidden, mount_path, not_found, storage};
 use super::{containers, objects, system};
 use crate::trash::scope::{Owner, Scope, item_of};
 use crate::trash::{item, kinds};
@@ -42,31 +42,43 @@ pub(super) struct RestoreBody {
     to: Option<String>,
     /// Replace the current object. A secret with versions gets a new version in any case.
     overwrite: Option<Boolean>,
+    /// Refused if true: unlike the trash, this restore has no dry run.
+    dry_run: Option<Boolean>,
 }
 
 impl Selection {
     /// Up to `limit` values at the request's path, newest first. Fails if there are none.
-    fn find(&self, cx: &mut Context<'_>, limit: usize) -> Result<Vec<Stored>, Error> {
+    fn find(
+        &self,
+        cx: &mut Context<'_>,
+        scope: &Scope<'_>,
+        limit: usize,
+    ) -> Result<Vec<Stored>, Error> {
         let (path, mut found) = (cx.name(), Vec::new());
         for key in ValueKey::all(cx.kernel, cx.tx, path)? {
             if found.len() < limit && self.id.as_ref().is_none_or(|id| *id == key.id) {
                 // The listing is a condition of the commit already.
                 let stored = key.load(&mut aside(&cx.kernel.barrier, cx.tx))?;
-                if self.version.is_none_or(|Integer(it)| it == stored.value.version) {
+                if self.version.is_none_or(|Integer(it)| it == stored.value.version)
+                    && !scope.hides(&stored.found)
+                {
                     found.push(stored);
                 }
             }
+        }
+        if found.is_empty() && is_hidden(scope, cx.tx, path)? {
+            return Err(errors::permission_denied());
         }
         if found.is_empty() { Err(not_found()) } else { Ok(found) }
     }
 
     /// The newest value. A deleted version also needs the permission to undelete it.
     fn open(&self, cx: &mut Context<'_>, scope: &Scope<'_>) -> Result<Stored, Error> {
-        let stored = self.find(cx, 1)?.pop().ok_or_else(not_found)?;
+        let stored = self.find(cx, scope, 1)?.pop().ok_or_else(not_found)?;
         if let Some(owner) = &stored.found.owner
             && (1..=cx.call.now_ms).contains(&stored.value.deletion_ms)
         {
-            item::authorize(scope, owner, &item_of(&stored.found.entry), Action::Restore)?;
+            authorize(scope, owner, &item_of(&stored.found.entry), Action::Restore)?;
         }
         Ok(stored)
     }
@@ -89,7 +101,10 @@ pub(super) async fn show(cx: &mut Context<'_>, selection: Selection) -> Result<R
 }
 
 pub(super) async fn restore(cx: &mut Context<'_>, body: RestoreBody) -> Result<Response, Error> {
-    let (scope, RestoreBody { id, version, to, overwrite }) = (Scope::of(cx)?, body);
+    let (scope, RestoreBody { id, version, to, overwrite, dry_run }) = (Scope::of(cx)?, body);
+    if dry_run == Some(Boolean(true)) {
+        return Err(Error::invalid("'dry_run' is not supported; read 'sys/lost-writes/show/PATH'"));
+    }
     let stored = Selection { id, version }.open(cx, &scope)?;
     let Stored { found, value } = &stored;
     let to = &crate::trash::restore::target(&scope, found, to.as_deref())?;
@@ -118,8 +133,8 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: RestoreBody) -> Result<R
             conclave_lost_writes::mark_restored(cx.tx, kind, &found.path)?;
         }
     }
-    if found.owner.is_some() && value.record.is_none() {
-        conclave_lost_writes::mark_restored(cx.tx, &value.kind, &found.path)?;
+    if let Some(kind) = stored.own_finding() {
+        conclave_lost_writes::mark_restored(cx.tx, kind, &found.path)?;
     }
     warnings.extend((others.len() > 1).then(|| "this path has further lost values".to_owned()));
     stored.remove(cx.tx)?;
@@ -128,17 +143,21 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: RestoreBody) -> Result<R
 }
 
 pub(super) fn purge(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
-    let (scope, all) = (Scope::of(cx)?, selection.find(cx, PURGED_MAX + 1)?);
+    let scope = Scope::of(cx)?;
+    let all = selection.find(cx, &scope, PURGED_MAX + 1)?;
     for stored in all.iter().take(PURGED_MAX) {
         let entry = &stored.found.entry;
         match &stored.found.owner {
-            Some(owner) => item::authorize(&scope, owner, &item_of(entry), Action::Purge)?,
+            Some(owner) => authorize(&scope, owner, &item_of(entry), Action::Purge)?,
             None => {
                 scope.require(Capability::Delete, &kinds::api_path(&entry.kind, &entry.name))?
             }
         }
         if containers::is_container(&entry.kind) {
             containers::erase(cx.tx, stored)?;
+        }
+        if let Some(kind) = stored.own_finding() {
+            conclave_lost_writes::withdraw(cx.tx, kind, &stored.found.path)?;
         }
         stored.remove(cx.tx)?;
     }
@@ -147,6 +166,21 @@ pub(super) fn purge(cx: &mut Context<'_>, selection: Selection) -> Result<Respon
         conclave_lost_writes::withdraw(cx.tx, lost_value::FINDING_KIND, path)?;
     }
     Response::json(&json!({"purged": all.len().min(PURGED_MAX), "more": all.len() > PURGED_MAX}))
+}
+
+/// The error lists what is needed. It can name the item, which is in the request's path.
+fn authorize(
+    scope: &Scope<'_>,
+    owner: &Owner,
+    item: &Item<'_>,
+    action: Action,
+) -> Result<(), Error> {
+    item::authorize(scope, owner, item, action).map_err(|error| {
+        let needed = owner.hooks.permissions(&owner.mount.options, item, action).into_iter();
+        let needed =
+            needed.map(|it| format!("{} on {}{}", it.capability, owner.mount.path, it.path));
+        Error::new(error.code, format!("{} ({})", error.message, Vec::from_iter(needed).join(", ")))
+    })
 }
 
 fn settings_path(Stored { found, value }: &Stored) -> String {
@@ -185,7 +219,7 @@ impl<'a> Secret<'a> {
         let name = to.strip_prefix(&self.owner.mount.path);
         let name = name.ok_or_else(|| Error::invalid("'to' must be a path in the same mount"))?;
         if to != found.path {
-            item::authorize(scope, self.owner, &item_of(&found.entry), Action::Rename)?;
+            authorize(scope, self.owner, &item_of(&found.entry), Action::Rename)?;
             cx.call.note(Detail::Copy { from: found.entry.name.clone(), to: name.into() });
         }
         let version = self.engine.version(name, &mut storage(cx.tx, Some(self.owner)))?;

@@ -7,7 +7,7 @@ use conclave_kernel::{Error, ErrorCode, Kernel};
 use conclave_mount::Storage;
 use conclave_mount::lost_value::{self, LostValue};
 
-use crate::trash::scope::{Found, Owner};
+use crate::trash::scope::{Found, Owner, Scope};
 
 /// A lost value, described as an entry of the trash so that the same checks apply.
 pub(super) struct Stored {
@@ -53,6 +53,12 @@ impl ValueKey {
 }
 
 impl Stored {
+    /// The kind of the finding that an engine may have reported about this value alone.
+    pub(super) fn own_finding(&self) -> Option<&str> {
+        (self.found.owner.is_some() && self.value.record.is_none())
+            .then_some(self.value.kind.as_str())
+    }
+
     pub(super) fn remove(&self, tx: &mut Transaction) -> Result<(), Error> {
         let Found { entry, owner, .. } = &self.found;
         Ok(storage(tx, owner.as_ref()).delete(&lost_value::row(&entry.name, &entry.id))?)
@@ -65,7 +71,25 @@ pub(in crate::trash) fn erase_at(
     owner: Option<&Owner>,
     name: &str,
 ) -> Result<(), Error> {
+    let Some(oldest) = lost_value::ids(&mut storage(tx, owner), name)?.pop() else { return Ok(()) };
+    // A secret's metadata sorts as its oldest value, and has a finding of its own.
+    let stored = ValueKey { owner: owner.cloned(), name: name.into(), id: oldest }.load(tx)?;
+    for kind in stored.own_finding().into_iter().chain([lost_value::FINDING_KIND]) {
+        conclave_lost_writes::withdraw(tx, kind, &stored.found.path)?;
+    }
     lost_value::erase(&mut storage(tx, owner), name)
+}
+
+/// Whether the caller's policies hide the name, whether or not it has a value.
+pub(super) fn is_hidden(
+    scope: &Scope<'_>,
+    tx: &mut Transaction,
+    path: &str,
+) -> Result<bool, Error> {
+    let mount = scope.kernel.mounts.at(tx)?.find(path).cloned();
+    let (owner, mut entry) = (mount.and_then(|it| Owner::new(scope.kernel, it)), Entry::default());
+    entry.name = path.strip_prefix(mount_path(owner.as_ref())).unwrap_or_default().into();
+    Ok(scope.hides(&Found { entry, path: path.into(), owner }))
 }
 
 /// The rows of a mount, or of the core.

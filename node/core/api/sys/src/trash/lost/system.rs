@@ -14,12 +14,12 @@ use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Operation, restorable, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::Storage;
-use conclave_mount::lost_value::LostValue;
-use conclave_mount::repair::{Fate, LostRow};
+use conclave_mount::lost_value::{self, LostValue};
+use conclave_mount::repair::{Fate, LostRow, Severity};
 use prost::Message;
 use serde_json::{Value, json};
 
-use super::objects::offer;
+use super::objects::{Current, offer, show_command};
 use super::stored::{Stored, storage};
 use crate::trash::apply::apply;
 use crate::trash::policy;
@@ -66,9 +66,43 @@ pub(super) fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(
         old.path = format!("identity/{}/id/{}", old.kind, last_segment(lost.path));
     }
     let mut value = LostValue::settings(old.kind, "", old.body.to_string());
-    value.record = old.record.filter(|_| lost.fate == Fate::Absent).map(Bytes::from);
+    value.record = old.record.take().filter(|_| lost.fate == Fate::Absent).map(Bytes::from);
     value.row = lost.path.into();
-    offer(rows, lost, &old.path, &value, current.is_some(), cx.now_ms)
+    if lost.findings().is_empty() && current.is_none() && is_from_login(lost, &old)? {
+        let text = format!(
+            "The {} {} dates from a first login, and the next login makes another. Restore the \
+             entity and then its alias only if something refers to the entity's ID.",
+            old.kind, old.body["name"]
+        );
+        let mut finding = lost_value::finding(&old.path, &text, "");
+        finding.severity = Severity::Info;
+        lost.report(finding.command(show_command(&old.path)));
+        return value.keep(rows, &old.path, cx.now_ms);
+    }
+    let exists = current.is_some() || is_name_taken(cx.tx, old.kind, &old.body)?;
+    let current = Current::of(exists, lost.fate);
+    offer(&mut storage(cx.tx, None), lost, &old.path, &value, current, cx.now_ms)
+}
+
+/// Whether it is a new entity with a generated name and no settings, or the alias of one.
+fn is_from_login(lost: &mut LostRow<'_>, object: &Object) -> Result<bool, Error> {
+    let row = match object.kind {
+        "entity" => lost.path.to_owned(),
+        "entity-alias" => match lost.decode::<AliasRecord>()? {
+            Some(it) if it.custom_metadata.is_empty() => {
+                format!("identity/entities/{}", it.owner_id)
+            }
+            _ => return Ok(false),
+        },
+        _ => return Ok(false),
+    };
+    let is_plain = |it: EntityRecord| {
+        it.name.starts_with("entity_")
+            && !it.disabled
+            && it.policies.is_empty()
+            && it.metadata.is_empty()
+    };
+    Ok(lost.old.fate(&row)? == Fate::Absent && lost.old.rows().load(&row)?.is_some_and(is_plain))
 }
 
 /// Keeps what the ordinary read shows of an OIDC object.
@@ -94,7 +128,8 @@ pub(super) async fn keep_oidc(
     }
     let mut value = LostValue::settings(&format!("oidc-{kind}"), "", body.to_string());
     value.row = lost.path.into();
-    offer(&mut storage(cx.tx, None), lost, &path, &value, current.is_some(), cx.now_ms)
+    let current = Current::of(current.is_some(), lost.fate);
+    offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms)
 }
 
 fn parse(json: &[u8]) -> Result<Value, Error> {

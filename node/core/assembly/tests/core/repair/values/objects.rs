@@ -91,8 +91,7 @@ fn new_and_changed_objects_are_restored_as_they_were() {
             if existed {
                 assert_invalid(restore(&west, path));
             }
-            let overwrite = existed || path.ends_with("/tune") || path.ends_with("/urls");
-            post(&west, &route("restore", path), json!({"overwrite": overwrite}));
+            follow(&west, path);
             assert_eq!(settings(&west, path), settings(&east, path), "{path}");
         }
         let id = earlier.unwrap_or_else(|| secret_id(&west));
@@ -201,4 +200,40 @@ fn mounts_and_namespaces_of_the_old_half_return_whole() {
         let token = client_token(&parsed(login.unwrap().auth));
         west.get_as(&token, &format!("{namespace}auth/token/lookup-self")).unwrap();
     }
+}
+
+#[test]
+fn a_mount_of_both_halves_names_the_conflict_and_its_passwords() {
+    let east = Bench::new().with_engine(Arc::new(conclave_database::engine()));
+    let west = east.fork();
+    for (half, password) in [(&east, "east"), (&west, "west")] {
+        post(half, "sys/mounts/db", json!({"type": "database"}));
+        let body = json!({"plugin_name": "postgresql-database-plugin", "username": "admin",
+            "connection_url": "postgres://{{username}}:{{password}}@db.invalid/app",
+            "password": password, "verify_connection": false});
+        post(half, "db/config/c", body);
+    }
+    assert_eq!(finding(&west.repair_from(&east), "db/config/c")["severity"], "critical");
+    follow(&west, "db");
+    west.read("db-old/config/c").unwrap();
+    assert!(!finding(&west.lost_writes(), "db").to_string().contains("lacks"));
+}
+
+#[test]
+fn no_command_undoes_a_newer_change_and_a_first_login_is_no_warning() {
+    let (east, user) = (bench(), "auth/userpass/users/ada");
+    post(&east, user, json!({"password": "p", "token_policies": "a,b"}));
+    post(&east, "secret/data/a", json!({"data": {"v": 1}}));
+    let west = east.fork();
+    post(&east, "auth/userpass/login/ada", json!({"password": "p"}));
+    post(&east, user, json!({"password": "q"}));
+    post(&west, user, json!({"token_policies": "a"}));
+    east.delete("secret/metadata/a").unwrap();
+    post(&west, "secret/data/a", json!({"data": {"v": 2}}));
+    let report = west.repair_from(&east);
+    let findings = report["findings"].as_array().unwrap().iter();
+    let open = findings.filter(|it| it["severity"] != "info" && it["status"] != "repaired");
+    let show = format!("conclave operator region lost-writes show {user}");
+    let commands = Vec::from_iter(open.map(|it| it["command"].as_str().unwrap()));
+    assert_eq!(commands, [show.as_str(), "conclave kv get secret/a"], "{report:#}");
 }

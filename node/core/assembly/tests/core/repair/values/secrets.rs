@@ -23,18 +23,16 @@ fn put(bench: &Bench, name: &str, text: &str) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
-    /// The clock stands still, so both halves write the same numbers at the same time, as different callers.
+    /// The clock stands still, so both halves write the same numbers at the same time.
     #[test]
     fn exactly_the_lost_versions_are_offered_once(
         writes in prop::collection::vec((0..4, 0..3_usize, any::<bool>()), 1..20),
     ) {
         let write = |bench: &Bench, phase| {
-            let token = bench.create_token(&json!({"display_name": format!("phase{phase}")}));
             let mut written = BTreeSet::new();
             for (index, &(_, name, is_large)) in writes.iter().enumerate().filter(|it| it.1.0 == phase) {
                 let text = format!("{index},").repeat(if is_large { 3000 } else { 1 });
-                let path = format!("secret/data/{}", ["a", "a/b", "c"][name]);
-                bench.post_as(&token, &path, &json!({"data": {"v": text}})).unwrap();
+                put(bench, ["a", "a/b", "c"][name], &text);
                 written.insert(text);
             }
             written
@@ -58,6 +56,18 @@ proptest! {
             prop_assert!(lost.is_empty() && values(&west).is_empty());
         }
     }
+}
+
+#[test]
+fn a_large_version_is_kept_although_both_records_are_equal() {
+    let east = bench();
+    put(&east, "a", "shared");
+    let west = east.fork();
+    for (half, text) in [(&east, "e"), (&west, "w")] {
+        put(half, "a", &text.repeat(9000));
+    }
+    west.repair_from(&east);
+    assert_eq!(west.read(&route("show", "secret/a")).unwrap()["data"]["v"], "e".repeat(9000));
 }
 
 #[test]
@@ -138,6 +148,7 @@ fn permanent_removals_leave_no_lost_copy() {
         "needs_operator"
     );
     purge("purged");
+    assert!(!west.lost_writes()["findings"].to_string().contains("secret/purged"));
     put(&west, "same", "lost");
     put(&west, "other", "west");
     assert_eq!(["numbered", "same", "other"].map(|name| destroy(&west, name).len()), [0, 0, 1]);
@@ -187,6 +198,9 @@ fn a_lost_value_needs_the_ordinary_permissions_and_approvals() {
         parsed(west.get_as(&token, "sys/lost-writes/values").unwrap().data)["values"],
         json!([])
     );
+    for path in ["secret/a", "secret/deleted"] {
+        assert_eq!(show(path).unwrap_err().message, show("secret/none").unwrap_err().message);
+    }
 
     grant(CONTROL_GROUP, &approved);
     let held = parsed(show("secret/a").unwrap().wrap_info);
@@ -197,7 +211,9 @@ fn a_lost_value_needs_the_ordinary_permissions_and_approvals() {
 
     grant("", r#"["read"]"#);
     assert_eq!(code(show("secret/deleted")), ErrorCode::PermissionDenied);
+    assert!(show("secret/deleted").unwrap_err().message.contains("secret/undelete/deleted"));
     grant("", r#"["create"]"#);
+    assert_invalid(send("restore", json!({"dry_run": true})));
     assert_eq!(code(send("restore", json!({"to": "secret/b"}))), ErrorCode::PermissionDenied);
     send("restore", json!({})).unwrap();
 }

@@ -113,9 +113,14 @@ fn execute(cli: Cli, environment: Environment, style: Style) -> Result<Output, F
         let warning = format!("WARNING! A replica responded from state that was {age_s}s old.\n");
         let _ = std::io::stderr().write_all(warning.as_bytes());
     }
+    if context.seen_epoch().saw_rival() {
+        terminal::warn(RIVAL_WARNING);
+    }
     result.or_else(|failure| show_held(failure, &context))
 }
 
+const RIVAL_WARNING: &str =
+    "the cluster is split into rivals with different data; see `conclave operator region status`";
 /// A replica that is connected to the leader stays well below this age.
 const WARNING_AGE_S: u64 = 5;
 

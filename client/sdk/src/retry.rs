@@ -151,6 +151,7 @@ pub(crate) struct Progress {
     pub(crate) stops_if_cut_off: bool,
     sealed_in_a_row: usize,
     rejected_in_a_row: usize,
+    replaced_in_a_row: usize,
     internal_errors: u32,
     new_sessions: u32,
     /// The last error from a node. It is more useful than a later connection failure.
@@ -169,6 +170,7 @@ impl Progress {
             stops_if_cut_off: false,
             sealed_in_a_row: 0,
             rejected_in_a_row: 0,
+            replaced_in_a_row: 0,
             internal_errors: 0,
             new_sessions: 0,
             last_refusal: None,
@@ -213,6 +215,8 @@ impl Progress {
         }
         let is_rejected = matches!(failure, Failure::Rejected { .. });
         self.rejected_in_a_row = if is_rejected { self.rejected_in_a_row + 1 } else { 0 };
+        let is_replaced = matches!(failure, Failure::Refused { data: Some(data), .. } if data.as_bytes() == OLDER_EPOCH);
+        self.replaced_in_a_row = if is_replaced { self.replaced_in_a_row + 1 } else { 0 };
         let stop = match failure {
             Failure::Rejected { message } => {
                 (self.rejected_in_a_row >= nodes).then(|| self.exhausted(message))
@@ -246,6 +250,9 @@ impl Progress {
         let is_sealed = matches!(code, ErrorCode::Sealed | ErrorCode::NotInitialized);
         self.sealed_in_a_row = if is_sealed { self.sealed_in_a_row + 1 } else { 0 };
         if self.sealed_in_a_row >= SEALED_ROUNDS_MAX * nodes.max(1) && !self.may_have_run {
+            return refused();
+        }
+        if self.replaced_in_a_row >= nodes + OLDER_EPOCH_RETRIES && !self.may_have_run {
             return refused();
         }
         if self.may_have_run && precedes_deduplication(code) {
@@ -375,6 +382,11 @@ pub(crate) const SESSION_LIMIT: &[u8] = br#"{"session_limit":true}"#;
 
 /// The error data of a node with local reads that is cut off from the leader.
 pub(crate) const CUT_OFF: &[u8] = br#"{"cut_off":true}"#;
+
+/// The error data of a node whose cluster was promoted or recovered without it.
+const OLDER_EPOCH: &[u8] = br#"{"older_epoch":true}"#;
+/// Retries after every node has returned it. A load balancer may still select a newer node.
+const OLDER_EPOCH_RETRIES: usize = 4;
 
 /// After this many refusals, a write is sent without a request ID.
 const SESSION_ATTEMPTS_MAX: u32 = 3;

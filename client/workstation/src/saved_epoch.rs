@@ -1,32 +1,25 @@
-//! Carries the newest epoch of a cluster from one command to the next.
+//! Carries the newest epoch of each cluster from one command to the next.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use conclave_sdk::SeenEpoch;
 
-use crate::files::{hash, read_text, write_private};
+use crate::files::{read_text, write_private};
 
-/// A [`SeenEpoch`] with one cache file for each address, so that a server affects only the addresses
-/// with which it is used. The default has no files.
+/// A [`SeenEpoch`] with a cache file. The default has no file.
 #[derive(Debug, Default)]
 pub struct SavedEpoch {
-    /// Each file, and what it held at the start.
-    files: Vec<(PathBuf, Option<String>)>,
+    file: Option<PathBuf>,
+    loaded: String,
     seen: SeenEpoch,
 }
 
 impl SavedEpoch {
-    /// Loads the newest epoch that was seen with any of `addresses`.
-    pub fn load(cache: &Path, addresses: &[String]) -> Self {
-        let mut saved = Self::default();
-        for address in addresses {
-            let file = cache.join("epochs").join(hash(address.trim_end_matches('/')));
-            let text = read_text(&file).ok().flatten();
-            saved.seen.raise(text.as_deref().unwrap_or_default());
-            saved.files.push((file, text));
-        }
-        saved
+    /// Loads the epochs that earlier commands saw, at any address.
+    pub fn load(cache: &Path) -> Self {
+        let (file, seen) = (cache.join("epochs"), SeenEpoch::default());
+        seen.raise(&read_text(&file).ok().flatten().unwrap_or_default());
+        Self { file: Some(file), loaded: seen.export().unwrap_or_default(), seen }
     }
 
     /// The epoch for this command's clients.
@@ -36,12 +29,15 @@ impl SavedEpoch {
 
     /// Saves any change. A read-only home directory must not fail the command.
     pub fn save(&self) {
-        let current = self.seen.export();
-        for (file, _) in self.files.iter().filter(|(_, loaded)| *loaded != current) {
-            match &current {
-                Some(text) => drop(write_private(file, text.as_bytes())),
-                None => drop(fs::remove_file(file)),
-            }
-        }
+        let current = self.seen.export().unwrap_or_default();
+        let Some(file) = self.file.as_ref().filter(|_| current != self.loaded) else { return };
+        // Other commands may have saved their changes meanwhile.
+        let (saved, merged) =
+            (read_text(file).ok().flatten().unwrap_or_default(), SeenEpoch::default());
+        let has = |text: &str, line: &str| text.lines().any(|it| it == line);
+        let kept = saved.lines().filter(|line| has(&current, line) || !has(&self.loaded, line));
+        let added = current.lines().filter(|line| !has(&self.loaded, line));
+        kept.chain(added).for_each(|line| merged.raise(line));
+        drop(write_private(file, merged.export().unwrap_or_default().as_bytes()));
     }
 }

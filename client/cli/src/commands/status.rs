@@ -1,9 +1,10 @@
 //! `conclave status`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use conclave_sdk::{Error, NodeStatus, Paused};
+use conclave_sdk::{Error, ErrorCode, NodeStatus, Paused};
 use serde_json::{Value, json};
 
 use super::monitor::sleep;
@@ -38,12 +39,17 @@ impl Status {
             other => Failure::local(Failure::from(other).to_string()),
         })?;
         let health = read(context, "sys/health", &[("tiebreakercode", "200")]).await;
-        let health = Box::pin(complete(context, &mut status, health.unwrap_or_default())).await;
+        let mut health = Box::pin(complete(context, &mut status, health.unwrap_or_default())).await;
+        let mut code = exit_code(&status);
+        if !status.sealed && Box::pin(is_replaced(context)).await {
+            (status.reason, health["ready"], code) = (REPLACED.into(), false.into(), EXIT_REPLACED);
+        }
         let paused = paused.as_ref();
         let Some(field) = &self.field else {
             let notes = tls_warnings(context).await.unwrap_or_default();
-            let shown = render_with(&status, paused, &health, format).with_notes(&notes);
-            return Ok(if format.is_table() {
+            let shown =
+                render_with(&status, paused, &health, format).with_notes(&notes).with_code(code);
+            return Ok(if format.is_table() && code != EXIT_REPLACED {
                 warn_if_out_of_sync(context, shown).await
             } else {
                 shown
@@ -52,7 +58,7 @@ impl Status {
         let mut document = document(&status, paused, &health);
         document["paused"] = paused.is_some().into();
         let shown = response::one_field(format, document.get(field).cloned(), field)?;
-        Ok(shown.with_code(exit_code(&status)))
+        Ok(shown.with_code(code))
     }
 }
 
@@ -81,10 +87,23 @@ pub(crate) async fn complete(context: &Context, status: &mut NodeStatus, health:
     fields.into()
 }
 
+/// Whether the node refuses this user's commands, because they have seen a newer epoch.
+async fn is_replaced(context: &Context) -> bool {
+    let refusal = async {
+        context.seen_epoch().export()?;
+        let api = context.plain_api().await.ok()?.with_client(context.http_client().await.ok()?);
+        api.read("sys/seal-status", &BTreeMap::new()).await.err()?.code()
+    };
+    tokio::select! {
+        code = refusal => code == Some(ErrorCode::Quarantined),
+        () = sleep(HEALTH_WAIT_MAX) => false,
+    }
+}
+
 /// The body of a status endpoint. The status is shown without it if a proxy does not pass it on.
 async fn read(context: &Context, path: &str, query: &[(&str, &str)]) -> Option<Value> {
     let read = async {
-        let api = context.plain_api().await.ok()?.with_client(context.http_client().await.ok()?);
+        let api = context.plain_api().await.ok()?.with_client(context.status_client().await.ok()?);
         let query = query.iter().map(|&(name, value)| (name.into(), value.into())).collect();
         Some(api.read(path, &query).await.ok()??.data)
     };
@@ -96,7 +115,7 @@ async fn read(context: &Context, path: &str, query: &[(&str, &str)]) -> Option<V
 
 /// The node's warnings about its certificates, for standard error. Older servers have none.
 async fn tls_warnings(context: &Context) -> Option<String> {
-    let client = context.http_client().await.ok()?;
+    let client = context.status_client().await.ok()?;
     let warnings = tokio::select! {
         status = client.tls_status() => status.ok()?.warnings,
         () = sleep(HEALTH_WAIT_MAX) => return None,
@@ -245,6 +264,9 @@ fn document(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Val
 }
 
 const RAFT: &str = "raft";
+const REPLACED: &str = "this node is in an older epoch: the cluster was promoted or recovered \
+                        without it; use a node of the new cluster";
+const EXIT_REPLACED: u8 = 1;
 const EXIT_SEALED: u8 = 2;
 const HEALTH_WAIT_MAX: Duration = Duration::from_secs(5);
 

@@ -17,18 +17,28 @@ impl Context {
 
     /// A client for endpoints that only the HTTP API has. It uses the first node and no namespace.
     pub(crate) async fn http_client(&self) -> Result<Client, Failure> {
-        self.http_client_of(vec![self.node_address()?]).await
+        self.http_client_of(vec![self.node_address()?], self.seen_epoch()).await
+    }
+
+    /// Like [`http_client`](Self::http_client), but the node may be in an older epoch.
+    pub(crate) async fn status_client(&self) -> Result<Client, Failure> {
+        self.http_client_of(vec![self.node_address()?], SeenEpoch::default()).await
     }
 
     /// Like [`http_client`](Self::http_client), for what any node can answer.
     pub(crate) async fn any_http_client(&self) -> Result<Client, Failure> {
-        self.http_client_of(self.reachable_config(None).await?.addresses).await
+        self.http_client_of(self.reachable_config(None).await?.addresses, self.seen_epoch()).await
     }
 
-    async fn http_client_of(&self, addresses: Vec<String>) -> Result<Client, Failure> {
+    async fn http_client_of(
+        &self,
+        addresses: Vec<String>,
+        seen: SeenEpoch,
+    ) -> Result<Client, Failure> {
         self.refuse_printing()?;
         let config = Config { addresses, namespace: String::new(), ..self.config(self.token()?)? };
-        Ok(Client::connect_with(config, self.options()?.with_http1_only()).await?)
+        Ok(Client::connect_with(config, self.options()?.with_http1_only().with_seen_epoch(seen))
+            .await?)
     }
 
     /// The agent's connection: flags, then variables, then `configured`. It ignores `AGENT_ADDR`,

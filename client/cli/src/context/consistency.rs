@@ -42,19 +42,20 @@ impl Context {
         saved.current.clone()
     }
 
-    pub(super) fn seen_epoch(&self) -> SeenEpoch {
-        let load = |cache: PathBuf| SavedEpoch::load(&cache, &self.endpoints());
-        self.saved_epoch.get_or_init(|| self.cache_directory().map(load).unwrap_or_default()).seen()
+    pub(crate) fn seen_epoch(&self) -> SeenEpoch {
+        let load = || self.cache_directory().as_deref().map(SavedEpoch::load).unwrap_or_default();
+        let saved = self.saved_epoch.get_or_init(|| Some(load()));
+        saved.as_ref().map(SavedEpoch::seen).unwrap_or_default()
     }
 
     /// Ignores the epoch that earlier commands saw. Call it before any client is created.
     pub(crate) fn allow_older_epoch(&self) {
-        self.saved_epoch.get_or_init(SavedEpoch::default);
+        self.saved_epoch.get_or_init(|| None);
     }
 
     /// Saves the cluster's epoch, and the revision of this command's last write if it wrote.
     pub(crate) fn save_last_write(&self) {
-        if let Some(epoch) = self.saved_epoch.get() {
+        if let Some(Some(epoch)) = self.saved_epoch.get() {
             epoch.save();
         }
         if let Some(SavedWrite { file: Some(file), loaded, current }) = self.saved_write.get()

@@ -21,7 +21,7 @@ pub(crate) struct Context {
     environment: Environment,
     /// Replaces the SDK's timeouts, unless the environment sets one.
     default_timeout: OnceLock<Duration>,
-    saved_epoch: OnceLock<conclave_workstation::SavedEpoch>,
+    saved_epoch: OnceLock<Option<conclave_workstation::SavedEpoch>>,
     saved_write: OnceLock<consistency::SavedWrite>,
     selection: profile::Selection,
     pub(crate) style: Style,

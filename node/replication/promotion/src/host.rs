@@ -45,8 +45,9 @@ pub trait Transport: Send + Sync {
 pub enum PromotionError {
     /// The cluster needs no promotion.
     #[error(
-        "a quorum of the voters still responds; to move them to another region, use `conclave \
-         operator region switch`"
+        "a quorum of the voters still responds, directly or through a relay; repair any broken \
+         link that `conclave status` reports. For a planned move, use `conclave operator region \
+         switch`"
     )]
     QuorumResponds,
     /// A survivor still hears from a leader, so the quorum may be unreachable only from this node.

@@ -60,6 +60,11 @@ impl Observation {
 }
 
 impl Diagnosis {
+    /// Whether another member is in sync with a leader.
+    pub fn has_leader(&self) -> bool {
+        matches!(self.finding, Finding::Behind { .. } | Finding::Separated { .. })
+    }
+
     /// Whether the node found no sign of a quorum. Only then can a forced promotion be right.
     pub fn lacks_quorum(&self) -> bool {
         matches!(self.finding, Finding::NoQuorum { .. })

@@ -60,7 +60,14 @@ impl Cluster {
         if !force && ready.len() < voters {
             return Err(SwitchError::TooFew { healthy: ready.len(), voters });
         }
-        let chosen = self.spread(ready, voters.max(self.voters_min.saturating_sub(tiebreakers)));
+        let count = voters.max(self.voters_min.saturating_sub(tiebreakers));
+        let mut chosen = self.spread(ready, count);
+        // A voter that has just recovered is worth the wait if nobody can take its place.
+        let recovering = self
+            .members
+            .iter()
+            .filter(|one| one.voter && one.serves_in(region) && one.health == Health::Healthy);
+        chosen.extend(recovering.take(count - chosen.len()));
         let voters = chosen.iter().map(|one| one.id).collect();
         record.switchover = Some(Switchover { region: region.to_owned(), voters });
         Ok(())

@@ -183,6 +183,16 @@ fn a_switchover_that_weakens_the_cluster_needs_force() {
 }
 
 #[test]
+fn a_forced_switchover_waits_for_a_voter_that_has_just_recovered() {
+    let (mut cluster, mut record) = parse("e-V e-V w-V w-V t-T");
+    cluster.members[3].health = Health::Healthy;
+    cluster.start_switchover(&mut record, "w", true).unwrap();
+    assert_eq!(step(&mut cluster, &mut record), None);
+    cluster.members[3].health = Health::Stable;
+    assert_eq!(settle(&mut cluster, &mut record), [3, 4, 5]);
+}
+
+#[test]
 fn an_unknown_region_is_distinguished_from_an_unhealthy_one() {
     let (cluster, _) = parse("e-V e-V w-R! t-T");
     assert_eq!(cluster.check_region("w"), Ok(()));

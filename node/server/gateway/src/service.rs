@@ -213,6 +213,11 @@ pub trait Service: Send + Sync + 'static {
         crate::EpochVerdict::Current
     }
 
+    /// Whether another promoted part of the cluster accepts writes too.
+    fn has_rival(&self) -> bool {
+        false
+    }
+
     /// Whether this node is configured to serve reads from its own state.
     fn reads_locally(&self) -> bool {
         false

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_barrier::SealRecord;
 use conclave_core::{Core, Error, ErrorCode};
 use conclave_store::identity::QuarantineReason;
 
@@ -29,11 +30,14 @@ pub(crate) enum Phase {
 }
 
 /// The former identity of a quarantined node, and the reason for its exclusion.
+#[derive(Clone)]
 pub(crate) struct Quarantine {
     pub(crate) cluster_id: [u8; 16],
     pub(crate) node_id: u64,
     pub(crate) reason: QuarantineReason,
     pub(crate) message: String,
+    /// For the status; `None` if the node was already quarantined when it started.
+    pub(crate) seal: Option<SealRecord>,
 }
 
 /// The identity of a halted node.

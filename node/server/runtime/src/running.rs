@@ -15,7 +15,7 @@ use conclave_store::state::State;
 
 use crate::data_dir::MemberStore;
 use crate::errors::from_barrier;
-use crate::ledger::RaftLedger;
+use crate::ledger::{RaftLedger, view_of};
 
 /// A member whose Raft node is running.
 pub(crate) struct Running {
@@ -120,6 +120,11 @@ impl Running {
     fn lacks_seal_record(&self) -> bool {
         matches!(conclave_barrier::seal_record(self.ledger.view().as_ref()), Ok(None))
     }
+}
+
+/// The seal record in the state of a node whose Raft has not started.
+pub(crate) fn applied_seal_record(store: &MemberStore) -> Option<SealRecord> {
+    conclave_barrier::seal_record(&*view_of(&store.state)).ok()?
 }
 
 /// Whether the log has a command, or may have one in an entry that cannot be read. A cluster's first

@@ -15,10 +15,10 @@ use crate::base::Base;
 use crate::health::HealthCheck;
 use crate::join::Joiner;
 use crate::phase::Phase;
-use crate::running::Running;
+use crate::running::{Running, applied_seal_record};
 use crate::seal_migration::SealMigrator;
 use crate::topology::Topology;
-use crate::unseal::{Unsealer, applied_seal_record};
+use crate::unseal::Unsealer;
 
 /// Collects the status from the phase and the services.
 pub(crate) struct StatusReporter {
@@ -115,6 +115,9 @@ impl StatusReporter {
             }
             Phase::Quarantined(quarantine) => {
                 describe_identity(quarantine.cluster_id, quarantine.node_id, &mut status);
+                if let Some(record) = quarantine.seal.as_ref().or(self.stored_seal.get()) {
+                    describe_seal(record.clone(), &mut status);
+                }
                 status.quarantined = true;
                 status.removed = quarantine.reason == QuarantineReason::Fenced;
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_core::{AutopilotConfig, Error};
 use conclave_raft::RaftStatus;
-use conclave_topology::{Cluster, HandBack, Step};
+use conclave_topology::{Cluster, HandBack, Step, Switchover};
 
 use super::{Autopilot, is_settled_at};
 use crate::errors::from_membership;
@@ -52,8 +52,37 @@ impl Autopilot {
             (!lacking.is_empty())
                 .then(|| format!("the new voter {name} lacks {}", lacking.join(", ")))
         };
-        let future = topology.record()?.switchover.map(|it| it.voters).unwrap_or_default();
-        Ok(future.into_iter().filter_map(describe).collect())
+        let Some(plan) = topology.record()?.switchover else { return Ok(Vec::new()) };
+        let lacking = plan.voters.iter().copied().filter_map(describe);
+        Ok(self
+            .describe_shortfall(&running.raft.status(), &plan)
+            .into_iter()
+            .chain(lacking)
+            .collect())
+    }
+
+    /// If a switchover reduces the voters: the failure tolerance, and the members that it leaves out.
+    fn describe_shortfall(&self, status: &RaftStatus, plan: &Switchover) -> Option<String> {
+        let (mut before, mut after, mut omitted) = (0, plan.voters.len(), Vec::new());
+        for view in &status.members {
+            let labels = self.topology.labels(view.member.node_id);
+            before += usize::from(view.voter);
+            if labels.tiebreaker {
+                after += usize::from(view.voter);
+            } else if labels.region == plan.region && !plan.voters.contains(&view.member.node_id) {
+                omitted.push(view.member.name.as_str());
+            }
+        }
+        let tolerance = after.saturating_sub(1) / 2;
+        let text =
+            format!("the voters drop from {before} to {after}, with failure tolerance {tolerance}");
+        (after < before).then(|| match omitted.join(", ").as_str() {
+            "" => text,
+            names => format!(
+                "{text}; left out as unhealthy or not yet stable: {names}; add each later with \
+                 `conclave operator members promote`"
+            ),
+        })
     }
 
     pub(crate) async fn cancel_switchover(&self) -> Result<(), Error> {

@@ -110,7 +110,7 @@ impl HealthCheck {
         }
     }
 
-    fn observation(&self) -> Option<Observation> {
+    pub(super) fn observation(&self) -> Option<Observation> {
         self.membership_if_out_of_sync()?;
         self.observation.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -88,7 +88,7 @@ impl HealthCheck {
             ErrorCode::NoLeader | ErrorCode::Unavailable | ErrorCode::OutcomeUnknown
         ) && let Some(cause) = self.replication.cause_of_failure(running)
         {
-            let message = describe(cause, is_only_voter(running));
+            let message = self.describe_replication(cause, running);
             error.message = match error.code {
                 ErrorCode::OutcomeUnknown => format!("{}; {message}", error.message),
                 _ => format!("nothing was executed: {message}"),
@@ -147,6 +147,16 @@ impl HealthCheck {
         problems
     }
 
+    fn describe_replication(&self, cause: Cause, running: &Running) -> &'static str {
+        if cause == Cause::NO_LEADER
+            && self.observation().is_some_and(|it| it.diagnose().has_leader())
+        {
+            return "no leader replicates to this node, although the cluster has one; check that it \
+                    can connect to this node's cluster port";
+        }
+        describe(cause, is_only_voter(running))
+    }
+
     fn describe_fault(&self, cause: Cause) -> Problem {
         if cause != Cause::DISK_FULL {
             return cause.into();
@@ -163,7 +173,7 @@ impl HealthCheck {
         // A transfer that is left over does not count once the node has caught up.
         let mut problem: Problem = cause.map(|cause| match running.raft.snapshot_progress() {
             Some(progress) => Cause::RECEIVING_SNAPSHOT.with_message(progress.to_string()),
-            None => cause.with_message(describe(cause, is_only_voter(running)).to_owned()),
+            None => cause.with_message(self.describe_replication(cause, running).to_owned()),
         })?;
         problem.refuses_writes &= !self.replication.can_forward(running);
         Some(problem)

@@ -75,6 +75,10 @@ impl Service for Node {
         )
     }
 
+    fn has_rival(&self) -> bool {
+        self.promoter.epoch.has_rival()
+    }
+
     fn reads_locally(&self) -> bool {
         self.local_reads.is_some()
     }

@@ -2,8 +2,11 @@
 //!
 //! Responses carry `EPOCH:CLUSTER:MEMBER`, which clients send back. `EPOCH` is that of the latest
 //! promotion or recovery; a restore does not count, because the old cluster can run one too.
-//! `MEMBER` is the name of the oldest member. If that member is working in this node's cluster,
+//! `MEMBER` is a hash for the oldest member. If that member is working in this node's cluster,
 //! the client has seen a rehearsal, or a rival that has yielded.
+//!
+//! A client cannot tell which cluster an address belongs to, so it sends a list of all that it has
+//! seen, with each `CLUSTER` hashed.
 //!
 //! **A client's header affects only its own request.**
 
@@ -13,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::ArcSwapOption;
 use conclave_gateway::EpochVerdict;
 use http::HeaderValue;
+use ring::digest::{SHA256, digest};
 
 use crate::phase::Phase;
 
@@ -21,6 +25,7 @@ use crate::phase::Phase;
 pub(crate) struct ClientEpoch {
     /// Spares the requests of most clusters the load of `current`.
     is_set: AtomicBool,
+    has_rival: AtomicBool,
     current: ArcSwapOption<(u64, HeaderValue)>,
 }
 
@@ -40,27 +45,46 @@ impl ClientEpoch {
         phase: impl FnOnce() -> Phase,
         is_working: impl FnOnce(&[u8]) -> bool,
     ) -> EpochVerdict {
-        let current = self.current.load();
-        if current.as_ref().is_some_and(|current| current.1 == *seen) {
+        let own_epoch = self.current.load().as_ref().map_or(1, |current| current.0);
+        let entries = seen.to_str().unwrap_or_default().split(',').filter_map(parse);
+        let mut newer = entries.filter(|entry| entry.0 > own_epoch).peekable();
+        if newer.peek().is_none() {
             return EpochVerdict::Current;
         }
-        let Some((epoch, cluster_id, member)) = parse(seen) else { return EpochVerdict::Void };
         let Phase::Unsealed(running, _) = phase() else { return EpochVerdict::Current };
-        let is_same_cluster = cluster_id == running.cluster_id;
-        if is_same_cluster && epoch <= current.as_ref().map_or(1, |current| current.0) {
-            EpochVerdict::Current
-        } else if !is_same_cluster || is_working(&member) {
-            EpochVerdict::Void
-        } else {
-            EpochVerdict::Replaced
+        let cluster = hex::encode(running.cluster_id);
+        let hashed = hash(&cluster);
+        let Some((epoch, _, member)) = newer.find(|it| it.1 == hashed || it.1 == cluster) else {
+            return EpochVerdict::Current;
+        };
+        // This node may have entered the epoch since the last refresh.
+        if running.store.promotion.last_recovery().is_some_and(|last| last.epoch >= epoch) {
+            return EpochVerdict::Current;
         }
+        let mut members = running.raft.status().members.into_iter().map(|view| view.member);
+        let oldest = members.find(|it| hash_member(&cluster, &it.name) == member);
+        if oldest.is_some_and(|it| it.node_id == running.node_id || is_working(it.name.as_bytes()))
+        {
+            let void = HeaderValue::try_from(format!("{epoch}:{cluster}:{member}"));
+            return void.map_or(EpochVerdict::Current, EpochVerdict::Void);
+        }
+        EpochVerdict::Replaced
+    }
+
+    pub(crate) fn has_rival(&self) -> bool {
+        self.has_rival.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_rival(&self, has_rival: bool) {
+        self.has_rival.store(has_rival, Ordering::Relaxed);
     }
 
     pub(super) fn refresh(&self, phase: &Phase) {
         let current = phase.store().and_then(|store| {
             let (epoch, view) = (store.promotion.last_recovery()?.epoch, store.promotion.view());
-            let member = hex::encode(&view.members.iter().min_by_key(|it| it.node_id)?.name);
-            let header = format!("{epoch}:{}:{member}", hex::encode(store.cluster_id));
+            let cluster = hex::encode(store.cluster_id);
+            let oldest = view.members.iter().min_by_key(|it| it.node_id)?;
+            let header = format!("{epoch}:{cluster}:{}", hash_member(&cluster, &oldest.name));
             Some(Arc::new((epoch, HeaderValue::try_from(header).ok()?)))
         });
         self.is_set.store(current.is_some(), Ordering::Release);
@@ -68,8 +92,16 @@ impl ClientEpoch {
     }
 }
 
-fn parse(header: &HeaderValue) -> Option<(u64, Vec<u8>, Vec<u8>)> {
-    let mut parts = header.to_str().ok()?.split(':');
-    let (epoch, cluster_id) = (parts.next()?.parse().ok()?, hex::decode(parts.next()?).ok()?);
-    Some((epoch, cluster_id, hex::decode(parts.next()?).ok()?))
+fn parse(entry: &str) -> Option<(u64, &str, &str)> {
+    let mut parts = entry.trim().splitn(3, ':');
+    Some((parts.next()?.parse().ok()?, parts.next()?, parts.next()?))
+}
+
+fn hash_member(cluster: &str, name: &str) -> String {
+    hash(&format!("{cluster}:{name}"))
+}
+
+/// The SDK hashes cluster IDs in the same way.
+fn hash(text: &str) -> String {
+    hex::encode(&digest(&SHA256, text.as_bytes()).as_ref()[..8])
 }

@@ -50,6 +50,7 @@ impl Promoter {
     pub(super) fn publish(&self) {
         self.epoch.refresh(&self.base.phase());
         let (rivals, lost) = (self.rivals(), self.replica.split.not_fenced());
+        self.epoch.set_rival(!rivals.is_empty());
         metrics::gauge!("conclave_region_members_not_fenced").set(lost.len() as f64);
         metrics::gauge!("conclave_region_rivals").set(rivals.len() as f64);
         let causes = [(Cause::RIVAL_CLUSTER, rivals.len()), (Cause::NOT_FENCED, lost.len())];

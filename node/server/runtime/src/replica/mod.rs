@@ -85,7 +85,7 @@ impl Replica {
         if let Some((reason, message)) = self.directory.identities.quarantine() {
             let cluster_id = identity.cluster_id.as_ref().try_into().unwrap_or_default();
             let node_id = identity.node_id;
-            self.enter_quarantine(Quarantine { cluster_id, node_id, reason, message });
+            self.enter_quarantine(Quarantine { cluster_id, node_id, reason, message, seal: None });
             return Ok(());
         }
         let store = self.open_store(identity)?;

@@ -12,7 +12,7 @@ use super::Replica;
 use crate::base::Transition;
 use crate::data_dir::MemberStore;
 use crate::phase::{Phase, Quarantine};
-use crate::running::Running;
+use crate::running::{Running, applied_seal_record};
 
 impl Replica {
     /// Quarantines the node and stops Raft if the node has diverged, was removed or was rolled
@@ -51,7 +51,20 @@ impl Replica {
         // The first reason is kept, even across restarts.
         let (reason, message) = identities.quarantine().unwrap_or((reason, message.to_owned()));
         let (cluster_id, node_id) = (store.cluster_id, store.node_id);
-        self.enter_quarantine(Quarantine { cluster_id, node_id, reason, message });
+        let seal = applied_seal_record(store);
+        self.enter_quarantine(Quarantine { cluster_id, node_id, reason, message, seal });
+    }
+
+    /// Replaces a fenced node's advice to rejoin for as long as there are rivals.
+    pub(super) async fn update_advice(&self) {
+        let _transition = self.base.lock_transition().await;
+        let Phase::Quarantined(current) = self.base.phase() else { return };
+        let Some((_, stored)) = self.directory.identities.quarantine() else { return };
+        let message =
+            if self.split.rivals(self).is_empty() { stored } else { BETWEEN_RIVALS.to_owned() };
+        if message != current.message {
+            self.enter_quarantine(Quarantine { message, ..(*current).clone() });
+        }
     }
 
     pub(super) fn enter_quarantine(&self, quarantine: Quarantine) {
@@ -64,4 +77,5 @@ impl Replica {
 
 const DIVERGED: &str = "the state of this node differs from that of a majority of its peers, so it is quarantined: run `conclaved rejoin --config FILE` on its host and restart it; until then use another node";
 const FENCED: &str = "this node is no longer a member: it was removed, or the cluster was recovered or restored without it; run `conclaved rejoin --config FILE` on its host and restart it; until then use another node";
+const BETWEEN_RIVALS: &str = "this node is no longer a member: rival clusters were promoted without it; it joins by itself after `conclave operator region yield` has ended all but one; until then use another node";
 const ROLLED_BACK: &str = "this node's data directory was rolled back: it lacks data that a peer has seen, so it is quarantined: run `conclaved rejoin --config FILE` on its host and restart it; until then use another node";

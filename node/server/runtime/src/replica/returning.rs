@@ -54,7 +54,10 @@ impl Replica {
         let Some(former) = self.former.load_full() else { return Ok(false) };
         let polled = former.0.find_successor(&*self.transport, &former.1).await;
         let successor = self.split.choose_successor(&**self, polled).await;
-        let Some(successor) = successor.filter(|it| it.was_member) else { return Ok(false) };
+        let Some(successor) = successor.filter(|it| it.was_member) else {
+            self.update_advice().await;
+            return Ok(false);
+        };
         let _transition = self.base.lock_transition().await;
         // After a failure here, the next start completes the move.
         let left = self.split.reset(|| self.leave(successor));

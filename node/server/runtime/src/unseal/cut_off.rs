@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use conclave_barrier::SealRecord;
 use conclave_core::Error;
 use conclave_seal::Share;
 
@@ -14,10 +13,9 @@ use super::Unsealer;
 use crate::base::Transition;
 use crate::data_dir::MemberStore;
 use crate::errors::{from_identity, internal, starting};
-use crate::ledger::view_of;
 use crate::local_reads::LocalReads;
 use crate::phase::Phase;
-use crate::running::Running;
+use crate::running::{Running, applied_seal_record};
 
 impl Unsealer {
     /// Whether shares can unseal this node before its handshake has passed. A state that a power
@@ -64,9 +62,4 @@ impl Unsealer {
         tracing::warn!("unsealed without a quorum; serving local reads for `outage_allowance`");
         self.identities.set_sealed_on_purpose(false).map_err(from_identity)
     }
-}
-
-/// The seal record in the state of a node whose Raft has not started.
-pub(crate) fn applied_seal_record(store: &MemberStore) -> Option<SealRecord> {
-    conclave_barrier::seal_record(&*view_of(&store.state)).ok()?
 }

@@ -22,8 +22,6 @@ use crate::phase::Phase;
 use crate::running::Running;
 use crate::seal_migration::SealMigrator;
 
-pub(crate) use cut_off::applied_seal_record;
-
 /// Moves the node between [`Phase::Sealed`] and [`Phase::Unsealed`].
 pub(crate) struct Unsealer {
     base: Arc<Base>,

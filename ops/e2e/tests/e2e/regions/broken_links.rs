@@ -26,6 +26,7 @@ fn a_replica_works_through_a_relay_and_explains_when_it_has_none() {
     west.retrying(&[474, 503]).wait_for(HEALTH, |health| health["causes"] == json!(["relayed"]));
     assert!(run(&mut cluster.cli("west", &["status"])).contains("east-1 through third-1"));
     assert!(run(&mut cluster.cli("east", &["operator", "members"])).contains("relayed"));
+    assert!(run(&mut cluster.cli("east", &["operator", "region", "status"])).contains("a Relay"));
     wait_until("the gauge", || west.metrics().contains("\nconclave_peer_relayed_links 1"));
 
     // The leader is now two relays away.

@@ -43,13 +43,23 @@ fn an_old_half_that_forgot_the_survivor_is_reported_avoided_and_fenced() {
 fn clients_avoid_the_old_half(cluster: &Regions) {
     let (east, west) = (cluster.api("east"), cluster.api("west"));
     let addresses = [east.address.clone(), west.address.clone()];
-    for list in [addresses.join(","), format!("{},{}", west.address, east.address)] {
-        run(cluster.cli("", &["kv", "put", "secret/new", "a=b"]).env("VAULT_ADDR", list));
-    }
+    // The CLI has never used the old node's address.
+    run(&mut cluster.cli("west", &["kv", "put", "secret/new", "a=b"]));
     let mut write = cluster.cli("east", &["kv", "put", "secret/new", "a=b"]);
     let refused = write.env("VAULT_MAX_RETRIES", "0").output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("older epoch"), "{refused:?}");
-    run(&mut cluster.cli("east", &["status"]));
+    let status = cluster.cli("east", &["status"]).output().unwrap();
+    let text = String::from_utf8_lossy(&status.stdout);
+    assert!(text.contains("older epoch") && text.contains("Ready"), "{status:?}");
+    assert_eq!(status.status.code(), Some(1));
+    run(write.env_remove("VAULT_MAX_RETRIES").env("VAULT_ADDR", addresses.join(",")));
+
+    // A promoted copy with the same cluster ID does not lock the CLI out of the original.
+    let file = cluster.directory().join(".cache/conclave/epochs");
+    let saved = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, format!("9:00:00\n9{saved}")).unwrap();
+    run(&mut cluster.cli("west", &["kv", "get", "secret/new"]));
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), format!("9:00:00\n{saved}"));
 
     let runtime = tokio::runtime::Runtime::new().unwrap();
     for options in [ConnectOptions::default(), ConnectOptions::default().with_http1_only()] {
@@ -65,12 +75,10 @@ fn clients_avoid_the_old_half(cluster: &Regions) {
         write(&addresses[1..]);
         write(&addresses);
         let current = seen.export().unwrap();
-        // The epochs of a rehearsal on a copy, and of a cluster that was rebuilt since.
-        for other in [format!("9{current}"), "9:00:00".to_owned()] {
-            seen.raise(&other);
-            write(&addresses[1..]);
-            assert_eq!(seen.export().unwrap(), current);
-        }
+        // The epoch of another cluster stays, and that of a rehearsal on a copy is dropped.
+        seen.raise(&format!("9:00:00\n9{current}"));
+        write(&addresses[1..]);
+        assert_eq!(seen.export().unwrap(), format!("9:00:00\n{current}"));
         let forged = west.with_header("X-Conclave-Epoch", &format!("9{current}00"));
         forged.expect(503, "GET", "secret/data/new", Value::Null);
         west.get("secret/data/new");
@@ -116,6 +124,18 @@ fn rivals_raise_an_alarm_until_one_yields() {
     let state = cluster.wait_for_state(winner, |state| state["not_fenced"] == json!([loser]));
     assert_eq!(state["rivals"], json!([[loser]]));
     assert!(!cluster.nodes[0].directory().join("data/set-aside-1").exists());
+    let read = cluster.cli(winner, &["kv", "get", "secret/kept"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&read.stderr).contains("split into rivals"), "{read:?}");
+    assert_eq!(region(&cluster, winner, &["status"]).output().unwrap().status.code(), Some(2));
+    let fenced = cluster.api("east");
+    wait_until("the advice", || {
+        fenced
+            .request("GET", "secret/data/kept", Value::Null)
+            .1
+            .to_string()
+            .contains("region yield")
+    });
+    assert_eq!(fenced.get("sys/seal-status")["t"], 2);
 
     assert!(!region(&cluster, loser, &["yield", loser]).output().unwrap().status.success());
     run(&mut region(&cluster, loser, &["yield", winner]));

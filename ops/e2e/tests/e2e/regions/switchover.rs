@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_testkit::{Regions, run, wait_until};
+use conclave_testkit::{Regions, run, wait_for, wait_until};
 use serde_json::json;
 
 use crate::regions::writer::Writer;
@@ -58,6 +58,17 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
     cluster.restart("");
     wait_for_voters_in(&cluster, "east");
     writer.verify(&cluster.api("east"));
+}
+
+#[test]
+fn a_forced_switchover_names_the_members_that_it_leaves_out() {
+    let mut cluster = Regions::builder().voters("east", 2).replicas("west", 2).start();
+    cluster.kill("west-2");
+    let mut switch =
+        cluster.cli("east", &["operator", "region", "switch", "-force", "-detach", "west"]);
+    let output = wait_for("the start", || switch.output().ok().filter(|it| it.status.success()));
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(text.contains("tolerance 0") && text.contains("stable: west-2;"), "{text}");
 }
 
 #[test]

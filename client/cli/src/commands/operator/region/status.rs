@@ -19,13 +19,15 @@ pub(super) async fn run(context: &Context) -> Result<Output, Failure> {
         Err(failure) => return last_view::read(context, format).await.ok_or(failure),
     };
     let diagnosis = state["diagnosis"].as_str();
-    // As with a last view, no script must take an outdated state for the current one.
-    let code = diagnosis.map_or(exit::SUCCESS, |_| exit::SERVER_ERROR);
+    // No script must take an outdated state, or that of one rival, for the cluster's.
+    let is_reliable = diagnosis.is_none() && state["rivals"][0].is_null();
+    let code = if is_reliable { exit::SUCCESS } else { exit::SERVER_ERROR };
     if let Some(diagnosis) = diagnosis.filter(|_| format.is_table()) {
         let text = format!("{diagnosis}\nThis view may be out of date.\n\n{}", render(&state));
         return Ok(Output::new(text).with_code(code));
     } else if format.is_table() {
-        return Ok(last_view::warn_if_out_of_sync(context, Output::new(render(&state))).await);
+        let shown = Output::new(render(&state)).with_code(code);
+        return Ok(last_view::warn_if_out_of_sync(context, shown).await);
     }
     let fields = FIELDS
         .into_iter()
@@ -48,12 +50,22 @@ fn render(state: &Value) -> String {
         ("Voter Region", text(&state["voter_region"])),
         ("Switching To", text(&state["switchover"]["region"])),
         ("Waiting For", names(&state["switchover"]["waiting_for"])),
+        ("Using a Relay", relayed(state)),
         ("Not Yet Fenced", names(&state["not_fenced"])),
         ("Rival Cluster", rivals.join("; ")),
     ];
     let summary = summary.into_iter().filter(|(_, value)| !value.is_empty());
     let summary = Vec::from_iter(summary.map(|(key, value)| vec![key.to_owned(), value]));
     format!("{}\n{}", tables.join("\n"), output::columns(&summary))
+}
+
+/// The members that reach another only through a third, whose loss can then cost the quorum.
+fn relayed(state: &Value) -> String {
+    let servers = state["servers"].as_object().into_iter().flatten();
+    let relayed = servers.filter(|(_, server)| {
+        server["causes"].as_array().into_iter().flatten().any(|cause| cause == "relayed")
+    });
+    names(&relayed.map(|(name, _)| name.as_str()).collect())
 }
 
 fn table(title: &str, groups: &Value) -> Option<String> {

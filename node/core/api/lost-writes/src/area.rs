@@ -2,7 +2,7 @@
 
 use conclave_barrier::ledger::BoxFuture;
 use conclave_barrier::{MountId, NamespaceId, Path, Transaction};
-use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::mounts::{MountRecord, MountTable};
 use conclave_kernel::pipeline::Pipeline;
 use conclave_kernel::{Error, Kernel};
 use conclave_mount::repair::LostRow;
@@ -46,7 +46,7 @@ impl Area {
         Self { scope: Scope::Core(path), hook: Hook::Asynchronous(hook) }
     }
 
-    /// The rows of every mount that this cluster has, before its engine gets them.
+    /// The rows of every mount that this cluster has, even in the trash, before its engine gets them.
     pub fn mounted(hook: AsyncHook) -> Self {
         Self { scope: Scope::Mounted, hook: Hook::Asynchronous(hook) }
     }
@@ -109,6 +109,8 @@ pub struct AreaContext<'a> {
     pub namespace: NamespaceId,
     /// Its mount in this cluster, to which findings are relative.
     pub mount: Option<&'a MountRecord>,
+    /// If that mount is in the trash: the table through which [`Pipeline::act_on`] reaches it.
+    pub trashed: Option<&'a MountTable>,
     /// Its mount in the old cluster.
     pub old_mount_record: Option<&'a MountRecord>,
     pub(crate) branch: &'a str,

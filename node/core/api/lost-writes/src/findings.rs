@@ -3,13 +3,14 @@
 use conclave_barrier::{MountId, NamespaceId, Path, Transaction};
 use conclave_kernel::errors::from_barrier;
 use conclave_kernel::mounts::MountRecord;
-use conclave_kernel::transaction::{has_children, update};
+use conclave_kernel::transaction::{aside, has_children, update};
 use conclave_kernel::{Error, Kernel, rows};
 use conclave_mount::repair::{Finding, Severity, Status};
 use prost::Message;
 use serde_json::{Value, json};
 
-use crate::layout::{cluster, hash, reports, row_at};
+use crate::layout::{cluster, hash, id_of, reports, row_at};
+use crate::trash::{self, Container};
 
 /// Whether lost writes await an operator's acknowledgement, in this node's newest state.
 ///
@@ -27,7 +28,8 @@ pub fn is_unacknowledged(kernel: &Kernel) -> Result<bool, Error> {
 pub fn mark_restored(tx: &mut Transaction, kind: &str, object: &str) -> Result<(), Error> {
     let id = finding_id(tx.namespace(), kind, object);
     let Some(found) = take(tx, &id)? else { return Ok(()) };
-    StoredFinding { status: RESTORED, command: String::new(), ..found }.put(tx)
+    let consequence = "Its newest lost value was restored. Older ones stay until purged.".into();
+    StoredFinding { status: RESTORED, consequence, command: String::new(), ..found }.put(tx)
 }
 
 /// Removes a finding whose lost values an operator has purged.
@@ -50,6 +52,9 @@ pub(crate) struct Summary {
     /// Whether an unacknowledged finding may refer to the set-aside data.
     #[prost(bool, tag = "3")]
     pub(crate) needs_old_data: bool,
+    /// The last epoch in which a node reported, or an operator cleared the report.
+    #[prost(uint64, tag = "4")]
+    pub(crate) reported_epoch: u64,
 }
 
 impl Summary {
@@ -161,6 +166,23 @@ impl StoredFinding {
         Self { is_leading: true, ..Self::new(finding, epoch, (NamespaceId::ROOT, ""), None) }
     }
 
+    /// Says that the object is in the trash, where its path does not reach it.
+    pub(crate) fn inside(mut self, container: Option<&Container>) -> Self {
+        let Some(Container { name, replaced }) = container else { return self };
+        let advice = if self.command.is_empty() { "" } else { "; restore that before the command" };
+        self.consequence = format!("(In the deleted {name}{advice}.) {}", self.consequence);
+        if let Some(mount) = replaced {
+            self.id = hash(&[self.id.as_bytes(), mount]);
+        }
+        self
+    }
+
+    /// Whether its job waits until its mount or namespace leaves the trash.
+    fn is_suspended(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<bool, Error> {
+        let namespace = NamespaceId(id_of(&self.namespace_id)?);
+        Ok(!self.job_mount.is_empty() && trash::suspends(kernel, tx, namespace, &self.job_mount)?)
+    }
+
     pub(crate) fn is_repair(&self) -> bool {
         self.status == Status::Repaired as u32
     }
@@ -205,7 +227,9 @@ impl StoredFinding {
     /// The last error of the unfinished repair, which may be empty; `None` once it is finished.
     fn progress(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Option<String>, Error> {
         if !self.job_mount.is_empty() {
-            return kernel.job_error(tx, &self.job_mount, &self.awaited);
+            let error = kernel.job_error(tx, &self.job_mount, &self.awaited)?;
+            let is_suspended = error.is_some() && self.is_suspended(kernel, tx)?;
+            return Ok(if is_suspended { Some(SUSPENDED.to_owned()) } else { error });
         }
         let row = row_at(MountId::CORE, &self.awaited);
         let exists = !self.awaited.is_empty() && tx.revision_of(&row).map_err(from_barrier)? > 0;
@@ -225,6 +249,21 @@ impl StoredFinding {
             "error": self.progress(kernel, tx)?.unwrap_or_default(),
         }))
     }
+}
+
+/// The number of repairs that continue in a job. Those in the trash may never be needed.
+pub(crate) fn count_running(kernel: &Kernel, tx: &mut Transaction) -> Result<u64, Error> {
+    let directory = Summary::load(tx)?.path(&[WAITING]);
+    let mut count = tx.count(&directory, false).map_err(from_barrier)?;
+    let tx = &mut aside(&kernel.barrier, tx);
+    for id in tx.scan(&directory, FOLLOWED_MAX).map_err(from_barrier)?.names {
+        if let Some(found) = find(tx, &id)?
+            && found.is_suspended(kernel, tx)?
+        {
+            count = count.saturating_sub(1);
+        }
+    }
+    Ok(count)
 }
 
 /// Closes the findings whose jobs have finished.
@@ -282,6 +321,7 @@ pub(crate) const OPEN_RANKS: usize = 4;
 pub(crate) const WAITING: &str = "waiting";
 const SEVERITIES: [&str; 3] = ["critical", "warning", "info"];
 const STATUSES: [&str; 4] = ["needs_operator", "restorable", "repaired", "restored"];
+const SUSPENDED: &str = "it is in the trash; the repair continues within a minute of its restore";
 const RESTORED: u32 = 3;
 /// The most unfinished repairs that one round checks.
 const FOLLOWED_MAX: usize = 1024;
@@ -303,7 +343,8 @@ mod tests {
         };
         let golden = "0a016910021a010322016e2a016b32016f380140024a01635201645a01016201726801";
         assert_eq!(hex::encode(stored.encode_to_vec()), golden);
-        let summary = Summary { generation: 2, is_alerting: true, needs_old_data: true };
-        assert_eq!(hex::encode(summary.encode_to_vec()), "080210011801");
+        let summary =
+            Summary { generation: 2, is_alerting: true, needs_old_data: true, reported_epoch: 4 };
+        assert_eq!(hex::encode(summary.encode_to_vec()), "0802100118012004");
     }
 }

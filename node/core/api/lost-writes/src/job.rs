@@ -20,6 +20,7 @@ use crate::layout::{Branch, Header, Part, cluster, id_of, row_id};
 use crate::old_rows::OldRows;
 use crate::owners;
 use crate::phase::{BASE_BYTES_MAX, Phase, is_mergeable};
+use crate::trash::{self, Container};
 
 /// Repairs some of the uploaded rows, and returns whether more are due. Runs on the leader.
 ///
@@ -186,9 +187,12 @@ impl Step<'_> {
         let old_mount = rows::read::<MountRecord>(tx, &queued.part.mount(row.mount))?;
         let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
         // An operator may have restored a namespace that only the old cluster had.
-        let own = if table.path_of(namespace).is_some() { namespace } else { home };
+        let own = if trash::keeps_namespace(tx, &table, namespace)? { namespace } else { home };
         kernel.enter(tx, own)?;
-        let mount = kernel.mounts.at(tx)?.by_id(&row.mount.0).cloned();
+        let (enabled, trashed) =
+            (kernel.mounts.at(tx)?, trash::table_of(kernel, tx, &row.mount.0)?);
+        let mount = trashed.as_ref().unwrap_or(&enabled).by_id(&row.mount.0).cloned();
+        let container = Container::of(kernel, tx, mount.as_deref())?;
 
         let mut old = OldRows::open(kernel, tx, queued.part.clone(), row.mount, fork.revision)?;
         let path = &header.path;
@@ -207,6 +211,7 @@ impl Step<'_> {
             row: &row,
             namespace,
             mount: mount.as_deref(),
+            trashed: trashed.as_deref(),
             old_mount_record: old_mount.as_ref(),
             branch: self.name,
             shared: fork.revision,
@@ -222,6 +227,7 @@ impl Step<'_> {
             let id = finding.namespace.map_or(own, NamespaceId);
             let path = table.by_id(id).map_or("", |namespace| &namespace.path);
             StoredFinding::new(finding, self.branch.epoch, (id, path), mount.as_deref())
+                .inside(container.as_ref())
         };
         let is_kept = is_mergeable(&row, mount.as_ref().is_some_and(|mount| mount.is_auth()));
         let cursor = lost.is_unfinished().then(|| lost.cursor.clone());

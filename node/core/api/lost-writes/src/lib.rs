@@ -37,6 +37,7 @@ mod routes;
 
 mod layout;
 mod phase;
+mod trash;
 
 pub use area::{Area, AreaContext};
 pub use comparison::compare;

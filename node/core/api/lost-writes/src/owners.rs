@@ -9,6 +9,7 @@ use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 
 use crate::area::{Area, AreaContext, Scope};
 use crate::phase::first_name;
+use crate::trash;
 
 /// Runs the row's hooks. Returns a generic finding if the row needs one.
 pub(crate) async fn offer(
@@ -21,6 +22,10 @@ pub(crate) async fn offer(
         return Ok((!lost.is_claimed() && lost.value.is_some()).then(|| unmounted(cx)));
     }
     match cx.mount {
+        None if lost.path.starts_with("trash/entries/") => {
+            trash::report_purge(cx, lost)?;
+            Area::run(areas, Scope::Core(lost.path), cx, lost).await?;
+        }
         None => Area::run(areas, Scope::Core(lost.path), cx, lost).await?,
         Some(mount) if mount.is_built_in() => {
             let text = "Tokens lack what they stored here in the old cluster.";

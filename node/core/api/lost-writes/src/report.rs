@@ -83,14 +83,17 @@ impl Report {
         if let Some(stored) = stored.as_ref().filter(|it| it.writes.len() > self.writes.len()) {
             new.writes.clone_from(&stored.writes);
         }
-        if stored.as_ref() == Some(&new) {
-            return Ok(());
-        }
+        let is_changed = stored.as_ref() != Some(&new);
         if can_alert {
-            let is_news = !self.warnings.is_empty() || !self.is_uploaded(tx)?;
-            Summary::change(tx, |it| Summary { is_alerting: it.is_alerting || is_news, ..it })?;
+            let is_news = is_changed && (!self.warnings.is_empty() || !self.is_uploaded(tx)?);
+            let reported_epoch = tx.view().epoch();
+            Summary::change(tx, |it| Summary {
+                is_alerting: it.is_alerting || is_news,
+                reported_epoch,
+                ..it
+            })?;
         }
-        rows::write(tx, &row, &new)
+        if is_changed { rows::write(tx, &row, &new) } else { Ok(()) }
     }
 
     /// Whether the cluster has received the node's lost rows, from it or from another.

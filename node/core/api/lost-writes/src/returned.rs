@@ -253,9 +253,9 @@ impl Uploader<'_, '_> {
     }
 
     /// The namespace itself, or its nearest ancestor if only the old cluster has it. `None` if this
-    /// cluster has deleted it.
+    /// cluster has erased it.
     fn nearest(&self, id: NamespaceId) -> Result<Option<NamespaceId>, Error> {
-        if id == NamespaceId::ROOT || self.sides.table(Side::Current)?.path_of(id).is_some() {
+        if self.sides.keeps(id)? {
             return Ok(Some(id));
         }
         let parent =
@@ -271,8 +271,7 @@ impl Uploader<'_, '_> {
             return Ok(());
         }
         let object = format!("sys/namespaces/{}", path.trim_end_matches('/'));
-        let consequence = "This cluster has deleted the namespace, so it was not repaired. \
-                           If you restore it, review its access.";
+        let consequence = "This cluster has erased the namespace, so it was not repaired.";
         let finding =
             Finding::new(Severity::Info, Status::NeedsOperator, "namespace", object, consequence);
         let epoch = self.next.state.epoch;
@@ -357,6 +356,9 @@ impl Uploader<'_, '_> {
                 return Ok(None);
             }
         }
+        // Equal records of a versioned secret can refer to rows with different data.
+        let version = tree.mount.and_then(|it| it.options.get("version"));
+        let is_equal = is_equal && version.is_none_or(|it| it != "2");
         let phase =
             (!is_equal && (self.has_journal || fate != Fate::Absent)).then_some(phase as i32);
         let (mount, path) = (row.mount.0.to_vec(), row.segments.join("/"));

@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 use conclave_barrier::{Path, Transaction};
 use conclave_kernel::endpoint::{Context, Endpoint, delete, get, post};
 use conclave_kernel::errors::from_barrier;
-use conclave_kernel::{Error, Response, rows};
+use conclave_kernel::pause::Pause;
+use conclave_kernel::{Error, Kernel, Response, rows};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::fields::Integer;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::findings::{OPEN_RANKS, RANKS, StoredFinding, Summary, WAITING};
+use crate::findings::{OPEN_RANKS, RANKS, StoredFinding, Summary, count_running};
+use crate::journal;
 use crate::layout::{Branch, FEATURE_LEVEL, Stage, cluster, reports};
 use crate::report::{LostWrite, Report};
 
@@ -46,7 +48,7 @@ async fn read(cx: &mut Context<'_>, query: Query) -> Result<Response, Error> {
     let findings: Result<Vec<_>, _> = findings.iter().map(|it| it.to_json(kernel, tx)).collect();
     let counts: Vec<u64> =
         RANKS.iter().map(|rank| count(tx, &summary.path(&[rank]))).collect::<Result<_, _>>()?;
-    let incomplete = incomplete(tx, &stored)?;
+    let incomplete = incomplete(kernel, tx, &stored)?;
     let may_delete = incomplete.is_empty() && !summary.needs_old_data;
     let mut reports = Vec::new();
     for report in &stored {
@@ -112,8 +114,20 @@ fn writes(reports: &[Report]) -> Vec<Value> {
 }
 
 /// Why the findings do not cover everything that the returned nodes have.
-fn incomplete(tx: &mut Transaction, reports: &[Report]) -> Result<Vec<String>, Error> {
+fn incomplete(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    reports: &[Report],
+) -> Result<Vec<String>, Error> {
     let mut reasons = Vec::new();
+    let reported =
+        reports.iter().map(|it| it.epoch).fold(Summary::load(tx)?.reported_epoch, u64::max);
+    if kernel.operator.feature_level() >= FEATURE_LEVEL
+        && reported < tx.view().epoch()
+        && journal::open_since(&**tx.view())?.is_some()
+    {
+        reasons.push("no node of the old cluster has returned".to_owned());
+    }
     for report in reports {
         let node = &report.node;
         reasons.extend(report.all_warnings(tx)?.iter().map(|warning| format!("{node}: {warning}")));
@@ -129,9 +143,11 @@ fn incomplete(tx: &mut Transaction, reports: &[Report]) -> Result<Vec<String>, E
             reasons.push("a node has not uploaded all its lost writes".to_owned());
         }
     }
-    let waiting = Summary::load(tx)?.path(&[WAITING]);
-    let unfinished = count(tx, &cluster(&["queue"]))? + count(tx, &waiting)?;
-    reasons.extend((unfinished > 0).then(|| format!("unfinished repairs: {unfinished}")));
+    let running = count_running(kernel, tx)?;
+    let unfinished = count(tx, &cluster(&["queue"]))? + running;
+    let is_paused = running > 0 && Pause::at(tx)?.is_paused();
+    let cause = if is_paused { "; they wait until the paused cluster is resumed" } else { "" };
+    reasons.extend((unfinished > 0).then(|| format!("unfinished repairs: {unfinished}{cause}")));
     Ok(reasons)
 }
 
@@ -144,23 +160,28 @@ struct AcknowledgeBody {
 async fn acknowledge(cx: &mut Context<'_>, body: AcknowledgeBody) -> Result<Response, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, "acknowledging lost writes")?;
     let stored = load_reports(cx.tx)?;
-    if let Some(reason) = incomplete(cx.tx, &stored)?.first().filter(|_| body.force != Some(true)) {
+    if let Some(reason) =
+        incomplete(cx.kernel, cx.tx, &stored)?.first().filter(|_| body.force != Some(true))
+    {
         return Err(Error::invalid(format!(
             "the report is incomplete ({reason}); wait, or set 'force'"
         )));
     }
-    Summary::change(cx.tx, |it| Summary { generation: it.generation, ..Summary::default() })?;
+    Summary::change(cx.tx, |it| Summary { is_alerting: false, needs_old_data: false, ..it })?;
     Ok(Response::empty())
 }
 
 /// A running repair continues, and what was repaired is not repaired again.
 async fn clear(cx: &mut Context<'_>) -> Result<Response, Error> {
     if cx.kernel.operator.feature_level() >= FEATURE_LEVEL {
-        let is_unfinished = !incomplete(cx.tx, &[])?.is_empty();
+        let reported_epoch = cx.tx.view().epoch();
+        Summary::change(cx.tx, |it| Summary { reported_epoch, ..it })?;
+        let is_unfinished = !incomplete(cx.kernel, cx.tx, &[])?.is_empty();
         Summary::change(cx.tx, |it| Summary {
             generation: it.generation + 1,
             is_alerting: it.is_alerting && is_unfinished,
             needs_old_data: false,
+            ..it
         })?;
     }
     for row in report_rows(cx.tx)? {

@@ -8,13 +8,14 @@ use std::sync::{Arc, Weak};
 
 use conclave_barrier::{Barrier, NamespaceId, Path, Transaction};
 use conclave_kernel::errors::from_barrier;
-use conclave_kernel::mounts::{MountCache, MountRecord};
+use conclave_kernel::mounts::{MountCache, MountRecord, disabled};
 use conclave_kernel::namespaces::{NamespaceTable, Namespaces};
-use conclave_kernel::{Error, ErrorCode, Settings, rows};
+use conclave_kernel::{Error, ErrorCode, Settings, rows, trash};
 use conclave_mount::repair::Fate;
 
 use crate::journal;
 use crate::phase::is_derived;
+use crate::trash::keeps_namespace;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Side {
@@ -26,6 +27,7 @@ pub(crate) struct Sides {
     /// Indexed by [`Side`]. Sealing the node ends a comparison.
     states: [(Weak<Barrier>, Namespaces); 2],
     old_mounts: MountCache,
+    current_mounts: MountCache,
     shared: u64,
 }
 
@@ -39,13 +41,15 @@ impl Sides {
         current: Weak<Barrier>,
         shared: u64,
     ) -> Result<Self, Error> {
+        let old_mounts = MountCache::open(old, Settings::default())?;
+        let current_mounts =
+            MountCache::open(&current.upgrade().ok_or_else(sealed)?, Settings::default())?;
         let states = [Arc::downgrade(old), current].map(|it| (it, Namespaces::default()));
-        Ok(Self { states, old_mounts: MountCache::open(old, Settings::default())?, shared })
+        Ok(Self { states, old_mounts, current_mounts, shared })
     }
 
     pub(crate) fn begin(&self, side: Side, namespace: NamespaceId) -> Result<Transaction, Error> {
         let (barrier, namespaces) = &self.states[side as usize];
-        let sealed = || Error::new(ErrorCode::Sealed, "this node was sealed");
         let barrier = barrier.upgrade().ok_or_else(sealed)?;
         let mut tx = barrier.transaction(barrier.ledger().view());
         match (namespaces.enter(&barrier, &mut tx, namespace), side) {
@@ -62,12 +66,31 @@ impl Sides {
         self.states[side as usize].1.at(&mut self.begin(side, NamespaceId::ROOT)?)
     }
 
-    /// The IDs and paths of the old state's namespaces, parents first.
+    /// Whether this cluster has a namespace, in use or in the trash.
+    pub(crate) fn keeps(&self, id: NamespaceId) -> Result<bool, Error> {
+        let table = self.table(Side::Current)?;
+        keeps_namespace(&mut self.begin(Side::Current, NamespaceId::ROOT)?, &table, id)
+    }
+
+    /// The IDs and paths of the old state's namespaces, parents first. They include those of this
+    /// cluster that the old one moved to its trash after the fork.
     pub(crate) fn namespaces(&self) -> Result<Vec<(NamespaceId, String)>, Error> {
         let mut namespaces = vec![(NamespaceId::ROOT, String::new())];
-        for namespace in self.table(Side::Old)?.all().filter(|namespace| !namespace.is_root()) {
+        let (table, old) = (self.table(Side::Old)?, &mut self.begin(Side::Old, NamespaceId::ROOT)?);
+        for namespace in table.all().filter(|namespace| !namespace.is_root()) {
             namespaces.push((namespace.id()?, namespace.path.clone()));
         }
+        let current = self.table(Side::Current)?;
+        for namespace in table.removed() {
+            let id = namespace.id()?;
+            if self.is_lost(old, &rows::retained_namespace(&id.0))?
+                && trash::has_namespace(old, &table, id)?
+                && current.by_id(id).is_some()
+            {
+                namespaces.push((id, namespace.path.clone()));
+            }
+        }
+        namespaces.sort_by(|(_, a), (_, b)| a.cmp(b));
         Ok(namespaces)
     }
 
@@ -77,7 +100,30 @@ impl Sides {
         let mut trees = Vec::from_iter((id == NamespaceId::ROOT).then(|| (rows::tokens(), None)));
         trees.push((rows::of_mount(conclave_barrier::MountId::CORE), None));
         trees.extend(table.mounts().map(|it| (rows::of_mount(it.id()), Some(it.clone()))));
+        trees.extend(self.trashed(id)?.into_iter().map(|it| (rows::of_mount(it.id()), Some(it))));
         Ok(trees)
+    }
+
+    /// The mounts that the old cluster moved to its trash after the fork, and that an operator can
+    /// restore here. A namespace that only the old cluster has is kept with its trash.
+    fn trashed(&self, namespace: NamespaceId) -> Result<Vec<MountRecord>, Error> {
+        let (old, mut mounts) = (&mut self.begin(Side::Old, namespace)?, Vec::new());
+        for id in disabled::ids(old)? {
+            if self.is_lost(old, &rows::retained_mount(&id))? {
+                mounts.extend(disabled::load(old, &id)?);
+            }
+        }
+        if mounts.is_empty() || !self.keeps(namespace)? {
+            return Ok(mounts);
+        }
+        let current = &mut self.begin(Side::Current, namespace)?;
+        let (enabled, removed) = (self.current_mounts.at(current)?, disabled::ids(current)?);
+        mounts.retain(|it| enabled.by_id(&it.id).is_some() || removed.contains(&it.id().0));
+        Ok(mounts)
+    }
+
+    fn is_lost(&self, old: &mut Transaction, row: &Path) -> Result<bool, Error> {
+        Ok(old.revision_of(row).map_err(from_barrier)? > self.shared)
     }
 
     /// Visits the rows of both states below `root`.
@@ -87,7 +133,7 @@ impl Sides {
         root: &Path,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
-        if id == NamespaceId::ROOT || self.table(Side::Current)?.path_of(id).is_some() {
+        if self.keeps(id)? {
             self.walk(Side::Current, id, root, &mut |tx, row| {
                 let is_deleted = !self.has_old_row(id, row)?
                     && matches!(
@@ -137,6 +183,10 @@ impl Sides {
         }
         Ok(())
     }
+}
+
+fn sealed() -> Error {
+    Error::new(ErrorCode::Sealed, "this node was sealed")
 }
 
 const PAGE_NAMES: usize = 256;

@@ -13,6 +13,7 @@ use crate::authorization::Permit;
 use crate::call::{Call, Progress, STEP_APPROVAL};
 use crate::canonical::CanonicalPath;
 use crate::engine_call::FollowUp;
+use crate::mounts::MountTable;
 use crate::observer::Deferred;
 use crate::request::{PassCodes, ReadLevel};
 use crate::request_audit::AuditContext;
@@ -30,10 +31,24 @@ impl Pipeline {
         body: Bytes,
         now_ms: u64,
     ) -> Result<Response, Error> {
+        self.act_on(None, tx, operation, path, body, now_ms).await
+    }
+
+    /// Like [`Self::act`], but `mounts` replaces the namespace's table for routing.
+    pub async fn act_on(
+        &self,
+        mounts: Option<&MountTable>,
+        tx: &mut Transaction,
+        operation: Operation,
+        path: &str,
+        body: Bytes,
+        now_ms: u64,
+    ) -> Result<Response, Error> {
         let (kernel, path) = (&*self.kernel, &CanonicalPath::new(path, operation)?);
         let namespace = kernel.namespaces.peek(&kernel.barrier, tx)?.by_id(tx.namespace()).cloned();
         let location = &Location::within(namespace.unwrap_or_default(), path);
-        let target = Target::find(kernel, &*kernel.mounts.at(tx)?, path, operation)?;
+        let enabled = kernel.mounts.at(tx)?;
+        let target = Target::find(kernel, mounts.unwrap_or(&enabled), path, operation)?;
         let request = &Request {
             // The deletion of a step is not undone when its mount or namespace is restored.
             id: "internal/0".into(),

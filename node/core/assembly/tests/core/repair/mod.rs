@@ -1,9 +1,11 @@
 //! The repair of lost writes after a forced promotion. See `Bench::fork`.
 
 mod access;
-mod keys;mod values;
+mod keys;
 mod leases;
 mod pipeline;
+mod trash;
+mod values;
 
 use serde_json::Value;
 

@@ -1,0 +1,106 @@
+//! Mounts and namespaces in the trash. They keep their rows, so they are repaired in place, and a
+//! restore never serves what the old cluster revoked.
+
+use std::sync::Arc;
+
+use conclave_barrier::{NamespaceId, Path, Transaction};
+use conclave_kernel::mounts::{MountRecord, MountTable, disabled};
+use conclave_kernel::namespaces::NamespaceTable;
+use conclave_kernel::transaction::aside;
+use conclave_kernel::trash::{self, Entry};
+use conclave_kernel::{Error, Kernel, rows};
+use conclave_mount::repair::{Finding, LostRow, Severity, Status};
+
+use crate::area::AreaContext;
+
+/// Whether a namespace is in use or in the trash.
+pub(crate) fn keeps_namespace(
+    tx: &mut Transaction,
+    table: &NamespaceTable,
+    id: NamespaceId,
+) -> Result<bool, Error> {
+    Ok(id == NamespaceId::ROOT
+        || table.path_of(id).is_some()
+        || is_marked(tx, &rows::retained_namespace(&id.0))? && trash::has_namespace(tx, table, id)?)
+}
+
+/// A table with only this mount, if it is in the trash. Another mount may have its path.
+pub(crate) fn table_of(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    id: &[u8],
+) -> Result<Option<Arc<MountTable>>, Error> {
+    let enabled = kernel.mounts.at(tx)?;
+    if enabled.by_id(id).is_some() || !is_marked(tx, &rows::retained_mount(id))? {
+        return Ok(None);
+    }
+    let mount = disabled::load(tx, id)?;
+    let scratch = &mut aside(&kernel.barrier, tx);
+    enabled.rewrite(scratch, |mounts| *mounts = Vec::from_iter(mount))?;
+    kernel.mounts.at(scratch).map(Some)
+}
+
+/// The trash's markers are empty. That of a mount or namespace that is kept as a lost value is not.
+fn is_marked(tx: &mut Transaction, marker: &Path) -> Result<bool, Error> {
+    Ok(rows::read(tx, marker)? == Some(false))
+}
+
+/// The mount or namespace in the trash that holds a finding's object.
+pub(crate) struct Container {
+    pub(crate) name: String,
+    /// Its ID, if another mount has taken its path.
+    pub(crate) replaced: Option<Vec<u8>>,
+}
+
+impl Container {
+    /// `mount` belongs to the namespace of `tx`.
+    pub(crate) fn of(
+        kernel: &Kernel,
+        tx: &mut Transaction,
+        mount: Option<&MountRecord>,
+    ) -> Result<Option<Self>, Error> {
+        let enabled = kernel.mounts.at(tx)?;
+        if let Some(mount) = mount.filter(|it| enabled.by_id(&it.id).is_none()) {
+            let replaced = enabled.get(&mount.path).map(|_| mount.id.clone());
+            return Ok(Some(Self { name: format!("mount {}", mount.path), replaced }));
+        }
+        let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
+        let namespace = table.by_id(tx.namespace()).filter(|it| it.removed);
+        Ok(namespace.map(|it| Self { name: format!("namespace {}", it.path), replaced: None }))
+    }
+}
+
+/// Whether a mount's jobs wait for a restore. `false` if its namespace cannot be read.
+pub(crate) fn suspends(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    namespace: NamespaceId,
+    mount: &[u8],
+) -> Result<bool, Error> {
+    let tx = &mut aside(&kernel.barrier, tx);
+    let table = kernel.namespaces.at(tx)?;
+    Ok(trash::has_namespace(tx, &table, namespace)?
+        || kernel.enter(tx, namespace).is_ok() && trash::has_mount(tx, mount)?)
+}
+
+/// Reports an entry that left the old cluster's trash before it expired, and is still in this one's.
+pub(crate) fn report_purge(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    if !lost.is_removal() {
+        return Ok(());
+    }
+    let Some(entry) = rows::read::<Entry>(cx.tx, cx.row)? else { return Ok(()) };
+    if entry.deleted_ms.saturating_add(trash::retention_ms(cx.tx)?) <= cx.now_ms {
+        return Ok(());
+    }
+    let enabled = cx.kernel.mounts.at(cx.tx)?.by_id(&entry.mount).map(|it| it.path.clone());
+    let prefix = enabled.or(disabled::load(cx.tx, &entry.mount)?.map(|it| it.path));
+    let object = format!("{}{}", prefix.unwrap_or_default(), entry.name.trim_end_matches('/'));
+    // One path can have several entries, and each needs its own command.
+    let object = format!("{object} (trash entry {})", entry.id);
+    let finding = Finding::new(Severity::Warning, Status::NeedsOperator, "trash", object, PURGED);
+    lost.report(finding.command(format!("conclave trash purge -id={}", entry.id)));
+    Ok(())
+}
+
+const PURGED: &str = "The old cluster purged or restored it, but it is still in the trash here. \
+                      Restore it if it is in use. Otherwise purge it, which also erases its lost values.";

@@ -90,7 +90,7 @@ pub(crate) fn repair(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(),
         None if lost.fate == Fate::Absent => store(cx, &old)?,
         None => return Ok(()),
     }
-    let consequence = "the certificates on the old cluster's CRL are refused here too";
+    let consequence = "The certificates on the old cluster's CRL are refused here too.";
     lost.report(Finding::access_removed(lost.path, consequence));
     Ok(())
 }

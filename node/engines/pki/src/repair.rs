@@ -47,7 +47,7 @@ fn certificate(cx: &mut Context<'_>, lost: &mut LostRow<'_>, serial: &str) -> Re
         expiry::mark_revoked(cx, &old.certificate)?;
     }
     let consequence =
-        "the certificates that only the old cluster issued are now listed, and can be revoked";
+        "The certificates that only the old cluster issued are now listed, and can be revoked.";
     lost.report(Finding::new(
         Severity::Info,
         Status::Repaired,
@@ -80,7 +80,7 @@ fn shard(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()> {
         entry.generation = crl::State::load(cx)?.generation;
         own.entries.push(entry);
         let consequence =
-            "the old cluster revoked it, so the CRL and OCSP report it as revoked here too";
+            "The old cluster revoked it, so the CRL and OCSP report it as revoked here too.";
         lost.report(Finding::access_removed(&format!("cert/{serial}"), consequence));
     }
     cx.store(lost.path, &own)?;
@@ -95,7 +95,7 @@ fn issuers(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()> {
         if let Some(old) = old.issuers.iter().find(|it| it.der == issuer.der && it.revoked_ms > 0) {
             (issuer.revoked_ms, has_changed) = (old.revoked_ms, true);
             issuer.settings.usage.retain(|usage| usage != ISSUING);
-            let consequence = "the old cluster revoked it, so it no longer issues here";
+            let consequence = "The old cluster revoked it, so it no longer issues here.";
             lost.report(Finding::access_removed(&format!("issuer/{}", issuer.id), consequence));
         }
     }

@@ -28,7 +28,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-lost-writes", &["barrier", "kernel", "mount"]),
     (
         "conclave-lost-access",
-        &["access", "barrier", "kernel", "lost-writes", "mfa", "mount", "policy"],
+        &["access", "barrier", "history", "kernel", "lost-writes", "mfa", "mount", "policy"],
     ),
     ("conclave-team", &["barrier", "kernel", "mfa", "mount", "policy"]),
     ("conclave-plugin-mounts", &["barrier", "kernel", "mount", "plugin"]),

@@ -26,7 +26,7 @@ fn role(cx: &mut Context<'_>, lost: &mut LostRow<'_>, name: &str) -> Result<(), 
     let (new, mut next) = (RoleRecord::new(&cx.random()), own.clone());
     if old.role_id != base.role_id && own.role_id == base.role_id {
         next.role_id = new.role_id;
-        let consequence = "the old cluster replaced the role ID, so it has a new one here; give it to the clients";
+        let consequence = "The old cluster replaced the role ID, so it has a new one here; give it to the clients.";
         lost.report(reissue(
             Severity::Critical,
             "read",
@@ -37,7 +37,7 @@ fn role(cx: &mut Context<'_>, lost: &mut LostRow<'_>, name: &str) -> Result<(), 
     if old.storage_id != base.storage_id && own.storage_id == base.storage_id {
         cx.store(&format!("{DELETED_ROLES}/{}", own.storage_id), &())?;
         (next.storage_id, next.key) = (new.storage_id, new.key);
-        let consequence = "the old cluster deleted the role and created it again, so all its secret IDs are destroyed";
+        let consequence = "The old cluster deleted the role and created it again, so all its secret IDs are destroyed.";
         lost.report(reissue(
             Severity::Critical,
             "write -f",
@@ -69,14 +69,14 @@ fn secret_id(cx: &mut Context<'_>, lost: &mut LostRow<'_>, row: &str) -> Result<
             let object = format!("role/{name}/secret-id-accessor/{accessor}");
             lost.report(Finding::access_removed(
                 &object,
-                "the old cluster destroyed it, so it is destroyed here too",
+                "The old cluster destroyed it, so it is destroyed here too.",
             ));
         }
     } else if lost.fate == Fate::Absent
         && old.is_some_and(|old| old.is_valid(old.uses_epoch, cx.request.now_ms))
         && let Some(name) = role_name(lost.old.rows(), storage_id)?
     {
-        let consequence = "secret IDs that only the old cluster issued are invalid here";
+        let consequence = "Secret IDs that only the old cluster issued are invalid here.";
         lost.report(reissue(
             Severity::Warning,
             "write -f",

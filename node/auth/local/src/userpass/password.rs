@@ -1,7 +1,7 @@
 //! `users/:user/password`: changes a user's password.
 
 use conclave_mount::fields::present;
-use conclave_mount::{Context, EngineError, Hint, Request, Workers};
+use conclave_mount::{Context, EngineError, ErrorCode, Hint, Request, Workers};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use zeroize::Zeroizing;
@@ -13,7 +13,7 @@ use super::{hash, name};
 pub(super) async fn write(mut cx: Context<'_>, body: PasswordBody) -> Result<(), EngineError> {
     let name = name::check(cx.param("user"))?;
     let mut record = UserRecord::load_existing(cx.storage(), &name)?;
-    record.password_hash = match body.hash(cx.workers(), cx.request).await? {
+    record.password_hash = match body.hash(cx.workers(), cx.request, &record.password_hash).await? {
         Some(hash) => hash,
         None => return Err(EngineError::invalid("missing password")),
     };
@@ -35,10 +35,14 @@ pub(super) struct PasswordBody {
 
 impl PasswordBody {
     /// The hash to store, or `None` if neither field was sent.
+    ///
+    /// An unchanged password keeps its `current` hash, so that the repair after a forced promotion
+    /// can tell a rewrite from a change. Both take the same time.
     pub(super) async fn hash(
         self,
         workers: &dyn Workers,
         request: &Request,
+        current: &str,
     ) -> Result<Option<String>, EngineError> {
         let password = self.password.map(Zeroizing::new);
         let has_password = password.as_ref().is_some_and(|password| !password.is_empty());
@@ -52,7 +56,18 @@ impl PasswordBody {
             (password, None) => {
                 let password = hash::given(password)?;
                 let Request { computed, unique, .. } = request;
-                hash::make(computed, workers, password, *unique).await.map(Some)
+                let new = hash::make(computed, workers, password.clone(), *unique).await?;
+                let Ok(current) = hash::check(current, &(hash::COST..=hash::COST)) else {
+                    return Ok(Some(new));
+                };
+                match hash::verify(computed, workers, password, Some(current.clone()), hash::COST)
+                    .await
+                {
+                    Ok(true) => Ok(Some(current)),
+                    Err(error) if error.code == ErrorCode::Busy => Err(error),
+                    // A damaged hash must be replaceable.
+                    _ => Ok(Some(new)),
+                }
             }
         }
     }

@@ -22,7 +22,7 @@ pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
         if own.password_hash == base.password_hash {
             own.password_hash = hash::unmatchable(hash::cost_of(&own.password_hash));
             own.store(cx.storage(), name)?;
-            let consequence = "the old cluster changed the password; neither password works here until you restore the user or set another";
+            let consequence = "The old cluster changed the password; neither password works here until you restore the user or set another.";
             let restore = "conclave operator region lost-writes restore -overwrite";
             let finding = Finding::new(
                 Severity::Critical,

@@ -32,7 +32,7 @@ pub(super) async fn write(mut cx: Context<'_>, body: UserBody) -> Result<(), Eng
     let is_new = known.is_none();
     let mut record = known.unwrap_or_default();
     let password = body.apply(&mut record)?;
-    match password.hash(cx.workers(), cx.request).await? {
+    match password.hash(cx.workers(), cx.request, &record.password_hash).await? {
         Some(hash) => record.password_hash = hash,
         None if is_new => return Err(EngineError::invalid("missing password")),
         None => {}

@@ -19,6 +19,7 @@ mod batch_tokens;
 mod copies;
 mod last_uses;
 mod leak;
+mod obtained;
 mod query;
 mod snapshot;
 mod text;
@@ -47,6 +48,7 @@ pub use batch_tokens::BatchTokens;
 pub use coverage::Window;
 pub use history::{Flush, History};
 pub use last_uses::LastUses;
+pub use obtained::{Source, count_obtained};
 
 /// The routes of the access history.
 pub fn routes() -> Vec<Endpoint> {

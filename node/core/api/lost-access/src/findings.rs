@@ -8,7 +8,7 @@ pub(crate) fn repaired(object: &str, consequence: impl Into<String>) -> Finding 
 }
 
 /// An applied edit. It has its own kind, so that it does not replace the finding of an earlier edit
-/// that still needs an operator.
+/// that still needs an operator. A partial repair reports both, because only repairs are audited.
 pub(crate) fn restricted(object: &str, consequence: impl Into<String>) -> Finding {
     Finding::new(Severity::Critical, Status::Repaired, "restriction", object, consequence)
 }
@@ -19,11 +19,11 @@ pub(crate) fn unapplied(object: &str, consequence: impl Into<String>) -> Finding
 }
 
 pub(crate) fn deleted(object: &str) -> Finding {
-    repaired(object, "the old cluster deleted it, so it is deleted here too")
+    repaired(object, "The old cluster deleted it, so it is deleted here too.")
 }
 
 pub(crate) fn not_deleted(object: &str, reason: &str) -> Finding {
-    unapplied(object, format!("the old cluster deleted it, but {reason}"))
+    unapplied(object, format!("The old cluster deleted it, but {reason}."))
         .command(format!("conclave delete {}", argument(object)))
 }
 

@@ -9,12 +9,12 @@ use conclave_lost_writes::AreaContext;
 use conclave_mount::repair::{Fate, LostRow};
 use serde_json::{Value, json};
 
-use crate::findings;
 use crate::holders::{self, Holder, Loss};
 use crate::memberships::{self, object};
 use crate::requests::{self, scratch};
 use crate::settings::{Merge, Versions};
 use crate::tables::Mounts;
+use crate::{disabled_logins, findings};
 
 pub(crate) async fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let row = lost.path.strip_prefix("identity/").unwrap_or_default();
@@ -38,11 +38,12 @@ async fn entity(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>, id: &str) -> R
     let current = ENTITIES.load(cx.tx, id)?.filter(|_| is_shared(lost));
     match (lost.decode::<EntityRecord>()?, current) {
         (None, Some(current)) => return delete_entity(cx, lost, &current).await,
-        (Some(old), Some(current)) => return edit_entity(cx, lost, &old, &current).await,
+        (Some(old), Some(current)) => {
+            disabled_logins::block(cx, lost, &old).await?;
+            return edit_entity(cx, lost, &old, &current).await;
+        }
         (Some(old), None) if old.disabled && lost.fate == Fate::Absent => {
-            let consequence =
-                "only the old cluster has this disabled entity, so nothing blocks its logins here";
-            lost.report(findings::not_written(&object("entity", id, &old.name), consequence));
+            disabled_logins::block(cx, lost, &old).await?;
             lost.decline();
         }
         (Some(old), None) if !is_from_login(&old) => {}
@@ -104,7 +105,7 @@ async fn delete_entity(
         let into = String::from_utf8_lossy(&row.value);
         findings::unapplied(
             object,
-            "the old cluster merged it into an entity whose restrictions it lacks here",
+            "The old cluster merged it into an entity whose restrictions it lacks here.",
         )
         .command(format!(
             "conclave write identity/entity/merge from_entity_ids={id} to_entity_id={into}"
@@ -112,6 +113,7 @@ async fn delete_entity(
     } else if may_detach(cx, entity).await? && requests::delete(cx, path).await? {
         findings::deleted(object)
     } else if requests::send(cx, Operation::Write, path, &json!({"disabled": true})).await? {
+        lost.report(findings::restricted(object, "The deleted entity is disabled here."));
         findings::not_deleted(
             object,
             "it is only disabled here, because a new login would escape its restrictions",
@@ -163,7 +165,14 @@ async fn group(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>, id: &str) -> Re
             let merge =
                 Merge::of(cx, Holder::Group(&own), Versions { base: current, old, current })
                     .await?;
-            requests::send(cx, Operation::Write, &path, &merge.changes.into()).await?;
+            if !merge.changes.is_empty()
+                && requests::send(cx, Operation::Write, &path, &merge.changes.into()).await?
+            {
+                lost.report(findings::restricted(
+                    &object,
+                    "The deleted group has lost the policies that only grant.",
+                ));
+            }
             lost.report(findings::not_deleted(&object, findings::MAY_GRANT));
         }
         (Some(_), None) => {}
@@ -220,7 +229,7 @@ async fn alias(
         true => findings::repaired(
             path,
             format!(
-                "the old cluster took the alias {:?} from its owner, so it is deleted here",
+                "The old cluster took the alias {:?} from its owner, so it is deleted here.",
                 own.name
             ),
         ),

@@ -9,9 +9,11 @@
 //! - Credentials that no route shows, such as passwords, are repaired by their engines.
 
 // Owners of rows.
+mod disabled_logins;
 mod identity;
 mod memberships;
 mod objects;
+mod obtained;
 mod policies;
 mod tables;
 mod tokens;
@@ -31,13 +33,14 @@ use conclave_lost_writes::Area;
 /// The hooks for the repair's job.
 pub fn repairs() -> Vec<Area> {
     vec![
-        Area::new("tokens", tokens::repair),
+        Area::asynchronous("tokens", |cx, lost| Box::pin(tokens::repair(cx, lost))),
         Area::new("token-tidy", tokens::repair_prefixes),
         Area::asynchronous("policies", |cx, lost| Box::pin(policies::repair(cx, lost))),
         Area::asynchronous("identity", |cx, lost| Box::pin(identity::repair(cx, lost))),
         Area::asynchronous("token-roles", |cx, lost| Box::pin(objects::of_system(cx, lost))),
         Area::asynchronous("oidc", |cx, lost| Box::pin(objects::of_system(cx, lost))),
-        Area::mounted(|cx, lost| Box::pin(objects::of_auth_mount(cx, lost))),
+        Area::mounted(|cx, lost| Box::pin(objects::of_mount(cx, lost))),
+        Area::fallback(|cx, lost| Box::pin(obtained::with_replaced_credential(cx, lost))),
         Area::asynchronous("mounts", |cx, lost| Box::pin(tables::mounts(cx, lost))),
         Area::asynchronous("namespace-shards", |cx, lost| Box::pin(tables::namespaces(cx, lost))),
         Area::asynchronous("namespaces", |cx, lost| Box::pin(tables::namespaces(cx, lost))),

@@ -112,7 +112,7 @@ impl Named {
         let loss = Loss::of(after, &group.id, &group.policies)?;
         membership::leave(after, group, self.kind, &self.id)?;
         if !loss.is_safe(cx, &self.id, after).await? {
-            let consequence = "the old cluster removed this member; it stays here, because leaving may lift a restriction";
+            let consequence = "The old cluster removed this member; it stays here, because leaving may lift a restriction.";
             lost.report(
                 findings::unapplied(&self.within(group), consequence)
                     .command(self.command(group, "remove")),
@@ -128,7 +128,7 @@ impl Named {
         policy_store::invalidate_acls(cx.tx)?;
         lost.report(findings::repaired(
             &self.within(group),
-            "the old cluster removed this member, so it is removed here too",
+            "The old cluster removed this member, so it is removed here too.",
         ));
         Ok(true)
     }
@@ -142,7 +142,7 @@ impl Named {
     ) -> Result<(), Error> {
         let missing = Loss::of(&mut scratch(cx), &group.id, &group.policies)?;
         let enforced = conclave_mfa::enforced_ids(cx.kernel, cx.tx, &[])?;
-        let consequence = "only the old cluster added this member, so the group's grants and restrictions do not apply to it";
+        let consequence = "Only the old cluster added this member, so the group's grants and restrictions do not apply to it.";
         let mut finding = findings::unapplied(&self.within(group), consequence);
         if Restrictions::load(cx).await?.uncovered_by(&missing.policies).is_empty()
             && !missing.ids.iter().any(|id| enforced.contains(id))
@@ -189,7 +189,7 @@ fn disable_first(
         return Ok(false);
     };
     ENTITIES.replace(cx.tx, &own, &EntityRecord { disabled: true, ..own.clone() })?;
-    let consequence = "the old cluster disabled it, so it is disabled here too";
+    let consequence = "The old cluster disabled it, so it is disabled here too.";
     lost.report(findings::restricted(&object("entity", id, &own.name), consequence));
     policy_store::invalidate_acls(cx.tx).map(|()| true)
 }

@@ -1,5 +1,5 @@
 //! Objects that one row stores and one path manages: the users, roles and settings of auth methods,
-//! token roles, and the objects of the OIDC provider.
+//! token roles, the roles of secrets engines, and the objects of the OIDC provider.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +11,10 @@ use conclave_mount::lost_value::argument;
 use conclave_mount::repair::{Fate, LostRow};
 use serde_json::{Map, Value, json};
 
-use crate::findings;
 use crate::holders::Holder;
 use crate::requests::{self, read_as, scratch};
 use crate::settings::{Merge, Versions, entries};
+use crate::{findings, obtained, tables};
 
 /// Storage directories, and the API paths of their objects.
 const SYSTEM: [(&str, &str); 6] = [
@@ -42,15 +42,27 @@ pub(crate) async fn of_system(
     repair(cx, lost, &path, &path).await
 }
 
-pub(crate) async fn of_auth_mount(
+pub(crate) async fn of_mount(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
 ) -> Result<(), Error> {
-    let Some(mount) = cx.mount.filter(|it| it.is_auth() && it.plugin().is_none()) else {
+    let Some(mount) = cx.mount.filter(|it| it.plugin().is_none()) else {
         return Ok(());
     };
     let engine = cx.kernel.engines.of(mount)?;
     let routes = engine.routes(&mount.options);
+    // A key that generates codes is a credential. Other keys protect data, so their engines decide.
+    let gives_access = mount.is_auth()
+        || match lost.path.split_once('/') {
+            Some(("role" | "roles", _)) => true,
+            Some(("keys", _)) => {
+                lost.value.is_none() && routes.iter().any(|it| it.pattern == "code/:name")
+            }
+            _ => false,
+        };
+    if !gives_access {
+        return Ok(());
+    }
     let is_object = |name: &String| {
         let read = routes.find_route(Operation::Read, name);
         let effects =
@@ -59,7 +71,9 @@ pub(crate) async fn of_auth_mount(
             && routes.find_route(Operation::Write, name).is_some()
     };
     let names = [lost.path.to_owned(), lost.path.replacen("roles/", "role/", 1)];
-    let Some(name) = names.into_iter().find(is_object) else { return Ok(()) };
+    let Some(name) = names.into_iter().find(is_object) else {
+        return obtained::with_secret_id(cx, lost).await;
+    };
     repair(cx, lost, &format!("{}{name}", mount.path), &name).await
 }
 
@@ -93,7 +107,9 @@ async fn repair(
     let mut merge = Merge::of(cx, Holder::Role(path), Versions { base, old, current }).await?;
     // Writing a configuration can call an external system, or reset a credential that is not shown.
     if !merge.changes.is_empty()
-        && (name.starts_with("config") || !write(cx, path, current, &merge.changes).await?)
+        && (name.starts_with("config")
+            || is_external(cx)?
+            || !write(cx, path, current, &merge.changes).await?)
     {
         merge.refuse();
     }
@@ -105,11 +121,17 @@ async fn repair(
     Ok(())
 }
 
+/// Whether changing the mount's roles may call an external system.
+fn is_external(cx: &AreaContext<'_>) -> Result<bool, Error> {
+    let Some(mount) = cx.mount.filter(|it| !it.is_auth()) else { return Ok(false) };
+    Ok(cx.kernel.engines.of(mount)?.trash().is_none() || has_root_credential(cx)?)
+}
+
 /// Such a mount's configuration cannot be restored, which would bring back a stale credential.
 fn has_root_credential(cx: &AreaContext<'_>) -> Result<bool, Error> {
     let Some(mount) = cx.mount else { return Ok(false) };
     let routes = cx.kernel.engines.of(mount)?.routes(&mount.options);
-    Ok(routes.iter().any(|route| route.pattern.ends_with("rotate-root")))
+    Ok(routes.iter().any(|route| route.pattern.contains("rotate-root")))
 }
 
 /// Only token settings have their values, because another field may contain a password.
@@ -132,6 +154,22 @@ async fn delete(
     name: &str,
     current: &Value,
 ) -> Result<(), Error> {
+    if cx.mount.is_some_and(|it| !it.is_auth()) {
+        // No trash keeps a key, so it must be the one that the old cluster destroyed.
+        let is_deleted = match name.starts_with("keys/") {
+            true => lost.fate == Fate::Unchanged && requests::delete(cx, path).await?,
+            false => !is_external(cx)? && tables::discard(cx, path).await?,
+        };
+        lost.report(match is_deleted {
+            true => findings::deleted(name),
+            false => findings::not_deleted(
+                name,
+                "it still works here, because a deletion may not be reversible",
+            ),
+        });
+        return Ok(());
+    }
+    obtained::by_logins(cx, lost).await?;
     let only_grants = cx.mount.is_none() || current.get("token_policies").is_some();
     // The user of a mapping can still log in without it.
     let mapped = current.get("policies").or(current.get("value")).map(entries);
@@ -147,7 +185,10 @@ async fn delete(
     } else if path.starts_with(ASSIGNMENTS)
         && requests::send(cx, Operation::Write, path, &nobody).await?
     {
-        findings::repaired(name, "the old cluster deleted it; it was in use here, and is now empty")
+        findings::repaired(
+            name,
+            "The old cluster deleted it; it was in use here, and is now empty.",
+        )
     } else {
         findings::not_deleted(name, "it was still in use here")
     };

@@ -1,10 +1,12 @@
 //! Deleted and narrowed ACL policies, and added denials.
 
+use std::collections::BTreeSet;
+
 use conclave_kernel::policy_store::{self, DEFAULT_POLICY, PolicyRecord};
 use conclave_kernel::{Error, Operation};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::repair::{Fate, LostRow};
-use conclave_policy::narrowing::{narrow, only_removes};
+use conclave_policy::narrowing::{Edit, narrow, only_removes};
 use conclave_policy::overlap::Outline;
 use conclave_policy::{Policy, RuleView};
 use serde_json::json;
@@ -48,9 +50,13 @@ async fn delete(
         return Ok(());
     }
     let policy = parse(&current.text)?;
-    let text = narrow(&current.text, &policy, &emptied(policy.clone()));
+    let edit = Edit { base: &policy, changed: &emptied(policy.clone()), text: "", others: &[] };
+    let text = narrow(&current.text, &edit, |_| true).map(|it| it.text);
     let reason = match write(cx, name, current, text.as_deref()).await? {
-        true => "its rules may restrict other policies; here they stay, and grant nothing",
+        true => {
+            lost.report(findings::restricted(path, "The deleted policy grants nothing here."));
+            "its rules stay here, because they may restrict other policies"
+        }
         false => findings::MAY_GRANT,
     };
     lost.report(findings::not_deleted(path, reason));
@@ -73,12 +79,12 @@ async fn create(
     if is_new && only_denies(&policy) && requests::send(cx, Operation::Write, path, &body).await? {
         lost.report(findings::restricted(
             path,
-            "the old cluster's new policy only denies, so it is created here too",
+            "The old cluster's new policy only denies, so it is created here too.",
         ));
     } else if policy.rules().any(|rule| Outline::of(&rule).restricts) {
         lost.report(findings::not_written(
             path,
-            "the restrictions of the old cluster's new policy do not apply here",
+            "The restrictions of the old cluster's new policy do not apply here.",
         ));
         lost.decline();
     }
@@ -101,22 +107,29 @@ async fn edit(
     let restrictions = Restrictions::load(cx).await?;
     let (before, after) = (parse(&base.text)?, parse(&old.text)?);
     let is_covering = |rule: &Outline| restrictions.limited_by(rule).any(|other| other != name);
-    let text = match current.text == base.text && only_removes(&before, &after, is_covering) {
-        true => Some(old.text.clone()),
-        false => narrow(&current.text, &before, &after),
-    };
+    let others = &restrictions.rules_beside(name);
+    let edit = Edit { base: &before, changed: &after, text: &old.text, others };
+    let (text, is_excessive) =
+        match current.text == base.text && only_removes(&before, &after, is_covering) {
+            true => (Some(old.text.clone()), false),
+            false => narrow(&current.text, &edit, is_covering)
+                .map_or((None, false), |it| (Some(it.text), it.is_excessive)),
+        };
     let is_written = write(cx, name, current, text.as_deref()).await?;
     let text = text.unwrap_or_default();
     let ends_sooner = old.expires_ms != base.expires_ms && old.expires_ms > 0;
-    if !is_written
+    if is_written && (is_excessive || hides_grant(&edit, &parse(&current.text)?, &parse(&text)?)) {
+        lost.report(findings::not_written(path, EXCESSIVE));
+    } else if !is_written
         || ends_sooner
         || misses_restriction(&restrictions, &before, &after, &parse(&text)?)
     {
         lost.report(findings::not_written(path, UNPROVEN));
-    } else if text != current.text {
+    }
+    if is_written && text != current.text {
         lost.report(findings::restricted(
             path,
-            "what the old cluster removed or denied is refused here too",
+            "The old cluster's restrictions apply here too, as far as they cannot grant access.",
         ));
     }
     match is_written && text == old.text && old.expires_ms == base.expires_ms {
@@ -124,6 +137,24 @@ async fn edit(
         false => lost.decline(),
     }
     Ok(())
+}
+
+/// Whether a rule that `merged` added to `own` may override a grant that both clusters have, as a
+/// denial does without the old cluster's exception to it.
+fn hides_grant(edit: &Edit<'_>, own: &Policy, merged: &Policy) -> bool {
+    let outlines = |it: &Policy| BTreeSet::from_iter(it.rules().map(|rule| Outline::of(&rule)));
+    let (old, before, after) = (outlines(edit.changed), outlines(own), outlines(merged));
+    let known = BTreeSet::from_iter(own.rules().map(|it| (it.grant.denies(), it.path)));
+    let added = merged.rules().filter(|it| !known.contains(&(it.grant.denies(), it.path.clone())));
+    let added = Vec::from_iter(added.map(|it| Outline::of(&it)));
+    let is_overridden = |rule: &&Outline| added.iter().any(|it| it.touches(&rule.pattern));
+    old.difference(&after).filter(is_overridden).any(|rule| {
+        rule.grants.iter().any(|name| {
+            let mut earlier = before.iter().chain(edit.others.iter().copied());
+            !after.iter().any(|it| it.pattern == rule.pattern && it.grants.contains(name))
+                && earlier.any(|it| it.grants.contains(name) && it.touches(&rule.pattern))
+        })
+    })
 }
 
 /// Whether `merged` lacks a rule that the old cluster wrote, and that may refuse a request.
@@ -187,4 +218,5 @@ fn emptied(mut policy: Policy) -> Policy {
     policy
 }
 
-const UNPROVEN: &str = "the old cluster's edit may restrict access, but is not fully applied, because it may also grant access";
+const UNPROVEN: &str = "The old cluster's edit may restrict access, but is not fully applied, because it may also grant access.";
+const EXCESSIVE: &str = "Only a part of the old cluster's edit is applied, because the rest may grant access. The policy may now refuse requests that both clusters allowed.";

@@ -53,6 +53,16 @@ impl Restrictions {
             .map(|(name, _)| name)
     }
 
+    /// The rules of all other policies, without the grants of administrators.
+    pub(crate) fn rules_beside(&self, name: &str) -> Vec<&Outline> {
+        let others = self.rules.iter().filter(|(other, _)| *other != name);
+        others
+            .flat_map(|(other, rules)| {
+                rules.iter().filter(move |it| it.restricts || !self.administrators.contains(other))
+            })
+            .collect()
+    }
+
     /// The policies whose holders may gain access by losing `taken`.
     pub(crate) fn uncovered_by(&self, taken: &[String]) -> BTreeSet<String> {
         let mut uncovered = BTreeSet::new();

@@ -2,6 +2,8 @@
 
 use conclave_kernel::{Error, policy_store};
 use conclave_lost_writes::AreaContext;
+use conclave_mount::Networks;
+use conclave_mount::pattern::matches_glob;
 use conclave_mount::repair::LostRow;
 use serde_json::{Map, Value};
 
@@ -38,6 +40,8 @@ enum Meaning {
     Bound,
     /// `true` restricts.
     Requirement,
+    /// `false` restricts.
+    Permission,
     /// A smaller number restricts, but 0 selects a default.
     Limit,
     Label,
@@ -52,9 +56,15 @@ impl Meaning {
             "assignments" | "entity_ids" | "group_ids" | "redirect_uris" | "allowed_client_ids" => {
                 Self::Allowed
             }
-            "bind_secret_id" | "disabled" | "disallow_reauthentication" => Self::Requirement,
+            "bind_secret_id"
+            | "disabled"
+            | "disallow_reauthentication"
+            | "enforce_hostnames"
+            | "require_cn" => Self::Requirement,
             "name" | "display_name" => Self::Label,
             "allowed_policies_glob" => Self::Unknown,
+            "cidr_list" => Self::Bound,
+            _ if field.starts_with("allow_") => Self::Permission,
             _ if field.contains("bound_") || field.starts_with("allowed_") => Self::Bound,
             _ if ["ttl", "period", "num_uses"].iter().any(|it| field.ends_with(it)) => Self::Limit,
             _ => Self::Unknown,
@@ -69,6 +79,7 @@ impl Merge {
         Versions { base, old, current }: Versions<'_>,
     ) -> Result<Self, Error> {
         let (mut merge, has_base) = (Self::default(), !base.is_null());
+        let is_engine = cx.mount.is_some_and(|mount| !mount.is_auth());
         for (field, old) in old.as_object().into_iter().flatten() {
             let values = Versions { base: &base[field], old, current: &current[field] };
             // A deprecated name is shown only after it was written.
@@ -79,11 +90,20 @@ impl Merge {
             match if has_base { Meaning::of(field) } else { Meaning::Unknown } {
                 Meaning::Policies => merge.policies(cx, holder, field, &values).await?,
                 Meaning::Allowed => merge.list(field, &values, true),
-                Meaning::Bound if old.is_array() => merge.list(field, &values, false),
+                // In a secrets engine, an empty list may allow everything or nothing.
+                Meaning::Bound if is_engine && entries(old).is_empty() => {
+                    merge.unproven.push(field.clone())
+                }
+                Meaning::Bound if old.is_array() || (is_engine && !field.ends_with("selector")) => {
+                    merge.list(field, &values, false)
+                }
                 Meaning::Requirement if *old == true => merge.set(field, old.clone()),
+                Meaning::Permission if *old == false => merge.set(field, old.clone()),
                 Meaning::Limit if values.is_lowered() => merge.set(field, old.clone()),
                 Meaning::Limit if *values.current == 0 => merge.unproven.push(field.clone()),
-                Meaning::Requirement | Meaning::Limit | Meaning::Label => merge.has_rest = true,
+                Meaning::Requirement | Meaning::Permission | Meaning::Limit | Meaning::Label => {
+                    merge.has_rest = true
+                }
                 Meaning::Bound | Meaning::Unknown => merge.unproven.push(field.clone()),
             }
         }
@@ -102,15 +122,17 @@ impl Merge {
         if !self.unproven.is_empty() {
             let fields = self.unproven.join(", ");
             let consequence = format!(
-                "the old cluster changed {fields}; that is not applied, because it may also grant access"
+                "The old cluster changed {fields}; that is not applied, because it may also grant access."
             );
             lost.report(match self.command.take() {
                 Some(command) => findings::unapplied(object, consequence).command(command),
                 None => findings::not_written(object, consequence),
             });
-        } else if !self.changes.is_empty() {
+        }
+        if !self.changes.is_empty() {
             let fields = Vec::from_iter(self.changes.keys().cloned()).join(", ");
-            let consequence = format!("the old cluster's restriction of {fields} applies here too");
+            let consequence =
+                format!("The old cluster's restriction of {fields} applies here too.");
             lost.report(findings::restricted(object, consequence));
         }
         if self.has_rest || !self.unproven.is_empty() {
@@ -123,17 +145,30 @@ impl Merge {
     }
 
     fn list(&mut self, field: &str, values: &Versions<'_>, may_be_empty: bool) {
-        let (kept, taken, added) = values.entries();
-        if !may_be_empty && entries(values.old).is_empty() {
+        let (mut kept, taken, added) = values.entries();
+        let old = entries(values.old);
+        for (own, theirs) in taken.iter().flat_map(|own| old.iter().map(move |it| (own, it))) {
+            let shared = if field.contains("cidr") {
+                shared_network(own, theirs)
+            } else if may_include(field, own, theirs) || may_include(field, theirs, own) {
+                self.unproven.push(field.into());
+                Some(own)
+            } else {
+                None
+            };
+            let shared = shared.filter(|it| !kept.contains(it));
+            kept.extend(shared.cloned());
+        }
+        if !may_be_empty && old.is_empty() {
             self.has_rest = true;
         } else if field.ends_with("bound_cidrs") && entries(values.current).is_empty() {
             self.set(field, values.old.clone());
         } else if !may_be_empty && (kept.is_empty() || entries(values.base).is_empty()) {
             self.unproven.push(field.into());
         } else {
-            self.has_rest |= !added.is_empty();
-            if !taken.is_empty() {
-                self.set(field, kept.into());
+            self.has_rest |= added.iter().any(|it| !kept.contains(it));
+            if taken.iter().any(|it| !kept.contains(it)) {
+                self.set(field, values.encode(kept));
             }
         }
     }
@@ -174,10 +209,7 @@ impl Merge {
             }
         }
         if kept != entries(values.current) {
-            self.set(
-                field,
-                if values.current.is_string() { kept.join(",").into() } else { kept.into() },
-            );
+            self.set(field, values.encode(kept));
         }
         Ok(())
     }
@@ -194,15 +226,32 @@ impl Versions<'_> {
         (kept, taken, added)
     }
 
+    fn encode(&self, list: Vec<String>) -> Value {
+        if self.current.is_string() { list.join(",").into() } else { list.into() }
+    }
+
     fn is_lowered(&self) -> bool {
         let numbers = self.old.as_u64().zip(self.current.as_u64());
         self.current == self.base && numbers.is_some_and(|(old, now)| (1..now).contains(&old))
     }
 }
 
+/// The smaller of two CIDR blocks, if they overlap.
+fn shared_network<'a>(one: &'a String, other: &'a String) -> Option<&'a String> {
+    let parse = |it: &String| Networks::parse(std::slice::from_ref(it)).ok();
+    let (first, second) = parse(one).zip(parse(other))?;
+    if second.cover(&first) { Some(one) } else { first.cover(&second).then_some(other) }
+}
+
+/// Whether globs and subdomains count depends on the engine and the role.
+fn may_include(field: &str, wide: &str, narrow: &str) -> bool {
+    matches_glob(wide, narrow)
+        || (field.ends_with("domains") && narrow.ends_with(&format!(".{wide}")))
+}
+
 /// The entries of a list, or of a comma-separated string.
 pub(crate) fn entries(value: &Value) -> Vec<String> {
     let listed = value.as_array().into_iter().flatten().filter_map(Value::as_str);
-    let all = listed.chain(value.as_str().into_iter().flat_map(|it| it.split(',')));
+    let all = listed.chain(value.as_str().into_iter().flat_map(|it| it.split(',').map(str::trim)));
     all.filter(|it| !it.is_empty()).map(String::from).collect()
 }

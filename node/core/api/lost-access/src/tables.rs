@@ -36,7 +36,8 @@ pub(crate) async fn mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> 
             if !old.all.iter().any(|it| it.id == mount.id) {
                 let mut finding = findings::not_deleted(&mount_path(mount), "");
                 finding.consequence =
-                    "the old cluster disabled it, unless it was enabled after the promotion".into();
+                    "The old cluster disabled it, unless it was enabled after the promotion."
+                        .into();
                 lost.report(finding);
             }
         }
@@ -70,7 +71,7 @@ pub(crate) async fn mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> 
             let object = format!("{}login", mount.path);
             lost.report(findings::repaired(
                 &object,
-                "the old cluster revoked all its tokens, so they are revoked here too",
+                "The old cluster revoked all its tokens, so they are revoked here too.",
             ));
             lost.again();
             break;
@@ -120,14 +121,17 @@ pub(crate) async fn namespaces(
         } else {
             continue;
         }
-        let Some(own) = table.by_id(known.id()?).filter(|it| !it.removed) else { continue };
+        let Some(own) = table.by_id(known.id()?).filter(|it| !it.removed || theirs.is_some())
+        else {
+            continue;
+        };
         if let Some(theirs) = theirs {
             if own.is_locked() {
                 continue;
             }
             table.change(cx.tx, &own.id, |it| it.lock.clone_from(&theirs.lock))?;
             let consequence =
-                "the old cluster locked it, so it is locked here too, with the same unlock key";
+                "The old cluster locked it, so it is locked here too, with the same unlock key.";
             lost.report(findings::repaired(&namespace_path(own), consequence));
         } else {
             // A namespace can be deleted only after its children.
@@ -182,7 +186,7 @@ pub(crate) fn sealed_namespace(
             let path = format!("sys/namespaces/{}/seal", last_name(namespace));
             let finding = findings::unapplied(
                 &path,
-                "the old cluster sealed the namespace, but it is open here",
+                "The old cluster sealed the namespace, but it is open here.",
             );
             lost.report(finding.command(format!("conclave write -f {}", argument(&path))));
         }
@@ -212,7 +216,13 @@ async fn discard_namespace(
 }
 
 /// Deletes an object if the trash keeps it. A deletion that bypasses the trash has a warning.
-async fn discard(cx: &mut AreaContext<'_>, path: &str) -> Result<bool, Error> {
+pub(crate) async fn discard(cx: &mut AreaContext<'_>, path: &str) -> Result<bool, Error> {
+    // Quotas are stored by path, so this would delete those of the namespace that has the path now.
+    let table = cx.kernel.namespaces.at(cx.tx)?;
+    if table.by_id(cx.tx.namespace()).is_some_and(|it| it.removed && table.get(&it.path).is_some())
+    {
+        return Ok(false);
+    }
     let trial = &mut scratch(cx);
     let response = requests::try_in(cx, trial, Operation::Delete, path, &Value::Null).await?;
     let is_kept =
@@ -221,7 +231,7 @@ async fn discard(cx: &mut AreaContext<'_>, path: &str) -> Result<bool, Error> {
 }
 
 fn discarded(object: &str, path: &str) -> Finding {
-    let consequence = "the old cluster removed it, so it is in the trash, with all that was written to it here; restore it if you need that";
+    let consequence = "The old cluster removed it, so it is in the trash, with all that was written to it here; restore it if you need that.";
     let command = format!("conclave trash restore {}", argument(path.trim_end_matches('/')));
     findings::repaired(object, consequence).command(command)
 }

@@ -8,9 +8,9 @@ use conclave_kernel::{Error, leases, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 
-use crate::findings;
+use crate::{findings, obtained};
 
-pub(crate) fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+pub(crate) async fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let Some(hash) = lost.path.strip_prefix("tokens/").and_then(rows::decode_hash) else {
         return Ok(());
     };
@@ -30,22 +30,23 @@ pub(crate) fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result
     // A token's ID can be used again after its revocation.
     let consequence = match old.filter(|old| old.created_ms == current.created_ms) {
         None => {
+            obtained::with_token(cx, lost, &hash, &current).await?;
             tokens::delete(barrier, cx.tx, &hash, &current)?;
-            "the old cluster revoked it, so it is revoked here too, with its children and leases"
+            "The old cluster revoked it, so it is revoked here too, with its children and leases."
         }
         Some(old) if old.revoked_alone => {
             tokens::revoke_alone(barrier, cx.tx, &hash, current.clone())?;
-            "the old cluster revoked it, so it is revoked here too; its children stay valid"
+            "The old cluster revoked it, so it is revoked here too; its children stay valid."
         }
         Some(old) if current.wraps() && !old.wraps() => {
             tokens::mark_unwrapped(barrier, cx.tx, &hash, &current)?;
-            "its response was unwrapped in the old cluster"
+            "Its response was unwrapped in the old cluster."
         }
         Some(old) if lost.fate == Fate::Unchanged && old.expires_ms < current.expires_ms => {
             let expires_ms = old.expires_ms;
             leases::update_token_expiry(cx.tx, &hash, (current.expires_ms, expires_ms))?;
             tokens::put(cx.tx, &hash, &TokenRecord { expires_ms, ..current.clone() })?;
-            "the old cluster shortened its TTL, which applies here too"
+            "The old cluster shortened its TTL, which applies here too."
         }
         Some(_) => return Ok(()),
     };
@@ -65,11 +66,11 @@ fn unknown(
 ) -> Result<(), Error> {
     if old.is_tombstone(cx.now_ms) {
         tokens::put(cx.tx, hash, old)?;
-        let consequence = "the batch tokens, wrapping tokens and sign-ins that the old cluster ended are refused here too";
+        let consequence = "The batch tokens, wrapping tokens and sign-ins that the old cluster ended are refused here too.";
         lost.report(findings::repaired("auth/token/revoke", consequence));
     } else if lost.fate == Fate::Absent && old.has_accessor() && old.lives(cx.now_ms) {
         let consequence =
-            "tokens that only the old cluster issued are invalid; their clients must log in again";
+            "Tokens that only the old cluster issued are invalid; their clients must log in again.";
         lost.report(Finding::new(
             Severity::Info,
             Status::Repaired,
@@ -94,7 +95,7 @@ pub(crate) fn repair_prefixes(
             pending.orders.push(order);
             tidy::store(cx.tx, &pending)?;
         }
-        let consequence = "the old cluster's revocations of tokens by prefix are continued here";
+        let consequence = "The old cluster's revocations of tokens by prefix are continued here.";
         lost.report(
             findings::repaired("sys/leases/revoke-prefix", consequence).until_gone("token-tidy"),
         );

@@ -25,11 +25,11 @@ pub(crate) async fn check(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
     .await?;
     if !is_open {
         // Nobody may be able to read the report.
-        tracing::error!("{CLOSED}: `{COMMAND}`");
+        tracing::error!("{CLOSED} `{COMMAND}`");
         lost.report(findings::unapplied("sys/generate-root", CLOSED).command(COMMAND));
     }
     Ok(())
 }
 
-const CLOSED: &str = "after the old cluster's revocations, no administrator has a valid token; if none can log in, run this on the leader";
+const CLOSED: &str = "After the old cluster's revocations, no administrator has a valid token; if none can log in, run this command on the leader.";
 const COMMAND: &str = "conclaved recover-admin NAME";

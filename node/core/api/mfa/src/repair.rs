@@ -28,7 +28,7 @@ pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Erro
     }
     for rule in old.enforcements.iter().filter(|it| !base.enforcements.contains(it)) {
         let path = path_of(rule);
-        let consequence = "logins that needed MFA in the old cluster need it here too";
+        let consequence = "Logins that needed MFA in the old cluster need it here too.";
         lost.report(match enforce(&mut own, by_id(&base, &rule.id), rule) {
             true => {
                 Finding::new(Severity::Critical, Status::Repaired, "restriction", path, consequence)
@@ -36,7 +36,7 @@ pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Erro
             false => unapplied(
                 Severity::Critical,
                 rule,
-                "the old cluster's version is not fully applied",
+                "The old cluster's version is not fully applied.",
             )
             .command(command(rule)),
         });
@@ -46,7 +46,7 @@ pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Erro
             let finding = unapplied(
                 Severity::Warning,
                 rule,
-                "the old cluster deleted it, but it still applies here",
+                "The old cluster deleted it, but it still applies here.",
             );
             lost.report(finding.command(format!("conclave delete {}", argument(&path_of(rule)))));
         }
@@ -114,7 +114,7 @@ pub fn keys(tx: &mut Transaction, lost: &mut LostRow<'_>, entity_id: &str) -> Re
     if own.keys.len() < count {
         lost.report(Finding::access_removed(
             &object,
-            "the old cluster destroyed its TOTP secret, so it is destroyed here too",
+            "The old cluster destroyed its TOTP secret, so it is destroyed here too.",
         ));
     }
     for key in old.keys {
@@ -127,7 +127,7 @@ pub fn keys(tx: &mut Transaction, lost: &mut LostRow<'_>, entity_id: &str) -> Re
             None if is_only_enforced_by_old(tx, lost, &key.method_id)? => own.keys.push(key),
             None => {
                 let consequence =
-                    "the TOTP secret that the old cluster generated does not work here";
+                    "The TOTP secret that the old cluster generated does not work here.";
                 let route = "identity/mfa/method/totp/admin-generate";
                 let command = format!(
                     "conclave write {route} method_id={} entity_id={entity_id}",

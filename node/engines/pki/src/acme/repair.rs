@@ -13,7 +13,8 @@ pub(crate) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()> {
         ("acme", _) => return Ok(()),
         (binding::DIRECTORY, id) if lost.is_removal() => {
             cx.delete(lost.path)?;
-            let consequence = "the old cluster used or deleted this key, so it is deleted here too";
+            let consequence =
+                "The old cluster used or deleted this key, so it is deleted here too.";
             lost.report(Finding::access_removed(&format!("eab/{id}"), consequence));
         }
         (ACCOUNTS, id) if cx.storage().contains(lost.path)? => {
@@ -23,7 +24,7 @@ pub(crate) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()> {
             {
                 own.change_status(cx, old.status());
                 own.save(cx)?;
-                let consequence = "the old cluster ended this account, so it is ended here too";
+                let consequence = "The old cluster ended this account, so it is ended here too.";
                 lost.report(Finding::access_removed(
                     &format!("acme/mgmt/account/keyid/{id}"),
                     consequence,
@@ -31,7 +32,7 @@ pub(crate) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()> {
             }
         }
         _ if lost.value.is_some() => {
-            let consequence = "the old cluster's new accounts, orders and binding keys are lost; clients must register or order again";
+            let consequence = "The old cluster's new accounts, orders and binding keys are lost; clients must register or order again.";
             lost.report(Finding::new(
                 Severity::Info,
                 repair::Status::NeedsOperator,

@@ -109,7 +109,7 @@ pub(crate) fn repair(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(),
                 cx.store(lost.path, &entry)?;
                 lost.report(Finding::access_removed(
                     list,
-                    "the old cluster's new entries apply here too",
+                    "The old cluster's new entries apply here too.",
                 ));
             }
         }

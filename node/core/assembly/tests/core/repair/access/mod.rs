@@ -1,6 +1,8 @@
 //! Revocations and removals of access.
 
 mod credentials;
+mod edits;
+mod logins;
 mod objects;
 mod sequences;
 
@@ -41,6 +43,9 @@ fn rule(path: &str, capability: &str) -> String {
 fn unrepaired(report: &Value) -> Vec<&str> {
     assert_eq!(report["complete"], true, "{report:#}");
     let all = report["findings"].as_array().unwrap().iter();
+    for text in all.clone().map(|it| it["consequence"].as_str().unwrap()) {
+        assert!(!text.starts_with(char::is_lowercase) && text.ends_with('.'), "{text}");
+    }
     let open = all.filter(|it| it["severity"] == "critical" && it["status"] == "needs_operator");
     let open =
         open.inspect(|it| assert!(it["command"].as_str().unwrap().contains("conclave"), "{it}"));

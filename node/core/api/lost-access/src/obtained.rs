@@ -1,0 +1,129 @@
+//! Lists what a revoked credential obtained here after the fork.
+//!
+//! It is not revoked: after a routine rotation, it belongs to the clients that failed over.
+
+use conclave_history::{Source, count_obtained};
+use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::wall_time::WallTime;
+use conclave_kernel::{Error, ErrorCode};
+use conclave_lost_writes::AreaContext;
+use conclave_mount::lost_value::argument;
+use conclave_mount::repair::{Finding, LostRow, Severity, Status};
+
+use crate::findings;
+use crate::requests::scratch;
+
+/// The metadata in which logins name their user or role.
+const NAMES: [&str; 4] = ["username", "role_name", "role", "cert_name"];
+/// More tokens of one user or role share a finding.
+const LISTED_MAX: usize = 50;
+
+pub(crate) async fn with_token(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    hash: &[u8; 32],
+    token: &TokenRecord,
+) -> Result<(), Error> {
+    let (tx, namespace) = (&mut scratch(cx), token.namespace()?);
+    match cx.kernel.enter(tx, namespace) {
+        // The token's own revocation must not wait for its namespace.
+        Err(Error { code: ErrorCode::NotFound | ErrorCode::Sealed, .. }) => return Ok(()),
+        entered => entered?,
+    }
+    let count = count_obtained(cx.kernel, tx, Source::Token(hash), lost.fork.fork_ms).await?;
+    if count > 0 {
+        let object = format!("auth/token/accessors/{}", token.accessor);
+        let command = leak_command(cx, lost, "accessor", &token.accessor);
+        lost.report(finding(&object, count, command).in_namespace(namespace.0));
+    }
+    Ok(())
+}
+
+/// The row of a secret ID is named after its accessor. No other row has origins.
+pub(crate) async fn with_secret_id(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    let Some((_, accessor)) = lost.path.rsplit_once('/').filter(|_| lost.is_removal()) else {
+        return Ok(());
+    };
+    let (tx, source) = (&mut scratch(cx), Source::SecretId(accessor));
+    let count = count_obtained(cx.kernel, tx, source, lost.fork.fork_ms).await?;
+    if count > 0 {
+        let command = leak_command(cx, lost, "secret-id-accessor", accessor);
+        lost.report(finding(&format!("login (secret ID {accessor})"), count, command));
+    }
+    Ok(())
+}
+
+/// Follows an auth method that has ended a password or role ID. Only a repaired finding is audited.
+pub(crate) async fn with_replaced_credential(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    if lost.findings().iter().any(|it| matches!(&*it.kind, "password" | "replaced-credential")) {
+        lost.report(findings::restricted(
+            &object(lost),
+            "The credential that the old cluster replaced is refused here too.",
+        ));
+        by_logins(cx, lost).await?;
+        lost.decline();
+    }
+    Ok(())
+}
+
+/// The service tokens of the row's user or role.
+pub(crate) async fn by_logins(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    let (row, fork_ms) = (&object(lost), lost.fork.fork_ms);
+    let Some((mount, (_, name))) = cx.mount.filter(|it| it.is_auth()).zip(row.rsplit_once('/'))
+    else {
+        return Ok(());
+    };
+    let (tx, home) = (&mut scratch(cx), cx.namespace);
+    let (mut listed, mut count) = (Vec::new(), 0);
+    tokens::visit_all(&cx.kernel.barrier, tx, cx.now_ms, |_, _, token| {
+        let mut names = NAMES.iter().filter_map(|key| token.metadata.get(*key));
+        if token.created_ms > fork_ms
+            && token.path.starts_with(&mount.path)
+            && token.namespace().is_ok_and(|it| it == home)
+            && names.any(|it| it.eq_ignore_ascii_case(name))
+        {
+            count += 1;
+            listed.extend((count <= LISTED_MAX).then_some(token));
+        }
+    })
+    .await?;
+    if count > LISTED_MAX {
+        let path = argument(&listed[0].path[mount.path.len()..]);
+        let mut all = finding(row, count, format!("conclave lease revoke -prefix {path}"));
+        all.consequence.push_str(" The command revokes all tokens of that login path.");
+        lost.report(all);
+        return Ok(());
+    }
+    for TokenRecord { accessor, .. } in listed {
+        let command = format!("conclave token revoke -accessor {accessor}");
+        lost.report(finding(&format!("{row} (token {accessor})"), 1, command));
+    }
+    Ok(())
+}
+
+fn object(lost: &LostRow<'_>) -> String {
+    lost.path.replacen("roles/", "role/", 1)
+}
+
+fn leak_command(cx: &AreaContext<'_>, lost: &LostRow<'_>, flag: &str, accessor: &str) -> String {
+    let since = WallTime::new(cx.now_ms, cx.kernel.wall_ms()).format(lost.fork.fork_ms);
+    format!("conclave access leak revoke -since={since} -{flag}={accessor}")
+}
+
+fn finding(object: &str, count: usize, command: String) -> Finding {
+    let noun = if count == 1 { "credential" } else { "credentials" };
+    let consequence = format!(
+        "The old cluster ended this access, but it obtained {count} {noun} here, which may still be valid."
+    );
+    Finding::new(Severity::Critical, Status::NeedsOperator, "obtained", object, consequence)
+        .command(command)
+}

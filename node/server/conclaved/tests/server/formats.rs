@@ -64,6 +64,11 @@ fn a_takeover_of_format_6_remains_readable() -> anyhow::Result<()> {
     check_fixture("6-takeover")
 }
 
+#[test]
+fn a_repair_of_format_6_remains_readable() -> anyhow::Result<()> {
+    check_fixture("6-repair")
+}
+
 fn check_fixture(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
     let mut expected: Expected =

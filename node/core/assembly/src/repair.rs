@@ -14,6 +14,10 @@ impl Core {
 
 /// The owners of the core's rows.
 fn areas() -> Vec<Area> {
-    let tables = [conclave_lost_writes::lease_repairs(), conclave_lost_access::repairs(), conclave_oidc::key_repairs()];
+    let tables = [
+        conclave_lost_writes::lease_repairs(),
+        conclave_lost_access::repairs(),
+        conclave_oidc::key_repairs(),
+    ];
     tables.into_iter().flatten().chain(conclave_sys_api::keep_lost_values()).collect()
 }

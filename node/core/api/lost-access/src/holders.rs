@@ -127,7 +127,7 @@ async fn role_may_lose(
         return Ok(uncovered.is_empty());
     }
     let sources = policy_sources(cx.kernel, scratch(cx), cx.now_ms, &uncovered).await?;
-    let role = sources.iter().find(|source| source.path == path);
+    let role = sources.iter().find(|source| source.path == path && cx.trashed.is_none());
     // The tokens of a token role can have any entity.
     let Some((role, mount)) = role.zip(cx.mount) else { return Ok(false) };
     let is_added =

@@ -21,7 +21,7 @@ pub(crate) async fn try_in(
     body: &Value,
 ) -> Result<Option<Response>, Error> {
     use ErrorCode::{InvalidRequest, NotFound, UnsupportedOperation};
-    match cx.pipeline.act(tx, operation, path, encode(body), cx.now_ms).await {
+    match cx.pipeline.act_on(cx.trashed, tx, operation, path, encode(body), cx.now_ms).await {
         Err(Error { code: InvalidRequest | NotFound | UnsupportedOperation, .. }) => Ok(None),
         outcome => outcome.map(Some),
     }
@@ -38,7 +38,10 @@ pub(crate) async fn send(
     if try_in(cx, trial, operation, path, body).await?.is_none() {
         return Ok(false);
     }
-    cx.pipeline.act(cx.tx, operation, path, encode(body), cx.now_ms).await.map(|_| true)
+    cx.pipeline
+        .act_on(cx.trashed, cx.tx, operation, path, encode(body), cx.now_ms)
+        .await
+        .map(|_| true)
 }
 
 pub(crate) async fn delete(cx: &mut AreaContext<'_>, path: &str) -> Result<bool, Error> {

@@ -2,7 +2,7 @@
 
 use conclave_mount::lost_value::argument;
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, trash};
 
 use super::hash;
 use super::record::UserRecord;
@@ -12,7 +12,10 @@ pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
     if lost.path == "hash-cost" {
         lost.ignore();
     }
-    let name = lost.path.strip_prefix("users/").filter(|_| lost.fate != Fate::Deleted);
+    let name = lost.path.strip_prefix("users/");
+    if name.is_some() && lost.fate == Fate::Deleted {
+        return end_in_trash(cx, lost);
+    }
     if let Some(name) = name
         && let Some((old, base)) =
             lost.decode::<UserRecord>()?.zip(lost.decode_base::<UserRecord>()?)
@@ -33,6 +36,29 @@ pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
             );
             lost.report(finding.command(format!("{restore} {}", argument(lost.path))));
         }
+        lost.decline();
+    }
+    Ok(())
+}
+
+/// A deletion erases the value of the fork, so any other password than the old cluster's ends.
+fn end_in_trash(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    let Some(old) = lost.decode::<UserRecord>()? else { return Ok(()) };
+    for row in trash::rows(cx.storage(), lost.path)? {
+        let user = cx.storage().load::<UserRecord>(&row)?;
+        let Some(mut user) = user.filter(|it| it.password_hash != old.password_hash) else {
+            continue;
+        };
+        user.password_hash = hash::unmatchable(hash::cost_of(&user.password_hash));
+        cx.store(&row, &user)?;
+        let consequence = "The old cluster had another password; if you restore the user from the trash, set a new one.";
+        lost.report(Finding::new(
+            Severity::Warning,
+            Status::Repaired,
+            "password",
+            lost.path,
+            consequence,
+        ));
         lost.decline();
     }
     Ok(())

@@ -53,10 +53,12 @@ pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response,
             pending.extend(page.names.iter().map(|name| (format!("{path}{name}"), index)));
         }
         if values.len() == PAGE_VALUES_MAX {
-            next = path;
+            next.clone_from(&path);
             break;
         }
-        conclave_ports::yield_once().await;
+        if !inside.is_empty() {
+            conclave_ports::yield_once().await;
+        }
     }
     Response::json(&json!({"values": values, "next": next}))
 }

@@ -45,6 +45,7 @@ fn a_cut_off_quorum_is_fenced_rejoins_and_reports_its_writes() {
     assert!(writes.is_superset(&expected), "{writes:#?}");
     let mut others = writes.difference(&expected);
     assert!(others.all(|write| write.contains("sys/")), "{writes:#?}");
+    west.retrying(&[503]).wait_for(LOST_WRITES, |report| report["data"]["complete"] == true);
     let table = run(&mut cluster.cli("west", &["operator", "region", "lost-writes"]));
     assert!(table.contains("team/kv/inner"), "{table}");
     for node in &cluster.nodes {

@@ -62,3 +62,18 @@ fn writing_the_same_password_is_no_change() {
     let works = |it: &str| log_in(&west, &it.replace("users", "login"), &first).is_some();
     assert_eq!([same, changed].map(works), [true, false]);
 }
+
+#[test]
+fn a_replaced_password_does_not_return_from_the_trash() {
+    let (east, first) = (cluster(), json!({"password": "first"}));
+    let users = ["auth/userpass/users/same", "auth/userpass/users/changed"];
+    _ = users.map(|it| put(&east, it, first.clone()));
+    let west = east.fork();
+    put(&east, users[0], json!({"token_ttl": "1h"}));
+    put(&east, users[1], json!({"password": "second"}));
+    _ = users.map(|it| west.delete(it).unwrap());
+    west.repair_from(&east);
+    _ = users.map(|it| put(&west, &format!("sys/trash/restore/{it}"), json!({})));
+    let works = |it: &str| log_in(&west, &it.replace("users", "login"), &first).is_some();
+    assert_eq!(users.map(works), [true, false]);
+}

@@ -47,7 +47,7 @@ fn a_cut_off_quorum_is_fenced_rejoins_and_reports_its_writes() {
     assert!(others.all(|write| write.contains("sys/")), "{writes:#?}");
     west.retrying(&[503]).wait_for(LOST_WRITES, |report| report["data"]["complete"] == true);
     let table = run(&mut cluster.cli("west", &["operator", "region", "lost-writes"]));
-    assert!(table.contains("team/kv/inner"), "{table}");
+    assert!(table.contains("restore team") && table.contains("secret/lost/29 "), "{table}");
     for node in &cluster.nodes {
         for name in ["newest", "deleted", "after"] {
             node.api.retrying(&[501, 503]).get(&format!("secret/data/{name}"));

@@ -1,5 +1,5 @@
 # docker build -t conclave .
-# To use programs that are already built, see docs/deploy/docker.md.
+# To use programs that are already built, see docs/operate/docker.md.
 
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends busybox

@@ -1,4 +1,4 @@
-# Three nodes that initialize and unseal themselves. See docs/deploy/docker.md.
+# Three nodes that initialize and unseal themselves. See docs/operate/docker.md.
 name: conclave
 
 x-node: &node

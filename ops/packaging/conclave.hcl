@@ -1,4 +1,4 @@
-# One node that listens on loopback. For a cluster, see docs/production.md in the source tree.
+# One node that listens on loopback. For a cluster, see docs/operate/production.md in the source tree.
 
 listener "tcp" {
   address = "127.0.0.1:8200"

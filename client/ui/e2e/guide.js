@@ -1,4 +1,4 @@
-// Follows docs/team.md in the console, with nothing but the link that `conclaved setup` printed.
+// Follows docs/start/team.md in the console, with nothing but the link that `conclaved setup` printed.
 // ops/e2e/tests/e2e/setup/guide.rs runs the servers.
 import assert from "node:assert/strict";
 import { mkdtempSync, read, writeSync } from "node:fs";

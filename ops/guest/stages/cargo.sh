@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/install.md with Cargo. The programs then run in the guest, which has no source code.
+# docs/operate/install.md with Cargo. The programs then run in the guest, which has no source code.
 
 main() {
   step 'Boot' boot

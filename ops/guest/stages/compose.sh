@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/deploy/docker.md, from the programs that are already built.
+# docs/operate/docker.md, from the programs that are already built.
 
 main() {
   step 'Boot' boot

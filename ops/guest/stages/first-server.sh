@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/first-server.md with the Debian package, and the same with the image.
+# docs/start/first-server.md with the Debian package, and the same with the image.
 
 main() {
   step 'Build the package' "$XTASK" dist --uncompressed --programs "$PAYLOAD/target/dist" \

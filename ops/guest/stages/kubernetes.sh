@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/deploy/kubernetes.md and injector.md. Helm, kubectl and the CLI run on the host.
+# docs/operate/kubernetes.md and injector.md. Helm, kubectl and the CLI run on the host.
 source ops/guest/control-plane.sh
 
 main() {

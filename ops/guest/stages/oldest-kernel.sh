@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The README's example and docs/plugins.md on Debian 12, with the three nodes of the package stage.
+# The README's example and docs/operate/plugins.md on Debian 12, with the three nodes of the package stage.
 # shellcheck source=/dev/null
 source ops/guest/stages/package.sh
 

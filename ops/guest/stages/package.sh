@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/install.md and docs/production.md with the Debian package. The first node runs from the
+# docs/operate/install.md and docs/operate/production.md with the Debian package. The first node runs from the
 # packaged unit. The others run from copies with their own directories and loopback addresses.
 
 main() {

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/docker-swarm.md, with a development server.
+# docs/use/docker-swarm.md, with a development server.
 
 main() {
   step 'Build the images' build_images

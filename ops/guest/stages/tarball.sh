@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/install.md with the tarball and its configuration.
+# docs/operate/install.md with the tarball and its configuration.
 
 main() {
   step 'Build the tarball' build_tarball

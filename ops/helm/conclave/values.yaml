@@ -11,7 +11,7 @@ voters: 3
 # Nodes that serve reads and never vote.
 readReplicas: 0
 
-# The labels of docs/regions.md. Unless set here, they come from the pod's topology.kubernetes.io labels, if it has any.
+# The labels of docs/operate/regions.md. Unless set here, they come from the pod's topology.kubernetes.io labels, if it has any.
 topology:
   # The region of all nodes.
   region: ""

@@ -1,5 +1,5 @@
 // Command esxi is an endpoint for Conclave's webhook engine. It manages the local accounts of one
-// VMware ESXi host. See docs/engines/webhook.md.
+// VMware ESXi host. See docs/reference/engines/webhook.md.
 package main
 
 import (

@@ -1,4 +1,4 @@
-//! Development tasks. `cargo xtask --help` lists them, and `docs/testing.md` explains them.
+//! Development tasks. `cargo xtask --help` lists them, and `docs/develop/testing.md` explains them.
 
 mod check;
 mod ci;

@@ -143,7 +143,7 @@ fn truncated_templates_do_not_panic() {
 
 #[test]
 fn the_manual_lists_every_function() {
-    let manual = include_str!("../../../../docs/agent-templates.md");
+    let manual = include_str!("../../../../docs/use/agent-templates.md");
     for name in functions::names().filter(|name| !name.starts_with("sprig_must")) {
         assert!(manual.contains(&format!("`{}`", name.trim_start_matches("sprig_"))), "{name}");
     }

@@ -3,7 +3,7 @@
 //! An engine is a [`Router`]: a table of routes, each with a typed handler. A handler gets a
 //! [`Context`] with the request, the mount's own storage and the node's services. It never sees a
 //! token, a policy, the Raft log or another mount. The core authorises the request first, and
-//! commits the handler's writes after it returns. `docs/writing-engines.md` is the guide.
+//! commits the handler's writes after it returns. `docs/develop/writing-engines.md` is the guide.
 //!
 //! ```
 //! use conclave_mount::effects::{CHANGES, SHOWS};

@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_every_cause_with_its_effects() {
-        let manual = include_str!("../../../../docs/monitoring.md");
+        let manual = include_str!("../../../../docs/operate/monitoring.md");
         for cause in Cause::ALL {
             let Problem { cause, unready, unhealthy, .. } = (*cause).into();
             let [ready, healthy] = [unready, unhealthy].map(|not| if not { "no" } else { "yes" });

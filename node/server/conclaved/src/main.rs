@@ -82,7 +82,7 @@ Examples:
   sudo conclaved setup
   conclaved setup --dir ~/secrets --address 10.0.0.5 --admin anna --yes
 
-See docs/first-server.md.";
+See docs/start/first-server.md.";
 
 const RECOVER_ADMIN_EXAMPLES: &str = "\
 Run it on the leader's machine, while the server is running and unsealed. The
@@ -96,7 +96,7 @@ Examples:
   conclaved server --config /etc/conclave/conclave.hcl
   conclaved server --config /etc/conclave --verify-only
 
-See docs/configuration.md for all keys and environment variables.";
+See docs/reference/configuration.md for all keys and environment variables.";
 
 const IMPORT_EXAMPLES: &str = "\
 Vault's unseal shares are read from the terminal or from standard input.
@@ -105,7 +105,7 @@ Examples:
   conclaved import-vault --config conclave.hcl --dry-run vault.snap
   conclaved import-vault --config conclave.hcl --vault-config vault.hcl vault.snap
 
-See docs/import-vault.md for the rehearsal and the cut-over.";
+See docs/vault/import.md for the rehearsal and the cut-over.";
 
 fn main() -> ExitCode {
     rustls::crypto::aws_lc_rs::default_provider()

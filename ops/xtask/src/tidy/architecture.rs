@@ -1,4 +1,4 @@
-//! `docs/architecture.md` names every package, and nothing that does not exist.
+//! `docs/develop/architecture.md` names every package, and nothing that does not exist.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{own_packages, text};
 
-const PAGE: &str = "docs/architecture.md";
+const PAGE: &str = "docs/develop/architecture.md";
 
 /// Reports packages the page leaves out and paths it names that are not there.
 pub(super) fn check(

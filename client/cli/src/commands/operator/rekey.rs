@@ -257,9 +257,9 @@ fn render_keys(response: &Response, plan: &Response, format: Format) -> Output {
 /// The CLI gives this advice itself, because a leader that crashed cannot.
 const RESPONSE_LOST: &str = "the response was lost; if this was the last share of a rekey without -verify, new shares that \
  nobody has may be in effect; do not stop any node, submit the share again, and if that fails \
- see \"Lost rekey response\" in docs/sealing.md";
+ see \"Lost rekey response\" in docs/operate/sealing.md";
 const SHARES_LOST: &str = "it contained new shares that are already in effect; do not stop any node, and see \"Lost rekey \
- response\" in docs/sealing.md";
+ response\" in docs/operate/sealing.md";
 const UNVERIFIED_SHARES_LOST: &str =
     "it contained new shares that are not in effect yet; cancel the rekey and start again";
 

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::mount::{Mount, intend, issue, mount, put, refusal, with};
 use crate::scenarios::{ADMIN_PASSWORD, Database, configured, static_password};
 
-const MANUAL: &str = include_str!("../../../../../docs/engines/database.md");
+const MANUAL: &str = include_str!("../../../../../docs/reference/engines/database.md");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs postgres"]

@@ -1,11 +1,11 @@
-//! `docs/configuration.md` names every key and variable that the code reads.
+//! `docs/reference/configuration.md` names every key and variable that the code reads.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use super::*;
 
-const REFERENCE: &str = include_str!("../../../../../docs/configuration.md");
+const REFERENCE: &str = include_str!("../../../../../docs/reference/configuration.md");
 
 /// Contains every block type. Parsing a block looks up all of its keys, whether set or not.
 const EVERY_BLOCK: &str = r#"
@@ -47,7 +47,7 @@ pub(crate) fn record_key(key: &str) {
 
 fn assert_documented(names: impl IntoIterator<Item = String>) {
     let missing = names.into_iter().filter(|name| !REFERENCE.contains(&format!("`{name}`")));
-    assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "missing from docs/configuration.md");
+    assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "missing from docs/reference/configuration.md");
 }
 
 #[test]

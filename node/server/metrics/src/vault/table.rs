@@ -145,7 +145,7 @@ const REQUESTS: &str = "conclave_http_request_seconds";
 mod tests {
     #[test]
     fn the_manual_lists_every_series() {
-        let manual = include_str!("../../../../../docs/vault-metrics.md");
+        let manual = include_str!("../../../../../docs/vault/metrics.md");
         for (name, ..) in super::SERIES {
             assert!(manual.contains(&format!("`{}`", name.replace('.', "_"))), "{name}");
         }

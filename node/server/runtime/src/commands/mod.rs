@@ -30,7 +30,7 @@ mod tests {
 
     #[test]
     fn every_flag_is_in_the_reference() {
-        let reference = include_str!("../../../../../docs/configuration.md");
+        let reference = include_str!("../../../../../docs/reference/configuration.md");
         let server = super::server::Arguments::augment_args(Command::new("server"));
         let dev = super::dev::Arguments::augment_args(Command::new("dev"));
         let flags = server.get_arguments().chain(dev.get_arguments());

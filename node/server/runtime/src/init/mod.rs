@@ -222,7 +222,7 @@ fn invalid(error: SealError) -> Error {
 }
 
 pub(crate) const SETUP_ADVICE: &str = "This node is not initialized. If it has lost its data, \
-    add it to its cluster again or restore a backup; see docs/first-server.md. If it is new, stop \
+    add it to its cluster again or restore a backup; see docs/start/first-server.md. If it is new, stop \
     it and run `conclaved setup`, which sets up TLS, the console and an administrator. To keep \
     this configuration instead, run `conclave operator init`.";
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -1,5 +1,5 @@
 //! Limits which addresses an unauthenticated join request can make this node dial, and what its
-//! errors reveal about them. See `docs/decisions/0028-join-allowlist.md`.
+//! errors reveal about them. See `docs/develop/decisions/0028-join-allowlist.md`.
 
 use bytes::Bytes;
 use conclave_core::{Error, ErrorCode};

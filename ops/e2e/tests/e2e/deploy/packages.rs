@@ -68,7 +68,7 @@ fn the_install_command_sets_the_variables_of_other_builds() {
     let commands = manual::blocks("install", "sh").concat();
     let is_for_builds = |line: &&str| !line.starts_with('#') && !line.starts_with("PROPTEST_");
     for line in variables.lines().filter(is_for_builds) {
-        assert!(commands.contains(&line.replace([' ', '"'], "")), "docs/install.md lacks {line}");
+        assert!(commands.contains(&line.replace([' ', '"'], "")), "docs/operate/install.md lacks {line}");
     }
 }
 

@@ -133,7 +133,7 @@ fn shapes(text: &str) -> BTreeMap<&str, BTreeSet<&str>> {
 /// The manual's table must cover the missing series, and have no pattern that covers none.
 fn check_manual(mut missing: BTreeSet<&str>) -> anyhow::Result<Vec<String>> {
     let (manual, mut faults) =
-        (std::fs::read_to_string(repository("docs/vault-metrics.md"))?, Vec::new());
+        (std::fs::read_to_string(repository("docs/vault/metrics.md"))?, Vec::new());
     let (exported, rest) = manual.split_once("## Not exported").unwrap_or_default();
     let is_promised =
         |name: &str| exported.contains(&format!("`{}`", name.trim_start_matches("vault_")));

@@ -26,7 +26,7 @@ use server::Server;
 #[ignore = "needs vault"]
 fn scripts_get_the_same_responses_from_vault_and_conclave() -> anyhow::Result<()> {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let manual = std::fs::read_to_string(here.join("../../docs/vault-compatibility.md"))?;
+    let manual = std::fs::read_to_string(here.join("../../docs/vault/compatibility.md"))?;
     let only = std::env::var_os("DIFFERENTIAL_SCRIPT");
     let mut files = Vec::new();
     for entry in std::fs::read_dir(here.join("tests/e2e/differential/scripts"))? {

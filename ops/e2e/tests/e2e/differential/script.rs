@@ -12,7 +12,7 @@
 //!     says permission denied            both bodies contain this text
 //!     ignore /field                     fields whose pointer ends with this: they depend on the server
 //!     differs 400 Heading               an intended difference: Conclave's status, and the bold
-//!                                       words that begin its entry in docs/vault-compatibility.md
+//!                                       words that begin its entry in docs/vault/compatibility.md
 //! ```
 //!
 //! Scripts share the servers, so each uses mounts and names of its own.

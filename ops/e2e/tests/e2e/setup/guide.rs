@@ -1,4 +1,4 @@
-//! The machines for `client/ui/e2e/guide.js`, which follows `docs/team.md` in the console.
+//! The machines for `client/ui/e2e/guide.js`, which follows `docs/start/team.md` in the console.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::fd::OwnedFd;

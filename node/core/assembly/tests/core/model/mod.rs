@@ -2,7 +2,7 @@
 //!
 //! A case is a random sequence of [`actions`] on a new cluster. The [`record`] holds what
 //! each credential obtained, from the responses alone. The [`properties`] compare the cluster's
-//! reports with that record and with real requests. `docs/testing.md` explains how to add an action.
+//! reports with that record and with real requests. `docs/develop/testing.md` explains how to add an action.
 
 mod actions;
 mod case;

@@ -134,7 +134,7 @@ fn fill(vault: &Api, log: &Path) -> (Api, String) {
 
 /// A token with the manual's policy.
 fn documented_token(vault: &Api) -> String {
-    let page = include_str!("../../../../../../docs/migrate-verify.md");
+    let page = include_str!("../../../../../../docs/vault/verify.md");
     let rules = page.split_inclusive('\n').filter(|line| line.starts_with("path "));
     vault.post("sys/policies/acl/verify", json!({"policy": rules.collect::<String>()}));
     let token = vault.post("auth/token/create", json!({"policies": ["verify"]}));

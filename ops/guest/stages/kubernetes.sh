@@ -45,7 +45,7 @@ use_service() {
 }
 
 inject_agent() {
-  follow auth/kubernetes 'own-namespace'
+  follow reference/auth/kubernetes 'own-namespace'
   # With this, the agent need not wait for its next poll.
   conclave policy write own-namespace - <<POLICY
 $(conclave policy read own-namespace)

@@ -1,11 +1,15 @@
-//! `docs/reference/configuration.md` names every key and variable that the code reads.
+//! `docs/reference/configuration.md` names every key and variable that the code reads, except for
+//! those without effect, which are in `docs/vault/configuration.md`.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use super::*;
 
-const REFERENCE: &str = include_str!("../../../../../docs/reference/configuration.md");
+const REFERENCE: &str = concat!(
+    include_str!("../../../../../docs/reference/configuration.md"),
+    include_str!("../../../../../docs/vault/configuration.md")
+);
 
 /// Contains every block type. Parsing a block looks up all of its keys, whether set or not.
 const EVERY_BLOCK: &str = r#"

@@ -10,7 +10,7 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
 pub(super) fn a_generated_role_works_until_it_is_revoked(release: &Release) {
     let Release { admin, kube, .. } = release;
-    release.follow("engines/kubernetes");
+    release.follow("reference/engines/kubernetes");
     admin.get("kubernetes/check");
     let lease = admin.post("kubernetes/creds/viewer", json!({"ttl": "5m"}));
     assert!((1..=300).contains(&lease["lease_duration"].as_u64().unwrap()), "{lease}");

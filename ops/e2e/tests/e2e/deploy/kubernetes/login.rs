@@ -6,7 +6,7 @@ use super::{ApiServer, Release};
 use crate::deploy::text;
 
 pub(super) fn each_namespace_reads_only_its_own_secrets(release: &Release) {
-    release.follow("auth/kubernetes");
+    release.follow("reference/auth/kubernetes");
     for (namespace, status) in [("shop", 200), ("billing", 403)] {
         let jwt = release.kube.token(namespace, "default", Some("conclave"));
         let pod = release.login("Apps", &format!("\u{feff}{jwt}\r\n"));

@@ -13,11 +13,11 @@ install_from_git() {
   export REPOSITORY_URL=file://$REPOSITORY CARGO_INSTALL_ROOT=$PAYLOAD/cargo
   export CARGO_TARGET_DIR=$REPOSITORY/target/guest/cargo
   cd / || return
-  follow install 'cargo install'
+  follow operate/install 'cargo install'
 }
 
 finish_installation() {
-  follow install 'conclave man'
+  follow operate/install 'conclave man'
   test -f ~/.local/share/man/man1/conclave.1
   prints 'thp:never' sh -c '_RJEM_MALLOC_CONF=stats_print:true conclaved --version 2>&1'
 }

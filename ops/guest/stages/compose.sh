@@ -11,13 +11,13 @@ main() {
 
 build_image() {
   systemctl start docker
-  follow deploy/docker 'build-context'
+  follow operate/docker 'build-context'
   docker image ls conclave
 }
 
 use_development_server() {
-  follow deploy/docker 'name dev' '/docker build/d; s/docker run/& --pull=never/'
-  eventually follow deploy/docker 'docker exec'
+  follow operate/docker 'name dev' '/docker build/d; s/docker run/& --pull=never/'
+  eventually follow operate/docker 'docker exec'
   docker exec dev vault kv put secret/test value=hello
   prints hello curl -sS -H 'X-Vault-Token: root' http://127.0.0.1:8200/v1/secret/data/test
   docker stop dev
@@ -25,7 +25,7 @@ use_development_server() {
 
 start_nodes() {
   # shellcheck disable=SC2016 # The example expands it.
-  follow deploy/docker 'openssl rand' 's/username=admin/& password=$(sed -n s,^ADMIN_PASSWORD=,,p .env)/'
+  follow operate/docker 'openssl rand' 's/username=admin/& password=$(sed -n s,^ADMIN_PASSWORD=,,p .env)/'
   eventually has_voters 3
   conclave kv put secret/test value=hello
   docker compose exec -T conclave-1 touch /vault/logs/kept
@@ -33,7 +33,7 @@ start_nodes() {
 
 recreate_nodes() {
   cd ops/docker || return
-  follow deploy/docker 'force-recreate'
+  follow operate/docker 'force-recreate'
   docker compose down
   docker compose up --wait
   docker compose exec -T conclave-1 test -f /vault/logs/kept

@@ -26,13 +26,13 @@ build_packages() {
 
 install_released() {
   cd released || return
-  follow install 'apt install'
+  follow operate/install 'apt install'
   fails inactive systemctl is-active conclave
 }
 
 start_nodes() {
   cd ~ || return
-  (follow production 'openssl req' && follow production '> seal.key')
+  (follow operate/production 'openssl req' && follow operate/production '> seal.key')
   for node in 2 3; do
     install -d -m 750 -g conclave "/etc/conclave-$node"
     sed -E "$(as_node $node); s/(Directory=conclave)$/\1-$node/" /usr/lib/systemd/system/conclave.service \
@@ -42,9 +42,9 @@ start_nodes() {
     echo "127.0.0.$node conclave-$node.example.com" >>/etc/hosts
   done
   for node in 1 2 3; do
-    follow production 'install -m 640' "$(as_node $node)"
-    example production retry_join | sed -E "$(as_node $node)" >"/etc/$(unit $node)/conclave.hcl"
-    follow production 'enable --now' "$(as_node $node)"
+    follow operate/production 'install -m 640' "$(as_node $node)"
+    example operate/production retry_join | sed -E "$(as_node $node)" >"/etc/$(unit $node)/conclave.hcl"
+    follow operate/production 'enable --now' "$(as_node $node)"
   done
 }
 
@@ -60,17 +60,17 @@ unit() {
 
 initialize() {
   cd ~ || return
-  follow production 'operator init' >init.txt
-  follow production 'the root token' "s/\.\.\./$(sed -n 's/^.*Root Token: *//Ip' init.txt)/"
+  follow operate/production 'operator init' >init.txt
+  follow operate/production 'the root token' "s/\.\.\./$(sed -n 's/^.*Root Token: *//Ip' init.txt)/"
   declare -p CONCLAVE_ADDR CONCLAVE_CACERT CONCLAVE_TOKEN | sed 's/^declare -x/export/' >variables
   eventually has_voters 3
-  follow production 'secret/test'
+  follow operate/production 'secret/test'
 }
 
 create_administrator() {
   log_in
-  follow production 'policy write' "s/password=-/password=correct-horse/"
-  follow production 'method=userpass' 's/username=anna/& password=correct-horse/'
+  follow operate/production 'policy write' "s/password=-/password=correct-horse/"
+  follow operate/production 'method=userpass' 's/username=anna/& password=correct-horse/'
 }
 
 log_in() {
@@ -90,7 +90,7 @@ check_cluster() {
 upgrade() {
   local process version
   process=$(systemctl show -P MainPID conclave)
-  follow install 'apt install'
+  follow operate/install 'apt install'
   prints "^$process$" systemctl show -P MainPID conclave
   version=$(conclaved --version)
   for node in 3 2 1; do
@@ -103,13 +103,13 @@ upgrade() {
 
 restart() {
   cd ~ || return
-  follow production 'systemctl restart' "$(as_node "$1")"
+  follow operate/autopilot 'systemctl restart' "$(as_node "$1")"
 }
 
 reload() {
   local process
   process=$(systemctl show -P MainPID conclave)
-  follow production 'systemctl reload'
+  follow operate/production 'systemctl reload'
   echo 'log_level = "loud"' >/etc/conclave/invalid.hcl
   fails 'failed' systemctl reload conclave
   rm /etc/conclave/invalid.hcl
@@ -125,10 +125,10 @@ reload() {
 
 schedule_backups() {
   log_in
-  follow scheduled-backups 'install -d'
+  follow operate/backup 'install -d'
   for node in 1 2 3; do
     # Only the first block: the second names a bucket.
-    example scheduled-backups 'backup "hourly"' | sed -n '1,/^}/p' >~/hourly
+    example operate/backup 'backup "hourly"' | sed -n '1,/^}/p' >~/hourly
     sed 's/hourly/forbidden/; s,/mnt/,/srv/,' ~/hourly | cat ~/hourly - >"/etc/$(unit $node)/backup.hcl"
     restart $node
   done
@@ -139,7 +139,7 @@ schedule_backups() {
 
 change_members() {
   log_in
-  follow production 'members demote'
+  follow operate/autopilot 'members demote'
   eventually has_voters 2
 }
 
@@ -150,10 +150,10 @@ recover() {
     # shellcheck disable=SC2086 # The command has several words.
     fails "sudo -u 'conclave'" sudo conclaved $command --config /etc/conclave
   done
-  follow backup '--confirm'
+  follow operate/backup '--confirm'
   systemctl start conclave
   eventually has_voters 1
-  follow backup 'conclaved rejoin' "$(as_node 2)" <<<yes
+  follow operate/backup 'conclaved rejoin' "$(as_node 2)" <<<yes
   systemctl start conclave-2
   eventually has_voters 2
   prints '^hello$' conclave kv get -field=value secret/test

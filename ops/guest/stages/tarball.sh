@@ -15,10 +15,10 @@ build_tarball() {
 }
 
 start_node() {
-  follow install 'tar -xf'
+  follow operate/install 'tar -xf'
   fails "sudo -u 'conclave'" sudo conclaved server --config /etc/conclave
-  example production retry_join | sed -n '/^audit/,$p' >/etc/conclave/audit.hcl
-  follow production 'enable --now'
+  example operate/production retry_join | sed -n '/^audit/,$p' >/etc/conclave/audit.hcl
+  follow operate/production 'enable --now'
   conclave operator init -key-shares=1 -key-threshold=1 -format=json >init.json
   conclave operator unseal "$(jq -r '.unseal_keys_b64[0]' init.json)"
   eventually conclave status
@@ -38,7 +38,7 @@ reload() {
   fails 'failed' systemctl reload conclave
   eventually prints '^conclaved: .*audit' journalctl --unit conclave --output cat
   rmdir /var/log/conclave/audit.log
-  follow production 'systemctl reload'
+  follow operate/production 'systemctl reload'
   test -f /var/log/conclave/audit.log
 }
 

@@ -65,10 +65,13 @@ fn the_packages_run_outside_the_checkout() {
 fn the_install_command_sets_the_variables_of_other_builds() {
     let config = source(".cargo/config.toml");
     let (_, variables) = config.split_once("[env]").unwrap();
-    let commands = manual::blocks("install", "sh").concat();
+    let commands = manual::blocks("operate/install", "sh").concat();
     let is_for_builds = |line: &&str| !line.starts_with('#') && !line.starts_with("PROPTEST_");
     for line in variables.lines().filter(is_for_builds) {
-        assert!(commands.contains(&line.replace([' ', '"'], "")), "docs/operate/install.md lacks {line}");
+        assert!(
+            commands.contains(&line.replace([' ', '"'], "")),
+            "docs/operate/install.md lacks {line}"
+        );
     }
 }
 

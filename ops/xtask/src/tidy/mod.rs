@@ -1,13 +1,16 @@
 //! Rules that the compiler does not enforce: imports, file sizes, dependencies and their licences,
-//! comparisons of secrets, deprecated items, terminology, and the paths and links in the manual.
+//! comparisons of secrets, deprecated items, terminology, and the paths, links, commands and limits
+//! in the manual.
 
 mod architecture;
 mod assertions;
+mod commands;
 mod dependencies;
 mod deprecations;
 mod files;
 mod imports;
 mod layers;
+mod limits;
 mod links;
 mod secrets;
 mod targets;
@@ -37,6 +40,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
     secrets::check(&step::root(), &mut breaches)?;
     words::check(&step::root(), &mut breaches)?;
     architecture::check(&step::root(), &metadata, &mut breaches)?;
+    commands::check(&step::root(), &mut breaches)?;
+    limits::check(&step::root(), &mut breaches)?;
     links::check(&step::root(), &mut breaches)?;
     if breaches.is_empty() {
         println!("== tidy: ok");

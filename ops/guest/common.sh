@@ -5,7 +5,7 @@ shopt -s inherit_errexit
 umask 022
 REPOSITORY=$PWD
 
-# example PAGE TEXT: prints the only code block of docs/PAGE.md that contains TEXT.
+# example PAGE TEXT: prints the only code block with TEXT on a page of the manual, such as start/team.
 example() {
   local -
   set +x

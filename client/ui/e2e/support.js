@@ -1,5 +1,5 @@
 // What the browser tests share. A test in ops/e2e starts the servers and describes them in
-// CONSOLE_TEST. docs/use/console.md lists the other variables.
+// CONSOLE_TEST. client/ui/README.md lists the other variables.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";

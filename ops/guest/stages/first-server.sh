@@ -47,13 +47,13 @@ check_container() {
 
 recover() {
   eventually curl -fsS --cacert /var/lib/conclave/tls/api-ca.crt https://localhost:8200/v1/sys/health
-  accept "$(follow first-server 'recover-admin' <~/service.json)"
+  accept "$(follow start/first-server 'recover-admin' <~/service.json)"
   prints '^service$' conclave kv get -field=value secret/test
 }
 
 grow() {
   for node in 2 3; do
-    eval "$(follow first-server 'add-node') --dir /srv/node-$node --address 127.0.0.$node --yes"
+    eval "$(follow start/first-server 'add-node') --dir /srv/node-$node --address 127.0.0.$node --yes"
     systemd-run conclaved server --config "/srv/node-$node"
   done
   eventually has_voters 3

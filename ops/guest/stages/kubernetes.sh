@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/operate/kubernetes.md and injector.md. Helm, kubectl and the CLI run on the host.
+# docs/operate/kubernetes.md and docs/use/orchestrators.md#agent-injector. Helm, kubectl and the CLI run on the host.
 source ops/guest/control-plane.sh
 
 main() {
@@ -53,7 +53,7 @@ path "sys/events/subscribe/*" { capabilities = ["read"] }
 POLICY
   kubectl create namespace shop
   eventually kubectl -n shop get serviceaccount default
-  example deploy/injector 'kind: Pod' | sed 's|image: web|image: localhost/pause, imagePullPolicy: Never|' |
+  example use/orchestrators 'kind: Pod' | sed 's|image: web|image: localhost/pause, imagePullPolicy: Never|' |
     kubectl create -f -
   kubectl -n shop wait --for condition=Ready --timeout 1h pod/web
   prints '^PASSWORD=correct-horse$' injected_secret

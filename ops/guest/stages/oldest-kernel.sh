@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The README's example and docs/operate/plugins.md on Debian 12, with the three nodes of the package stage.
+# docs/start/ci-job.md and docs/operate/plugins.md on Debian 12, with the three nodes of the package stage.
 # shellcheck source=/dev/null
 source ops/guest/stages/package.sh
 
@@ -16,7 +16,7 @@ main() {
 
 build_payload() {
   "$XTASK" dist --uncompressed --programs "$PAYLOAD/target/dist" --output "$PAYLOAD/target/packages"
-  cp README.md ops/xtask/src/ci-system.sh "$PAYLOAD"
+  cp ops/xtask/src/ci-system.sh "$PAYLOAD"
   cp "$PLUGIN" "$PAYLOAD/test-plugin"
 }
 
@@ -43,17 +43,17 @@ run_job() {
   pg_ctlcluster --skip-systemctl-redirect 15 main start
   sudo -iu postgres psql -c "ALTER ROLE postgres PASSWORD '$ADMIN_PASSWORD'"
   source ci-system.sh
-  follow ../README 'auth enable jwt'
+  follow start/ci-job 'auth enable jwt'
   leader=$(curl -sS --cacert ~/ca.crt https://conclave-1.example.com:8200/v1/sys/leader |
     jq -r .leader_address | grep -oP 'conclave-\K\d')
   LEADER_PID=$(systemctl show -P MainPID "$(unit "$leader")")
   prints '^conclave$' ps -o user= "$LEADER_PID"
 
-  follow ../README 'conclave login' >job.txt
+  follow start/ci-job 'conclave login' >job.txt
   grep '^v-jwt-' job.txt
   grep '^vault:v1:' job.txt
   deadline=$((SECONDS + PATIENCE))
-  follow ../README 'kill -9' "s/sleep 1/&; ((SECONDS < $deadline))/"
+  follow start/ci-job 'kill -9' "s/sleep 1/&; ((SECONDS < $deadline))/"
   fails 'password authentication failed' psql postgres -c ''
 }
 

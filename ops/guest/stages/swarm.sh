@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/use/docker-swarm.md, with a development server.
+# docs/use/orchestrators.md#docker-swarm, with a development server.
 
 main() {
   step 'Build the images' build_images
@@ -19,7 +19,7 @@ start_manager() {
 
   echo 'path "secret/data/swarm/*" { capabilities = ["read"] }' | conclave policy write swarm -
   conclave token create -policy=swarm -field=token >/root/token
-  example docker-swarm docker_plugin >/root/agent.hcl
+  example use/orchestrators docker_plugin >/root/agent.hcl
   cat >>/root/agent.hcl <<HCL
 vault { address = "$CONCLAVE_ADDR" }
 auto_auth {
@@ -31,7 +31,7 @@ HCL
 }
 
 create_service() {
-  follow docker-swarm 'secret create' 's, nginx$, --detach --no-resolve-image localhost/pause,'
+  follow use/orchestrators 'docker secret create' 's, nginx$, --detach --no-resolve-image localhost/pause,'
   eventually prints '^first$' secret_of_task
 }
 

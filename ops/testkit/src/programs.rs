@@ -56,6 +56,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["strace"], Package::Debian("strace")),
     (&["readelf"], Package::Debian("binutils")),
     (&["actionlint"], Package::Conda("actionlint")),
+    (&["mdbook"], Package::Conda("mdbook")),
     (&["kube-apiserver"], Package::Conda("kubernetes-server")),
     (&["kubectl"], Package::Conda("kubernetes-client")),
     (&["helm"], Package::Conda("kubernetes-helm")),
@@ -164,16 +165,8 @@ pub fn install(package: Package) -> io::Result<()> {
 /// # Errors
 /// A package manager fails, or is missing. The latter is checked before anything is installed.
 pub fn install_all(packages: &[Package]) -> io::Result<()> {
-    let (mut debian, mut conda) = (Vec::new(), Vec::new());
-    for package in packages {
-        match *package {
-            Package::Debian(name) => debian.push(name),
-            Package::Conda(name) => conda.push(name),
-        }
-    }
-    require("micromamba", &conda, MICROMAMBA_ADVICE)?;
-    require("apt-get", &debian, "Install these Debian packages' programs by other means.")?;
-
+    check_installable(packages)?;
+    let (debian, conda) = by_source(packages);
     std::fs::create_dir_all(tools_directory())?;
     let tools = tools_directory().canonicalize()?;
     let lock = File::create(tools.join("install.lock"))?;
@@ -194,6 +187,28 @@ pub fn install_all(packages: &[Package]) -> io::Result<()> {
         std::fs::write(tools.join(name).join(INSTALLED), "")?;
     }
     Ok(())
+}
+
+/// Checks that this machine has the package managers that [`install_all`] would use.
+///
+/// # Errors
+/// One is missing.
+pub fn check_installable(packages: &[Package]) -> io::Result<()> {
+    let (debian, conda) = by_source(packages);
+    require("micromamba", &conda, MICROMAMBA_ADVICE)?;
+    require("apt-get", &debian, "Install these Debian packages' programs by other means.")
+}
+
+/// The names of the Debian packages, and those of the conda packages.
+fn by_source(packages: &[Package]) -> (Vec<&'static str>, Vec<&'static str>) {
+    let (mut debian, mut conda) = (Vec::new(), Vec::new());
+    for package in packages {
+        match *package {
+            Package::Debian(name) => debian.push(name),
+            Package::Conda(name) => conda.push(name),
+        }
+    }
+    (debian, conda)
 }
 
 fn require(manager: &str, packages: &[&str], advice: &str) -> io::Result<()> {

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Plays the CI system of the README's example: writes its public key and an artifact, and issues CI_JWT.
+# Plays the CI system of docs/start/ci-job.md: writes its public key and an artifact, and issues CI_JWT.
 openssl genrsa -out ci-key.pem 2048 2>/dev/null
 openssl rsa -in ci-key.pem -pubout -out ci-public-key.pem 2>/dev/null
 echo artifact >shop.tar.gz

@@ -36,7 +36,7 @@ enum Stage {
     FirstServer,
     /// A node from the tarball under systemd
     Tarball,
-    /// The README's example and a plugin, from the Debian package on Debian 12 with Linux 6.1
+    /// The manual's CI job and a plugin, from the Debian package on Debian 12 with Linux 6.1
     OldestKernel,
     /// The image, a development server and the Compose file
     Compose,

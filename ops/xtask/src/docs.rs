@@ -14,7 +14,7 @@ use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
 use crate::{needs, step};
 
 /// Its example also needs a database and a CI system's JWT.
-const README: &str = "README.md";
+const CI_JOB: &str = "docs/start/ci-job.md";
 
 const CI_SYSTEM: &str = include_str!("ci-system.sh");
 
@@ -26,7 +26,8 @@ const NEWCOMER: &str = include_str!("newcomer.sh");
 
 /// The pages whose examples are run.
 pub(crate) const PAGES: &[&str] = &[
-    README,
+    "README.md",
+    CI_JOB,
     GUIDE,
     "docs/start/getting-started.md",
     "docs/use/agent.md",
@@ -40,35 +41,24 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/reference/engines/cloud.md",
     "docs/reference/engines/kv.md",
     "docs/reference/engines/ldap.md",
-    "docs/use/conditions.md",
     "docs/reference/engines/ssh.md",
     "docs/reference/engines/totp.md",
     "docs/reference/engines/pki.md",
     "docs/reference/http-api.md",
     "docs/use/identity.md",
-    "docs/use/integrations/README.md",
-    "docs/use/access-history.md",
+    "docs/use/integrations.md",
     "docs/use/leaks.md",
     "docs/operate/lost-writes.md",
-    "docs/use/mfa.md",
     "docs/use/namespaces.md",
-    "docs/use/oidc-provider.md",
-    "docs/use/point-in-time.md",
     "docs/operate/tls.md",
-    "docs/use/transactions.md",
-    "docs/use/trash.md",
+    "docs/use/watch.md",
+    "docs/use/undo.md",
     "docs/use/policies.md",
     "docs/use/access-review.md",
-    "docs/use/hygiene.md",
-    "docs/use/consequences.md",
     "docs/use/people.md",
-    "docs/use/projects.md",
     "docs/use/develop.md",
-    "docs/use/references.md",
-    "docs/use/quotas.md",
-    "docs/use/response-wrapping.md",
     "docs/use/run.md",
-    "docs/use/tokens-and-leases.md",
+    "docs/use/tokens.md",
 ];
 
 /// The time limit for running one page.
@@ -148,7 +138,7 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
         let leader = cluster.nodes.iter().find(|node| is_leader(node.pid));
         leader.context("no leader")?.watchdog().expect_exit();
     }
-    let postgres = page.ends_with(README).then(Postgres::start);
+    let postgres = page.ends_with(CI_JOB).then(Postgres::start);
     if let Some(Postgres { port, .. }) = &postgres {
         let psql = conclave_testkit::program("psql");
         let (psql, password) = (psql.display(), Postgres::PASSWORD);

@@ -1,4 +1,4 @@
-// `${ref:PATH#KEY}` in a value, resolved as the CLI does. docs/use/references.md has the syntax.
+// `${ref:PATH#KEY}` in a value, resolved as the CLI does. docs/use/develop.md has the syntax.
 
 /** @import {Json} from "./text.js" */
 /** @typedef {{path: string, key: string}} Reference */

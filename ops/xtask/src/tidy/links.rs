@@ -1,4 +1,5 @@
-//! Checks that relative links in Markdown files point to existing files and headings.
+//! Checks that links in Markdown files, and the pages that source files name, point to existing
+//! files and headings, and that the manual's index has every page.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -6,16 +7,40 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
-/// Reports broken links in all Markdown files below `root`.
+const INDEX: &str = "docs/SUMMARY.md";
+
+/// The extensions or names of the files that may name a page.
+const SOURCES: &str = "rs proto sh js go py hcl yaml toml txt in Dockerfile";
+
+/// Reports broken links and pages that are not in the index, for all files below `root`.
 pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<()> {
-    let mut pages = Vec::new();
-    collect(root, &mut pages)?;
-    pages.sort();
-    for page in pages {
-        let text = std::fs::read_to_string(&page).with_context(|| page.display().to_string())?;
-        let name = page.strip_prefix(root).unwrap_or(&page).display();
-        for link in relative_links(&text) {
-            if let Some(fault) = fault(&page, &link) {
+    let read = |file: &Path| {
+        let bytes = std::fs::read(file).with_context(|| file.display().to_string())?;
+        anyhow::Ok(String::from_utf8_lossy(&bytes).into_owned())
+    };
+    let indexed = relative_links(&read(&root.join(INDEX))?);
+    let mut files = Vec::new();
+    collect(root, &mut files)?;
+    files.sort();
+    for file in files {
+        let name = file.strip_prefix(root)?.display().to_string();
+        let extension = name.rsplit(['.', '/']).next().unwrap_or_default();
+        let (base, links) = if extension == "md" {
+            if let Some(page) = name.strip_prefix("docs/")
+                && name != INDEX
+                && !indexed.iter().any(|link| link == page)
+            {
+                breaches.push(format!("{name} is not in {INDEX}"));
+            }
+            (file.clone(), relative_links(&read(&file)?))
+        } else if SOURCES.split(' ').any(|source| source == extension) {
+            // Source files name a page as a file in the root directory would.
+            (root.join("README.md"), named_pages(&read(&file)?))
+        } else {
+            continue;
+        };
+        for link in links {
+            if let Some(fault) = fault(&base, &link) {
                 breaches.push(format!("{name} links to {link}: {fault}"));
             }
         }
@@ -23,22 +48,30 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
     Ok(())
 }
 
-/// Finds Markdown files, except in build output, installed packages and hidden directories.
-fn collect(directory: &Path, pages: &mut Vec<PathBuf>) -> anyhow::Result<()> {
+/// Finds files, except in build output, installed packages and hidden directories.
+fn collect(directory: &Path, files: &mut Vec<PathBuf>) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(directory).with_context(|| directory.display().to_string())? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with('.') || name == "target" || name == "node_modules" {
             continue;
         }
-        let path = entry.path();
         if entry.file_type()?.is_dir() {
-            collect(&path, pages)?;
-        } else if path.extension().is_some_and(|extension| extension == "md") {
-            pages.push(path);
+            collect(&entry.path(), files)?;
+        } else {
+            files.push(entry.path());
         }
     }
     Ok(())
+}
+
+/// The paths of pages in a source file, with their anchors. An inline test module is skipped,
+/// because its pages may be made up.
+fn named_pages(source: &str) -> Vec<String> {
+    let code = source.split_once("#[cfg(test)]\nmod tests {").map_or(source, |(code, _)| code);
+    let words = code.split(|c: char| !c.is_ascii_alphanumeric() && !"/._-#".contains(c));
+    let paths = words.map(|word| word.trim_matches(['.', '/']));
+    paths.filter(|path| path.starts_with("docs/") && path.contains(".md")).map(Into::into).collect()
 }
 
 fn fault(page: &Path, link: &str) -> Option<&'static str> {
@@ -100,6 +133,7 @@ mod tests {
                       | table |\n|---|\n| [f](docs/guide.md#comment) |\n\n[reference]: gone.md\n";
         std::fs::write(root.path().join("docs/guide.md"), guide).unwrap();
         std::fs::write(root.path().join("README.md"), readme).unwrap();
+        std::fs::write(root.path().join(INDEX), "- [Guide](guide.md)\n").unwrap();
 
         let mut breaches = Vec::new();
         check(root.path(), &mut breaches).unwrap();
@@ -108,6 +142,34 @@ mod tests {
             "README.md links to gone.md: no such file",
             "README.md links to docs/guide.md#comment: no such heading",
             "docs/guide.md links to #guide-2: no such heading",
+        ];
+        assert_eq!(breaches, expected);
+    }
+
+    #[test]
+    fn reports_unindexed_pages_and_missing_pages_that_sources_name() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("docs")).unwrap();
+        let code = "// See docs/a.md#a, `docs/a.md#b` and https://example.com/docs/other.md.\n\
+                    include_str!(\"../../docs/gone.md\"); format!(\"docs/{page}.md\");\n\
+                    #[cfg(test)]\nmod tests { docs/made-up.md }\n";
+        for (name, text) in [
+            (INDEX, "- [A](a.md)\n"),
+            ("docs/a.md", "# A\n"),
+            ("docs/b.md", "# B\n"),
+            ("Dockerfile", "# See docs/moved.md.\n"),
+            ("main.rs", code),
+        ] {
+            std::fs::write(root.path().join(name), text).unwrap();
+        }
+
+        let mut breaches = Vec::new();
+        check(root.path(), &mut breaches).unwrap();
+        let expected = [
+            "Dockerfile links to docs/moved.md: no such file",
+            "docs/b.md is not in docs/SUMMARY.md",
+            "main.rs links to docs/a.md#b: no such heading",
+            "main.rs links to docs/gone.md: no such file",
         ];
         assert_eq!(breaches, expected);
     }

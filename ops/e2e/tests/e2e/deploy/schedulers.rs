@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 
 use crate::deploy::{manual, openssl, text};
 
+const MARATHON: &str = "use/orchestrators#Marathon";
+const NOMAD: &str = "use/orchestrators#Nomad";
 const APPLICATION: &str = "/usr/local/bin/web";
 
 #[test]
@@ -22,15 +24,15 @@ fn tasks_get_their_secret() {
         run(shell.args(["-c", &command.replace(APPLICATION, "printenv PASSWORD")]))
     };
 
-    manual::run("deploy/marathon", cluster.command("sh"));
-    let application: Value = manual::blocks("deploy/marathon", "json")[0].parse().unwrap();
+    manual::run(MARATHON, cluster.command("sh"));
+    let application: Value = manual::blocks(MARATHON, "json")[0].parse().unwrap();
     assert_eq!(task(text(&application["cmd"])), "it's $ecret");
 
     let key = sign_workload_identity(&cluster);
     cluster.api().post("sys/auth/nomad", json!({"type": "jwt"}));
     cluster.api().post("auth/nomad/config", json!({"jwt_validation_pubkeys": key}));
-    manual::run("deploy/nomad", cluster.command("sh"));
-    let job = &manual::blocks("deploy/nomad", "hcl")[0];
+    manual::run(NOMAD, cluster.command("sh"));
+    let job = &manual::blocks(NOMAD, "hcl")[0];
     let arguments = job.split_once("args = ").unwrap().1.split_inclusive(']').next().unwrap();
     let arguments: Vec<String> = serde_json::from_str(arguments).unwrap();
     assert_eq!(task(&format!("conclave {}", arguments.join(" "))), "it's $ecret");

@@ -13,7 +13,7 @@ use conclave_e2e::{Cluster, repository, run};
 use conclave_testkit::tools_directory;
 use serde_json::json;
 
-/// A cluster with the secret, policy and AppRole that `docs/use/integrations/README.md` sets up.
+/// A cluster with the secret, policy and AppRole that `docs/use/integrations.md` sets up.
 fn start() -> Cluster {
     let cluster = Cluster::start(1);
     let (api, policy) = (cluster.api(), r#"path "secret/data/deploy" { capabilities = ["read"] }"#);

@@ -102,7 +102,7 @@ pub(super) fn a_caching_sidecar_starts_first_and_updates_secrets(release: &Relea
 
 /// The manual's pod with more annotations.
 fn example(annotations: &[(&str, &str)]) -> Value {
-    let mut pod = yaml(&manual::blocks("deploy/injector", "yaml")[0]);
+    let mut pod = yaml(&manual::blocks("use/orchestrators#Agent injector", "yaml")[0]);
     for (name, value) in annotations {
         pod["metadata"]["annotations"][format!("vault.hashicorp.com/{name}")] = json!(value);
     }

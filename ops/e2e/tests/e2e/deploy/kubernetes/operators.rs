@@ -6,7 +6,7 @@ use super::Release;
 use crate::deploy::{manual, openssl, text, yaml};
 
 pub(super) fn external_secrets(release: &Release) {
-    let [store, secret] = [0, 1].map(|index| manifest("external-secrets", index));
+    let [store, secret] = [0, 1].map(|index| manifest("External Secrets Operator", index));
     let provider = &store["spec"]["provider"]["vault"];
     let auth = &provider["auth"]["kubernetes"];
     let account = &auth["serviceAccountRef"];
@@ -37,7 +37,7 @@ pub(super) fn external_secrets(release: &Release) {
 }
 
 pub(super) fn csi_provider(release: &Release) {
-    let parameters = &manifest("csi", 0)["spec"]["parameters"];
+    let parameters = &manifest("Secrets Store CSI driver", 0)["spec"]["parameters"];
     let jwt = release.kube.token("shop", "default", parameters["audience"].as_str());
     let client = release.login(text(&parameters["roleName"]), &jwt);
     let object = &yaml(text(&parameters["objects"]))[0];
@@ -49,7 +49,7 @@ pub(super) fn csi_provider(release: &Release) {
 
 pub(super) fn cert_manager(release: &Release) {
     let kube = &release.kube;
-    release.follow("deploy/cert-manager");
+    release.follow("use/orchestrators#cert-manager");
     let issuer = manifest("cert-manager", 0);
     let auth = &issuer["spec"]["vault"]["auth"]["kubernetes"];
     let account = text(&auth["serviceAccountRef"]["name"]);
@@ -73,6 +73,6 @@ pub(super) fn cert_manager(release: &Release) {
     openssl(&kube.file(""), "verify -CAfile issuing_ca -verify_hostname web.shop.svc certificate");
 }
 
-fn manifest(page: &str, index: usize) -> Value {
-    yaml(&manual::blocks(&format!("deploy/{page}"), "yaml")[index])
+fn manifest(heading: &str, index: usize) -> Value {
+    yaml(&manual::blocks(&format!("use/orchestrators#{heading}"), "yaml")[index])
 }

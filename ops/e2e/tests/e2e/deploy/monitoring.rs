@@ -1,4 +1,4 @@
-//! The alert rules and the dashboard.
+//! The alert rules, the dashboard and the manual's list of metrics.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -66,9 +66,43 @@ fn a_node_exports_every_metric_that_they_use() {
         }
         expected.is_empty().then_some(())
     });
+    assert_manual_lists_every_metric(&cluster.api().metrics());
+}
+
+/// A node exports many metrics only after an event, so the manual is also compared with the source.
+fn assert_manual_lists_every_metric(exposition: &str) {
+    let manual = source("docs/operate/monitoring.md");
+    let listed = metric_names(&manual);
+
+    let types = String::from_iter(
+        exposition.split_inclusive('\n').filter(|line| line.starts_with("# TYPE")),
+    );
+    let exported = metric_names(&types);
+    assert!(exported.contains("conclave_raft_term"), "no type lines in {exposition}");
+
+    let mut grep = Command::new("grep");
+    grep.args(["-rhoE", r#""(conclave|process)_[a-z0-9_]+""#, "--include=*.rs"]);
+    // These name metrics, but record none.
+    grep.args(["--exclude=descriptions.rs", "--exclude=tests.rs"]);
+    grep.args(["--exclude-dir=vault", "--exclude-dir=tests"]);
+    let literals = run(grep.arg(repository("node")));
+    let recorded = &metric_names(&literals) - &BTreeSet::from(NOT_METRICS);
+
+    assert_eq!(&(&exported | &recorded) - &listed, BTreeSet::new(), "missing from the manual");
+    assert_eq!(&listed - &recorded, BTreeSet::new(), "in the manual, but never recorded");
 }
 
 fn metric_names(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    words.filter(|word| word.starts_with("conclave_")).collect()
+    words.filter(|word| word.starts_with("conclave_") || word.starts_with("process_")).collect()
 }
+
+/// Log targets and JSON keys whose names look like those of metrics.
+const NOT_METRICS: [&str; 6] = [
+    "conclave_core",
+    "conclave_raft",
+    "conclave_invitation",
+    "conclave_invited_by",
+    "conclave_removed",
+    "conclave_version",
+];

@@ -49,14 +49,18 @@ impl Operator {
     }
 
     /// Restores a lost value, at the path `to` if that is set. A KV version 2 secret gets a new
-    /// version; any other object that exists needs `overwrite`.
+    /// version; any other object that exists needs `overwrite`. If restrictions are missing, it
+    /// needs `allow_wider_access`.
     pub async fn restore_lost_value(
         &self,
         value: &LostValue,
         to: Option<&str>,
         overwrite: bool,
+        allow_wider_access: bool,
     ) -> Result<LogicalResponse, Error> {
-        let body = json!({"id": value.id, "to": to, "overwrite": overwrite});
+        let body = json!({
+            "id": value.id, "to": to, "overwrite": overwrite, "allow_wider_access": allow_wider_access,
+        });
         self.client.logical().call(Operation::Write, &value.route("restore"), Some(&body)).await
     }
 

@@ -2,7 +2,7 @@
 
 import { ignore, read, write } from "../lib/api.js";
 import { button, destructive, dialog, form, notice } from "../lib/controls.js";
-import { div } from "../lib/dom.js";
+import { div, fill } from "../lib/dom.js";
 import { checkbox } from "../lib/inputs.js";
 import { requires } from "../lib/permissions.js";
 import { badge, muted, saved, secretFields, table } from "../lib/views.js";
@@ -32,17 +32,19 @@ function row({ id, path, kind, version }) {
   };
   const restore = () => {
     const overwrite = checkbox("Replace the current object, if there is one");
+    const wider = checkbox("Allow wider access than in the old cluster");
+    // The choice appears only when the server has named what is missing.
+    const agreement = div("stack slot");
+    const fields = [version ? muted("It becomes the secret's newest version.") : overwrite.element, agreement];
     return dialog(`Restore ${path}`, () =>
-      form(
-        "Restore",
-        version ? muted("It becomes the secret's newest version.") : overwrite.element,
-        async () =>
-          saved(
-            await write(route("restore"), { id, overwrite: overwrite.value() }),
-            location.hash,
-            "Restored",
-          ),
-      ),
+      form("Restore", fields, async () => {
+        const body = { id, overwrite: overwrite.value(), allow_wider_access: wider.value() };
+        const response = await write(route("restore"), body).catch((error) => {
+          if (error.message.includes("allow_wider_access")) fill(agreement, wider.element);
+          throw error;
+        });
+        await saved(response, location.hash, "Restored");
+      }),
     );
   };
   const purge = async () => saved(await write(route("purge"), { id }), location.hash, "Purged");

@@ -10,6 +10,7 @@ mod secrets;
 mod access;
 mod iam;
 mod keys;
+mod restore;
 
 pub use auth::auth;
 pub use secrets::engine;

@@ -9,6 +9,7 @@ mod secrets;
 
 mod access;
 mod client;
+mod restore;
 mod root;
 
 pub use auth::auth;

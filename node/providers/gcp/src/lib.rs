@@ -10,6 +10,7 @@ mod secrets;
 mod access;
 mod client;
 mod keys;
+mod restore;
 mod root;
 
 pub use auth::auth;

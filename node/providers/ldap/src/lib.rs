@@ -6,6 +6,7 @@
 mod client;
 mod connection;
 mod directory;
+mod restore;
 mod root;
 mod template;
 

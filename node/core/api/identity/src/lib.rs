@@ -19,8 +19,9 @@ use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 
 pub use cleanup::{note_disabled, note_restored, note_suspended, sweep};
 pub use conclave_mfa::enforced_ids;
+pub use conclave_mfa::repair::{enforcement_names, method_ids};
 pub use lists::count_entities;
-pub use trash::{TRASH_KINDS, guard_of_mount, path as trash_path, refill_groups};
+pub use trash::{TRASH_KINDS, guard_of_mount, lifted_with, path as trash_path, refill_groups};
 
 /// The routes of entities, groups and aliases.
 pub fn routes() -> Vec<Endpoint> {

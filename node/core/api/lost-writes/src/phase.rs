@@ -96,16 +96,19 @@ pub(crate) fn first_name(path: &Path) -> &str {
 pub(crate) const BASE_BYTES_MAX: usize = 64 << 10;
 const MERGEABLE: &[&str] = &[
     "identity",
+    "lease-quotas",
     "leases",
     "mounts",
     "namespace-shards",
     "namespaces",
     "policies",
+    "quota-options",
+    "quotas",
     "token-roles",
     "tokens",
+    "ui-headers",
 ];
 const DERIVED: &[&str] = &[
-    "access-history",
     "authority",
     "cluster-secrets",
     "jobs",

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use conclave_barrier::{Barrier, MountId, NamespaceId, Path, Transaction};
 use conclave_kernel::errors::from_barrier;
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
-use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::mounts::{EngineRegistry, MountRecord};
 use conclave_kernel::{Error, ErrorCode, Kernel, cluster_secrets, namespaces, rows, transaction};
 use conclave_mount::repair::{Fate, Finding, Fork, Severity, Status};
 use prost::Message as _;
@@ -55,6 +55,7 @@ impl Returned {
         &self,
         old: &Arc<Barrier>,
         current: &Weak<Barrier>,
+        engines: &EngineRegistry,
         deliver: &mut Deliver<'_>,
     ) -> Result<Option<Wait>, Error> {
         let (view, epoch) = (old.ledger().view(), self.report.epoch);
@@ -87,6 +88,7 @@ impl Returned {
         let has_journal = self.journal_gap(old).is_none();
         Uploader {
             sides: &sides,
+            engines,
             has_journal,
             deliver,
             next,
@@ -172,6 +174,7 @@ fn is_sealed<T>(entered: Result<T, Error>) -> bool {
 
 struct Uploader<'a, 'd> {
     sides: &'a Sides,
+    engines: &'a EngineRegistry,
     /// Without the journal, a row that seems new may be one that this cluster has destroyed.
     has_journal: bool,
     deliver: &'a mut Deliver<'d>,
@@ -357,8 +360,10 @@ impl Uploader<'_, '_> {
             }
         }
         // Equal records of a versioned secret can refer to rows with different data.
-        let version = tree.mount.and_then(|it| it.options.get("version"));
-        let is_equal = is_equal && version.is_none_or(|it| it != "2");
+        let has_versions = |mount: &MountRecord| {
+            self.engines.of(mount).is_ok_and(|it| it.serves_versioned_secrets(&mount.options))
+        };
+        let is_equal = is_equal && !tree.mount.is_some_and(has_versions);
         let phase =
             (!is_equal && (self.has_journal || fate != Fate::Absent)).then_some(phase as i32);
         let (mount, path) = (row.mount.0.to_vec(), row.segments.join("/"));

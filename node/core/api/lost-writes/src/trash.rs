@@ -12,6 +12,21 @@ use conclave_kernel::{Error, Kernel, rows};
 use conclave_mount::repair::{Finding, LostRow, Severity, Status};
 
 use crate::area::AreaContext;
+use crate::layout::Branch;
+
+/// The time of the last promotion before a value was written or kept at `ms`. For the restrictions
+/// that its restore needs, the value counts as deleted then.
+///
+/// # Errors
+/// As a read.
+pub fn fork_before(tx: &mut Transaction, ms: u64) -> Result<Option<u64>, Error> {
+    let mut forks = Vec::new();
+    for name in Branch::names(tx)? {
+        forks.extend(Branch::load(tx, &name)?.map(|it| it.fork.fork_ms).filter(|it| *it > 0));
+    }
+    // A write's time is that of its request, which can precede the promotion.
+    Ok(forks.iter().filter(|it| **it <= ms).max().or(forks.iter().min()).copied())
+}
 
 /// Whether a namespace is in use or in the trash.
 pub(crate) fn keeps_namespace(

@@ -12,6 +12,16 @@ use crate::{keys, settings};
 
 const SETTINGS_ROW: &str = "identity/mfa";
 
+/// The IDs of the namespace's methods.
+pub fn method_ids(tx: &mut Transaction) -> Result<Vec<String>, Error> {
+    Ok(settings::load(tx)?.methods.into_iter().map(|it| it.id).collect())
+}
+
+/// The names of the namespace's login enforcements.
+pub fn enforcement_names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
+    Ok(settings::load(tx)?.enforcements.into_iter().map(|it| it.name).collect())
+}
+
 /// Takes over new enforcements with their methods, added targets, and removed methods.
 pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let (old, mut own) =
@@ -50,10 +60,6 @@ pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Erro
             );
             lost.report(finding.command(format!("conclave delete {}", argument(&path_of(rule)))));
         }
-    }
-    match base.methods.iter().all(|method| old.methods.contains(method)) {
-        true => lost.ignore(),
-        false => lost.decline(),
     }
     own.enforcements.sort_by(|one, other| one.name.cmp(&other.name));
     settings::store_unchecked(tx, &own)
@@ -178,13 +184,5 @@ fn unapplied(severity: Severity, rule: &EnforcementRecord, consequence: &str) ->
 }
 
 fn command(rule: &EnforcementRecord) -> String {
-    let fields = [
-        ("mfa_method_ids", &rule.method_ids),
-        ("auth_method_accessors", &rule.accessors),
-        ("auth_method_types", &rule.mount_types),
-        ("identity_group_ids", &rule.group_ids),
-        ("identity_entity_ids", &rule.entity_ids),
-    ];
-    let fields = fields.map(|(name, list)| format!("{name}={}", argument(&list.join(","))));
-    format!("conclave write {} {}", argument(&path_of(rule)), fields.join(" "))
+    format!("conclave operator region lost-writes restore -overwrite {}", argument(&path_of(rule)))
 }

@@ -43,6 +43,9 @@ pub const STANDARD_HEADERS: [&str; 12] = [
 /// Standard headers that Vault does not list. Terraform would take them for configured ones.
 const UNREPORTED_HEADERS: [&str; 2] = ["X-Vault-Namespace", "Idempotency-Key"];
 
+/// How many standard headers a read lists before the configured ones.
+pub(crate) const REPORTED_HEADERS: usize = STANDARD_HEADERS.len() - UNREPORTED_HEADERS.len();
+
 /// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct CorsRecord {

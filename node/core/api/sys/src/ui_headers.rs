@@ -29,6 +29,20 @@ pub fn ui_headers(kernel: &Kernel) -> Vec<(String, String)> {
     record.unwrap_or_default().lines().map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
+pub(crate) fn stored_names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
+    Ok(load(tx)?.headers.into_keys().collect())
+}
+
+/// Replaces the response of a header's read with the body that writes it.
+pub(crate) fn show_all_values(
+    tx: &mut Transaction,
+    name: &str,
+    body: &mut Value,
+) -> Result<(), Error> {
+    *body = json!({"values": load(tx)?.headers.remove(name).unwrap_or_default().values});
+    Ok(())
+}
+
 /// Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
 struct HeadersRecord {

@@ -34,7 +34,8 @@ impl Bench {
         node.report = Report::new(&format!("old-{last}"), view.epoch() + 1, last - fork.revision);
         (node.shared, node.fork_ms) = (fork.revision, fork.leader_ms);
         (node.node_id, node.now_ms) = (last, self.now_ms());
-        node.upload(&old.barrier, &Arc::downgrade(&self.barrier), &mut |message| {
+        let (current, engines) = (&Arc::downgrade(&self.barrier), &self.kernel().engines);
+        node.upload(&old.barrier, current, engines, &mut |message| {
             messages = messages.checked_sub(1).ok_or_else(|| Error::invalid("the link is cut"))?;
             finish(receive(self.kernel(), last, &message))
         })

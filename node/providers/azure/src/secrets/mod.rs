@@ -49,6 +49,8 @@ pub fn engine() -> Router {
         .with_undone_changes(undone)
         .repairs("config", repair::lost::<RootSecret<EngineConfig>>)
         .job("repair/config", repair::run::<RootSecret<EngineConfig>>)
+        .repairs("config", conclave_provider::restore::offer::<RootSecret<EngineConfig>>)
+        .repairs("restore/config", crate::restore::root::<EngineConfig>)
         .repairs("rotation/*job", repair::lost_rotation)
         .repairs("grants/:name", grant::adopt)
         .with_revocation_inputs(credentials::revocation_inputs)

@@ -51,6 +51,8 @@ pub fn auth() -> Router {
         .with_undone_changes(undone)
         .repairs("config", repair::lost::<RootKey<AuthConfig>>)
         .job("repair/config", repair::run::<RootKey<AuthConfig>>)
+        .repairs("config", conclave_provider::restore::offer::<RootKey<AuthConfig>>)
+        .repairs("restore/config", crate::restore::root::<AuthConfig>)
         .repairs("rotation/*job", repair::lost_rotation)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))

@@ -97,6 +97,8 @@ pub fn engine() -> Router {
         .with_undone_changes(undone)
         .repairs("config", repair::lost::<RootKey<EngineConfig>>)
         .job("repair/config", repair::run::<RootKey<EngineConfig>>)
+        .repairs("config", conclave_provider::restore::offer::<RootKey<EngineConfig>>)
+        .repairs("restore/config", crate::restore::root::<EngineConfig>)
         .repairs("rotation/*job", repair::lost_rotation)
         .repairs("roleset/:name", lost::account)
         .repairs("static-account/:name", lost::account)

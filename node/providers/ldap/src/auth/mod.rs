@@ -54,6 +54,8 @@ pub fn auth() -> Router {
         .with_undone_changes(rotation::undone)
         .repairs("config", repair::lost::<Root<Config>>)
         .job("repair/config", repair::run::<Root<Config>>)
+        .repairs("config", conclave_provider::restore::offer::<Root<Config>>)
+        .repairs("restore/config", crate::restore::root::<Config>)
         .repairs(NEXT_PASSWORD, Root::<Config>::lost_next_password)
         .repairs(rotation::ROOT, repair::ignore)
         .with_lockout(LOGIN)

@@ -130,7 +130,9 @@ impl OldData {
             }
             return self.report().map(|()| (!is_restored).then(Wait::upgrade));
         }
-        self.node.upload(old, &self.current, &mut |message| self.deliver(ROWS_LABEL, &message))
+        let engines = self.base.core()?.kernel().engines.clone();
+        let deliver = &mut |message: Vec<u8>| self.deliver(ROWS_LABEL, &message);
+        self.node.upload(old, &self.current, &engines, deliver)
     }
 
     fn report_unreadable(&mut self, error: &anyhow::Error) -> Result<Option<Wait>, Error> {

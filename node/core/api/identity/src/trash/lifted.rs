@@ -14,7 +14,7 @@ use super::path;
 const NAMED_MAX: usize = 64;
 
 /// All that comes with these entities and groups, including the groups above them.
-pub(super) fn of(tx: &mut Transaction, ids: &[&str]) -> Result<Lifted, Error> {
+pub fn of(tx: &mut Transaction, ids: &[&str]) -> Result<Lifted, Error> {
     let mut lifted = Lifted::default();
     for &id in ids {
         if let Some(entity) = ENTITIES.load(tx, id)? {

@@ -16,7 +16,7 @@ use conclave_kernel::restorable::{Kind, Restoring};
 use conclave_kernel::{Error, trash};
 
 pub(crate) use lifted::Removal;
-pub use lifted::guard_of_mount;
+pub use lifted::{guard_of_mount, of as lifted_with};
 pub use suspended::refill_groups;
 
 /// The kinds of trash entries below `identity/`.

@@ -75,7 +75,7 @@ fn lifted(
 }
 
 /// A rule is kept if its path is now denied, or has the same restrictions with any capabilities.
-fn lost_rules(old: &Policy, new: Option<&Policy>) -> Vec<Outline> {
+pub(super) fn lost_rules(old: &Policy, new: Option<&Policy>) -> Vec<Outline> {
     let mut by_path = BTreeMap::<_, Vec<_>>::new();
     for rule in new.into_iter().flat_map(Policy::rules) {
         by_path.entry(rule.path.clone()).or_default().push(rule);

@@ -22,6 +22,15 @@ pub(super) async fn area(
     found: &Found,
 ) -> Result<Option<Vec<String>>, Error> {
     let Some(held) = policies(scope, before, after, found).await? else { return Ok(None) };
+    area_of(scope, before, &held).await
+}
+
+/// [`area`] for someone who has these policies.
+pub(super) async fn area_of(
+    scope: &Scope<'_>,
+    before: &mut Transaction,
+    held: &[String],
+) -> Result<Option<Vec<String>>, Error> {
     let held = BTreeSet::from_iter(held.iter().map(|name| stored_name(name)));
     // Any login is access, even if its policies grant nothing.
     let mut area = BTreeSet::from(["auth/token/lookup-self".to_owned()]);

@@ -24,7 +24,7 @@ use super::opening::{Opening, Opens};
 use super::report::{HIDDEN, NAMED_MAX, Omitted};
 use super::rules::{Restriction, Rules};
 use super::scope::{EXAMINED_MAX, Scope};
-use super::{edits, kinds};
+use super::{edits, kinds, lost};
 
 /// The most bytes of one namespace's guards that a restore examines.
 const EXAMINED_BYTES_MAX: usize = 16 << 20;
@@ -36,13 +36,15 @@ pub(super) struct Subject<'a> {
     pub(super) entry: &'a Entry,
     pub(super) opening: &'a Opening<'a>,
     pub(super) contents: &'a Contents,
+    /// Whether the entry stands for a lost value, and is dated at the promotion.
+    pub(super) is_lost: bool,
 }
 
 impl Subject<'_> {
     /// The guards of the scope's namespace and its ancestors that were deleted since an hour before
     /// the earliest deletion that the restore undoes, and the entries that they need.
     pub(super) async fn missing(&self) -> Result<Vec<Omitted>, Error> {
-        let &Self { scope, entry, opening, contents } = self;
+        let &Self { scope, entry, opening, contents, .. } = self;
         let (kernel, mut missing) = (scope.kernel, opening.changed.clone());
         if opening.area.is_empty() {
             return Ok(missing);
@@ -87,9 +89,9 @@ impl Subject<'_> {
         is_foreign: bool,
         lost: &mut Vec<String>,
     ) -> Result<Vec<Omitted>, Error> {
-        let &Self { scope, entry, opening, contents } = self;
+        let &Self { scope, entry, opening, contents, .. } = self;
         let (kernel, is_own) = (scope.kernel, namespace.id == scope.namespace.id);
-        let Some(mut guards) = recent(kernel, tx, entry).await? else {
+        let Some(mut guards) = Box::pin(self.candidates(tx, is_own)).await? else {
             let unknown = Omitted::unknown("there are too many deletions to examine");
             return Ok(vec![Omitted { frees_tokens: !is_own || opening.fills_groups, ..unknown }]);
         };
@@ -100,7 +102,12 @@ impl Subject<'_> {
             // The rules of a policy that was edited and then deleted are not those that applied.
             guard.lifted.take_if(|it| it.edited_ms > edits::absent_since_ms(entry));
         }
-        guards.extend(Box::pin(edits::guards(scope, tx, entry)).await?);
+        if !(self.is_lost && is_own && opening.opens == Opens::Namespace) {
+            let edits = Box::pin(edits::guards(scope, tx, entry)).await?.into_iter();
+            guards.extend(
+                edits.filter(|it| !(self.is_lost && is_own && it.entry.name == entry.name)),
+            );
+        }
         guards.retain(|guard| self.may_concern(guard, is_own));
         if guards.is_empty() {
             return Ok(Vec::new());
@@ -124,6 +131,33 @@ impl Subject<'_> {
         })
         .await?;
         Ok(missing)
+    }
+
+    /// The namespace's guards that are recent enough. `None` if they are too many.
+    async fn candidates(
+        &self,
+        tx: &mut Transaction,
+        is_own: bool,
+    ) -> Result<Option<Vec<Guard>>, Error> {
+        let &Self { scope, entry, opening, is_lost, .. } = self;
+        let recent = recent(scope.kernel, tx, entry).await?;
+        if !is_lost {
+            return Ok(recent);
+        }
+        // A lost namespace returns with all that it had in the old cluster.
+        if is_own && opening.opens == Opens::Namespace {
+            return Ok(Some(Vec::new()));
+        }
+        let Some((mut guards, lost)) = recent.zip(lost::guards(scope, tx).await?) else {
+            return Ok(None);
+        };
+        guards
+            .retain(|it| it.entry.deleted_ms > entry.deleted_ms && !it.entry.has_deleter_of(entry));
+        guards.extend(lost);
+        guards.retain(|it| {
+            !is_own || (&it.entry.mount, &it.entry.name) != (&entry.mount, &entry.name)
+        });
+        Ok(Some(guards))
     }
 
     /// Whether a guard applied where the restore takes effect.
@@ -162,7 +196,7 @@ impl Subject<'_> {
         base: &str,
         is_foreign: bool,
     ) -> Result<Vec<Guard>, Error> {
-        let &Self { scope, entry, opening, contents } = self;
+        let &Self { scope, entry, opening, contents, .. } = self;
         let area = Vec::from_iter(opening.area.iter().map(|pattern| [base, pattern].concat()));
         let unused = opening.unused.iter().map(|(path, names)| ([base, path].concat(), *names));
         let unused = unused.collect();
@@ -262,7 +296,9 @@ fn reason(
     restored: &Entry,
     guard: &Guard,
 ) -> Result<&'static str, Error> {
-    Ok(if guard.is_edit && guard.entry.kind == "policy" {
+    Ok(if guard.entry.id == lost::LOST_ID {
+        "still a lost value"
+    } else if guard.is_edit && guard.entry.kind == "policy" {
         match guard.lifted {
             Some(_) => "rules were changed or removed since the deletion",
             None => "it was edited too much since the deletion to compare its rules",

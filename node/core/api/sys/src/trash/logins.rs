@@ -43,6 +43,7 @@ pub(super) async fn allow(cx: &mut Context<'_>) -> Result<Response, Error> {
         entry: &entry,
         opening: &Opening::new(opens, cx.call.location.full_path(&closed.path)),
         contents: &Contents::default(),
+        is_lost: false,
     };
     let missing = Box::pin(subject.missing()).await?;
     let warning = (!missing.is_empty())

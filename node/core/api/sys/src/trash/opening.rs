@@ -7,6 +7,7 @@ use conclave_kernel::Error;
 use conclave_kernel::identity::GROUP_ALIASES;
 use conclave_kernel::mounts::BuiltIn;
 use conclave_kernel::restorable::{self, Outcome};
+use conclave_policy::Policy;
 use conclave_policy::overlap::Outline;
 
 use super::policy::{self, DeletedPolicy};
@@ -119,6 +120,16 @@ impl<'a> Opening<'a> {
         Ok(this)
     }
 
+    /// Narrows the area to what a policy grants, and returns the rules that do.
+    pub(super) fn narrow_to(&mut self, policy: &Policy) -> Vec<Outline> {
+        let rules = policy.rules().map(|rule| Outline::of(&rule));
+        let rules = Vec::from_iter(rules.filter(|rule| !rule.grants.is_empty()));
+        if rules.len() <= PATTERNS_MAX {
+            self.area = rules.iter().map(|rule| rule.pattern.clone()).collect();
+        }
+        rules
+    }
+
     fn narrow_to_policy(
         &mut self,
         scope: &Scope<'_>,
@@ -126,12 +137,8 @@ impl<'a> Opening<'a> {
         found: &Found,
     ) -> Result<(), Error> {
         let Some(policy) = policy::parsed(tx, &found.entry)? else { return Ok(()) };
-        let rules = policy.rules().map(|rule| Outline::of(&rule));
-        let rules = Vec::from_iter(rules.filter(|rule| !rule.grants.is_empty()));
+        let rules = self.narrow_to(&policy);
         let is_large = rules.len() > PATTERNS_MAX;
-        if !is_large {
-            self.area = rules.iter().map(|rule| rule.pattern.clone()).collect();
-        }
         // A policy from an older version grants nothing in the namespaces that were created after
         // its last write, and the restore is a write.
         if !restorable::record::<DeletedPolicy>(tx, &found.entry)?.policy.covers_later_namespaces {

@@ -102,9 +102,30 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: Body) -> Result<Response
     report.into_response(to)
 }
 
+/// Applies the rule of a restore to a lost value that `tx` has restored, and returns warnings.
+/// `inside` is the scope of a container's contents.
+pub(super) async fn settle_lost(
+    scope: &Scope<'_>,
+    inside: Option<&Scope<'_>>,
+    tx: &mut Transaction,
+    opening: &Opening<'_>,
+    entry: Entry,
+    to: &str,
+    is_agreed: bool,
+) -> Result<Vec<String>, Error> {
+    let closed_row = inside.and_then(closed_row);
+    let mut report = Report { is_lost: true, is_agreed, closed_row, entry, ..Report::default() };
+    report.find_missing(inside.unwrap_or(scope), opening).await?;
+    report.decide(scope, to)?;
+    report.settle_logins(scope, tx, to)?;
+    report.into_response(to).map(|response| response.warnings)
+}
+
 #[derive(Default)]
 struct Report {
     is_dry: bool,
+    /// See [`Subject::is_lost`].
+    is_lost: bool,
     /// Whether the caller accepts what is missing.
     is_agreed: bool,
     /// See [`closed_row`].
@@ -123,7 +144,8 @@ impl Report {
         scope: &Scope<'_>,
         opening: &Opening<'_>,
     ) -> Result<(), Error> {
-        let subject = Subject { scope, entry: &self.entry, opening, contents: &self.contents };
+        let Self { entry, contents, is_lost, .. } = &*self;
+        let subject = Subject { scope, entry, opening, contents, is_lost: *is_lost };
         self.missing = Box::pin(subject.missing()).await?;
         Ok(())
     }
@@ -139,8 +161,9 @@ impl Report {
         if self.is_refused() && !self.is_dry {
             return Err(Error::invalid(format!(
                 "this restore could widen access, because restrictions are missing or changed: {}; \
-                 restore those in the trash first, or accept this with {AGREEMENT}",
-                summary(&self.missing)
+                 restore those{} first, or accept this with {AGREEMENT}",
+                summary(&self.missing),
+                if self.is_lost { "" } else { " in the trash" }
             )));
         }
         if self.is_agreed && !self.missing.is_empty() { may_agree(scope, to) } else { Ok(()) }
@@ -240,8 +263,17 @@ fn inside<'a>(
     if found.owner.is_some() || kinds::of(&found.entry).is_some() {
         return Ok(None);
     }
-    let (kernel, mut scope) = (cx.kernel, scope.clone());
-    let tx = &mut aside(&kernel.barrier, cx.tx);
+    contents_scope(scope, &mut aside(&cx.kernel.barrier, cx.tx), found, to).map(Some)
+}
+
+/// [`inside`] for an entry that is known to be a mount or namespace.
+pub(super) fn contents_scope<'a>(
+    scope: &Scope<'a>,
+    tx: &mut Transaction,
+    found: &Found,
+    to: &str,
+) -> Result<Scope<'a>, Error> {
+    let (kernel, mut scope) = (scope.kernel, scope.clone());
     if found.entry.kind == namespace::KIND {
         let record = namespace::record(kernel, tx, &found.entry)?;
         scope = scope.in_namespace(tx, record)?;
@@ -249,7 +281,7 @@ fn inside<'a>(
         let mount = MountRecord { path: format!("{to}/"), ..mount::record(tx, &found.entry)? };
         scope.pending_mount = Some(Arc::new(mount));
     }
-    Ok(Some(scope))
+    Ok(scope)
 }
 
 /// Ends the leases that the background revocation has not reached, so that none is valid again.

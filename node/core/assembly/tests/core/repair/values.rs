@@ -1,7 +1,10 @@
 //! Showing and restoring lost values.
 
+mod credentials;
 mod objects;
+mod restrictions;
 mod secrets;
+mod system;
 
 use conclave_core::testing::{Bench, assert_invalid, code, parsed};
 use conclave_kernel::{Error, ErrorCode, Operation};

@@ -341,7 +341,7 @@ pub(super) fn restore(
     }
     let mut warnings = apply(scope, tx, &stored.found, to)?.warnings;
     scope.call.note(Detail::Object(kinds::api_path(&entry.kind, to)));
-    warnings.push("its quotas and rotation schedules are not restored; write those again".into());
+    warnings.push("restore its quotas separately, and write its rotation schedules again".into());
     Ok(warnings)
 }
 
@@ -358,7 +358,7 @@ pub(super) fn erase(tx: &mut Transaction, stored: &Stored) -> Result<(), Error> 
 }
 
 /// Puts the record where the trash reads it.
-fn stage(tx: &mut Transaction, Stored { found, value }: &Stored) -> Result<(), Error> {
+pub(super) fn stage(tx: &mut Transaction, Stored { found, value }: &Stored) -> Result<(), Error> {
     let record = value.record.clone().unwrap_or_default();
     tx.put(&restorable::record_row(&found.entry), record).map_err(errors::from_barrier)
 }

@@ -4,14 +4,18 @@
 //! of the trash it does not expire, and its path may be in use.
 //!
 //! - Showing or restoring a value is authorized and audited as the ordinary read or write.
+//! - A restore that leaves a restriction missing is refused, or closes logins, as in the trash.
 //! - A restore removes the value, so that no copy outlives a later destroy.
 
 mod list;
 mod requests;
+mod restrictions;
+mod settings;
 mod stored;
 
 // What the repair keeps.
 mod containers;
+mod declared;
 mod objects;
 mod system;
 
@@ -19,6 +23,7 @@ use conclave_kernel::endpoint::{Endpoint, get, post};
 use conclave_lost_writes::Area;
 use conclave_mount::effects::{ALL, CHANGES, DELETES, ROUTINE, SHOWS};
 
+pub(super) use restrictions::{LOST_ID, guards};
 pub(super) use stored::erase_at;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
@@ -38,8 +43,9 @@ pub(crate) fn routes() -> Vec<Endpoint> {
 /// The hooks that keep lost values. They must follow the hooks that repair the same rows.
 pub fn repairs() -> Vec<Area> {
     let mut areas = Vec::from(system::DIRECTORIES.map(|it| Area::new(it, system::keep)));
+    let declared = |row| Area::asynchronous(row, |cx, lost| Box::pin(declared::keep(cx, lost)));
+    areas.extend(declared::stored_at().map(declared));
     areas.extend([
-        Area::asynchronous("oidc", |cx, lost| Box::pin(system::keep_oidc(cx, lost))),
         Area::new("mounts", containers::keep_mounts),
         Area::new("namespace-shards", containers::claim_new_namespaces),
         Area::unmounted(|cx, lost| Box::pin(async move { containers::keep_row(cx, lost) })),

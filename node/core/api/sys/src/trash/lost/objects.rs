@@ -16,6 +16,7 @@ use conclave_mount::{Engine, Request, Storage, effects, pattern, trash};
 use conclave_policy::Capability;
 use serde_json::Value;
 
+use super::settings;
 use super::stored::{Stored, storage};
 use crate::trash::item;
 use crate::trash::scope::{Owner, Scope, item_of};
@@ -166,6 +167,13 @@ pub(super) async fn restore(
         return Ok((exists, cx.run_nested(write, None).await?.warnings));
     };
     cx.run_nested(write, Some(Response::empty())).await?;
+    let may_update = || {
+        let path = item::policy_path(scope, owner, name, Capability::Update)?;
+        scope.require(Capability::Update, &path)
+    };
+    if exists && settings::restore(cx, &owner.mount, &value.row, record.clone())? {
+        return may_update().map(|()| (true, Vec::new()));
+    }
     let password_rows = cx.kernel.engines.of(&owner.mount)?.password_rows();
     let has_password = password_rows.iter().any(|it| pattern::matches(it, &value.row));
     if has_password && exists {
@@ -176,10 +184,7 @@ pub(super) async fn restore(
     }
     let mut rows = storage(cx.tx, Some(owner));
     if value.kind == OBJECT {
-        scope.require(
-            Capability::Update,
-            &item::policy_path(scope, owner, name, Capability::Update)?,
-        )?;
+        may_update()?;
         rows.put(&value.row, record)?;
         let warning = "write it again to schedule its password's rotation";
         return Ok((exists, Vec::from_iter(has_password.then(|| warning.to_owned()))));

@@ -14,12 +14,12 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::stored::{Stored, ValueKey, is_hidden, mount_path, not_found, storage};
-use super::{containers, objects, system};
+use super::{containers, objects, restrictions, system};
 use crate::trash::scope::{Owner, Scope, item_of};
 use crate::trash::{item, kinds};
 
 /// The kinds of findings that restoring an object's newest value resolves.
-const RESOLVED: [&str; 3] = [lost_value::FINDING_KIND, "access", "password"];
+const RESOLVED: [&str; 4] = [lost_value::FINDING_KIND, "access", "password", "settings"];
 
 /// The most values that one log entry erases.
 const PURGED_MAX: usize = 64;
@@ -42,6 +42,8 @@ pub(super) struct RestoreBody {
     to: Option<String>,
     /// Replace the current object. A secret with versions gets a new version in any case.
     overwrite: Option<Boolean>,
+    /// Restore it, and allow logins, even if policies, groups or other restrictions are missing.
+    allow_wider_access: Option<Boolean>,
     /// Refused if true: unlike the trash, this restore has no dry run.
     dry_run: Option<Boolean>,
 }
@@ -101,7 +103,8 @@ pub(super) async fn show(cx: &mut Context<'_>, selection: Selection) -> Result<R
 }
 
 pub(super) async fn restore(cx: &mut Context<'_>, body: RestoreBody) -> Result<Response, Error> {
-    let (scope, RestoreBody { id, version, to, overwrite, dry_run }) = (Scope::of(cx)?, body);
+    let RestoreBody { id, version, to, overwrite, allow_wider_access, dry_run } = body;
+    let scope = Scope::of(cx)?;
     if dry_run == Some(Boolean(true)) {
         return Err(Error::invalid("'dry_run' is not supported; read 'sys/lost-writes/show/PATH'"));
     }
@@ -127,6 +130,8 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: RestoreBody) -> Result<R
              (CLI: -overwrite)",
         ));
     }
+    let is_agreed = allow_wider_access == Some(Boolean(true));
+    warnings.extend(Box::pin(restrictions::check(cx, &scope, &stored, to, is_agreed)).await?);
     let others = ValueKey::all(cx.kernel, cx.tx, &found.path)?;
     if others.first().is_some_and(|newest| newest.id == found.entry.id) {
         for kind in RESOLVED {
@@ -142,7 +147,7 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: RestoreBody) -> Result<R
     Ok(Response { warnings, ..response })
 }
 
-pub(super) fn purge(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
+pub(super) async fn purge(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
     let scope = Scope::of(cx)?;
     let all = selection.find(cx, &scope, PURGED_MAX + 1)?;
     for stored in all.iter().take(PURGED_MAX) {
@@ -163,7 +168,10 @@ pub(super) fn purge(cx: &mut Context<'_>, selection: Selection) -> Result<Respon
     }
     let path = cx.name();
     if ValueKey::all(cx.kernel, cx.tx, path)?.is_empty() {
-        conclave_lost_writes::withdraw(cx.tx, lost_value::FINDING_KIND, path)?;
+        Box::pin(restrictions::note_purge(&scope, cx.tx, &all[0])).await?;
+        for kind in [lost_value::FINDING_KIND, "settings"] {
+            conclave_lost_writes::withdraw(cx.tx, kind, path)?;
+        }
     }
     Response::json(&json!({"purged": all.len().min(PURGED_MAX), "more": all.len() > PURGED_MAX}))
 }

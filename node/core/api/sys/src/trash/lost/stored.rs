@@ -16,6 +16,7 @@ pub(super) struct Stored {
 }
 
 /// Where a value is stored.
+#[derive(Clone)]
 pub(super) struct ValueKey {
     pub(super) owner: Option<Owner>,
     pub(super) name: String,

@@ -9,7 +9,6 @@ use conclave_kernel::identity::{
 };
 use conclave_kernel::password_policy::PasswordPolicyRecord;
 use conclave_kernel::policy_store::{self, PolicyRecord};
-use conclave_kernel::transaction::aside;
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Operation, restorable, rows};
 use conclave_lost_writes::AreaContext;
@@ -19,6 +18,7 @@ use conclave_mount::repair::{Fate, LostRow, Severity};
 use prost::Message;
 use serde_json::{Value, json};
 
+use super::declared;
 use super::objects::{Current, offer, show_command};
 use super::stored::{Stored, storage};
 use crate::trash::apply::apply;
@@ -105,34 +105,7 @@ fn is_from_login(lost: &mut LostRow<'_>, object: &Object) -> Result<bool, Error>
     Ok(lost.old.fate(&row)? == Fate::Absent && lost.old.rows().load(&row)?.is_some_and(is_plain))
 }
 
-/// Keeps what the ordinary read shows of an OIDC object.
-pub(super) async fn keep_oidc(
-    cx: &mut AreaContext<'_>,
-    lost: &mut LostRow<'_>,
-) -> Result<(), Error> {
-    let name = last_segment(lost.path);
-    let kinds = ["role", "scope", "assignment", "client"];
-    let kind = kinds.into_iter().find(|kind| lost.path == format!("oidc/{kind}s/{name}"));
-    let (Some(kind), Some(record)) = (kind, lost.value.clone()) else { return Ok(()) };
-    let current = storage(cx.tx, None).get(lost.path)?;
-    if current.as_ref().is_some_and(|it| it.value == record) {
-        return Ok(());
-    }
-    let (path, scratch) =
-        (format!("identity/oidc/{kind}/{name}"), &mut aside(&cx.kernel.barrier, cx.tx));
-    storage(scratch, None).put(lost.path, record)?;
-    let shown = cx.pipeline.act(scratch, Operation::Read, &path, Bytes::new(), cx.now_ms).await?;
-    let mut body = parse(&shown.data.unwrap_or_default())?;
-    if let (Some(fields), "client") = (body.as_object_mut(), kind) {
-        fields.retain(|name, _| name != "client_id" && name != "client_secret");
-    }
-    let mut value = LostValue::settings(&format!("oidc-{kind}"), "", body.to_string());
-    value.row = lost.path.into();
-    let current = Current::of(current.is_some(), lost.fate);
-    offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms)
-}
-
-fn parse(json: &[u8]) -> Result<Value, Error> {
+pub(super) fn parse(json: &[u8]) -> Result<Value, Error> {
     serde_json::from_slice(json).map_err(|_| Error::internal("a lost value is not JSON"))
 }
 
@@ -207,8 +180,12 @@ pub(super) async fn restore(
 ) -> Result<(bool, Vec<String>), Error> {
     let Stored { found, value } = stored;
     let (mut body, mut path) = (parse(&value.data)?, found.path.clone());
-    let exists =
-        storage(cx.tx, None).contains(&value.row)? || is_name_taken(cx.tx, &value.kind, &body)?;
+    let exists = match declared::exists(cx.tx, &path)? {
+        Some(exists) => exists,
+        None => {
+            storage(cx.tx, None).contains(&value.row)? || is_name_taken(cx.tx, &value.kind, &body)?
+        }
+    };
     if let Some(name) = path.strip_prefix(policy::PREFIX) {
         let current = policy_store::load(cx.tx, name, cx.call.now_ms)?;
         if body["cas_required"] == true || current.as_ref().is_some_and(|it| it.cas_required) {

@@ -101,7 +101,7 @@ fn new_and_changed_objects_are_restored_as_they_were() {
 }
 
 #[test]
-fn a_new_connection_returns_but_never_replaces_a_password() {
+fn a_new_connection_returns_with_its_role() {
     let east = Bench::new().with_engine(Arc::new(conclave_database::engine()));
     post(&east, "sys/mounts/db", json!({"type": "database"}));
     let connect = |path, roles| {
@@ -110,9 +110,7 @@ fn a_new_connection_returns_but_never_replaces_a_password() {
             "username": "admin", "password": "secret", "verify_connection": false});
         post(&east, path, body)
     };
-    connect("db/config/old", "a");
     let west = east.fork();
-    connect("db/config/old", "b");
     connect("db/config/new", "web");
     post(&east, "db/roles/web", json!({"db_name": "new", "creation_statements": "SELECT 1"}));
     west.repair_from(&east);
@@ -121,8 +119,6 @@ fn a_new_connection_returns_but_never_replaces_a_password() {
         restore(&west, path).unwrap();
         assert_eq!(settings(&west, path), settings(&east, path));
     }
-    west.write(&route("restore", "db/config/old"), &json!({"overwrite": true})).unwrap_err();
-    assert_eq!(finding(&west.lost_writes(), "db/config/old")["status"], "needs_operator");
 }
 
 #[test]

@@ -174,6 +174,8 @@ fn a_lost_value_needs_the_ordinary_permissions_and_approvals() {
     put(&east, "deleted", "lost");
     east.delete("secret/data/deleted").unwrap();
     west.repair_from(&east);
+    // The rules below did not apply at the promotion, so no restore misses them.
+    west.wait_ms(1);
     let [lead, user] = ["lead", "user"].map(|name| west.log_in(name, &json!({"policies": "p"})));
     post(&west, "identity/group/name/leads", json!({"member_entity_ids": entity_id(&lead)}));
     let grant = |own: &str, rule: &str| {

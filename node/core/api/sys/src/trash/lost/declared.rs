@@ -1,0 +1,312 @@
+//! The system objects whose ordinary read shows what their ordinary write takes.
+//!
+//! A new one needs only an entry in [`ALL`]. Its lost value is what the read returns with the old
+//! cluster's rows in place.
+
+use bytes::Bytes;
+use conclave_barrier::Transaction;
+use conclave_identity_api::{enforcement_names, method_ids};
+use conclave_kernel::leases::LeaseCountQuotas;
+use conclave_kernel::quotas::RateQuotas;
+use conclave_kernel::transaction::aside;
+use conclave_kernel::{Error, ErrorCode, Operation, rows};
+use conclave_lost_writes::AreaContext;
+use conclave_mount::Storage;
+use conclave_mount::lost_value::{LostValue, argument};
+use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use serde_json::Value;
+
+use super::objects::{Current, offer};
+use super::stored::storage;
+use super::system::parse;
+use crate::{cors, ui_headers};
+
+/// One kind of object.
+pub(super) struct Declared {
+    /// Its kind, as in the trash.
+    kind: &'static str,
+    /// Its API path, without the name of an object.
+    path: &'static str,
+    layout: Layout,
+    /// The rows that store it, or their directory.
+    rows: &'static [&'static str],
+    /// The fields that only the read has.
+    omitted: &'static [&'static str],
+    /// Corrects the fields that the write takes in another form.
+    adapt: Adapt,
+}
+
+type Adapt = fn(&mut Transaction, &str, &mut Value) -> Result<(), Error>;
+
+#[derive(Clone, Copy)]
+enum Layout {
+    /// There is always one object, if only with its defaults.
+    Single,
+    /// Each object has its own row. The repair of access applies their deletions.
+    Directory,
+    /// The objects with these names share the rows.
+    Table(fn(&mut Transaction) -> Result<Vec<String>, Error>),
+}
+
+use Layout::{Directory, Single, Table};
+
+const RATE_QUOTAS: &[&str] = &["quotas", "quota-options"];
+
+static ALL: [Declared; 16] = [
+    declare("quota", "sys/quotas/rate-limit/", Table(rate_quotas), RATE_QUOTAS)
+        .without(&["name"])
+        .adapted(exact_intervals),
+    declare("quota", "sys/quotas/lease-count/", Table(lease_quotas), &["lease-quotas"])
+        .without(&["counter", "name", "type"]),
+    declare("configuration", "sys/quotas/config", Single, RATE_QUOTAS),
+    declare("configuration", "sys/config/access-history", Single, &["access-history"]),
+    declare("configuration", "sys/config/cors", Single, &["cors"]).adapted(own_headers),
+    declare("configuration", "sys/rotate/config", Single, &["rotation"]),
+    declare("configuration", "sys/storage/raft/autopilot/configuration", Single, &["autopilot"]),
+    declare("header", "sys/config/ui/headers/", Table(ui_headers::stored_names), &["ui-headers"])
+        .adapted(ui_headers::show_all_values),
+    declare("mfa-method", "identity/mfa/method/totp/", Table(method_ids), &["identity/mfa"])
+        .without(&["id", "name", "namespace_id", "namespace_path", "type"])
+        .adapted(method_name),
+    declare(
+        "mfa-enforcement",
+        "identity/mfa/login-enforcement/",
+        Table(enforcement_names),
+        &["identity/mfa"],
+    )
+    .without(&["id", "name", "namespace_id", "namespace_path"]),
+    declare("configuration", "identity/oidc/config", Single, &["oidc/config"]),
+    declare("oidc-assignment", "identity/oidc/assignment/", Directory, &["oidc/assignments"]),
+    declare("oidc-client", "identity/oidc/client/", Directory, &["oidc/clients"])
+        .without(&["client_id", "client_secret"]),
+    declare("oidc-provider", "identity/oidc/provider/", Directory, &["oidc/providers"])
+        .adapted(own_issuer),
+    declare("oidc-role", "identity/oidc/role/", Directory, &["oidc/roles"]),
+    declare("oidc-scope", "identity/oidc/scope/", Directory, &["oidc/scopes"]),
+];
+
+/// The most objects that one log entry keeps or reports.
+const STEP_OBJECTS_MAX: usize = 32;
+
+/// The rows and directories that [`keep`] takes, each once.
+pub(super) fn stored_at() -> impl Iterator<Item = &'static str> {
+    std::collections::BTreeSet::from_iter(ALL.iter().flat_map(|it| it.rows).copied()).into_iter()
+}
+
+/// Whether the object at `path` exists. `None` if it is not declared.
+pub(super) fn exists(tx: &mut Transaction, path: &str) -> Result<Option<bool>, Error> {
+    let found = ALL.iter().find_map(|it| Some((it, path.strip_prefix(it.path)?)));
+    found.map(|(declared, name)| declared.has(tx, name)).transpose()
+}
+
+pub(super) async fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    let (row, mut budget) = (lost.path, STEP_OBJECTS_MAX);
+    let (directory, name) = row.rsplit_once('/').unwrap_or_default();
+    for (index, declared) in ALL.iter().enumerate() {
+        if matches!(declared.layout, Directory) {
+            if declared.rows.contains(&directory) {
+                return declared.keep_row(cx, lost, name).await;
+            }
+        } else if declared.rows.contains(&row) {
+            let mut states = declared.states(cx, lost)?;
+            for name in declared.names(cx.tx, &mut states.old)? {
+                let position = format!("{index:02}{name}");
+                if position > lost.cursor && declared.keep_one(cx, lost, &mut states, &name).await?
+                {
+                    budget -= 1;
+                }
+                if budget == 0 {
+                    lost.again_from(position);
+                    return Ok(());
+                }
+            }
+            lost.ignore();
+        }
+    }
+    Ok(())
+}
+
+/// Transactions that are never committed.
+struct States {
+    old: Transaction,
+    /// The state at the fork, if it is known.
+    base: Option<Transaction>,
+}
+
+impl Declared {
+    const fn without(self, omitted: &'static [&'static str]) -> Self {
+        Self { omitted, ..self }
+    }
+
+    const fn adapted(self, adapt: Adapt) -> Self {
+        Self { adapt, ..self }
+    }
+
+    fn has(&self, tx: &mut Transaction, name: &str) -> Result<bool, Error> {
+        Ok(match self.layout {
+            Single => true,
+            Directory => storage(tx, None).contains(&format!("{}/{name}", self.rows[0]))?,
+            Table(names) => names(tx)?.iter().any(|it| it == name),
+        })
+    }
+
+    /// The sorted names of both clusters' objects.
+    fn names(&self, own: &mut Transaction, old: &mut Transaction) -> Result<Vec<String>, Error> {
+        let Table(names) = self.layout else { return Ok(vec![String::new()]) };
+        let mut all = [names(own)?, names(old)?].concat();
+        all.sort_unstable();
+        all.dedup();
+        Ok(all)
+    }
+
+    fn states(&self, cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<States, Error> {
+        let [mut old, mut base] = [(); 2].map(|()| aside(&cx.kernel.barrier, cx.tx));
+        let mut has_base = true;
+        for row in self.rows {
+            let (theirs, shared) = (lost.old.get(row)?.map(|it| it.value), lost.old.base(row)?);
+            has_base &= shared.is_some() || lost.old.fate(row)? == Fate::Absent;
+            for (tx, value) in [(&mut old, theirs), (&mut base, shared)] {
+                match value {
+                    Some(value) => storage(tx, None).put(row, value)?,
+                    None => storage(tx, None).delete(row)?,
+                }
+            }
+        }
+        Ok(States { old, base: has_base.then_some(base) })
+    }
+
+    /// Keeps or reports one of the objects that share a row, and returns whether it did.
+    async fn keep_one(
+        &self,
+        cx: &mut AreaContext<'_>,
+        lost: &mut LostRow<'_>,
+        states: &mut States,
+        name: &str,
+    ) -> Result<bool, Error> {
+        let (reader, path) = (Reader::of(cx), [self.path, name].concat());
+        let old = reader.read(self, &mut states.old, name).await?;
+        let own = reader.read(self, cx.tx, name).await?;
+        let base = match &mut states.base {
+            Some(tx) => Some(reader.read(self, tx, name).await?),
+            None => None,
+        };
+        if old == own || base.as_ref() == Some(&old) {
+            return Ok(false);
+        }
+        if old.is_null() {
+            if lost.findings().iter().all(|it| it.object != path) {
+                lost.report(self.deletion(&path, base.is_some()));
+            }
+            return Ok(true);
+        }
+        let fate = if base == Some(own) { Fate::Unchanged } else { lost.fate };
+        let current = Current::of(self.has(cx.tx, name)?, fate);
+        let value = LostValue::settings(self.kind, "", old.to_string());
+        offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms).map(|()| true)
+    }
+
+    /// Keeps an object that has its own row.
+    async fn keep_row(
+        &self,
+        cx: &mut AreaContext<'_>,
+        lost: &mut LostRow<'_>,
+        name: &str,
+    ) -> Result<(), Error> {
+        let own = storage(cx.tx, None).get(lost.path)?.map(|it| it.value);
+        let Some(record) = lost.value.clone().filter(|it| Some(it) != own.as_ref()) else {
+            return Ok(());
+        };
+        let old = &mut aside(&cx.kernel.barrier, cx.tx);
+        storage(old, None).put(lost.path, record)?;
+        let body = Reader::of(cx).read(self, old, name).await?;
+        let value = LostValue::settings(self.kind, "", body.to_string());
+        let (path, current) = ([self.path, name].concat(), Current::of(own.is_some(), lost.fate));
+        offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms)
+    }
+
+    fn deletion(&self, path: &str, is_certain: bool) -> Finding {
+        let verb = if is_certain { "deleted" } else { "deleted or never had" };
+        let text = format!("The old cluster {verb} this {}, but it applies here.", self.kind);
+        Finding::new(Severity::Warning, Status::NeedsOperator, "deletion", path, text)
+            .command(format!("conclave delete {}", argument(path)))
+    }
+}
+
+/// Runs the ordinary read in any transaction.
+struct Reader<'a> {
+    pipeline: &'a conclave_kernel::pipeline::Pipeline,
+    now_ms: u64,
+}
+
+impl<'a> Reader<'a> {
+    fn of(cx: &AreaContext<'a>) -> Self {
+        Self { pipeline: cx.pipeline, now_ms: cx.now_ms }
+    }
+
+    /// The body that writes the object as it is; `null` if there is none.
+    async fn read(&self, of: &Declared, tx: &mut Transaction, name: &str) -> Result<Value, Error> {
+        let path = [of.path, name].concat();
+        let read = self.pipeline.act(tx, Operation::Read, &path, Bytes::new(), self.now_ms);
+        let mut body = match Box::pin(read).await {
+            Err(error) if error.code == ErrorCode::NotFound => return Ok(Value::Null),
+            shown => parse(&shown?.data.unwrap_or_default())?,
+        };
+        (of.adapt)(tx, name, &mut body)?;
+        if let Some(fields) = body.as_object_mut() {
+            fields.retain(|field, _| !of.omitted.contains(&field.as_str()));
+        }
+        Ok(body)
+    }
+}
+
+const fn declare(
+    kind: &'static str,
+    path: &'static str,
+    layout: Layout,
+    rows: &'static [&'static str],
+) -> Declared {
+    Declared { kind, path, layout, rows, omitted: &[], adapt: |_, _, _| Ok(()) }
+}
+
+fn rate_quotas(tx: &mut Transaction) -> Result<Vec<String>, Error> {
+    Ok(RateQuotas::load(tx)?.quotas.iter().map(|it| it.name.clone()).collect())
+}
+
+fn lease_quotas(tx: &mut Transaction) -> Result<Vec<String>, Error> {
+    Ok(LeaseCountQuotas::load(tx)?.quotas.iter().map(|it| it.name.clone()).collect())
+}
+
+/// The read rounds them down to seconds.
+fn exact_intervals(tx: &mut Transaction, name: &str, body: &mut Value) -> Result<(), Error> {
+    for quota in RateQuotas::load(tx)?.quotas.iter().filter(|it| it.name == name) {
+        for (field, ms) in [("interval", quota.interval_ms), ("block_interval", quota.block_ms)] {
+            if !ms.is_multiple_of(1000) {
+                body[field] = format!("{ms}ms").into();
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The read adds the headers that are always allowed.
+#[expect(clippy::unnecessary_wraps, reason = "it is an `Adapt`")]
+fn own_headers(_: &mut Transaction, _: &str, body: &mut Value) -> Result<(), Error> {
+    if let Some(Value::Array(headers)) = body.get_mut("allowed_headers") {
+        headers.drain(..cors::REPORTED_HEADERS.min(headers.len()));
+    }
+    Ok(())
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is an `Adapt`")]
+fn method_name(_: &mut Transaction, _: &str, body: &mut Value) -> Result<(), Error> {
+    body["method_name"] = body["name"].clone();
+    Ok(())
+}
+
+/// The read shows the whole URL, even if the provider uses the default origin.
+fn own_issuer(tx: &mut Transaction, name: &str, body: &mut Value) -> Result<(), Error> {
+    // The record has the issuer as its first field, as does Protobuf's wrapper for strings.
+    let issuer = rows::read::<String>(tx, &rows::oidc(&["providers", name]))?;
+    body["issuer"] = issuer.unwrap_or_default().into();
+    Ok(())
+}

@@ -8,12 +8,21 @@ use conclave_sdk::ErrorCode;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::copies::Copied;
 use crate::pass::Pass;
 use crate::reader::{Query, Reader};
 use crate::{Error, Status, fields};
 
 /// The entries of a namespace, by path.
 pub(super) type Inventory = BTreeMap<String, Entry>;
+
+/// The contents of a namespace's stored pages.
+#[derive(Default)]
+pub(super) struct Baseline {
+    pub(super) imported: Inventory,
+    pub(super) copies: BTreeMap<String, Copied>,
+    pub(super) pages: usize,
+}
 
 /// A namespace of Conclave or Vault.
 pub(super) struct Side<'a> {
@@ -47,21 +56,26 @@ impl<'a> Side<'a> {
     }
 
     /// Empty for a namespace that has none.
-    pub(super) async fn baseline(&self) -> Result<Inventory, Error> {
-        let mut baseline = Inventory::new();
+    pub(super) async fn baseline(&self) -> Result<Baseline, Error> {
+        let mut baseline = Baseline::default();
         for number in 0..usize::MAX {
             let path = self.full(&format!("sys/import/baseline/{number}"));
             let Some(page) = self.reader().object(&path).await? else { break };
             for line in fields::text(&page, "entries").lines() {
-                let unknown = |_| Error::Unreadable(format!("{path} needs a newer conclave"));
-                let entry: Entry = serde_json::from_str(line).map_err(unknown)?;
+                let Ok(entry) = serde_json::from_str::<Entry>(line) else {
+                    let unknown = |_| Error::Unreadable(format!("{path} needs a newer conclave"));
+                    let copy: Copied = serde_json::from_str(line).map_err(unknown)?;
+                    baseline.copies.insert(copy.path.clone(), copy);
+                    continue;
+                };
                 if entry.kind == Kind::Unreadable {
                     let advice = "not compared, because the import could not read it; compare it \
                         by hand";
                     self.pass.note(&self.full(&entry.path), Status::Manual, advice);
                 }
-                baseline.insert(entry.path.clone(), entry);
+                baseline.imported.insert(entry.path.clone(), entry);
             }
+            baseline.pages += 1;
         }
         Ok(baseline)
     }

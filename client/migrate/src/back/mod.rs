@@ -2,7 +2,8 @@
 //!
 //! Each object is compared three ways: in the import's baseline, in Conclave, and in Vault. A field
 //! is written only if Conclave has changed it and Vault has not. So what changed only in Vault stays,
-//! and so does what the import left out. No state is kept, and a repetition finds nothing to do.
+//! and so does what the import left out. A run records its [`copies`] in Conclave, so that the next one
+//! does not take them for changes in Vault.
 //!
 //! Here the source of a [`Pass`] is Conclave, and its target is Vault.
 
@@ -14,10 +15,12 @@ mod policies;
 mod secrets;
 
 mod comparison;
+mod copies;
 mod inventory;
 
 use conclave_inventory::Kind;
 use conclave_sdk::Client;
+use serde_json::json;
 
 use crate::fields::text;
 use crate::pass::Pass;
@@ -70,6 +73,7 @@ pub async fn copy_back(
             let theirs = Side::new(&pass, &prefix, false);
             let comparison = Box::pin(Comparison::new(ours, Some(&theirs))).await?;
             pending.extend(Box::pin(namespace::copy(&comparison, &theirs)).await?);
+            Box::pin(record_copies(&conclave, &comparison)).await;
         }
         Ok::<_, Error>(finish(pass))
     };
@@ -82,6 +86,21 @@ pub async fn copy_back(
         }
     }
     Ok(report)
+}
+
+/// Appends the copies that the pass has verified to the namespace's baseline.
+async fn record_copies(conclave: &Client, all: &Comparison<'_>) {
+    let side = &all.conclave;
+    for (number, entries) in (all.pages..).zip(copies::pages(&all.verified.take())) {
+        let path = side.full(&format!("sys/import/baseline/{number}"));
+        if let Err(error) = Box::pin(conclave.write(&path, &json!({"entries": entries}))).await {
+            let message = format!(
+                "the copies were not recorded: {}; run again before you change them in Conclave",
+                inventory::describe(&Error::Source(error))
+            );
+            return side.pass.note(&path, Status::Failed, &message);
+        }
+    }
 }
 
 async fn check_origin(pass: &Pass<'_>) -> Result<(), Error> {

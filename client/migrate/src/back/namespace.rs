@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::comparison::{Comparison, Object, conflict, drift, pending};
 use super::grants::Grants;
 use super::inventory::{RETRY, Side, describe, is_outage};
-use super::objects::Objects;
+use super::objects::{Objects, password_advice};
 use super::{policies, secrets};
 use crate::pass::{Outcome, Pass};
 use crate::{Error, Status, fields, identity, mounts, tuning};
@@ -19,14 +19,14 @@ pub(super) async fn copy(all: &Comparison<'_>, vault: &Side<'_>) -> Result<Vec<S
     let pass = vault.pass;
     let usable = RefCell::new(BTreeSet::from([String::new()]));
     let mounts = all.all().filter(|it| it.kind == Kind::Mount && it.base.or(it.now).is_some());
-    each(vault, mounts, async |mount| copy_mount(vault, mount, &usable).await).await?;
+    each(all, vault, mounts, async |mount| copy_mount(vault, mount, &usable).await).await?;
     map_accessors(vault).await?;
 
     let usable = usable.into_inner();
     let (objects, stranded): (Vec<_>, Vec<_>) =
         all.all().filter(|it| it.kind != Kind::Mount).partition(|it| usable.contains(it.mount));
     let stranded = stranded.into_iter().filter(|it| it.is_changed() && it.now.is_some());
-    each(vault, stranded, async |it| Ok(it.manual("its mount was not copied"))).await?;
+    each(all, vault, stranded, async |it| Ok(it.manual("its mount was not copied"))).await?;
 
     let (grants, writer) = (Grants::new(&all.conclave, vault).await?, Objects { all, vault });
     let copy = async |object: Object<'_>| match object.kind {
@@ -41,17 +41,21 @@ pub(super) async fn copy(all: &Comparison<'_>, vault: &Side<'_>) -> Result<Vec<S
         Kind::Secret => Box::pin(secrets::copy_versions(vault, object)).await,
         _ => Box::pin(writer.write(object)).await,
     };
-    let copy =
-        async |object: Object<'_>| match Box::pin(policies::withhold(all, vault, object)).await? {
+    let copy = async |object: Object<'_>| {
+        if let Some(advice) = password_advice(object) {
+            pass.note(&object.full_path(), Status::Manual, advice);
+        }
+        match Box::pin(policies::withhold(all, vault, object)).await? {
             Some(outcome) => Ok(outcome),
             None => copy(object).await,
-        };
+        }
+    };
     let (depths, mut stages) = (group_depths(all).await?, BTreeMap::<_, Vec<_>>::new());
     for object in &objects {
         stages.entry((stage(object), depths.get(object.path))).or_default().push(*object);
     }
     for stage in stages.into_values() {
-        each(vault, stage.into_iter(), &copy).await?;
+        each(all, vault, stage.into_iter(), &copy).await?;
     }
     let children = objects.iter().filter(|it| it.kind == Kind::Namespace && is_shared(it));
     Ok(children.map(Object::child_prefix).filter(|it| !pass.excludes(it)).collect())
@@ -91,6 +95,7 @@ async fn group_depths(all: &Comparison<'_>) -> Result<BTreeMap<String, usize>, E
 }
 
 async fn each<'a>(
+    all: &Comparison<'_>,
     vault: &Side<'_>,
     objects: impl Iterator<Item = Object<'a>>,
     copy: impl AsyncFn(Object<'a>) -> Result<Outcome, Error>,
@@ -109,6 +114,10 @@ async fn each<'a>(
         pass.enter(vault.full(mount));
         pass.each(objects.keys().cloned(), async |path| {
             let problem = match Box::pin(copy(objects[path])).await {
+                Ok(Outcome::Equal) if pass.verifies() => {
+                    all.confirm(objects[path]);
+                    return Ok(Outcome::Equal);
+                }
                 Ok(Outcome::Changed(change)) if pass.verifies() => format!(
                     "differs after the copy (pending: {change}); run again if Conclave changed, \
                      or else check whether Vault supports the setting"
@@ -165,7 +174,7 @@ async fn copy_mount(
     let unset = Fingerprint::default();
     let mut changed = mount.base.unwrap_or(&unset).differing(now);
     changed.retain(|name| *name != "accessor");
-    let names = match pending(changed, mount.base, now, existing) {
+    let names = match pending(changed, mount.vault_base, now, existing) {
         Ok(names) if names.is_empty() => return Ok(Outcome::Equal),
         Ok(names) => names,
         Err(conflict) => return Ok(conflict),
@@ -211,24 +220,24 @@ fn judge_namespace(namespace: Object<'_>) -> Outcome {
     }
 }
 
-/// Names an object that differs only because of Vault, the import or an earlier copy.
+/// Names an object that differs only because of Vault or the import.
 async fn note_drift(vault: &Side<'_>, object: Object<'_>) -> Result<Outcome, Error> {
     let is_copy = || vault.pass.ids.borrow().values().any(|id| id == object.name());
-    let what = match (object.now, object.vault) {
+    let what = match (object.vault_base, object.vault) {
         _ if matches!(object.kind, Kind::Opaque | Kind::Storage) => None,
+        _ if !object.is_changed_in_vault() => None,
         (None, _) => (!is_copy()).then(|| "only Vault has it".to_owned()),
         (_, None) => Some("Vault lacks it".to_owned()),
-        (Some(now), Some(theirs)) if now == theirs => None,
-        (Some(now), _) => {
-            vault.view(object.kind, object.path).await?.and_then(|it| drift(now, &it))
+        (Some(base), _) => {
+            vault.view(object.kind, object.vault_path).await?.and_then(|it| drift(base, &it))
         }
     };
     Ok(what.map_or(Outcome::Skipped, |what| {
         Outcome::Noted(
             Status::Extra,
             format!(
-                "differs ({what}), and Vault's state was kept; Conclave's is as at the import, so \
-                 check whether an earlier run copied a change that you have since undone"
+                "differs ({what}), and Vault's state was kept; Conclave's is as at the import or \
+                 the last verified copy"
             ),
         )
     }))

@@ -19,8 +19,8 @@ pub(super) struct Objects<'a> {
 
 impl Objects<'_> {
     pub(super) async fn delete(&self, object: Object<'_>) -> Result<Outcome, Error> {
-        let existing = self.vault.view(object.kind, object.path).await?;
-        let (Some(existing), Some(base)) = (existing, object.base) else {
+        let existing = self.vault.view(object.kind, object.vault_path).await?;
+        let (Some(existing), Some(base)) = (existing, object.vault_base) else {
             return Ok(Outcome::Equal);
         };
         // A policy can filter the list that lacked it.
@@ -28,32 +28,32 @@ impl Objects<'_> {
             return Err(moving_target());
         }
         // This pass may have deleted some members of a group.
-        let was_unchanged = object.kind == Kind::Group && object.vault == object.base;
+        let was_unchanged = object.kind == Kind::Group && !object.is_changed_in_vault();
         if let Some(names) = drift(base, &existing).filter(|_| !was_unchanged) {
             return Ok(conflict(&names));
         }
         if self.has_own_dependents(object).await? {
             return Ok(conflict("its aliases or secret IDs"));
         }
-        self.vault.pass.delete(&object.full_path()).await?;
+        self.vault.pass.delete(&self.vault.full(object.vault_path)).await?;
         Ok(Outcome::Changed("delete".into()))
     }
 
     /// Whether the deletion would also delete something that only Vault has.
     async fn has_own_dependents(&self, object: Object<'_>) -> Result<bool, Error> {
-        let (vault, path) = (&self.vault.pass.target, object.full_path());
+        let (vault, path) = (&self.vault.pass.target, self.vault.full(object.vault_path));
         let dependents: Vec<_> = if object.kind == Kind::AppRole {
             let accessors = vault.list(&format!("{path}/secret-id/")).await?;
             accessors.iter().map(|it| format!("{}/secret-id/{it}", object.path)).collect()
         } else if let (Kind::Entity | Kind::Group, Some(route)) =
-            (object.kind, identity_route(object))
+            (object.kind, object.identity_route())
         {
             let owner = vault.object(&path).await?.unwrap_or_default();
             aliases(&owner).map(|it| format!("{route}-alias/id/{}", text(it, "id"))).collect()
         } else {
             Vec::new()
         };
-        Ok(dependents.iter().any(|path| !self.all.baseline.contains_key(path)))
+        Ok(dependents.iter().any(|path| !self.all.is_shared(path)))
     }
 
     pub(super) async fn write(&self, object: Object<'_>) -> Result<Outcome, Error> {
@@ -66,11 +66,8 @@ impl Objects<'_> {
         }
         let path = self.locate(object, &wanted).await?;
         let existing = self.vault.view(kind, &path).await?;
-        if kind == Kind::User {
-            if let Some(advice) = password_advice(object) {
-                pass.note(&object.full_path(), Status::Manual, advice);
-            }
-        } else if existing.iter().chain([&wanted]).any(|view| view.get(HIDDEN).is_some()) {
+        let is_hidden = |view: &Value| view.get(HIDDEN).is_some();
+        if kind != Kind::User && existing.iter().chain([&wanted]).any(is_hidden) {
             return Ok(unreadable(object));
         }
         let Some(existing) = existing else { return self.create(object, wanted).await };
@@ -89,10 +86,12 @@ impl Objects<'_> {
         }
         // This pass has made Vault's copy what it is: by creating its mount, or deleting a member.
         let is_own = match kind {
-            Kind::Settings | Kind::Group => object.vault == object.base && path == object.path,
+            Kind::Settings | Kind::Group => {
+                !object.is_changed_in_vault() && path == object.vault_path
+            }
             _ => false,
         };
-        let base = if is_own { Some(&theirs) } else { object.base };
+        let base = if is_own { Some(&theirs) } else { object.vault_base };
         let names = match pending(changed, base, &ours, &theirs) {
             Ok(names) if names.is_empty() => return Ok(Outcome::Equal),
             Ok(names) => names,
@@ -105,7 +104,7 @@ impl Objects<'_> {
         }
         // The old password must not get the new settings. A repetition does not come here, so it keeps
         // a password that was set since.
-        if kind == Kind::User && password_advice(object).is_some() {
+        if password_advice(object).is_some() {
             merged["password"] = make_password()?.into();
         }
         self.send(object, &path, fields::request(&merged, &existing)).await?;
@@ -114,14 +113,14 @@ impl Objects<'_> {
 
     async fn create(&self, object: Object<'_>, mut wanted: Value) -> Result<Outcome, Error> {
         // An alias that has moved to another entity was deleted with its old one.
-        let has_moved = object.kind == Kind::Alias && object.vault == object.base;
+        let has_moved = object.kind == Kind::Alias && !object.is_changed_in_vault();
         if object.base.is_some() && !has_moved {
             return Ok(conflict("it is deleted"));
         }
         if object.kind == Kind::User {
             wanted["password"] = make_password()?.into();
         }
-        let route = identity_route(object).unwrap_or(object.path);
+        let route = object.identity_route().unwrap_or(object.path);
         self.send(object, route, fields::request(&wanted, &Value::Null)).await?;
         self.locate(object, &wanted).await?;
         Ok(Outcome::Changed("create".into()))
@@ -141,8 +140,8 @@ impl Objects<'_> {
 
     /// The object's path in Vault, which gives a new identity an ID of its own. Maps that ID.
     async fn locate(&self, object: Object<'_>, wanted: &Value) -> Result<String, Error> {
-        let Some(route) = identity_route(object).filter(|_| object.vault.is_none()) else {
-            return Ok(object.path.to_owned());
+        let Some(route) = object.identity_route().filter(|_| object.vault.is_none()) else {
+            return Ok(object.vault_path.to_owned());
         };
         let (pass, accessor) = (self.vault.pass, &wanted["mount_accessor"]);
         let kind = route.trim_start_matches("identity/").trim_end_matches("-alias");
@@ -156,28 +155,24 @@ impl Objects<'_> {
         let path = |found: &Value| format!("{route}/id/{}", text(found, "id"));
         // In a plan, an identity that will be deleted or renamed still has the name.
         let is_planned = !pass.writes() && !pass.verifies();
-        let found = found.filter(|it| !(is_planned && self.all.baseline.contains_key(&path(it))));
+        let found = found.filter(|it| !(is_planned && self.all.is_shared(&path(it))));
         pass.map_id("id", &json!({"id": object.name()}), found.as_ref());
         Ok(found.as_ref().map_or_else(|| object.path.to_owned(), path))
     }
-}
-
-/// The route that creates an identity.
-fn identity_route(object: Object<'_>) -> Option<&str> {
-    let is_identity = matches!(object.kind, Kind::Entity | Kind::Group | Kind::Alias);
-    object.path.split_once("/id/").filter(|_| is_identity).map(|(route, _)| route)
 }
 
 fn moving_target() -> Error {
     Error::Unreadable("Conclave's list is filtered, or clients are still changing this".into())
 }
 
-/// `None` if the user has the imported password.
-fn password_advice(user: Object<'_>) -> Option<&'static str> {
-    let (Some(base), Some(now)) = (user.base, user.now) else { return Some(NO_PASSWORD) };
-    match base.differing(now).as_slice() {
-        [HIDDEN] => Some(OLD_PASSWORD),
-        changed => changed.contains(&HIDDEN).then_some(RESET_PASSWORD),
+/// `None` for a user who has the imported password, and for any other object.
+pub(super) fn password_advice(user: Object<'_>) -> Option<&'static str> {
+    let now = user.now.filter(|_| user.kind == Kind::User)?;
+    let Some(base) = user.base else { return Some(NO_PASSWORD) };
+    match (base.differing(now).as_slice(), user.imported) {
+        ([HIDDEN], _) => Some(OLD_PASSWORD),
+        (_, None) => Some(NO_PASSWORD),
+        (_, Some(imported)) => (imported.get(HIDDEN) != now.get(HIDDEN)).then_some(RESET_PASSWORD),
     }
 }
 

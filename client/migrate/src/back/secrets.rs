@@ -3,6 +3,7 @@
 use conclave_inventory::Fingerprint;
 
 use super::comparison::{Object, conflict, drift, pending};
+use super::copies::deletion;
 use super::inventory::Side;
 use crate::kv::Version::{Deleted, Destroyed, Live};
 use crate::kv::{History, Secret, is_same, placeholder, removal};
@@ -14,35 +15,44 @@ pub(super) async fn copy_versions(vault: &Side<'_>, object: Object<'_>) -> Resul
     let (pass, path, mount) = (vault.pass, object.full_path(), vault.full(object.mount));
     let secret = Secret { pass, mount: &mount, name: &path[mount.len() + "metadata/".len()..] };
     let unset = Fingerprint::default();
-    let (mut base, now) = (object.base.unwrap_or(&unset), object.now.unwrap_or(&unset));
+    let [mut base, mut vault_base, now] =
+        [object.base, object.vault_base, object.now].map(|it| it.unwrap_or(&unset));
     let (source, mut target) = (secret.read(pass.source).await?, secret.read(&pass.target).await?);
     let view = vault.view(object.kind, object.path).await?.unwrap_or_default();
     let mut theirs = Fingerprint::of(&view);
 
-    let [ours_is_imported, theirs_is_imported] = [now, &theirs]
-        .map(|side| object.base.is_some() && side.get("created_time") == base.get("created_time"));
-    if ours_is_imported && !theirs_is_imported {
+    let [ours_is_old, theirs_is_old] = [(base, now), (vault_base, &theirs)].map(|(base, side)| {
+        object.base.is_some() && side.get("created_time") == base.get("created_time")
+    });
+    // A version's data cannot be written later, so undeleting a placeholder needs a new secret.
+    let is_undeleted = |number| {
+        matches!(source.versions.get(&number), Some(Live(_)))
+            && base.get(&deletion(number)) != now.get(&deletion(number))
+    };
+    let ours_is_old = ours_is_old && !object.placeholders().any(is_undeleted);
+    if ours_is_old && !theirs_is_old {
         return Ok(conflict("it was deleted"));
     }
-    // Conclave's secret was deleted, and another was written at its path.
-    let replaces = theirs_is_imported && !ours_is_imported;
+    // Or else Conclave's secret was deleted, and another was written at its path.
+    let replaces = theirs_is_old && !ours_is_old;
     if replaces {
-        if let Some(names) = drift(base, &view) {
+        if let Some(names) = drift(vault_base, &view) {
             return Ok(conflict(&names));
         }
         (target, theirs) = (History::default(), Fingerprint::default());
     }
-    if !ours_is_imported {
-        base = &unset;
+    if !ours_is_old {
+        (base, vault_base) = (&unset, &unset);
     }
     let mut changed = base.differing(now);
     changed.retain(|name| *name != "created_time" && source.metadata.get(name).is_some());
-    let plan = (pending(changed, Some(base), now, &theirs), plan(base, now, &source, &target));
+    let plan =
+        (pending(changed, Some(vault_base), now, &theirs), plan(base, now, &source, &target));
     let (settings, steps) = match plan {
         (Ok(settings), Ok(steps)) => (settings, steps),
         (Err(conflict), _) | (_, Err(conflict)) => return Ok(conflict),
     };
-    if is_rescheduled(&source, [base, now, &theirs]) {
+    if is_rescheduled(&source, [base, now, vault_base, &theirs]) {
         pass.note(&path, Status::Manual, RESCHEDULED);
     }
     let is_complete = !target.metadata.is_null() && target.current >= source.current;
@@ -88,12 +98,12 @@ async fn write(
 }
 
 /// Whether Vault lacks the deletion time of a version that Conclave has written or undeleted.
-fn is_rescheduled(source: &History, sides: [&Fingerprint; 3]) -> bool {
+fn is_rescheduled(source: &History, sides: [&Fingerprint; 4]) -> bool {
     source.versions.iter().filter(|(_, it)| matches!(it, Live(_))).any(|(number, _)| {
-        let [base, now, theirs] = sides.map(|it| it.get(&format!("deletion of {number}")));
+        let [base, now, vault_base, theirs] = sides.map(|it| it.get(&deletion(*number)));
         let is_new = sides[0].get(&format!("version {number}")).is_none();
         // An undeletion that is still to be copied clears Vault's time.
-        now != theirs && (is_new || now != base && (now.is_some() || theirs != base))
+        now != theirs && (is_new || now != base && (now.is_some() || theirs != vault_base))
     })
 }
 
@@ -104,23 +114,23 @@ fn plan(
     source: &History,
     target: &History,
 ) -> Result<Vec<(&'static str, u64)>, Outcome> {
-    let imported = base.names().filter_map(|name| name.strip_prefix("version ")?.parse().ok());
-    let (imported, mut steps): (u64, _) = (imported.max().unwrap_or(0), Vec::new());
-    if source.current > imported
+    let shared = base.names().filter_map(|name| name.strip_prefix("version ")?.parse().ok());
+    let (shared, mut steps): (u64, _) = (shared.max().unwrap_or(0), Vec::new());
+    if source.current > shared
         && target.current > source.current
         && !target.versions.contains_key(&source.current)
     {
         return Err(conflict("its versions"));
     }
     for (&number, theirs) in target.versions.range(..=source.current) {
-        let (ours, state) = (source.versions.get(&number), format!("deletion of {number}"));
-        let is_imported = number <= imported;
+        let (ours, state) = (source.versions.get(&number), deletion(number));
+        let is_shared = number <= shared;
         let route = match (ours, theirs) {
-            _ if is_imported && (ours.is_none() || base.get(&state) == now.get(&state)) => continue,
+            _ if is_shared && (ours.is_none() || base.get(&state) == now.get(&state)) => continue,
             (Some(Live(ours)), Live(theirs)) if is_same(ours.get(), theirs.get()) => continue,
             (Some(Deleted), Deleted) | (None | Some(Deleted | Destroyed), Destroyed) => continue,
-            (Some(Live(_)), Deleted) if is_imported => "undelete",
-            (Some(Deleted | Destroyed), _) if is_imported => removal(ours),
+            (Some(Live(_)), Deleted) if is_shared => "undelete",
+            (Some(Deleted | Destroyed), _) if is_shared => removal(ours),
             // An interrupted run has left it.
             (None | Some(Deleted | Destroyed), Live(theirs))
                 if is_same(theirs.get(), &placeholder().to_string()) =>
@@ -154,7 +164,7 @@ pub(super) async fn copy_key(vault: &Side<'_>, object: Object<'_>) -> Result<Out
     // A restore replaces all settings. It checks the key material itself.
     let is_own = |name: &&str| {
         let theirs = object.vault.and_then(|it| it.get(name));
-        theirs != now.get(name) && object.base.is_none_or(|base| base.get(name) != theirs)
+        theirs != now.get(name) && object.vault_base.is_none_or(|base| base.get(name) != theirs)
     };
     let own = Vec::from_iter(transit::SETTINGS.iter().copied().filter(is_own));
     if existing.is_some() && !own.is_empty() {
@@ -168,4 +178,4 @@ const RESCHEDULED: &str = "a version's deletion time cannot be copied: Vault app
 const HALF_REPLACED: &str = "Vault's old secret was deleted, but the new one is not completely \
     written; run again before you stop Conclave";
 const SOFT_DELETED: &str = "the data of a new version that is soft-deleted cannot be read, so Vault \
-    gets a deleted placeholder; to keep the data, undelete it before the copy";
+    gets a deleted placeholder; to keep the data, undelete it and run again";

@@ -5,18 +5,21 @@
 //! import/<number>   a page of the namespace's baseline, from 0
 //! ```
 //!
-//! The baseline is the inventory of the imported objects. It never changes or expires. Each
-//! namespace stores its own, so that the namespace's seal protects it.
+//! The baseline is the inventory of the imported objects. `conclave migrate back` appends pages
+//! with what it has copied. A page never changes or expires. Each namespace stores its own, so
+//! that the namespace's seal protects it.
 
 use conclave_barrier::Transaction;
 use conclave_kernel::closed_object::ClosedObject;
-use conclave_kernel::endpoint::{Context, Endpoint, delete, get};
+use conclave_kernel::endpoint::{Context, Endpoint, delete, get, post};
 use conclave_kernel::mounts::MountStorage;
 use conclave_kernel::pause::Pause;
 use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_mount::{Storage, format_time};
 use prost::Message;
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -63,6 +66,9 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         get("sys/import/baseline/:name", "Read a page of the imported objects.", read_page)
             .does(SHOWS)
             .sudo(),
+        post("sys/import/baseline/:name", "Append a page of objects copied to Vault.", append_page)
+            .does(CHANGES.secret(&["entries"]))
+            .sudo(),
         get("sys/import/revision/*path", "Read the revision of a mount's stored data.", revision)
             .does(SHOWS)
             .sudo(),
@@ -96,11 +102,10 @@ fn closed_objects(cx: &mut Context<'_>) -> Result<Vec<String>, Error> {
 }
 
 fn forget(cx: &mut Context<'_>) -> Result<Response, Error> {
-    for row in (0..usize::MAX).map(|number| rows::import(&number.to_string())) {
-        if cx.tx.revision_of(&row).map_err(errors::from_barrier)? == 0 {
-            break;
-        }
-        cx.tx.delete(&row).map_err(errors::from_barrier)?;
+    let mut number = 0;
+    while has_page(cx.tx, number)? {
+        cx.tx.delete(&rows::import(&number.to_string())).map_err(errors::from_barrier)?;
+        number += 1;
     }
     Ok(Response::empty())
 }
@@ -110,6 +115,28 @@ fn read_page(cx: &mut Context<'_>) -> Result<Response, Error> {
     let number: usize = cx.name().parse().map_err(|_| Error::not_found())?;
     let entries = rows::read::<String>(cx.tx, &rows::import(&number.to_string()))?;
     Response::json(&json!({"entries": entries.ok_or_else(Error::not_found)?}))
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct PageBody {
+    /// The records of `conclave migrate back`, one on each line.
+    entries: String,
+}
+
+/// Accepts only the next page, so that a concurrent run replaces nothing and no gap hides a page.
+fn append_page(cx: &mut Context<'_>, body: PageBody) -> Result<Response, Error> {
+    cx.kernel.require_feature_level(FEATURE_LEVEL, "recording copies")?;
+    let number: usize = cx.name().parse().map_err(|_| Error::not_found())?;
+    if has_page(cx.tx, number)? || (number > 0 && !has_page(cx.tx, number - 1)?) {
+        return Err(Error::invalid("this is not the baseline's next page"));
+    }
+    store_page(cx.tx, number, &body.entries)?;
+    Ok(Response::empty())
+}
+
+fn has_page(tx: &mut Transaction, number: usize) -> Result<bool, Error> {
+    let revision = tx.revision_of(&rows::import(&number.to_string()));
+    Ok(revision.map_err(errors::from_barrier)? > 0)
 }
 
 /// Counts the rows at and below a path, and finds their latest revision. This shows changes to data
@@ -155,6 +182,7 @@ fn password_revision(storage: &mut dyn Storage, user: &str) -> Result<Response, 
     Response::json(&json!({"digest": hash.map(|hash| hex::encode(Sha256::digest(hash)))}))
 }
 
+const FEATURE_LEVEL: u32 = 6;
 const ORIGIN: &str = "origin";
 const CLOSED_MAX: usize = 1000;
 const ROWS_MAX: usize = 10_000;

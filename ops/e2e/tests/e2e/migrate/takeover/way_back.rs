@@ -2,7 +2,7 @@
 //!
 //! `PROPTEST_RNG_SEED` selects the sequence.
 
-use conclave_e2e::Api;
+use conclave_e2e::{Api, Node};
 use conclave_testkit::start_raft_vault;
 use serde_json::Value::{self, Null};
 use serde_json::json;
@@ -70,11 +70,74 @@ fn every_change_is_in_vault_or_named() {
     assert_eq!([revoked, later, kept].map(|it| it.work(old)), [[false; 3], [false; 3], [true; 3]]);
     check_the_rest(old, &ciphertext);
 
-    let again = report(back(&node, &vault, "-exclude=secret/both -exclude=secret/deleted"), 0);
-    assert_eq!(again["changes"], json!({}));
+    check_later_runs(&node, &vault, &mut dice);
     assert!(output(back(&node, &node, ""), 2)[1].contains("is not the Vault"));
     new.ok("DELETE", "sys/import", Null);
     assert!(output(back(&node, &vault, ""), 2)[1].contains("baseline"));
+}
+
+/// What a run has copied can be changed, undone or deleted, unless Vault has changed it too.
+fn check_later_runs(node: &Node, vault: &Node, dice: &mut Dice) {
+    let (new, old) = (&node.api, &vault.api);
+    let run = |flags: &str, code| {
+        let flags = format!("-exclude=secret/both -exclude=secret/deleted {flags}");
+        report(back(node, vault, &flags), code)
+    };
+    let (entity, user) = ("identity/entity/name/later", "auth/people/users/bob");
+    let id = new.post(entity, json!({}))["data"]["id"].take();
+    let by_id = format!("identity/entity/id/{}", text(&id));
+    let versions = json!({"versions": [2]});
+    let rounds = [
+        vec![
+            ("fresh/data/a", json!({"data": {"v": "canary 2"}})),
+            ("fresh/delete/a", versions.clone()),
+        ],
+        vec![(&*by_id, json!({"name": "renamed"})), ("fresh/undelete/a", versions)],
+        vec![("auth/approle/role/app", json!({"token_ttl": 0})), (user, json!({"token_ttl": 60}))],
+    ];
+    for round in rounds {
+        (0..80).for_each(|_| change(new, dice));
+        round.into_iter().for_each(|(path, body)| drop(new.post(path, body)));
+        new.post("transit/keys/open/rotate", Null);
+        let ttl = 100 + dice.roll(1000);
+        new.post("sys/mounts/fresh/tune", json!({"max_lease_ttl": ttl}));
+        let (plan, done) = (run("-dry-run", 0), run("", 0));
+        for path in done["changes"].as_object().unwrap().keys() {
+            assert!(plan["changes"][path].is_string(), "{path}");
+        }
+        for (theirs, ours) in state(old).iter().zip(state(new)) {
+            assert_eq!(*theirs, ours, "{done:#}");
+        }
+        assert_eq!(data(old, "sys/mounts/fresh/tune")["max_lease_ttl"], ttl);
+        assert!(findings(&done, "manual").contains(&user), "{done:#}");
+    }
+    assert_eq!(data(old, "fresh/data/a")["data"]["v"], "canary 2");
+    assert_eq!(data(old, "auth/approle/role/app")["token_ttl"], 0);
+    assert!(data(old, entity).is_null());
+    let again = run("", 0);
+    assert_eq!(again["changes"], json!({}));
+    let own = ["added", "vault"].map(|it| format!("secret/metadata/{it}"));
+    let expected = ["auth/approle/role/app", "kv/too-large", &own[0], &own[1]];
+    let mut extra = findings(&again, "extra");
+    extra.sort_unstable();
+    assert_eq!(extra, expected, "{again:#}");
+
+    // Vault changed the role's field before the first run, and changes the others after the last.
+    new.post("auth/approle/role/app", json!({"token_num_uses": 8}));
+    for (api, number) in [(old, 70), (new, 80)] {
+        api.post(user, json!({"token_ttl": number}));
+        api.post("fresh/data/a", json!({"data": {"v": number}}));
+    }
+    old.get("identity/entity/name/renamed");
+    new.ok("DELETE", &by_id, Null);
+    let last = run("", 2);
+    let mut conflicts = findings(&last, "conflict");
+    conflicts.sort_unstable();
+    assert_eq!(conflicts, ["auth/approle/role/app", user, "fresh/metadata/a"], "{last:#}");
+    assert!(data(old, "identity/entity/name/renamed").is_null());
+    for page in [0, 999] {
+        new.expect(400, "POST", &format!("sys/import/baseline/{page}"), json!({"entries": ""}));
+    }
 }
 
 #[test]

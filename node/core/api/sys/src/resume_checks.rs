@@ -156,6 +156,9 @@ fn matching_rows(storage: &mut dyn Storage, pattern: &str) -> Result<Vec<String>
     }
 }
 
+/// Only a refused connection or a sealed Vault passes. Behind a firewall or a failing proxy, Vault may
+/// still reach the databases.
+///
 /// The request has no credentials, and Vault's CA is unknown, so its certificate is not verified.
 async fn check_is_down(kernel: &Kernel, address: &str, cluster_id: &str) -> Result<(), Error> {
     let url = format!("{}/v1/sys/health", address.trim_end_matches('/'));
@@ -164,20 +167,25 @@ async fn check_is_down(kernel: &Kernel, address: &str, cluster_id: &str) -> Resu
     let request = request.ok_or_else(|| Error::invalid("this is not an http or https URL"))?;
     let tls = TlsOptions { skip_verify: true, ..TlsOptions::default() };
     let response = kernel.ports.within(PROBE_TIME_MAX, kernel.network().http(request, &tls)).await;
-    let health: Value = match response.map_err(|_| untestable("the address does not respond"))? {
+    let health: Value = match response.map_err(|_| may_run("the address does not respond"))? {
         Ok(response) => serde_json::from_slice(response.body()).unwrap_or_default(),
         Err(error) if error.message.to_lowercase().contains("connection refused") => return Ok(()),
-        Err(error) => return Err(untestable(&error.message)),
+        Err(error) => return Err(may_run(&error.message)),
     };
     let is_other = !health["conclave_version"].is_null()
         || health["cluster_id"].as_str().is_some_and(|id| ![id, ""].contains(&cluster_id));
-    match health["sealed"].as_bool().filter(|_| !is_other) {
+    match health["sealed"].as_bool() {
+        _ if is_other => Err(untestable("another cluster has this address now")),
         Some(true) => Ok(()),
         Some(false) => Err(Error::invalid(
             "it is unsealed, so both clusters would rotate the same passwords; stop it",
         )),
-        None => Err(untestable("another server has this address now")),
+        None => Err(may_run("the response is not Vault's")),
     }
+}
+
+fn may_run(cause: &str) -> Error {
+    Error::invalid(format!("{cause}, so Vault may still be running; make sure that it is stopped"))
 }
 
 fn untestable(cause: &str) -> Error {

@@ -1,5 +1,6 @@
 //! The checks of `operator resume`, and the trial period.
 
+use std::net::TcpListener;
 use std::process::Command;
 
 use conclave_e2e::{Node, built};
@@ -41,6 +42,11 @@ fn resume_finds_stale_passwords_and_a_trial_keeps_the_keys() {
     new.expect(503, "POST", "sys/leases/renew", kept.clone());
     old.post("sys/seal", Null);
     assert_eq!(failed(), stale);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = format!("http://{}", listener.local_addr().unwrap());
+    let [_, refusal] = output(cli(&node, &format!("operator resume -vault-address={silent}")), 2);
+    let expected = format!("failed: Vault at {silent}: the address does not respond");
+    assert!(refusal.contains(&expected), "{refusal}");
 
     for step in ["resume -force -trial", "pause", "resume"] {
         output(cli(&node, &format!("operator {step}")), 0);

@@ -35,9 +35,9 @@ function row({ id, path, kind, version }) {
     const wider = checkbox("Allow wider access than in the old cluster");
     // The choice appears only when the server has named what is missing.
     const agreement = div("stack slot");
-    const fields = [version ? muted("It becomes the secret's newest version.") : overwrite.element, agreement];
+    const effect = version ? muted("It becomes the secret's newest version.") : overwrite.element;
     return dialog(`Restore ${path}`, () =>
-      form("Restore", fields, async () => {
+      form("Restore", [effect, agreement], async () => {
         const body = { id, overwrite: overwrite.value(), allow_wider_access: wider.value() };
         const response = await write(route("restore"), body).catch((error) => {
           if (error.message.includes("allow_wider_access")) fill(agreement, wider.element);

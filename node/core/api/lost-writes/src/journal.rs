@@ -3,21 +3,33 @@
 //! A row's revision shows that only until the row is written again. So after a promotion, the commit
 //! that first replaces or deletes such a row also writes a record, under a hash of the row's path.
 //! The record has the replaced value only for access settings, and only until the row is deleted.
+//!
+//! No write goes unrecorded. Records that do not fit into their commit's entry share one compact
+//! *overflow* row. A row whose past cannot be read is assumed to have existed at every fork, so that
+//! a lost revocation applies to it, and a [`gap`] makes the report incomplete.
+//!
+//! ```text
+//! fork-journal/<row>               a row's record
+//! fork-journal/overflow/<hash>     the records of one commit, without values
+//! fork-journal/gap                 why a record was last assumed; cluster-wide
+//! ```
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use conclave_barrier::ledger::LedgerView;
-use conclave_barrier::{Barrier, MountId, Path, Transaction};
+use conclave_barrier::ledger::{LedgerError, LedgerView, ReadPoint};
+use conclave_barrier::{Barrier, MountId, NamespaceKeys, Owner, Path, Transaction};
 use conclave_kernel::errors::{from_barrier, from_ledger};
+use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
 use conclave_kernel::mounts::MountCache;
 use conclave_kernel::operator::Operator;
 use conclave_kernel::transaction::aside;
-use conclave_kernel::{Error, Kernel, rows};
+use conclave_kernel::{Error, Kernel, cluster_secrets, rows};
 use conclave_mount::repair::Fate;
 use prost::Message;
 
-use crate::layout::{FEATURE_LEVEL, JOURNAL, local, row_id};
+use crate::layout::{FEATURE_LEVEL, JOURNAL, hash, local, row_id};
 use crate::phase::{BASE_BYTES_MAX, is_derived, is_mergeable};
 
 /// Makes every commit after a promotion update the journal.
@@ -26,11 +38,12 @@ use crate::phase::{BASE_BYTES_MAX, is_derived, is_mergeable};
 /// The mount table cannot be read.
 pub fn keep_journal(kernel: &Kernel) -> Result<(), Error> {
     let mounts = MountCache::open(&kernel.barrier, kernel.settings.clone())?;
-    let journal = Journal { operator: kernel.operator.clone(), mounts };
+    let journal =
+        Journal { operator: kernel.operator.clone(), mounts, recovery: LastRecovery::default() };
     kernel.barrier.before_commit(move |barrier, tx| {
-        // A damaged row must remain deletable.
+        // Only an unreadable keyring prevents a buffered write, and that fails the commit too.
         if let Err(error) = journal.extend(barrier, tx) {
-            tracing::warn!(%error, "a write was not recorded for the repair of lost writes");
+            tracing::error!(%error, "the journal for the repair of lost writes cannot be written");
         }
     });
     Ok(())
@@ -38,9 +51,24 @@ pub fn keep_journal(kernel: &Kernel) -> Result<(), Error> {
 
 /// The revision of the last promotion, while changes since then are recorded.
 pub(crate) fn open_since(view: &dyn LedgerView) -> Result<Option<u64>, Error> {
-    let began = view.recovery().map_err(from_ledger)?;
+    Ok(unexpired(view.recovery().map_err(from_ledger)?, view))
+}
+
+fn unexpired(began: Option<ReadPoint>, view: &dyn LedgerView) -> Option<u64> {
     let open = began.filter(|it| view.stamped_ms() < it.leader_ms.saturating_add(RETENTION_MS));
-    Ok(open.map(|began| began.revision))
+    open.map(|began| began.revision)
+}
+
+/// A warning if a record about the revision `shared` was assumed.
+pub(crate) fn gap(tx: &mut Transaction, shared: u64) -> Option<String> {
+    let reason = match rows::read::<Gap>(tx, &gap_row()) {
+        Ok(gap) => gap.filter(|it| shared < it.promoted)?.reason,
+        Err(error) => error.message,
+    };
+    Some(format!(
+        "a write after the promotion could not read what it replaced, so its object is assumed to \
+         be older than the promotion: {reason}"
+    ))
 }
 
 /// What this cluster has done to a row since the revision `shared`.
@@ -68,8 +96,10 @@ pub(crate) fn value_at(
 }
 
 fn version_at(tx: &mut Transaction, row: &Path, shared: u64) -> Result<Option<Version>, Error> {
-    let record: Record = rows::read(tx, &record_row(row))?.unwrap_or_default();
-    Ok(record.versions.into_iter().find(|it| (it.written..it.promoted).contains(&shared)))
+    let all = Record::load(tx, row)?.versions.into_iter();
+    let matching = all.filter(|it| (it.written..it.promoted).contains(&shared));
+    // An assumed version overlaps the others, and may be the only one to know of a deletion.
+    Ok(matching.reduce(|first, other| if other.is_deleted { other } else { first }))
 }
 
 /// The replaced versions of one row: at most one for each promotion.
@@ -83,7 +113,7 @@ struct Record {
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 struct Version {
-    /// Its revision.
+    /// Its revision, or 0 if the version is assumed.
     #[prost(uint64, tag = "1")]
     written: u64,
     /// The revision of the last promotion before it was replaced.
@@ -96,32 +126,170 @@ struct Version {
     is_deleted: bool,
 }
 
+impl Record {
+    /// A row's record, with what overflowed.
+    fn load(tx: &mut Transaction, row: &Path) -> Result<Self, Error> {
+        let overflowed = Overflow::versions(tx, row)?;
+        let mut record = match rows::read::<Self>(tx, &record_row(row)) {
+            // The assumption stands for the damaged record.
+            Err(_) if overflowed.iter().any(|it| it.written == 0) => Self::default(),
+            read => read?.unwrap_or_default(),
+        };
+        for version in overflowed {
+            let span = (version.written, version.promoted);
+            match record.versions.iter_mut().find(|it| (it.written, it.promoted) == span) {
+                Some(known) if version.is_deleted => *known = version,
+                Some(_) => {}
+                None => record.versions.push(version),
+            }
+        }
+        Ok(record)
+    }
+
+    fn assumed(promoted: u64, is_deleted: bool) -> Self {
+        Self { versions: vec![Version { written: 0, promoted, value: None, is_deleted }] }
+    }
+
+    fn without_values(&self) -> Self {
+        let versions = self.versions.iter().map(|it| Version { value: None, ..*it });
+        Self { versions: versions.collect() }
+    }
+}
+
+/// The records of one commit and namespace that have no rows of their own.
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+struct Overflow {
+    #[prost(message, repeated, tag = "1")]
+    rows: Vec<Overflowed>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+struct Overflowed {
+    #[prost(bytes = "vec", tag = "1")]
+    row_id: Vec<u8>,
+    #[prost(message, required, tag = "2")]
+    record: Record,
+}
+
+impl Overflow {
+    /// Searches all overflow rows of the row's namespace. Most clusters have none.
+    fn versions(tx: &Transaction, row: &Path) -> Result<Vec<Version>, Error> {
+        let directory = Path { owner: row.owner, ..local(&[JOURNAL, OVERFLOW]) };
+        let (mut versions, mut cursor) = (Vec::new(), None);
+        loop {
+            let page = tx.scan_values(&directory, cursor.as_ref(), OVERFLOW_PAGE_ROWS);
+            let (values, next) = page.map_err(from_barrier)?;
+            for value in values {
+                let (id, overflow) = (short_id(row), Self::decode(value));
+                let overflow = overflow.map_err(|_| Error::internal("the journal is malformed"))?;
+                let own = overflow.rows.into_iter().filter(|it| it.row_id == id);
+                versions.extend(own.flat_map(|it| it.record.versions));
+            }
+            cursor = next;
+            if cursor.is_none() {
+                return Ok(versions);
+            }
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Gap {
+    /// The revision of the last promotion before it.
+    #[prost(uint64, tag = "1")]
+    promoted: u64,
+    #[prost(string, tag = "2")]
+    reason: String,
+}
+
+/// The recovery that began an epoch. Reading it from a view reads the store.
+#[derive(Default)]
+struct LastRecovery(Mutex<(u64, Option<ReadPoint>)>);
+
+impl LastRecovery {
+    fn get(
+        &self,
+        epoch: u64,
+        read: impl FnOnce() -> Result<Option<ReadPoint>, LedgerError>,
+    ) -> Result<Option<ReadPoint>, LedgerError> {
+        if epoch <= 1 {
+            return Ok(None);
+        }
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cached.0 != epoch {
+            *cached = (epoch, read()?);
+        }
+        Ok(cached.1)
+    }
+}
+
 /// It does not hold the kernel, which holds the barrier that holds it.
 struct Journal {
     operator: Arc<dyn Operator>,
     mounts: MountCache,
+    recovery: LastRecovery,
+}
+
+/// A record that a commit must store.
+struct Change {
+    namespace: [u8; 16],
+    keys: Option<Arc<NamespaceKeys>>,
+    row: Path,
+    record: Record,
+    /// Whether it must not replace the row's record, which could not be read.
+    is_assumed: bool,
 }
 
 impl Journal {
     fn extend(&self, barrier: &Arc<Barrier>, tx: &mut Transaction) -> Result<(), Error> {
-        let Some(promoted) = open_since(&**tx.view())? else { return Ok(()) };
-        if self.operator.feature_level() < FEATURE_LEVEL {
+        let Some(promoted) = self.promoted(&**tx.view()) else { return Ok(()) };
+        if !self.has_feature_level(barrier, tx) {
             return Ok(());
         }
-        let (mut spare_bytes, mut outcome) = (tx.spare_bytes(), Ok(()));
+        let (mut changes, mut failure) = (Vec::new(), None);
         tx.each_write(|tx, row, is_deletion| {
-            let mut record_write = || {
-                let before = &mut aside(barrier, tx);
-                let record = self.record(before, row, is_deletion, promoted)?;
-                record.map_or(Ok(()), |record| store(tx, row, record, &mut spare_bytes))
-            };
-            if !is_derived(row)
-                && let Err(error) = record_write()
-            {
-                outcome = Err(error);
+            if is_derived(row) {
+                return;
             }
+            let (namespace, keys) = (tx.namespace().0, aside(barrier, tx).enter(None));
+            let read = |view| {
+                let before = &mut barrier.transaction(view);
+                before.enter(keys.clone());
+                self.record(before, row, is_deletion, promoted)
+            };
+            // The view of a slow request may have expired.
+            let read = read(tx.view().clone()).or_else(|_| read(barrier.ledger().view()));
+            let is_assumed = read.is_err();
+            // A damaged row must remain writable.
+            let record = read.unwrap_or_else(|error| {
+                failure = Some(error);
+                Some(Record::assumed(promoted, is_deletion))
+            });
+            let change = |record| Change { namespace, keys, row: row.clone(), record, is_assumed };
+            changes.extend(record.map(change));
         });
-        outcome
+        if let Some(error) = failure {
+            tracing::warn!(?error, "a write could not read what it replaces since the promotion");
+            rows::write(tx, &gap_row(), &Gap { promoted, reason: error.message })?;
+        }
+        if changes.is_empty() { Ok(()) } else { store(tx, changes) }
+    }
+
+    /// As [`open_since`]. If the promotion cannot be read, the view's revision stands in for it,
+    /// which only records more.
+    fn promoted(&self, view: &dyn LedgerView) -> Option<u64> {
+        let began = self.recovery.get(view.epoch(), || view.recovery());
+        began.map_or(Some(view.revision()), |began| unexpired(began, view))
+    }
+
+    /// The operator also reports level 0 if it cannot read the level, as while the node unseals.
+    fn has_feature_level(&self, barrier: &Arc<Barrier>, tx: &mut Transaction) -> bool {
+        let is_enough = |level: &[u8]| level >= &FEATURE_LEVEL.to_be_bytes()[..];
+        self.operator.feature_level() >= FEATURE_LEVEL
+            || cluster_secrets::get(&mut aside(barrier, tx), FEATURE_LEVEL_RECORD)
+                .map_or(true, |stored| stored.is_some_and(|level| is_enough(&level)))
     }
 
     /// The row's record after a write, if the write changes it.
@@ -136,7 +304,7 @@ impl Journal {
         if written == 0 || written > promoted && !is_deletion {
             return Ok(None);
         }
-        let stored: Record = rows::read(before, &record_row(row))?.unwrap_or_default();
+        let stored = Record::load(before, row)?;
         let mut record = stored.clone();
         if written <= promoted {
             let value = if is_deletion { None } else { self.base(before, row)? };
@@ -159,31 +327,62 @@ impl Journal {
     }
 }
 
-/// Adds a record to the entry, without its values if space is short.
-fn store(
-    tx: &mut Transaction,
-    row: &Path,
-    mut record: Record,
-    spare_bytes: &mut usize,
-) -> Result<(), Error> {
-    if record.encoded_len() > *spare_bytes / 4 {
-        record.versions.iter_mut().for_each(|version| version.value = None);
+/// Adds the records to the entry. If not even the overflow fits, the ledger refuses the entry.
+fn store(tx: &mut Transaction, changes: Vec<Change>) -> Result<(), Error> {
+    let compact = |it: &Change| it.record.without_values().encoded_len() + OVERFLOWED_BYTES;
+    let reserved = changes.iter().map(compact).sum::<usize>() + RECORD_OVERHEAD_BYTES;
+    let (mut spare_bytes, mut overflows) =
+        (tx.spare_bytes().saturating_sub(reserved), BTreeMap::new());
+    let entered = tx.enter(None);
+    for Change { namespace, keys, row, mut record, is_assumed } in changes {
+        tx.enter(keys.clone());
+        if record.encoded_len() > spare_bytes / 4 {
+            record = record.without_values();
+        }
+        match spare_bytes.checked_sub(record.encoded_len() + RECORD_OVERHEAD_BYTES) {
+            // Two writes that did not read the row must not both replace its record.
+            Some(rest) if !is_assumed && tx.revision_of(&record_row(&row)).is_ok() => {
+                spare_bytes = rest;
+                rows::write(tx, &record_row(&row), &record)?;
+            }
+            _ => {
+                let (_, overflow) =
+                    overflows.entry(namespace).or_insert((keys, Overflow::default()));
+                let record = record.without_values();
+                overflow.rows.push(Overflowed { row_id: short_id(&row), record });
+            }
+        }
     }
-    let rest = spare_bytes.checked_sub(record.encoded_len() + RECORD_OVERHEAD_BYTES);
-    *spare_bytes = rest.ok_or_else(|| Error::invalid("its log entry is full"))?;
-    // Two writes that did not read the row must not both record it.
-    tx.revision_of(&record_row(row)).map_err(from_barrier)?;
-    rows::write(tx, &record_row(row), &record)
+    for (keys, overflow) in overflows.into_values() {
+        tx.enter(keys);
+        let name = hash(&[&overflow.encode_to_vec()]);
+        rows::write(tx, &local(&[JOURNAL, OVERFLOW, &name]), &overflow)?;
+    }
+    tx.enter(entered);
+    Ok(())
 }
 
 fn record_row(row: &Path) -> Path {
     Path { owner: row.owner, ..local(&[JOURNAL, &row_id(row)]) }
 }
 
+fn gap_row() -> Path {
+    Path { owner: Owner::Cluster, ..local(&[JOURNAL, "gap"]) }
+}
+
+/// The bytes of a [`row_id`].
+fn short_id(row: &Path) -> Vec<u8> {
+    hex::decode(row_id(row)).expect("a row's ID is hexadecimal")
+}
+
 /// How long after a promotion the journal is kept: 90 days.
 pub(crate) const RETENTION_MS: u64 = 90 * 24 * 3_600_000;
 /// A record's write and condition, under both keys of a name re-encryption.
 const RECORD_OVERHEAD_BYTES: usize = 768;
+/// The ID, tags and lengths of a record in an overflow row.
+const OVERFLOWED_BYTES: usize = 24;
+const OVERFLOW: &str = "overflow";
+const OVERFLOW_PAGE_ROWS: usize = 16;
 
 #[cfg(test)]
 mod tests {
@@ -195,5 +394,28 @@ mod tests {
             Version { written: 1, promoted: 2, value: Some("v".into()), is_deleted: true };
         let record = Record { versions: vec![version] };
         assert_eq!(hex::encode(record.encode_to_vec()), "0a09080110021a01762001");
+        let rows = vec![Overflowed { row_id: vec![3], record: record.without_values() }];
+        assert_eq!(
+            hex::encode(Overflow { rows }.encode_to_vec()),
+            "0a0d0a010312080a06080110022001"
+        );
+        assert_eq!(
+            hex::encode(Gap { promoted: 1, reason: "r".into() }.encode_to_vec()),
+            "0801120172"
+        );
+    }
+
+    #[test]
+    fn the_store_is_read_once_in_each_later_epoch() {
+        let (recovery, mut reads) = (LastRecovery::default(), Vec::new());
+        for epoch in [1, 1, 2, 2, 3, 3] {
+            let began = (epoch == 3).then_some(ReadPoint { revision: 7, leader_ms: 8 });
+            let found = recovery.get(epoch, || {
+                reads.push(epoch);
+                Ok(began)
+            });
+            assert_eq!(found.unwrap().map(|it| it.revision), began.map(|it| it.revision));
+        }
+        assert_eq!(reads, [2, 3]);
     }
 }

@@ -126,27 +126,35 @@ impl Sides {
         Ok(old.revision_of(row).map_err(from_barrier)? > self.shared)
     }
 
-    /// Visits the rows of both states below `root`.
+    /// Visits the rows of both states below `root`. A row that cannot be compared fails the call, but
+    /// only after the others have been visited.
     pub(crate) fn compare(
         &self,
         id: NamespaceId,
         root: &Path,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
+        let mut failure = None;
         if self.keeps(id)? {
             self.walk(Side::Current, id, root, &mut |tx, row| {
-                let is_deleted = !self.has_old_row(id, row)?
-                    && matches!(
-                        journal::fate(tx, row, self.shared)?,
-                        Fate::Unchanged | Fate::Rewritten
-                    );
+                let is_deleted = self.is_deleted(id, tx, row).unwrap_or_else(|error| {
+                    failure.get_or_insert(error);
+                    false
+                });
                 visit(tx, row, is_deleted.then_some(0))
             })?;
         }
         self.walk(Side::Old, id, root, &mut |tx, row| {
             let revision = tx.revision_of(row).map_err(from_barrier)?;
             visit(tx, row, (revision > self.shared).then_some(revision))
-        })
+        })?;
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Whether the old cluster deleted a row that this one has had since the fork.
+    fn is_deleted(&self, id: NamespaceId, tx: &mut Transaction, row: &Path) -> Result<bool, Error> {
+        Ok(!self.has_old_row(id, row)?
+            && matches!(journal::fate(tx, row, self.shared)?, Fate::Unchanged | Fate::Rewritten))
     }
 
     pub(crate) fn has_old_row(&self, id: NamespaceId, row: &Path) -> Result<bool, Error> {

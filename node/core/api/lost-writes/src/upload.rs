@@ -10,6 +10,7 @@ use conclave_kernel::{Error, ErrorCode, Kernel, rows};
 use prost::Message;
 
 use crate::findings::{StoredFinding, Summary};
+use crate::journal;
 use crate::layout::{Branch, FEATURE_LEVEL, Header, Part, Stage, id_of, row_id};
 use crate::phase::Phase;
 use crate::report::Report;
@@ -100,7 +101,9 @@ impl Upload {
         }
         let is_last = self.state.stage() == Stage::Done;
         let finished = if is_last { Some(position) } else { stored.and_then(|it| it.finished) };
-        let state = Branch { finished, uploader: from, touched_ms: now_ms, ..self.state.clone() };
+        let mut state =
+            Branch { finished, uploader: from, touched_ms: now_ms, ..self.state.clone() };
+        state.gaps.extend(journal::gap(tx, state.fork.revision));
         rows::write(tx, &Branch::row(&self.branch), &state)?;
         if self.is_first {
             Summary::alert(tx)?;

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use conclave_barrier::Path;
 use conclave_core::reserve::Level;
 use conclave_core::testing::{Bench, assert_invalid, parsed};
 use conclave_kernel::testing::finish;
-use conclave_kernel::{Error, Operation, rows, transaction};
+use conclave_kernel::{Error, Operation, rows, tokens, transaction};
 use conclave_lost_writes::Report;
 use conclave_mount::repair::{Finding, LostRow, Severity, Status};
 use conclave_mount::{Context, Response, Router, delete, get, post};
@@ -277,6 +278,63 @@ fn a_report_of_an_earlier_version_is_incomplete() {
     assert_eq!(flags(west.lost_writes()), json!([3, false, true]));
 }
 
+#[test]
+fn a_write_that_fills_its_log_entry_does_not_hide_a_removal() {
+    let east = cluster();
+    east.write("sys/namespaces/t", &json!({})).unwrap();
+    east.write("t/sys/mounts/m", &json!({"type": "notes"})).unwrap();
+    let (token, notes) = (east.create_token(&json!({})), ["t/m/notes/a", "t/m/notes/recreated"]);
+    _ = notes.map(|note| put(&east, note, "fork"));
+    let west = east.fork();
+
+    let (kernel, mut tx) = (west.kernel(), west.transaction());
+    let (hash, record) = tokens::find(&kernel.barrier, &mut tx, &token).unwrap().unwrap();
+    tokens::put(&mut tx, &hash, &record).unwrap();
+    let namespace = kernel.namespaces.at(&mut tx).unwrap().get("t/").unwrap().id().unwrap();
+    kernel.enter(&mut tx, namespace).unwrap();
+    let mut row = rows::of_mount(kernel.mounts.at(&mut tx).unwrap().get("m/").unwrap().id());
+    for name in ["a", "recreated", "large", "larger"] {
+        row.segments = vec!["notes".to_owned(), name.to_owned()];
+        let bytes = if name.starts_with("large") { tx.spare_bytes().min(1 << 20) } else { 1 };
+        rows::write(&mut tx, &row, &"x".repeat(bytes)).unwrap();
+    }
+    assert_eq!(tx.spare_bytes(), 0);
+    finish(tx.commit(None)).unwrap();
+    west.delete(notes[1]).unwrap();
+    let recreated = put(&west, notes[1], "west");
+
+    east.write("auth/token/revoke", &json!({"token": token})).unwrap();
+    _ = notes.map(|note| east.delete(note).unwrap());
+    assert_eq!(west.repair_from(&east)["incomplete"], json!([]));
+    assert!(!west.is_valid_token(&token));
+    assert_eq!(notes.map(|note| text(&west, note)), [None, Some(recreated)]);
+}
+
+#[test]
+fn a_damaged_journal_makes_the_report_incomplete_and_spares_other_revocations() {
+    let east = cluster();
+    let tokens = [(); 9].map(|()| json!({"token": east.create_token(&json!({"ttl": "9h"}))}));
+    let west = east.fork();
+    for token in &tokens[..5] {
+        west.write("auth/token/renew", token).unwrap();
+    }
+    let (mut tx, records) = (west.transaction(), rows_below(&west, "fork-journal"));
+    records.iter().for_each(|row| tx.put(row, vec![0xff].into()).unwrap());
+    finish(tx.commit(None)).unwrap();
+    // The first write after another promotion reads the token's record.
+    let west = west.fork();
+    west.write("auth/token/renew", &tokens[0]).unwrap();
+
+    for token in &tokens {
+        east.write("auth/token/revoke", token).unwrap();
+    }
+    let reasons = west.repair_from(&east)["incomplete"].to_string();
+    assert!(reasons.contains("is assumed") && reasons.contains("was not compared"), "{reasons}");
+    for token in [&tokens[0]].into_iter().chain(&tokens[5..]) {
+        assert!(!west.is_valid_token(token["token"].as_str().unwrap()));
+    }
+}
+
 fn cluster() -> Bench {
     let routes = [
         post("*row", "Write.", write),
@@ -351,13 +409,16 @@ fn text(bench: &Bench, path: &str) -> Option<String> {
 
 /// The decrypted rows below a directory of the core.
 fn stored(bench: &Bench, name: &str) -> Vec<String> {
-    let (mut tx, mut directory, mut found) = (bench.transaction(), rows::mounts(), Vec::new());
+    let mut tx = bench.transaction();
+    let read = |row| String::from_utf8_lossy(&tx.get(&row).unwrap().unwrap().value).into();
+    rows_below(bench, name).into_iter().map(read).collect()
+}
+
+fn rows_below(bench: &Bench, name: &str) -> Vec<Path> {
+    let (mut directory, mut found) = (rows::mounts(), Vec::new());
     directory.segments = vec![name.to_owned()];
-    transaction::collect_rows(&mut tx, &directory, &mut found).unwrap();
+    transaction::collect_rows(&mut bench.transaction(), &directory, &mut found).unwrap();
     found
-        .iter()
-        .map(|row| String::from_utf8_lossy(&tx.get(row).unwrap().unwrap().value).into())
-        .collect()
 }
 
 const NOTES: usize = 6;

@@ -33,6 +33,7 @@ use crate::maintenance::{Maintenance, from_reserve};
 pub struct Core {
     pub(crate) pipeline: Pipeline,
     maintenance: Maintenance,
+    pub(crate) recheck: conclave_lost_writes::Recheck,
     revocations: Arc<RevocationRetries>,
     watchers: Arc<Hub>,
     cors: CorsCache,
@@ -93,6 +94,7 @@ impl Core {
             history: History::new(&pipeline.kernel),
             pipeline,
             maintenance: Maintenance::default(),
+            recheck: conclave_lost_writes::Recheck::default(),
             revocations: Arc::default(),
             watchers: Arc::default(),
             cors: CorsCache::default(),

@@ -8,7 +8,10 @@ use crate::Core;
 impl Core {
     /// Runs one round of the leader's repair of lost writes. Returns whether more work is due.
     pub async fn repair_lost_writes(&self) -> Result<bool, Error> {
-        Box::pin(conclave_lost_writes::repair(&self.pipeline, &areas())).await
+        if Box::pin(conclave_lost_writes::repair(&self.pipeline, &areas())).await? {
+            return Ok(true);
+        }
+        Box::pin(self.recheck.run(&self.pipeline)).await.map(|()| false)
     }
 }
 
@@ -16,6 +19,7 @@ impl Core {
 fn areas() -> Vec<Area> {
     let tables = [
         conclave_lost_writes::lease_repairs(),
+        conclave_lost_writes::trash_repairs(),
         conclave_lost_access::repairs(),
         conclave_oidc::key_repairs(),
     ];

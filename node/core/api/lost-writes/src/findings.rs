@@ -29,7 +29,7 @@ pub fn mark_restored(tx: &mut Transaction, kind: &str, object: &str) -> Result<(
     let id = finding_id(tx.namespace(), kind, object);
     let Some(found) = take(tx, &id)? else { return Ok(()) };
     let consequence = "Its newest lost value was restored. Older ones stay until purged.".into();
-    StoredFinding { status: RESTORED, consequence, command: String::new(), ..found }.put(tx)
+    StoredFinding { consequence, ..found.closed(RESTORED) }.put(tx)
 }
 
 /// Removes a finding whose lost values an operator has purged.
@@ -101,7 +101,7 @@ pub(crate) struct StoredFinding {
     #[prost(string, tag = "4")]
     pub(crate) namespace: String,
     #[prost(string, tag = "5")]
-    kind: String,
+    pub(crate) kind: String,
     #[prost(string, tag = "6")]
     pub(crate) object: String,
     /// An index of [`SEVERITIES`].
@@ -113,7 +113,7 @@ pub(crate) struct StoredFinding {
     #[prost(string, tag = "9")]
     consequence: String,
     #[prost(string, tag = "10")]
-    command: String,
+    pub(crate) command: String,
     /// The mount of the awaited job; empty if a row of the core is awaited.
     #[prost(bytes = "vec", tag = "11")]
     job_mount: Vec<u8>,
@@ -122,6 +122,9 @@ pub(crate) struct StoredFinding {
     awaited: String,
     #[prost(bool, tag = "13")]
     is_leading: bool,
+    /// Set if the finding closes with its cause: the ID of its mount, or empty for the core.
+    #[prost(bytes = "vec", optional, tag = "14")]
+    pub(crate) watched_mount: Option<Vec<u8>>,
 }
 
 impl StoredFinding {
@@ -158,6 +161,7 @@ impl StoredFinding {
             job_mount,
             awaited,
             is_leading: false,
+            watched_mount: None,
         }
     }
 
@@ -187,6 +191,23 @@ impl StoredFinding {
         self.status == Status::Repaired as u32
     }
 
+    pub(crate) fn needs_operator(&self) -> bool {
+        self.status == Status::NeedsOperator as u32
+    }
+
+    /// Closes the finding, unless a longer log has replaced it.
+    pub(crate) fn resolve(&self, tx: &mut Transaction) -> Result<(), Error> {
+        if find(tx, &self.id)?.as_ref() != Some(self) {
+            return Ok(());
+        }
+        take(tx, &self.id)?;
+        self.clone().closed(RESOLVED).put(tx)
+    }
+
+    fn closed(self, status: u32) -> Self {
+        Self { status, command: String::new(), watched_mount: None, ..self }
+    }
+
     /// Replaces the object's earlier finding, and raises the alert.
     pub(crate) fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
         take(tx, &self.id)?;
@@ -201,8 +222,7 @@ impl StoredFinding {
 
     /// An operator who must act may need a value that only the set-aside data has.
     fn alert(&self, tx: &mut Transaction) -> Result<(), Error> {
-        let is_manual =
-            self.status == Status::NeedsOperator as u32 && self.severity != Severity::Info as u32;
+        let is_manual = self.needs_operator() && self.severity != Severity::Info as u32;
         Summary::change(tx, |it| Summary {
             is_alerting: true,
             needs_old_data: it.needs_old_data || is_manual,
@@ -214,6 +234,9 @@ impl StoredFinding {
         let summary = Summary::load(tx)?;
         if !self.awaited.is_empty() {
             rows::write(tx, &summary.path(&[WAITING, &self.id]), &())?;
+        }
+        if self.watched_mount.is_some() {
+            rows::write(tx, &summary.path(&[WATCHED, &self.id]), &())?;
         }
         rows::write(tx, &summary.path(&[self.rank(), &self.id]), self)
     }
@@ -292,13 +315,13 @@ pub(crate) async fn follow_jobs(kernel: &Kernel) -> Result<(), Error> {
 pub(crate) fn take(tx: &mut Transaction, id: &str) -> Result<Option<StoredFinding>, Error> {
     let Some(found) = find(tx, id)? else { return Ok(None) };
     let summary = Summary::load(tx)?;
-    for directory in [found.rank(), WAITING] {
+    for directory in [found.rank(), WAITING, WATCHED] {
         tx.delete(&summary.path(&[directory, id])).map_err(from_barrier)?;
     }
     Ok(Some(found))
 }
 
-fn find(tx: &mut Transaction, id: &str) -> Result<Option<StoredFinding>, Error> {
+pub(crate) fn find(tx: &mut Transaction, id: &str) -> Result<Option<StoredFinding>, Error> {
     let summary = Summary::load(tx)?;
     RANKS.iter().find_map(|rank| rows::read(tx, &summary.path(&[rank, id])).transpose()).transpose()
 }
@@ -319,10 +342,12 @@ fn quoted(name: &str) -> String {
 pub(crate) const RANKS: [&str; 7] = ["0", "1", "2", "3", "4", "5", "6"];
 pub(crate) const OPEN_RANKS: usize = 4;
 pub(crate) const WAITING: &str = "waiting";
+pub(crate) const WATCHED: &str = "watched";
 const SEVERITIES: [&str; 3] = ["critical", "warning", "info"];
-const STATUSES: [&str; 4] = ["needs_operator", "restorable", "repaired", "restored"];
+const STATUSES: [&str; 5] = ["needs_operator", "restorable", "repaired", "restored", "resolved"];
 const SUSPENDED: &str = "it is in the trash; the repair continues within a minute of its restore";
 const RESTORED: u32 = 3;
+const RESOLVED: u32 = 4;
 /// The most unfinished repairs that one round checks.
 const FOLLOWED_MAX: usize = 1024;
 const CLOSED_PER_ENTRY: usize = 64;
@@ -343,6 +368,8 @@ mod tests {
         };
         let golden = "0a016910021a010322016e2a016b32016f380140024a01635201645a01016201726801";
         assert_eq!(hex::encode(stored.encode_to_vec()), golden);
+        let watched = StoredFinding { watched_mount: Some(Vec::new()), ..stored };
+        assert_eq!(hex::encode(watched.encode_to_vec()), format!("{golden}7200"));
         let summary =
             Summary { generation: 2, is_alerting: true, needs_old_data: true, reported_epoch: 4 };
         assert_eq!(hex::encode(summary.encode_to_vec()), "0802100118012004");

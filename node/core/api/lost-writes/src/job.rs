@@ -20,6 +20,7 @@ use crate::layout::{Branch, Header, Part, cluster, id_of, row_id};
 use crate::old_rows::OldRows;
 use crate::owners;
 use crate::phase::{BASE_BYTES_MAX, Phase, is_mergeable};
+use crate::remedy;
 use crate::trash::{self, Container};
 
 /// Repairs some of the uploaded rows, and returns whether more are due. Runs on the leader.
@@ -138,7 +139,9 @@ impl Step<'_> {
         }
         let mut outcomes = Vec::new();
         while let Some(queued) = due.get(outcomes.len()).filter(|_| tx.is_empty()) {
-            outcomes.push(self.offer(&mut tx, queued, now_ms).await?);
+            let mut outcome = self.offer(&mut tx, queued, now_ms).await?;
+            self.watch(&mut outcome, now_ms).await;
+            outcomes.push(outcome);
         }
         for (queued, outcome) in due.iter().zip(&outcomes) {
             self.record(&mut tx, queued, outcome)?;
@@ -242,6 +245,16 @@ impl Step<'_> {
             base: value.filter(|value| is_kept && value.len() <= BASE_BYTES_MAX),
             mount,
         })
+    }
+
+    /// Marks the findings that close when their cause is gone.
+    async fn watch(&self, outcome: &mut Outcome, now_ms: u64) {
+        let mount = outcome.mount.as_ref().map_or(&[][..], |mount| &mount.id);
+        for finding in outcome.findings.iter_mut().filter(|it| it.needs_operator()) {
+            if Box::pin(remedy::is_checkable(self.pipeline, finding, mount, now_ms)).await {
+                finding.watched_mount = Some(mount.to_vec());
+            }
+        }
     }
 
     fn record(

@@ -7,6 +7,7 @@
 //! repair/summary                                    whether the findings are acknowledged
 //! repair/findings/<generation>/<rank>/<id>          a finding
 //! repair/findings/<generation>/waiting/<id>         marks one whose repair continues in a job
+//! repair/findings/<generation>/watched/<id>         marks one that closes when its cause is gone
 //! repair/branches/<branch>                          the progress of the upload
 //! repair/homes/<branch>/<namespace>                 the namespace that stores another's rows
 //! repair/queue/<branch>/<phase>/<namespace>-<row>   a row that awaits its owner, and its retry time
@@ -15,7 +16,7 @@
 //! In a namespace, or in its nearest ancestor if only the old cluster has it:
 //!
 //! ```text
-//! fork-journal/<row>                                see `journal`
+//! fork-journal/…                                    see `journal`
 //! repair-rows/<branch>/<namespace>/headers/<row>    the path and revision of a lost row
 //! repair-rows/<branch>/<namespace>/bases/<row>      the last repaired value of an access setting
 //! repair-rows/<branch>/<namespace>/adopted/<row>    marks a new row that this cluster has had

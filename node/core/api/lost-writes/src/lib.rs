@@ -11,7 +11,8 @@
 //!    repair, its findings and the removal from the queue are one entry, so each happens once.
 //! 5. The uploaded values are erased ([`sweep`]). The findings alert until they are acknowledged.
 //!
-//! The repair knows no specific engine. The report has names, but never values.
+//! A finding closes once its command has nothing left to do ([`Recheck`]). The repair knows no specific
+//! engine, only those commands. The report has names, but never values.
 
 mod journal;
 
@@ -23,6 +24,7 @@ mod side;
 
 // The leader.
 mod area;
+mod discarded;
 mod job;
 mod leases;
 mod old_rows;
@@ -32,6 +34,8 @@ mod upload;
 
 // The report.
 mod findings;
+mod recheck;
+mod remedy;
 mod report;
 mod routes;
 
@@ -41,14 +45,17 @@ mod trash;
 
 pub use area::{Area, AreaContext};
 pub use comparison::compare;
+pub use discarded::repairs as trash_repairs;
 pub use findings::{is_unacknowledged, mark_restored, withdraw};
 pub use job::repair;
 pub use journal::keep_journal;
 pub use layout::FEATURE_LEVEL;
 pub use leases::repairs as lease_repairs;
 pub use old_rows::OldRows;
+pub use recheck::Recheck;
 pub use report::Report;
 pub use returned::{Returned, Wait};
 pub use routes::routes;
 pub use sweep::sweep;
+pub use trash::fork_before;
 pub use upload::receive;

@@ -25,16 +25,19 @@ pub(crate) struct Arguments {
 pub(crate) fn run(Arguments { patterns, list }: &Arguments) -> anyhow::Result<()> {
     let report = Report::new();
     if !list {
-        needs::install_for_ci()?;
+        needs::check_for_ci()?;
     }
+    // Installing mostly waits for downloads, so it runs beside the build.
     let is_built = std::thread::scope(|scope| {
-        if patterns.is_empty() && !list {
-            scope.spawn(|| {
-                check::format_and_tidy(&report);
-                scripts::lint(&report);
-            });
+        let build = scope.spawn(|| report.step("build", step::build_programs));
+        if !list {
+            report.step("install", needs::install_for_ci);
         }
-        report.step("build", step::build_programs)
+        if patterns.is_empty() && !list {
+            check::format_and_tidy(&report);
+            scripts::lint(&report);
+        }
+        build.join().unwrap_or(false)
     });
     if is_built {
         let path = tempfile::tempdir()?;

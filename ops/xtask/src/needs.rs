@@ -39,19 +39,26 @@ pub(crate) fn permit(command: &mut Command) {
     }
 }
 
-/// Ensures every program of `ci` at once, so that a missing one or a password prompt does not come
-/// half an hour later.
+/// Checks that every program of `ci` is installed or can be, so that a missing one does not show
+/// only after the build.
+///
+/// # Errors
+/// A program is [`Missing`], or its package manager is.
+pub(crate) fn check_for_ci() -> anyhow::Result<()> {
+    use conclave_testkit::Package::{Conda, Debian};
+    let missing = conclave_testkit::missing_packages();
+    let names = Vec::from_iter(missing.iter().map(|(Debian(name) | Conda(name))| *name));
+    anyhow::ensure!(names.is_empty() || INSTALL.load(Ordering::Relaxed), Missing(names.join(", ")));
+    Ok(conclave_testkit::check_installable(&missing)?)
+}
+
+/// Ensures every program of `ci` at once, so that a password prompt does not come half an hour
+/// later. Call [`check_for_ci`] first.
 ///
 /// # Errors
 /// As [`ensure`].
 pub(crate) fn install_for_ci() -> anyhow::Result<()> {
-    use conclave_testkit::Package::{Conda, Debian};
-    let missing = conclave_testkit::missing_packages();
-    if !missing.is_empty() {
-        let names = Vec::from_iter(missing.iter().map(|(Debian(name) | Conda(name))| *name));
-        anyhow::ensure!(INSTALL.load(Ordering::Relaxed), Missing(names.join(", ")));
-        conclave_testkit::install_all(&missing)?;
-    }
+    conclave_testkit::install_all(&conclave_testkit::missing_packages())?;
     python()?;
     node_modules(&step::root().join("client/ui"))
 }

@@ -16,7 +16,7 @@ main() {
 }
 
 install_package() {
-  follow install 'apt install'
+  follow operate/install 'apt install'
 }
 
 set_up() {
@@ -31,8 +31,8 @@ set_up() {
 
 set_up_container() {
   systemctl start docker
-  follow deploy/docker 'build-context'
-  follow deploy/docker 'conclave setup' 's/ -it / /; s/8200-8201/8300-8301/g; s/docker run/& --pull=never/
+  follow operate/docker 'build-context'
+  follow operate/docker 'conclave setup' 's/ -it / /; s/8200-8201/8300-8301/g; s/docker run/& --pull=never/
     s,conclave setup,& --address localhost:8300 --admin ben --format json >~/container.json,'
   accept "$(jq -r .link ~/container.json)"
   conclave kv put secret/test value=container

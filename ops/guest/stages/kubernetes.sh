@@ -26,13 +26,13 @@ install_chart() {
 install_release() {
   local values=image.tag=test,image.pullPolicy=Never,server.antiAffinity=false
   values+=,readReplicas=1,injector.replicas=1,server.resources.requests.cpu=50m
-  follow deploy/kubernetes 'helm install' "s|registry.example.com/conclave|localhost/conclave,$values --timeout 1h|"
+  follow operate/kubernetes 'helm install' "s|registry.example.com/conclave|localhost/conclave,$values --timeout 1h|"
 }
 
 log_in() {
   cd "$WORK" || return
-  follow deploy/kubernetes 'port-forward'
-  follow deploy/kubernetes 'recovery/init'
+  follow operate/kubernetes 'port-forward'
+  follow operate/kubernetes 'recovery/init'
   cd "$REPOSITORY" || return
   kubectl -n conclave exec conclave-0 -- conclave status
   use_service

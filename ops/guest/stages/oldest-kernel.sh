@@ -22,16 +22,16 @@ build_payload() {
 
 install_package() {
   prints '^6\.1\.' uname -r
-  follow install 'apt install'
+  follow operate/install 'apt install'
   install -d /usr/local/lib/conclave/plugins
   for node in 1 2 3; do
-    example plugins 'plugin_directory = "/usr' | install -D -m 644 /dev/stdin "/etc/$(unit $node)/plugins.hcl"
+    example operate/plugins 'plugin_directory = "/usr' | install -D -m 644 /dev/stdin "/etc/$(unit $node)/plugins.hcl"
   done
 }
 
 mount_plugin() {
   log_in
-  follow plugins 'sudo install' \
+  follow operate/plugins 'sudo install' \
     's/vault-plugin-auth-kerberos/test-plugin/; s/auth kerberos/-args=secret secret test/; s/auth enable.*/secrets enable test/'
   conclave write test/items/a value=b
 }

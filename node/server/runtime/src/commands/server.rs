@@ -254,7 +254,8 @@ fn refuse_vault_data(storage: &Storage) -> anyhow::Result<()> {
         None => Ok(()),
         Some(marker) => anyhow::bail!(
             "{} contains data of Vault or OpenBao ({marker}), which Conclave cannot read; set \
-             `storage.{}.path` to an empty directory and copy the secrets through the API",
+             `storage.{}.path` to an empty directory and run `conclaved import-vault`, see \
+             docs/vault/import.md",
             storage.path.display(),
             storage.kind.name()
         ),

@@ -34,6 +34,9 @@ enum Action {
         /// Replace the current object
         #[arg(long)]
         overwrite: bool,
+        /// Restore it even if policies, groups or other restrictions are missing
+        #[arg(long)]
+        allow_wider_access: bool,
     },
     /// Permanently erase the lost values at a path
     Purge {
@@ -98,12 +101,13 @@ impl LostWrites {
                     api.call("reading the lost value", Operation::Read, &route, &query, None);
                 response.await?.show(format, None)?
             }
-            Some(Action::Restore { selection, to, overwrite }) => {
+            Some(Action::Restore { selection, to, overwrite, allow_wider_access: is_agreed }) => {
                 let (route, mut body) = selection.request("restore")?;
                 body.extend(
                     to.as_deref().map(path::clean).transpose()?.map(|to| ("to".into(), to)),
                 );
                 body.extend(overwrite.then(|| ("overwrite".into(), "true".into())));
+                body.extend(is_agreed.then(|| ("allow_wider_access".into(), "true".into())));
                 let response = api.write("restoring the lost value", &route, &json!(body)).await?;
                 let table =
                     |it: &Value| Output::new(format!("Success! Restored {}\n", text(it, "path")));
@@ -164,12 +168,14 @@ fn report(data: &Value) -> Output {
         let lines = lines.flat_map(|name| ["  ".to_owned(), text(it, name) + "\n"]);
         format!("{object} ({severity}, {})\n{}", status.replace('_', " "), String::from_iter(lines))
     }));
-    // Older nodes report only storage keys.
-    if findings.is_empty() && !writes.is_empty() {
+    // Only a complete report has findings for all storage keys. Older servers have no findings.
+    if !writes.is_empty() && (findings.is_empty() || data["complete"] != true) {
         let fields = ["namespace+mount+key", "operation", "epoch", "nodes"];
         parts.push(table(writes, &["Path", "Operation", "Epoch", "Nodes"], &fields));
     }
-    let of_nodes = reports.iter().map(|it| (text(it, "node"), &it["warnings"]));
+    // `incomplete` includes the warnings of the nodes.
+    let of_nodes = reports.iter().filter(|_| data["incomplete"].is_null());
+    let of_nodes = of_nodes.map(|it| (text(it, "node"), &it["warnings"]));
     let all = of_nodes.chain([("the report is incomplete".to_owned(), &data["incomplete"])]);
     let warnings = all.flat_map(|(source, list)| {
         items(list).iter().map(move |it| format!("warning: {source}: {}\n", output::plain(it)))
@@ -194,3 +200,23 @@ fn items(list: &Value) -> &[Value] {
 
 const PATH: &str = "sys/storage/raft/region/lost-writes";
 const VALUES: &str = "sys/lost-writes/values";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incomplete_report_lists_the_writes_beside_its_findings() {
+        let mut data = json!({
+            "reports": [{"node": "east", "warnings": ["too late"]}],
+            "findings": [{"object": "secret/found"}],
+            "writes": [{"mount": "secret/", "key": "unrepaired", "operation": "write"}],
+            "complete": false, "incomplete": ["east: too late"],
+        });
+        let Output { text, notes, .. } = report(&data);
+        assert!(text.contains("secret/found") && text.contains("secret/unrepaired"), "{text}");
+        assert_eq!(notes.matches("too late").count(), 1, "{notes}");
+        data["complete"] = true.into();
+        assert!(!report(&data).text.contains("secret/unrepaired"));
+    }
+}

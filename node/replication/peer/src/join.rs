@@ -79,7 +79,7 @@ impl Join for JoinService {
     ) -> Result<Response<v1::ShowSealReply>, Status> {
         // A node that is misconfigured would decrypt the root key before its join is refused.
         if metadata::decode_show_seal(&request)
-            .is_some_and(|name| self.handler.is_tiebreaker_name(&name))
+            .is_some_and(|name| self.handler.expects_tiebreaker(&name))
         {
             return Err(Status::permission_denied(JoinRefusal::EXPECTS_TIEBREAKER));
         }
@@ -378,14 +378,30 @@ impl ErrorRank {
 
 /// Tries one address, following leader redirects.
 async fn join_through(options: &JoinOptions, address: &str) -> Result<v1::JoinReply, JoinError> {
-    let mut address = address.to_owned();
+    let (mut address, mut member) = (address.to_owned(), None);
     for _hop in 0..=HOPS_MAX {
-        match Attempt::connect(options, &address).await?.run().await? {
+        let attempt = Attempt::connect(options, &address).await;
+        match attempt.map_err(|error| after_redirect(error, member.take()))?.run().await? {
             Outcome::Joined(reply) => return Ok(*reply),
-            Outcome::Redirect(leader) => address = leader,
+            Outcome::Redirect(leader) => member = Some(std::mem::replace(&mut address, leader)),
         }
     }
     Err(JoinError::NoLeader { address })
+}
+
+/// Explains a failed connection to the leader that `member` has named. Relays carry only the
+/// connections of members.
+fn after_redirect(error: JoinError, member: Option<String>) -> JoinError {
+    match (error, member) {
+        (JoinError::Unreachable { address: leader, reason }, Some(address)) => {
+            let rule = JoinRefusal::NO_LINK_TO_LEADER;
+            JoinError::NotReady {
+                address,
+                reason: format!("{rule}; the leader {leader}: {reason}"),
+            }
+        }
+        (error, _) => error,
+    }
 }
 
 enum Outcome {

@@ -159,8 +159,8 @@ pub trait PeerHandler: Send + Sync + 'static {
         Box::pin(async { Err(Status::unimplemented("this node takes no part in promotions")) })
     }
 
-    /// Whether only a tiebreaker may join under this name.
-    fn is_tiebreaker_name(&self, _name: &str) -> bool {
+    /// Whether only a tiebreaker may join under this name, unless a join token says otherwise.
+    fn expects_tiebreaker(&self, _name: &str) -> bool {
         false
     }
 
@@ -207,12 +207,15 @@ impl JoinRefusal {
     /// The reason that an uninitialized node returns.
     pub const ALONE: &str = "it belongs to no cluster";
     /// The reason for a node that would hold keys, although the cluster expects a tiebreaker.
-    pub const EXPECTS_TIEBREAKER: &str = "the node's name or join token is a tiebreaker's: set \
-        `tiebreaker = true` in its `storage` block or, to let it hold keys, join it with a token \
-        from `conclave operator join-token -tiebreaker=false`";
+    pub const EXPECTS_TIEBREAKER: &str = "the node's join token is a tiebreaker's, or its name is \
+        not a key holder's: set `tiebreaker = true` in its `storage` block or, to let it hold keys, \
+        join it with a token from `conclave operator join-token -tiebreaker=false`";
     /// The reason for a tiebreaker whose join token excludes that role.
     pub const EXPECTS_KEY_HOLDER: &str = "the join token is not for a tiebreaker: create one with \
         `conclave operator join-token -tiebreaker`";
+    /// The start of the reason for a node that reaches a member, but not its leader.
+    pub const NO_LINK_TO_LEADER: &str = "a joining node needs a direct link to the leader's \
+        cluster port, and this node reaches only another member";
 }
 
 /// The maximum message size in either direction.

@@ -62,7 +62,7 @@ pub async fn seal_record_of(
 /// [`seal_record_of`] for the node `name`, which is going to decrypt the root key.
 ///
 /// # Errors
-/// Also [`JoinError::Refused`], if the name is a tiebreaker's.
+/// Also [`JoinError::Refused`], if the cluster expects a tiebreaker under that name.
 pub async fn seal_record_for(
     identity: &Arc<NodeIdentity>,
     ports: &Ports,

@@ -41,6 +41,58 @@ fn a_promoted_copy_fences_nobody_even_after_its_original_stops() {
 }
 
 #[test]
+fn a_copy_fences_nobody_if_any_original_runs_or_any_member_saw_one_pass_the_fork() {
+    let later = |term| Some(LogId { term, leader_id: 0, index: 51 });
+    for (runs, mark, is_copy) in [
+        (true, FORK, true),
+        (false, later(2), true),
+        (false, FORK, false),
+        (false, later(WEST), false),
+    ] {
+        let network = Network::default();
+        let old = [1, 4].map(|id| network.start(id, KEY, &[1, 2, 3, 4], None));
+        old[1].peers.lock().unwrap().mark = mark;
+        let _original = runs.then(|| network.start(3, KEY, &[1, 2, 3, 4], None));
+        let _copy = network.start_moved(2, promotion(WEST, &[2, 3], &[1, 4]));
+        network.run();
+        for node in old {
+            assert_eq!(node.is_fenced(), !is_copy, "{runs} {mark:?}");
+            assert_eq!(node.monitor.rivals(&*node).len(), usize::from(is_copy));
+        }
+    }
+}
+
+#[test]
+fn a_survivor_that_awaits_the_outcome_is_no_original() {
+    let network = Network::default();
+    let [old, pending] = [1, 3].map(|id| network.start(id, KEY, &[1, 2, 3], None));
+    pending.monitor.prepare(WEST, members(&[1])).unwrap();
+    let _new = network.start_moved(2, promotion(WEST, &[2, 3], &[1]));
+    network.run();
+    assert!(old.is_fenced());
+}
+
+#[test]
+fn a_survivor_that_was_just_in_contact_fences_from_elsewhere_only_after_a_wait() {
+    for (has_moved, returns) in [(false, false), (true, false), (true, true)] {
+        let (network, record) = (Network::default(), promotion(WEST, &[2], &[1]));
+        let old = network.start(1, KEY, &[1, 2], None);
+        old.peers.lock().unwrap().contact = Some(Duration::ZERO);
+        let _new = match has_moved {
+            true => network.start_moved(2, record),
+            false => network.start(2, KEY, &[2], Some(record)),
+        };
+        network.run();
+        assert_eq!(old.is_fenced(), !has_moved);
+        assert_eq!(old.monitor.rivals(&*old).len(), usize::from(has_moved));
+        let _original = returns.then(|| network.start(2, KEY, &[1, 2], None));
+        old.peers.lock().unwrap().now = Duration::from_secs(120);
+        network.run();
+        assert_eq!(old.is_fenced(), !returns);
+    }
+}
+
+#[test]
 fn a_fenced_member_vouches_to_one_that_has_no_key_and_joined_later() {
     let network = Network::default();
     let old = [(1, KEY), (90, 0)].map(|(id, key)| network.start(id, key, &[1, 90], None));
@@ -114,7 +166,7 @@ fn the_stored_format_is_stable() {
     assert_eq!(record.encode_to_vec(), golden);
 }
 
-/// The running nodes. A call reaches the first one with the callee's ID.
+/// The running nodes. A call reaches the first one with the callee's ID that has not moved.
 #[derive(Clone, Default)]
 struct Network(Arc<Mutex<Vec<Weak<Node>>>>);
 
@@ -123,7 +175,17 @@ struct Node {
     root_key: u8,
     view: Mutex<NodeView>,
     monitor: SplitMonitor,
+    peers: Mutex<Peers>,
     network: Network,
+}
+
+/// What a node knows of each of its peers, and whether they know its address.
+#[derive(Default)]
+struct Peers {
+    mark: Option<LogId>,
+    contact: Option<Duration>,
+    now: Duration,
+    has_moved: bool,
 }
 
 impl Network {
@@ -135,9 +197,16 @@ impl Network {
         let history = PromotionHistory { pending: Vec::new(), decided: Vec::from_iter(own) };
         let mut view = NodeView::default();
         (view.lineage, view.members) = (Lineage::new(id, [FORK, None], history), members(ids));
-        let node =
-            Arc::new(Node { id, root_key, view: view.into(), monitor, network: self.clone() });
+        let (view, peers, network) = (view.into(), Mutex::default(), self.clone());
+        let node = Arc::new(Node { id, root_key, view, monitor, peers, network });
         self.0.lock().unwrap().push(Arc::downgrade(&node));
+        node
+    }
+
+    /// Starts a promoted node that can call the others, but receives no calls.
+    fn start_moved(&self, id: u64, own: PromotionRecord) -> Arc<Node> {
+        let node = self.start(id, KEY, &[id], Some(own));
+        node.peers.lock().unwrap().has_moved = true;
         node
     }
 
@@ -173,7 +242,15 @@ impl SplitHost for Node {
     }
 
     fn now(&self) -> Duration {
-        Duration::ZERO
+        self.peers.lock().unwrap().now
+    }
+
+    fn high_water_mark(&self, _: u64) -> Option<LogId> {
+        self.peers.lock().unwrap().mark
+    }
+
+    fn last_contact(&self, _: u64) -> Option<Duration> {
+        self.peers.lock().unwrap().contact
     }
 
     fn prove(&self, promotion: &PromotionRecord) -> Option<Vec<u8>> {
@@ -191,7 +268,9 @@ impl SplitHost for Node {
         _: Duration,
     ) -> BoxFuture<'a, Option<SplitNotice>> {
         Box::pin(async move {
-            let callee = self.network.nodes().into_iter().find(|node| node.id == peer.node_id)?;
+            let mut nodes = self.network.nodes().into_iter();
+            let callee =
+                nodes.find(|it| it.id == peer.node_id && !it.peers.lock().unwrap().has_moved)?;
             callee.monitor.receive(&*callee, self.id.to_string().as_bytes(), &notice)
         })
     }

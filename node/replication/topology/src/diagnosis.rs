@@ -65,6 +65,11 @@ impl Diagnosis {
         matches!(self.finding, Finding::Behind { .. } | Finding::Separated { .. })
     }
 
+    /// Whether no election can help the node: it reaches no quorum, or not the others' leader.
+    pub fn is_isolated(&self) -> bool {
+        matches!(self.finding, Finding::Separated { .. } | Finding::NoQuorum { .. })
+    }
+
     /// Whether the node found no sign of a quorum. Only then can a forced promotion be right.
     pub fn lacks_quorum(&self) -> bool {
         matches!(self.finding, Finding::NoQuorum { .. })

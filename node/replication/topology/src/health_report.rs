@@ -191,6 +191,9 @@ causes! {
     RIVAL_CLUSTER, "rival_cluster", WARNING,
         "the cluster is split into rivals that each accept writes; end one with `conclave operator \
          region yield`";
+    TIEBREAKER_EXPOSED, "tiebreaker_exposed", WARNING,
+        "a tiebreaker's site has the join secret, with which this node's `peer_unseal` gives out the \
+         root key; remove `join_secret_file` there, and replace the secret";
     MISSING_PLUGINS, "missing_plugins", WARNING, "this node cannot run some registered plugins";
 }
 

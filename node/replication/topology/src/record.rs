@@ -32,6 +32,10 @@ pub struct Record {
     /// Since feature level 6.
     #[prost(string, repeated, tag = "7")]
     pub tiebreakers: Vec<String>,
+    /// Unless it is empty, the only names under which a node may hold keys without an operator's
+    /// consent. A name stays when its member is removed. Since feature level 6.
+    #[prost(string, repeated, tag = "8")]
+    pub key_holders: Vec<String>,
 }
 
 /// A planned move of the voters to one region.
@@ -56,18 +60,34 @@ impl Record {
         }
     }
 
-    /// Whether the last member with this name was a tiebreaker.
-    pub fn is_tiebreaker(&self, name: &str) -> bool {
-        self.tiebreakers.iter().any(|known| known == name)
+    /// Whether a node with this name needs an operator's consent to hold keys.
+    pub fn expects_tiebreaker(&self, name: &str) -> bool {
+        let has_name = |names: &[String]| names.iter().any(|known| known == name);
+        has_name(&self.tiebreakers) || !(self.key_holders.is_empty() || has_name(&self.key_holders))
     }
 
-    /// Records whether the member with this name is a tiebreaker.
+    /// Records whether the member with this name is a tiebreaker. Once no name is a tiebreaker's,
+    /// every name may hold keys again.
     pub fn set_tiebreaker(&mut self, name: &str, is_tiebreaker: bool) {
-        if !is_tiebreaker {
-            self.tiebreakers.retain(|known| known != name);
-        } else if !self.is_tiebreaker(name) {
-            self.tiebreakers.push(name.to_owned());
+        let is_restricted = !self.key_holders.is_empty();
+        set_listed(&mut self.tiebreakers, name, is_tiebreaker);
+        set_listed(&mut self.key_holders, name, is_restricted && !is_tiebreaker);
+        if self.tiebreakers.is_empty() {
+            self.key_holders.clear();
         }
+    }
+
+    /// From now on, only these names and earlier key holders may hold keys without consent.
+    pub fn restrict_key_holders<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
+        for name in names {
+            let is_tiebreaker = self.tiebreakers.iter().any(|known| known == name);
+            set_listed(&mut self.key_holders, name, !is_tiebreaker);
+        }
+    }
+
+    /// Whether the cluster has a tiebreaker, or remembers the name of one.
+    pub fn has_tiebreaker(&self) -> bool {
+        !self.tiebreakers.is_empty() || self.labels.values().any(|labels| labels.tiebreaker)
     }
 
     /// Lets autopilot promote a member whenever it does not vote.
@@ -104,5 +124,13 @@ impl Record {
     /// Whether the cluster uses no feature of this crate, and so needs no record.
     pub fn is_empty(&self) -> bool {
         *self == Self { epoch: self.epoch, ..Self::default() }
+    }
+}
+
+fn set_listed(names: &mut Vec<String>, name: &str, is_listed: bool) {
+    if !is_listed {
+        names.retain(|known| known != name);
+    } else if !names.iter().any(|known| known == name) {
+        names.push(name.to_owned());
     }
 }

@@ -218,6 +218,7 @@ fn the_stored_format_is_stable() {
         epoch: 1,
         labels: [(2, Labels { region: "r".into(), zone: "z".into(), tiebreaker: true })].into(),
         tiebreakers: Vec::new(),
+        key_holders: Vec::new(),
         standbys: vec![3],
         preferred_region: "p".into(),
         voter_region: "v".into(),
@@ -262,4 +263,24 @@ fn the_names_of_tiebreakers_have_a_stable_layout() {
         record.set_tiebreaker(name, is_tiebreaker);
     }
     assert_eq!(prost::Message::encode_to_vec(&record), b"\x3a\x01b");
+    record.restrict_key_holders(["b", "c"]);
+    assert_eq!(prost::Message::encode_to_vec(&record), b"\x3a\x01b\x42\x01c");
+}
+
+#[test]
+fn new_names_need_consent_from_the_restriction_until_no_tiebreaker_is_left() {
+    let refused = |record: &Record| -> String {
+        ["a", "b", "c", "t"].into_iter().filter(|name| record.expects_tiebreaker(name)).collect()
+    };
+    let mut record = Record::default();
+    record.set_tiebreaker("t", true);
+    record.set_tiebreaker("a", false);
+    assert_eq!(refused(&record), "t");
+    record.restrict_key_holders(["a", "t"]);
+    assert_eq!(refused(&record), "bct");
+    record.set_tiebreaker("b", false);
+    record.restrict_key_holders(["a"]);
+    assert_eq!(refused(&record), "ct");
+    record.set_tiebreaker("t", false);
+    assert!(refused(&record).is_empty() && record.is_empty());
 }

@@ -146,7 +146,7 @@ impl Announcer {
         let mut announcement = Announcement::from(request.clone());
         announcement.reached = self.contacts.reached();
         let reply = self.transport.send_announcement(target, announcement).await;
-        self.contacts.record_reply(target.node_id, &reply);
+        self.contacts.record_reply(target.node_id, &reply, self.base.ports.clock.monotonic());
         if search && matches!(reply, Err(PeerError::Unreachable { .. })) {
             let addresses = self.base.retry_join_addresses();
             let attempt = |address| self.transport.announce_at(target, address, request.clone());

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use conclave_proto::v1;
 use conclave_raft::{PeerError, Target};
@@ -33,6 +34,8 @@ struct Link {
     is_reached: bool,
     /// Whether that response was a refusal. Such a member is quarantined or too old to announce.
     refuses: bool,
+    /// The monotonic time at which it last accepted an announcement.
+    accepted_at: Option<Duration>,
     /// Whether an announcement has arrived from the member since this node started.
     has_announced: bool,
     /// The members that it reaches, if its last announcement listed them.
@@ -58,6 +61,11 @@ impl Contacts {
         self.links().0.get(&node_id).is_some_and(|link| link.refuses || !link.is_reached)
     }
 
+    /// When a member last accepted an announcement, which it does only from its own members.
+    pub(crate) fn last_accepted(&self, node_id: u64) -> Option<Duration> {
+        self.links().0.get(&node_id)?.accepted_at
+    }
+
     /// Whether `own` could form a quorum with the other `voters` if `leader` stopped: it has
     /// connected in both directions with every voter, except those that the leader cannot reach.
     pub(crate) fn is_connected(&self, own: u64, leader: u64, voters: &[u64]) -> bool {
@@ -67,11 +75,17 @@ impl Contacts {
             && self.links().is_connected(own, leader, voters)
     }
 
-    pub(crate) fn record_reply(&self, node_id: u64, reply: &Result<v1::AnnounceReply, PeerError>) {
+    pub(crate) fn record_reply(
+        &self,
+        node_id: u64,
+        reply: &Result<v1::AnnounceReply, PeerError>,
+        now: Duration,
+    ) {
         let mut links = self.links();
         let link = links.0.entry(node_id).or_default();
         link.refuses = matches!(reply, Err(PeerError::Refused { .. }));
         link.is_reached = reply.is_ok() || link.refuses;
+        link.accepted_at = reply.is_ok().then_some(now).or(link.accepted_at);
     }
 
     /// Records an announcement from one of `peers`.

@@ -26,14 +26,18 @@ use crate::base::Base;
 use crate::data_dir::layout::TICKETS;
 use crate::errors::internal;
 use crate::files::{make_private_dir, write_private};
+use crate::topology::Topology;
 
 /// What redeeming a ticket does.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Grant {
-    /// Returns this text, which the issuer has encrypted, as `settings`.
+    /// Returns this text, which the issuer has encrypted, as `settings`. It has the seal, so a
+    /// cluster with a tiebreaker refuses.
     JoinSettings(String),
+    /// The same for a node that the operator means to hold keys, which no cluster refuses.
+    KeyHolderSettings(String),
     /// Starts a root token generation in place of any other, and returns its `nonce`, its `otp`
     /// and the number of `required` shares.
     GenerateRoot,
@@ -58,6 +62,7 @@ pub fn issue(
 /// Redeems tickets, and deletes the expired ones.
 pub(crate) struct Tickets {
     base: Arc<Base>,
+    topology: Arc<Topology>,
     auditor: Arc<Auditor>,
     claiming: Mutex<()>,
 }
@@ -78,8 +83,13 @@ struct Body {
 }
 
 impl Tickets {
-    pub(crate) fn new(base: &Arc<Base>, auditor: &Arc<Auditor>) -> Arc<Self> {
-        Arc::new(Self { base: base.clone(), auditor: auditor.clone(), claiming: Mutex::default() })
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        topology: &Arc<Topology>,
+        auditor: &Arc<Auditor>,
+    ) -> Arc<Self> {
+        let (base, topology, auditor) = (base.clone(), topology.clone(), auditor.clone());
+        Arc::new(Self { base, topology, auditor, claiming: Mutex::default() })
     }
 
     pub(crate) fn spawn(self: &Arc<Self>) {
@@ -107,7 +117,12 @@ impl Tickets {
         let this = self.clone();
         let claimed = tokio::task::spawn_blocking(move || this.claim(&body)).await;
         let outcome = claimed.map_err(internal).flatten().and_then(|grant| match grant {
-            Grant::JoinSettings(text) => Ok(("join settings", json!({"settings": text}))),
+            Grant::JoinSettings(_) if self.topology.record()?.has_tiebreaker() => {
+                Err(Error::new(ErrorCode::PermissionDenied, HAS_TIEBREAKER))
+            }
+            Grant::JoinSettings(text) | Grant::KeyHolderSettings(text) => {
+                Ok(("join settings", json!({"settings": text})))
+            }
             Grant::GenerateRoot => Ok(("generate-root", self.start_root_generation()?)),
         });
         audit.end(outcome.as_ref().map(|(grant, _)| fields(json!({"grant": grant})))).await;
@@ -181,6 +196,8 @@ fn hash(text: &str) -> String {
 
 /// The API path that redeems a ticket.
 pub const PATH: &str = "sys/storage/ticket";
+const HAS_TIEBREAKER: &str = "the code hands over the seal, which the site of this cluster's \
+    tiebreaker must never have; for a node at another site, use `conclaved add-node --key-holder`";
 /// In base64, these are as long as a token.
 const OTP_BYTES: usize = 21;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
@@ -195,6 +212,7 @@ mod tests {
         for stored in [
             r#"{"expires_ms":1,"claimant":null,"grant":"generate_root"}"#,
             r#"{"expires_ms":1,"claimant":"ab","grant":{"join_settings":"cd"}}"#,
+            r#"{"expires_ms":1,"claimant":null,"grant":{"key_holder_settings":"cd"}}"#,
         ] {
             let ticket: Ticket = serde_json::from_str(stored).unwrap();
             assert_eq!(serde_json::to_string(&ticket).unwrap(), stored);

@@ -52,14 +52,28 @@ impl Topology {
         labels
     }
 
-    /// Whether the current or last member with this name is a tiebreaker. A sealed node knows only
-    /// what it had read before.
-    pub(crate) fn is_tiebreaker_name(&self, name: &str) -> bool {
+    /// Whether a node with this name needs an operator's consent to hold keys. A sealed node knows
+    /// only what it had read before.
+    pub(crate) fn expects_tiebreaker(&self, name: &str) -> bool {
         let record = self.record().ok().or_else(|| self.known().record.clone());
         let members = self.base.phase().store().map(|store| store.applied_members());
         let mut named = members.iter().flatten().filter(|member| member.name == name);
-        record.is_some_and(|record| record.is_tiebreaker(name))
+        record.is_some_and(|record| record.expects_tiebreaker(name))
             || named.any(|member| self.labels(member.node_id).tiebreaker)
+    }
+
+    /// Whether this node would give the root key to whoever knows the join secret.
+    pub(crate) fn join_secret_unseals(&self) -> bool {
+        let policy = self.base.config.peer_unseal;
+        policy.allow && policy.allow_join_secret_members
+    }
+
+    /// Whether a tiebreaker reports that it is configured with the join secret.
+    pub(crate) fn tiebreaker_has_join_secret(&self, status: &RaftStatus) -> bool {
+        let ids = status.members.iter().map(|view| view.member.node_id);
+        let tiebreakers = ids.filter(|id| self.labels(*id).tiebreaker);
+        let mut settings = tiebreakers.filter_map(|id| self.leader_settings(id)).flatten();
+        settings.any(|setting| setting == "`join_secret_file`")
     }
 
     /// A member's settings that matter when it leads, if it has reported them.

@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use conclave_runtime::commands::key_output;
 use conclave_runtime::config::StorageKind;
+use conclave_runtime::tickets::Grant;
 
 use crate::join_code::JoinCode;
 use crate::layout::{DirectoryFlag, Layout};
@@ -13,6 +14,9 @@ use crate::report::join_advice;
 pub struct AddNode {
     #[command(flatten)]
     directory: DirectoryFlag,
+    /// Hand over the seal although the cluster has a tiebreaker; never use this for its site
+    #[arg(long)]
+    key_holder: bool,
 }
 
 impl AddNode {
@@ -25,7 +29,8 @@ impl AddNode {
         let config = layout.load_member()?;
         ensure!(config.storage.kind == StorageKind::Raft, "only `storage \"raft\"` accepts peers");
         ensure!(!config.labels.tiebreaker, "a tiebreaker has no seal; run this on another node");
-        let code = JoinCode::issue(&layout, &config)?;
+        let grant = if self.key_holder { Grant::KeyHolderSettings } else { Grant::JoinSettings };
+        let code = JoinCode::issue(&layout, &config, grant)?;
         eprintln!("{}", join_advice(&config));
         Ok(key_output::print(&format!("{}\n", code.command(&layout)))?)
     }

@@ -8,6 +8,7 @@ use conclave_runtime::Plugins;
 use conclave_runtime::commands::check_owner;
 use conclave_runtime::config::{InitialRequest, NodeConfig};
 use conclave_runtime::node::offline::OfflineNode;
+use conclave_runtime::tickets::Grant;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -85,7 +86,7 @@ impl Plan {
         };
         let (shares, response) = node.close().await.and(outcome)?;
         let invitation = Invitation::new(config, &response["data"])?;
-        let join_code = JoinCode::issue(layout, config)?;
+        let join_code = JoinCode::issue(layout, config, Grant::JoinSettings)?;
         deliver(&Created { shares, threshold: self.threshold, invitation, join_code })
             .context("cannot show the shares")?;
         node.keep()

@@ -40,7 +40,12 @@ pub(crate) struct JoinSettings {
 }
 
 impl JoinCode {
-    pub(crate) fn issue(layout: &Layout, config: &NodeConfig) -> anyhow::Result<Self> {
+    /// `grant` wraps the encrypted settings.
+    pub(crate) fn issue(
+        layout: &Layout,
+        config: &NodeConfig,
+        grant: fn(String) -> Grant,
+    ) -> anyhow::Result<Self> {
         let (ports, data_dir) = (system::ports(), &config.storage.path);
         let code = Self { member: config.api_addr.clone(), key: ports.random().into() };
         let mut settings = serde_json::to_vec(&JoinSettings {
@@ -51,7 +56,7 @@ impl JoinCode {
         let (key, nonce) = code.cipher();
         key.seal_in_place_append_tag(nonce, Aad::empty(), &mut settings)
             .map_err(|_| anyhow!("cannot encrypt the settings"))?;
-        let grant = Grant::JoinSettings(BASE64.encode(settings));
+        let grant = grant(BASE64.encode(settings));
         let issue = || tickets::issue(data_dir, &code.ticket(), grant, TTL, &ports);
         Account::of_node(data_dir)?.run(issue)?;
         Ok(code)

@@ -11,7 +11,7 @@ pub(crate) struct JoinToken {
     /// TTL in seconds, at most 600
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     ttl: u64,
-    /// Admit only a tiebreaker; `false` lets a node with a tiebreaker's name hold keys
+    /// Admit only a tiebreaker; `false` lets a node hold keys, whatever its name
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     tiebreaker: Option<bool>,
 }

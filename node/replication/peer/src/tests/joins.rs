@@ -82,7 +82,11 @@ async fn a_joiner_follows_a_limited_number_of_redirects() {
     let dead = listener.local_addr().expect("it is bound");
     drop(listener);
     let lost = follower_of(dead).await;
-    assert!(matches!(join_error(&joiner(&lost)).await, JoinError::Unreachable { .. }));
+    let mut both = joiner(&lost);
+    both.addresses.insert(0, dead.to_string());
+    let error = join_error(&both).await.to_string();
+    let parts = [JoinRefusal::NO_LINK_TO_LEADER, &dead.to_string(), &lost.address.to_string()];
+    assert!(parts.iter().all(|part| error.contains(part)), "{error}");
     let far = follower_of(follower.address).await;
     assert!(join_cluster(&joiner(&far)).await.is_ok(), "two hops are fine");
     let (one, other) = (follower_of(dead).await, follower_of(dead).await);

@@ -134,6 +134,12 @@ impl Participant {
         NodeView { lineage, members, ..NodeView::default() }
     }
 
+    /// Implements [`SplitHost::high_water_mark`](crate::SplitHost::high_water_mark).
+    #[must_use]
+    pub fn high_water_mark(&self, node_id: u64) -> Option<v1::LogId> {
+        self.parts.seen.get(node_id)?.durable
+    }
+
     /// Polls `peers` for a promotion that excluded this node. The future keeps no file open.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use conclave_proto::v1::{Member, PromotionRecord, SplitNotice};
+use conclave_proto::v1::{LogId, Member, PromotionRecord, SplitNotice};
 use futures::future::BoxFuture;
 
 use crate::Lineage;
@@ -15,6 +15,12 @@ pub trait SplitHost: Send + Sync {
 
     /// Returns the monotonic time.
     fn now(&self) -> Duration;
+
+    /// Returns the latest committed entry that a current or former member is known to have stored.
+    fn high_water_mark(&self, node_id: u64) -> Option<LogId>;
+
+    /// Returns the monotonic time at which a member last treated this node as a member.
+    fn last_contact(&self, node_id: u64) -> Option<Duration>;
 
     /// Computes a promotion's MAC under the root key; `None` while the node is sealed.
     fn prove(&self, promotion: &PromotionRecord) -> Option<Vec<u8>>;

@@ -8,8 +8,9 @@
 //!
 //! - A notice fences a node only if a member sent it or vouches for its sender, or if it has a proof
 //!   under the root key. A node with that key can become a member anyway.
-//! - Only an operator decides between rivals.
+//! - Only an operator decides between rivals. A promoted copy of the members' data is a rival.
 
+mod copies;
 mod succession;
 
 mod branch;
@@ -48,6 +49,8 @@ struct State {
     shared: BTreeMap<u64, SplitRecord>,
     /// The recent notices of newer and rival branches and their times, by the sender's pin.
     sightings: BTreeMap<Vec<u8>, (Duration, SplitNotice)>,
+    /// Whether a newer branch may be a copy, and counts as a rival until that is known.
+    is_in_doubt: bool,
 }
 
 impl SplitMonitor {
@@ -118,7 +121,7 @@ impl SplitMonitor {
     ) -> Option<SplitNotice> {
         let (mut state, view) = self.current(host)?;
         if !view.members.is_empty() {
-            log_failure(self.observe(&mut state, &view, sender, notice, host.now()));
+            log_failure(self.observe(&mut state, host, &view, sender, notice));
         } else if view.fenced && is_active(notice) {
             state.sightings.insert(sender.to_vec(), (host.now(), notice.clone()));
         }
@@ -161,10 +164,10 @@ impl SplitMonitor {
     fn observe(
         &self,
         state: &mut State,
+        host: &dyn SplitHost,
         view: &NodeView,
         sender: &[u8],
         notice: &SplitNotice,
-        now: Duration,
     ) -> io::Result<()> {
         let relation = relation(&self.notice(state, view, &[]), notice);
         let has_survived = relation == Relation::Newer
@@ -176,11 +179,12 @@ impl SplitMonitor {
             && is_active(notice)
             && !has_survived
         {
-            state.sightings.insert(sender.to_vec(), (now, notice.clone()));
+            state.sightings.insert(sender.to_vec(), (host.now(), notice.clone()));
         }
         if relation != Relation::Same {
             return self.update(state, |record| {
                 record::hear_from(record, sender, notice);
+                copies::check_marks(record, host, notice);
                 settle_members(record, view);
             });
         }

@@ -16,14 +16,20 @@ impl SplitMonitor {
     /// # Errors
     /// There is one. The caller must stop Raft and record the quarantine.
     pub async fn check_not_replaced(&self, host: &dyn SplitHost) -> Result<(), Quarantined> {
+        let mut is_in_doubt = false;
         for (notice, successor) in self.successors(host) {
-            if !self.is_copy(host, &notice).await {
+            let may_be_copy = self.may_be_copy(host, &notice).await;
+            is_in_doubt |= may_be_copy;
+            // The members' replies may have shown that it is a copy.
+            let is_same = |(it, _): &(SplitNotice, _)| branch::id(it) == branch::id(&notice);
+            if !may_be_copy && self.successors(host).iter().any(is_same) {
                 // A fenced node has no key with which to check the proof again.
                 let trust = |record: &mut _| record::add_successors(record, &notice.members);
                 log_failure(self.update(&mut self.state(), trust));
                 return Err(successor.quarantine());
             }
         }
+        self.state().is_in_doubt = is_in_doubt;
         Ok(())
     }
 
@@ -108,7 +114,9 @@ impl SplitMonitor {
         }
         let notices = state.sightings.values().map(|(_, notice)| (branch::id(notice), notice));
         let mut rivals = BTreeMap::from_iter(notices);
-        rivals.retain(|id, _| !successors.iter().any(|successor| continues(successor, *id)));
+        if !state.is_in_doubt {
+            rivals.retain(|id, _| !successors.iter().any(|successor| continues(successor, *id)));
+        }
         rivals.into_values().cloned().collect()
     }
 
@@ -128,25 +136,6 @@ impl SplitMonitor {
             others.any(|(_, (other, _))| continues(other, id) || has_absorbed(other, id))
         };
         found.iter().filter(|(id, _)| !is_replaced(**id)).map(|(_, it)| it.clone()).collect()
-    }
-
-    /// Whether a promotion ran on a copy of a member's data, as in a rehearsal: the member that
-    /// decided it is still in this branch. That is stored, because the member may stop later.
-    async fn is_copy(&self, host: &dyn SplitHost, notice: &SplitNotice) -> bool {
-        let current = self.current(host).and_then(|(state, view)| {
-            (state.record.yields_to == 0).then_some((state.record.branch, view.members))
-        });
-        let Some((own, mut members)) = current else { return false };
-        let first = promotions(notice).find(|promotion| promotion.term > own);
-        let Some(first) = first.filter(|_| continues(notice, own)) else { return false };
-        members.retain(|member| member.node_id == first.chosen);
-        let replies = self.call(host, &members).await;
-        let is_copy = replies.iter().flatten().any(|it| is_active(it) && branch::id(it) == own);
-        if is_copy {
-            let mut state = self.state();
-            log_failure(self.update(&mut state, |it| record::add(&mut it.copies, first.term)));
-        }
-        is_copy
     }
 }
 

@@ -120,8 +120,10 @@ impl Autopilot {
             cluster.update(record);
             for view in status.members.iter().filter(|_| stores_names) {
                 let labels = record.labels.get(&view.member.node_id);
-                let is_tiebreaker = labels.is_some_and(|labels| labels.tiebreaker);
-                record.set_tiebreaker(&view.member.name, is_tiebreaker);
+                // Only a join frees a name, because a new member's labels may still be unknown.
+                if labels.is_some_and(|labels| labels.tiebreaker) {
+                    record.set_tiebreaker(&view.member.name, true);
+                }
             }
         });
         updated.await?;

@@ -60,7 +60,7 @@ impl HealthCheck {
         if self.is_out_of_sync(running) {
             report.stale_ms = self.state_age_ms(running);
         } else {
-            report.leader = self.replication.confirmed_leader(&status);
+            report.leader = self.replication.confirmed_leader(running, &status);
         }
         let members = || status.members.iter().map(|view| &view.member);
         let name = |id: u64| members().find(|it| it.node_id == id).map(|it| &it.name);
@@ -75,13 +75,22 @@ impl HealthCheck {
         report
     }
 
+    /// Whether this node misses its leader, and the members' responses show that waiting for an
+    /// election is pointless.
+    pub(super) fn is_isolated(&self, running: &Running) -> bool {
+        let observation = self.observation.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        observation.is_some_and(|it| it.diagnose().is_isolated())
+            && self.replication.misses_leader(running)
+    }
+
     pub(super) async fn observe(&self) {
         let observation = self.poll_members().await;
         *self.observation.lock().unwrap_or_else(PoisonError::into_inner) = observation;
     }
 
     async fn poll_members(&self) -> Option<Observation> {
-        let (own, v1::Membership { members, configs, .. }) = self.membership_if_out_of_sync()?;
+        let is_due = |it: &Running| self.is_out_of_sync(it) || self.replication.misses_leader(it);
+        let (own, v1::Membership { members, configs, .. }) = self.membership_if(is_due)?;
         let mut observation = Observation::default();
         observation.own = own;
         observation.names = members.iter().map(|it| (it.node_id, it.name.clone())).collect();
@@ -104,7 +113,8 @@ impl HealthCheck {
         let target = Target { node_id: member.node_id, member };
         let request = v1::StatusRequest { from, ..Default::default() };
         let response = self.transport.member_status(&target, request);
-        match self.base.ports.within(POLL_TIME_MAX, response).await.ok()? {
+        let limit = POLL_TIME_MIN.max(self.replication.election() / 2);
+        match self.base.ports.within(limit, response).await.ok()? {
             (Err(PeerError::Unreachable { .. }), _) => None,
             (_, report) => Some((target.node_id, report.health)),
         }
@@ -115,18 +125,23 @@ impl HealthCheck {
         self.observation.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// This node's ID and applied membership.
     fn membership_if_out_of_sync(&self) -> Option<(u64, v1::Membership)> {
+        self.membership_if(|running| self.is_out_of_sync(running))
+    }
+
+    /// This node's ID and applied membership, if Raft is stopped or meets the condition.
+    fn membership_if(&self, holds: impl Fn(&Running) -> bool) -> Option<(u64, v1::Membership)> {
         let phase = self.base.phase();
-        let store =
-            phase.store().filter(|_| phase.running().is_none_or(|it| self.is_out_of_sync(it)))?;
+        let store = phase.store().filter(|_| phase.running().is_none_or(|it| holds(it)))?;
         Some((store.node_id, store.state.applied().membership?.membership?))
     }
 
     fn is_out_of_sync(&self, running: &Running) -> bool {
         self.replication.problem(running, &running.raft.status()).is_some()
+            || self.is_isolated(running)
             || self.local_reads.as_ref().is_some_and(|local| local.is_cut_off(running))
     }
 }
 
-const POLL_TIME_MAX: Duration = Duration::from_secs(1);
+/// How long a member has to respond, unless the election timeout allows for slower links.
+const POLL_TIME_MIN: Duration = Duration::from_secs(1);

@@ -30,7 +30,7 @@ use replication::ReplicationCheck;
 pub(crate) struct HealthCheck {
     pub(crate) replication: Arc<ReplicationCheck>,
     pub(crate) transport: Arc<TonicTransport>,
-    /// The latest poll of the members, while this node is out of sync.
+    /// The latest poll of the members, while this node is out of sync or misses its leader.
     observation: Mutex<Option<Observation>>,
     base: Arc<Base>,
     topology: Arc<Topology>,
@@ -136,6 +136,11 @@ impl HealthCheck {
             problems.extend(self.refusals(core, &status, &faults));
             let has_lost_writes = conclave_lost_writes::is_unacknowledged(core.kernel());
             problems.extend(has_lost_writes.unwrap_or(false).then(|| Cause::LOST_WRITES.into()));
+            if self.topology.join_secret_unseals()
+                && self.topology.tiebreaker_has_join_secret(&status)
+            {
+                problems.push(Cause::TIEBREAKER_EXPOSED.into());
+            }
         }
         problems.extend(faults.into_iter().map(|cause| self.describe_fault(cause)));
         let missing = self.topology.missing_plugins(running.node_id).count();
@@ -170,12 +175,14 @@ impl HealthCheck {
         if let Some(local) = self.local_reads.as_ref().filter(|it| it.bridges_outage(running)) {
             return (cause.is_some() || local.is_cut_off(running)).then(|| Cause::CUT_OFF.into());
         }
+        let is_isolated = self.is_isolated(running);
+        let cause = cause.or(is_isolated.then_some(Cause::NO_LEADER));
         // A transfer that is left over does not count once the node has caught up.
         let mut problem: Problem = cause.map(|cause| match running.raft.snapshot_progress() {
             Some(progress) => Cause::RECEIVING_SNAPSHOT.with_message(progress.to_string()),
             None => cause.with_message(self.describe_replication(cause, running).to_owned()),
         })?;
-        problem.refuses_writes &= !self.replication.can_forward(running);
+        problem.refuses_writes &= is_isolated || !self.replication.can_forward(running);
         Some(problem)
     }
 

@@ -9,9 +9,9 @@
 //! 3. It is a voter in every applied configuration, or a read replica.
 //! 4. As a voter, it has connected to the other voters, without which it cannot replace the leader.
 //!
-//! The first two outlast an election. The last must hold only once, or the restart of one follower
-//! would take the others out of service. None depends on another node being ready, so a whole
-//! cluster can start at once.
+//! The first two outlast an election, unless `links.rs` finds that none can help. The last must hold
+//! only once, or the restart of one follower would take the others out of service. None depends on
+//! another node being ready, so a whole cluster can start at once.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -142,10 +142,29 @@ impl ReplicationCheck {
         Some(self.now().saturating_sub(history.confirmed_at.max(led_at)?))
     }
 
-    /// This node's leader, unless the next confirmation of its state is overdue.
-    pub(super) fn confirmed_leader(&self, status: &RaftStatus) -> Option<u64> {
+    /// This node's leader, unless a heartbeat or the next confirmation of its state is overdue. When a
+    /// leader dies, every follower stops naming it before any [misses](Self::misses_leader) it.
+    pub(super) fn confirmed_leader(&self, running: &Running, status: &RaftStatus) -> Option<u64> {
         let is_recent = self.state_age(status)? <= CATCH_UP_INTERVAL + self.election();
-        status.leader_id.filter(|_| is_recent)
+        status.leader_id.filter(|_| is_recent && self.silence(running) <= self.election() / 2)
+    }
+
+    /// Whether no leader has contacted this node for an election timeout.
+    pub(super) fn misses_leader(&self, running: &Running) -> bool {
+        self.silence(running) > self.election()
+    }
+
+    /// The time since this node last heard from a leader, or was one.
+    fn silence(&self, running: &Running) -> Duration {
+        if running.raft.status().is_leader {
+            return Duration::ZERO;
+        }
+        let led_at = self.history().led.map(|(_, at)| at);
+        running
+            .raft
+            .last_append()
+            .max(led_at)
+            .map_or(Duration::MAX, |at| self.now().saturating_sub(at))
     }
 
     async fn run_round(&self) {
@@ -197,7 +216,7 @@ impl ReplicationCheck {
     }
 
     /// The unit of the time limits. Short Raft timeouts do not shorten them.
-    fn election(&self) -> Duration {
+    pub(super) fn election(&self) -> Duration {
         self.base.config.raft.election_timeout_max.max(ELECTION_MIN)
     }
 

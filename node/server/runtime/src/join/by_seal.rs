@@ -105,7 +105,7 @@ impl Joiner {
     /// look-ups and timeouts do not add up.
     ///
     /// # Errors
-    /// `PermissionDenied` if a member knows `name` as a tiebreaker's.
+    /// `PermissionDenied` if a member expects a tiebreaker under `name`.
     pub(super) async fn first_seal_record(
         &self,
         addresses: &[String],

@@ -38,6 +38,9 @@ impl JoinTargets {
     /// the cluster rejected the credential.
     pub(super) fn error(&self, error: &JoinError, code: ErrorCode) -> Error {
         let (code, generic) = match error {
+            JoinError::NotReady { reason, .. } if reason.starts_with(NO_LINK) => {
+                (code, Some(NO_LINK))
+            }
             JoinError::Unreachable { .. }
             | JoinError::NotReady { .. }
             | JoinError::NoLeader { .. } => (code, Some(NO_MEMBER)),
@@ -61,7 +64,7 @@ impl JoinTargets {
         let error = Error::new(code, message);
         // Mark the error as retryable. All `NO_MEMBER` errors are marked, so this leaks nothing
         // more.
-        let later = generic == Some(NO_MEMBER);
+        let later = generic == Some(NO_MEMBER) || generic == Some(NO_LINK);
         if later { error.with_data(Bytes::from_static(LATER)) } else { error }
     }
 }
@@ -82,6 +85,7 @@ const NOT_ACCEPTED: &str = "the cluster did not accept this node; create a new j
 const REFUSED: &str = "this node cannot join that cluster; see its log for the reason";
 const NO_MEMBER: &str = "no member admitted this node; see this node's log and try again, or list \
                          a member in `storage.raft.retry_join`";
+const NO_LINK: &str = JoinRefusal::NO_LINK_TO_LEADER;
 const LATER: &[u8] = conclave_proto::ErrorCode::JOIN_LATER;
 
 #[cfg(test)]
@@ -115,6 +119,7 @@ mod tests {
         for (error, expected) in [
             (JoinError::Unreachable { address: detail(), reason: detail() }, NO_MEMBER),
             (JoinError::NotReady { address: detail(), reason: detail() }, NO_MEMBER),
+            (JoinError::NotReady { address: detail(), reason: format!("{NO_LINK}; x") }, NO_LINK),
             (JoinError::BadAnswer { address: detail(), reason: detail() }, REFUSED),
             (JoinError::NotTheCluster { address: detail() }, REFUSED),
             (JoinError::NoLeader { address: detail() }, NO_MEMBER),
@@ -125,7 +130,7 @@ mod tests {
             assert_eq!(returned.message, expected);
             assert_eq!(
                 returned.data.as_deref(),
-                (expected == NO_MEMBER).then_some(LATER),
+                [NO_MEMBER, NO_LINK].contains(&expected).then_some(LATER),
                 "{error}"
             );
         }

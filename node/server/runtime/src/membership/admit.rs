@@ -102,10 +102,11 @@ impl Membership {
         let replaced = self.dead_member_named(running, &request.name).await?;
         let role = self.role_of(running, join, replaced)?;
         let token_id = &request.token_id;
-        if token_id.is_empty() || token_id == SEAL_ANSWER_ID {
-            self.check_expected_role(join, None)?;
-        } else {
-            self.check_expected_role(join, core.join_token_is_for_tiebreaker(token_id).await?)?;
+        let has_token = !token_id.is_empty() && token_id != SEAL_ANSWER_ID;
+        let by_token =
+            if has_token { core.join_token_is_for_tiebreaker(token_id).await? } else { None };
+        self.check_expected_role(join, by_token)?;
+        if has_token {
             core.consume_join_token(token_id).await?;
         }
         if let Some(replaced) = replaced {
@@ -125,7 +126,7 @@ impl Membership {
             signed.ok_or_else(|| Error::internal("a member was admitted without a certificate"))?;
         let (node_id, voter) = (member.node_id, member.voter_wanted);
         self.topology.on_report(node_id, join.labels().clone());
-        self.store_role(node_id, join, role).await?;
+        self.store_role(running, node_id, join, role, by_token).await?;
         tracing::info!(name = member.name, node_id, voter, "a node has joined");
         let status = running.raft.status();
         let others = status.members.into_iter().map(|view| view.member);

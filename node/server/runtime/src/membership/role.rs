@@ -54,7 +54,7 @@ impl Membership {
         join: &VerifiedJoin,
         by_token: Option<bool>,
     ) -> Result<(), Error> {
-        let by_name = self.topology.is_tiebreaker_name(&join.request().name).then_some(true);
+        let by_name = self.topology.expects_tiebreaker(&join.request().name).then_some(true);
         match (by_token.or(by_name), join.labels().tiebreaker) {
             (Some(true), false) => Err(Error::invalid(JoinRefusal::EXPECTS_TIEBREAKER)),
             (Some(false), true) => Err(Error::invalid(JoinRefusal::EXPECTS_KEY_HOLDER)),
@@ -63,20 +63,30 @@ impl Membership {
     }
 
     /// Stores a new member's labels and role. During an upgrade, autopilot stores the labels later.
+    ///
+    /// A misconfigured third site looks like any new node. So once a token has bound a tiebreaker,
+    /// new names need consent to hold keys. Other clusters keep their automatic joins.
     pub(super) async fn store_role(
         &self,
+        running: &Running,
         node_id: u64,
         join: &VerifiedJoin,
         role: Role,
+        by_token: Option<bool>,
     ) -> Result<(), Error> {
         let (labels, level) = (join.labels(), self.feature_level());
         if level < FEATURE_LEVEL {
             return Ok(());
         }
+        let mut others = running.raft.status().members;
+        others.retain(|view| !self.topology.labels(view.member.node_id).tiebreaker);
         let stored = self.topology.update(|record| {
             record.set_labels(node_id, labels);
             if level >= NAMES_LEVEL {
                 record.set_tiebreaker(&join.request().name, labels.tiebreaker);
+            }
+            if by_token == Some(true) {
+                record.restrict_key_holders(others.iter().map(|view| view.member.name.as_str()));
             }
             if role == Role::Standby {
                 record.add_standby(node_id);
@@ -88,11 +98,11 @@ impl Membership {
     /// Refuses a tiebreaker whose credential would get its site the root key.
     fn check_tiebreaker(&self, join: &VerifiedJoin) -> Result<(), Error> {
         self.base.core()?.require_feature_level(FEATURE_LEVEL, "a tiebreaker")?;
-        let (request, policy) = (join.request(), self.base.config.peer_unseal);
+        let request = join.request();
         if request.non_voter {
             return Err(Error::invalid("a tiebreaker cannot join as a non-voter"));
         }
-        let secret_unseals = policy.allow && policy.allow_join_secret_members;
+        let secret_unseals = self.topology.join_secret_unseals();
         if request.token_id == SEAL_ANSWER_ID || (request.token_id.is_empty() && secret_unseals) {
             return Err(Error::invalid(
                 "this credential gives access to the root key; join a tiebreaker with a join token",

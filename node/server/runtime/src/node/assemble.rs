@@ -61,10 +61,10 @@ impl Node {
         let scheduler = Scheduler::start(&ports.clock).context("starting the worker threads")?;
 
         let (topology, migrator) = (Topology::new(&base), SealMigrator::new(&base, &seals));
-        let replica = Replica::new(&base, &directory, &transport);
+        let contacts = Contacts::new(&config.storage.path, &transport);
+        let replica = Replica::new(&base, &directory, &transport, &contacts);
         let readiness = ReadinessReporter::new(&base, space);
         let local_reads = LocalReads::new(&base, &transport);
-        let contacts = Contacts::new(&config.storage.path, &transport);
         let (auditor, reads) = (Auditor::new(&base, &transport), local_reads.clone());
         let health = HealthCheck::new(&base, &topology, space, &transport, &contacts, reads);
         let forwarder = Forwarder::new(&base, scheduler, &transport, &health, local_reads.clone());
@@ -102,7 +102,7 @@ impl Node {
             let housekeeper =
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             Self {
-                tickets: Tickets::new(&base, &auditor),
+                tickets: Tickets::new(&base, &topology, &auditor),
                 history: HistoryWriter::new(&base, &transport),
                 promoter: Promoter::new(
                     &base,

@@ -113,8 +113,8 @@ impl PeerHandler for Node {
         Some(self.base.config.leader_settings())
     }
 
-    fn is_tiebreaker_name(&self, name: &str) -> bool {
-        self.topology.is_tiebreaker_name(name)
+    fn expects_tiebreaker(&self, name: &str) -> bool {
+        self.topology.expects_tiebreaker(name)
     }
 
     fn split_notice(&self, sender: &SpkiPin, notice: &v1::SplitNotice) -> Option<v1::SplitNotice> {

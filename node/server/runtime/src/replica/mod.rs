@@ -19,6 +19,7 @@ use tonic::Status;
 
 use crate::base::{Base, Transition};
 use crate::cluster_ca;
+use crate::contacts::Contacts;
 use crate::data_dir::{DataDir, MemberStore, OnDamage, Space, StoreParts, damage_marker, layout};
 use crate::errors::{from_identity, internal};
 use crate::files::write_private;
@@ -33,6 +34,7 @@ pub(crate) struct Replica {
     base: Arc<Base>,
     directory: DataDir,
     transport: Arc<TonicTransport>,
+    contacts: Arc<Contacts>,
     /// The members listed in the join response. They are used until this node's own log lists it as
     /// a member.
     join_members: ArcSwap<Vec<v1::Member>>,
@@ -45,12 +47,14 @@ impl Replica {
         base: &Arc<Base>,
         directory: &DataDir,
         transport: &Arc<TonicTransport>,
+        contacts: &Arc<Contacts>,
     ) -> Arc<Self> {
         Arc::new(Self {
             split: SplitMonitor::new(directory.identities.clone()),
             base: base.clone(),
             directory: directory.clone(),
             transport: transport.clone(),
+            contacts: contacts.clone(),
             join_members: ArcSwap::default(),
             former: ArcSwapOption::empty(),
         })

@@ -30,6 +30,14 @@ impl SplitHost for Replica {
         self.base.ports.clock.monotonic()
     }
 
+    fn high_water_mark(&self, node_id: u64) -> Option<v1::LogId> {
+        self.base.phase().store()?.promotion.high_water_mark(node_id)
+    }
+
+    fn last_contact(&self, node_id: u64) -> Option<Duration> {
+        self.contacts.last_accepted(node_id)
+    }
+
     fn prove(&self, promotion: &v1::PromotionRecord) -> Option<Vec<u8>> {
         Some(self.promotion_key()?.prove(&promotion.encode_to_vec()))
     }

@@ -53,5 +53,21 @@ fn a_replica_works_through_a_relay_and_explains_when_it_has_none() {
     }
 }
 
+#[test]
+fn a_voter_that_loses_its_relay_is_unready_long_before_an_election_would_end() {
+    let slow = json!({"storage": {"raft": {"performance_multiplier": 3}}});
+    let builder = Regions::builder().voters("east", 1).voters("west", 1).tiebreaker("third");
+    let cluster = builder.configure("west", slow).start();
+    let west = cluster.api("west");
+    let west = west.retrying(&[474, 503]);
+    cluster.links.cut(0, 1);
+    west.wait_for(HEALTH, |health| health["causes"] == json!(["relayed"]));
+    cluster.links.cut(1, 2);
+    let health = west.wait_for_status(HEALTH, 474);
+    // Five election timeouts are 12 s.
+    assert!(health["state_age_ms"].as_u64().unwrap() < 10_000, "{health}");
+    assert_eq!(health["writes_refused"], true);
+}
+
 const HEALTH: &str = "sys/health?standbyok=true&cutoffcode=503";
 const SECRET: &str = "secret/data/app";

@@ -16,6 +16,7 @@ fn no_configuration_turns_a_tiebreaker_into_a_key_holder() {
     };
     let (plain, bound, consent) =
         (token(&[]), token(&["-tiebreaker"]), token(&["-tiebreaker=false"]));
+    let second_consent = token(&["-tiebreaker=false"]);
     let refuses = |path, body: &Value, text: &str| {
         wait_until(text, || third.request("POST", path, body.clone()).1.to_string().contains(text));
     };
@@ -24,6 +25,8 @@ fn no_configuration_turns_a_tiebreaker_into_a_key_holder() {
     };
     let (seal, share) =
         (cluster.nodes[0].config().unwrap()["seal"].take(), json!({"key": cluster.shares[0]}));
+    let join_secret = cluster.nodes[0].config().unwrap()["join_secret_file"].take();
+    let peer = json!([{"leader_cluster_addr": cluster.nodes[0].config().unwrap()["cluster_addr"]}]);
     let mut replace = |patch: Value| {
         cluster.kill("third");
         std::fs::remove_dir_all(cluster.nodes[2].directory().join("data")).unwrap();
@@ -53,10 +56,31 @@ fn no_configuration_turns_a_tiebreaker_into_a_key_holder() {
     refuses(JOIN, &consent, "not for a tiebreaker");
     joins(&bound);
 
-    replace(json!({"peer_unseal": {"allow": true}, "storage": {"raft": {"tiebreaker": false}}}));
+    // From then on, no credential brings keys to an unknown name.
+    remove("new");
+    let unknown = json!({"node_id": "unknown", "tiebreaker": false, "retry_join": peer});
+    replace(json!({"join_secret_file": join_secret, "storage": {"raft": unknown}}));
+    refuses(JOIN, &json!({}), REFUSAL);
+    refuses(JOIN, &plain, REFUSAL);
+    replace(json!({"seal": seal, "join_secret_file": null}));
+    refuses(JOIN, &json!({}), REFUSAL);
+    refuses("sys/unseal", &share, REFUSAL);
+    assert_eq!(third.get("sys/seal-status")["initialized"], false, "it has no seal record");
+
+    replace(json!({"seal": null, "peer_unseal": {"allow": true}}));
     refuses(JOIN, &plain, REFUSAL);
     joins(&consent);
     wait_until("the key", || third.get("sys/seal-status")["sealed"] == false);
+
+    // A key holder's name returns by itself, even after its removal.
+    remove("unknown");
+    replace(json!({"seal": seal}));
+    wait_until("the seal", || third.get("sys/seal-status")["sealed"] == false);
+
+    remove("unknown");
+    replace(raft(json!({"node_id": "new"})));
+    refuses(JOIN, &plain, REFUSAL);
+    joins(&second_consent);
 }
 
 #[test]

@@ -172,6 +172,31 @@ fn only_the_requested_region_keeps_votes() {
     });
 }
 
+#[test]
+fn a_promoted_copy_is_a_rival_although_its_original_is_down() {
+    let mut cluster = Regions::builder().voters("east", 1).replicas("west", 1).start();
+    let (east, west) = (cluster.api("east"), cluster.api("west"));
+    let [data, copy] = ["data", "copy"].map(|name| cluster.nodes[1].directory().join(name));
+    cluster.nodes[1].stop().unwrap();
+    run(Command::new("cp").arg("-a").args([&data, &copy]));
+    cluster.restart("west");
+    put(&east, "later");
+    west.retrying(&[501, 503]).get("secret/data/later");
+    cluster.wait_for_state("east", |state| state["healthy"] == true);
+
+    cluster.kill("west");
+    cluster.isolate("west");
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&copy, &data).unwrap();
+    move_node(&mut cluster, 1);
+    promote(&cluster, "west", &[]);
+    // The restart leaves only the stored evidence.
+    cluster.restart("east");
+    cluster.links.heal();
+    wait_for_cause(&east, "rival_cluster", true);
+    put(&east, "still");
+}
+
 /// Starts a stopped node on another cluster address.
 fn move_node(cluster: &mut Regions, index: usize) {
     let node = &mut cluster.nodes[index];

@@ -85,6 +85,9 @@ fn a_tiebreaker_gets_no_key_and_blocks_no_ceremony() {
     wait_until("the rekey", || rekey(&cluster));
     cluster.wait_for_state("east", |state| state["healthy"] == true);
 
+    let is_exposed = |health: &Value| health["causes"].to_string().contains("tiebreaker_exposed");
+    east.retrying(&[474, 503]).wait_for("sys/health?standbyok=true", is_exposed);
+
     let demoted = json!({"seal": null, "storage": {"raft": {"tiebreaker": false}}});
     for (patch, refusal) in [
         (json!({"seal": seal, "peer_unseal": peers}), "a tiebreaker never has a key"),

@@ -1,9 +1,10 @@
 //! Adding nodes.
 
 use std::fs;
+use std::process::Command;
 
-use conclave_e2e::{Api, run};
-use conclave_testkit::wait_until;
+use conclave_e2e::{Api, built, run};
+use conclave_testkit::{Regions, wait_until};
 use serde_json::{Value, json};
 
 use super::machine::{Machine, fails, text};
@@ -101,6 +102,25 @@ fn an_expired_code_altered_settings_and_a_closed_port_are_refused() {
     drop(server);
     let _server = first.start();
     wait_until("the ticket's deletion", || !file.exists());
+}
+
+#[test]
+fn a_cluster_with_a_tiebreaker_hands_over_its_seal_only_to_a_declared_key_holder() {
+    let (key, new) = (tempfile::NamedTempFile::new().unwrap(), Machine::new());
+    fs::write(&key, "5a".repeat(32)).unwrap();
+    let seal = json!({"seal": {"static": {"current_key": null, "key_file": key.path()}}});
+    let builder = Regions::builder().voters("east", 1).tiebreaker("third");
+    let cluster = builder.configure("east", seal).start();
+    let join = |flags: &[&str]| {
+        let mut command = Command::new(built("conclaved"));
+        command.arg("add-node").args(flags).arg("--dir").arg(cluster.nodes[0].directory());
+        format!("--join {}", run(&mut command).split('\'').nth(1).unwrap())
+    };
+    fails(new.setup(&join(&[])), "--key-holder");
+    assert!(!new.path("seal.key").exists());
+    assert!(!cluster.nodes[0].log().contains("a ticket was redeemed"));
+    // Setup knows only from the settings that the cluster has no CA of its own.
+    fails(new.setup(&join(&["--key-holder"])), "The cluster uses your own certificates");
 }
 
 pub(super) fn wait_for_voters(admin: &Api, count: usize) {

@@ -3,7 +3,9 @@
 //! The inventory is read from the new cluster. An object that was left out is therefore not in it,
 //! and does not look deleted later.
 
-use conclave_inventory::{Entry, Refusal, Server, Walk};
+use std::collections::BTreeSet;
+
+use conclave_inventory::{Entry, Refusal, Server, Walk, fields};
 use conclave_mount::{ErrorCode, Operation};
 use conclave_sys_api::import_record::{Origin, store_page};
 use serde_json::Value;
@@ -103,6 +105,13 @@ impl Server for Reader<'_> {
     }
 
     async fn list(&self, path: &str) -> Result<Vec<String>, Refusal> {
+        // This list would read every token of the cluster to find `auth/`, which the walk skips.
+        if path == "sys/leases/lookup/" {
+            let mounts = self.send::<Value>(Operation::Read, "sys/mounts", None).await?.0;
+            let mounts = mounts.unwrap_or_default();
+            let tops = fields::entries(&mounts).filter_map(|it| it.0.split_inclusive('/').next());
+            return Ok(BTreeSet::from_iter(tops).into_iter().map(String::from).collect());
+        }
         let mut names = Vec::new();
         loop {
             let (page, has_more) = self.send::<Value>(Operation::List, path, names.last()).await?;

@@ -15,14 +15,7 @@ pub(crate) fn check_object(namespace: &Namespace, mount: Option<&MountRecord>, b
             check(namespace, mount, name, duration_ms(&body[name]));
         }
     }
-    let Some(of_role) = body["token_type"].as_str() else { return };
-    let issues_batch_tokens = match mount.map_or("", |mount| &mount.token_type) {
-        "service" => false,
-        "batch" => true,
-        "default-batch" => !of_role.ends_with("service"),
-        _ => of_role.ends_with("batch"),
-    };
-    if issues_batch_tokens {
+    if issues_batch_tokens(mount, body) {
         let settings = &namespace.kernel().settings;
         let settings = namespace.target.vault.settings.as_ref().unwrap_or(settings);
         let ttl = match (duration_ms(&body["token_ttl"]), mount) {
@@ -36,6 +29,17 @@ pub(crate) fn check_object(namespace: &Namespace, mount: Option<&MountRecord>, b
             "batch tokens from here have {ttl}, but stop working at the cut-over; make their \
              clients log in again then, or set token_type=service in Vault one TTL earlier"
         ));
+    }
+}
+
+/// Whether the role with this body issues batch tokens.
+pub(crate) fn issues_batch_tokens(mount: Option<&MountRecord>, body: &Value) -> bool {
+    let Some(of_role) = body["token_type"].as_str() else { return false };
+    match mount.map_or("", |mount| &mount.token_type) {
+        "service" => false,
+        "batch" => true,
+        "default-batch" => !of_role.ends_with("service"),
+        _ => of_role.ends_with("batch"),
     }
 }
 

@@ -54,7 +54,7 @@ impl Namespace {
         if policy_store::is_name(&stored) {
             return name.to_owned();
         }
-        format!("renamed-{}", hex::encode(&digest(&SHA256, stored.as_bytes()).as_ref()[..16]))
+        renamed(&stored)
     }
 
     /// Sends an API write as root. Its warnings go into the report.
@@ -88,4 +88,9 @@ impl Namespace {
     pub(crate) fn now_ms(&self) -> u64 {
         self.target.started_ms
     }
+}
+
+/// The replacement for a name that Conclave refuses.
+pub(crate) fn renamed(name: &str) -> String {
+    format!("renamed-{}", hex::encode(&digest(&SHA256, name.as_bytes()).as_ref()[..16]))
 }

@@ -188,7 +188,11 @@ impl Object<'_> {
         } else {
             ""
         };
-        let message = format!("stored, but closed{scope} until you {}: {causes}", closed.advice());
+        let message = format!(
+            "stored, but closed{scope} until you {}: {causes}; lists omit it, but `conclave read \
+             sys/import` names it",
+            closed.advice()
+        );
         target.journal.record(&target.journal.path(), Error::Failed(message))?;
         target.close_later(self.namespace.id, self.mount.cloned(), self.path, closed);
         Ok(value)

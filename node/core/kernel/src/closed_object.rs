@@ -111,7 +111,7 @@ impl ClosedObject {
     }
 
     pub(crate) fn refusal(&self) -> Error {
-        Error::invalid(format!("the import closed this object; {}", self.advice()))
+        Error::invalid(format!("the import closed this object; {}; {HOW_TO_LIST}", self.advice()))
     }
 
     /// The response to a read. `shown` is the engine's response for its row, if it has one. The refused
@@ -245,8 +245,8 @@ pub(crate) fn check_mount(
     let page = aside.list(&row(mount.id(), SETTINGS), None, 1).map_err(errors::from_barrier)?;
     page.names.first().map_or(Ok(()), |name| {
         Err(Error::invalid(format!(
-            "the import closed this mount because of its settings at {name}; repair them as the \
-             import's report describes"
+            "the import closed this mount because of its settings at {name}; read them to see \
+             what to correct; {HOW_TO_LIST}"
         )))
     })
 }
@@ -260,6 +260,7 @@ fn row(mount: MountId, path: &str) -> Path {
 }
 
 const FEATURE_LEVEL: u32 = 6;
+const HOW_TO_LIST: &str = "lists omit closed objects, but `conclave read sys/import` names them";
 
 const OBJECTS: &str = "closed-objects";
 const SETTINGS: &str = "closed-settings";

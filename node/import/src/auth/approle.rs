@@ -7,6 +7,7 @@
 //! accessor[_local]/<salted accessor>           H(secret ID)
 //! ```
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lc_rs::hmac;
@@ -17,10 +18,13 @@ use serde_json::json;
 
 use super::token_fields::{repeat_legacy_names, role_body};
 use crate::grants::Login;
+use crate::lifetimes::issues_batch_tokens;
 use crate::odd_fields::valid_networks;
 use crate::{Error, Fields, Kind, Mount, Result, Rule, View};
 
 pub(super) const KIND: Kind = Kind::new(import).with_login(login);
+
+type Metadata = BTreeMap<String, String>;
 
 const LOCAL: &str = "secret_id_local/";
 
@@ -33,7 +37,7 @@ fn import(mount: &Mount) -> Result {
     let hashes = BTreeSet::from_iter(hashes);
     let mut role_ids = BTreeSet::new();
     source.each("role/", |name, role| {
-        let directory = import_role(mount, name, role, names.get(name))?;
+        let (directory, is_batch) = import_role(mount, name, role, names.get(name))?;
         if !role_ids.insert(role.text("role_id")?.to_lowercase()) {
             source.note(
                 "its role_id equals another role's except for letter case, which entity aliases \
@@ -45,7 +49,7 @@ fn import(mount: &Mount) -> Result {
             if !hashes.contains(hash) {
                 return Err(Error::Discarded("destroyed secret IDs"));
             }
-            import_secret_id(mount, name, hash, secret_id)
+            import_secret_id(mount, name, is_batch, hash, secret_id)
         })
     })?;
     for directory in ["secret_id/", LOCAL] {
@@ -63,13 +67,13 @@ fn index_values(source: &View, directory: &str, field: &str) -> impl Iterator<It
     keys.filter_map(move |key| source.peek(&key).ok()??.text(field).ok())
 }
 
-/// Returns the directory of the role's secret IDs.
+/// Returns the directory of the role's secret IDs, and whether it issues batch tokens.
 fn import_role(
     mount: &Mount,
     name: &str,
     role: &Fields,
     created_as: Option<&String>,
-) -> Result<String> {
+) -> Result<(String, bool)> {
     let mut body = role_body(role, ROLE)?;
     repeat_legacy_names(role, &mut body);
     let cidrs = role.either(&["bound_cidr_list", "bound_cidr_list_list", "secret_id_bound_cidrs"]);
@@ -90,10 +94,18 @@ fn import_role(
     mount.store_object_in(Some(&row), &path, &body, move |cx| {
         import::role(cx, &name, key.as_bytes())
     })?;
-    Ok(format!("{}{}/", if is_local { LOCAL } else { "secret_id/" }, hex::encode(hash)))
+    let directory =
+        format!("{}{}/", if is_local { LOCAL } else { "secret_id/" }, hex::encode(hash));
+    Ok((directory, issues_batch_tokens(Some(&mount.record), &body)))
 }
 
-fn import_secret_id(mount: &Mount, role: &str, hash: &str, stored: &Fields) -> Result {
+fn import_secret_id(
+    mount: &Mount,
+    role: &str,
+    is_batch: bool,
+    hash: &str,
+    stored: &Fields,
+) -> Result {
     let mut new = SecretId::default();
     new.accessor = stored.text("secret_id_accessor")?;
     mount.source.report_as(&format!("role/{role}/secret-id/{}", new.accessor));
@@ -111,8 +123,7 @@ fn import_secret_id(mount: &Mount, role: &str, hash: &str, stored: &Fields) -> R
     new.token_cidrs =
         valid_networks(&mount.source, "token_cidr_list", stored.get("token_cidr_list")?);
     new.metadata = stored.get("metadata")?;
-    let mut of_login = new.metadata.clone();
-    of_login.insert("role_name".into(), role.into());
+    trim_metadata(mount, role, is_batch, &mut new.metadata);
     let role = role.to_owned();
     if !mount.store(move |cx| import::secret_id(cx, &role, &new))? {
         mount.source.note(
@@ -120,17 +131,54 @@ fn import_secret_id(mount: &Mount, role: &str, hash: &str, stored: &Fields) -> R
              widen the role's, or replace the secret ID",
         );
     }
-    validate::metadata(&of_login).map_err(|limit| {
-        Error::failed(format!(
-            "imported, but it cannot log in: with role_name, its {}; replace the secret ID",
-            limit.message
-        ))
-    })
+    Ok(())
+}
+
+/// Removes entries until the metadata fits into a token: the largest first, and those that a policy
+/// names last. This grants nothing, because a rule whose template lacks a value can only deny.
+fn trim_metadata(mount: &Mount, role: &str, is_batch: bool, metadata: &mut Metadata) {
+    let size = |(key, value): (&String, &String)| key.len() + value.len() + ENTRY_BYTES;
+    let fits = |metadata: &Metadata| {
+        let mut of_login = metadata.clone();
+        of_login.insert("role_name".into(), role.into());
+        validate::metadata(&of_login).is_ok()
+            && !(is_batch && of_login.iter().map(size).sum::<usize>() > BATCH_METADATA_BYTES_MAX)
+    };
+    if fits(metadata) {
+        return;
+    }
+    let policies = String::from_iter(index_values(&mount.namespace.source, "sys/policy/", "Raw"));
+    let is_named = |key: &str| {
+        ["}", " "].iter().any(|end| policies.contains(&format!(".metadata.{key}{end}")))
+    };
+    let mut entries = Vec::from_iter(std::mem::take(metadata));
+    entries.sort_by_cached_key(|(key, value)| (Reverse(is_named(key)), size((key, value))));
+    let mut removed = Vec::new();
+    for (key, value) in entries {
+        metadata.insert(key.clone(), value);
+        if !fits(metadata) {
+            metadata.remove(&key);
+            removed.push(format!("{key:.64}"));
+        }
+    }
+    let count = removed.len();
+    removed.truncate(REPORTED_KEYS_MAX);
+    mount.source.note(&format!(
+        "imported without {count} of its metadata keys, which do not fit into a token; check the \
+         policies and applications that use them: {}",
+        removed.join(", ")
+    ));
 }
 
 fn login(_: &Mount, login: &mut Login<'_>) -> Result {
     login.keep_role("role_name")
 }
+
+/// A batch token has about 3,000 bytes, and also holds its policies.
+const BATCH_METADATA_BYTES_MAX: usize = 2560;
+/// What the encoding adds to an entry.
+const ENTRY_BYTES: usize = 6;
+const REPORTED_KEYS_MAX: usize = 32;
 
 const ROLE: &[Rule] = &[
     Rule::Same(&["role_id", "secret_id_num_uses"]),

@@ -66,8 +66,7 @@ fn account(mount: &Mount, path: &str, account: &Fields) -> Result {
     account.ignore(&["Name", "RawBindings"]);
     let key = account.object("TokenGen")?;
     resources.key_name = key.text("KeyName")?;
-    let file =
-        String::from_utf8(key.bytes("B64KeyJSON")?).map_err(|_| key.malformed("B64KeyJSON"))?;
+    let file = String::from_utf8(key.bytes("B64KeyJSON").unwrap_or_default()).unwrap_or_default();
     let scopes: Vec<String> = key.get("Scopes")?;
     let body = json!({"secret_type": account.text("SecretType")?, "token_scopes": scopes});
     // It is never closed, because the cleanup would take its resources for abandoned ones.

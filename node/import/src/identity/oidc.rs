@@ -14,6 +14,7 @@ use conclave_oidc::import::{self, Key};
 use serde_json::{Value, json};
 
 use super::{jwk, report};
+use crate::namespace::renamed;
 use crate::{Error, Fields, Namespace, Result, Rule};
 
 pub(super) fn import(namespace: &Namespace) -> Result {
@@ -80,6 +81,16 @@ impl Oidc<'_> {
         self.namespace.write_object(&format!("identity/oidc/{kind}/{name}"), body)
     }
 
+    /// The new name of a key or client. Relying parties know only their IDs.
+    fn rename(&self, name: &str) -> String {
+        let stored = stored_name(name);
+        if stored != name {
+            let message = format!("now named {stored}, because Conclave refuses its name");
+            self.namespace.identity.note(&message);
+        }
+        stored
+    }
+
     /// Returns whether the record has an issuer.
     fn issuer(&self, provider: Option<&str>, record: &Fields) -> Result<bool> {
         let (provider, issuer) = (provider.map(str::to_owned), record.text("issuer")?);
@@ -101,7 +112,7 @@ impl Oidc<'_> {
         key.allowed_client_ids = record.get("allowed_client_ids")?;
         key.next_rotation_ms = record.time_ms("next_rotation")?;
         let pairs = self.add_pairs(&mut key, record);
-        let name = name.to_owned();
+        let name = self.rename(name);
         if self.namespace.transact(move |_, tx, _| import::key(tx, &name, &key))? > 0 {
             self.namespace.identity.note(TOO_MANY_RETIRED);
         }
@@ -139,14 +150,25 @@ impl Oidc<'_> {
 
     fn role(&self, name: &str, role: &Fields) -> Result {
         let mut body = role.body(ROLE)?;
-        self.cap_ttl(&mut body, "ttl")?;
+        self.fit_to_key(&mut body, "ttl")?;
         self.write("role", name, &body)
     }
 
-    /// Old releases stored a TTL above the key's `verification_ttl`, and capped it in each token.
-    fn cap_ttl(&self, body: &mut Value, field: &str) -> Result {
-        let path = format!("identity/oidc/key/{}", body["key"].as_str().unwrap_or_default());
-        let mut key = self.namespace.request(Operation::Read, &path, &Value::Null)?;
+    /// Makes a role or client refer to its imported key, or else to one that signs for nobody.
+    fn fit_to_key(&self, body: &mut Value, field: &str) -> Result {
+        let name = stored_name(body["key"].as_str().unwrap_or_default());
+        let path = format!("identity/oidc/key/{name}");
+        let read = || self.namespace.request(Operation::Read, &path, &Value::Null);
+        let mut key = match read() {
+            Err(Error::Failed(_)) => {
+                self.namespace.write(&path, &json!({"allowed_client_ids": []}))?;
+                self.namespace.identity.fail_at(&format!("oidc/key/{name}"), NEW_KEY);
+                read()?
+            }
+            key => key?,
+        };
+        body["key"] = name.into();
+        // Old releases stored a TTL above the key's `verification_ttl`, and capped it in each token.
         if body[field].as_u64() > key["verification_ttl"].as_u64() {
             body[field] = key["verification_ttl"].take();
         }
@@ -168,9 +190,19 @@ impl Oidc<'_> {
             _ => return Err(client.malformed("type")),
         };
         let (id, secret) = (client.text("client_id")?, client.text("client_secret")?);
-        self.cap_ttl(&mut body, "id_token_ttl")?;
-        self.write("client", name, &body)?;
-        let stored_name = name.to_owned();
+        // With either value, a token has expired when it is issued.
+        for field in ["id_token_ttl", "access_token_ttl"] {
+            if body[field].as_i64().is_some_and(i64::is_negative) {
+                body[field] = 0.into();
+                let message =
+                    format!("imported with 0 for its negative {field}; write a valid one");
+                self.namespace.identity.note(&message);
+            }
+        }
+        self.fit_to_key(&mut body, "id_token_ttl")?;
+        let name = self.rename(name);
+        self.write("client", &name, &body)?;
+        let stored_name = name.clone();
         let replaced = (self.namespace)
             .transact(move |_, tx, _| import::client_credentials(tx, &stored_name, &id, &secret));
         if replaced.is_err() {
@@ -190,6 +222,10 @@ impl Oidc<'_> {
     }
 }
 
+fn stored_name(name: &str) -> String {
+    if import::is_name(name) { name.to_owned() } else { renamed(name) }
+}
+
 const PUBLIC_KEYS: &str = "oidc_tokens/public_keys/";
 const ROLES: &str = "oidc_tokens/roles/";
 const CLIENTS: &str = "oidc_provider/client/";
@@ -205,5 +241,7 @@ const CLIENT: &[Rule] = &[
     Rule::Ignored(&["name", "namespace_id"]),
 ];
 
+const NEW_KEY: &str = "replaced by a new key, so that its roles and clients keep their IDs and \
+    secrets; they get no tokens until you write its allowed_client_ids";
 const TOO_MANY_RETIRED: &str = "only the 255 retired pairs that expire last are imported; tokens of \
     older pairs cannot be verified";

@@ -228,6 +228,51 @@ fn an_oidc_client_without_the_code_flow_does_not_gain_it() {
 }
 
 #[test]
+fn an_odd_oidc_client_keeps_its_id_and_secret() {
+    let (mut vault, long) = (Vault::default(), "n".repeat(300));
+    let key = json!({
+        "signing_algorithm": "ES256", "verification_ttl": 1_u64 << 50, "rotation_period": 1_u64 << 50,
+        "allowed_client_ids": ["*"],
+    });
+    vault.put(&format!("{IDENTITY}oidc_tokens/named_keys/{long}"), key);
+    let cases = [
+        ("a", json!({"redirect_uris": ["javascript:a", "https://a/"], "assignments": ["gone"]})),
+        ("b", json!({"id_token_ttl": -1, "access_token_ttl": i64::MIN})),
+        ("c", json!({"key": "gone"})),
+        (&long, json!({"key": long})),
+    ];
+    for (index, (name, odd)) in cases.iter().enumerate() {
+        let mut client =
+            json!({"key": "default", "client_id": index.to_string(), "client_secret": "canary"});
+        client.as_object_mut().unwrap().extend(odd.as_object().unwrap().clone());
+        vault.put(&format!("{IDENTITY}oidc_provider/client/{name}"), client);
+    }
+    let imported = vault.import();
+    assert_findings(
+        &imported,
+        &[
+            ("identity/oidc/client/a", "redirect_uris"),
+            ("identity/oidc/client/a", "without assignments"),
+            ("identity/oidc/client/b", "id_token_ttl"),
+            ("identity/oidc/client/b", "access_token_ttl"),
+            ("identity/oidc/key/gone", "allowed_client_ids"),
+            ("identity/oidc/key/nnn", "renamed-"),
+            ("identity/oidc/client/nnn", "renamed-"),
+        ],
+    );
+    let read = |kind: &str, name: &str| imported.read(&format!("identity/oidc/{kind}/{name}"));
+    let names = imported.bench.keys("identity/oidc/client");
+    assert_eq!(names.len(), cases.len());
+    for (index, name) in names.iter().enumerate() {
+        let client = read("client", name);
+        assert_eq!(client["client_id"], index.to_string());
+        assert_eq!(client["client_secret"], "canary");
+        let allowed = if name == "c" { json!([]) } else { json!(["*"]) };
+        assert_eq!(read("key", client["key"].as_str().unwrap())["allowed_client_ids"], allowed);
+    }
+}
+
+#[test]
 fn an_oidc_assignment_keeps_the_capitals_of_a_namespace_id() {
     let mut vault = Vault::default();
     let ids = json!({"entity_ids": [id(1) + ".ppEDCF"], "group_ids": [id(10) + ".ppEDCF"]});

@@ -140,6 +140,7 @@ fn check(
         require(!read().unwrap().to_string().contains("JBSWY3DP"), "it shows its key")?;
         require(odd.iter().any(|name| finding.contains(name)), "no odd field is named")?;
         let (directory, name) = path.rsplit_once('/').unwrap();
+        require(finding.contains("sys/import"), "the report does not say how to list it")?;
         require(!imported.bench.keys(directory).contains(&name.into()), "its engine has it")?;
         require(imported.write(path, json!({})).is_err() && is_closed(), "any write opens it")?;
         let repair = odd.iter().map(|name| (*name, valid[name].clone())).collect();
@@ -244,6 +245,36 @@ fn approles_keep_their_secret_ids() {
 }
 
 #[test]
+fn a_secret_id_with_too_much_metadata_logs_in() {
+    let many = Value::from_iter((0..100).map(|key| (format!("k{key}"), "v")));
+    let large = |bytes| json!({"large": "x".repeat(bytes), "k0": "v"});
+    for (token_type, mut metadata, kept) in
+        [(1, many, 64), (1, large(20_000), 3), (1, large(5000), 4), (2, large(5000), 3)]
+    {
+        let mut vault = Vault::default();
+        let (prefix, key) =
+            (vault.mount("auth/a/", "approle"), hmac::Key::new(hmac::HMAC_SHA256, b"k"));
+        let hash = |text: &str| hex::encode(hmac::sign(&key, text.as_bytes()));
+        let rule = r#"path "{{identity.entity.aliases.a.metadata.team}}" { policy = "read" }"#;
+        vault.put("sys/policy/p", json!({"Raw": rule}));
+        vault.put(&format!("{prefix}accessor/a"), json!({"secret_id_hmac": hash("s")}));
+        let role = json!({"role_id": "r", "hmac_key": "k", "bind_secret_id": true, "token_type": token_type});
+        vault.put(&format!("{prefix}role/r"), role);
+        metadata["team"] = "payments".into();
+        let accessor = "00000000-0000-0000-0000-000000000000";
+        let secret_id = json!({"secret_id_accessor": accessor, "metadata": metadata});
+        vault.put(&format!("{prefix}secret_id/{}/{}", hash("r"), hash("s")), secret_id);
+        let imported = vault.import();
+        let body = json!({"role_id": "r", "secret_id": "s"});
+        let login = imported.send("", Operation::Write, "auth/a/login", body).unwrap();
+        let found = login["auth"]["metadata"].as_object().unwrap();
+        assert!(found.len() == kept && found["team"] == "payments", "{:?}", found.keys());
+        let finding = finding(&imported, &format!("auth/a/role/r/secret-id/{accessor}"));
+        assert_eq!(finding.contains("metadata keys"), kept != 4, "{finding}");
+    }
+}
+
+#[test]
 fn an_odd_address_costs_no_other_address() {
     let mut vault = Vault::default();
     let prefix = vault.mount("pki/", "pki");
@@ -266,7 +297,8 @@ fn a_closed_configuration_closes_its_mount() {
     assert!(imported.write("auth/jwt/role/r", json!({"token_ttl": 60})).is_err());
     imported.write("auth/jwt/role/r", json!({"bound_novelty": ""})).unwrap();
     let login = imported.write("auth/jwt/login", json!({"role": "r", "jwt": "a"}));
-    assert!(login.unwrap_err().message.contains("closed this mount"));
+    let refusal = login.unwrap_err().message;
+    assert!(refusal.contains("closed this mount") && refusal.contains("sys/import"), "{refusal}");
 }
 
 #[cfg(feature = "database")]

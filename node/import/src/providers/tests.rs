@@ -303,7 +303,11 @@ fn gcp_accounts_leases_and_log_entries_are_imported() {
     };
     let records = json!({
         "roleset/keys": roleset("service_account_key"),
-        "roleset/broken": roleset("access_token"),
+        "roleset/broken": roleset("other"),
+        "roleset/keyless": roleset("access_token"),
+        "roleset/unbound": {"SecretType": "service_account_key", "AccountId": id},
+        "static-account/odd": {"SecretType": "access_token", "Project": "app", "EmailOrId": "a@b",
+            "TokenGen": {"KeyName": "canary", "B64KeyJSON": "canary!", "Scopes": ["read"]}},
         "static-account/a": {"SecretType": "service_account_key", "Project": "app", "EmailOrId": "a@b"},
         "impersonated-account/a": {"Name": "a", "Project": "app", "EmailOrId": "a@b",
             "TokenScopes": ["read"], "Ttl": 600},
@@ -319,11 +323,22 @@ fn gcp_accounts_leases_and_log_entries_are_imported() {
     assert_findings(
         &imported,
         &[
-            ("gcp/roleset/broken", "token_scopes"),
+            ("gcp/roleset/broken", "secret_type"),
+            ("gcp/roleset/keyless", "token_scopes"),
+            ("gcp/roleset/keyless", "rotate-key"),
+            ("gcp/roleset/unbound", "bindings"),
+            ("gcp/static-account/odd", "rotate-key"),
             ("gcp/wal/b", "its roleset"),
             ("sys/leases/gcp/key/keys/2", "malformed"),
         ],
     );
+    assert_eq!(imported.bench.keys("gcp/rolesets"), ["keyless", "keys", "unbound"]);
+    for (path, advice) in
+        [("roleset/keyless", "token_scopes"), ("static-account/odd", "rotate-key")]
+    {
+        let refusal = imported.write(&format!("gcp/{path}/token"), json!({})).unwrap_err();
+        assert!(refusal.message.contains(advice), "{refusal}");
+    }
     let roleset = imported.read("gcp/roleset/keys");
     assert_eq!(roleset["bindings"], json!({"projects/app": ["roles/viewer"]}));
     assert_eq!(imported.read("gcp/static-account/a")["service_account_project"], "app");

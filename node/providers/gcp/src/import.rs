@@ -39,29 +39,44 @@ pub struct Resources {
 /// Stores a roleset or static account. The body has its `secret_type` and `token_scopes`, and
 /// `key_file` is the JSON file of its key, if it has one. Returns warnings.
 ///
+/// An account without scopes, bindings or a usable key is stored too. It keeps its resources, and
+/// one request repairs it.
+///
 /// # Errors
-/// The settings or the key are invalid.
+/// The service account or `secret_type` is invalid.
 pub fn account(
     cx: &mut Context<'_>,
     resources: &Resources,
     key_file: &str,
 ) -> Result<Vec<String>, EngineError> {
-    let mut account = resources.account()?;
+    let (mut account, mut warnings) = (resources.account()?, Vec::new());
     account.update(cx.request.parse()?)?;
-    account.check(resources.owns_account, Some(&account))?;
+    account.check_type()?;
+    if let Err(error) = account.check(resources.owns_account, Some(&account)) {
+        warnings.push(format!("imported, but {}; write it", error.message));
+    }
     let file: Value = key_file.parse().unwrap_or_default();
     if account.issues_tokens() {
-        Key::parse(key_file)?;
-        require!(!resources.key_name.is_empty(), "the account's key has no name");
-        account.private_key = Secret(file["private_key"].as_str().unwrap_or_default().to_owned());
+        account.public_key = public_key(&resources.key_name).unwrap_or_else(|_| PublicKey {
+            account: account.path(),
+            certificate: String::new(),
+            id: file["private_key_id"].as_str().unwrap_or_default().to_owned(),
+        });
+        if Key::parse(key_file).is_ok() && !account.public_key.id.is_empty() {
+            let key = file["private_key"].as_str().unwrap_or_default();
+            account.private_key = Secret(key.to_owned());
+        } else {
+            warnings.push(UNUSABLE_KEY.to_owned());
+        }
     }
     let unique_id = file["client_id"].as_str().filter(|id| !id.is_empty());
     unique_id.unwrap_or(&resources.email).clone_into(&mut account.unique_id);
     cx.store(&cx.request.path, &account)?;
     let unknown = account.bindings.0.keys().filter_map(|name| Resource::parse(name).err());
-    Ok(unknown
-        .map(|error| format!("{error}; Conclave cannot change or remove that binding"))
-        .collect())
+    warnings.extend(
+        unknown.map(|error| format!("{error}; Conclave cannot change or remove that binding")),
+    );
+    Ok(warnings)
 }
 
 /// Stores an impersonated account, with the settings in the request's body.
@@ -83,6 +98,9 @@ pub fn impersonated_account(cx: &mut Context<'_>, project: &str) -> Result<(), E
 /// A resource name is malformed.
 pub fn remove_abandoned(cx: &mut Context<'_>, resources: &Resources) -> Result<(), EngineError> {
     let (row, mut abandoned) = (&cx.request.path, resources.account()?);
+    if !resources.key_name.is_empty() {
+        abandoned.public_key = public_key(&resources.key_name)?;
+    }
     abandoned.bindings.0.keys().try_for_each(|name| Resource::parse(name).map(drop))?;
     let key_in_use = cx.load::<Account>(row)?.map(|account| account.public_key.id);
     if !resources.key_name.is_empty() && key_in_use.as_ref() != Some(&abandoned.public_key.id) {
@@ -139,13 +157,11 @@ impl Resources {
             roles.normalize();
             bindings.0.insert(name.clone(), roles);
         }
-        let key = (!self.key_name.is_empty()).then(|| public_key(&self.key_name));
         Ok(Account {
             project: if self.owns_account { self.project.clone() } else { String::new() },
             service_account_project: self.project.clone(),
             service_account_email: self.email.clone(),
             bindings,
-            public_key: key.transpose()?.unwrap_or_default(),
             ..Account::default()
         })
     }
@@ -160,3 +176,6 @@ fn public_key(name: &str) -> Result<PublicKey, EngineError> {
         _ => Err(EngineError::invalid("the name of a service account key is malformed")),
     }
 }
+
+const UNUSABLE_KEY: &str =
+    "imported without its key, which is missing or invalid; call rotate-key to get access tokens";

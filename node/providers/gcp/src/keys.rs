@@ -72,6 +72,10 @@ impl PublicKey {
         if !self.id.is_empty() {
             return Ok(Some(self.id.clone()));
         }
+        // The key of an imported account can be unknown.
+        if self.certificate.is_empty() {
+            return Ok(None);
+        }
         // An account has at most ten keys, so the list has no pages.
         let keys =
             client.get("iam", &format!("{}/keys?keyTypes=USER_MANAGED", self.account)).await?;

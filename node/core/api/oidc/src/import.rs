@@ -46,6 +46,11 @@ impl<K> Pair<K> {
     }
 }
 
+/// Whether a key or client can have this name.
+pub fn is_name(name: &str) -> bool {
+    store::check_name(name).is_ok()
+}
+
 /// Stores a key. Returns how many retired pairs exceed the limit; those that expire first are
 /// dropped.
 pub fn key(tx: &mut Transaction, name: &str, key: &Key) -> Result<usize, Error> {

@@ -148,11 +148,16 @@ impl Account {
         file.to_string()
     }
 
-    pub(crate) fn check(&self, is_roleset: bool, old: Option<&Self>) -> Result<(), EngineError> {
+    pub(crate) fn check_type(&self) -> Result<(), EngineError> {
         require!(
             self.issues_tokens() || self.secret_type == "service_account_key",
             "'secret_type' must be access_token or service_account_key"
         );
+        Ok(())
+    }
+
+    pub(crate) fn check(&self, is_roleset: bool, old: Option<&Self>) -> Result<(), EngineError> {
+        self.check_type()?;
         require!(
             !self.issues_tokens() || !self.token_scopes.is_empty(),
             "'token_scopes' is required"

@@ -50,6 +50,9 @@ pub(crate) struct KeyResponse {
 pub(crate) async fn token(mut cx: Context<'_>) -> Result<Json<TokenResponse>, EngineError> {
     let (account, config) = load(&mut cx)?;
     require!(account.issues_tokens(), "the account's 'secret_type' is not access_token");
+    // Only an imported account can lack these.
+    require!(!account.token_scopes.is_empty(), "the account has no 'token_scopes'; write them");
+    require!(!account.private_key.0.is_empty(), "the account has no key; call rotate-key");
     let (endpoints, scopes) =
         (config.access.endpoints(&cloud(&cx)), account.token_scopes.join(" "));
     let key =

@@ -92,12 +92,14 @@ fn odd_values_cost_no_key_token_or_quota() {
     vault.post("sys/auth/a", json!({"type": "approle"}));
     vault.post("auth/a/role/r", json!({"role_id": "r"}));
     let metadata: Value = (0..64).map(|key| (format!("k{key}"), "v")).collect();
-    vault.post("auth/a/role/r/secret-id", json!({"metadata": metadata.to_string()}));
+    let secret_id = json!({"secret_id": "s", "metadata": metadata.to_string()});
+    vault.post("auth/a/role/r/custom-secret-id", secret_id);
 
     let (api, report) = setup.take_over();
-    for text in ["auto_rotate_period", "interval lowered", "cannot log in"] {
+    for text in ["auto_rotate_period", "interval lowered", "1 of its metadata keys"] {
         assert!(report.contains(text), "{text}: {report}");
     }
+    api.post("auth/a/login", json!({"role_id": "r", "secret_id": "s"}));
     api.post("t/decrypt/k", encrypted.clone());
     api.expect(429, "POST", "t/decrypt/k", encrypted);
     let token = as_token(&api, &token).get("auth/token/lookup-self");
@@ -105,6 +107,42 @@ fn odd_values_cost_no_key_token_or_quota() {
     assert!(
         api.get("sys/import")["data"]["vault_addresses"].to_string().contains(vault.authority())
     );
+}
+
+#[test]
+#[ignore = "needs vault"]
+fn odd_values_cost_no_oidc_client_or_secret_id() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut setup = Setup::start(directory.path());
+    let (vault, long) = (setup.vault.api.clone(), "n".repeat(300));
+    let (client, key) = ("identity/oidc/client/c", "identity/oidc/key/k");
+    vault.post(key, json!({"allowed_client_ids": "*"}));
+    vault.post(client, json!({"key": "k"}));
+    let before = vault.get(client)["data"].take();
+    let identity = fs::read_dir(setup.files.join("logical")).unwrap();
+    let mut keys = identity.map(|it| it.unwrap().path().join("oidc_tokens/named_keys/_k"));
+    fs::remove_file(keys.find(|it| it.exists()).unwrap()).unwrap();
+    vault.post("sys/auth/a", json!({"type": "approle"}));
+    let roles = [("service", 20_000), ("batch", 5000)];
+    for (kind, bytes) in roles {
+        vault.post(&format!("auth/a/role/{kind}"), json!({"role_id": kind, "token_type": kind}));
+        let metadata = json!({"large": "x".repeat(bytes), "kept": long}).to_string();
+        let secret_id = json!({"secret_id": "s", "metadata": metadata});
+        vault.post(&format!("auth/a/role/{kind}/custom-secret-id"), secret_id);
+    }
+
+    let (api, report) = setup.take_over();
+    for text in ["replaced by a new key", "use them: large"] {
+        assert!(report.contains(text), "{text}: {report}");
+    }
+    for field in ["client_id", "client_secret"] {
+        assert_eq!(api.get(client)["data"][field], before[field]);
+    }
+    assert_eq!(api.get(key)["data"]["allowed_client_ids"], json!([]));
+    for (kind, _) in roles {
+        let login = api.post("auth/a/login", json!({"role_id": kind, "secret_id": "s"}));
+        assert_eq!(login["auth"]["metadata"], json!({"kept": long, "role_name": kind}));
+    }
 }
 
 #[test]
@@ -134,7 +172,8 @@ fn a_closed_role_can_be_found_read_and_cleared_of_secret_ids() {
         let read = api.get(role);
         assert!(read["data"]["token_bound_cidrs"].is_null() && read["data"]["token_period"] == 0);
         assert!(
-            read["warnings"].to_string().contains("closed") && !read.to_string().contains("canary")
+            read["warnings"].to_string().contains("sys/import")
+                && !read.to_string().contains("canary")
         );
         api.post(role, json!({"token_bound_cidrs": "127.0.0.0/8"}));
     }

@@ -22,6 +22,7 @@ mod credentials;
 pub mod import;
 mod lost;
 mod password_check;
+mod restore;
 mod roles;
 mod root_rotation;
 mod static_roles;
@@ -45,7 +46,7 @@ mod warnings;
 
 use conclave_mount::effects::{CHANGES, DELETES, READS, SHOWS, USES};
 use conclave_mount::{Router, delete, get, list, post};
-use conclave_provider::repair;
+use conclave_provider::{confirmation, repair};
 
 pub use driver_process::enable_driver_processes;
 pub use plugin::BUILT_IN_PLUGINS;
@@ -61,8 +62,13 @@ pub fn engine() -> Router {
         .with_undone_changes(undone::rotations)
         .repairs("config/:name", repair::lost::<records::Connection>)
         .job("repair/config/:name", repair::run::<records::Connection>)
+        .repairs("config/:name", conclave_provider::restore::offer::<records::Connection>)
+        .repairs("restore/config/:name", restore::connection)
         .repairs("static-roles/:name", repair::lost::<records::StaticRole>)
         .job("repair/static-roles/:name", repair::run::<records::StaticRole>)
+        .repairs("static-roles/:name", conclave_provider::restore::offer::<records::StaticRole>)
+        .repairs("restore/static-roles/:name", restore::static_role)
+        .repairs(confirmation::ROWS, repair::ignore)
         .with_trash(&trash::Deleted)
         .on_renew(credentials::renew)
         .on_revoke(credentials::revoke)
@@ -123,6 +129,9 @@ fn routes() -> Router {
             get("static-creds/:name", "Read a static role's password.", static_roles::credentials)
                 .does(READS.using("static-roles/:name").secret(&["password", "rsa_private_key"])),
             post("rotate-role/:name", "Rotate a static role's password.", static_roles::rotate)
+                .does(CHANGES.on("static-roles/:name"))
+                .controls(),
+            post("repair-role/:name", "Rotate a password if a login fails.", static_roles::repair)
                 .does(CHANGES.on("static-roles/:name"))
                 .controls(),
         ])

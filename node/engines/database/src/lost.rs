@@ -34,6 +34,7 @@ impl Repair for Connection {
 
 impl Repair for StaticRole {
     const IS_ROOT: bool = false;
+    const IS_SERVED: bool = true;
 
     fn read(storage: &mut dyn Storage, row: &str) -> Result<Option<Stored>, EngineError> {
         Ok(storage.load::<Self>(row)?.map(|role| stored(row, role, |it| &mut it.account)))

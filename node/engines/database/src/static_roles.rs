@@ -1,11 +1,12 @@
-//! `static-roles/`, `static-creds/` and `rotate-role/`: existing users with rotated passwords.
+//! `static-roles/`, `static-creds/`, `rotate-role/` and `repair-role/`: existing users with rotated
+//! passwords.
 
 use std::collections::BTreeMap;
 
 use conclave_mount::{
     Context, EngineError, ErrorCode, Hint, JobFailure, Json, Reply, Response, format_time,
 };
-use conclave_provider::repair;
+use conclave_provider::{confirmation, repair};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -113,12 +114,8 @@ pub(crate) async fn credentials(mut cx: Context<'_>) -> Result<Reply<Credentials
              see 'last_error' in static-roles/{name}"
         )
     });
-    let is_unchecked = cx.storage().contains(&repair::job(&static_role_row(name)))?;
-    let warning = warning.or_else(|| {
-        let text =
-            "the database may not accept this credential until a forced promotion is repaired";
-        is_unchecked.then(|| text.to_owned())
-    });
+    let remedy = format!("repair-role/{name}");
+    let warning = warning.or(confirmation::warning(&mut cx, &static_role_row(name), &remedy)?);
     let reply = Reply::new(&Credentials {
         ttl: role.account.due_ms.saturating_sub(cx.wall_time_ms()).saturating_add(500) / 1000,
         account: AccountView::of(&role.account),
@@ -147,6 +144,7 @@ pub(crate) async fn write(
     if is_new && skip.unwrap_or(pool.connection.skips_import_rotation) {
         role.skipped_import_rotation = true;
         role.account.password = password;
+        confirmation::confirm(&mut cx, &static_role_row(name))?;
     } else {
         let reason = "it applies only to a new role that skips its first rotation";
         warnings.no_effect(!password.is_empty(), "password", reason);
@@ -169,6 +167,7 @@ pub(crate) async fn write(
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let name = cx.param("name");
     trash::delete(&mut cx, &static_role_row(name))?;
+    confirmation::forget(&mut cx, &static_role_row(name))?;
     cx.cancel(&job(name))
 }
 
@@ -176,6 +175,11 @@ pub(crate) async fn rotate(mut cx: Context<'_>) -> Result<(), EngineError> {
     let missing = || EngineError::invalid("no static role found for role name");
     let role = load(&mut cx)?.ok_or_else(missing)?;
     begin(&mut cx, role).await
+}
+
+pub(crate) async fn repair(cx: Context<'_>) -> Result<Response, EngineError> {
+    let row = static_role_row(cx.param("name"));
+    repair::on_request::<StaticRole>(cx, &row).await
 }
 
 /// The job: begins a rotation that is due, or completes one that was begun.
@@ -188,7 +192,9 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
     let pool = Pool::of(&mut cx, &role.db_name)?;
     let Err(failure) = set_password(&pool, &role.account).await else {
         role.account.finish(cx.wall_time_ms());
-        cx.note_rotation(format!("static-roles/{}", cx.param("name")));
+        let row = static_role_row(cx.param("name"));
+        confirmation::confirm(&mut cx, &row)?;
+        cx.note_rotation(row);
         return save(&mut cx, &role);
     };
     if failure.is_refusal() {

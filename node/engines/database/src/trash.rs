@@ -3,6 +3,7 @@
 
 use conclave_mount::trash::{Item, Trash};
 use conclave_mount::{Context, EngineError};
+use conclave_provider::confirmation;
 
 use crate::fields::check_name_is_free;
 use crate::records::{Connection, Role, StaticRole, role_row, static_role_row};
@@ -48,6 +49,8 @@ impl Trash for Deleted {
                 check_name_is_free(cx, &role_row(name))?;
                 let role: StaticRole = item.load(cx.storage())?;
                 role.account.plan(cx, &static_roles::job(name))?;
+                // Its user may have been rotated meanwhile.
+                confirmation::withdraw(cx, row)?;
                 cx.store(row, &role)
             }
             (_, name) => {

@@ -9,7 +9,7 @@ mod static_roles;
 
 use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
-use conclave_provider::{Secret, delete_row, list_rows, read_row};
+use conclave_provider::{Secret, confirmation, delete_row, list_rows, read_row, repair};
 
 /// The secrets engine of type `webhook`.
 pub fn engine() -> Router {
@@ -48,6 +48,7 @@ pub fn engine() -> Router {
         ])
         .job("accounts/:name", static_roles::run)
         .with_undone_changes(static_roles::undone)
+        .repairs(confirmation::ROWS, repair::ignore)
         .on_renew(dynamic::renew)
         .on_revoke(dynamic::revoke)
         .with_credential(dynamic::describe)

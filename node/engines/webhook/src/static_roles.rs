@@ -7,7 +7,7 @@ use conclave_mount::{
     Context, EngineError, Hint, Json, Response, Storage, UndoneChanges, format_time,
 };
 use conclave_provider::{
-    Map, Rotated, Schedule, Secret, Setting, existing, make_uuid, require, settings,
+    Map, Rotated, Schedule, Secret, Setting, confirmation, existing, make_uuid, require, settings,
 };
 use serde_json::json;
 
@@ -72,12 +72,13 @@ pub(crate) async fn write(mut cx: Context<'_>, body: StaticRoleRequest) -> Resul
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let row = format!("accounts/{}", cx.param("name"));
     cx.cancel(&row)?;
+    confirmation::forget(&mut cx, &row)?;
     cx.delete(&row)?;
     cx.delete(&cx.request.path)
 }
 
 pub(crate) async fn credential(mut cx: Context<'_>) -> Result<Response, EngineError> {
-    let (role, _, account) = load(&mut cx)?;
+    let (role, row, account) = load(&mut cx)?;
     let mut data: serde_json::Value =
         serde_json::from_slice(&account.credential.unwrap_or_default())
             .map_err(|_| EngineError::invalid("the role's first rotation has not succeeded yet"))?;
@@ -87,7 +88,9 @@ pub(crate) async fn credential(mut cx: Context<'_>) -> Result<Response, EngineEr
         data["ttl"] = (due_ms.saturating_sub(now_ms) / 1000).into();
         data["rotation_period"] = (due_ms.saturating_sub(account.rotated_ms) / 1000).into();
     }
-    Response::json(&data)
+    let remedy = format!("rotate-role/{}", cx.param("name"));
+    let warnings = Vec::from_iter(confirmation::warning(&mut cx, &row, &remedy)?);
+    Ok(Response { warnings, ..Response::json(&data)? })
 }
 
 pub(crate) async fn rotate(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -108,6 +111,7 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
         (account.credential, account.rotated_ms) = (Response::json(&credential)?.data, now_ms);
         cx.note_rotation(format!("static-roles/{}", cx.param("name")));
         cx.store(&row, &account)?;
+        confirmation::confirm(&mut cx, &row)?;
     }
     match role.schedule.due_ms(account.rotated_ms, now_ms)? {
         Some(due_ms) if due_ms <= now_ms => begin(&mut cx, &role, &row, account),

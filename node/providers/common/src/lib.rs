@@ -5,10 +5,12 @@ mod settings;
 mod values;
 mod view;
 
+pub mod confirmation;
 mod federation;
 mod login;
 mod password;
 pub mod repair;
+pub mod restore;
 pub mod rotation;
 mod schedule;
 #[cfg(any(test, feature = "testing"))]

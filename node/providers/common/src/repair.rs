@@ -8,16 +8,19 @@ use std::time::Duration;
 
 use conclave_mount::lost_value::argument;
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
-use conclave_mount::{Context, EngineError, ErrorCode, Storage};
+use conclave_mount::{Context, EngineError, ErrorCode, Response, Storage};
 use prost::Message;
 
-use crate::Secret;
 use crate::rotation::{Key, Rotation, Step};
+use crate::{Secret, confirmation, warned};
 
 /// A kind of row that holds a rotated password or key.
 pub trait Repair {
     /// Whether it is a mount's own credential, without which nothing can be rotated.
     const IS_ROOT: bool;
+
+    /// Whether clients read the credential, so that it has a [`confirmation`].
+    const IS_SERVED: bool = false;
 
     /// Whether a lost key that works is always newer than the stored one.
     const PREFERS_LOST: bool = false;
@@ -115,7 +118,8 @@ pub fn compare<R: Repair>(
         if lost.is_removal() {
             lost.report(needs_operator(&own.object, DELETED));
         }
-        return Ok(());
+        // It may have been rotated before it was deleted.
+        return if R::IS_SERVED { confirmation::withdraw(cx, row) } else { Ok(()) };
     };
     if R::IS_ROOT && own.key.secret.is_empty() {
         return Ok(());
@@ -144,6 +148,9 @@ pub fn compare<R: Repair>(
         Some(own.key.clone()).filter(|key| is_shared || earlier.rejected.as_ref() == Some(key));
     cx.store(&job, &Candidates { lost: keys, rejected })?;
     cx.schedule(&job, Duration::ZERO)?;
+    if R::IS_SERVED {
+        confirmation::withdraw(cx, row)?;
+    }
     lost.report(finding::<R>(&own, &old).until_job(job));
     Ok(())
 }
@@ -203,10 +210,8 @@ pub async fn run<R: Repair>(mut cx: Context<'_>) -> Result<(), EngineError> {
     }
     if candidates.rejected.is_none() {
         match choose::<R>(&mut cx, row, &own.key, &candidates.lost).await {
-            Ok(key) if *key == own.key => return cx.delete(job),
             Ok(key) => {
-                R::adopt(&mut cx, row, key)?;
-                cx.note_rotation(&own.object);
+                keep::<R>(&mut cx, row, &own, key)?;
                 return cx.delete(job);
             }
             Err(error) if R::IS_ROOT => {
@@ -220,11 +225,44 @@ pub async fn run<R: Repair>(mut cx: Context<'_>) -> Result<(), EngineError> {
         }
     }
     if !R::rotate(&mut cx, row).await? && candidates.rejected.is_some() {
-        return Err(unfinished(format!("the rotation of {} has not finished", own.object)));
+        return Err(still_rotating(&own));
     }
     candidates.rejected = Some(own.key);
     cx.store(job, &candidates)?;
     cx.schedule(job, ROTATION_WAIT)
+}
+
+/// Serves `repair-role/NAME`, which does at once what the job does, whether or not one is scheduled.
+///
+/// # Errors
+/// The role does not exist, or its credential does not work and cannot be rotated.
+pub async fn on_request<R: Repair>(
+    mut cx: Context<'_>,
+    row: &str,
+) -> Result<Response, EngineError> {
+    let missing = || EngineError::invalid("no static role found for role name");
+    let own = R::read(cx.storage(), row)?.ok_or_else(missing)?;
+    let candidates: Candidates = cx.load(&job(row))?.unwrap_or_default();
+    let is_replaced = match choose::<R>(&mut cx, row, &own.key, &candidates.lost).await {
+        Ok(key) => keep::<R>(&mut cx, row, &own, key).map(|()| *key != own.key)?,
+        Err(_) if R::rotate(&mut cx, row).await? => true,
+        Err(_) => return Err(still_rotating(&own)),
+    };
+    Ok(warned(is_replaced.then(|| REPLACED.to_owned())))
+}
+
+/// Stores a key that the external system has accepted.
+fn keep<R: Repair>(
+    cx: &mut Context<'_>,
+    row: &str,
+    own: &Stored,
+    key: &Key,
+) -> Result<(), EngineError> {
+    if *key != own.key {
+        R::adopt(cx, row, key)?;
+        cx.note_rotation(&own.object);
+    }
+    if R::IS_SERVED { confirmation::confirm(cx, row) } else { Ok(()) }
 }
 
 /// The key to use, or else the error of the stored one.
@@ -266,6 +304,10 @@ fn needs_operator(object: &str, consequence: &str) -> Finding {
         .command(format!("conclave read {}", argument(object)))
 }
 
+fn still_rotating(own: &Stored) -> EngineError {
+    unfinished(format!("the rotation of {} has not finished", own.object))
+}
+
 fn unfinished(message: String) -> EngineError {
     EngineError::new(ErrorCode::Unavailable, message)
 }
@@ -275,6 +317,7 @@ const PREFIX: &str = "repair/";
 const CANDIDATES_MAX: usize = 3;
 const ROTATION_WAIT: Duration = Duration::from_secs(2);
 
+const REPLACED: &str = "the credential was replaced, so clients must read it again";
 const DELETED: &str = "The old cluster deleted it, and may have replaced or deleted its credential. Delete it again, or check that it works.";
 const OTHER_SETTINGS: &str = "The old cluster had other settings. Restoring them would replace the credential, so write them again; `conclaved export-backup` gives access to the old data.";
 const BOTH_WRITTEN: &str = "The settings differ, and this cluster has written it since the promotion. Nothing is lost unless the old cluster changed them too; `conclaved export-backup` gives access to the old data.";

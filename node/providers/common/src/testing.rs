@@ -55,6 +55,37 @@ pub async fn issue(mount: &mut Harness<Router>, path: &str) -> (Value, Lease) {
     (data, mount.lease(path, lease.private.clone(), Duration::from_millis(lease.ttl_ms)))
 }
 
+/// Checks a static role's confirmation in a new epoch. `lose` makes the stored credential stop
+/// working. Returns the credential that `repair-role` has replaced it with.
+///
+/// # Panics
+/// If a warning is missing or stays, or if a working credential is replaced.
+pub async fn check_confirmation(
+    mount: &mut Harness<Router>,
+    path: &str,
+    lose: impl AsyncFnOnce(&mut Harness<Router>),
+) -> Value {
+    async fn warnings(mount: &mut Harness<Router>, operation: Operation, path: &str) -> String {
+        mount.respond(operation, path, &Value::Null).await.expect(path).warnings.join("\n")
+    }
+    let repair = format!("repair-role/{}", path.split_once('/').expect("a role's name").1);
+    let before = mount.read(path).await.expect("a credential");
+    assert_eq!(warnings(mount, Operation::Read, path).await, "");
+    let mut lose = Some(lose);
+    for is_lost in [false, true] {
+        if let Some(lose) = lose.take_if(|_| is_lost) {
+            lose(mount).await;
+        }
+        mount.mount.rows.restores += 1;
+        let warning = warnings(mount, Operation::Read, path).await;
+        assert!(warning.contains(&format!("`conclave write -f mount/{repair}`")), "{warning}");
+        assert_eq!(warnings(mount, Operation::Write, &repair).await.contains("replaced"), is_lost);
+        assert_eq!(warnings(mount, Operation::Read, path).await, "");
+        assert_eq!(mount.read(path).await.expect("a credential") != before, is_lost);
+    }
+    mount.read(path).await.expect("a credential")
+}
+
 /// The name under which operators see a lease's credential.
 ///
 /// # Panics

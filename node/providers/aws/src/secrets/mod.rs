@@ -11,7 +11,7 @@ mod users;
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, READS, SHOWS, USES};
 use conclave_mount::{RevocationInputs, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
-use conclave_provider::{delete_row, list_rows, read_row, repair};
+use conclave_provider::{confirmation, delete_row, list_rows, read_row, repair};
 
 use crate::keys::RootKey;
 use config::Config;
@@ -54,17 +54,25 @@ pub fn engine() -> Router {
             .does(DELETES),
             get("static-creds/:name", "Read a static role's key.", static_roles::credentials)
                 .does(READS.using("static-roles/:name").secret(&["secret_key"])),
+            post("repair-role/:name", "Rotate a key if AWS refuses it.", static_roles::repair)
+                .does(CHANGES.on("static-roles/:name"))
+                .controls(),
         ])
         .job(ROOT, run::<RootKey<Config>>)
         .held_in_trial(ROOT)
         .with_undone_changes(undone)
         .repairs("config/root", repair::lost::<RootKey<Config>>)
         .job("repair/config/root", repair::run::<RootKey<Config>>)
+        .repairs("config/root", conclave_provider::restore::offer::<RootKey<Config>>)
+        .repairs("restore/config/root", crate::restore::root::<Config>)
         .repairs("rotation/*job", repair::lost_rotation)
         .repairs("static-roles/:name", repair::lost::<StaticKey>)
         .job("repair/static-roles/:name", repair::run::<StaticKey>)
         .repairs("static-roles/:name", repair::write_again)
+        .repairs("static-roles/:name", conclave_provider::restore::offer::<StaticKey>)
+        .repairs("restore/static-roles/:name", crate::restore::static_role)
         .repairs("static-users/:name", repair::ignore)
+        .repairs(confirmation::ROWS, repair::ignore)
         .with_revocation_inputs(|_, storage| {
             RevocationInputs::of(storage, "config/root", |config: Config| {
                 config.access.iam_endpoint

@@ -1,11 +1,11 @@
 //! Existing IAM users whose access key is rotated periodically.
 
 use conclave_cloud::aws::assume_role;
-use conclave_mount::{Context, EngineError, Hint, Json, Storage, format_time};
-use conclave_provider::repair::{Repair, Stored};
+use conclave_mount::{Context, EngineError, Hint, Json, Reply, Response, Storage, format_time};
+use conclave_provider::repair::{self, Repair, Stored};
 use conclave_provider::rotation::{self, Key, Rotate};
 use conclave_provider::{
-    Rotated, Schedule, Seconds, Secret, Setting, View, existing, require, settings,
+    Rotated, Schedule, Seconds, Secret, Setting, View, confirmation, existing, require, settings,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -111,6 +111,7 @@ pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     }
     cx.effect(&job)?;
     cx.delete(&role.owner_row())?;
+    confirmation::forget(&mut cx, &row)?;
     cx.delete(&row)
 }
 
@@ -127,14 +128,21 @@ pub(crate) async fn delete_keys(mut cx: Context<'_>) -> Result<(), EngineError> 
 
 pub(crate) async fn credentials(
     mut cx: Context<'_>,
-) -> Result<Json<StaticCredentials>, EngineError> {
-    let role: StaticRole = cx.load(&row(&cx))?.ok_or_else(EngineError::not_found)?;
+) -> Result<Reply<StaticCredentials>, EngineError> {
+    let (row, remedy) = (row(&cx), format!("repair-role/{}", cx.param("name")));
+    let role: StaticRole = cx.load(&row)?.ok_or_else(EngineError::not_found)?;
     require!(!role.access_key.is_empty(), "the role's first key has not been created yet");
-    Ok(Json(StaticCredentials {
+    let reply = Reply::new(&StaticCredentials {
         expiration: format_time(role.rotated_ms.saturating_add(role.rotation_period.ms())),
         secret_key: role.secret_key.to_string(),
         access_key: role.access_key,
-    }))
+    })?;
+    Ok(reply.with_warnings(confirmation::warning(&mut cx, &row, &remedy)?))
+}
+
+pub(crate) async fn repair(cx: Context<'_>) -> Result<Response, EngineError> {
+    let row = row(&cx);
+    repair::on_request::<StaticKey>(cx, &row).await
 }
 
 impl StaticRole {
@@ -230,7 +238,9 @@ impl Rotate for StaticKey {
         let mut role = self.role.clone();
         role.previous_key = std::mem::replace(&mut role.access_key, key.id.clone());
         (role.secret_key, role.rotated_ms) = (key.secret.clone(), cx.wall_time_ms());
-        cx.store(&row(cx), &role)
+        let row = row(cx);
+        confirmation::confirm(cx, &row)?;
+        cx.store(&row, &role)
     }
 
     async fn delete(&self, id: &str) -> Result<(), EngineError> {
@@ -240,6 +250,7 @@ impl Rotate for StaticKey {
 
 impl Repair for StaticKey {
     const IS_ROOT: bool = false;
+    const IS_SERVED: bool = true;
     /// A rotation deletes every key but the one that it replaces.
     const PREFERS_LOST: bool = true;
 

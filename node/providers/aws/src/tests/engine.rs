@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conclave_cloud::aws::Credentials;
 use conclave_mount::Operation;
-use conclave_provider::testing::{assert_fails, crash, issue, revoke_intent};
+use conclave_provider::testing::{assert_fails, check_confirmation, crash, issue, revoke_intent};
 use serde_json::{Value, json};
 
 use super::{ACCOUNT, ALL, Aws, text};
@@ -111,6 +111,15 @@ pub(super) async fn static_roles_keep_two_keys(aws: &Aws) {
         assert!(works(aws, &mount.read("static-creds/app").await.unwrap()).await);
         assert_eq!(works(aws, &first).await, is_valid);
     }
+    let repaired = check_confirmation(&mut mount, "static-creds/app", async |mount| {
+        let backup = mount.mount.rows.clone();
+        for _ in 0..2 {
+            assert!(mount.advance(Duration::from_hours(1)).await.is_empty());
+        }
+        mount.mount.rows = backup;
+    });
+    assert!(works(aws, &repaired.await).await);
+    assert!(mount.advance(Duration::from_hours(1)).await.is_empty());
     assert_fails(mount.write("static-roles/twin", &role).await, "another static role");
     let own = json!({"username": "admin", "rotation_period": "1h"});
     assert_fails(mount.write("static-roles/own", &own).await, "own user");

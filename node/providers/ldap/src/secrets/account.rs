@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use conclave_mount::{Context, EngineError, ErrorCode, JOB_TIME_MAX, Storage, UndoneChanges};
-use conclave_provider::{Secret, existing, require};
+use conclave_provider::{Secret, confirmation, existing, require};
 use prost::Message;
 
 use super::config;
@@ -115,6 +115,7 @@ impl Account {
     pub(super) fn remove(&self, cx: &mut Context<'_>) -> Result<(), EngineError> {
         require!(self.check_out.is_none(), "{:?} is checked out; check it in first", self.username);
         cx.cancel(&row(&self.username))?;
+        confirmation::forget(cx, &row(&self.username))?;
         cx.delete(&row(&self.username))
     }
 
@@ -126,6 +127,16 @@ impl Account {
     pub(super) fn time_left(&self, cx: &Context<'_>) -> Duration {
         let due_ms = self.changed_ms.saturating_add(self.period_ms);
         Duration::from_millis(due_ms.saturating_sub(cx.wall_time_ms()))
+    }
+
+    /// See [`confirmation::warning`].
+    pub(super) fn warning(
+        &self,
+        cx: &mut Context<'_>,
+        remedy: &str,
+    ) -> Result<Option<String>, EngineError> {
+        let warning = confirmation::warning(cx, &row(&self.username), remedy)?;
+        Ok(warning.filter(|_| !self.password.is_empty()))
     }
 
     /// Connects and returns the entry's DN.
@@ -145,6 +156,7 @@ impl Account {
 
     /// Records that the directory has accepted `password`.
     pub(super) fn finish(self, cx: &mut Context<'_>, password: Secret) -> Result<(), EngineError> {
+        confirmation::confirm(cx, &row(&self.username))?;
         let Self { owner, username, dn, period_ms, password: last_password, .. } = self;
         let idle = Self { changed_ms: cx.wall_time_ms(), ..Self::default() };
         Self { owner, username, dn, period_ms, password, last_password, ..idle }.save(cx)

@@ -76,8 +76,11 @@ pub(super) async fn check_out(
     // Chosen now, so that a check-in and a concurrent revocation set the same password.
     account.next_password = Some(config::make_password(&mut cx)?);
     account.save(&mut cx)?;
+    let remedy = format!("library/{}/check-in", cx.param("name"));
+    let warning = account.warning(&mut cx, &remedy)?;
     let (service_account_name, password) = (account.username, account.password.0.clone());
-    Ok(Reply::new(&Credentials { service_account_name, password })?.with_lease(lease))
+    let reply = Reply::new(&Credentials { service_account_name, password })?;
+    Ok(reply.with_lease(lease).with_warnings(warning))
 }
 
 pub(super) async fn check_in(

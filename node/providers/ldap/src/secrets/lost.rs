@@ -4,7 +4,7 @@ use conclave_mount::repair::{Fate, LostRow};
 use conclave_mount::{Context, EngineError, Lease, RevocationInputs, Storage};
 use conclave_provider::repair::{self, Repair, Stored};
 use conclave_provider::rotation::Key;
-use conclave_provider::{decode, existing, require};
+use conclave_provider::{confirmation, decode, existing, require};
 
 use super::account::{self, Account, CheckOut};
 use super::config::{self, Config};
@@ -15,8 +15,10 @@ use crate::root::CONFIG;
 pub(super) fn account(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
     // If a cluster lacks the account, its role or set has the finding.
     lost.ignore();
-    let (Some(old), Some(own)) = (lost.decode::<Account>()?, cx.load::<Account>(lost.path)?) else {
-        return Ok(());
+    let Some(own) = cx.load::<Account>(lost.path)? else { return Ok(()) };
+    let Some(old) = lost.decode::<Account>()? else {
+        // It may have been rotated before it was deleted.
+        return confirmation::withdraw(cx, lost.path);
     };
     if old.check_out.is_some() && lost.fate == Fate::Unchanged && old.owner == own.owner {
         let Account { check_out, next_password, .. } = old;
@@ -27,6 +29,7 @@ pub(super) fn account(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()
 
 impl Repair for Account {
     const IS_ROOT: bool = false;
+    const IS_SERVED: bool = true;
 
     fn read(storage: &mut dyn Storage, row: &str) -> Result<Option<Stored>, EngineError> {
         let Some(account) = storage.load::<Self>(row)? else { return Ok(None) };

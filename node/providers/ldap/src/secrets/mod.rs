@@ -10,12 +10,13 @@ pub(crate) mod static_roles;
 pub(crate) mod dynamic;
 mod ldif;
 mod lost;
+mod restore;
 
 pub mod import;
 
 use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
 use conclave_mount::{Context, Credential, EngineError, Lease, Router, delete, get, list, post};
-use conclave_provider::{decode, delete_row, list_rows, read_row, repair, rotation};
+use conclave_provider::{confirmation, decode, delete_row, list_rows, read_row, repair, rotation};
 
 use crate::root::{NEXT_PASSWORD, Root};
 use config::Config;
@@ -38,14 +39,19 @@ fn router(kind: &'static str) -> Router {
         .with_undone_changes(rotation::undone)
         .repairs("config", repair::lost::<Root<Config>>)
         .job("repair/config", repair::run::<Root<Config>>)
+        .repairs("config", conclave_provider::restore::offer::<Root<Config>>)
+        .repairs("restore/config", crate::restore::root::<Config>)
         .repairs(NEXT_PASSWORD, Root::<Config>::lost_next_password)
         .repairs(rotation::ROOT, repair::ignore)
         .job("account/:id", account::run)
         .with_password_check("account/:id", account::check_password)
         .with_undone_changes(account::undone)
         .repairs("account/:id", lost::account)
+        .repairs(confirmation::ROWS, repair::ignore)
         .job("repair/account/:id", repair::run::<account::Account>)
         .repairs("static-role/*name", repair::write_again)
+        .repairs("static-role/*name", restore::offer)
+        .repairs("restore/static-role/*name", restore::static_role)
         .repairs("library/*name", repair::write_again)
         .with_revocation_inputs(lost::revocation_inputs)
         .on_renew(renew)
@@ -66,6 +72,9 @@ fn routes(kind: &'static str) -> Router {
         get("static-cred/*name", "Read a static role's password.", static_roles::credentials)
             .does(READS.using("static-role/*name").secret(&["password", "last_password"])),
         post("rotate-role/*name", "Rotate a static role's password.", static_roles::rotate)
+            .does(CHANGES.on("static-role/*name"))
+            .controls(),
+        post("repair-role/*name", "Rotate a password if a login fails.", static_roles::repair)
             .does(CHANGES.on("static-role/*name"))
             .controls(),
         list("role/*name", "List the dynamic roles below a path.", list_rows).does(SHOWS),

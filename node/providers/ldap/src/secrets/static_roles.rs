@@ -1,7 +1,7 @@
 //! Static roles: one existing account each, with a password that is rotated periodically.
 
-use conclave_mount::{Context, EngineError, Json, Response, format_time};
-use conclave_provider::{Rotated, Seconds, Setting, existing, require, settings, warned};
+use conclave_mount::{Context, EngineError, Json, Reply, Response, format_time};
+use conclave_provider::{Rotated, Seconds, Setting, existing, repair, require, settings, warned};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -89,22 +89,30 @@ pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     cx.delete(&cx.request.path)
 }
 
-pub(super) async fn credentials(mut cx: Context<'_>) -> Result<Json<Credentials>, EngineError> {
+pub(super) async fn credentials(mut cx: Context<'_>) -> Result<Reply<Credentials>, EngineError> {
     let (account, role) = named(&mut cx)?;
     require!(!account.is_importing, "the role's first rotation has not finished; try again");
     let mut role = view(role, &account);
     role.last_vault_rotation.get_or_insert_with(|| "0001-01-01T00:00:00Z".to_owned());
-    Ok(Json(Credentials {
+    let remedy = format!("repair-role/{}", cx.param("name"));
+    let warning = account.warning(&mut cx, &remedy)?;
+    let reply = Reply::new(&Credentials {
         role,
         password: account.password.0.clone(),
         last_password: account.last_password.0.clone(),
         ttl: if account.is_idle() { account.time_left(&cx).as_secs() } else { 0 },
-    }))
+    })?;
+    Ok(reply.with_warnings(warning))
 }
 
 pub(super) async fn rotate(mut cx: Context<'_>) -> Result<(), EngineError> {
     let (account, _) = named(&mut cx)?;
     account::rotate(&mut cx, [account])
+}
+
+pub(super) async fn repair(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let (account, _) = named(&mut cx)?;
+    repair::on_request::<Account>(cx, &account::row(&account.username)).await
 }
 
 impl StaticRole {

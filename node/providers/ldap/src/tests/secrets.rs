@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use conclave_mount::testing::Harness;
 use conclave_mount::{Lease, Operation};
-use conclave_provider::testing::{assert_fails, crash, issue, merged};
+use conclave_provider::testing::{assert_fails, check_confirmation, crash, issue, merged};
 use conclave_testkit::Slapd;
 use serde_json::{Value, json};
 
@@ -88,6 +88,28 @@ async fn a_static_password_is_never_lost() {
     assert!(works(&slapd, &after) && !works(&slapd, &before));
     mount.call(Operation::Delete, "static-role/r", &Value::Null).await.unwrap();
     assert!(mount.jobs.is_empty());
+}
+
+#[tokio::test]
+#[ignore = "needs slapd"]
+async fn a_restored_password_has_a_warning_until_it_is_confirmed() {
+    let (_files, slapd, mut mount) = start(crate::engine()).await;
+    let role = json!({"username": "app", "rotation_period": "1h"});
+    mount.write("static-role/a/b", &role).await.unwrap();
+    mount.write("library/set", &json!({"service_account_names": "shared1"})).await.unwrap();
+    let repaired = check_confirmation(&mut mount, "static-cred/a/b", async |mount| {
+        let backup = mount.mount.rows.clone();
+        mount.write("rotate-role/a/b", &json!({})).await.unwrap();
+        mount.mount.rows = backup;
+    });
+    assert!(works(&slapd, &repaired.await));
+    for count in [1, 0] {
+        let response = mount.respond(Operation::Write, "library/set/check-out", &Value::Null).await;
+        assert_eq!(response.unwrap().warnings.len(), count);
+        mount.write("library/set/check-in", &json!({})).await.unwrap();
+    }
+    mount.call(Operation::Delete, "static-role/a/b", &Value::Null).await.unwrap();
+    assert_eq!(mount.mount.rows.rows.keys().filter(|it| it.starts_with("confirmed/")).count(), 1);
 }
 
 #[tokio::test]

@@ -20,6 +20,13 @@ fn no_user_outlives_its_lease_and_every_stored_password_works() {
     let revoked = east.get("db/creds/main");
     split(&cluster);
 
+    assert!(is_unconfirmed(&west, "deleted") && !is_unconfirmed(&east, "deleted"));
+    post_all(&west, &["db/repair-role/deleted"]);
+    assert!(!is_unconfirmed(&west, "deleted"));
+    post_all(&east, &["db/rotate-role/deleted"]);
+    east.ok("DELETE", "db/static-roles/deleted", Value::Null);
+    add_static_role(&east, &postgres, "restored");
+
     // The west goes first where it needs a root password that the east replaces.
     west.post("sys/leases/renew", json!({"lease_id": revoked["lease_id"], "increment": "1h"}));
     post_all(&east, &["db/rotate-role/west"]);
@@ -41,7 +48,7 @@ fn no_user_outlives_its_lease_and_every_stored_password_works() {
         let objects = ended.iter().map(|it| text(&it["lease_id"])).chain(["db/config/main"]);
         objects.map(|object| finding(report, object)).all(|found| found["status"] == "repairing")
     });
-    assert!(west.get("db/static-creds/east")["warnings"].is_array());
+    assert!(is_unconfirmed(&west, "east"));
     old_data_restores_elsewhere(&cluster, &password);
     assert_eq!(sql(ACCOUNTS), accounts);
 
@@ -62,6 +69,16 @@ fn no_user_outlives_its_lease_and_every_stored_password_works() {
         assert!(works(&west.get(&format!("db/{path}"))), "{path}");
     }
     assert_eq!(west.get("db/static-creds/east")["data"]["password"], password);
+    assert!(!["east", "west", "neither"].iter().any(|name| is_unconfirmed(&west, name)));
+    sql("ALTER ROLE restored PASSWORD 'unknown'");
+    post_all(&west, &["sys/lost-writes/restore/db/static-roles/restored"]);
+    for name in ["deleted", "restored"] {
+        let path = format!("db/static-creds/{name}");
+        assert!(is_unconfirmed(&west, name) && !works(&west.get(&path)), "{name}");
+        post_all(&west, &[&format!("db/repair-role/{name}")]);
+        assert!(!is_unconfirmed(&west, name) && works(&west.get(&path)), "{name}");
+    }
+    assert!(!report.to_string().contains("db/confirmed/"), "{report:#}");
     assert!(!report.to_string().contains(text(&password)) && works(&adopted));
     revoke(&west, &adopted);
     for secret in ended.iter().chain([&revoked, &adopted]) {
@@ -78,11 +95,20 @@ fn prepare(api: &Api, postgres: &Postgres) {
     api.post("sys/mounts/db", json!({"type": "database"}));
     connect(api, postgres, "db", "main");
     connect(api, postgres, "db", "both");
-    for name in ["east", "west", "neither"] {
-        postgres.query(&format!("CREATE ROLE {name} LOGIN")).unwrap();
-        let role = json!({"db_name": "main", "username": name, "rotation_period": "24h"});
-        api.post(&format!("db/static-roles/{name}"), role);
+    for name in ["east", "west", "neither", "deleted"] {
+        add_static_role(api, postgres, name);
     }
+}
+
+fn add_static_role(api: &Api, postgres: &Postgres, name: &str) {
+    postgres.query(&format!("CREATE ROLE {name} LOGIN")).unwrap();
+    let role = json!({"db_name": "main", "username": name, "rotation_period": "24h"});
+    api.post(&format!("db/static-roles/{name}"), role);
+}
+
+fn is_unconfirmed(api: &Api, name: &str) -> bool {
+    let warnings = api.get(&format!("db/static-creds/{name}"))["warnings"].to_string();
+    warnings.contains(&format!("`conclave write -f db/repair-role/{name}`"))
 }
 
 /// Returns a lease with a lost token and role, and leases with a lost connection, mount or namespace.

@@ -8,6 +8,7 @@
 mod ceremony_audit;
 mod core;
 mod deprecated;
+mod key_names;
 mod maintenance;
 mod repair;
 
@@ -49,6 +50,7 @@ pub use conclave_mount::{
 pub use conclave_sys_api::{API_VERSION, AutopilotConfig, CorsRules};
 #[doc(hidden)]
 pub use deprecated::*;
+pub use key_names::KeyNames;
 
 #[cfg(feature = "testing")]
 #[allow(clippy::unwrap_used, clippy::new_without_default, reason = "test support")]

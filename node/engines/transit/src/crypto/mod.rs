@@ -28,3 +28,7 @@ pub(crate) fn make_secret(length: usize) -> Result<Secret, EngineError> {
 pub(crate) fn failed(_: Unspecified) -> EngineError {
     EngineError::internal("transit: a cryptographic operation failed")
 }
+
+/// Vault's errors for a ciphertext that is damaged, or was made with another key.
+pub(crate) const AEAD_FAILURE: &str = "cipher: message authentication failed";
+pub(crate) const RSA_FAILURE: &str = "failed to RSA decrypt the ciphertext";

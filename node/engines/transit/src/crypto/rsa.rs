@@ -68,8 +68,7 @@ impl PrivateKey {
             Padding::Pkcs1 => Pkcs1PrivateDecryptingKey::new(key)
                 .and_then(|key| Ok(key.decrypt(sealed, &mut output)?.len())),
         };
-        let length =
-            length.map_err(|_| EngineError::invalid("failed to RSA decrypt the ciphertext"))?;
+        let length = length.map_err(|_| EngineError::invalid(super::RSA_FAILURE))?;
         output.truncate(length);
         Ok(output)
     }

@@ -43,7 +43,7 @@ pub(crate) fn open(
     let mut buffer = Zeroizing::new(sealed);
     let length = cipher
         .open_within(nonce, Aad::from(associated), &mut buffer, NONCE_LEN..)
-        .map_err(|_| EngineError::invalid("cipher: message authentication failed"))?
+        .map_err(|_| EngineError::invalid(super::AEAD_FAILURE))?
         .len();
     buffer.truncate(length);
     Ok(buffer)

@@ -4,6 +4,8 @@
 //! a *lost history*. So a key's first rotation in an epoch skips a *gap* of numbers. Its length is
 //! random, because two successors of one state can share their epoch and rotate at the same instant.
 
+use std::time::Duration;
+
 use conclave_mount::{Context, EngineError};
 
 use super::record::{Epoch, Gap, KeyRecord};
@@ -34,6 +36,31 @@ pub(super) fn next(cx: &mut Context<'_>, key: &mut KeyRecord) -> Result<u64, Eng
         }
         _ => Ok(next),
     }
+}
+
+/// Delays a new key in the first moments of an epoch, while a restore reserves the names that it has
+/// discarded. A reservation then makes the commit conflict, and the next attempt is refused.
+pub(crate) async fn await_reservations(cx: &mut Context<'_>) -> Result<(), EngineError> {
+    let age_ms = epoch_age_ms(cx)?;
+    if let Some(age_ms) = age_ms.filter(|age_ms| *age_ms < RESERVATION_MS) {
+        cx.ports().clock.sleep(Duration::from_millis(RESERVATION_MS - age_ms)).await;
+    }
+    Ok(())
+}
+
+/// The warning for a new key, whose name a lost history may have used.
+pub(crate) fn new_key_warning(cx: &mut Context<'_>) -> Result<Option<String>, EngineError> {
+    Ok(epoch_age_ms(cx)?.filter(|age_ms| *age_ms < WARNING_MS).map(|_| {
+        format!("a new key was created; if a key of this name was {LOST}, the new one cannot decrypt or verify its data")
+    }))
+}
+
+/// `None` in the first epoch.
+fn epoch_age_ms(cx: &mut Context<'_>) -> Result<Option<u64>, EngineError> {
+    if cx.storage().epoch() <= 1 {
+        return Ok(None);
+    }
+    Ok(Some(cx.request.now_ms.saturating_sub(cx.epoch_began_ms()?)))
 }
 
 /// Skips a fraction of the unused numbers, so they never run out: at first, 1 to 18 million.
@@ -75,6 +102,11 @@ impl KeyRecord {
 
 /// Leaves room for further rotations within a client's signed 32-bit integer.
 const NUMBER_MAX: u64 = 2_140_000_000;
+
+/// How long a restore has to reserve names.
+const RESERVATION_MS: u64 = 2000;
+/// How long into an epoch new keys get a warning: 30 days.
+const WARNING_MS: u64 = 30 * 24 * 3_600_000;
 
 #[cfg(test)]
 mod tests {

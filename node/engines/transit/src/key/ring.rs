@@ -11,7 +11,7 @@ use super::numbering::{LOST, lost_version};
 use super::record::{PageRecord, TwinPageRecord};
 use super::version::Version;
 use super::{KeyRecord, Kind, Settings, store};
-use crate::crypto::Secret;
+use crate::crypto::{AEAD_FAILURE, RSA_FAILURE, Secret};
 
 /// A key and those of its older versions that one request names.
 #[derive(Clone)]
@@ -116,7 +116,18 @@ impl Keyring {
                 (Err(_), outcome) => outcome,
             };
         }
-        result
+        result.map_err(|error| self.explain(error))
+    }
+
+    /// A key without an epoch is older than every lost history, so its name meant no other key.
+    fn explain(&self, error: EngineError) -> EngineError {
+        let message = error.message.as_str();
+        if self.key.settings.epoch.is_none() || ![AEAD_FAILURE, RSA_FAILURE].contains(&message) {
+            return error;
+        }
+        EngineError::invalid(format!(
+            "{message}; the ciphertext may belong to another key of this name that was {LOST}"
+        ))
     }
 
     /// Whether the version of this number or one of its twins accepts a signature or HMAC.

@@ -10,7 +10,7 @@ use super::batch::{Batch, Item, Results, UnknownFields, partial_status, why_unus
 use super::{config, first_of, ignored, is_given, keys, refuse_unsupported, set_fields};
 use crate::crypto::rsa::Padding;
 use crate::crypto::{Secret, make_secret};
-use crate::key::{CipherOptions, Keyring, Kind, Settings};
+use crate::key::{CipherOptions, Keyring, Kind, Settings, numbering};
 use crate::text;
 
 /// An item of `batch_input`. It has the fields of the same operation without a batch.
@@ -108,7 +108,10 @@ pub(crate) async fn encrypt(
     let versions = batch.items.iter().filter_map(|item| item.key_version);
     let ring = match Keyring::load(&mut cx, versions)? {
         Some(ring) => ring,
-        None => Box::pin(upsert(&mut cx, kind, has_context, convergent)).await?,
+        None => {
+            batch.warnings.extend(numbering::new_key_warning(&mut cx)?);
+            Box::pin(upsert(&mut cx, kind, has_context, convergent)).await?
+        }
     };
     let differing = set_fields([
         ("type", kind.is_some_and(|kind| kind != ring.kind().name())),

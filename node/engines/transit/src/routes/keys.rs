@@ -93,9 +93,9 @@ pub(crate) async fn create(
         return Err(EngineError::invalid(message));
     }
     let name = cx.param("name");
-    let key = match store::load(&mut cx, name)? {
-        Some(key) => key,
-        None => generate(&mut cx, settings).await?,
+    let (key, new) = match store::load(&mut cx, name)? {
+        Some(key) => (key, None),
+        None => (generate(&mut cx, settings).await?, numbering::new_key_warning(&mut cx)?),
     };
     let Json(view) = describe(&mut cx, &key, &context)?;
     let differing = body.differences(kind, &key.settings).map(|field| ignored(field, EXISTS));
@@ -103,7 +103,7 @@ pub(crate) async fn create(
     let reads_context = key.settings.derived && key.settings.kind()? == Kind::Ed25519;
     let unread = (!context.is_empty() && !reads_context)
         .then(|| ignored("context", "only derived Ed25519 keys have a public key for a context"));
-    Ok(Reply::new(&view)?.with_warnings(differing.chain(unused).chain(unread)))
+    Ok(Reply::new(&view)?.with_warnings(differing.chain(unused).chain(unread).chain(new)))
 }
 
 impl CreateRequest {
@@ -139,10 +139,11 @@ pub(super) async fn generate(
     store::check_name(name)?;
     if store::is_reserved(cx, name)? {
         return Err(EngineError::invalid(format!(
-            "the key name {name} is reserved for a key that has not been copied yet; restore or \
-             import it, or delete reserved-keys/{name}"
+            "the key name {name} is reserved for a key that has not been copied yet, or that a \
+             restore discarded; restore or import it, or delete reserved-keys/{name}"
         )));
     }
+    numbering::await_reservations(cx).await?;
     let mut latest = make_version(cx, settings.kind()?, settings.key_size).await?;
     (latest.number, latest.created_ms) = (1, cx.wall_time_ms());
     let mut key = KeyRecord { settings, latest };

@@ -125,6 +125,20 @@ fn a_forced_restore_replaces_every_version_and_cached_key() {
 }
 
 #[test]
+fn a_new_key_has_a_warning_for_30_days_after_a_restore() {
+    let (mut mount, day_ms) = (mount(), 24 * 3_600_000);
+    for (restores, days, count) in [(0, 1, 0), (1, 29, 1), (1, 30, 0)] {
+        mount.mount.rows.restores = restores;
+        mount.set_time(days * day_ms);
+        for (route, body) in [("keys", json!({})), ("encrypt", json!({"plaintext": DATA}))] {
+            let path = format!("{route}/{route}{days}");
+            let counts = [(); 2].map(|()| super::warnings(&mut mount, &path, &body).len());
+            assert_eq!(counts, [count, 0], "{path}");
+        }
+    }
+}
+
+#[test]
 fn a_data_key_decrypts_to_its_plaintext() {
     let mut mount = mount();
     mount.post("keys/k", json!({"derived": true}));

@@ -36,7 +36,9 @@ impl RestoreOptions {
 pub(super) struct RestorePlan {
     pub(super) pause: Pause,
     pub(super) undone: UndoneChanges,
-    warnings: Vec<String>,
+    /// Whether the backup is this cluster's.
+    pub(super) is_own: bool,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Backups {
@@ -83,7 +85,7 @@ impl Backups {
         if pause.is_paused() {
             warnings.push(if pause.is_copy() { COPY } else { STILL_PAUSED }.to_owned());
         }
-        Ok(RestorePlan { pause, undone, warnings })
+        Ok(RestorePlan { pause, undone, is_own, warnings })
     }
 
     /// Explains why the nodes could not stay unsealed after restoring this state; `None` if they

@@ -131,7 +131,7 @@ impl Backups {
     ) -> Result<Response, Error> {
         let _permit = self.permits.restore()?;
         let backup = self.receive(bytes).await?;
-        let plan = self.plan_restore(running, core, &backup, options).await?;
+        let mut plan = self.plan_restore(running, core, &backup, options).await?;
         let (force, ports) = (options.force, &self.base.ports);
         // Each byte is stored three times: in the log, the staged state and the next snapshot.
         self.require_free_bytes(backup.manifest.state_bytes.saturating_mul(3))?;
@@ -140,10 +140,14 @@ impl Backups {
             "a backup is being restored"
         );
         let (mut state, id, pause) = (backup.state, ports.random(), Some(plan.replacement()));
+        let key_names = if plan.is_own { Some(core.key_names().await) } else { None };
         let revision = restore_with(&running.raft, ports, id, &mut state, pause).await?;
         let epoch = running.state.applied().epoch;
         let (paused, undone) = (plan.pause.is_paused(), plan.undone.count());
         tracing::warn!(revision, epoch, paused, undone, "a backup was restored");
+        if let Some(key_names) = key_names {
+            plan.warnings.extend(core.reserve_key_names(key_names).await);
+        }
         if force {
             self.migrator.approve_after_restore(running);
         }

@@ -150,6 +150,42 @@ fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
 }
 
 #[test]
+#[ignore = "needs postgres"]
+fn a_restore_in_place_reserves_key_names_and_warns_of_old_passwords() {
+    let (postgres, nodes) = (Postgres::start(), start(""));
+    let api = nodes.api(1);
+    mount_database(&api, &postgres, "24h");
+    api.post("sys/mounts/transit", json!({"type": "transit"}));
+    let backup = save(&nodes);
+    api.post("database/rotate-role/service", json!({}));
+    let encrypt = || api.request("POST", "transit/encrypt/orders", json!({"plaintext": "YQ=="}));
+    assert_eq!(encrypt().0, 200);
+
+    // A client that keeps encrypting would create the key again.
+    let output = std::thread::scope(|scope| {
+        let restore = scope.spawn(|| cli(&nodes, &format!("operator snapshot restore {backup}")));
+        while !restore.is_finished() {
+            encrypt();
+        }
+        restore.join().unwrap()
+    });
+    assert!(output.contains("conclave list transit/reserved-keys"), "{output}");
+    assert!(encrypt().1.to_string().contains("reserved"));
+    let created = api.post("transit/keys/other", json!({}));
+    assert!(created["warnings"].to_string().contains("lost history"), "{created}");
+
+    let state = || {
+        let secret = api.get("database/static-creds/service");
+        let password = secret["data"]["password"].as_str().unwrap();
+        let login = postgres.query_as("service", password, "SELECT 1");
+        (secret["warnings"].to_string().contains("database/repair-role/service"), login.is_ok())
+    };
+    assert_eq!(state(), (true, false));
+    cli(&nodes, "write -f database/repair-role/service");
+    assert_eq!(state(), (false, true));
+}
+
+#[test]
 fn a_replacement_cluster_does_not_shadow_the_old_backups() {
     let directory = tempfile::tempdir().unwrap();
     let old = start(&schedule(directory.path()));

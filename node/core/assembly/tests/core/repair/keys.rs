@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_core::testing::Bench;
+use conclave_kernel::testing::finish;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -109,6 +110,41 @@ fn a_key_with_skipped_numbers_is_exported_copied_and_trimmed() {
     }
     post(&bench, "transit/keys/new", json!({}));
     assert_eq!(rotate(&bench, "new"), 2);
+}
+
+#[test]
+fn a_restore_reserves_the_key_names_that_it_discards() {
+    let (bench, plaintext) = (bench(), json!({"plaintext": "YQ=="}));
+    post(&bench, "sys/namespaces/team", json!({}));
+    post(&bench, "team/sys/mounts/transit", json!({"type": "transit"}));
+    post(&bench, "transit/keys/kept", json!({}));
+    let restores = [(); 2].map(|()| bench.ledger.back_up());
+    let names = Vec::from_iter((0..300).map(|number| format!("k{number:03}")));
+    for name in &names {
+        post(&bench, &format!("transit/keys/{name}"), json!({}));
+    }
+    let lost = post(&bench, "team/transit/encrypt/k", plaintext.clone());
+    post(&bench, "sys/mounts/new", json!({"type": "transit"}));
+    post(&bench, "new/keys/k", json!({}));
+
+    // The second restore discards the reservations of the first.
+    for (restore, count) in restores.into_iter().zip([3, 2]) {
+        let before = finish(bench.core.key_names());
+        restore();
+        let warnings = finish(bench.core.reserve_key_names(before));
+        assert_eq!(warnings.len(), count, "{warnings:?}");
+        assert_eq!(bench.keys("transit/reserved-keys"), names);
+        for path in ["transit/keys/k299", "team/transit/encrypt/k"] {
+            assert!(bench.write(path, &plaintext).unwrap_err().message.contains("reserved"));
+        }
+    }
+    bench.delete("team/transit/reserved-keys/k").unwrap();
+    post(&bench, "team/transit/keys/k", json!({}));
+    let error = bench.write("team/transit/decrypt/k", &lost).unwrap_err().message;
+    assert!(error.starts_with("cipher: message authentication failed; "), "{error}");
+    assert!(error.contains("lost history"), "{error}");
+    let error = bench.write("transit/decrypt/kept", &lost).unwrap_err().message;
+    assert_eq!(error, "cipher: message authentication failed");
 }
 
 #[test]

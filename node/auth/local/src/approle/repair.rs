@@ -2,13 +2,14 @@
 
 use conclave_mount::lost_value::argument;
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
-use conclave_mount::{Context, EngineError, Storage};
+use conclave_mount::{Context, EngineError, Storage, trash};
 
 use super::record::{DELETED_ROLES, ROLES, RoleRecord};
 use super::secret_id::{SECRET_IDS, SecretIdRecord};
 
 pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
     match lost.path.split_once('/').unwrap_or((lost.path, "")) {
+        (ROLES, name) if lost.fate == Fate::Deleted => role_in_trash(cx, lost, name)?,
         (ROLES, name) => role(cx, lost, name)?,
         (SECRET_IDS, rest) => secret_id(cx, lost, rest)?,
         ("closed-objects", _) => {}
@@ -47,6 +48,33 @@ fn role(cx: &mut Context<'_>, lost: &mut LostRow<'_>, name: &str) -> Result<(), 
     }
     if next != own {
         next.store(cx.storage(), name, Some(&own.role_id))?;
+        lost.decline();
+    }
+    Ok(())
+}
+
+/// A deletion erases the value of the fork, so any other role ID than the old cluster's ends.
+fn role_in_trash(
+    cx: &mut Context<'_>,
+    lost: &mut LostRow<'_>,
+    name: &str,
+) -> Result<(), EngineError> {
+    let Some(old) = lost.decode::<RoleRecord>()? else { return Ok(()) };
+    let path = format!("role/{name}");
+    for row in trash::rows(cx.storage(), &path)? {
+        let role = cx.load::<RoleRecord>(&row)?.filter(|it| it.role_id != old.role_id);
+        let Some(mut role) = role else { continue };
+        role.role_id = RoleRecord::new(&cx.random()).role_id;
+        cx.store(&row, &role)?;
+        let consequence = "The old cluster had another role ID; if you restore the role from the trash, it has a new one.";
+        let object = format!("{path}/role-id");
+        lost.report(Finding::new(
+            Severity::Warning,
+            Status::Repaired,
+            "replaced-credential",
+            object,
+            consequence,
+        ));
         lost.decline();
     }
     Ok(())

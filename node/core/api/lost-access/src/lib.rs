@@ -27,6 +27,7 @@ mod settings;
 // Building blocks.
 mod findings;
 mod requests;
+mod trashed;
 
 use conclave_lost_writes::Area;
 
@@ -38,6 +39,8 @@ pub fn repairs() -> Vec<Area> {
         Area::asynchronous("policies", |cx, lost| Box::pin(policies::repair(cx, lost))),
         Area::asynchronous("identity", |cx, lost| Box::pin(identity::repair(cx, lost))),
         Area::asynchronous("token-roles", |cx, lost| Box::pin(objects::of_system(cx, lost))),
+        Area::asynchronous("trash", |cx, lost| Box::pin(objects::deleted_by_both(cx, lost))),
+        Area::mounted(|cx, lost| Box::pin(objects::deleted_by_both(cx, lost))),
         Area::asynchronous("oidc", |cx, lost| Box::pin(objects::of_system(cx, lost))),
         Area::mounted(|cx, lost| Box::pin(objects::of_mount(cx, lost))),
         Area::fallback(|cx, lost| Box::pin(obtained::with_replaced_credential(cx, lost))),

@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 use crate::holders::Holder;
 use crate::requests::{self, read_as, scratch};
 use crate::settings::{Merge, Versions, entries};
+use crate::trashed::Trashed;
 use crate::{findings, obtained, tables};
 
 /// Storage directories, and the API paths of their objects.
@@ -28,6 +29,7 @@ const SYSTEM: [(&str, &str); 6] = [
 /// Parts of the names of the fields that a rotation changes.
 const ROTATED: [&str; 4] = ["access_key", "expiration", "private_key", "rotation"];
 const ASSIGNMENTS: &str = "identity/oidc/assignment/";
+const DELETED_BY_BOTH: &str = "The old cluster deleted it too, so it stays in the trash if its mount or namespace is restored.";
 
 pub(crate) async fn of_system(
     cx: &mut AreaContext<'_>,
@@ -77,6 +79,37 @@ pub(crate) async fn of_mount(
     repair(cx, lost, &format!("{}{name}", mount.path), &name).await
 }
 
+/// A row that both clusters lack is not lost, so only the old cluster's trash shows its deletion.
+pub(crate) async fn deleted_by_both(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    let directory = if cx.mount.is_some() { "trash/" } else { "trash/objects/" };
+    let deletion = lost.path.strip_prefix(directory).and_then(|it| it.rsplit_once('/'));
+    let is_new = lost.value.is_some() && lost.fate == Fate::Absent;
+    let Some((name, _)) = deletion.filter(|_| is_new) else { return Ok(()) };
+    let rows = match cx.mount {
+        None => Vec::from_iter(
+            SYSTEM.iter().filter_map(|(rows, api)| Some([rows, name.strip_prefix(api)?].concat())),
+        ),
+        Some(mount) if mount.is_auth() || name.starts_with("role") => {
+            vec![name.to_owned(), name.replacen("role/", "roles/", 1)]
+        }
+        Some(_) => return Ok(()),
+    };
+    for row in rows {
+        if lost.old.fate(&row)? == Fate::Deleted
+            && !lost.old.rows().contains(&row)?
+            && let Some(trashed) = Trashed::find(cx, lost, name, &row)?
+            && trashed.end_access(cx.tx)?
+        {
+            lost.report(findings::repaired(name, DELETED_BY_BOTH));
+            return obtained::by_logins_of(cx, lost, name).await;
+        }
+    }
+    Ok(())
+}
+
 /// `name` is `path` without its mount.
 async fn repair(
     cx: &mut AreaContext<'_>,
@@ -84,6 +117,16 @@ async fn repair(
     path: &str,
     name: &str,
 ) -> Result<(), Error> {
+    if lost.fate == Fate::Deleted
+        && lost.value.is_some()
+        && let Some(trashed) = Trashed::find(cx, lost, name, lost.path)?
+    {
+        // A deletion erases the value of the fork, so it keeps only what both clusters allowed.
+        let current = &read_as(cx, path, Some(trashed.value.clone())).await?;
+        let old = &read_as(cx, path, lost.value.clone()).await?;
+        let versions = Versions { base: current, old, current };
+        return narrow(cx, lost, (path, name), versions, Some(&trashed)).await;
+    }
     if matches!(lost.fate, Fate::Absent | Fate::Deleted) {
         if lost.value.is_none() {
             lost.ignore();
@@ -104,12 +147,24 @@ async fn repair(
         return delete(cx, lost, path, name, current).await;
     }
     let base = &read_as(cx, path, lost.base.clone()).await?;
-    let mut merge = Merge::of(cx, Holder::Role(path), Versions { base, old, current }).await?;
+    narrow(cx, lost, (path, name), Versions { base, old, current }, None).await
+}
+
+/// Applies the changes that remove access, to the object or to its record in the trash.
+async fn narrow(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    (path, name): (&str, &str),
+    versions: Versions<'_>,
+    trashed: Option<&Trashed>,
+) -> Result<(), Error> {
+    let Versions { old, current, .. } = versions;
+    let mut merge = Merge::of(cx, Holder::Role(path), versions).await?;
     // Writing a configuration can call an external system, or reset a credential that is not shown.
     if !merge.changes.is_empty()
         && (name.starts_with("config")
             || is_external(cx)?
-            || !write(cx, path, current, &merge.changes).await?)
+            || !write(cx, path, current, &merge.changes, trashed).await?)
     {
         merge.refuse();
     }
@@ -206,6 +261,7 @@ async fn write(
     path: &str,
     current: &Value,
     changes: &Map<String, Value>,
+    trashed: Option<&Trashed>,
 ) -> Result<bool, Error> {
     let mut wanted = current.as_object().cloned().unwrap_or_default();
     wanted.retain(|field, _| current.get(format!("token_{field}")).is_none());
@@ -214,6 +270,9 @@ async fn write(
     all.retain(|_, value| !value.is_null());
     for body in [changes.clone(), all].map(Value::Object) {
         let trial = &mut scratch(cx);
+        if let Some(trashed) = trashed {
+            trial.put(cx.row, trashed.value.clone()).map_err(errors::from_barrier)?;
+        }
         if requests::try_in(cx, trial, Operation::Write, path, &body).await?.is_none() {
             continue;
         }
@@ -224,7 +283,11 @@ async fn write(
             shown[field] == *value || (is_list && set(&shown[field]) == set(value))
         };
         if wanted.iter().all(is_as_wanted) {
-            return requests::send(cx, Operation::Write, path, &body).await;
+            let Some(trashed) = trashed else {
+                return requests::send(cx, Operation::Write, path, &body).await;
+            };
+            let written = trial.get(cx.row).map_err(errors::from_barrier)?;
+            return written.map_or(Ok(false), |it| trashed.replace(cx.tx, it.value).map(|()| true));
         }
     }
     Ok(false)

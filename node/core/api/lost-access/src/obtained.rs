@@ -77,7 +77,17 @@ pub(crate) async fn by_logins(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
 ) -> Result<(), Error> {
-    let (row, fork_ms) = (&object(lost), lost.fork.fork_ms);
+    let name = object(lost);
+    by_logins_of(cx, lost, &name).await
+}
+
+/// The service tokens of the user or role at `row`, a path in the mount.
+pub(crate) async fn by_logins_of(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    row: &str,
+) -> Result<(), Error> {
+    let fork_ms = lost.fork.fork_ms;
     let Some((mount, (_, name))) = cx.mount.filter(|it| it.is_auth()).zip(row.rsplit_once('/'))
     else {
         return Ok(());

@@ -5,6 +5,7 @@ mod edits;
 mod logins;
 mod objects;
 mod sequences;
+mod trashed;
 
 use std::sync::Arc;
 

@@ -182,7 +182,7 @@ fn is_external(cx: &AreaContext<'_>) -> Result<bool, Error> {
     Ok(cx.kernel.engines.of(mount)?.trash().is_none() || has_root_credential(cx)?)
 }
 
-/// Such a mount's configuration cannot be restored, which would bring back a stale credential.
+/// Whether the mount rotates a credential in its configuration.
 fn has_root_credential(cx: &AreaContext<'_>) -> Result<bool, Error> {
     let Some(mount) = cx.mount else { return Ok(false) };
     let routes = cx.kernel.engines.of(mount)?.routes(&mount.options);

@@ -116,8 +116,10 @@ impl Returned {
             return Some("the promotion was over 90 days ago");
         }
         let tx = &mut old.transaction(old.ledger().view());
-        let level = cluster_secrets::get(tx, FEATURE_LEVEL_RECORD).ok()??;
-        (level[..] < FEATURE_LEVEL.to_be_bytes()[..])
+        let Ok(level) = cluster_secrets::get(tx, FEATURE_LEVEL_RECORD) else {
+            return Some("the old cluster's feature level is unreadable");
+        };
+        (level?[..] < FEATURE_LEVEL.to_be_bytes()[..])
             .then_some("the promotion preceded the upgrade")
     }
 }

@@ -20,12 +20,7 @@ fn no_user_outlives_its_lease_and_every_stored_password_works() {
     let revoked = east.get("db/creds/main");
     split(&cluster);
 
-    assert!(is_unconfirmed(&west, "deleted") && !is_unconfirmed(&east, "deleted"));
-    post_all(&west, &["db/repair-role/deleted"]);
-    assert!(!is_unconfirmed(&west, "deleted"));
-    post_all(&east, &["db/rotate-role/deleted"]);
-    east.ok("DELETE", "db/static-roles/deleted", Value::Null);
-    add_static_role(&east, &postgres, "restored");
+    lose_static_roles(&east, &west, &postgres);
 
     // The west goes first where it needs a root password that the east replaces.
     west.post("sys/leases/renew", json!({"lease_id": revoked["lease_id"], "increment": "1h"}));
@@ -98,6 +93,16 @@ fn prepare(api: &Api, postgres: &Postgres) {
     for name in ["east", "west", "neither", "deleted"] {
         add_static_role(api, postgres, name);
     }
+}
+
+/// The east rotates and deletes one role, which the west has confirmed, and creates another.
+fn lose_static_roles(east: &Api, west: &Api, postgres: &Postgres) {
+    assert!(is_unconfirmed(west, "deleted") && !is_unconfirmed(east, "deleted"));
+    post_all(west, &["db/repair-role/deleted"]);
+    assert!(!is_unconfirmed(west, "deleted"));
+    post_all(east, &["db/rotate-role/deleted"]);
+    east.ok("DELETE", "db/static-roles/deleted", Value::Null);
+    add_static_role(east, postgres, "restored");
 }
 
 fn add_static_role(api: &Api, postgres: &Postgres, name: &str) {

@@ -1,7 +1,7 @@
 //! A directory, the clouds and plugins.
 
 use conclave_fakes::{Azure, Google};
-use conclave_testkit::{Moto, Slapd};
+use conclave_testkit::{Api, Moto, Slapd};
 use serde_json::{Value, json};
 
 use super::{finding, post_all, repair, revoke, split, start, text};
@@ -26,6 +26,7 @@ fn directory_passwords_work_and_no_account_has_two_clients() {
     east.post("sys/auth/ldap", json!({"type": "ldap"}));
     east.post("auth/ldap/config", other.config());
     split(&cluster);
+    confirm(&west, "ldap/static-cred/app", "ldap/repair-role/app");
 
     let [_, shared, adopted] =
         [&west, &east, &east].map(|api| api.post("ldap/library/team/check-out", json!({})));
@@ -111,6 +112,7 @@ fn aws_keys_are_taken_over() {
     let role = json!({"username": "batch", "rotation_period": "1h"});
     east.post("aws/static-roles/batch", role.clone());
     split(&cluster);
+    confirm(&west, "aws/static-creds/batch", "aws/repair-role/batch");
 
     east.ok("DELETE", "aws/static-roles/batch", Value::Null);
     east.post("aws/static-roles/batch", role);
@@ -148,4 +150,14 @@ fn a_database_plugin_is_repaired_and_a_plugin_mount_is_reported() {
     }
     // Only the database plugin deletes its account's file.
     assert_eq!(accounts(shared).len(), 1);
+}
+
+/// The command in the warning ends it, and keeps a credential that works.
+fn confirm(api: &Api, credential: &str, command: &str) {
+    let before = api.get(credential);
+    assert!(before["warnings"].to_string().contains(command), "{}", before["warnings"]);
+    post_all(api, &[command]);
+    let after = api.get(credential);
+    assert_eq!(after["warnings"], Value::Null);
+    assert!(["password", "secret_key"].iter().all(|it| after["data"][it] == before["data"][it]));
 }

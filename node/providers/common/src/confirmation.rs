@@ -42,7 +42,7 @@ pub fn forget(cx: &mut Context<'_>, row: &str) -> Result<(), EngineError> {
 }
 
 /// The warning for a response with the credential in `row`, unless it is confirmed. A POST to the
-/// mount's path `remedy` confirms or replaces it.
+/// mount's path `remedy` confirms or replaces it. An engine does not know its namespace's name.
 ///
 /// # Errors
 /// As a read.
@@ -59,7 +59,8 @@ pub fn warning(
         let path = argument(remedy).replacen("{mount}", &cx.request.mount.path, 1);
         format!(
             "this credential is unconfirmed after a restore, quorum recovery or forced promotion, \
-             and may no longer work; run `conclave write -f {path}`"
+             and may no longer work; run `conclave write -namespace=NAMESPACE -f {path}`, where \
+             NAMESPACE is this mount's namespace, or `root`"
         )
     }))
 }

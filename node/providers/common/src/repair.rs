@@ -116,7 +116,7 @@ pub fn compare<R: Repair>(
     let Some(own) = R::read(cx.storage(), row)? else { return Ok(()) };
     let Some(old) = R::read(lost.old.rows(), row)? else {
         if lost.is_removal() {
-            lost.report(needs_operator(&own.object, DELETED));
+            lost.report(deletion::<R>(&own.object));
         }
         // It may have been rotated before it was deleted.
         return if R::IS_SERVED { confirmation::withdraw(cx, row) } else { Ok(()) };
@@ -299,6 +299,19 @@ fn finding<R: Repair>(own: &Stored, old: &Stored) -> Finding {
     Finding::new(Severity::Critical, Status::Repaired, kind, &own.object, text)
 }
 
+/// Its kind closes it once the object is gone.
+fn deletion<R: Repair>(object: &str) -> Finding {
+    // An account of a library set is named `SET (ACCOUNT)`, and has no path of its own.
+    let mut finding = if R::IS_SERVED && !object.ends_with(')') {
+        needs_operator(object, ROLE_DELETED)
+            .command(format!("conclave delete {}", argument(object)))
+    } else {
+        needs_operator(object, DELETED)
+    };
+    finding.kind = "settings-deletion".into();
+    finding
+}
+
 fn needs_operator(object: &str, consequence: &str) -> Finding {
     Finding::new(Severity::Warning, Status::NeedsOperator, "settings", object, consequence)
         .command(format!("conclave read {}", argument(object)))
@@ -319,6 +332,7 @@ const ROTATION_WAIT: Duration = Duration::from_secs(2);
 
 const REPLACED: &str = "the credential was replaced, so clients must read it again";
 const DELETED: &str = "The old cluster deleted it, and may have replaced or deleted its credential. Delete it again, or check that it works.";
+const ROLE_DELETED: &str = "The old cluster deleted it, so the credential that it serves here may no longer work. Delete it again. To keep it instead, read its credential and run the `repair-role` command in the warning.";
 const OTHER_SETTINGS: &str = "The old cluster had other settings. Restoring them would replace the credential, so write them again; `conclaved export-backup` gives access to the old data.";
 const BOTH_WRITTEN: &str = "The settings differ, and this cluster has written it since the promotion. Nothing is lost unless the old cluster changed them too; `conclaved export-backup` gives access to the old data.";
 const WRITTEN: &str = "The old cluster created or changed it, so its accounts may not be rotated here. Write it again; `conclaved export-backup` gives access to the old data.";

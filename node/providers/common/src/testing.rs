@@ -78,7 +78,8 @@ pub async fn check_confirmation(
         }
         mount.mount.rows.restores += 1;
         let warning = warnings(mount, Operation::Read, path).await;
-        assert!(warning.contains(&format!("`conclave write -f mount/{repair}`")), "{warning}");
+        let command = format!("`conclave write -namespace=NAMESPACE -f mount/{repair}`");
+        assert!(warning.contains(&command), "{warning}");
         assert_eq!(warnings(mount, Operation::Write, &repair).await.contains("replaced"), is_lost);
         assert_eq!(warnings(mount, Operation::Read, path).await, "");
         assert_eq!(mount.read(path).await.expect("a credential") != before, is_lost);

@@ -36,7 +36,8 @@ fn report(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error>
         let object = format!("{directory}/{}", entry.name.trim_end_matches('/'));
         let text = format!(
             "The old cluster moved a {noun} that this cluster lacks to its trash. Only the \
-             set-aside data has its contents; export that if you need them."
+             set-aside data has its contents; if you need them, export it before you acknowledge the \
+             report, because `May Delete Old Data` is true from then on."
         );
         let finding =
             Finding::new(Severity::Warning, Status::NeedsOperator, "discarded", object, text);

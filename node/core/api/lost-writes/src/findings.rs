@@ -140,9 +140,6 @@ impl StoredFinding {
         if command.is_empty() && finding.status == Status::Restorable {
             command = format!("conclave operator region lost-writes restore {}", quoted(&object));
         }
-        if command.starts_with("conclave ") && !namespace.is_empty() {
-            command = format!("VAULT_NAMESPACE={} {command}", quoted(namespace));
-        }
         let (job_mount, awaited) = match mount.filter(|_| !finding.awaited_job.is_empty()) {
             Some(mount) => (mount.id.clone(), finding.awaited_job.clone()),
             None => (Vec::new(), finding.awaited_row.clone()),
@@ -259,6 +256,16 @@ impl StoredFinding {
         Ok(exists.then(String::new))
     }
 
+    /// The command for an operator's shell. Its variable overrides the other variables and the
+    /// profile, unless it is empty.
+    fn pasted(&self) -> String {
+        if !self.command.starts_with("conclave ") {
+            return self.command.clone();
+        }
+        let namespace = if self.namespace.is_empty() { "root" } else { &self.namespace };
+        format!("CONCLAVE_NAMESPACE={} {}", quoted(namespace), self.command)
+    }
+
     pub(crate) fn to_json(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Value, Error> {
         let status = if self.awaited.is_empty() {
             STATUSES.get(self.status as usize)
@@ -268,7 +275,7 @@ impl StoredFinding {
         Ok(json!({
             "id": self.id, "epoch": self.epoch, "namespace": self.namespace, "kind": self.kind,
             "object": self.object, "severity": SEVERITIES.get(self.severity as usize),
-            "status": status, "consequence": self.consequence, "command": self.command,
+            "status": status, "consequence": self.consequence, "command": self.pasted(),
             "error": self.progress(kernel, tx)?.unwrap_or_default(),
         }))
     }

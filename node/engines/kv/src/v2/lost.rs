@@ -112,7 +112,7 @@ fn keep_versions(
 ) -> Result<(), EngineError> {
     let progress = format!("{PROGRESS}/{}", old.data_path(lost.fork.revision)?);
     let (mut last, mut bytes) = (storage.load::<u64>(&progress)?.unwrap_or_default(), 0);
-    let kept = lost_value::ids(storage, name)?;
+    let mut kept = lost_value::ids(storage, name)?;
     for version in &old.versions {
         let id = lost_value::id(version.created_ms, version.number);
         if version.destroyed && kept.contains(&id) {
@@ -150,6 +150,7 @@ fn keep_versions(
         }
         (value.version, value.deletion_ms) = (version.number, version.deletion_ms);
         value.store(storage, name, &id)?;
+        kept.push(id);
         (last, bytes) = (version.number, bytes + size);
     }
     if bytes == 0 {
@@ -160,9 +161,28 @@ fn keep_versions(
         Fate::Absent if !has_secret(storage, name)? => "",
         _ => "; this cluster has changed the secret too",
     };
-    let text = format!("The old cluster's writes up to its version {last} are missing{rival}.");
+    let text = describe(old, &kept, rival);
     lost.report(lost_value::finding(name, &text, &format!("-version={last} ")));
     Ok(storage.put(&progress, last.encode_to_vec().into())?)
+}
+
+/// Names the versions whose IDs are `kept`.
+fn describe(old: &SecretRecord, kept: &[String], rival: &str) -> String {
+    let is_kept = |it: &&VersionMetadata| {
+        !it.destroyed && kept.contains(&lost_value::id(it.created_ms, it.number))
+    };
+    let numbers = old.versions.iter().filter(is_kept).map(|it| it.number.to_string());
+    let numbers = match Vec::from_iter(numbers).as_slice() {
+        [only] => return format!("The old cluster's version {only} is missing{rival}."),
+        all @ [first, .., last] if all.len() > EXAMINED_MAX => {
+            format!("{first} to {last} (see `lost-writes list`)")
+        }
+        all => all.join(", "),
+    };
+    format!(
+        "The old cluster's versions {numbers} are missing{rival}. The command restores the newest; \
+         run it first for any other that you need, oldest first."
+    )
 }
 
 fn same_version<'a>(
@@ -268,9 +288,11 @@ pub(crate) fn destroy(
         }
     }
     Ok((remains > 0).then(|| {
+        let path = argument(name).replacen("{mount}", mount, 1);
         format!(
             "a forced promotion lost other values of this secret; erase them with `conclave \
-             operator region lost-writes purge {mount}{name}`"
+             operator region lost-writes purge -namespace=NAMESPACE {path}`, where NAMESPACE is \
+             this mount's namespace, or `root`"
         )
     }))
 }

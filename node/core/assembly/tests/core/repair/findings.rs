@@ -43,7 +43,10 @@ fn each_command_closes_its_own_finding() {
     for (operation, path, body) in &steps {
         east.send(&east.json_request(*operation, path, body)).unwrap();
     }
-    west.repair_from(&east);
+    for found in west.repair_from(&east)["findings"].as_array().unwrap() {
+        let command = found["command"].as_str().unwrap();
+        assert!(command.is_empty() || command.starts_with("CONCLAVE_NAMESPACE=t/ conclave "));
+    }
     // Half of a command is not enough.
     put(&west, "t/kv/destroy/it's destroyed", json!({"versions": [1]}));
     for (done, (operation, path, body)) in steps.iter().enumerate() {
@@ -98,6 +101,7 @@ fn revoking_what_a_revoked_credential_obtained_closes_its_finding() {
         let report = recheck(&west);
         assert_eq!(report["open"], open, "{:#}", report["findings"]);
         let command = report["findings"][0]["command"].as_str().unwrap();
+        let command = command.strip_prefix("CONCLAVE_NAMESPACE=root ").unwrap();
         if let Some(accessor) = command.strip_prefix("conclave token revoke -accessor ") {
             put(&west, "auth/token/revoke-accessor", json!({"accessor": accessor}));
         } else {
@@ -125,6 +129,7 @@ fn what_the_old_cluster_created_and_then_removed_is_reported() {
     assert_eq!(objects.map(|object| &finding(&report, object)["kind"]), ["discarded"; 3]);
     assert_eq!(report["findings"].to_string().matches("discarded").count(), 3, "{report:#}");
     assert_eq!(report["reports"][0]["may_delete_set_aside"], false);
+    assert!(finding(&report, objects[0]).to_string().contains("before you acknowledge"));
 }
 
 fn recheck(bench: &Bench) -> Value {

@@ -245,7 +245,8 @@ fn the_commands_for_a_lost_trim_leave_all_data_readable() {
     trim(&east, "k", rotate(&east, "k"));
     let proofs = [&east, &west].map(|half| Proof::new(half, "k"));
     for found in west.repair_from(&east)["findings"].as_array().unwrap() {
-        if let Some(write) = found["command"].as_str().unwrap().strip_prefix("conclave write ") {
+        if let Some((_, write)) = found["command"].as_str().unwrap().split_once(" conclave write ")
+        {
             assert_eq!(found["status"], "needs_operator");
             let (path, fields) = write.split_once(' ').unwrap();
             post(

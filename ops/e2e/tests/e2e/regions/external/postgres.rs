@@ -113,7 +113,7 @@ fn add_static_role(api: &Api, postgres: &Postgres, name: &str) {
 
 fn is_unconfirmed(api: &Api, name: &str) -> bool {
     let warnings = api.get(&format!("db/static-creds/{name}"))["warnings"].to_string();
-    warnings.contains(&format!("`conclave write -f db/repair-role/{name}`"))
+    warnings.contains(&format!("`conclave write -namespace=NAMESPACE -f db/repair-role/{name}`"))
 }
 
 /// Returns a lease with a lost token and role, and leases with a lost connection, mount or namespace.

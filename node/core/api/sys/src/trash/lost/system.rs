@@ -4,13 +4,14 @@ use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_identity_api::trash_path;
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::errors::from_barrier;
 use conclave_kernel::identity::{
     AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUPS, GroupRecord, alias_key,
 };
 use conclave_kernel::password_policy::PasswordPolicyRecord;
 use conclave_kernel::policy_store::{self, PolicyRecord};
 use conclave_kernel::wall_time::WallTime;
-use conclave_kernel::{Error, Operation, restorable, rows};
+use conclave_kernel::{Error, ErrorCode, Operation, restorable, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::Storage;
 use conclave_mount::lost_value::{self, LostValue};
@@ -38,6 +39,9 @@ const INDEXES: [&str; 7] = [
     "memberships",
     "told",
 ];
+
+const NEW_CLIENT: &str = "the client has a new ID and secret; replace its old ID wherever a \
+                          provider or key has it in 'allowed_client_ids'";
 
 struct Object {
     kind: &'static str,
@@ -198,12 +202,36 @@ pub(super) async fn restore(
         rows::write(cx.tx, &restorable::record_row(&found.entry), record)?;
         apply(scope, cx.tx, found, &found.path)?;
     }
+    let unknown = unknown_clients(cx.tx, &body)?;
     let write = cx.step(Operation::Write, &path, body);
     let mut warnings = cx.run_nested(write, None).await?.warnings;
     if value.kind == "oidc-client" && !exists {
-        warnings.push("the client has a new ID and secret".into());
+        warnings.push(NEW_CLIENT.into());
     }
+    warnings.extend(unknown);
     Ok((exists, warnings))
+}
+
+/// The warning for an OIDC provider that allows clients which do not exist.
+fn unknown_clients(tx: &mut Transaction, body: &Value) -> Result<Option<String>, Error> {
+    let ids = body["allowed_client_ids"].as_array().into_iter().flatten();
+    let mut unknown = Vec::new();
+    for id in ids.filter_map(Value::as_str).filter(|id| *id != "*") {
+        match tx.revision_of(&rows::oidc(&["client-ids", id])).map_err(from_barrier) {
+            // A provider accepts any text, even one that cannot name a row.
+            Ok(0) | Err(Error { code: ErrorCode::InvalidRequest | ErrorCode::TooLarge, .. }) => {
+                unknown.push(id);
+            }
+            found => _ = found?,
+        }
+    }
+    Ok((!unknown.is_empty()).then(|| {
+        format!(
+            "'allowed_client_ids' names clients that do not exist: {}; a restored client has a new \
+             ID, which you must write there",
+            unknown.join(", ")
+        )
+    }))
 }
 
 /// Whether the write would change an identity object that has another ID.

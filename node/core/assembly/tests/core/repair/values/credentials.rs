@@ -71,7 +71,7 @@ fn a_changed_connection_keeps_the_credential_that_is_current_at_its_restore() {
     let command = &finding(&report, "database/config/pg")["command"];
     assert_eq!(
         command,
-        "conclave operator region lost-writes restore -overwrite database/config/pg"
+        "CONCLAVE_NAMESPACE=root conclave operator region lost-writes restore -overwrite database/config/pg"
     );
     configure(&west, 1, "admin", "later-secret");
     for (mount, row, _) in roots(0, "", "") {
@@ -100,6 +100,24 @@ fn settings_for_another_account_replace_no_credential() {
         assert!(error.message.contains("another account"), "{mount}: {error:?}");
         assert!(stores(&west, mount, row, "later-secret"));
     }
+}
+
+#[test]
+fn deleting_a_static_role_again_closes_its_finding() {
+    let (east, path) = (bench(), "database/static-roles/app");
+    configure(&east, 1, "admin", "secret");
+    let role = json!({"db_name": "pg", "username": "app", "rotation_period": "24h",
+        "skip_import_rotation": true, "password": "first-secret"});
+    post(&east, path, role);
+    let west = east.fork();
+    east.delete(path).unwrap();
+    let command = format!("CONCLAVE_NAMESPACE=root conclave delete {path}");
+    assert_eq!(finding(&west.repair_from(&east), path)["command"], command);
+    west.wait_ms(10_000);
+    assert_eq!(finding(&west.lost_writes(), path)["status"], "needs_operator");
+    west.delete(path).unwrap();
+    west.wait_ms(10_000);
+    assert_eq!(finding(&west.lost_writes(), path)["status"], "resolved");
 }
 
 #[test]

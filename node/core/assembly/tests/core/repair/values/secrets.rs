@@ -59,6 +59,19 @@ proptest! {
 }
 
 #[test]
+fn a_finding_names_each_lost_version() {
+    let east = bench();
+    put(&east, "a", "shared");
+    let west = east.fork();
+    for text in ["2", "3", "4"] {
+        put(&east, "a", text);
+    }
+    post(&east, "secret/destroy/a", json!({"versions": [3]}));
+    let found = finding(&west.repair_from(&east), "secret/a").to_string();
+    assert!(found.contains("versions 2, 4 are missing") && found.contains("-version=4"), "{found}");
+}
+
+#[test]
 fn a_large_version_is_kept_although_both_records_are_equal() {
     let east = bench();
     put(&east, "a", "shared");
@@ -104,7 +117,10 @@ fn removals_are_reported_and_nothing_is_overwritten_unasked() {
         ("secret/deleted", "conclave kv delete -versions=1 secret/deleted"),
         ("secret/it's gone", r"conclave kv metadata delete secret/'it'\''s gone'"),
     ] {
-        assert_eq!(finding(&report, object)["command"], command);
+        assert_eq!(
+            finding(&report, object)["command"],
+            format!("CONCLAVE_NAMESPACE=root {command}")
+        );
     }
     for path in ["old/a", "secret/tagged"] {
         assert_invalid(restore(&west, path));

@@ -64,6 +64,25 @@ fn new_and_changed_system_objects_are_restored_as_they_were() {
 }
 
 #[test]
+fn a_restored_provider_warns_of_clients_that_do_not_exist() {
+    let (east, provider) = (Bench::new(), "identity/oidc/provider/p");
+    let create = |name: &str| {
+        let path = format!("identity/oidc/client/{name}");
+        post(&east, &path, json!({}));
+        east.read(&path).unwrap()["client_id"].as_str().unwrap().to_owned()
+    };
+    let shared = create("shared");
+    let west = east.fork();
+    let lost = create("lost");
+    post(&east, provider, json!({"allowed_client_ids": [shared, lost]}));
+    west.repair_from(&east);
+    let warnings = |path| west.post(&route("restore", path), &json!({})).unwrap().warnings.concat();
+    assert!(warnings("identity/oidc/client/lost").contains("allowed_client_ids"));
+    let text = warnings(provider);
+    assert!(text.contains(&lost) && !text.contains(&shared), "{text}");
+}
+
+#[test]
 fn only_the_quotas_that_the_old_cluster_changed_are_offered() {
     let (east, path) = (Bench::new(), |name: &str| format!("sys/quotas/rate-limit/{name}"));
     let set = |bench, name: &str, rate: u64| {
@@ -84,7 +103,8 @@ fn only_the_quotas_that_the_old_cluster_changed_are_offered() {
     assert_eq!(BTreeSet::from_iter(paths(&west)), lost.iter().map(|it| path(it)).collect());
     let command = |name| finding(&report, &path(name))["command"].as_str().unwrap();
     assert!(command("both").contains(" show "));
-    assert_eq!(command("dropped-there"), format!("conclave delete {}", path("dropped-there")));
+    let delete = format!("CONCLAVE_NAMESPACE=root conclave delete {}", path("dropped-there"));
+    assert_eq!(command("dropped-there"), delete);
 
     west.write_policy(
         "restorer",

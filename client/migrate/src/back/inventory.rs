@@ -60,7 +60,7 @@ impl<'a> Side<'a> {
         let mut baseline = Baseline::default();
         for number in 0..usize::MAX {
             let path = self.full(&format!("sys/import/baseline/{number}"));
-            let Some(page) = self.reader().object(&path).await? else { break };
+            let Some(page) = read_record(self.reader(), &path).await? else { break };
             for line in fields::text(&page, "entries").lines() {
                 let Ok(entry) = serde_json::from_str::<Entry>(line) else {
                     let unknown = |_| Error::Unreadable(format!("{path} needs a newer conclave"));
@@ -144,6 +144,18 @@ impl Server for Side<'_> {
         let path = self.full(path);
         self.send(&path, self.reader().list(&path)).await
     }
+}
+
+/// Reads a part of Conclave's `sys/import`. A refusal ends the run, so it names the path.
+pub(super) async fn read_record(conclave: &Reader, path: &str) -> Result<Option<Value>, Error> {
+    conclave.object(path).await.map_err(|error| match code(&error) {
+        Some(ErrorCode::PermissionDenied) => Error::Unreadable(denied("Conclave", path)),
+        _ => error,
+    })
+}
+
+pub(super) fn denied(server: &str, path: &str) -> String {
+    format!("{server}: permission denied for {path}; check {server}'s token and its policies")
 }
 
 pub(super) fn is_outage(error: &Error) -> bool {

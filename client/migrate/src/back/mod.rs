@@ -18,6 +18,8 @@ mod comparison;
 mod copies;
 mod inventory;
 
+use std::cell::RefCell;
+
 use conclave_inventory::Kind;
 use conclave_sdk::Client;
 use serde_json::json;
@@ -64,6 +66,7 @@ pub async fn copy_back(
     // The shared code needs the flag. It is called only for objects without a conflict.
     let options = &Options { overwrite: true, ..options.clone() };
     let source = Reader::new(conclave.clone(), Error::Source);
+    let skipped = RefCell::new(Vec::new());
     let run = async |phase| {
         let pass = Pass::new(&source, &vault, options, phase, progress);
         check_origin(&pass).await?;
@@ -72,6 +75,12 @@ pub async fn copy_back(
             let ours = Side::new(&pass, &prefix, true);
             let theirs = Side::new(&pass, &prefix, false);
             let comparison = Box::pin(Comparison::new(ours, Some(&theirs))).await?;
+            if pass.writes() && !Box::pin(can_record(&conclave, &comparison)).await {
+                skipped.borrow_mut().push(prefix.clone());
+            }
+            if skipped.borrow().contains(&prefix) {
+                continue;
+            }
             pending.extend(Box::pin(namespace::copy(&comparison, &theirs)).await?);
             Box::pin(record_copies(&conclave, &comparison)).await;
         }
@@ -86,6 +95,27 @@ pub async fn copy_back(
         }
     }
     Ok(report)
+}
+
+/// Appends an empty page before the first write to Vault, because a copy that is not recorded can
+/// become a conflict.
+async fn can_record(conclave: &Client, all: &Comparison<'_>) -> bool {
+    if all.changes().next().is_none() {
+        return true;
+    }
+    let path = all.conclave.full(&format!("sys/import/baseline/{}", all.pages));
+    let Err(error) = Box::pin(conclave.write(&path, &json!({"entries": ""}))).await else {
+        return true;
+    };
+    let message = format!(
+        "nothing in or below this namespace was copied, because the copies cannot be recorded: {}; \
+         run again with a Conclave token that may write {path}, such as a root token",
+        inventory::describe(&Error::Source(error))
+    );
+    // An exclusion of the page's path must not hide this.
+    let namespace = if all.conclave.prefix.is_empty() { "/" } else { all.conclave.prefix };
+    all.conclave.pass.note(namespace, Status::Failed, &message);
+    false
 }
 
 /// Appends the copies that the pass has verified to the namespace's baseline.
@@ -104,7 +134,8 @@ async fn record_copies(conclave: &Client, all: &Comparison<'_>) {
 }
 
 async fn check_origin(pass: &Pass<'_>) -> Result<(), Error> {
-    let origin = pass.source.object("sys/import").await?.ok_or(Error::NoBaseline)?;
+    let origin =
+        inventory::read_record(pass.source, "sys/import").await?.ok_or(Error::NoBaseline)?;
     match text(&origin, "paused_by") {
         _ if !pass.writes() => {}
         "operator" => {}
@@ -134,6 +165,10 @@ fn finish(pass: Pass<'_>) -> Report {
 fn named(error: Error) -> Error {
     Error::Unreadable(match error {
         Error::Source(_) | Error::Target(_) => inventory::describe(&error),
+        Error::Denied(server) => inventory::denied(server, "sys/mounts"),
+        Error::NoNamespace(server) => {
+            format!("{server}: sys/mounts was not found; check the namespace and the address")
+        }
         _ => return error,
     })
 }

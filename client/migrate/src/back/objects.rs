@@ -176,7 +176,7 @@ pub(super) fn password_advice(user: Object<'_>) -> Option<&'static str> {
     }
 }
 
-/// Reports a change to an object that cannot be read completely.
+/// Reports a change to an object that cannot be read or written completely.
 pub(super) fn unreadable(object: Object<'_>) -> Outcome {
     let relative = object.path.strip_prefix(object.mount).unwrap_or_default();
     let is_updated = object.base.is_some();
@@ -192,12 +192,22 @@ pub(super) fn unreadable(object: Object<'_>) -> Outcome {
             "the old settings apply there; repeat the change by hand, and reset credentials that \
              Conclave has rotated"
         }
-        _ => "it cannot be exported, so the old state applies there until you repeat the change",
+        _ if relative.starts_with("identity/oidc/client/") => {
+            "OIDC clients are not copied; repeat the change by hand, and note that a new client \
+             gets another ID and secret there"
+        }
+        _ => {
+            "objects of this kind are not copied, so the old state applies there until you repeat \
+             the change"
+        }
     })
 }
 
-const OLD_PASSWORD: &str = "this user's password has changed and cannot be exported; Vault accepts the \
-    old password until you set a new one";
-const RESET_PASSWORD: &str = "this user's password has changed and cannot be exported; copying the \
-    user's settings disables the old password, so set a new one";
-const NO_PASSWORD: &str = "passwords cannot be exported; this user cannot log in until you set one";
+// Every run repeats these, so they must hold whether or not it writes the user.
+const OLD_PASSWORD: &str = "this user's password has changed and cannot be exported; Vault keeps the \
+    password that it has, so set the new one there unless you already have";
+const RESET_PASSWORD: &str = "this user's password has changed since the import and cannot be \
+    exported; a run that updates the user in Vault gives it a random password, so set one after the \
+    last such run";
+const NO_PASSWORD: &str = "passwords cannot be exported; a run that creates or updates this user in \
+    Vault gives it a random password, so set one after the last such run";

@@ -29,7 +29,8 @@ pub(super) async fn copy_versions(vault: &Side<'_>, object: Object<'_>) -> Resul
         matches!(source.versions.get(&number), Some(Live(_)))
             && base.get(&deletion(number)) != now.get(&deletion(number))
     };
-    let ours_is_old = ours_is_old && !object.placeholders().any(is_undeleted);
+    let rewrites = ours_is_old && object.placeholders().any(is_undeleted);
+    let ours_is_old = ours_is_old && !rewrites;
     if ours_is_old && !theirs_is_old {
         return Ok(conflict("it was deleted"));
     }
@@ -38,6 +39,9 @@ pub(super) async fn copy_versions(vault: &Side<'_>, object: Object<'_>) -> Resul
     if replaces {
         if let Some(names) = drift(vault_base, &view) {
             return Ok(conflict(&names));
+        }
+        if let Some(refusal) = refuse_loss(&source, &target).filter(|_| rewrites) {
+            return Ok(refusal);
         }
         (target, theirs) = (History::default(), Fingerprint::default());
     }
@@ -69,6 +73,21 @@ pub(super) async fn copy_versions(vault: &Side<'_>, object: Object<'_>) -> Resul
     }
     written?;
     Ok(Outcome::Changed(if replaces { "replace".into() } else { object.describe() }))
+}
+
+/// Refuses to write a secret anew while Vault has a version that Conclave can neither read nor has
+/// destroyed. That includes placeholders, because a deleted one looks like any deleted version.
+fn refuse_loss(source: &History, target: &History) -> Option<Outcome> {
+    let lost = target.versions.iter().filter(|(number, theirs)| {
+        !matches!(theirs, Destroyed) && matches!(source.versions.get(number), None | Some(Deleted))
+    });
+    let lost = Vec::from_iter(lost.map(|(number, _)| number.to_string())).join(", ");
+    let message = format!(
+        "not copied: an undeleted version needs the whole secret written anew, which would destroy \
+         versions that Vault may still recover ({lost}); undelete or destroy them in Conclave and \
+         run again, or copy the data by hand and use -exclude"
+    );
+    (!lost.is_empty()).then_some(Outcome::Noted(Status::Conflict, message))
 }
 
 async fn write(
@@ -178,4 +197,5 @@ const RESCHEDULED: &str = "a version's deletion time cannot be copied: Vault app
 const HALF_REPLACED: &str = "Vault's old secret was deleted, but the new one is not completely \
     written; run again before you stop Conclave";
 const SOFT_DELETED: &str = "the data of a new version that is soft-deleted cannot be read, so Vault \
-    gets a deleted placeholder; to keep the data, undelete it and run again";
+    gets a deleted placeholder; to keep the data, undelete all of the secret's versions in Conclave \
+    and run again";

@@ -114,7 +114,7 @@ fn sections(lines: impl Iterator<Item = (String, String)>, lines_max: usize) -> 
 /// What no run checks. Every report says so.
 const OUT_OF_SCOPE: [&str; 5] = [
     "what no API shows: passwords, private keys, TOTP seeds, cubbyholes, batch tokens, deleted KV data",
-    "the remaining uses, expiry and restrictions of secret IDs",
+    "the metadata, remaining uses, expiry and restrictions of secret IDs",
     "the material of transit key versions that may no longer encrypt",
     "what only running a request shows: checks of its values and credentials, quotas, its response",
     "the servers' configuration files and audit devices, except for the lease TTLs",

@@ -101,6 +101,7 @@ fn check_later_runs(node: &Node, vault: &Node, dice: &mut Dice) {
         new.post("transit/keys/open/rotate", Null);
         let ttl = 100 + dice.roll(1000);
         new.post("sys/mounts/fresh/tune", json!({"max_lease_ttl": ttl}));
+        delete_refused_secrets(node, vault);
         let (plan, done) = (run("-dry-run", 0), run("", 0));
         for path in done["changes"].as_object().unwrap().keys() {
             assert!(plan["changes"][path].is_string(), "{path}");
@@ -137,6 +138,95 @@ fn check_later_runs(node: &Node, vault: &Node, dice: &mut Dice) {
     assert!(data(old, "identity/entity/name/renamed").is_null());
     for page in [0, 999] {
         new.expect(400, "POST", &format!("sys/import/baseline/{page}"), json!({"entries": ""}));
+    }
+}
+
+/// Random undeletions can ask for a rewrite that would lose another version.
+fn delete_refused_secrets(node: &Node, vault: &Node) {
+    // The conflicts of the first run remain.
+    let plan = report(back(node, vault, "-dry-run"), 2);
+    for path in findings(&plan, "conflict") {
+        if message(&plan, path).contains("Vault may still recover") {
+            node.api.ok("DELETE", path, Null);
+        }
+    }
+}
+
+/// All that a report says about a path.
+fn message(report: &Value, path: &str) -> String {
+    let all = report["findings"].as_array().unwrap().iter();
+    all.filter(|it| it["path"] == path).map(|it| text(&it["message"])).collect()
+}
+
+#[test]
+#[ignore = "needs vault"]
+fn a_run_loses_no_version_and_no_record() {
+    let directory = tempfile::tempdir().unwrap();
+    let (vault, shares) = start_raft_vault(directory.path(), &json!({}));
+    let old = &vault.api;
+    old.post("sys/mounts/secret", json!({"type": "kv-v2"}));
+    old.retrying(&[400]).get("secret/config");
+    let names = ["early", "late"];
+    for name in names {
+        put(old, name, json!({"v": "canary 1"}));
+    }
+    let client = "identity/oidc/client/app";
+    old.post(client, json!({"redirect_uris": ["https://a.example"]}));
+    let node = take_over(&vault, &shares);
+    let new = &node.api;
+    new.post("sys/resume", json!({"force": true}));
+    new.post("sys/pause", Null);
+    new.post(client, json!({"redirect_uris": ["https://b.example"]}));
+    let set = |api: &Api, route: &str, name: &str, number: u64| {
+        api.post(&format!("secret/{route}/{name}"), json!({"versions": [number]}));
+    };
+    for name in names {
+        put(new, name, json!({"v": "canary 2"}));
+        set(new, "delete", name, 2);
+    }
+    set(new, "delete", "early", 1);
+    check_weak_tokens(&node, &vault);
+    let first = report(back(&node, &vault, ""), 0);
+    assert!(message(&first, client).contains("OIDC clients are not copied"), "{first:#}");
+
+    // Vault's version 1 is soft-deleted in one secret, and still readable in the other.
+    set(new, "delete", "late", 1);
+    names.iter().for_each(|name| set(new, "undelete", name, 2));
+    for flags in ["-dry-run", ""] {
+        let found = report(back(&node, &vault, flags), 2);
+        for path in names.map(|name| format!("secret/metadata/{name}")) {
+            assert!(message(&found, &path).contains("may still recover (1)"), "{found:#}");
+        }
+    }
+    let value = |name, number| data(old, &format!("secret/data/{name}?version={number}"));
+    set(old, "undelete", "early", 1);
+    assert_eq!(names.map(|name| value(name, 1)["data"]["v"].take()), ["canary 1"; 2]);
+
+    set(new, "undelete", "late", 1);
+    report(back(&node, &vault, "-exclude=secret/early"), 0);
+    assert_eq!([1, 2].map(|it| value("late", it)["data"]["v"].take()), ["canary 1", "canary 2"]);
+}
+
+/// A token that lacks a permission is told which, and nothing reaches Vault.
+fn check_weak_tokens(node: &Node, vault: &Node) {
+    let run = |variable: &str, api: &Api, path: &str| {
+        let policy = format!(r#"path "{path}" {{ capabilities = ["read", "list", "sudo"] }}"#);
+        api.post("sys/policies/acl/weak", json!({"policy": policy}));
+        let token = api.post("auth/token/create", json!({"policies": ["weak"]}));
+        let mut command = back(node, vault, "");
+        command.env(variable, text(&token["auth"]["client_token"]));
+        let printed = output(command, 2).concat();
+        api.ok("DELETE", "sys/policies/acl/weak", Null);
+        printed
+    };
+    for (variable, api, path, expected) in [
+        ("CONCLAVE_TOKEN", &node.api, "*", "the copies cannot be recorded"),
+        ("CONCLAVE_TOKEN", &node.api, "secret/*", "Conclave: permission denied for sys/import;"),
+        ("CONCLAVE_SOURCE_TOKEN", &vault.api, "secret/*", "sys/mounts; check Vault's token"),
+    ] {
+        let printed = run(variable, api, path);
+        assert!(printed.contains(expected), "{printed}");
+        assert_eq!(data(&vault.api, "secret/metadata/early")["current_version"], 1);
     }
 }
 

@@ -37,7 +37,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} is split into clusters that each accept writes; end one with `conclave operator region yield`."
+          summary: "{{ $labels.job }} is split into clusters that each accept writes; stop a rehearsal's copy, or end one with `conclave operator region yield`."
       - alert: ConclaveLinkRelayed
         expr: conclave_peer_relayed_links > 0
         for: 5m

@@ -55,10 +55,12 @@ fn a_copy_fences_nobody_if_any_original_runs_or_any_member_saw_one_pass_the_fork
         let _original = runs.then(|| network.start(3, KEY, &[1, 2, 3, 4], None));
         let _copy = network.start_moved(2, promotion(WEST, &[2, 3], &[1, 4]));
         network.run();
-        for node in old {
+        for node in &old {
             assert_eq!(node.is_fenced(), !is_copy, "{runs} {mark:?}");
-            assert_eq!(node.monitor.rivals(&*node).len(), usize::from(is_copy));
+            assert_eq!(node.monitor.rivals(&**node).len(), usize::from(is_copy));
         }
+        let yielded = now(old[0].monitor.yield_to(&*old[0], "2"));
+        assert_eq!(matches!(yielded, Err(SplitError::RivalIsCopy)), runs, "{yielded:?}");
     }
 }
 

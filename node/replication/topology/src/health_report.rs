@@ -189,8 +189,8 @@ causes! {
         "members that a promotion lost are not yet fenced, and may still serve clients; see \
          `conclave operator region status`";
     RIVAL_CLUSTER, "rival_cluster", WARNING,
-        "the cluster is split into rivals that each accept writes; end one with `conclave operator \
-         region yield`";
+        "the cluster is split into rivals that each accept writes; stop a rehearsal's copy, or end \
+         one with `conclave operator region yield`";
     TIEBREAKER_EXPOSED, "tiebreaker_exposed", WARNING,
         "a tiebreaker's site has the join secret, with which this node's `peer_unseal` gives out the \
          root key; remove `join_secret_file` there, and replace the secret";

@@ -44,6 +44,17 @@ impl SplitMonitor {
         replies.iter().all(|reply| branch::id(reply) == own)
             && contact.is_some_and(|at| host.now() < at + ABSENCE_MAX)
     }
+
+    /// Whether one of the rival's survivors is a copy of a member that still runs in this branch.
+    pub(super) async fn has_original_of(&self, host: &dyn SplitHost, rival: &SplitNotice) -> bool {
+        let current = self.current(host).map(|(state, view)| (state.record.branch, view));
+        let Some((own, mut view)) = current else { return false };
+        let Some(promotion) = promotion_from(own, rival) else { return false };
+        view.members.retain(|it| has_key(members(&promotion.membership), &it.spki_pin));
+        let replies = self.call(host, &view.members).await;
+        view.members.iter().any(|it| it.node_id == view.lineage.node_id)
+            || replies.iter().flatten().any(|it| is_active(it) && branch::id(it) == own)
+    }
 }
 
 /// Records the sender's promotion as a copy if one of its survivors has stored a later entry of this

@@ -64,6 +64,12 @@ pub enum SplitError {
          leader; see `conclave operator region status`"
     )]
     NoRival,
+    /// The rival was promoted from a copy of a running member's data.
+    #[error(
+        "the rival runs on a copy of a running member's data, as in a rehearsal; stop the copy or, \
+         to replace this cluster with it, stop that member first"
+    )]
+    RivalIsCopy,
     /// The rival cannot take over.
     #[error("the rival does not respond, or is yielding too; nothing has changed")]
     RivalUnavailable,

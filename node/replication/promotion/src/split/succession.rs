@@ -85,12 +85,15 @@ impl SplitMonitor {
     /// fenced, and returns as if the rival's promotion had lost it.
     ///
     /// # Errors
-    /// There is no such rival, it cannot take over, or the disk failed.
+    /// There is no such rival, it is a copy, it cannot take over, or the disk failed.
     pub async fn yield_to(&self, host: &dyn SplitHost, name: &str) -> Result<(), SplitError> {
         let mut rivals = self.rival_notices(host);
         rivals.retain(|rival| rival.members.iter().any(|member| member.name == name));
         rivals.retain(|rival| promotions(rival).next().is_some());
         let [rival] = &rivals[..] else { return Err(SplitError::NoRival) };
+        if self.has_original_of(host, rival).await {
+            return Err(SplitError::RivalIsCopy);
+        }
         // Each side shows its intent before it checks the other's, so they cannot both yield.
         let _intent = self.yielding.lock().await;
         let replies = self.call(host, &rival.members).await.into_iter().flatten();

@@ -62,7 +62,7 @@ impl Topology {
             || named.any(|member| self.labels(member.node_id).tiebreaker)
     }
 
-    /// Whether this node would give the root key to whoever knows the join secret.
+    /// Whether this node would give the root key to any node that knows the join secret.
     pub(crate) fn join_secret_unseals(&self) -> bool {
         let policy = self.base.config.peer_unseal;
         policy.allow && policy.allow_join_secret_members

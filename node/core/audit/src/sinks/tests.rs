@@ -16,7 +16,10 @@ use crate::{Audit, Expectation, HashKey, Record, Report, RequestPart, Verifier};
 /// Called for every option that the parser reads.
 pub(super) fn assert_documented(option: &str) {
     let reference = include_str!("../../../../../docs/reference/configuration.md");
-    assert!(reference.contains(&format!("`{option}`")), "docs/reference/configuration.md lacks {option}");
+    assert!(
+        reference.contains(&format!("`{option}`")),
+        "docs/reference/configuration.md lacks {option}"
+    );
 }
 
 fn config(value: Value) -> DeviceConfig {

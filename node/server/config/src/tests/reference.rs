@@ -51,7 +51,11 @@ pub(crate) fn record_key(key: &str) {
 
 fn assert_documented(names: impl IntoIterator<Item = String>) {
     let missing = names.into_iter().filter(|name| !REFERENCE.contains(&format!("`{name}`")));
-    assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "missing from docs/reference/configuration.md");
+    assert_eq!(
+        missing.collect::<Vec<_>>(),
+        [""; 0],
+        "missing from docs/reference/configuration.md"
+    );
 }
 
 #[test]

@@ -52,10 +52,10 @@ impl Membership {
     pub(super) fn check_expected_role(
         &self,
         join: &VerifiedJoin,
-        by_token: Option<bool>,
+        bound_role: Option<bool>,
     ) -> Result<(), Error> {
         let by_name = self.topology.expects_tiebreaker(&join.request().name).then_some(true);
-        match (by_token.or(by_name), join.labels().tiebreaker) {
+        match (bound_role.or(by_name), join.labels().tiebreaker) {
             (Some(true), false) => Err(Error::invalid(JoinRefusal::EXPECTS_TIEBREAKER)),
             (Some(false), true) => Err(Error::invalid(JoinRefusal::EXPECTS_KEY_HOLDER)),
             _ => Ok(()),
@@ -72,7 +72,7 @@ impl Membership {
         node_id: u64,
         join: &VerifiedJoin,
         role: Role,
-        by_token: Option<bool>,
+        bound_role: Option<bool>,
     ) -> Result<(), Error> {
         let (labels, level) = (join.labels(), self.feature_level());
         if level < FEATURE_LEVEL {
@@ -85,7 +85,7 @@ impl Membership {
             if level >= NAMES_LEVEL {
                 record.set_tiebreaker(&join.request().name, labels.tiebreaker);
             }
-            if by_token == Some(true) {
+            if bound_role == Some(true) {
                 record.restrict_key_holders(others.iter().map(|view| view.member.name.as_str()));
             }
             if role == Role::Standby {

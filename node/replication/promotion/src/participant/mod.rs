@@ -142,16 +142,25 @@ impl Participant {
 
     /// Polls `peers` for a promotion that excluded this node. The future keeps no file open.
     ///
+    /// A peer that this node's own promotion has lost cannot fence it, even if that promotion
+    /// happens during the poll. The peer's cluster is a rival, and an operator decides between them.
+    ///
     /// # Errors
     /// A peer reports that the cluster was promoted without this node. The caller must stop Raft
     /// and record the quarantine.
     pub fn check_not_replaced(
         &self,
-        peers: Vec<v1::Member>,
+        mut peers: Vec<v1::Member>,
     ) -> BoxFuture<'static, Result<(), Quarantined>> {
         let (lineage, transport) = (self.lineage(), self.transport.clone());
+        let history = self.history.subscribe();
+        let is_lost = move |peer: &v1::Member| {
+            history.borrow().decided.last().is_some_and(|own| own.lost.contains(&peer.node_id))
+        };
+        peers.retain(|peer| !is_lost(peer));
         Box::pin(async move {
             let successor = lineage.find_successor(&*transport, &peers).await;
+            let successor = successor.filter(|_| !peers.iter().any(is_lost));
             successor.map_or(Ok(()), |successor| Err(successor.quarantine()))
         })
     }

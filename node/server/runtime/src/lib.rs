@@ -69,6 +69,7 @@ mod data_dir;
 pub mod ledger;
 pub mod recovery;
 pub mod restore;
+mod stored_state;
 
 // The process: engines, audit devices and memory.
 pub mod audit;

@@ -18,11 +18,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::preview::Preview;
-use super::{INTERVAL, Promoter, stored_state};
+use super::{INTERVAL, Promoter};
 use crate::audit::fields;
 use crate::data_dir::MemberStore;
 use crate::errors::{from_seal, internal, not_initialized};
 use crate::key_ceremonies::unmasked_record;
+use crate::stored_state;
 
 /// The shares that operators have submitted to this node. Times are monotonic.
 pub(super) struct Attempt {

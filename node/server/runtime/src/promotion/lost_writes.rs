@@ -17,12 +17,13 @@ use conclave_store::state::State;
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{retried, stored_state};
+use super::retried;
 use crate::base::Base;
 use crate::config::Storage;
 use crate::data_dir::Returning;
 use crate::errors::{internal, sealed, with_detail};
 use crate::recovery::read_files;
+use crate::stored_state;
 
 /// Reports and uploads the node's lost writes. Returns what to wait for if some remain.
 pub(super) async fn upload(

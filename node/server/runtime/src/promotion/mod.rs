@@ -9,7 +9,6 @@ mod lost_writes;
 mod preview;
 mod rejoiner;
 mod split;
-mod stored_state;
 
 use std::collections::BTreeSet;
 use std::io;

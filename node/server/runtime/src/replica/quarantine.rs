@@ -12,7 +12,8 @@ use super::Replica;
 use crate::base::Transition;
 use crate::data_dir::MemberStore;
 use crate::phase::{Phase, Quarantine};
-use crate::running::{Running, applied_seal_record};
+use crate::running::Running;
+use crate::stored_state;
 
 impl Replica {
     /// Quarantines the node and stops Raft if the node has diverged, was removed or was rolled
@@ -51,7 +52,7 @@ impl Replica {
         // The first reason is kept, even across restarts.
         let (reason, message) = identities.quarantine().unwrap_or((reason, message.to_owned()));
         let (cluster_id, node_id) = (store.cluster_id, store.node_id);
-        let seal = applied_seal_record(store);
+        let seal = stored_state::seal_record(&store.raft_arguments().1).ok().flatten();
         self.enter_quarantine(Quarantine { cluster_id, node_id, reason, message, seal });
     }
 

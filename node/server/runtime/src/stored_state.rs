@@ -20,7 +20,7 @@ use crate::ledger::view_of;
 
 /// A node's seal record. After a power cut, only its snapshot or log may have it: the state is not
 /// rebuilt until Raft starts.
-pub(super) fn seal_record(parts: &RaftParts) -> anyhow::Result<Option<SealRecord>> {
+pub(crate) fn seal_record(parts: &RaftParts) -> anyhow::Result<Option<SealRecord>> {
     let view = view_of(&parts.state);
     if let Some(record) = conclave_barrier::seal_record(&*view)? {
         return Ok(Some(record));
@@ -45,7 +45,7 @@ pub(super) fn seal_record(parts: &RaftParts) -> anyhow::Result<Option<SealRecord
 
 /// Unseals the state of a replaced cluster with a root key of this one, or else with this node's
 /// seals. Returns `None` if neither opens it. It blocks.
-pub(super) fn open(
+pub(crate) fn open(
     old: &Arc<dyn LedgerView>,
     current: &Barrier,
     seals: &Seals,
@@ -64,7 +64,7 @@ pub(super) fn open(
 }
 
 /// Unseals that state with the current keyring, which has the data keys from before the promotion.
-pub(super) fn open_shared(
+pub(crate) fn open_shared(
     view: Arc<dyn LedgerView>,
     current: &Barrier,
     ports: &Ports,

@@ -277,8 +277,8 @@ impl Journal {
         if changes.is_empty() { Ok(()) } else { store(tx, changes) }
     }
 
-    /// As [`open_since`]. If the promotion cannot be read, the view's revision stands in for it,
-    /// which only records more.
+    /// As [`open_since`]. If the promotion cannot be read, it returns the view's revision,
+    /// so the journal records more rather than less.
     fn promoted(&self, view: &dyn LedgerView) -> Option<u64> {
         let began = self.recovery.get(view.epoch(), || view.recovery());
         began.map_or(Some(view.revision()), |began| unexpired(began, view))

@@ -103,9 +103,9 @@ impl Membership {
         let role = self.role_of(running, join, replaced)?;
         let token_id = &request.token_id;
         let has_token = !token_id.is_empty() && token_id != SEAL_ANSWER_ID;
-        let by_token =
+        let bound_role =
             if has_token { core.join_token_is_for_tiebreaker(token_id).await? } else { None };
-        self.check_expected_role(join, by_token)?;
+        self.check_expected_role(join, bound_role)?;
         if has_token {
             core.consume_join_token(token_id).await?;
         }
@@ -126,7 +126,7 @@ impl Membership {
             signed.ok_or_else(|| Error::internal("a member was admitted without a certificate"))?;
         let (node_id, voter) = (member.node_id, member.voter_wanted);
         self.topology.on_report(node_id, join.labels().clone());
-        self.store_role(running, node_id, join, role, by_token).await?;
+        self.store_role(running, node_id, join, role, bound_role).await?;
         tracing::info!(name = member.name, node_id, voter, "a node has joined");
         let status = running.raft.status();
         let others = status.members.into_iter().map(|view| view.member);

@@ -1,4 +1,4 @@
-//! Protected memory for keys. This is the only crate of the node that contains `unsafe`.
+//! Protected memory for keys.
 //!
 //! Each secret has its own pages. They are locked in RAM where the system allows it, excluded from
 //! core dumps, wiped in a forked child, and zeroed when the secret is dropped. A page per secret is

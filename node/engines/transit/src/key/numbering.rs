@@ -1,17 +1,16 @@
 //! Version numbers, which stay unique when the cluster's history forks.
 //!
 //! A restore, quorum recovery or forced promotion starts an epoch, and may leave versions behind in
-//! a *lost history*. So a key's first rotation in an epoch skips a *gap* of numbers. Its length is
-//! random, because two successors of one state can share their epoch and rotate at the same instant.
-
-use std::time::Duration;
+//! a *lost history*. So a key's first version in each later epoch follows a *gap* of numbers. Its
+//! length is random, because two successors of one state can share their epoch and their time.
 
 use conclave_mount::{Context, EngineError};
 
 use super::record::{Epoch, Gap, KeyRecord};
+use super::store;
 
 /// The level that introduced epochs, gaps and twins.
-pub(super) const FEATURE_LEVEL: u32 = 6;
+pub(crate) const FEATURE_LEVEL: u32 = 6;
 
 /// Why a number in a gap has no version.
 pub(super) const LOST: &str =
@@ -38,29 +37,23 @@ pub(super) fn next(cx: &mut Context<'_>, key: &mut KeyRecord) -> Result<u64, Eng
     }
 }
 
-/// Delays a new key in the first moments of an epoch, while a restore reserves the names that it has
-/// discarded. A reservation then makes the commit conflict, and the next attempt is refused.
-pub(crate) async fn await_reservations(cx: &mut Context<'_>) -> Result<(), EngineError> {
-    let age_ms = epoch_age_ms(cx)?;
-    if let Some(age_ms) = age_ms.filter(|age_ms| *age_ms < RESERVATION_MS) {
-        cx.ports().clock.sleep(Duration::from_millis(RESERVATION_MS - age_ms)).await;
-    }
+/// Numbers a generated key's only version. A lost history may have had a key of its name.
+pub(crate) fn first(cx: &mut Context<'_>, key: &mut KeyRecord) -> Result<(), EngineError> {
+    let skips = key.settings.epoch.is_some() && !store::config(cx)?.count_from_one;
+    let number = if skips { skip(1, u64::from_be_bytes(cx.random())) } else { 1 };
+    key.use_number(number);
+    key.latest.number = number;
     Ok(())
 }
 
-/// The warning for a new key, whose name a lost history may have used.
-pub(crate) fn new_key_warning(cx: &mut Context<'_>) -> Result<Option<String>, EngineError> {
-    Ok(epoch_age_ms(cx)?.filter(|age_ms| *age_ms < WARNING_MS).map(|_| {
-        format!("a new key was created; if a key of this name was {LOST}, the new one cannot decrypt or verify its data")
-    }))
-}
-
-/// `None` in the first epoch.
-fn epoch_age_ms(cx: &mut Context<'_>) -> Result<Option<u64>, EngineError> {
-    if cx.storage().epoch() <= 1 {
-        return Ok(None);
-    }
-    Ok(Some(cx.request.now_ms.saturating_sub(cx.epoch_began_ms()?)))
+/// The warning for a new key that does not start at version 1.
+pub(crate) fn new_key_warning(number: u64) -> Option<String> {
+    (number > 1).then(|| {
+        format!(
+            "the new key starts at version {number}, because a key of this name may have been \
+             {LOST}; for clients that need version 1, set count_from_one in config/keys"
+        )
+    })
 }
 
 /// Skips a fraction of the unused numbers, so they never run out: at first, 1 to 18 million.
@@ -102,11 +95,6 @@ impl KeyRecord {
 
 /// Leaves room for further rotations within a client's signed 32-bit integer.
 const NUMBER_MAX: u64 = 2_140_000_000;
-
-/// How long a restore has to reserve names.
-const RESERVATION_MS: u64 = 2000;
-/// How long into an epoch new keys get a warning: 30 days.
-const WARNING_MS: u64 = 30 * 24 * 3_600_000;
 
 #[cfg(test)]
 mod tests {

@@ -175,6 +175,8 @@ pub(crate) struct ConfigRecord {
     pub(crate) disable_upsert: bool,
     #[prost(uint64, tag = "2")]
     pub(crate) cache_size: u64,
+    #[prost(bool, tag = "3")]
+    pub(crate) count_from_one: bool,
 }
 
 impl Settings {
@@ -354,7 +356,7 @@ mod tests {
         );
         let repair = RepairRecord { fork: 1, number: 2, fingerprint: vec![3], is_related: true };
         assert_eq!(hex::encode(repair.encode_to_vec()), "080110021a01032001");
-        let config = ConfigRecord { disable_upsert: true, cache_size: 10 };
-        assert_eq!(hex::encode(config.encode_to_vec()), "0801100a");
+        let config = ConfigRecord { disable_upsert: true, cache_size: 10, count_from_one: true };
+        assert_eq!(hex::encode(config.encode_to_vec()), "0801100a1801");
     }
 }

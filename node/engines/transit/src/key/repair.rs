@@ -65,8 +65,10 @@ fn adopt(
     // One half may have trimmed every shared version.
     let has_ancestor = earlier.as_ref().map_or(lost.fate != Fate::Absent, |it| it.is_related);
     let is_relative = |ours: &WholeKey| {
+        let is_trimmed = ours.key.settings.oldest().max(theirs.key.settings.oldest()) > 1;
         ours.has_type_of(&theirs)
-            && (ours.shares_version(&theirs) || has_ancestor && !ours.overlaps(&theirs))
+            && (ours.shares_version(&theirs)
+                || has_ancestor && is_trimmed && !ours.overlaps(&theirs))
     };
     if is_destroyed(lost, earlier.as_ref(), ours.as_ref(), &theirs)?
         || is_deleted && !ours.as_ref().is_some_and(is_relative)

@@ -10,7 +10,7 @@ use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges};
 use prost::Message;
 
 use super::record::{PageRecord, TwinPageRecord};
-use super::{KeyRecord, VersionRecord, numbering};
+use super::{ConfigRecord, KeyRecord, VersionRecord, numbering};
 
 /// The most versions that a key stores.
 pub(crate) const VERSIONS_MAX: usize = 20_000;
@@ -21,6 +21,9 @@ pub(crate) const CHAIN_BYTES_MAX: usize = 48 << 10;
 /// The directory of the reserved names. Its rows are empty.
 pub(crate) const RESERVED: &str = "reserved";
 
+/// The row of the mount's settings.
+pub(crate) const CONFIG: &str = "config";
+
 /// The level that introduced reserved names, the counter derivation and convergent scheme 1.
 const FEATURE_LEVEL: u32 = 3;
 
@@ -29,6 +32,10 @@ const ROW_BYTES: usize = 350;
 
 const VERSIONS_PER_PAGE: u64 = 16;
 const NAME_BYTES_MAX: usize = 512;
+
+pub(crate) fn config(cx: &mut Context<'_>) -> Result<ConfigRecord, EngineError> {
+    Ok(cx.load(CONFIG)?.unwrap_or_default())
+}
 
 pub(crate) fn load(cx: &mut Context<'_>, name: &str) -> Result<Option<KeyRecord>, EngineError> {
     cx.load(&key_row(name))

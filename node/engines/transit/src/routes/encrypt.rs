@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::batch::{Batch, Item, Results, UnknownFields, partial_status, why_unused};
-use super::{config, first_of, ignored, is_given, keys, refuse_unsupported, set_fields};
+use super::{first_of, ignored, is_given, keys, refuse_unsupported, set_fields};
 use crate::crypto::rsa::Padding;
 use crate::crypto::{Secret, make_secret};
-use crate::key::{CipherOptions, Keyring, Kind, Settings, numbering};
+use crate::key::{CipherOptions, Keyring, Kind, Settings, store};
 use crate::text;
 
 /// An item of `batch_input`. It has the fields of the same operation without a batch.
@@ -109,8 +109,9 @@ pub(crate) async fn encrypt(
     let ring = match Keyring::load(&mut cx, versions)? {
         Some(ring) => ring,
         None => {
-            batch.warnings.extend(numbering::new_key_warning(&mut cx)?);
-            Box::pin(upsert(&mut cx, kind, has_context, convergent)).await?
+            let warning = Box::pin(upsert(&mut cx, kind, has_context, convergent)).await?;
+            batch.warnings.extend(warning);
+            Keyring::load(&mut cx, std::iter::empty())?.ok_or_else(missing_key)?
         }
     };
     let differing = set_fields([
@@ -129,14 +130,14 @@ pub(crate) async fn encrypt(
     batch.run(&mut cx, ring, operation).await?.reply(status)
 }
 
-/// Creates the key on first use.
+/// Creates the key on first use, and returns its warning.
 async fn upsert(
     cx: &mut Context<'_>,
     kind: Option<&str>,
     derived: bool,
     convergent: bool,
-) -> Result<Keyring, EngineError> {
-    if config::load(cx)?.disable_upsert {
+) -> Result<Option<String>, EngineError> {
+    if store::config(cx)?.disable_upsert {
         return Err(missing_key());
     }
     if convergent && !derived {
@@ -148,8 +149,7 @@ async fn upsert(
     if !kind.encrypts() {
         return Err(kind.lacks("message encryption"));
     }
-    keys::generate(cx, Settings::new(kind, derived, convergent)?).await?;
-    Keyring::load(cx, std::iter::empty())?.ok_or_else(missing_key)
+    Ok(keys::generate(cx, Settings::new(kind, derived, convergent)?).await?.1)
 }
 
 #[derive(Deserialize, JsonSchema)]

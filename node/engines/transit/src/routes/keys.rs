@@ -95,7 +95,7 @@ pub(crate) async fn create(
     let name = cx.param("name");
     let (key, new) = match store::load(&mut cx, name)? {
         Some(key) => (key, None),
-        None => (generate(&mut cx, settings).await?, numbering::new_key_warning(&mut cx)?),
+        None => generate(&mut cx, settings).await?,
     };
     let Json(view) = describe(&mut cx, &key, &context)?;
     let differing = body.differences(kind, &key.settings).map(|field| ignored(field, EXISTS));
@@ -130,11 +130,11 @@ pub(super) fn unused_parameter_set(kind: Kind, set: Option<&str>) -> Option<Stri
         .then(|| ignored("parameter_set", "the key is not an ML-DSA key"))
 }
 
-/// Generates and stores the key that the path names.
+/// Generates and stores the key that the path names. Returns it with a warning, if there is one.
 pub(super) async fn generate(
     cx: &mut Context<'_>,
     settings: Settings,
-) -> Result<KeyRecord, EngineError> {
+) -> Result<(KeyRecord, Option<String>), EngineError> {
     let name = cx.param("name");
     store::check_name(name)?;
     if store::is_reserved(cx, name)? {
@@ -143,13 +143,14 @@ pub(super) async fn generate(
              restore discarded; restore or import it, or delete reserved-keys/{name}"
         )));
     }
-    numbering::await_reservations(cx).await?;
     let mut latest = make_version(cx, settings.kind()?, settings.key_size).await?;
-    (latest.number, latest.created_ms) = (1, cx.wall_time_ms());
+    latest.created_ms = cx.wall_time_ms();
     let mut key = KeyRecord { settings, latest };
     store::prepare(cx, name, &mut key)?;
+    numbering::first(cx, &mut key)?;
     store::save(cx, name, &key)?;
-    Ok(key)
+    let warning = numbering::new_key_warning(key.latest.number);
+    Ok((key, warning))
 }
 
 pub(super) async fn make_version(

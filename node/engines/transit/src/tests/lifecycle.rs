@@ -125,9 +125,9 @@ fn a_forced_restore_replaces_every_version_and_cached_key() {
 }
 
 #[test]
-fn a_new_key_has_a_warning_for_30_days_after_a_restore() {
+fn a_new_key_has_a_warning_at_any_time_after_a_restore() {
     let (mut mount, day_ms) = (mount(), 24 * 3_600_000);
-    for (restores, days, count) in [(0, 1, 0), (1, 29, 1), (1, 30, 0)] {
+    for (restores, days, count) in [(0, 1, 0), (1, 2, 1), (1, 1000, 1)] {
         mount.mount.rows.restores = restores;
         mount.set_time(days * day_ms);
         for (route, body) in [("keys", json!({})), ("encrypt", json!({"plaintext": DATA}))] {

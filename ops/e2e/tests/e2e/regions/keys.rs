@@ -29,11 +29,12 @@ fn key_versions_stay_unique_and_are_repaired_after_an_undone_rekey() {
         |key| east.post("sys/rekey-recovery-key/update", json!({"key": key, "nonce": nonce}));
     let [_, rekeyed] = [&shares[0], &shares[1]].map(update);
     assert!(rekeyed["warnings"].to_string().contains("does not reach west-1"));
-    let lost = rotate_and_encrypt(&east);
+    let (lost, lost_key) = (rotate_and_encrypt(&east), encrypt(&east, "new"));
     east.get("pki/crl/rotate");
 
     promote(&west, &shares);
-    let own = rotate_and_encrypt(&west);
+    let (own, own_key) = (rotate_and_encrypt(&west), encrypt(&west, "new"));
+    assert_ne!(own_key["key_version"], lost_key["key_version"]);
     assert!(crl_number(&west) > crl_number(&east));
     let refusal = west.expect(400, "POST", "transit/decrypt/k", lost.clone());
     assert!(refusal.to_string().contains("lost history"), "{refusal}");
@@ -44,11 +45,16 @@ fn key_versions_stay_unique_and_are_repaired_after_an_undone_rekey() {
     for ciphertext in [&lost, &own] {
         post(&west, "transit/decrypt/k", ciphertext.clone());
     }
+    for ciphertext in [lost_key, own_key] {
+        west.retrying(&[400, 503]).post("transit/decrypt/new", ciphertext);
+    }
 
     let mut versions = BTreeSet::from([&lost, &own].map(|it| it["key_version"].as_i64().unwrap()));
     let mut assert_jumps = || {
         let version = rotate_and_encrypt(&west)["key_version"].as_i64().unwrap();
         assert!(!versions.contains(&(version - 1)) && versions.insert(version));
+        let name = format!("new-{version}");
+        assert_ne!(encrypt(&west, &name)["key_version"], 1);
     };
     let backup = cluster.directory().join("backup").display().to_string();
     run(&mut cluster.cli("west", &["operator", "snapshot", "save", &backup]));
@@ -132,7 +138,11 @@ fn post(api: &Api, path: &str, body: Value) -> Value {
 
 fn rotate_and_encrypt(api: &Api) -> Value {
     post(api, "transit/keys/k/rotate", json!({}));
-    post(api, "transit/encrypt/k", json!({"plaintext": "YQ=="}))["data"].take()
+    encrypt(api, "k")
+}
+
+fn encrypt(api: &Api, key: &str) -> Value {
+    post(api, &format!("transit/encrypt/{key}"), json!({"plaintext": "YQ=="}))["data"].take()
 }
 
 fn wait_until_applied(replica: &Api, voter: &Api) {

@@ -56,20 +56,20 @@ fn steps() -> impl Strategy<Value = Vec<(u8, usize)>> {
     prop::collection::vec((prop_oneof![Just(0_u8), 1..3_u8], 0..4_usize), 0..5)
 }
 
-/// Rotates or creates a key in each step. `numbers` has the versions of `k0` in all histories.
-fn work(bench: &Bench, steps: Vec<(u8, usize)>, numbers: &mut BTreeSet<i32>) -> Vec<Proof> {
+/// Rotates or creates a key in each step. `numbers` has each key's versions in all histories.
+fn work(bench: &Bench, steps: Vec<(u8, usize)>, numbers: &mut BTreeSet<(u8, i32)>) -> Vec<Proof> {
     let step = |(key, kind): (u8, usize)| {
         let name = format!("k{key}");
         let path = format!("transit/keys/{name}");
-        if bench.read(&path).is_ok() {
-            let number = rotate(bench, &name).try_into().unwrap();
-            assert!(key != 0 || numbers.insert(number), "version {number} recurs");
+        let number = if bench.read(&path).is_ok() {
+            rotate(bench, &name)
         } else {
             let derived = kind % 2 == 1;
             let kind = ["aes256-gcm96", "chacha20-poly1305", "ecdsa-p256", "ed25519"][kind];
             let created = post(bench, &path, json!({"type": kind, "derived": derived}));
-            assert_eq!(created["latest_version"], 1);
-        }
+            created["latest_version"].as_u64().unwrap()
+        };
+        assert!(numbers.insert((key, number.try_into().unwrap())), "{name} v{number} recurs");
         Proof::new(bench, &name)
     };
     steps.into_iter().map(step).collect()
@@ -108,8 +108,41 @@ fn a_key_with_skipped_numbers_is_exported_copied_and_trimmed() {
             bench.read("transit/backup/k").unwrap(),
         );
     }
-    post(&bench, "transit/keys/new", json!({}));
-    assert_eq!(rotate(&bench, "new"), 2);
+}
+
+#[test]
+fn a_new_key_skips_numbers_once_unless_its_mount_counts_from_one() {
+    let bench = bench();
+    post(&bench, "transit/config/keys", json!({"disable_upsert": true}));
+    bench.ledger.back_up()();
+    let first = post(&bench, "transit/keys/k", portable())["latest_version"].as_u64().unwrap();
+    let proof = Proof::new(&bench, "k");
+    assert_eq!(rotate(&bench, "k"), first + 1);
+    let backup = bench.read("transit/backup/k").unwrap()["backup"].take();
+    post(&bench, "transit/restore", json!({"backup": backup, "force": true}));
+    assert_eq!(bench.read("transit/keys/k").unwrap()["skipped_versions"], json!([[1, first - 1]]));
+    assert_eq!(proof.check(&bench), Ok(()));
+
+    let config = post(&bench, "transit/config/keys", json!({"count_from_one": true}));
+    assert_eq!(config, json!({"disable_upsert": true, "count_from_one": true}));
+    post(&bench, "transit/config/keys", json!({"disable_upsert": false}));
+    let encrypted = post(&bench, "transit/encrypt/one", json!({"plaintext": DATA}));
+    assert_eq!((encrypted["key_version"].as_u64(), rotate(&bench, "one")), (Some(1), 2));
+}
+
+#[test]
+fn a_key_that_replaced_another_is_not_exported_with_it() {
+    let east = bench().fork();
+    post(&east, "transit/keys/k", portable());
+    let west = east.fork();
+    rotate(&west, "k");
+    delete(&east, "k");
+    post(&east, "transit/keys/k", json!({}));
+    let lost = Proof::new(&east, "k");
+    west.repair_from(&east);
+    assert_eq!(lost.check(&west), Ok(()));
+    let exported = west.read("transit/export/encryption-key/k").unwrap();
+    assert_eq!(exported["keys"].as_object().unwrap().len(), 2);
 }
 
 #[test]
@@ -141,6 +174,10 @@ fn a_restore_reserves_the_key_names_that_it_discards() {
     bench.delete("team/transit/reserved-keys/k").unwrap();
     post(&bench, "team/transit/keys/k", json!({}));
     let error = bench.write("team/transit/decrypt/k", &lost).unwrap_err().message;
+    assert!(error.starts_with("this cluster lacks the key version"), "{error}");
+    post(&bench, "transit/config/keys", json!({"count_from_one": true}));
+    post(&bench, "transit/keys/one", json!({}));
+    let error = bench.write("transit/decrypt/one", &lost).unwrap_err().message;
     assert!(error.starts_with("cipher: message authentication failed; "), "{error}");
     assert!(error.contains("lost history"), "{error}");
     let error = bench.write("transit/decrypt/kept", &lost).unwrap_err().message;

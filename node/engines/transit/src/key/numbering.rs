@@ -6,7 +6,7 @@
 
 use conclave_mount::{Context, EngineError};
 
-use super::record::{Epoch, Gap, KeyRecord};
+use super::record::{Epoch, Gap, KeyRecord, Settings};
 use super::store;
 
 /// The level that introduced epochs, gaps and twins.
@@ -62,8 +62,27 @@ fn skip(next: u64, random: u64) -> u64 {
     next + unused / 2048 + random % (unused / 128).max(1)
 }
 
-pub(super) fn lost_version() -> EngineError {
-    EngineError::invalid(format!("this cluster lacks the key version: it was {LOST}"))
+/// The error for a number in a gap.
+pub(super) fn lost_version(key: &Settings, number: u64) -> EngineError {
+    EngineError::invalid(if key.twins.contains(&number) {
+        "this version belongs to an old cluster's key: it only decrypts and verifies, and only if \
+         that cluster's min_decryption_version allowed it"
+            .into()
+    } else {
+        format!("this cluster lacks the key version: it was {LOST}")
+    })
+}
+
+/// A warning that something concerns those of the key's twins that `select` accepts, if any.
+pub(crate) fn twins_warning(
+    key: &Settings,
+    effect: &str,
+    select: impl Fn(u64) -> bool,
+) -> Option<String> {
+    let twins = Vec::from_iter(key.twins.iter().copied().filter(|number| select(*number)));
+    (!twins.is_empty()).then(|| {
+        format!("{effect} the decrypt_only_versions {twins:?}; rewrap or sign their data with another version")
+    })
 }
 
 impl KeyRecord {

@@ -259,6 +259,9 @@ fn report_unusable(
         let finding = open(lost, Severity::Warning, MISSING, RETIRED_HERE);
         lost.report(finding.command(set_minimum(lost.path, first)));
     }
+    if !is_related && theirs.key.numbers(1).next() < Some(usable) {
+        lost.report(open(lost, Severity::Warning, RETIRED, RETIRED_THERE).command(EXPORT));
+    }
 }
 
 fn report_settings(lost: &mut LostRow<'_>, ours: &Settings, theirs: &Settings) {
@@ -332,7 +335,7 @@ const EXPORT: &str = "conclaved export-backup DATA/set-aside-N old.snap";
 
 const ADOPTED: &str = "The old cluster's versions of this key were adopted.";
 const ADOPTED_TWINS: &str = "The old cluster's versions of this key were adopted. Some only decrypt \
-    and verify, and cannot be exported: rewrap their ciphertexts.";
+    and verify, and cannot be exported: rewrap or sign their data with another version.";
 const DELETED_THERE: &str = "The old cluster deleted this key, but it still decrypts and signs, \
     except with versions that only that cluster had, and erased. Unless this cluster's data needs \
     it, set deletion_allowed and delete it again.";
@@ -346,5 +349,7 @@ const TRIMMED_HERE: &str = "The old cluster made versions below this key's min_a
     so their ciphertexts do not decrypt. To read them, restore the old data into a separate cluster.";
 const RETIRED_HERE: &str = "The old cluster made versions below this key's min_decryption_version. \
     Their ciphertexts decrypt once you lower it.";
+const RETIRED_THERE: &str = "The old cluster had another key of this name, and retired some of its \
+    versions. They stay retired. To use them, restore the old data into a separate cluster.";
 const STILL_ALLOWED: &str = "Versions that the old cluster retired still decrypt, because its \
     minimum would retire this cluster's versions too. Rewrap their data, then raise the minimum.";

@@ -174,7 +174,7 @@ impl Keyring {
             return Ok(&self.key.latest);
         }
         if self.key.settings.skips(number) {
-            return Err(lost_version());
+            return Err(lost_version(&self.key.settings, number));
         }
         let page = self.pages.get(&store::page_of(number));
         page.and_then(|page| page.0.iter().find(|version| version.number() == number))

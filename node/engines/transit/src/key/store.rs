@@ -9,7 +9,7 @@ use std::time::Duration;
 use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges};
 use prost::Message;
 
-use super::record::{PageRecord, TwinPageRecord};
+use super::record::{Epoch, PageRecord, TwinPageRecord};
 use super::{ConfigRecord, KeyRecord, VersionRecord, numbering};
 
 /// The most versions that a key stores.
@@ -63,10 +63,8 @@ pub(crate) fn create(
     }
     let key = &mut key.clone();
     prepare(cx, name, key)?;
-    if key.settings.restored.is_some() {
-        // A lost history may have continued from the same backup.
-        key.settings.epoch = None;
-    }
+    // A lost history may have continued from the same key.
+    key.settings.epoch = key.settings.epoch.map(|_| Epoch::default());
     for (number, page) in paginate(older) {
         cx.store(&page_row(key.settings.archive_of(name), number), &page)?;
     }
@@ -257,7 +255,7 @@ pub(crate) fn version(
         return Ok(key.latest.clone());
     }
     if key.settings.skips(number) {
-        return Err(numbering::lost_version());
+        return Err(numbering::lost_version(&key.settings, number));
     }
     let mut page =
         load_page(cx, key.settings.archive_of(name), page_of(number))?.versions.into_iter();

@@ -1,14 +1,14 @@
 //! Plaintext backups of single keys.
 
 use conclave_mount::effects::Detail;
-use conclave_mount::{Context, EngineError, ErrorCode, Hint, Reply};
+use conclave_mount::{Context, EngineError, ErrorCode, Hint, Reply, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::{existing, first_of};
 use crate::key::backup::{self, Restored};
-use crate::key::{Event, store};
+use crate::key::{Event, numbering, store};
 use crate::text;
 
 #[derive(Serialize, JsonSchema)]
@@ -39,9 +39,7 @@ pub(crate) async fn create(mut cx: Context<'_>) -> Result<Reply<Backup>, EngineE
              move it there, rewrap its data and trim it to version {first}"
         )
     });
-    let twins = (!key.settings.twins.is_empty()).then(|| {
-        "this backup lacks the keys in 'decrypt_only_versions'; rewrap their ciphertexts".into()
-    });
+    let twins = numbering::twins_warning(&key.settings, "this backup lacks", |_| true);
     Ok(Reply::new(&Backup { backup })?.with_warnings([warning, gaps, twins].into_iter().flatten()))
 }
 
@@ -54,7 +52,10 @@ pub(crate) struct RestoreRequest {
     force: Option<bool>,
 }
 
-pub(crate) async fn restore(mut cx: Context<'_>, body: RestoreRequest) -> Result<(), EngineError> {
+pub(crate) async fn restore(
+    mut cx: Context<'_>,
+    body: RestoreRequest,
+) -> Result<Response, EngineError> {
     let encoded = first_of([body.backup.as_deref()])
         .ok_or_else(|| EngineError::invalid("'backup' must be supplied"))?;
     let json = Zeroizing::new(text::decode("backup", Some(encoded))?);
@@ -68,15 +69,19 @@ pub(crate) async fn restore(mut cx: Context<'_>, body: RestoreRequest) -> Result
     let name = first_of([Some(cx.param("name"))]).unwrap_or(&name);
     store::check_name(name)?;
     cx.storage().note(Detail::Object(format!("keys/{name}")));
+    let mut response = Response::empty();
     if let Some(replaced) = store::load(&mut cx, name)? {
         if body.force != Some(true) {
             return Err(refusal(format!("key \"{name}\" already exists")));
         }
         cx.refuse_in_trial()?;
         store::delete(&mut cx, name, &replaced)?;
+        let effect = "only the replaced key, which is in the trash if that is on, has";
+        response.warnings.extend(numbering::twins_warning(&replaced.settings, effect, |_| true));
     }
     key.settings.restored = Some(Event { time_ms: cx.wall_time_ms(), version: key.latest.number });
-    store::create(&mut cx, name, &key, older)
+    store::create(&mut cx, name, &key, older)?;
+    Ok(response)
 }
 
 /// Vault sends these errors with status 500, and hvac's users catch them by that status.

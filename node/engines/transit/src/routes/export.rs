@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::crypto::{der, failed, wrap};
-use crate::key::{KeyRecord, Kind, VersionRecord, material, store};
+use crate::key::{KeyRecord, Kind, VersionRecord, material, numbering, store};
 use crate::text;
 
 #[derive(Serialize, JsonSchema)]
@@ -88,8 +88,7 @@ pub(crate) async fn wrapped(
 }
 
 fn reply(key: &KeyRecord, exported: &Exported) -> Result<Reply<Exported>, EngineError> {
-    let twins = "this export lacks the keys in 'decrypt_only_versions'; rewrap their ciphertexts";
-    let warning = (!key.settings.twins.is_empty()).then(|| twins.to_owned());
+    let warning = numbering::twins_warning(&key.settings, "this export lacks", |_| true);
     Ok(Reply::new(exported)?.with_warnings(warning))
 }
 

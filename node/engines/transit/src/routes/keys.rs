@@ -140,7 +140,7 @@ pub(super) async fn generate(
     if store::is_reserved(cx, name)? {
         return Err(EngineError::invalid(format!(
             "the key name {name} is reserved for a key that has not been copied yet, or that a \
-             restore discarded; restore or import it, or delete reserved-keys/{name}"
+             restore discarded; restore or import it, or delete this mount's reserved-keys/{name}"
         )));
     }
     let mut latest = make_version(cx, settings.kind()?, settings.key_size).await?;
@@ -239,9 +239,11 @@ pub(crate) async fn configure(
             stays_on(body.allow_plaintext_backup, settings.allow_plaintext_backup),
         ),
     ]);
+    let retired = previous..settings.min_decryption_version;
+    let twins = numbering::twins_warning(settings, "this retires", |it| retired.contains(&it));
     store::save(&mut cx, name, &key)?;
     let Json(view) = describe(&mut cx, &key, &[])?;
-    let warnings = permanent.map(|field| ignored(field, "it cannot be turned off"));
+    let warnings = permanent.map(|field| ignored(field, "it cannot be turned off")).chain(twins);
     Ok(Reply::new(&view)?.with_warnings(warnings))
 }
 

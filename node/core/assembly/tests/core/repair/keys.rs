@@ -309,6 +309,37 @@ fn a_key_from_an_older_backup_reuses_no_lost_number() {
 }
 
 #[test]
+fn an_imported_key_reuses_no_lost_number() {
+    let bench = bench();
+    post(&bench, "transit/keys/source", json!({"type": "ecdsa-p256"}));
+    let public = bench.read("transit/export/public-key/source").unwrap()["keys"]["1"].take();
+    let numbers = [(); 3].map(|()| bench.ledger.back_up()).map(|restore| {
+        let key = json!({"type": "ecdsa-p256", "public_key": public, "allow_rotation": true});
+        post(&bench, "transit/keys/k/import", key);
+        let number = rotate(&bench, "k");
+        restore();
+        number
+    });
+    assert_eq!(BTreeSet::from(numbers).len(), 3);
+}
+
+#[test]
+fn retiring_versions_of_the_old_clusters_key_is_never_silent() {
+    let east = bench();
+    let west = east.fork();
+    post(&east, "transit/keys/k", json!({}));
+    let retired = Proof::new(&east, "k");
+    configure(&east, "k", json!({"min_decryption_version": rotate(&east, "k")}));
+    let own = post(&west, "transit/keys/k", json!({}))["latest_version"].take();
+    assert!(west.repair_from(&east).to_string().contains("They stay retired"));
+    assert!(retired.check(&west).unwrap_err().contains("min_decryption_version"));
+    let body = json!({"min_decryption_version": own});
+    let raise =
+        west.json_request(conclave_kernel::Operation::Write, "transit/keys/k/config", &body);
+    assert!(west.send(&raise).unwrap().warnings[0].contains("decrypt_only_versions [1, 2]"));
+}
+
+#[test]
 fn a_large_key_is_adopted_in_several_entries() {
     let east = bench();
     let west = east.fork();

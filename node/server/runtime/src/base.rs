@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use conclave_barrier::ledger::Ledger as _;
 use conclave_core::{Core, Error, ErrorCode, Pause};
-use conclave_ports::Ports;
+use conclave_ports::{Clock, Ports};
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
@@ -151,7 +151,7 @@ impl Base {
         self.fatal_error.subscribe()
     }
 
-    /// Spawns a task that runs `round` and sleeps for `interval`, until `service` is dropped. The
+    /// Spawns a task that runs `round` and sleeps for about `interval`, until `service` is dropped. The
     /// task holds no strong reference while it sleeps. `state` is passed from round to round.
     pub(crate) fn spawn_periodic<S: Send + Sync + 'static, T: Send + 'static>(
         &self,
@@ -166,11 +166,42 @@ impl Base {
             while let Some(service) = service.upgrade() {
                 round(&service, &mut state).await;
                 drop(service);
-                clock.sleep(interval).await;
+                pause(&*clock, interval).await;
             }
         };
         self.ports.spawn.spawn(name, Box::pin(task));
     }
 }
 
+/// Sleeps between two rounds of a periodic task, until the tick that is nearest to the end of
+/// `interval`. Such tasks then share their wake-ups, which cost more than most of their rounds.
+pub(crate) async fn pause(clock: &dyn Clock, interval: Duration) {
+    clock.sleep(until_tick(clock.monotonic(), interval)).await;
+}
+
+fn until_tick(now: Duration, interval: Duration) -> Duration {
+    if interval < 2 * TICK {
+        return interval;
+    }
+    let latest = interval + TICK / 2;
+    latest.saturating_sub(Duration::from_nanos_u128((now + latest).as_nanos() % TICK.as_nanos()))
+}
+
+const TICK: Duration = Duration::from_millis(50);
 const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_ends_at_a_tick_near_its_interval() {
+        for (now_ms, interval_ms) in (0..200).flat_map(|now| [100, 130, 250].map(|it| (now, it))) {
+            let [now, interval] = [now_ms, interval_ms].map(Duration::from_millis);
+            let pause = until_tick(now, interval);
+            assert!(pause.abs_diff(interval) <= TICK / 2);
+            assert_eq!((now + pause).as_millis() % TICK.as_millis(), 0);
+        }
+        assert_eq!(until_tick(TICK / 3, Duration::ZERO), Duration::ZERO);
+    }
+}

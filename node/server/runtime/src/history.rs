@@ -12,7 +12,7 @@ use conclave_raft::Target;
 use futures::TryFutureExt;
 use futures::future::join_all;
 
-use crate::base::Base;
+use crate::base::{Base, pause};
 use crate::failure_streak::FailureStreak;
 use crate::forwarding::history::{Link, WAIT_MAX};
 use crate::peer::TonicTransport;
@@ -79,14 +79,14 @@ impl HistoryWriter {
             if let Err(error) = link.flush(Flush::IfDue).await {
                 tracing::debug!(%error, "the access history was not committed");
             }
-            self.base.ports.clock.sleep(POLL).await;
+            pause(&*self.base.ports.clock, POLL).await;
         }
     }
 
     async fn keep_compacting(&self, Link { running, core, .. }: Link<'_>) {
         let mut failures = FailureStreak::default();
         loop {
-            self.base.ports.clock.sleep(failures.delay(COMPACTION_POLL)).await;
+            pause(&*self.base.ports.clock, failures.delay(COMPACTION_POLL)).await;
             if running.raft.leads() {
                 let members = running.raft.status().members;
                 let names = Vec::from_iter(members.into_iter().map(|view| view.member.name));

@@ -103,9 +103,10 @@ fn observe_log(clock: Arc<dyn Clock>) -> Box<dyn Fn(LogEvent) + Send> {
 fn flush_until_stopped(state: &State, space: &Space, stopping: &AtomicBool, fails: &AtomicBool) {
     let (mut polls, mut is_reclaiming) = (0, false);
     while !stopping.load(Ordering::Acquire) {
-        std::thread::sleep(FLUSH_POLL_INTERVAL);
+        let step = if is_reclaiming || state.overlay_bytes() > 0 { 1 } else { FLUSH_POLLS_IDLE };
+        std::thread::sleep(FLUSH_POLL_INTERVAL * step);
         metrics::gauge!("conclave_state_overlay_bytes").set(state.overlay_bytes() as f64);
-        polls += 1;
+        polls += step;
         let all = polls >= FLUSH_POLLS_MAX;
         let is_due = all || state.has_batch();
         if (is_due || is_reclaiming) && space.has_room_for_state() {
@@ -194,6 +195,8 @@ fn pause_unless(stopping: &AtomicBool, pause: Duration) -> bool {
 }
 
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(15);
+/// An empty overlay is checked only at every fourth poll.
+const FLUSH_POLLS_IDLE: u32 = 4;
 /// After this many polls, the overlay is flushed however small it is.
 const FLUSH_POLLS_MAX: u32 = 40;
 /// The bytes that one scrub step reads from a file.

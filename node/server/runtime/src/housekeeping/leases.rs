@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::Base;
+use crate::base::{Base, pause};
 use crate::failure_streak::FailureStreak;
 use crate::phase::Phase;
 
@@ -17,7 +17,7 @@ pub(super) fn spawn(base: &Arc<Base>) {
             let has_more = run_round(&base, &mut failures).await;
             drop(base);
             if !has_more {
-                clock.sleep(failures.delay(INTERVAL)).await;
+                pause(&*clock, failures.delay(INTERVAL)).await;
             }
         }
     };

@@ -1,6 +1,6 @@
 //! The Windows CLI and agent under Wine, against a Linux node.
 
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -76,7 +76,9 @@ fn run_commands(wine: &Wine) {
 /// The command starts a server in the background, whose port shows whether it is alive.
 fn end_process_trees(wine: &Wine) {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
-    let is_up = || TcpStream::connect(address).is_ok();
+    // A connection that outlived its server would keep Wine, unlike Windows, from binding the port.
+    let listening = format!(":{:04X} 00000000:0000 0A", address.port());
+    let is_up = || std::fs::read_to_string("/proc/net/tcp").unwrap().contains(&listening);
     let listener = format!("listener \"tcp\" {{ address = \"{address}\" tls_disable = true }}");
     wine.write("server.hcl", &format!("api_proxy {{}}\n{listener}"));
     let script =

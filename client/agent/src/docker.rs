@@ -123,9 +123,10 @@ impl Provider {
             Error(format!("cannot read {path:?}: {error}"))
         })?;
         let value = match label("conclave.field") {
-            Some(field) => {
-                data.get(field).ok_or_else(|| Error(format!("{path:?} has no field {field:?}")))?
-            }
+            Some(field) => data
+                .get(field)
+                .filter(|it| !it.is_null())
+                .ok_or_else(|| Error(format!("{path:?} has no field {field:?}")))?,
             None => &data,
         };
         info!("Docker plugin: service {service:?} read {path:?}");

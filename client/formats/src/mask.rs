@@ -10,7 +10,8 @@ use super::pattern::Pattern;
 /// The filter for one stream.
 #[derive(Clone)]
 pub struct Mask {
-    patterns: Vec<Pattern>,
+    /// Each with its replacement.
+    patterns: Vec<(Pattern, &'static [u8])>,
     /// For each byte, the patterns that can start with it.
     by_first_byte: Vec<Vec<usize>>,
     /// Bytes that are held back because they could be the start of a secret.
@@ -35,15 +36,15 @@ impl Mask {
             encoded.extend(binary_forms(&utf16(value.trim())));
         }
         let texts = texts.into_iter().flat_map(|text| {
-            // Without the last byte the length is odd, like that of `***`, so the rest stays readable.
+            // Without the last byte the length is odd, like the replacement's, so the rest stays aligned.
             let mut wide = utf16(text);
             wide.pop();
-            [Pattern::new(text, false), Pattern::exact(wide)]
+            [(Pattern::new(text, false), STARS), (Pattern::exact(wide), WIDE_STARS)]
         });
         let patterns: Vec<_> =
-            texts.chain(encoded.iter().map(|text| Pattern::new(text, true))).collect();
+            texts.chain(encoded.iter().map(|text| (Pattern::new(text, true), STARS))).collect();
         let mut by_first_byte = vec![Vec::new(); 256];
-        for (index, pattern) in patterns.iter().enumerate() {
+        for (index, (pattern, _)) in patterns.iter().enumerate() {
             for byte in pattern.first_bytes() {
                 by_first_byte[usize::from(byte)].push(index);
             }
@@ -70,17 +71,20 @@ impl Mask {
     fn scan(&mut self, is_end: bool) -> Vec<u8> {
         let (mut output, mut rest) = (Vec::with_capacity(self.pending.len()), &self.pending[..]);
         while let [byte, after @ ..] = rest {
-            let (mut length, mut is_partial) = (0, false);
+            let (mut longest, mut is_partial) = ((0, STARS), false);
             for index in &self.by_first_byte[usize::from(*byte)] {
-                let found = self.patterns[*index].compare(rest);
-                (length, is_partial) = (length.max(found.length), is_partial || found.is_partial);
+                let (pattern, stars) = &self.patterns[*index];
+                let found = pattern.compare(rest);
+                longest = longest.max((found.length, stars));
+                is_partial |= found.is_partial;
             }
+            let (length, stars) = longest;
             if is_partial && !is_end {
                 break;
             }
             match (self.hidden, length) {
                 (0, 0) => output.push(*byte),
-                (0, _) => output.extend_from_slice(b"***"),
+                (0, _) => output.extend_from_slice(stars),
                 _ => {}
             }
             self.hidden = self.hidden.max(length).saturating_sub(1);
@@ -90,6 +94,9 @@ impl Mask {
         output
     }
 }
+
+const STARS: &[u8] = b"***";
+const WIDE_STARS: &[u8] = b"*\0*\0*";
 
 /// As Windows programs write text.
 fn utf16(text: &str) -> Vec<u8> {
@@ -136,7 +143,7 @@ mod tests {
             let (mut mask, text) = (Mask::new(&[value.into()]), utf16(&format!("a {value} b")));
             let mut output = Vec::from_iter(text.chunks(3).flat_map(|part| mask.push(part)));
             output.extend(mask.finish());
-            assert_eq!(output, b"a\0 \0***\0 \0b\0");
+            assert_eq!(output, utf16("a *** b"));
             assert_eq!(masked(value, &STANDARD.encode(utf16(value)), 1), "***");
         }
     }

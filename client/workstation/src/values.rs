@@ -1,6 +1,6 @@
 //! Parses `key=value`, `key=@file`, `key=-`, `@file.json` and `-` into one JSON object.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 
 use conclave_formats::{input, numbers};
 use serde_json::{Map, Value};
@@ -80,7 +80,17 @@ fn parse_with(
                 let failed = |error| Error(format!("cannot read {STDIN}: {error}"));
                 let value = match value.strip_prefix('@') {
                     None if value == "-" && is_terminal => prompt(key).map_err(failed)?,
-                    None if value == "-" => read(None, decode_value).map_err(failed)?,
+                    None if value == "-" => {
+                        let text = read(None, decode_value).map_err(failed)?;
+                        if text.is_empty() {
+                            // A command that fails in a pipeline prints nothing.
+                            let _ = writeln!(
+                                io::stderr(),
+                                "warning: {key} is empty, because {STDIN} is"
+                            );
+                        }
+                        text
+                    }
                     Some(path) => {
                         read(Some(path), decode_value).map_err(|it| unreadable(key, path, &it))?
                     }

@@ -98,8 +98,9 @@ impl Run {
         let offline = self.offline.then(|| Offline::new(context, &plan)).transpose()?;
         let has_files = plan.references.iter().any(|it| it.delivery == Delivery::File);
         if has_files {
-            conclave_platform::require_unix("an in-memory file")
-                .map_err(|error| Failure::local(format!("{error}; use -env instead of -file")))?;
+            conclave_platform::require_unix("an in-memory file").map_err(|error| {
+                Failure::local(format!("{error}; use -env instead of -file or `file:`"))
+            })?;
         }
         // This must precede the first request, whose name lookup starts a thread.
         let probe = &["run", "--probe-mount-namespace"][..];

@@ -72,12 +72,13 @@ async fn relay<W: Write + 'static>(
 }
 
 fn report_failed_start(command: &Command, error: &io::Error) -> Code {
+    let program = command.as_std().get_program().display();
     let (code, hint) = match error.kind() {
         ErrorKind::NotFound => (127, ""),
         ErrorKind::ArgumentListTooLong => (126, "; pass large values with -file"),
+        _ if program.to_string().ends_with(".ps1") => (126, "; start it with `pwsh -File`"),
         _ => (126, ""),
     };
-    let program = command.as_std().get_program().display();
     let _ = writeln!(io::stderr(), "error: cannot run {program}: {error}{hint}");
     code
 }

@@ -107,6 +107,9 @@ impl Reference {
                 let missing =
                     || format!("{} has no field {field:?}, only {:?}", self.path, names());
                 let value = fields.get(field).ok_or_else(|| Failure::local(missing()))?;
+                if value.is_null() {
+                    return Err(Failure::local(format!("{field:?} of {} is null", self.path)));
+                }
                 Ok(vec![variable((name.as_ref().unwrap_or(field), value))?])
             }
         }

@@ -33,6 +33,8 @@ fn an_encrypted_table_survives_restarts_and_key_rotations() {
 
         // More rotations than a KV mount keeps versions by default.
         let rotation = setup.lines().find(|line| line.contains("kv put")).unwrap();
+        // A rotation that gets no random bytes stores no version.
+        machine.administer(&format!("{} || true", rotation.replace("/32", "/none")));
         for (rotations, version) in [(0, "1"), (11, "12"), (0, "12")] {
             drop(mariadb);
             machine.administer(&format!("{rotation}\n").repeat(rotations));

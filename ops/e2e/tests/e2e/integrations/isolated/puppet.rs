@@ -2,6 +2,7 @@
 
 use conclave_e2e::repository;
 use conclave_testkit::program;
+use serde_json::json;
 
 use super::{MARKER, Machine, PASSWORD, assert_is_installed, commands};
 
@@ -32,6 +33,8 @@ fn puppet_keeps_a_password_file_current() {
         apply(secret_id, CHANGED);
         assert_is_installed(PASSWORD);
         apply("a-wrong-secret-id", FAILED);
+        machine.cluster.api().post("secret/data/deploy", json!({"data": {"password": null}}));
+        apply(secret_id, FAILED);
         assert_is_installed(PASSWORD);
     });
 }

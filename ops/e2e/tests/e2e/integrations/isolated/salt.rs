@@ -2,6 +2,7 @@
 
 use conclave_e2e::run;
 use conclave_testkit::{Service, python_environment};
+use serde_json::json;
 
 use super::{MARKER, Machine, PASSWORD, assert_is_installed, commands};
 use crate::integrations::example;
@@ -26,6 +27,10 @@ fn a_minion_keeps_a_password_file_current() {
         assert_is_installed("s3cr3t");
         machine.set_password("deploy", PASSWORD);
         assert!(!apply().contains(MARKER));
+        assert_is_installed(PASSWORD);
+        machine.cluster.api().post("secret/data/deploy", json!({"data": {"password": null}}));
+        let refused = command("salt-call").args(["state.apply", "app"]).output().unwrap();
+        assert!(String::from_utf8_lossy(&refused.stdout).contains("is null"), "{refused:?}");
         assert_is_installed(PASSWORD);
 
         machine.set_password("other", PASSWORD);

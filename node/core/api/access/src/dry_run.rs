@@ -191,6 +191,13 @@ impl Comparison {
                         found.check([before, after], &part, &path, capability)
                     });
                 }
+                // The LIST of a folder also obeys the rules for its name without the slash.
+                if let Some(folder) = part.strip_suffix('*').filter(|it| it.ends_with('/')) {
+                    let path = &pattern::examples(folder, 1)[0];
+                    for capability in [Capability::List, Capability::Scan] {
+                        found.check([before, after], folder, path, capability);
+                    }
+                }
                 kept.set(pattern_bytes + found.bytes)?;
                 if found.changes.len() > CHANGES_MAX {
                     return Ok(found.changes.into_values().collect());

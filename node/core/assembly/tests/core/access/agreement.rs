@@ -48,6 +48,19 @@ fn reviews_agree_with_real_requests() {
     );
 }
 
+#[test]
+fn a_dry_run_shows_a_folder_that_a_wider_deny_hides() {
+    let bench = bench();
+    bench.write_policy("draft", &rule("other", "read"));
+    bench.write_policy("folder", &rule("kv/a/*", "read list"));
+    let auth = bench.token_auth(&bench.root_token, &json!({"policies": ["draft", "folder"]}));
+    let draft = json!({"name": "draft", "policy": rule("kv/*", "deny")});
+    let report = review(&bench, "dry-run", &draft);
+    let changes = &subject(&report, auth["accessor"].as_str().unwrap())["changes"];
+    assert!(lists(changes, "loses", "kv/a", "list"), "{changes}");
+    assert!(!lists(changes, "loses", "kv/a/b", "list"), "{changes}");
+}
+
 /// A subject's ID, and a token that has exactly its access.
 type Caller = (String, String);
 

@@ -36,7 +36,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
 
 /// Kills the leader after a deletion has removed some records. If none is left by then, the next
 /// attempt uses a larger namespace. After each attempt, every node must have the original number of
-/// records.
+/// records, plus the one in which the parent keeps the time of its last erasure.
 async fn delete_namespace_under_kill(
     cluster: &mut Cluster,
     client: &Client,
@@ -46,7 +46,6 @@ async fn delete_namespace_under_kill(
     case.set_up("sys/config/access-history", &json!({"enabled": false})).await?;
     // A query commits the batches that are still pending.
     case.root().get("sys/access/last-use").await?.check_ok("the history")?;
-    erase_empty_namespace(case).await?;
     let neighbour = Tenant::create(case, "kept").await?;
     let (before, _) = wait_for_records(cluster, 0, |_| true).await?;
     for attempt in 0..ATTEMPTS_MAX {
@@ -63,7 +62,7 @@ async fn delete_namespace_under_kill(
         let (remaining, state) = wait_for_records(cluster, survivor, |_| true).await?;
         cluster.restart(leader)?;
         for node in 0..NODES {
-            let left = wait_for_records(cluster, node, |count| count == before).await;
+            let left = wait_for_records(cluster, node, |count| count == before + 1).await;
             let (_, left) = left.with_context(|| format!("{before} records existed before"))?;
             ensure!(!tenant.is_in(&left) && neighbour.is_in(&left), "the wrong records remain");
         }
@@ -83,18 +82,6 @@ async fn delete_namespace_under_kill(
         }
     }
     anyhow::bail!("no kill during a deletion: invalid run")
-}
-
-/// The first erasure leaves a record of its time in the parent, which later ones overwrite.
-async fn erase_empty_namespace(case: &TestCase) -> anyhow::Result<()> {
-    const PATH: &str = "sys/namespaces/empty";
-    case.set_up(PATH, &json!({})).await?;
-    case.root().delete(PATH).await?.check(&[202], "the deletion")?;
-    case.root().post("sys/trash/purge/empty", &json!({})).await?.check_ok("the purge")?;
-    time::wait_until(STORED_MAX, "the erasure", async || {
-        case.root().delete(PATH).await.is_ok_and(|it| it.check(&[204], "the deletion").is_ok())
-    })
-    .await
 }
 
 /// Polls a node's backup until its record count satisfies `is_wanted`. Returns the count and the

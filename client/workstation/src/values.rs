@@ -86,7 +86,7 @@ fn parse_with(
                             // A command that fails in a pipeline prints nothing.
                             let _ = writeln!(
                                 io::stderr(),
-                                "warning: {key} is empty, because {STDIN} is"
+                                "warning: {key} is empty: {STDIN} had no data"
                             );
                         }
                         text

@@ -180,8 +180,14 @@ fn a_promoted_copy_is_a_rival_although_its_original_is_down() {
     cluster.nodes[1].stop().unwrap();
     run(Command::new("cp").arg("-a").args([&data, &copy]));
     cluster.restart("west");
-    put(&east, "later");
-    west.retrying(&[501, 503]).get("secret/data/later");
+    // A node saves its peers' progress once a second. The second save has the first write.
+    let progress = || std::fs::read(cluster.nodes[0].directory().join("data/node/seen")).ok();
+    for name in ["later", "last"] {
+        let saved = progress();
+        put(&east, name);
+        west.retrying(&[501, 503]).get(&format!("secret/data/{name}"));
+        wait_until("the saved progress", || progress() != saved);
+    }
     cluster.wait_for_state("east", |state| state["healthy"] == true);
 
     cluster.kill("west");

@@ -1,7 +1,7 @@
 //! Reserves the names of the keys that a restore discards.
 //!
-//! A new key under such a name would use the same version numbers as the discarded one. This
-//! applies to every engine with the route `reserved-keys/:name`.
+//! A new key under such a name would hide the loss, and could reuse the discarded one's numbers.
+//! This applies to every engine with the route `reserved-keys/:name`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

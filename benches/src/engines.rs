@@ -1,7 +1,6 @@
 //! Transit, JWT login and database credentials at the leader, over HTTP with TLS, on persistent
 //! connections, with a file audit device on every node.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -12,13 +11,13 @@ use conclave_testkit::{Api, Postgres};
 use rcgen::SigningKey as _;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, Tuning};
+use crate::cluster::Tuning;
 use crate::http::{Connection, Repeat};
 use crate::load::{self, Mode, Worker};
-use crate::openbao::OpenBao;
 use crate::procfs::Memory;
-use crate::rounds::{Goal, Rounds, Schedule};
+use crate::rounds::{Rounds, Schedule};
 use crate::runtime::sleep;
+use crate::systems::{Peers, Systems};
 use crate::target::Target;
 
 /// `conclave-benches engines`
@@ -29,23 +28,19 @@ pub(crate) struct Arguments {
     /// The number of transit keys whose memory is measured.
     #[arg(long, default_value_t = 10_000)]
     keys: usize,
-    /// Alternate with three nodes of this OpenBao program.
-    #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
-    openbao: Option<PathBuf>,
+    #[command(flatten)]
+    peers: Peers,
 }
 
 /// Measures each load, then the memory of many keys.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let postgres = Postgres::start();
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256)?;
-    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 5)?;
-    let cluster = Cluster::start_audited(Tuning::default())?;
-    let mut systems = vec![("", cluster.target()?)];
-    systems.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.target())));
-    for (_, target) in &systems {
+    let systems = Systems::start(&arguments.peers, Tuning::default(), 5)?;
+    for (_, target) in &systems.targets {
         prepare(target.api(), &key, &postgres);
     }
-    let memory = memory_of_keys(&systems[0].1, arguments.keys).await?;
+    let memory = memory_of_keys(&systems.targets[0].1, arguments.keys).await?;
     let item = json!({"plaintext": STANDARD.encode([7; 256])});
     let batch = json!({"batch_input": vec![&item; 1000]});
     let login = json!({"role": "bench", "jwt": jwt(&key)?});
@@ -57,24 +52,21 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         ("PostgreSQL credentials", "GET", "database/creds/bench", String::new(), 16, 1.0),
     ] {
         let body = Bytes::from(body);
-        let series = rounds.alternate(&systems, async |(prefix, target)| {
+        let series = rounds.alternate(&systems.targets, async |(prefix, target)| {
             let target = target.with_current_leader()?;
             let client = |connection| Repeat { connection, method, path, body: body.clone() };
             let workers = target.nodes[0].workers(clients, client).await?;
             let (name, duration) = (format!("{prefix}{name}"), arguments.schedule.duration());
             load::run(&name, workers, Mode::ClosedLoop, duration, &target.pids).await
         });
-        if let [ours, theirs] = &series.await?[..] {
-            let what = format!("{name}, to OpenBao's rate");
-            rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), Goal::AtLeast(goal));
-        }
+        let series = series.await?;
+        systems.compare_rates(&mut rounds, &series, goal);
     }
     println!(
         "\n{} transit keys, each used once: the leader grew by {memory:.0} MiB",
         arguments.keys
     );
-    drop(openbao);
-    cluster.stop()?;
+    systems.stop()?;
     rounds.finish()
 }
 

@@ -1,4 +1,4 @@
-//! How long writes fail after the leader is killed, in Conclave, OpenBao and etcd.
+//! How long writes fail after the leader is killed, in Conclave and its peers.
 
 use std::time::Duration;
 
@@ -18,6 +18,9 @@ pub(crate) struct Arguments {
     /// Also measure this OpenBao program, with its fastest and its default timing.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
     openbao: Option<std::path::PathBuf>,
+    /// The same for this Vault program.
+    #[arg(long, value_name = "PATH")]
+    vault: Option<std::path::PathBuf>,
     /// Also measure etcd (Debian's package `etcd-server`).
     #[arg(long)]
     etcd: bool,
@@ -26,10 +29,14 @@ pub(crate) struct Arguments {
 /// Kills leaders and prints the medians.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     println!("kill -9 of the leader to the next write, median of {} in ms:", arguments.kills);
-    if let Some(program) = &arguments.openbao {
-        for (name, multiplier) in [("OpenBao, performance_multiplier = 1", 1), ("OpenBao", 5)] {
-            let mut openbao = OpenBao::start(program, multiplier)?;
-            println!("  {name}: {:.0}", median_ms(&mut openbao, arguments.kills).await?);
+    for (name, program, start) in [
+        ("OpenBao", &arguments.openbao, OpenBao::start as fn(&_, _) -> _),
+        ("Vault", &arguments.vault, OpenBao::start_unaudited_vault),
+    ] {
+        let Some(program) = program else { continue };
+        for multiplier in [1, 5] {
+            let ms = median_ms(&mut start(program, multiplier)?, arguments.kills).await?;
+            println!("  {name}, performance_multiplier = {multiplier}: {ms:.0}");
         }
     }
     if arguments.etcd {

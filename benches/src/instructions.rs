@@ -1,16 +1,17 @@
 //! Counts the server's instructions per request with Callgrind, and compares them with recorded
-//! counts. Unlike a rate, a count hardly depends on the machine. Heavy other load can raise it,
-//! because Raft's timers then fire more often per request.
+//! counts. Unlike a rate, a count hardly depends on the machine.
 //!
 //! One client calls one node, with TLS and a file audit device, so that no count depends on how
-//! requests are batched. The counts cover all threads, but not periodic tasks, replication or the
-//! OS kernel.
+//! requests are batched. A count covers all threads, with the background work that the requests
+//! cause, less what the node spends when idle. It leaves out snapshots, replication and the OS
+//! kernel. Valgrind hides the CPU's SHA instructions, so hashing counts for more than it costs.
 
 use std::collections::BTreeMap;
 use std::env::consts::ARCH;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -19,10 +20,12 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
     SeccompRule,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cluster::STATIC_SEAL;
-use crate::http::HttpClient;
+use crate::http::{Connection, HttpClient};
+use crate::load::{self, FILL_CLIENTS, Worker};
+use crate::runtime::{now, sleep};
 use crate::{logins, pki, programs, token};
 
 /// `conclave-benches instructions`
@@ -84,53 +87,82 @@ async fn measure(server: &Path, profiles: Option<&Path>) -> anyhow::Result<Count
     let flags = [["--nodes", "1"], STATIC_SEAL].concat();
     let mut cluster = Cluster::launch(Command::new(server), &flags, directory.path())?;
     let root = HttpClient::new(&cluster.api())?;
-    let app = root.with_token(&token::create(&root.api, SECRETS)?);
+    let app = root.with_token(&token::create(&root.api, "secret/data/apps/+/settings")?);
     logins::prepare(&root.api);
     pki::prepare(&root.api);
+    let secret = json!({"data": {"payload": "x".repeat(300)}}).to_string();
+    let fill = |connection| Requests { connection, path: FULL, body: secret.clone().into() };
+    load::run_once_each(app.workers(FILL_CLIENTS, fill).await?, VERSIONS * REQUESTS).await?;
     cluster.stop()?;
-    let mut callgrind = Callgrind::start(cluster.nodes.remove(0))?;
+    let mut callgrind = Callgrind::start(cluster.nodes.remove(0)).await?;
 
-    let login = json!({"role_id": "bench", "secret_id": logins::PASSWORD});
+    let (anonymous, login) = (root.with_token(""), logins::approle_body().to_string());
     let mut counts = Counts::new();
     for (name, client, path, body) in [
-        ("write", &app, SECRETS, Some(json!({"data": {"payload": "x".repeat(300)}}))),
-        ("read", &app, SECRETS, None),
-        ("login", &root.with_token(""), logins::APPROLE, Some(login)),
-        ("certificate", &root, pki::STORED, Some(json!({"common_name": "app.example.com"}))),
+        ("write", &app, NEW, secret.as_str()),
+        ("read", &app, NEW, ""),
+        ("write of an eleventh version", &app, FULL, &secret),
+        ("login", &anonymous, logins::APPROLE, &login),
+        ("certificate", &root, pki::STORED, pki::REQUEST),
+        ("unstored certificate", &root, pki::UNSTORED, pki::REQUEST),
     ] {
-        let (count, profile) = callgrind.count(client, path, body).await?;
+        let (connection, body) = (client.connect().await?, body.to_owned().into());
+        let count = callgrind.count(Requests { connection, path, body }).await?;
         counts.insert(name.to_owned(), count);
         if let Some(profiles) = profiles {
             fs::create_dir_all(profiles)?;
-            fs::copy(profile, profiles.join(name))?;
+            fs::copy(callgrind.profile(), profiles.join(name.replace(' ', "-")))?;
         }
     }
     Ok(counts)
+}
+
+/// Requests of one kind. One without a body is a read.
+struct Requests {
+    connection: Connection,
+    /// A plus sign stands for the request's number.
+    path: &'static str,
+    body: Bytes,
+}
+
+impl Worker for Requests {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
+        let method = if self.body.is_empty() { "GET" } else { "PUT" };
+        let path = self.path.replace('+', &(index % REQUESTS).to_string());
+        self.connection.ok(method, &path, self.body.clone()).await.map(drop)
+    }
 }
 
 /// A node that runs under Callgrind.
 struct Callgrind {
     node: Node,
     dumps: usize,
+    dumped: Instant,
+    idle_per_second: f64,
 }
 
 impl Callgrind {
-    fn start(mut node: Node) -> anyhow::Result<Self> {
+    async fn start(mut node: Node) -> anyhow::Result<Self> {
         node.configure(&json!({
             "audit": {"file": {"bench": {"options": {"file_path": "audit.log"}}}},
             // Timers cost instructions by the second, so they should fire rarely.
-            "storage": {"raft": {"performance_multiplier": 5, "scrub_mib_per_s": 0}},
+            "storage": {"raft": {
+                "performance_multiplier": 5,
+                "scrub_mib_per_s": 0,
+                "snapshot_entries": 100_000_000,
+            }},
         }))?;
         let directory = node.directory().display();
         let mut command = node.command_under(&[
             &*program("valgrind").to_string_lossy(),
             "--tool=callgrind",
             "--instr-atstart=no",
-            // Counting pauses inside these periodic tasks. None of them may call another.
+            // Counting pauses in the tasks that run by the clock, and resumes in the one that sends
+            // and compacts the access history.
             "--toggle-collect=conclave_runtime::base::Base::spawn_periodic::{{closure}}",
             "--toggle-collect=conclave_runtime::housekeeping::leases::spawn::{{closure}}",
-            "--toggle-collect=conclave_runtime::housekeeping::hygiene::spawn::{{closure}}",
-            "--toggle-collect=conclave_store::state::State::flush",
+            "--toggle-collect=conclave_runtime::housekeeping::scans::spawn::{{closure}}",
+            "--toggle-collect=conclave_runtime::history::HistoryWriter::run_while_unsealed::{{closure}}",
             "--collect-atstart=yes",
             &format!("--vgdb-prefix={directory}/vgdb"),
             &format!("--callgrind-out-file={directory}/profile"),
@@ -141,41 +173,35 @@ impl Callgrind {
         node.spawn(&mut command)?;
         node.wait_until_listening();
         node.wait_until_active();
-        let callgrind = Self { node, dumps: 0 };
+        let mut callgrind = Self { node, dumps: 0, dumped: now(), idle_per_second: 0.0 };
         callgrind.send("instrumentation on")?;
-        Ok(callgrind)
+        // A node's first seconds are not idle.
+        callgrind.settle().await?;
+        let (instructions, seconds) = callgrind.settle().await?;
+        Ok(Self { idle_per_second: instructions / seconds, ..callgrind })
     }
 
-    /// The instructions per request in the cheapest batch, and that batch's profile. Cold caches
-    /// and periodic work only add to a count. A request without a body is a read.
-    async fn count(
-        &mut self,
-        client: &HttpClient,
-        path: &str,
-        body: Option<Value>,
-    ) -> anyhow::Result<(u64, PathBuf)> {
-        let method = if body.is_some() { "PUT" } else { "GET" };
-        let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
-        let (mut connection, mut batches) = (client.connect().await?, Vec::new());
-        for batch in 0..BATCHES {
-            for index in 0..BATCH_REQUESTS {
-                let path = path.replace('+', &format!("{batch}-{index}"));
-                connection.ok(method, &path, body.clone()).await?;
-            }
-            let profile = self.dump()?;
-            let text = fs::read_to_string(&profile)?;
-            let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
-            let total: u64 = total.context("a profile has no total")?.parse()?;
-            batches.push((total / BATCH_REQUESTS, profile));
-        }
-        batches.into_iter().min().context("no batch has run")
+    /// The instructions per request.
+    async fn count(&mut self, requests: Requests) -> anyhow::Result<u64> {
+        load::run_once_each(vec![requests], REQUESTS).await?;
+        let (instructions, seconds) = self.settle().await?;
+        Ok(((instructions - seconds * self.idle_per_second) / REQUESTS as f64) as u64)
     }
 
-    /// Writes the profile of everything since the previous dump.
-    fn dump(&mut self) -> anyhow::Result<PathBuf> {
+    /// Waits for background work, and writes the profile of everything since the previous call.
+    /// Returns its instructions and seconds.
+    async fn settle(&mut self) -> anyhow::Result<(f64, f64)> {
+        sleep(BACKGROUND_DELAY_MAX).await;
         self.send("dump")?;
         self.dumps += 1;
-        Ok(self.node.directory().join(format!("profile.{}", self.dumps)))
+        let seconds = std::mem::replace(&mut self.dumped, now()).elapsed().as_secs_f64();
+        let text = fs::read_to_string(self.profile())?;
+        let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
+        Ok((total.context("a profile has no total")?.parse()?, seconds))
+    }
+
+    fn profile(&self) -> PathBuf {
+        self.node.directory().join(format!("profile.{}", self.dumps))
     }
 
     fn send(&self, command: &str) -> anyhow::Result<()> {
@@ -202,10 +228,13 @@ fn disable_auxv_query() -> anyhow::Result<()> {
 }
 
 const PR_GET_AUXV: u64 = 0x4155_5856;
-/// The plus sign stands for a request's number, so each secret is written and read once.
-const SECRETS: &str = "secret/data/apps/+/settings";
-const BATCHES: usize = 5;
-const BATCH_REQUESTS: u64 = 100;
+const NEW: &str = "secret/data/apps/new-+/settings";
+/// Secrets that have as many versions as are kept.
+const FULL: &str = "secret/data/apps/full-+/settings";
+const VERSIONS: usize = 10;
+const REQUESTS: usize = 1500;
+/// Covers the access history's next batch, and the flush of the state after it.
+const BACKGROUND_DELAY_MAX: Duration = Duration::from_secs(13);
 const RISE_PERCENT: u64 = 10;
 
 #[cfg(test)]

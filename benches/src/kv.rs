@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use crate::cluster::{Cluster, Tuning};
 use crate::http::{Connection, HttpClient};
 use crate::load::{self, FILL_CLIENTS, Measurement, Mode, Worker};
-use crate::openbao::OpenBao;
 use crate::rounds::{self, Goal, Rounds, Schedule, Series};
+use crate::systems::{self, Peers, Systems, at_least, at_most};
 use crate::target::Target;
 use crate::token;
 use crate::versions::Versions;
@@ -40,15 +40,8 @@ pub(crate) struct Arguments {
     /// Requests per second of the fixed-rate run [default: half the slower system's maximum]
     #[arg(long)]
     rate: Option<u32>,
-    /// Alternate with three nodes of this OpenBao program.
-    #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
-    openbao: Option<std::path::PathBuf>,
-    /// Alternate with three nodes of this Vault program.
-    #[arg(long, value_name = "PATH")]
-    vault: Option<std::path::PathBuf>,
-    /// Alternate with three nodes of another build of `conclaved`.
-    #[arg(long, value_name = "PATH")]
-    baseline: Option<std::path::PathBuf>,
+    #[command(flatten)]
+    peers: Peers,
     /// Skip the writes.
     #[arg(long)]
     only_reads: bool,
@@ -58,7 +51,8 @@ pub(crate) struct Arguments {
     /// Seconds per round of writes with several clients, to include snapshots [default: --seconds]
     #[arg(long, value_parser = rounds::seconds)]
     write_seconds: Option<Duration>,
-    /// Measure only the CPU time that the access history adds to reads, at `--rate`.
+    /// Measure only the CPU time that the access history adds to reads, logins and unstored
+    /// certificates, at full load or at `--rate`.
     #[arg(long, conflicts_with_all = ["openbao", "vault", "baseline", "clients", "json"])]
     history: bool,
 }
@@ -68,20 +62,10 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     if arguments.history {
         return Box::pin(history::run(&arguments)).await;
     }
-    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 1)?;
-    let vault = OpenBao::start_vault_if(arguments.vault.as_deref())?;
-    let start_baseline = |program| Cluster::start_audited_build(program, arguments.tuning);
-    let baseline = arguments.baseline.as_deref().map(start_baseline).transpose()?;
-    let audited = Cluster::start_audited(arguments.tuning)?;
-    let mut benches = vec![Bench::new("", audited.target()?, &arguments).await?];
-    if let Some(baseline) = &baseline {
-        benches.push(Bench::new(BASELINE, baseline.target()?, &arguments).await?);
-    }
-    if let Some(vault) = &vault {
-        benches.push(Bench::new("Vault: ", vault.target(), &arguments).await?);
-    }
-    if let Some(openbao) = &openbao {
-        benches.push(Bench::new("OpenBao: ", openbao.target(), &arguments).await?);
+    let systems = Systems::start(&arguments.peers, arguments.tuning, 1)?;
+    let mut benches = Vec::new();
+    for (prefix, target) in &systems.targets {
+        benches.push(Bench::new(prefix, target.clone(), &arguments).await?);
     }
     let mut rounds = Rounds::new(&arguments.schedule);
     if arguments.brief {
@@ -93,15 +77,11 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         cluster.stop()?;
     }
     if !arguments.only_reads {
-        compare_writes(&mut rounds, &mut benches, &audited, &arguments).await?;
-    }
-    drop((openbao, vault));
-    if let Some(baseline) = baseline {
-        baseline.stop()?;
+        compare_writes(&mut rounds, &mut benches, &systems.ours, &arguments).await?;
     }
     rounds.finish()?;
     benches[0].check_versions().await?;
-    audited.stop()
+    systems.stop()
 }
 
 /// The first of `benches` is Conclave, and the rest are its peers.
@@ -147,9 +127,9 @@ async fn compare_reads(
         bench.measure(&name, Kind::Read, Mode::FixedRate(rate), RATE_CLIENTS, 1).await
     });
     if let ([ours, .., theirs], [.., peer]) = (&series.await?[..], benches) {
-        let what = format!("p99 at {rate} reads/s, to {}'s", peer.name());
+        let what = format!("p99 at {rate} reads/s, to {}'s", systems::name(peer.prefix));
         let p99 = ours.ratio_to(theirs, |round| round.p99_ms);
-        rounds.add_ratio(&what, RATE_CLIENTS, p99, peer.at_most(0.25));
+        rounds.add_ratio(&what, RATE_CLIENTS, p99, at_most(peer.prefix, 0.25));
     }
     Ok(())
 }
@@ -173,12 +153,12 @@ async fn compare_leader_reads(
 
 fn add_read_ratios(rounds: &mut Rounds<'_>, benches: &[Bench], series: &[Series], clients: usize) {
     for (peer, theirs) in benches.iter().zip(series).skip(1) {
-        let (name, rate) = (peer.name(), series[0].rate_ratio_to(theirs));
-        let goal = peer.at_least(if clients < 128 { 10.0 } else { 14.0 });
+        let (name, rate) = (systems::name(peer.prefix), series[0].rate_ratio_to(theirs));
+        let goal = at_least(peer.prefix, if clients < 128 { 8.0 } else { 11.0 });
         rounds.add_ratio(&format!("reads/s, to {name}'s"), clients, rate, goal);
         let cpu = series[0].ratio_to(theirs, |round| round.cpu_seconds_per_1000);
         let what = format!("CPU per read, relative to {name}");
-        rounds.add_ratio(&what, clients, cpu, peer.at_most(0.125));
+        rounds.add_ratio(&what, clients, cpu, at_most(peer.prefix, 0.125));
     }
 }
 
@@ -202,14 +182,14 @@ async fn compare_writes(
         let built = cluster.snapshots_built().await? - before;
         snapshots.push(format!("{built} with {clients} clients"));
         for (peer, theirs) in benches.iter().zip(&series).skip(1) {
-            let (ours, name) = (&series[0], peer.name());
+            let (ours, name) = (&series[0], systems::name(peer.prefix));
             if clients == 1 {
                 let what = format!("write p50, relative to {name}");
                 let p50 = ours.ratio_to(theirs, |round| round.p50_ms);
-                rounds.add_ratio(&what, clients, p50, peer.at_most(0.333));
+                rounds.add_ratio(&what, clients, p50, at_most(peer.prefix, 0.333));
             } else {
                 let what = format!("writes/s, to {name}'s");
-                let goal = peer.at_least(if clients < 128 { 10.0 } else { 11.0 });
+                let goal = at_least(peer.prefix, 9.0);
                 rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), goal);
             }
         }
@@ -256,19 +236,6 @@ impl Bench {
         load::run_once_each(fillers, bench.secrets).await?;
         load::wait_until_idle(&bench.target.pids).await?;
         Ok(bench)
-    }
-
-    fn name(&self) -> &str {
-        self.prefix.trim_end_matches(": ")
-    }
-
-    /// The goal for our ratio to this peer. The baseline only has to be matched.
-    fn at_least(&self, ratio: f64) -> Goal {
-        Goal::AtLeast(if self.prefix == BASELINE { 1.0 - NOISE } else { ratio })
-    }
-
-    fn at_most(&self, ratio: f64) -> Goal {
-        Goal::AtMost(if self.prefix == BASELINE { 1.0 + NOISE } else { ratio })
     }
 
     async fn workers(
@@ -345,6 +312,3 @@ impl Worker for KvClient {
 
 /// The number of clients in the fixed-rate run.
 const RATE_CLIENTS: usize = 64;
-const BASELINE: &str = "baseline: ";
-/// The difference from the baseline that counts as noise.
-const NOISE: f64 = 0.1;

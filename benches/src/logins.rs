@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_testkit::Api;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, Tuning};
+use crate::cluster::Tuning;
 use crate::http::Repeat;
 use crate::load::{self, Measurement, Mode};
-use crate::openbao::OpenBao;
-use crate::rounds::{Goal, Rounds, Schedule};
+use crate::rounds::{Rounds, Schedule};
+use crate::systems::{Peers, Systems};
 use crate::target::Target;
 
 /// `conclave-benches logins`
@@ -23,23 +23,20 @@ pub(crate) struct Arguments {
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
     #[arg(value_parser = crate::rounds::positive)]
     clients: Vec<usize>,
-    /// Alternate with three nodes of this OpenBao program.
-    #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
-    openbao: Option<std::path::PathBuf>,
+    #[command(flatten)]
+    peers: Peers,
 }
 
 /// Measures each kind at the leader, and then reads during a flood of password logins.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 1)?;
-    let cluster = Cluster::start_audited(Tuning::default())?;
-    let mut systems = vec![("", cluster.target()?)];
-    systems.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.target())));
-    for (_, target) in &systems {
+    let systems = Systems::start(&arguments.peers, Tuning::default(), 1)?;
+    let targets = &systems.targets;
+    for (_, target) in targets {
         prepare(target.api());
     }
     let mut rounds = Rounds::new(&arguments.schedule);
     for (name, path, body) in [
-        ("AppRole login", APPROLE, json!({"role_id": "bench", "secret_id": PASSWORD})),
+        ("AppRole login", APPROLE, approle_body()),
         ("token create", CREATE, json!({"policies": ["bench"], "ttl": "1h"})),
         ("userpass login", USERPASS, json!({"password": PASSWORD})),
     ] {
@@ -47,7 +44,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         for &clients in &arguments.clients {
             let clients =
                 if path == USERPASS { clients.min(USERPASS_CLIENTS_MAX) } else { clients };
-            let series = rounds.alternate(&systems, async |(prefix, target)| {
+            let series = rounds.alternate(targets, async |(prefix, target)| {
                 let root = &target.nodes[0];
                 let caller = if path == CREATE { root.clone() } else { root.with_token("") };
                 let worker =
@@ -56,26 +53,28 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
                 let (name, duration) = (format!("{prefix}{name}"), arguments.schedule.duration());
                 load::run(&name, workers, Mode::ClosedLoop, duration, &target.pids).await
             });
-            if let ([ours, theirs], APPROLE | USERPASS, 2..) = (&series.await?[..], path, clients) {
-                let what = format!("{name}s/s, relative to OpenBao");
-                let goal = Goal::AtLeast(if path == APPROLE { 6.0 } else { 1.0 });
-                rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), goal);
+            let series = series.await?;
+            if path != CREATE && clients > 1 {
+                systems.compare_rates(
+                    &mut rounds,
+                    &series,
+                    if path == APPROLE { 9.0 } else { 1.0 },
+                );
             }
         }
     }
-    let floods = systems.iter().flat_map(|system| [(system, 0), (system, USERPASS_CLIENTS_MAX)]);
-    let floods = Vec::from_iter(floods.chain([(&systems[0], FLOOD_CLIENTS)]));
+    let floods = targets.iter().flat_map(|system| [(system, 0), (system, USERPASS_CLIENTS_MAX)]);
+    let floods = Vec::from_iter(floods.chain([(&targets[0], FLOOD_CLIENTS)]));
     let duration = arguments.schedule.duration();
     rounds
         .alternate(&floods, async |&(system, clients)| {
             read_beside_logins(system, clients, duration).await
         })
         .await?;
-    for (_, target) in &systems {
+    for (_, target) in targets {
         target.check_leader()?;
     }
-    drop(openbao);
-    cluster.stop()?;
+    systems.stop()?;
     rounds.finish()
 }
 
@@ -97,6 +96,11 @@ async fn read_beside_logins(
         load::run(USERPASS, logins, Mode::ClosedLoop, duration, &target.pids),
     )?;
     Ok(Measurement { errors: reads.errors + logins.errors, ..reads })
+}
+
+/// The body of a login to the role that [`prepare`] creates.
+pub(crate) fn approle_body() -> Value {
+    json!({"role_id": "bench", "secret_id": PASSWORD})
 }
 
 /// Creates a secret, a user, and a role whose secret ID has unlimited uses.
@@ -125,4 +129,4 @@ const USERPASS: &str = "auth/userpass/login/bench";
 /// With more clients, OpenBao misses heartbeats and loses its leader.
 const USERPASS_CLIENTS_MAX: usize = 8;
 const CREATE: &str = "auth/token/create";
-pub(crate) const PASSWORD: &str = "correct horse battery staple";
+const PASSWORD: &str = "correct horse battery staple";

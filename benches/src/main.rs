@@ -33,6 +33,7 @@ mod who_can;
 mod cluster;
 mod etcd;
 mod openbao;
+mod systems;
 mod target;
 
 mod disk_baseline;

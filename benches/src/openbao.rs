@@ -20,6 +20,8 @@ pub(crate) struct OpenBao {
     /// In the order of `nodes`. The first node is initialized, and leads until it is killed.
     target: Target,
     multiplier: u8,
+    /// Empty for OpenBao, which unseals itself.
+    unseal_shares: Vec<String>,
     _directory: TempDir,
 }
 
@@ -39,6 +41,11 @@ impl OpenBao {
     /// declared in the configuration.
     pub(crate) fn start_vault_if(program: Option<&Path>) -> anyhow::Result<Option<Self>> {
         program.map(|program| Self::start_vault(program, &json!({}))).transpose()
+    }
+
+    /// Like [`Self::start`], for Vault, and without an audit device.
+    pub(crate) fn start_unaudited_vault(program: &Path, multiplier: u8) -> anyhow::Result<Self> {
+        Self::launch(program, multiplier, Some(&json!({})))
     }
 
     /// Starts Vault with `patch` applied to each node's configuration.
@@ -73,18 +80,18 @@ impl OpenBao {
         let kind = if is_vault { "secret" } else { "recovery" };
         let shares =
             nodes[0].init(json!({format!("{kind}_shares"): 1, format!("{kind}_threshold"): 1}));
+        let unseal_shares = if is_vault { shares } else { Vec::new() };
         let root = nodes[0].api.clone();
         for node in &mut nodes {
             node.api = node.api.with_token(root.token());
-            if is_vault {
-                node.unseal(&shares);
-            }
+            node.unseal(&unseal_shares);
         }
         wait_until_formed(&nodes);
         // `conclaved dev` has this mount from the start.
         root.post("sys/mounts/secret", json!({"type": "kv", "options": {"version": "2"}}));
         root.retrying(&[400]).ok("PUT", "secret/data/first", json!({"data": {"a": "b"}}));
-        Ok(Self { target: Target::new(&nodes, 0)?, nodes, multiplier, _directory: directory })
+        let target = Target::new(&nodes, 0)?;
+        Ok(Self { nodes, target, multiplier, unseal_shares, _directory: directory })
     }
 
     pub(crate) fn target(&self) -> Target {
@@ -112,6 +119,7 @@ impl Killable for OpenBao {
 
     async fn restart(&mut self, node: usize) -> anyhow::Result<()> {
         spawn(&mut self.nodes[node])?;
+        self.nodes[node].unseal(&self.unseal_shares);
         self.target.pids[node] = self.nodes[node].pid;
         wait_for_health(&self.nodes[node], &[ACTIVE, STANDBY]);
         Ok(())

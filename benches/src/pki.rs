@@ -1,9 +1,7 @@
 //! Issuing P-256 certificates at the leader, and the cost of a large mount.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use bytes::Bytes;
 use conclave_testkit::Api;
 use serde_json::{Value, json};
 
@@ -11,9 +9,9 @@ use crate::cluster::{Cluster, Tuning};
 use crate::failover;
 use crate::http::Connection;
 use crate::load::{self, Measurement, Mode, Worker};
-use crate::openbao::OpenBao;
 use crate::rounds::{Goal, Rounds, Schedule};
 use crate::runtime::{now, sleep};
+use crate::systems::{Peers, Systems};
 use crate::target::Target;
 
 /// `conclave-benches pki`
@@ -24,32 +22,26 @@ pub(crate) struct Arguments {
     /// Concurrent clients.
     #[arg(long, default_value_t = 64, value_parser = crate::rounds::positive)]
     clients: usize,
-    /// Alternate with three nodes of this OpenBao program.
-    #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "bao")]
-    openbao: Option<PathBuf>,
+    #[command(flatten)]
+    peers: Peers,
 }
 
 /// Measures issuing without storage, with storage and with a lease, with a file audit device.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let Arguments { schedule, clients, openbao } = arguments;
-    let openbao = OpenBao::start_if(openbao.as_deref(), 5)?;
-    let cluster = Cluster::start_audited(Tuning::default())?;
-    let mut systems = vec![("", cluster.target()?)];
-    systems.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.target())));
-    for (_, target) in &systems {
+    let Arguments { schedule, clients, peers } = arguments;
+    let systems = Systems::start(&peers, Tuning::default(), 5)?;
+    for (_, target) in &systems.targets {
         prepare(target.api());
     }
     let mut rounds = Rounds::new(&schedule);
     for (path, goal) in [(UNSTORED, 5.0), (STORED, 6.0), (LEASED, 10.0)] {
-        let series = rounds
-            .alternate(&systems, async |system| measure(system, path, clients, &schedule).await);
-        if let [ours, theirs] = &series.await?[..] {
-            let what = format!("{path}, to OpenBao's rate");
-            rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), Goal::AtLeast(goal));
-        }
+        let series = rounds.alternate(&systems.targets, async |system| {
+            measure(system, path, clients, &schedule).await
+        });
+        let series = series.await?;
+        systems.compare_rates(&mut rounds, &series, goal);
     }
-    drop(openbao);
-    cluster.stop()?;
+    systems.stop()?;
     rounds.finish()
 }
 
@@ -147,8 +139,7 @@ struct Issue {
 
 impl Worker for Issue {
     async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
-        let request = Bytes::from_static(br#"{"common_name": "app.example.com"}"#);
-        let body = self.connection.ok("PUT", self.path, request).await?;
+        let body = self.connection.ok("PUT", self.path, REQUEST.into()).await?;
         if index < self.revoke_first {
             let issued: Value = serde_json::from_slice(&body)?;
             let request = json!({"serial_number": issued["data"]["serial_number"]}).to_string();
@@ -160,4 +151,5 @@ impl Worker for Issue {
 
 const LEASED: &str = "pki/issue/leased";
 pub(crate) const STORED: &str = "pki/issue/stored";
-const UNSTORED: &str = "pki/issue/unstored";
+pub(crate) const REQUEST: &str = r#"{"common_name": "app.example.com"}"#;
+pub(crate) const UNSTORED: &str = "pki/issue/unstored";

@@ -1,45 +1,86 @@
-//! What the access history costs reads.
+//! What the access history costs reads, logins and certificates that their mount does not store.
 //!
-//! Two clusters serve the same rate at the same time, so that other load on the machine affects
-//! both alike. One records, and they swap in each round. The CPU time includes batches and compaction.
+//! Two clusters serve the same load at the same time, so that other load on the machine affects
+//! both alike. Only one records. The CPU time includes batches and compaction.
+
+use std::time::Duration;
 
 use serde_json::json;
 
 use super::{Arguments, Bench, Kind};
 use crate::cluster::Cluster;
-use crate::load::{Mode, TABLE_HEADER};
+use crate::http::Repeat;
+use crate::load::{self, Measurement, Mode, TABLE_HEADER};
+use crate::{logins, pki};
 
-const CLIENTS: usize = 12;
-const RATE_DEFAULT: u32 = 2000;
+const CLIENTS: usize = 32;
+/// Fills the history's buffer once, so that each round sends as much as it records.
+const WARM_UP: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let start = || Cluster::start_audited(arguments.tuning);
-    let (clusters, mut benches) = ([start()?, start()?], Vec::new());
-    for cluster in &clusters {
-        benches.push(Bench::new("", cluster.target()?, arguments).await?);
-    }
-    let mode = Mode::FixedRate(arguments.rate.unwrap_or(RATE_DEFAULT));
-    let mut ratios = Vec::new();
+    let mode = arguments.rate.map_or(Mode::ClosedLoop, Mode::FixedRate);
     println!("{TABLE_HEADER}");
-    for round in 0..usize::from(arguments.schedule.turns()).next_multiple_of(2) {
-        let (on, off) = (round % 2, 1 - round % 2);
-        for (index, cluster) in clusters.iter().enumerate() {
-            cluster
-                .target()?
-                .api()
-                .post("sys/config/access-history", json!({"enabled": index == on}));
+    for (path, body) in [
+        (READ, String::new()),
+        (logins::APPROLE, logins::approle_body().to_string()),
+        (pki::UNSTORED, pki::REQUEST.to_owned()),
+    ] {
+        let (on, off) = (Side::new(arguments, true).await?, Side::new(arguments, false).await?);
+        let both = async |duration| {
+            let measure = |side| Box::pin(Side::measure(side, path, &body, mode, duration));
+            futures::try_join!(measure(&on), measure(&off))
+        };
+        both(WARM_UP).await?;
+        let mut ratios = Vec::new();
+        for _ in 0..arguments.schedule.turns() {
+            let (with, without) = both(arguments.schedule.duration()).await?;
+            println!("{}\n{}", with.row(), without.row());
+            anyhow::ensure!(with.errors + without.errors == 0, "some requests failed");
+            ratios.push(with.cpu_seconds_per_1000 / without.cpu_seconds_per_1000);
         }
-        let (with, without) = futures::try_join!(
-            Box::pin(benches[on].measure("read, history on", Kind::Read, mode, CLIENTS, 3)),
-            Box::pin(benches[off].measure("read, history off", Kind::Read, mode, CLIENTS, 3)),
-        )?;
-        println!("{}\n{}", with.row(), without.row());
-        anyhow::ensure!(with.errors + without.errors == 0, "some reads failed");
-        ratios.push(with.cpu_seconds_per_1000 / without.cpu_seconds_per_1000);
+        let mean = ratios.iter().sum::<f64>() / ratios.len() as f64;
+        println!("| CPU per {path}, on to off: {mean:.3} (goal 1.05; rounds {ratios:.3?}) |");
+        [on, off].into_iter().try_for_each(|side| side.cluster.stop())?;
     }
-    let mean = ratios.iter().product::<f64>().powf(1.0 / ratios.len() as f64);
-    println!(
-        "CPU per read, history on relative to off: {mean:.3} (goal 1.05; rounds {ratios:.3?})"
-    );
-    clusters.into_iter().try_for_each(|cluster| cluster.stop())
+    Ok(())
 }
+
+/// A cluster with the history on or off.
+struct Side {
+    cluster: Cluster,
+    bench: Bench,
+}
+
+impl Side {
+    async fn new(arguments: &Arguments, is_on: bool) -> anyhow::Result<Self> {
+        let cluster = Cluster::start_audited(arguments.tuning)?;
+        let target = cluster.target()?;
+        target.api().post("sys/config/access-history", json!({"enabled": is_on}));
+        logins::prepare(target.api());
+        pki::prepare(target.api());
+        let prefix = if is_on { "history on: " } else { "history off: " };
+        Ok(Self { bench: Bench::new(prefix, target, arguments).await?, cluster })
+    }
+
+    async fn measure(
+        &self,
+        path: &'static str,
+        body: &str,
+        mode: Mode,
+        duration: Duration,
+    ) -> anyhow::Result<Measurement> {
+        let (name, root) = (format!("{}{path}", self.bench.prefix), self.cluster.target()?);
+        if path == READ {
+            let leader = &self.bench.target.nodes[..1];
+            let readers = self.bench.workers(Kind::Read, CLIENTS, leader).await?;
+            return load::run(&name, readers, mode, duration, &root.pids).await;
+        }
+        let token = if path == logins::APPROLE { "" } else { root.api().token() };
+        let client =
+            |connection| Repeat { connection, method: "PUT", path, body: body.to_owned().into() };
+        let clients = root.nodes[0].with_token(token).workers(CLIENTS, client).await?;
+        load::run(&name, clients, mode, duration, &root.pids).await
+    }
+}
+
+const READ: &str = "read";

@@ -44,12 +44,13 @@ impl FieldCache {
         Self { devices: Mutex::default(), is_locked_out, ..*self }
     }
 
-    /// Appends the device's cached fields, calling `write` on first use. Returns their hash.
+    /// Appends the device's cached fields, and returns their hash. On first use, `write` appends
+    /// and hashes them.
     pub(crate) fn write_cached(
         &self,
         device: &str,
         line: &mut Object<'_>,
-        write: impl FnOnce(&mut Object<'_>),
+        write: impl FnOnce(&mut Object<'_>) -> Hashing,
     ) -> Hashing {
         let mut cache = self.devices.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(cached) = cache.iter().find(|cached| cached.device == device) {
@@ -57,10 +58,8 @@ impl FieldCache {
             return cached.hashing.clone();
         }
         let start = line.buffer().len();
-        write(line);
+        let hashing = write(line);
         let text = line.buffer()[start..].to_vec();
-        let mut hashing = Hashing::begin();
-        hashing.add(&text);
         cache.push(Fields { device: device.to_owned(), text, hashing: hashing.clone() });
         hashing
     }

@@ -8,6 +8,8 @@ use conclave_ports::Rng;
 use ring::hmac;
 use zeroize::Zeroizing;
 
+use crate::prefix_cache::PrefixCache;
+
 /// Hashes values so that they are comparable only within one device's log.
 pub struct HashKey {
     key: Locked<hmac::Key>,
@@ -18,6 +20,8 @@ pub struct HashKey {
     /// Cached hashes by token hash. A custom token ID can be reused with a new accessor, so each
     /// entry also stores the accessor.
     tokens: Mutex<BTreeMap<[u8; 32], HashedToken>>,
+    /// It holds the hashes of tokens, so it is dropped with their key.
+    pub(crate) prefixes: PrefixCache,
 }
 
 /// A hash as a JSON string.
@@ -49,7 +53,7 @@ impl HashKey {
         let common = COMMON_STRINGS.into_iter().map(str::to_owned).chain(numbers);
         let common = common.map(|input| hash_to_json(key.expose(), input.as_bytes())).collect();
         let names = COMMON_NAMES.map(|name| hash_to_json(key.expose(), name.as_bytes()));
-        Self { key, common, names, tokens: Mutex::default() }
+        Self { key, common, names, tokens: Mutex::default(), prefixes: PrefixCache::default() }
     }
 
     /// `"hmac-sha256:" ‖ hex(HMAC-SHA-256(K, input))` (RFC 2104).

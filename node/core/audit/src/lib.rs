@@ -24,6 +24,7 @@ mod values;
 
 mod chain;
 mod marker;
+mod prefix_cache;
 mod tail;
 mod verify;
 

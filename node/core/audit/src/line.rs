@@ -91,18 +91,10 @@ impl Line<'_> {
         let mut line = Object::begin(&mut out);
         line.string("time", &rfc3339(record.time_ms));
         line.string("type", if response.is_some() { "response" } else { "request" });
-        let write_shared = |line: &mut Object<'_>| {
-            if let Some(auth) = &record.auth {
-                line.object("auth", |object| self.auth(auth, object));
-            }
-            line.object("request", |object| self.request(request, object));
-        };
+        let write_shared = |line: &mut Object<'_>| self.shared(record, line);
         let hashing = match record.told.filter(|_| self.detail == Detail::Values) {
             Some(cache) => cache.write_cached(&self.format.options.path, &mut line, write_shared),
-            None => {
-                write_shared(&mut line);
-                Hashing::begin()
-            }
+            None => write_shared(&mut line),
         };
         if let Some(response) = response {
             line.object("response", |object| self.response(request, response, object));
@@ -116,6 +108,22 @@ impl Line<'_> {
         line.number("state_age_ms", record.told.map_or(0, |shared| shared.state_age_ms));
         line.flag("brief", self.detail == Detail::Brief);
         (out, hashing)
+    }
+
+    /// Writes the fields that a request's two lines share, and returns their hash.
+    fn shared(self, record: &Record<'_>, line: &mut Object<'_>) -> Hashing {
+        let (start, mut prefix_end) = (line.buffer().len(), 0);
+        if let Some(auth) = &record.auth {
+            line.object("auth", |object| self.auth(auth, object));
+        }
+        line.object("request", |object| {
+            self.recurring(&record.request, object);
+            prefix_end = object.buffer().len();
+            self.request(&record.request, object);
+        });
+        let mut hashing = self.format.key.prefixes.hash(&line.buffer()[start..prefix_end]);
+        hashing.add(&line.buffer()[prefix_end..]);
+        hashing
     }
 
     fn auth(self, auth: &AuthPart<'_>, object: &mut Object<'_>) {
@@ -161,8 +169,8 @@ impl Line<'_> {
         });
     }
 
-    fn request(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
-        object.string("id", request.id);
+    /// Writes the fields of a request that the caller's next one is likely to repeat.
+    fn recurring(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
         object.string("client_id", request.client_id);
         object.string("operation", request.operation);
         self.mount(&request.mount, object);
@@ -171,6 +179,10 @@ impl Line<'_> {
             object.string("id", request.namespace.id);
             self.path("path", request.namespace.path, object);
         });
+    }
+
+    fn request(self, request: &RequestPart<'_>, object: &mut Object<'_>) {
+        object.string("id", request.id);
         self.path("path", request.path, object);
         self.request_data(request, object);
         object.string("remote_address", request.remote_address);

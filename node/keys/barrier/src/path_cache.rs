@@ -3,10 +3,11 @@
 //! Encrypting a path costs more than looking up its row, and every request reads the same few
 //! paths: the mount table, its token and its policies.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::BuildHasher;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
+use foldhash::quality::FixedState;
 
 use crate::error::BarrierError;
 use crate::path::NamespaceId;
@@ -91,9 +92,7 @@ impl Entry {
 }
 
 fn slot_of(key: &PathKey, names: &[String]) -> usize {
-    let mut hasher = DefaultHasher::new();
-    (key.id(), key.root(), names).hash(&mut hasher);
-    hasher.finish() as usize % SLOTS
+    FixedState::default().hash_one((key.id(), key.root(), names)) as usize % SLOTS
 }
 
 #[cfg(test)]

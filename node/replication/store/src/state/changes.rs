@@ -95,8 +95,8 @@ impl<'a> Changes<'a> {
                 continue;
             }
             let is_scrubbed = scrubbed.is_some_and(|cursor| key < *cursor);
+            let known = revisions.remove(&key);
             if let Some(before) = &change.before {
-                let known = revisions.hash_term(&key, before.revision);
                 let hash_term = known.unwrap_or_else(|| before.hash_term(&key));
                 hash.minus(&hash_term);
                 if is_scrubbed {
@@ -112,8 +112,9 @@ impl<'a> Changes<'a> {
                 }
                 count += 1;
             }
-            let revision = change.after.as_ref().map_or(0, |after| after.revision);
-            revisions.insert(key.clone(), revision, hash_term);
+            if change.before.is_some() && change.after.is_some() {
+                revisions.insert(key.clone(), self.revision, hash_term);
+            }
             changed.push((key, change));
         }
         Finished { changed, hash, count, scrub_delta }

@@ -256,7 +256,7 @@ fn golden_line_of_a_request() {
     let (masked, _) = masked.split_once(",\"seq\":").unwrap();
     assert_eq!(
         masked,
-        r#"{"time":"2018-03-22T02:24:26.945Z","type":"request","auth":{"client_token":"hmac-sha256:…","accessor":"hmac-sha256:…","display_name":"root","policies":["root"],"token_policies":["root"],"token_type":"service","token_issue_time":"2018-03-22T02:24:26.945Z","policy_results":{"allowed":true,"granting_policies":[{"name":"root","namespace_id":"root","type":"acl"}]}},"request":{"id":"test","client_id":"0DHqvq2D77kL2/JTPSZkTMJbkFVmUu0TzMi0jiXcFy8=","operation":"read","mount_point":"secret/","mount_type":"kv","mount_accessor":"ACCESSOR","mount_class":"secret","client_token":"hmac-sha256:…","client_token_accessor":"hmac-sha256:…","namespace":{"id":"root"},"path":"secret/config"}"#
+        r#"{"time":"2018-03-22T02:24:26.945Z","type":"request","auth":{"client_token":"hmac-sha256:…","accessor":"hmac-sha256:…","display_name":"root","policies":["root"],"token_policies":["root"],"token_type":"service","token_issue_time":"2018-03-22T02:24:26.945Z","policy_results":{"allowed":true,"granting_policies":[{"name":"root","namespace_id":"root","type":"acl"}]}},"request":{"client_id":"0DHqvq2D77kL2/JTPSZkTMJbkFVmUu0TzMi0jiXcFy8=","operation":"read","mount_point":"secret/","mount_type":"kv","mount_accessor":"ACCESSOR","mount_class":"secret","client_token":"hmac-sha256:…","client_token_accessor":"hmac-sha256:…","namespace":{"id":"root"},"id":"test","path":"secret/config"}"#
             .replace("ACCESSOR", bench.read("sys/mounts/secret").unwrap()["accessor"].as_str().unwrap())
     );
 }

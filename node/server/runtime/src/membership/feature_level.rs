@@ -1,8 +1,9 @@
 //! The cluster's *feature level*: the newest version of the data formats that all members support.
 //! It is stored in the replicated state, so it does not drop while a member is down.
 
-use conclave_core::Error;
-use conclave_core::FEATURE_LEVEL_RECORD as RECORD;
+use std::sync::PoisonError;
+
+use conclave_core::{Error, FEATURE_LEVEL, FEATURE_LEVEL_RECORD as RECORD};
 use zeroize::Zeroizing;
 
 use super::Membership;
@@ -10,9 +11,20 @@ use super::Membership;
 impl Membership {
     /// The stored level; 0 if there is none or this node is sealed.
     pub(crate) fn feature_level(&self) -> u32 {
-        let stored = self.base.core().and_then(|core| core.cluster_secret(RECORD));
-        let bytes = stored.ok().flatten().and_then(|bytes| bytes.as_slice().try_into().ok());
-        bytes.map_or(0, u32::from_be_bytes)
+        let Ok(core) = self.base.core() else { return 0 };
+        // Only a restore lowers the level, and it begins a new epoch.
+        let epoch = Some(core.barrier().ledger().view().epoch());
+        let upgraded_in = || self.upgraded_in.lock().unwrap_or_else(PoisonError::into_inner);
+        if *upgraded_in() == epoch {
+            return FEATURE_LEVEL;
+        }
+        let stored = core.cluster_secret(RECORD).ok().flatten();
+        let bytes = stored.and_then(|bytes| bytes.as_slice().try_into().ok());
+        let level = bytes.map_or(0, u32::from_be_bytes);
+        if level == FEATURE_LEVEL {
+            *upgraded_in() = epoch;
+        }
+        level
     }
 
     /// Stores a level that every member has reported. Runs on the leader.

@@ -32,6 +32,8 @@ pub(crate) struct Membership {
     join_secret: Option<Zeroizing<Vec<u8>>>,
     /// The names of the nodes that are being admitted.
     admitting: Mutex<BTreeSet<String>>,
+    /// The epoch in which the cluster was found to have this version's feature level.
+    upgraded_in: Mutex<Option<u64>>,
 }
 
 impl Membership {
@@ -51,6 +53,7 @@ impl Membership {
             auditor: auditor.clone(),
             join_secret,
             admitting: Mutex::default(),
+            upgraded_in: Mutex::default(),
         })
     }
 

@@ -202,6 +202,17 @@ pub enum Detail {
     Rotation(String),
     /// How long the issued credential is valid, in milliseconds, if the response does not say.
     Lifetime(u64),
+    /// The X.509 certificate that was issued, which then need not be parsed from the response.
+    Certificate {
+        /// Its serial number, as the response shows it.
+        serial: String,
+        /// Its expiry, in seconds since the Unix epoch.
+        not_after_s: u64,
+        /// Whether it is a CA's.
+        is_authority: bool,
+        /// The certificate, if its mount does not store it.
+        pem: Option<String>,
+    },
     /// A secret's values got another name in the same mount. This is a write of `to`.
     Copy {
         /// The source's name.

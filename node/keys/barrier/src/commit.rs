@@ -67,7 +67,24 @@ pub enum CommitOutcome {
     SessionLimit,
 }
 
+pub(crate) type AfterCommit = Box<dyn FnOnce() + Send + Sync>;
+
+/// The work of a proposed batch. It runs on drop, because a cancelled commit may still be applied.
+struct Proposed(Vec<AfterCommit>);
+
+impl Drop for Proposed {
+    fn drop(&mut self) {
+        self.0.drain(..).for_each(|work| work());
+    }
+}
+
 impl Transaction {
+    /// Runs `work` once the transaction's log entry is applied, and also if its outcome is unknown.
+    /// It does not run for a replay, or if no entry is proposed.
+    pub fn after_commit(&mut self, work: impl FnOnce() + Send + Sync + 'static) {
+        self.after_commit.push(Box::new(work));
+    }
+
     /// Encrypts the writes and commits them atomically as one log entry.
     ///
     /// With no writes and no `tag`, no entry is proposed and the reads are not validated, so the
@@ -100,6 +117,7 @@ impl Transaction {
             // have missed rows at their new encrypted paths.
             return Ok(CommitOutcome::ConditionFailed);
         }
+        let mut proposed = Proposed(std::mem::take(&mut self.after_commit));
         let mut batch = self.into_batch(&keyring, tag);
         // The keyring must be unchanged when the entry is applied. Otherwise the secret that
         // encrypts paths may have changed, or a restore may have removed the data key that encrypts
@@ -107,8 +125,11 @@ impl Transaction {
         let key = system_rows::keyring();
         batch.conditions.push(Condition::Key { key, revision: keyring.revision });
         drop(keyring);
-        let committed = barrier.ledger.commit(batch).await?;
-        barrier.outcome(committed, tag)
+        let committed = barrier.ledger.commit(batch).await;
+        if !matches!(committed, Ok(Committed::Applied { .. }) | Err(LedgerError::OutcomeUnknown)) {
+            proposed.0.clear();
+        }
+        barrier.outcome(committed?, tag)
     }
 
     /// How many messages [`Self::into_batch`] will encrypt. They must first be counted against the
@@ -135,6 +156,7 @@ impl Transaction {
             erased,
             session,
             event,
+            after_commit: _,
         } = self;
         let reads = rows.into_iter().map(|read| (read.key, read.revision));
         let mut rows: Vec<_> = reads.chain(core_reads).collect();

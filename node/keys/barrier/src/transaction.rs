@@ -15,6 +15,7 @@ use bytes::Bytes;
 
 use crate::aead::{OVERHEAD_BYTES, RecordContext, RecordKind};
 use crate::barrier::Barrier;
+use crate::commit::AfterCommit;
 use crate::error::{BarrierError, damaged};
 use crate::event::PendingEvent;
 use crate::keyring::Keyring;
@@ -100,6 +101,7 @@ pub struct Transaction {
     pub(crate) erased: BTreeSet<Key>,
     pub(crate) session: Option<SessionChange>,
     pub(crate) event: Option<PendingEvent>,
+    pub(crate) after_commit: Vec<AfterCommit>,
 }
 
 impl Transaction {
@@ -116,6 +118,7 @@ impl Transaction {
             erased: BTreeSet::new(),
             session: None,
             event: None,
+            after_commit: Vec::new(),
         }
     }
 

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use conclave_barrier::NamespaceId;
 use prost::Message;
 
-use crate::record::{Access, Action, Actor, Credential, Entry, Packer, Part, Span};
+use crate::record::{
+    Access, Action, Actor, Credential, Entry, KEPT_CREDENTIALS_MIN, Packer, Part, Span,
+};
 
 /// The memory limit for all pending records. A namespace may use only as much as it leaves free, so
 /// that it cannot displace the others.
@@ -131,6 +133,9 @@ impl Buffer {
             for (key, entry) in records.entries {
                 span.merge(entry.span);
                 packer.entry(&records.actors[&(key.token, key.mount)], *entry);
+            }
+            if records.credentials.len() >= KEPT_CREDENTIALS_MIN {
+                packer.close();
             }
             for credential in records.credentials {
                 span.merge(Span::at(credential.created_ms));

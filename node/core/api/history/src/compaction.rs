@@ -2,6 +2,9 @@
 //!
 //! The new base is written beside the old one, and one log entry makes it current. A new leader
 //! deletes whatever an interrupted compaction left behind.
+//!
+//! Credentials do not merge, so a journal row that is full of them is kept as it is until one of
+//! them must go. A flood of logins or certificates is thus written once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +20,14 @@ use crate::config::{Config, DAY_MS};
 use crate::declared;
 use crate::journal::{self, BASE, Evicted, Head, INBOX, JOURNAL, Segments, yield_now};
 use crate::record::{
-    Access, Action, Actor, Credential, Entry, LastUse, Object, Packer, SEGMENT_BYTES, Segment, Span,
+    Access, Action, Actor, Credential, Entry, KEPT_CREDENTIALS_MIN, LastUse, Object, Packer,
+    SEGMENT_BYTES, Segment, Span,
 };
 
 /// The feature level from which every leader keeps last writes.
 const LAST_WRITES_LEVEL: u32 = 5;
+/// The feature level from which every leader reads the journal rows that a compaction kept.
+const KEPT_ROWS_LEVEL: u32 = 6;
 /// The journal size below which a namespace is compacted only once a day.
 const JOURNAL_BYTES_MIN: u64 = 1 << 20;
 /// The bytes that a record's tag and length take in its segment.
@@ -69,8 +75,11 @@ impl Compaction<'_> {
         now_ms: u64,
     ) -> Result<(), Error> {
         let mut table = Table { kv_mounts: self.kv_mounts()?, now_ms, ..Table::default() };
+        let level = self.kernel.operator.feature_level();
+        let numbers = old.numbers().map(|number| (level >= KEPT_ROWS_LEVEL).then_some(number));
+        let mut numbers = (0..old.base_rows).map(|_| None).chain(numbers);
         let visit = segments.visit(|segment| {
-            table.add(segment);
+            table.add(segment, numbers.next().flatten());
             Ok(())
         });
         visit.await?;
@@ -80,14 +89,16 @@ impl Compaction<'_> {
             journal_start: old.journal_end,
             compacted_ms: now_ms,
             expired_ms: old.expired_ms.max(now_ms.saturating_sub(config.retention_ms)),
+            base_bytes: 0,
+            kept: Vec::new(),
             ..old
         };
-        if self.kernel.operator.feature_level() >= LAST_WRITES_LEVEL {
+        if level >= LAST_WRITES_LEVEL {
             new.evicted.last_writes_ms = Some(old.lost_writes_ms());
         }
-        let base = table.pack(new.expired_ms, config.bytes_max, &mut new.evicted).await;
+        let base = table.pack(config.bytes_max, &mut new).await;
         new.base_rows = base.len() as u64;
-        new.base_bytes = base.iter().map(|segment| segment.len() as u64).sum();
+        new.base_bytes += base.iter().map(|segment| segment.len() as u64).sum::<u64>();
         for (row, segment) in new.base().into_iter().zip(base) {
             self.commit(|tx| tx.put(&row, segment.clone()).map_err(errors::from_barrier)).await?;
         }
@@ -100,7 +111,7 @@ impl Compaction<'_> {
                 }
             }
             let journal_bytes = current.journal_bytes.saturating_sub(old.journal_bytes);
-            Head { journal_end: current.journal_end, journal_bytes, ..new }.store(tx)
+            Head { journal_end: current.journal_end, journal_bytes, ..new.clone() }.store(tx)
         })
         .await
     }
@@ -197,7 +208,8 @@ struct Table {
     /// The number of each actor. Entries use the number, because it is cheaper to compare.
     actors: BTreeMap<Actor, usize>,
     entries: BTreeMap<(usize, Access), Span>,
-    credentials: Vec<Credential>,
+    /// The credentials of each segment, with the number of its journal row if that may be kept.
+    credentials: Vec<(Vec<Credential>, Option<u64>)>,
     /// The last uses, and the last writes.
     last: [BTreeMap<Object, u64>; 2],
     /// Whether a KV mount has version 1, by accessor.
@@ -233,7 +245,11 @@ impl Class {
 }
 
 impl Table {
-    fn add(&mut self, segment: Segment) {
+    /// Adds a segment. `number` is that of its journal row, if rows may be kept.
+    fn add(&mut self, mut segment: Segment, number: Option<u64>) {
+        let credentials = std::mem::take(&mut segment.credentials);
+        let is_full = credentials.len() >= KEPT_CREDENTIALS_MIN && segment == Segment::default();
+        self.credentials.push((credentials, number.filter(|_| is_full)));
         for activity in segment.activities {
             let next = self.actors.len();
             let actor = *self.actors.entry(activity.actor).or_insert(next);
@@ -244,14 +260,15 @@ impl Table {
                 self.entries.entry((actor, access)).or_default().merge(span);
             }
         }
-        self.credentials.extend(segment.credentials);
         for (times, list) in self.last.iter_mut().zip([segment.last_uses, segment.last_writes]) {
             times.extend(list.into_iter().map(|it| (it.object, it.last_ms)));
         }
     }
 
     /// Encodes the newest records that fit. A quarter of the space is for last uses and writes.
-    async fn pack(mut self, expired_ms: u64, bytes_max: u64, evicted: &mut Evicted) -> Vec<Bytes> {
+    /// Notes in `head` what was evicted, and which rows are kept instead of being encoded again.
+    async fn pack(mut self, bytes_max: u64, head: &mut Head) -> Vec<Bytes> {
+        let (expired_ms, evicted) = (head.expired_ms, &mut head.evicted);
         let mut actors = vec![Actor::default(); self.actors.len()];
         for (actor, number) in std::mem::take(&mut self.actors) {
             actors[number] = actor;
@@ -273,11 +290,16 @@ impl Table {
             }
             step(index).await;
         }
-        for (index, credential) in self.credentials.into_iter().enumerate() {
-            if is_kept(credential.latest_ms(), Class::of_credential(&credential, self.now_ms)) {
-                packer.credential(credential);
+        let stays =
+            |it: &Credential| is_kept(it.latest_ms(), Class::of_credential(it, self.now_ms));
+        for (credentials, number) in self.credentials {
+            if let Some(number) = number.filter(|_| credentials.iter().all(stays)) {
+                head.kept.push(number);
+                head.base_bytes += credentials.iter().map(size).sum::<u64>();
+            } else {
+                credentials.into_iter().filter(stays).for_each(|it| packer.credential(it));
             }
-            step(index).await;
+            yield_now().await;
         }
         let keeps_writes = evicted.last_writes_ms.is_some();
         self.last[1].retain(|object, _| keeps_writes && self.kv_mounts.contains_key(&object.mount));
@@ -311,7 +333,7 @@ impl Table {
             sizes.push((span.last_ms, size(access) + size(span)));
             step(index).await;
         }
-        for it in &self.credentials {
+        for it in self.credentials.iter().flat_map(|(credentials, _)| credentials) {
             sizes[Class::of_credential(it, self.now_ms) as usize].push((it.latest_ms(), size(it)));
         }
         sizes

@@ -3,7 +3,7 @@
 //! ```text
 //! head                       which segments are current
 //! base/<generation>.<index>  the result of the last compaction
-//! journal/<number>           the batches since then
+//! journal/<number>           the batches since then, and earlier ones that it kept unchanged
 //! inbox/<random>             a credential, or the copies of one request
 //! origins/…                  see `origins.rs`
 //! purged                     when a child namespace was last erased
@@ -39,7 +39,7 @@ const INBOX_ROWS_MAX: usize = 100_000;
 const DECODED_FACTOR: usize = 10;
 
 /// The row that identifies a namespace's current base and journal. Tags are never reused.
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 pub(crate) struct Head {
     /// The random ID of the base.
     #[prost(fixed64, tag = "1")]
@@ -62,6 +62,9 @@ pub(crate) struct Head {
     pub(crate) expired_ms: u64,
     #[prost(message, required, tag = "9")]
     pub(crate) evicted: Evicted,
+    /// The numbers of earlier journal rows that belong to the base, and count in `base_bytes`.
+    #[prost(uint64, repeated, tag = "10")]
+    pub(crate) kept: Vec<u64>,
 }
 
 /// For each class of records, the time up to which the size limit has removed them.
@@ -113,12 +116,16 @@ impl Head {
 
     /// The rows of the base and the journal.
     pub(crate) fn rows(&self) -> Vec<Path> {
-        let journal = (self.journal_start..self.journal_end).map(journal_row);
-        self.base().into_iter().chain(journal).collect()
+        self.base().into_iter().chain(self.numbers().map(journal_row)).collect()
+    }
+
+    /// The numbers of the current journal rows.
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = u64> {
+        self.kept.iter().copied().chain(self.journal_start..self.journal_end)
     }
 
     pub(crate) fn row_count(&self) -> u64 {
-        self.base_rows + self.journal_end - self.journal_start
+        self.base_rows + self.kept.len() as u64 + self.journal_end - self.journal_start
     }
 }
 
@@ -244,6 +251,7 @@ mod tests {
                 last_writes_ms: None,
                 copies_ms: 0,
             },
+            kept: Vec::new(),
         };
         assert_eq!(
             hex::encode(head.encode_to_vec()),
@@ -252,5 +260,8 @@ mod tests {
         let evicted = Evicted { last_writes_ms: Some(0), copies_ms: 1, ..Evicted::default() };
         assert_eq!(hex::encode(evicted.encode_to_vec()), "28003001");
         assert_eq!(head.rows(), [path(&["base", "a.0"]), path(&["journal", "4"])]);
+        let head = Head { kept: vec![2], ..head };
+        assert!(head.encode_to_vec().ends_with(&[0x52, 1, 2]));
+        assert_eq!((head.rows()[1].clone(), head.row_count()), (path(&["journal", "2"]), 3));
     }
 }

@@ -1,13 +1,13 @@
 //! The access history: who read, used, changed and created what.
 //!
 //! ```text
-//! read ──▶ buffer (each node's memory) ──batch──▶ journal ──compaction──▶ base
-//! new credential ──the request's own log entry──▶ inbox ──▶ journal
+//! read, token or lease ──▶ buffer (each node's memory) ──batch──▶ journal ──compaction──▶ base
+//! other stored credential ──the request's own log entry──▶ inbox ──▶ journal
 //! ```
 //!
 //! - A read never waits for the history, and no request reads a row that a batch writes.
-//! - A stored credential and the record of its creator are committed together. Its *origin*
-//!   is kept apart from the history, for as long as the credential lives.
+//! - A stored credential is committed together with its *origin*, which is kept apart from the
+//!   history, for as long as the credential lives.
 //! - A batch is counted once, however often it is sent.
 //! - Whatever a crash or a limit loses is reported as a gap.
 //! - Each namespace has its own rows, keys and size limit.

@@ -12,6 +12,9 @@ use serde::Serialize;
 /// A segment is closed at this size, well below that of a log entry.
 pub(crate) const SEGMENT_BYTES: usize = 128 << 10;
 
+/// From this number on, a batch's credentials get segments of their own, which compactions keep.
+pub(crate) const KEPT_CREDENTIALS_MIN: usize = 32;
+
 /// The memory of a small entry in a map, without the text of its key.
 pub(crate) const ENTRY_BYTES: usize = 96;
 
@@ -373,9 +376,7 @@ impl Packer {
     }
 
     pub(crate) fn finish(mut self) -> Vec<bytes::Bytes> {
-        if self.open_bytes > 0 {
-            self.close();
-        }
+        self.close();
         self.closed
     }
 
@@ -386,9 +387,11 @@ impl Packer {
         }
     }
 
-    fn close(&mut self) {
-        self.closed.push(std::mem::take(&mut self.open).encode_to_vec().into());
-        self.open_bytes = 0;
+    /// Ends the open segment, unless it is empty.
+    pub(crate) fn close(&mut self) {
+        if std::mem::take(&mut self.open_bytes) > 0 {
+            self.closed.push(std::mem::take(&mut self.open).encode_to_vec().into());
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Leaf certificates.
 
-use conclave_mount::effects::{CredentialKind, Effects, USES};
+use conclave_mount::effects::{CredentialKind, Detail, Effects, USES};
 use conclave_mount::fields::StringList;
 use conclave_mount::{Context, Endpoint, Hint, NewLease, Reply, post};
 use conclave_x509::{PrivateKey, oid};
@@ -198,6 +198,12 @@ impl<'a> Leaf<'a> {
             let private = certificate.serial.as_bytes().to_vec().into();
             reply = reply.with_lease(NewLease { ttl_ms, private, ..NewLease::default() });
         }
+        cx.storage().note(Detail::Certificate {
+            serial: certificate.serial.to_string(),
+            not_after_s: certificate.not_after,
+            is_authority: certificate.is_ca(),
+            pem: self.role.no_store.then(|| certificate.to_pem()),
+        });
         if !self.role.no_store {
             let role = cx.param("role").to_owned();
             Stored { role, ..Stored::new(certificate, self.ca.issuer.authority) }.save(cx)?;

@@ -1,4 +1,4 @@
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::*;
 use crate::ledger::{Ledger, SessionChange};
@@ -274,4 +274,25 @@ fn an_empty_transaction_needs_an_entry_only_with_a_request_id() {
         panic!("the ledger remembers the request")
     };
     assert_eq!(reply.as_ref(), b"first");
+}
+
+#[test]
+fn work_follows_a_commit_unless_it_was_certainly_not_applied() {
+    let (ledger, barrier) = cluster();
+    open_session(&ledger, &barrier);
+    let runs = |tag, interfere: &dyn Fn()| {
+        let (mut tx, ran) = (barrier.transaction(ledger.view()), Arc::new(OnceLock::new()));
+        tx.get(&path("a")).unwrap();
+        tx.put(&path("b"), Bytes::new()).unwrap();
+        let flag = ran.clone();
+        tx.after_commit(move || flag.set(()).unwrap());
+        interfere();
+        drop(block_on(tx.commit(tag)));
+        ran.get().is_some()
+    };
+    assert!(runs(Some(tag(1, b"")), &|| {}));
+    assert!(runs(None, &|| ledger.lose_next_response()));
+    assert!(!runs(Some(tag(1, b"")), &|| {}), "a replay");
+    assert!(!runs(None, &|| ledger.fail_next(LedgerError::NotLeader)));
+    assert!(!runs(None, &|| drop(put(&ledger, &barrier, None))), "a conflict");
 }

@@ -49,7 +49,9 @@ impl Recorder<'_> {
         tx: &mut Transaction,
     ) -> Result<Option<Credential>, Error> {
         let &Observed { request, response, path, details, now_ms, .. } = self.seen;
-        let (kernel, fields) = (&self.sink.kernel, Fields::parse(response.data.as_deref()));
+        let described = details.iter().find(|it| matches!(it, Detail::Certificate { .. }));
+        let fields = Fields::parse(response.data.as_deref().filter(|_| described.is_none()));
+        let kernel = &self.sink.kernel;
         let mut name = match kind {
             CredentialKind::SecretId | CredentialKind::RoleId => {
                 self.effects.object_at(self.pattern, path)
@@ -78,7 +80,9 @@ impl Recorder<'_> {
             CredentialKind::RoleId => role_id(&kernel.barrier, origin, &fields.role_id, now_ms),
             CredentialKind::Certificate => {
                 let unparsed = expiring(Kind::Certificate, &fields.serial_number);
-                certificate(unparsed, leaf(&fields.certificate), !tx.is_empty())
+                let parse = || describe(leaf(&fields.certificate), !tx.is_empty());
+                let parsed = described.is_none().then(parse).flatten();
+                certificate(unparsed, described.or(parsed.as_ref()))
             }
             CredentialKind::SshCertificate => expiring(Kind::SshCertificate, &fields.serial_number),
             CredentialKind::SignIn => Credential {
@@ -262,15 +266,25 @@ fn of_digest(kind: Kind, digest: Vec<u8>, origin: Object, now_ms: u64) -> Creden
     Credential { digest, ..credential }
 }
 
-/// Completes a record from the certificate itself, because not every response describes it.
-fn certificate(mut record: Credential, pem: String, is_stored: bool) -> Credential {
-    if let Ok(parsed) = Certificate::from_pem(&pem) {
-        record.id = parsed.serial.to_string();
-        record.expires_ms = parsed.not_after.saturating_mul(1000);
-        record.is_authority = parsed.is_ca();
-    }
-    if !is_stored && pem.len() <= CERTIFICATE_BYTES_MAX {
-        record.certificate = pem;
+/// Parses a certificate that its handler has not described.
+fn describe(pem: String, is_stored: bool) -> Option<Detail> {
+    let parsed = Certificate::from_pem(&pem).ok()?;
+    Some(Detail::Certificate {
+        serial: parsed.serial.to_string(),
+        not_after_s: parsed.not_after,
+        is_authority: parsed.is_ca(),
+        pem: (!is_stored).then_some(pem),
+    })
+}
+
+/// Completes a certificate's record, because not every response has these fields.
+fn certificate(mut record: Credential, detail: Option<&Detail>) -> Credential {
+    if let Some(Detail::Certificate { serial, not_after_s, is_authority, pem }) = detail {
+        record.id.clone_from(serial);
+        record.expires_ms = not_after_s.saturating_mul(1000);
+        record.is_authority = *is_authority;
+        record.certificate =
+            pem.clone().filter(|pem| pem.len() <= CERTIFICATE_BYTES_MAX).unwrap_or_default();
     }
     record
 }

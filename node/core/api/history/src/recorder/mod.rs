@@ -19,7 +19,9 @@ use prost::Message;
 
 use crate::buffer::{Buffer, Key};
 use crate::fingerprint::{self, Format};
-use crate::record::{Access, Action, Activity, Actor, Credential, Entry, Object, Segment, Span};
+use crate::record::{
+    Access, Action, Activity, Actor, Credential, Entry, Kind, Object, Segment, Span,
+};
 use crate::{declared, journal, origins};
 
 pub(crate) use issued::{role_id_digest, secret_id_digest};
@@ -44,7 +46,10 @@ pub(crate) struct Sink {
 }
 
 impl Sink {
-    /// Adds a credential's record and origin to the log entry of `tx`.
+    /// Adds a credential's origin to the log entry of `tx`, and records it in the history.
+    ///
+    /// The origin outlasts a crash, so a token or lease needs no inbox row. The other kinds keep
+    /// one, because a report could not tell if one of them was recorded but never committed.
     fn commit(
         &self,
         tx: &mut Transaction,
@@ -53,7 +58,13 @@ impl Sink {
     ) -> Result<(), Error> {
         let credential = credential.by(creator);
         origins::store(&self.kernel, tx, &credential, creator.map(|(_, token)| token))?;
-        self.commit_to_history(tx, credential)
+        let is_looked_up = matches!(credential.kind(), Kind::Token | Kind::Lease);
+        if !(self.is_on && is_looked_up && origins::are_stored(&self.kernel)) {
+            return self.commit_to_history(tx, credential);
+        }
+        let (buffer, namespace) = (self.buffer.clone(), tx.namespace());
+        tx.after_commit(move || buffer.add(namespace, credential));
+        Ok(())
     }
 
     fn commit_to_history(&self, tx: &mut Transaction, credential: Credential) -> Result<(), Error> {
@@ -113,7 +124,7 @@ pub(crate) struct Recorder<'a> {
 }
 
 impl Recorder<'_> {
-    /// Records a request. Returns whether it may have written to the inbox.
+    /// Records a request. Returns whether it may have added an origin or an inbox row.
     pub(crate) fn record(
         sink: &Sink,
         seen: &Observed<'_>,

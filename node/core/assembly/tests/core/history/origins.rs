@@ -20,7 +20,7 @@ fn wrap(bench: &Bench, token: &str, operation: Operation, path: &str) -> Value {
 }
 
 /// Runs the leader's work for hours, and returns the number of origins in the root namespace.
-fn sweep(bench: &Bench) -> u64 {
+pub(super) fn sweep(bench: &Bench) -> u64 {
     for _ in 0..12 {
         bench.wait_ms(601_000);
         finish(bench.core.history().maintain(&["local".to_owned()])).unwrap();

@@ -1,6 +1,7 @@
 //! Batches, gaps, compaction and the limits.
 
 use conclave_barrier::ledger::LedgerError;
+use conclave_barrier::{Owner, Path};
 
 use super::*;
 
@@ -114,6 +115,9 @@ fn compaction_changes_no_response_wherever_it_is_interrupted() {
         let bench = bench();
         let token = token(&bench);
         orphan(&bench, &token);
+        // These go through the inbox.
+        secret_id(&bench, &token);
+        secret_id(&bench, &token);
         for name in ["a", "b", "a", "a"] {
             bench.get_as(&token, &format!("secret/data/{name}")).unwrap();
             flush(&bench, &bench.core, "local", Flush::Now).unwrap();
@@ -211,4 +215,52 @@ fn a_first_read_is_sent_within_a_second_and_a_repeat_within_ten() {
     assert_eq!(reads.map(|(name, ms)| is_sent(name, ms)), [true, false, true, false, true]);
     let entries = history(&bench, "secret")["entries"].take();
     assert_eq!(rows(&entries, "path count"), ["secret/a 3", "secret/b 2"]);
+}
+
+#[test]
+fn rows_of_credentials_are_written_once_and_removed_by_size_and_age() {
+    for (level, is_rewritten) in [(5, true), (6, false)] {
+        let bench = bench();
+        bench.set_feature_level(level);
+        bench.write(CONFIG, &json!({"max_bytes": 65_536})).unwrap();
+        let (creator, empty_bytes) = (token(&bench), bench.ledger.all_bytes().len());
+        for round in 1..=12 {
+            for _ in 0..40 {
+                bench.wait_ms(1);
+                bench.create_child(&creator, &json!({"type": "batch"}));
+            }
+            flush(&bench, &bench.core, "local", Flush::Now).unwrap();
+            bench.ledger.take_entry_bytes();
+            compact_after_days(&bench, 1);
+            let written: usize = bench.ledger.take_entry_bytes().iter().sum();
+            let report = bench.write(REPORT, &json!({"token": creator, "limit": 1000})).unwrap();
+            let listed = report["credentials"].as_array().unwrap().len() - 1;
+            if round <= 3 {
+                assert_eq!((written > 6000, listed), (is_rewritten, 40 * round), "{written}");
+            }
+            let has_gap = rows(&report["window"]["gaps"], "reason") == ["size_limit"];
+            assert!(has_gap == (listed < 40 * round) && (has_gap || round < 12), "{listed}");
+            assert!(listed >= 40 && bench.ledger.all_bytes().len() < empty_bytes + 65_536);
+        }
+        compact_after_days(&bench, 91);
+        assert!(bench.ledger.all_bytes().len() < empty_bytes + 4000);
+    }
+}
+
+#[test]
+fn a_new_token_needs_no_inbox_row_and_is_recorded_unless_it_was_refused() {
+    let bench = bench();
+    let creator = token(&bench);
+    let create = || bench.post_as(&creator, "auth/token/create", &json!({"ttl": "1m"}));
+    create().unwrap();
+    bench.lose_next_reply();
+    create().unwrap_err();
+    bench.fail_next_commit(LedgerError::NotLeader);
+    create().unwrap_err();
+    let (mount, segments) = (conclave_kernel::mounts::HISTORY_ID, vec!["inbox".into()]);
+    let inbox = Path { owner: Owner::Namespace, mount, segments, flat: false };
+    assert_eq!(bench.transaction().count(&inbox, false).unwrap(), 0);
+    assert_eq!(super::origins::sweep(&bench), 1, "only the creator has an origin left");
+    let report = bench.write(REPORT, &json!({"token": creator})).unwrap();
+    assert_eq!(rows(&report["credentials"], "status"), ["active", "ended", "ended"]);
 }

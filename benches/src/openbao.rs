@@ -84,7 +84,7 @@ impl OpenBao {
         let root = nodes[0].api.clone();
         for node in &mut nodes {
             node.api = node.api.with_token(root.token());
-            node.unseal(&unseal_shares);
+            unseal(node, &unseal_shares);
         }
         wait_until_formed(&nodes);
         // `conclaved dev` has this mount from the start.
@@ -119,7 +119,7 @@ impl Killable for OpenBao {
 
     async fn restart(&mut self, node: usize) -> anyhow::Result<()> {
         spawn(&mut self.nodes[node])?;
-        self.nodes[node].unseal(&self.unseal_shares);
+        unseal(&self.nodes[node], &self.unseal_shares);
         self.target.pids[node] = self.nodes[node].pid;
         wait_for_health(&self.nodes[node], &[ACTIVE, STANDBY]);
         Ok(())
@@ -164,6 +164,13 @@ fn spawn(node: &mut Node) -> anyhow::Result<()> {
     let mut command = node.command();
     command.env("AWS_EC2_METADATA_DISABLED", "true").current_dir(node.directory());
     node.spawn(&mut command).context("check the path given to --openbao or --vault")
+}
+
+/// Vault refuses a share with 400 until the leader has answered the node's request to join.
+fn unseal(node: &Node, shares: &[String]) {
+    for share in shares {
+        node.api.retrying(&[400, 501, 503]).ok("PUT", "sys/unseal", json!({"key": share}));
+    }
 }
 
 /// Fails unless `program` is `product`, under whose name its results are printed.

@@ -16,7 +16,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE", default_value = "target/jepsen/failover.csv")]
     failover: PathBuf,
     /// Output directory for the plots.
-    #[arg(long, value_name = "DIR", default_value = "benches/plots")]
+    #[arg(long, value_name = "DIR", default_value = "docs/images")]
     into: PathBuf,
 }
 

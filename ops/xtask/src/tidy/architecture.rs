@@ -1,4 +1,4 @@
-//! `docs/develop/architecture.md` names every package, and nothing that does not exist.
+//! `docs/develop/architecture.md` names every package.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use super::{own_packages, text};
 
 const PAGE: &str = "docs/develop/architecture.md";
 
-/// Reports packages the page leaves out and paths it names that are not there.
+/// Reports packages the page leaves out.
 pub(super) fn check(
     root: &Path,
     metadata: &Value,
@@ -24,11 +24,6 @@ pub(super) fn check(
             breaches.push(format!("{PAGE} does not name {folder}"));
         }
     }
-    for path in page.split('`').skip(1).step_by(2).filter(|quoted| is_path(quoted)) {
-        if !root.join(path).exists() {
-            breaches.push(format!("{PAGE} names {path}, which does not exist"));
-        }
-    }
     Ok(())
 }
 
@@ -37,12 +32,4 @@ fn names(page: &str, folder: &str) -> bool {
     let (parent, name) = folder.rsplit_once('/').unwrap_or_default();
     let quotes = |line: &str, word: &str| line.contains(&format!("`{word}`"));
     page.lines().any(|line| quotes(line, folder) || (quotes(line, parent) && quotes(line, name)))
-}
-
-/// A path starts with a top-level folder and contains no space or wildcard.
-fn is_path(quoted: &str) -> bool {
-    let first = quoted.split('/').next().unwrap_or_default();
-    ["proto", "node", "client", "jepsen", "benches", "ops"].contains(&first)
-        && quoted.contains('/')
-        && !quoted.contains([' ', '*', '{', ':', '<'])
 }

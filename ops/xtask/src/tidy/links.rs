@@ -1,5 +1,8 @@
 //! Checks that links in Markdown files, and the pages that source files name, point to existing
 //! files and headings, and that the manual's index has every page.
+//!
+//! The book that mdBook builds contains only `docs/`. A page therefore names any other file by its
+//! path in a code span, which must exist too.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,6 +14,10 @@ const INDEX: &str = "docs/SUMMARY.md";
 
 /// The extensions or names of the files that may name a page.
 const SOURCES: &str = "rs proto sh js go py hcl yaml toml txt in Dockerfile";
+
+/// A code span that starts with one of these is a path in the repository.
+const DIRECTORIES: [&str; 7] =
+    ["benches/", "client/", "docs/", "jepsen/", "node/", "ops/", "proto/"];
 
 /// Reports broken links and pages that are not in the index, for all files below `root`.
 pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<()> {
@@ -26,13 +33,14 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
         let name = file.strip_prefix(root)?.display().to_string();
         let extension = name.rsplit(['.', '/']).next().unwrap_or_default();
         let (base, links) = if extension == "md" {
-            if let Some(page) = name.strip_prefix("docs/")
-                && name != INDEX
-                && !indexed.iter().any(|link| link == page)
-            {
-                breaches.push(format!("{name} is not in {INDEX}"));
+            let text = read(&file)?;
+            if let Some(page) = name.strip_prefix("docs/") {
+                if name != INDEX && !indexed.iter().any(|link| link == page) {
+                    breaches.push(format!("{name} is not in {INDEX}"));
+                }
+                check_page(root, &name, &text, breaches);
             }
-            (file.clone(), relative_links(&read(&file)?))
+            (file.clone(), relative_links(&text))
         } else if SOURCES.split(' ').any(|source| source == extension) {
             // Source files name a page as a file in the root directory would.
             (root.join("README.md"), named_pages(&read(&file)?))
@@ -46,6 +54,46 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
         }
     }
     Ok(())
+}
+
+/// Reports a manual page's links that work only in the repository, and paths that do not exist.
+fn check_page(root: &Path, name: &str, text: &str, breaches: &mut Vec<String>) {
+    for link in relative_links(text) {
+        if !is_in_book(root, name, &link) {
+            breaches.push(format!("{name} links to {link}: not in the book; write a `path`"));
+        }
+    }
+    for event in Parser::new_ext(text, Options::ENABLE_TABLES) {
+        if let Event::Code(path) = event
+            && DIRECTORIES.iter().any(|directory| path.starts_with(*directory))
+            && !path.contains([' ', '*', '{', ':', '<'])
+            && !root.join(&*path).exists()
+        {
+            breaches.push(format!("{name} names {path}, which does not exist"));
+        }
+    }
+}
+
+/// Whether a link on the page `name` stays below `docs/`, and leads neither to a directory nor to
+/// the index, for which mdBook writes no page.
+fn is_in_book(root: &Path, name: &str, link: &str) -> bool {
+    let file = link.split('#').next().unwrap_or_default();
+    if file.is_empty() {
+        return true;
+    }
+    let mut target = PathBuf::from(name);
+    target.pop();
+    for segment in Path::new(file) {
+        if segment == ".." {
+            target.pop();
+        } else {
+            target.push(segment);
+        }
+        if !target.starts_with("docs") {
+            return false;
+        }
+    }
+    target != Path::new(INDEX) && !root.join(&target).is_dir()
 }
 
 /// Finds files, except in build output, installed packages and hidden directories.
@@ -127,7 +175,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join("docs")).unwrap();
         let guide = "# Guide\n## The `kv` engine, v2\n## Guide\n```sh\n# comment\n```\n\
-                     [up](../README.md) [self](#guide-1) [bad](#guide-2)\n";
+                     [self](#guide-1) [bad](#guide-2)\n";
         let readme = "[a](docs/guide.md#the-kv-engine-v2) [b](docs) [c](https://example.com/x)\n\
                       `[code](code.md)` ![d](gone.svg) [e][reference]\n\n\
                       | table |\n|---|\n| [f](docs/guide.md#comment) |\n\n[reference]: gone.md\n";
@@ -143,6 +191,26 @@ mod tests {
             "README.md links to docs/guide.md#comment: no such heading",
             "docs/guide.md links to #guide-2: no such heading",
         ];
+        assert_eq!(breaches, expected);
+    }
+
+    #[test]
+    fn reports_links_that_the_book_lacks_and_missing_paths() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(root.path().join("docs/use")).unwrap();
+        let dead = ["../../README.md", "../../docs/use/a.md", "../SUMMARY.md", "../use"];
+        let links = dead.map(|link| format!("[dead]({link})\n")).concat();
+        let page = format!("# A\n{links}[a](../use/a.md#a) `docs/use` `ops/*` `ops/gone.sh`\n");
+        std::fs::write(root.path().join("docs/use/a.md"), page).unwrap();
+        std::fs::write(root.path().join("README.md"), "").unwrap();
+        std::fs::write(root.path().join(INDEX), "- [A](use/a.md)\n").unwrap();
+
+        let mut breaches = Vec::new();
+        check(root.path(), &mut breaches).unwrap();
+        let missing = breaches.pop().unwrap();
+        assert_eq!(missing, "docs/use/a.md names ops/gone.sh, which does not exist");
+        let expected = dead
+            .map(|link| format!("docs/use/a.md links to {link}: not in the book; write a `path`"));
         assert_eq!(breaches, expected);
     }
 

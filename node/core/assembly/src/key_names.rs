@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::Core;
 
 /// The key names that were in use or reserved before a restore.
-pub struct KeyNames {
+pub(crate) struct KeyNames {
     mounts: Vec<MountNames>,
     warnings: Vec<String>,
 }
@@ -32,7 +32,7 @@ struct MountNames {
 impl Core {
     /// Lists the key names before a restore. It does not fail, because corrupt data is a reason to
     /// restore.
-    pub async fn key_names(&self) -> KeyNames {
+    pub(crate) async fn key_names(&self) -> KeyNames {
         let (kernel, mut found) = (self.kernel(), KeyNames { mounts: vec![], warnings: vec![] });
         let table = kernel.namespaces.at(&mut kernel.transaction());
         let table = table.unwrap_or_else(|_| kernel.namespaces.current());
@@ -53,7 +53,7 @@ impl Core {
 
     /// Reserves those of the names that the restored mounts lack, and returns warnings for the
     /// operator. Runs on the leader.
-    pub async fn reserve_key_names(
+    pub(crate) async fn reserve_key_names(
         &self,
         KeyNames { mounts, mut warnings }: KeyNames,
     ) -> Vec<String> {

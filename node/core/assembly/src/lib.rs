@@ -11,6 +11,7 @@ mod deprecated;
 mod key_names;
 mod maintenance;
 mod repair;
+mod rollback;
 
 pub use self::core::{Core, CoreOptions};
 pub use ceremony_audit::{Ceremony, CeremonyTrail};
@@ -50,7 +51,7 @@ pub use conclave_mount::{
 pub use conclave_sys_api::{API_VERSION, AutopilotConfig, CorsRules};
 #[doc(hidden)]
 pub use deprecated::*;
-pub use key_names::KeyNames;
+pub use rollback::Rollback;
 
 #[cfg(feature = "testing")]
 #[allow(clippy::unwrap_used, clippy::new_without_default, reason = "test support")]

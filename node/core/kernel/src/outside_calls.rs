@@ -1,4 +1,4 @@
-//! Lets the calls to external systems finish before a planned change of leader.
+//! Lets the calls to external systems finish before a planned change of leader, or a restore.
 //!
 //! Work that may change an external system has a [`Pass`] from before the call until its result is
 //! committed. A [`Hold`] stops new passes, and a hand-over waits for the existing ones.
@@ -91,7 +91,8 @@ impl OutsideCalls {
     }
 
     pub(crate) fn refusal() -> Error {
-        let message = "the leader is handing over or stopping, and nothing was executed; try again";
+        let message = "the leader is handing over, stopping or restoring a backup, and nothing was \
+                       executed; try again";
         Error::new(ErrorCode::Unavailable, message)
     }
 

@@ -30,6 +30,7 @@
 //! retained-namespaces/<id>      marks a deleted namespace that is in the trash
 //! restored-namespaces/<id>      when a namespace last left the trash; older tokens are invalid
 //! closed-logins/<id>            a restored namespace that refuses logins
+//! discarded-periods             what restores of backups undid; batch tokens from then are invalid
 //! cluster-secrets/<name>        a secret of the cluster itself
 //! tokens/<hash>       flat      a token, under the keyed hash of its text
 //! accessors/<hash>    flat      the hash of an accessor's token
@@ -223,6 +224,11 @@ pub fn retained_namespace(id: &[u8]) -> Path {
 /// The time at which a namespace was last restored from the trash.
 pub fn restored_namespace(id: &[u8]) -> Path {
     cluster(&["restored-namespaces", &hex::encode(id)], false)
+}
+
+/// The periods whose writes were discarded by restoring a backup.
+pub fn discarded_periods() -> Path {
+    cluster(&["discarded-periods"], false)
 }
 
 /// The row that exists while a restored namespace refuses logins.

@@ -1,4 +1,4 @@
-//! Every planned change of leader first lets the running outside calls commit.
+//! Every planned change of leader first lets the running outside calls commit. So does a restore.
 
 use std::time::Duration;
 

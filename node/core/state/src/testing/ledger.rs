@@ -27,6 +27,7 @@ struct State {
     events: Vec<Row>,
     events_after: u64,
     restores: u64,
+    epoch_began_ms: u64,
     /// When the epoch began, if a promotion began it.
     promoted: Option<ReadPoint>,
     /// Counts the rows and names that were read, across all views.
@@ -162,6 +163,7 @@ impl MemoryLedger {
         let state = Arc::make_mut(&mut state);
         state.revision += 1;
         state.restores += 1;
+        state.epoch_began_ms = self.now_ms.load(Ordering::Relaxed);
         state.promoted = None;
         state.discard_events();
         let revision = state.revision;
@@ -184,6 +186,7 @@ impl MemoryLedger {
         let state = Arc::make_mut(&mut state);
         state.revision += 1;
         state.restores += 1;
+        state.epoch_began_ms = state.stamped_ms;
         state.promoted = Some(ReadPoint { revision: state.revision, leader_ms: state.stamped_ms });
         state.discard_events();
     }
@@ -420,6 +423,10 @@ impl LedgerView for State {
 
     fn epoch(&self) -> u64 {
         1 + self.restores
+    }
+
+    fn epoch_began_ms(&self) -> Result<u64, LedgerError> {
+        Ok(self.epoch_began_ms)
     }
 
     fn recovery(&self) -> Result<Option<ReadPoint>, LedgerError> {

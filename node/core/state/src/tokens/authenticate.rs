@@ -7,7 +7,7 @@ use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_mount::Networks;
 
 use super::record::TokenRecord;
-use super::{import, store, tidy};
+use super::{discarded, import, store, tidy};
 use crate::{Error, Token, errors, rows};
 
 /// An authenticated token.
@@ -66,7 +66,8 @@ pub fn is_valid(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> Resu
     let opens = record.lives(now_ms) && !record.is_miscounted(tx.view().epoch());
     let is_revoked =
         !record.is_mount_parent() && predates_restore(tx, &record.namespace, record.created_ms)?;
-    Ok(opens && !is_revoked && depth(tx, record, now_ms)?.is_some())
+    let is_discarded = record.is_batch() && discarded::contains(tx, record.created_ms)?;
+    Ok(opens && !is_revoked && !is_discarded && depth(tx, record, now_ms)?.is_some())
 }
 
 /// Whether a credential is older than its namespace's return from the trash. The deletion revoked

@@ -26,7 +26,7 @@ pub struct TokenCache(RwLock<WeightedMap<[u8; 32], Arc<CachedToken>>>);
 struct CachedToken {
     caller: Caller,
     /// The rows of the token, its ancestors and its namespace's last restore, with their revisions.
-    /// A batch token's row is its absent tombstone.
+    /// A batch token's rows are its absent tombstone and the discarded periods.
     rows: Vec<(Path, u64)>,
     /// The earliest expiry of the token and its ancestors.
     end_ms: u64,
@@ -92,8 +92,9 @@ impl TokenCache {
             end_ms = end_ms.min(end_of(&record));
             next = record.parent;
         }
-        if !record.namespace.is_empty() {
-            let row = rows::restored_namespace(&record.namespace);
+        let namespace = &record.namespace;
+        let restored = (!namespace.is_empty()).then(|| rows::restored_namespace(namespace));
+        for row in restored.into_iter().chain(record.is_batch().then(rows::discarded_periods)) {
             let revision = tx.revision_of(&row).map_err(errors::from_barrier)?;
             found.push((row, revision));
         }

@@ -17,6 +17,8 @@ mod authenticate;
 mod batch;
 mod cache;
 mod create;
+#[doc(hidden)]
+pub mod discarded;
 mod envelope;
 pub mod import;
 mod record;

@@ -35,6 +35,7 @@ mod reloads;
 mod reserve;
 mod restarts;
 mod restores;
+mod rollbacks;
 mod sdk;
 mod seal_keys;
 mod space_budget;

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use conclave_barrier::Route;
@@ -17,6 +18,7 @@ use super::{Backups, blocking, from_io};
 use crate::backup::{BackupError, Verified, verify};
 use crate::errors::{no_leader, outcome_unknown};
 use crate::forwarding::wire::{decrypt_reply, decrypt_request, encrypt_reply, encrypt_request};
+use crate::hand_over;
 use crate::peer::ForwardError;
 use crate::restore::restore_with;
 use crate::running::Running;
@@ -131,6 +133,9 @@ impl Backups {
     ) -> Result<Response, Error> {
         let _permit = self.permits.restore()?;
         let backup = self.receive(bytes).await?;
+        // No key or credential may be created or rotated between the plan, which lists the discarded
+        // ones, and the reservation of their names.
+        let _hold = hand_over::prepare(&self.base, Duration::MAX).await;
         let mut plan = self.plan_restore(running, core, &backup, options).await?;
         let (force, ports) = (options.force, &self.base.ports);
         // Each byte is stored three times: in the log, the staged state and the next snapshot.
@@ -140,13 +145,15 @@ impl Backups {
             "a backup is being restored"
         );
         let (mut state, id, pause) = (backup.state, ports.random(), Some(plan.replacement()));
-        let key_names = if plan.is_own { Some(core.key_names().await) } else { None };
+        let backup_ms = state.header().stamped_ms;
+        let rollback =
+            if plan.is_own { Some(core.prepare_rollback(backup_ms).await) } else { None };
         let revision = restore_with(&running.raft, ports, id, &mut state, pause).await?;
         let epoch = running.state.applied().epoch;
         let (paused, undone) = (plan.pause.is_paused(), plan.undone.count());
         tracing::warn!(revision, epoch, paused, undone, "a backup was restored");
-        if let Some(key_names) = key_names {
-            plan.warnings.extend(core.reserve_key_names(key_names).await);
+        if let Some(rollback) = rollback {
+            plan.warnings.extend(core.finish_rollback(rollback).await);
         }
         if force {
             self.migrator.approve_after_restore(running);

@@ -169,14 +169,8 @@ fn a_restore_in_place_reserves_key_names_and_warns_of_old_passwords() {
         }
         restore.join().unwrap()
     });
-    // It can get ahead of the reservation, which follows the restore in a log entry of its own.
-    assert!(output.contains("transit/keys/orders v1"), "{output}");
-    let response = encrypt().1.to_string();
-    if output.contains("conclave list transit/reserved-keys") {
-        assert!(response.contains("reserved"), "{response}");
-    } else {
-        assert!(response.contains("vault:v") && !response.contains("vault:v1:"), "{response}");
-    }
+    assert!(output.contains("conclave list transit/reserved-keys"), "{output}");
+    assert!(encrypt().1.to_string().contains("reserved"));
     let created = api.post("transit/keys/other", json!({}));
     assert!(created["warnings"].to_string().contains("lost history"), "{created}");
 

@@ -1,7 +1,7 @@
 //! The userinfo endpoint (OpenID Connect Core §5.3).
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::tokens::predates_restore;
+use conclave_kernel::tokens::{discarded, predates_restore};
 use conclave_kernel::{Error, Response, denials, identity};
 use serde_json::Value;
 
@@ -21,6 +21,7 @@ pub(super) fn userinfo(cx: &mut Context<'_>) -> Result<Response, Error> {
         .filter(|token| token.provider == cx.name())
         .ok_or_else(|| oauth_error(INVALID_TOKEN, "access token is missing, expired or invalid"))?;
     if predates_restore(cx.tx, &cx.call.location.namespace.id, token.issued_ms)?
+        || discarded::contains(cx.tx, token.issued_ms)?
         || denials::contains(cx.tx, &token.sign_in)?
     {
         return Err(oauth_error(INVALID_TOKEN, "access token is revoked"));

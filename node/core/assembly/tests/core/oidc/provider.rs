@@ -2,6 +2,7 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use conclave_core::testing::{Bench, code as code_of, parsed};
+use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation, rows};
 use serde_json::{Value, json};
 
@@ -82,6 +83,27 @@ fn a_leak_revocation_ends_codes_and_access_tokens_and_names_the_application() {
     let report = bench.write("sys/access/leak/revoke", &json!({"token": caller.token})).unwrap();
     assert!(userinfo().is_err() && redeem(&bench, &unused).is_err());
     assert_eq!(report["manual"][0]["path"], "identity/oidc/client/app");
+}
+
+#[test]
+fn a_restore_ends_newer_access_tokens_or_warns_that_it_cannot() {
+    for (level, is_upgraded) in [(5, false), (6, true)] {
+        let bench = Bench::new();
+        bench.set_feature_level(level);
+        let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
+        let issue = || {
+            bench.advance_clock_ms(1);
+            let exchange = app.exchange(&app.code(&bench, &caller));
+            redeem(&bench, &exchange).unwrap()["access_token"].as_str().unwrap().to_owned()
+        };
+        let (older, restore) = (issue(), bench.ledger.back_up());
+        let backup_ms = bench.kernel().transaction().view().stamped_ms();
+        let (newer, rollback) = (issue(), finish(bench.core.prepare_rollback(backup_ms)));
+        restore();
+        assert_eq!(finish(bench.core.finish_rollback(rollback)).is_empty(), is_upgraded);
+        let works = |it: String| bench.get_as(&it, "identity/oidc/provider/p/userinfo").is_ok();
+        assert_eq!([older, newer, issue()].map(works), [true, !is_upgraded, true]);
+    }
 }
 
 #[test]

@@ -162,9 +162,9 @@ fn a_restore_reserves_the_key_names_that_it_discards() {
 
     // The second restore discards the reservations of the first.
     for (restore, count) in restores.into_iter().zip([3, 2]) {
-        let before = finish(bench.core.key_names());
+        let before = finish(bench.core.prepare_rollback(0));
         restore();
-        let warnings = finish(bench.core.reserve_key_names(before));
+        let warnings = finish(bench.core.finish_rollback(before));
         assert_eq!(warnings.len(), count, "{warnings:?}");
         assert_eq!(bench.keys("transit/reserved-keys"), names);
         for path in ["transit/keys/k299", "team/transit/encrypt/k"] {

@@ -1,0 +1,93 @@
+//! What clients hold from the period that the restore of the cluster's own backup discards.
+
+use std::thread;
+
+use conclave_testkit::{Api, Cluster};
+use serde_json::{Value, json};
+
+use crate::nodes::CONCLAVED;
+
+#[test]
+fn a_key_that_clients_use_during_a_restore_survives_or_has_its_name_reserved() {
+    let cluster = Cluster::start_program(CONCLAVED.as_ref(), 3);
+    let api = cluster.api();
+    api.post("sys/mounts/transit", json!({"type": "transit"}));
+    // Only the reservation now keeps version 1 from meaning two keys.
+    api.post("transit/config/keys", json!({"count_from_one": true}));
+    for round in 0..5 {
+        let (backup, old) = (save(&api), format!("key-{round}"));
+        let mut acknowledged = vec![encrypt(&api, &old).unwrap()];
+        thread::scope(|scope| {
+            let restore = scope.spawn(|| restore(&api, &backup));
+            for (number, node) in cluster.nodes.iter().cycle().enumerate() {
+                acknowledged.extend(encrypt(&node.api, &old));
+                acknowledged.extend(encrypt(&node.api, &format!("{old}-{number}")));
+                if restore.is_finished() {
+                    break;
+                }
+            }
+        });
+        for (name, ciphertext) in acknowledged {
+            let decrypted = api.request("POST", &format!("transit/decrypt/{name}"), ciphertext);
+            let reserved =
+                api.request("GET", &format!("transit/reserved-keys/{name}"), Value::Null);
+            assert!(decrypted.0 == 200 || reserved.0 == 200, "{name}: {}", decrypted.1);
+        }
+    }
+}
+
+#[test]
+fn a_batch_token_survives_the_same_restores_as_a_service_token() {
+    let cluster = Cluster::start_program(CONCLAVED.as_ref(), 3);
+    let (api, mut pairs, mut backups) = (cluster.api(), Vec::new(), Vec::new());
+    let create_pair = || {
+        ["batch", "service"].map(|kind| {
+            let body = json!({"type": kind, "policies": ["default"]});
+            let created = api.post("auth/token/create-orphan", body);
+            created["auth"]["client_token"].as_str().unwrap().to_owned()
+        })
+    };
+    // All nodes must agree on both tokens of a pair. This also fills their caches.
+    let count_valid = |pairs: &[[String; 2]]| {
+        let is_valid = |pair: &&[String; 2]| {
+            let clients = cluster
+                .nodes
+                .iter()
+                .flat_map(|node| pair.iter().map(|token| node.api.with_token(token)));
+            let look_up = |api: Api| api.request("GET", "auth/token/lookup-self", Value::Null).0;
+            let statuses = Vec::from_iter(clients.map(look_up));
+            assert!(statuses == [200; 6] || statuses == [403; 6], "{statuses:?}");
+            statuses[0] == 200
+        };
+        pairs.iter().filter(is_valid).count()
+    };
+    // The newest backup twice, an older one, and then one that undoes that restore.
+    for (restored, survivors) in [(0, 1), (1, 2), (0, 1), (2, 3), (3, 2)] {
+        pairs.push(create_pair());
+        backups.push(save(&api));
+        pairs.push(create_pair());
+        assert!(count_valid(&pairs) >= 2);
+        restore(&api, &backups[restored]);
+        assert_eq!(count_valid(&pairs), survivors);
+    }
+}
+
+/// Returns the key's name and the body of a decryption, if the request succeeds.
+fn encrypt(api: &Api, name: &str) -> Option<(String, Value)> {
+    let path = format!("transit/encrypt/{name}");
+    let (status, response) = api.request("POST", &path, json!({"plaintext": "YQ=="}));
+    (status == 200).then(|| (name.into(), json!({"ciphertext": response["data"]["ciphertext"]})))
+}
+
+fn save(api: &Api) -> Vec<u8> {
+    let response = api.send_raw("GET", SNAPSHOT, &[], &[]).unwrap();
+    assert!(response.is_success(), "{response}");
+    response.body
+}
+
+pub(crate) fn restore(api: &Api, backup: &[u8]) {
+    let response = api.send_raw("PUT", SNAPSHOT, &[], backup).unwrap();
+    assert!(response.is_success(), "{response}");
+}
+
+const SNAPSHOT: &str = "sys/storage/raft/snapshot";

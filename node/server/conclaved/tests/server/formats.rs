@@ -69,9 +69,28 @@ fn a_repair_of_format_6_remains_readable() -> anyhow::Result<()> {
     check_fixture("6-repair")
 }
 
-fn check_fixture(format: &str) -> anyhow::Result<()> {
+/// A node caches that its cluster is upgraded, which a restore can undo.
+#[test]
+fn the_feature_level_rises_again_after_each_restore_of_an_older_backup() -> anyhow::Result<()> {
+    let (expected, base, config) = unpack("5-released")?;
+    let node = expected.start(base.path(), NODE, &config)?;
+    let root = node.api.with_token(&expected.root_token);
+    let backup = std::fs::read(node.directory().join("backup.snap"))?;
+    for upgrades in 1..=3 {
+        conclave_testkit::wait_until("the new level to be stored", || {
+            node.log().matches("raised the feature level").count() == upgrades
+        });
+        let state = root.get("sys/storage/raft/autopilot/state");
+        assert_eq!(state["data"]["feature_level"], FEATURE_LEVEL);
+        crate::rollbacks::restore(&root, &backup);
+    }
+    Ok(())
+}
+
+/// Extracts a fixture into the subdirectory [`NODE`], and returns it with a node's configuration.
+fn unpack(format: &str) -> anyhow::Result<(Expected, tempfile::TempDir, Value)> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
-    let mut expected: Expected =
+    let expected: Expected =
         serde_json::from_slice(&std::fs::read(fixture.join("expected.json"))?)?;
     let (base, mut config) = (tempfile::tempdir()?, static_seal(SEAL_KEY));
     // No stored configuration may make the node contact a cloud.
@@ -86,6 +105,12 @@ fn check_fixture(format: &str) -> anyhow::Result<()> {
         .arg(fixture.join("directory.tar.gz"))
         .arg("-C")
         .arg(&files));
+    Ok((expected, base, config))
+}
+
+fn check_fixture(format: &str) -> anyhow::Result<()> {
+    let (mut expected, base, config) = unpack(format)?;
+    let files = base.path().join(NODE);
     run(Command::new(CONCLAVED).args(["audit", "verify"]).arg(files.join("audit.log")));
 
     // The second start reads what the first one migrated.

@@ -17,6 +17,7 @@ mod raft;
 mod region;
 mod rekey;
 mod restore_report;
+mod restore_upload;
 mod rotate;
 mod seal;
 mod snapshot;

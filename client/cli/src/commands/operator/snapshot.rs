@@ -11,7 +11,7 @@ use conclave_sdk::{ErrorCode, Operation, RestoreOptions};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use super::restore_report;
+use super::{restore_report, restore_upload};
 use crate::{Context, Failure, Format, Output, Style, conclaved, output};
 
 #[derive(Debug, Subcommand)]
@@ -258,7 +258,7 @@ impl Restore {
         let mut options = RestoreOptions::default();
         (options.force, options.resume, options.dry_run) = (self.force, self.resume, self.dry_run);
         let note = if self.dry_run { "" } else { restore_report::ca_note(&client).await };
-        let report = client.operator().restore(options, || File::open(path)).await?;
+        let report = restore_upload::restore(&client, options, path).await?;
         Ok(restore_report::render(&report, options, format).with_notes(note))
     }
 }

@@ -1,11 +1,13 @@
 //! Restore drills, restores in place, and pausing.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use conclave_e2e::{Api, built, run};
-use conclave_testkit::{Postgres, program, wait_for};
+use conclave_testkit::{Postgres, Signal, program, signal, wait_for};
 use serde_json::{Value, json};
 
 use crate::cluster::deployment::Deployment;
@@ -183,6 +185,30 @@ fn a_restore_in_place_reserves_key_names_and_warns_of_old_passwords() {
     assert_eq!(state(), (true, false));
     cli(&nodes, "write -f database/repair-role/service");
     assert_eq!(state(), (false, true));
+}
+
+#[test]
+fn an_interruption_after_the_upload_still_gets_the_report() {
+    let (nodes, silent) = (start(""), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (api, backup) = (nodes.api(1), save(&nodes));
+    api.post("sys/mounts/database", json!({"type": "database"}));
+    let url = format!("postgres://a:b@{}/c?sslmode=disable", silent.local_addr().unwrap());
+    let config = json!({"plugin_name": "postgresql-database-plugin", "connection_url": url});
+    std::thread::scope(|scope| {
+        // The restore waits for this call.
+        scope.spawn(|| api.request("POST", "database/config/main", config));
+        let connection = silent.accept().unwrap();
+        let mut command = nodes.command(built("conclave"), 1);
+        command.args(["operator", "snapshot", "restore", &backup]);
+        let mut restore = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        nodes.wait_for_log(1, "waits for outside calls");
+        signal(restore.id(), Signal::INT).unwrap();
+        let mut errors = BufReader::new(restore.stderr.take().unwrap()).lines();
+        assert!(errors.any(|line| line.unwrap().contains("cannot be cancelled")));
+        drop((silent, connection));
+        let output = restore.wait_with_output().unwrap();
+        assert!(output.status.success() && output.stdout.starts_with(b"Success!"), "{output:?}");
+    });
 }
 
 #[test]

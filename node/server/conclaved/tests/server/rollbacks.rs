@@ -72,6 +72,29 @@ fn a_batch_token_survives_the_same_restores_as_a_service_token() {
     }
 }
 
+#[test]
+fn a_backup_knows_the_batch_token_of_a_login_just_before_it() {
+    let cluster = Cluster::start_program(CONCLAVED.as_ref(), 3);
+    let api = cluster.follower();
+    api.post("sys/auth/approle", json!({"type": "approle"}));
+    api.post("auth/approle/role/app", json!({"token_type": "batch", "role_id": "app"}));
+    let leaked = api.post("auth/token/create", json!({}))["auth"]["client_token"].take();
+    let intruder = api.with_token(leaked.as_str().unwrap());
+    let created = intruder.post("auth/approle/role/app/secret-id", json!({}));
+    let login = json!({"role_id": "app", "secret_id": created["data"]["secret_id"]});
+    // The first login writes its entity, and with it the token's origin.
+    let [_, second] =
+        [(); 2].map(|()| api.with_token("").post("auth/approle/login", login.clone()));
+    let batch = api.with_token(second["auth"]["client_token"].as_str().unwrap());
+    let backup = save(&api);
+    for _ in 0..2 {
+        batch.get("auth/token/lookup-self");
+        api.post("sys/access/leak/revoke", json!({"token": leaked}));
+        batch.expect(403, "GET", "auth/token/lookup-self", Value::Null);
+        restore(&api, &backup);
+    }
+}
+
 /// Returns the key's name and the body of a decryption, if the request succeeds.
 fn encrypt(api: &Api, name: &str) -> Option<(String, Value)> {
     let path = format!("transit/encrypt/{name}");

@@ -10,6 +10,7 @@ mod schedule;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use conclave_core::{Core, Error, ErrorCode, Request, Response};
 use conclave_gateway::SnapshotBytes;
@@ -77,6 +78,7 @@ impl Backups {
         let revision = audit.revision();
         let begun = async {
             let permit = self.permits.save()?;
+            self.flush_history(core).await;
             let export = self.prepare_export(running, core, revision)?;
             let mut download = Download::start(export, permit, self.base.ports.clone());
             Ok((download.next().await.map_err(internal)?, download))
@@ -116,6 +118,14 @@ impl Backups {
         wait_for_leader(&self.base, running).await;
         let admitted = core.admit(&request).await?;
         Ok(AuditedStream::new(admitted, request, self.base.ports.clone()))
+    }
+
+    /// Brings the members' pending access history into this node's state. It is the only record of
+    /// credentials that are not stored. A failure must not prevent a backup: its restore reports a gap.
+    async fn flush_history(&self, core: &Core) {
+        let ports = &self.base.ports;
+        drop(ports.within(HISTORY_WAIT_MAX, core.kernel().operator.flush_history()).await);
+        drop(ports.within(HISTORY_WAIT_MAX, core.barrier().ledger().read_barrier()).await);
     }
 
     /// Returns a blocking function that exports the applied state, which has reached `revision`.
@@ -211,6 +221,8 @@ fn from_io(error: io::Error) -> Error {
 
 /// The name of the internal secret that holds the seed of the backup signing key.
 pub(crate) const BACKUP_SEED: &str = "backup-seed";
+/// How long an unresponsive member may delay a backup.
+const HISTORY_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The feature level from which every member can restore a backup in format 2.
 const FRAMED_LEVEL: u32 = 6;
 /// The most concurrent backup downloads from one node.

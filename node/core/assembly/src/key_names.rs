@@ -24,7 +24,7 @@ pub(crate) struct KeyNames {
 struct MountNames {
     namespace: NamespaceId,
     id: Vec<u8>,
-    /// With its namespace.
+    namespace_path: String,
     path: String,
     names: BTreeSet<String>,
 }
@@ -57,9 +57,10 @@ impl Core {
         &self,
         KeyNames { mounts, mut warnings }: KeyNames,
     ) -> Vec<String> {
-        for mount in mounts {
-            let path = &mount.path;
-            match Box::pin(mount.reserve(self.kernel())).await {
+        for mut mount in mounts {
+            let reserved = Box::pin(mount.reserve(self.kernel())).await;
+            let path = mount.namespace_path + &mount.path;
+            match reserved {
                 Ok(0) => {}
                 Ok(count) => warnings.push(format!(
                     "key names in {path} that the backup lacks are now reserved: {count}; see \
@@ -87,11 +88,12 @@ impl KeyNames {
         let table = kernel.mounts.at(tx)?;
         let mounts = table.mounts().filter(|it| it.plugin().is_none() && reserves(kernel, it));
         for mount in Vec::from_iter(mounts) {
-            let (id, path) = (mount.id.clone(), [prefix, &mount.path].concat());
+            let (id, path) = (mount.id.clone(), mount.path.clone());
             let names = taken_names(kernel, tx, mount).await?;
             self.mounts.extend((!names.is_empty()).then_some(MountNames {
                 namespace,
                 id,
+                namespace_path: prefix.to_owned(),
                 path,
                 names,
             }));
@@ -101,8 +103,8 @@ impl KeyNames {
 }
 
 impl MountNames {
-    /// Returns how many it has reserved.
-    async fn reserve(&self, kernel: &Kernel) -> Result<usize, Error> {
+    /// Returns how many it has reserved. The path becomes the mount's path in the backup.
+    async fn reserve(&mut self, kernel: &Kernel) -> Result<usize, Error> {
         let (mut count, mut conflicts) = (0, 0);
         while conflicts < ATTEMPTS_MAX {
             let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
@@ -110,6 +112,7 @@ impl MountNames {
             let table = kernel.mounts.at(&mut tx)?;
             let missing = || Error::invalid("the backup has no such mount");
             let mount = table.by_id(&self.id).ok_or_else(missing)?;
+            self.path.clone_from(&mount.path);
             let aside = &mut transaction::aside(&kernel.barrier, &mut tx);
             let taken = taken_names(kernel, aside, mount).await?;
             let batch = Vec::from_iter(self.names.difference(&taken).take(BATCH_NAMES));

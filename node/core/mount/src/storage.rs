@@ -51,9 +51,10 @@ pub enum StorageError {
 impl From<StorageError> for EngineError {
     fn from(error: StorageError) -> Self {
         match error {
-            StorageError::Busy => {
-                Self::new(ErrorCode::Busy, "too many reads at old revisions; try again")
-            }
+            StorageError::Busy => Self::new(
+                ErrorCode::Busy,
+                "a restore or heavy load interrupted the request; try again",
+            ),
             StorageError::TooLarge { bytes, bytes_max } => Self::new(
                 ErrorCode::TooLarge,
                 format!(

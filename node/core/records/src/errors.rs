@@ -38,7 +38,9 @@ pub fn from_ledger(error: LedgerError) -> Error {
             "no quorum responded and nothing was executed; check that a majority of nodes are \
              running",
         ),
-        LedgerError::ViewExpired => (ErrorCode::Busy, "too many reads at old revisions; try again"),
+        LedgerError::ViewExpired => {
+            (ErrorCode::Busy, "a restore or heavy load interrupted the request; try again")
+        }
         LedgerError::OutcomeUnknown => return outcome_unknown(),
         LedgerError::TooLarge { bytes, bytes_max } => return too_large(bytes, bytes_max),
         LedgerError::Invalid(why) => return Error::invalid(why),

@@ -157,6 +157,13 @@ fn lease_status(scope: &Scope<'_>, tx: &mut Transaction, id: &str) -> Result<Sta
     Ok(if is_queued { Status::Revoking } else { Status::Ended })
 }
 
+/// Whether a restore has removed a lease without revoking it. The history knows such a lease if a
+/// node still had its record in memory.
+pub(super) fn is_discarded_lease(scope: &Scope<'_>, record: &Credential) -> Result<bool, Error> {
+    Ok(record.kind() == Kind::Lease
+        && tokens::discarded::contains(&mut scope.begin()?, record.created_ms)?)
+}
+
 /// Why the last attempt to revoke a lease at its external system failed; empty if none did.
 pub(super) fn lease_error(scope: &Scope<'_>, id: &str) -> Result<String, Error> {
     let Some(id) = LeaseId::named(scope.namespace, id) else {

@@ -176,6 +176,12 @@ impl Report {
                         "it may have been removed by force, and remain in its external system"
                             .into()
                     }
+                    Status::Ended
+                        if credentials::is_discarded_lease(&part.scope, &found.record)? =>
+                    {
+                        trace.unknown.insert(Unknown::Forced);
+                        "a restore discarded it, so it may remain in its external system".into()
+                    }
                     _ => outcome.failures.get(&found.record.id).cloned().unwrap_or_default(),
                 };
                 trace.unknown.extend(found.record.is_authority.then_some(Unknown::Authority));

@@ -63,7 +63,8 @@ impl Unknown {
         let message = match self {
             Self::HistoryGap => {
                 "The history does not cover the whole time. Search the audit log for reads, changes \
-                 and credentials that are not stored."
+                 and credentials that are not stored. If it shows a login for a batch token, revoke \
+                 its entity too, which reaches what that token obtained."
             }
             Self::Origin => {
                 "The leak may predate an import or upgrade. Credentials from then are of unknown \
@@ -105,7 +106,7 @@ impl Unknown {
                 "A certificate may have logged in outside this namespace. Such a token has its \
                  serial_number as metadata."
             }
-            Self::Forced => "A lease may have been removed by force.",
+            Self::Forced => "A lease may have been removed by force, or by a restore.",
             Self::Pending => "An external system has not confirmed a revocation.",
             Self::Paused => "The cluster is paused, so leases are not revoked until it resumes.",
         };

@@ -240,6 +240,21 @@ fn a_lease_that_was_removed_by_force_is_unknown() {
 }
 
 #[test]
+fn a_lease_that_a_restore_discarded_is_left_to_the_operator() {
+    let bench = bench();
+    let (token, restore) = (token(&bench), bench.ledger.back_up());
+    let backup_ms = bench.kernel().transaction().view().stamped_ms();
+    bench.advance_clock_ms(1);
+    bench.issue_lease_as(&token, "leasing/keys/600");
+    let rollback = finish(bench.core.prepare_rollback(backup_ms));
+    restore();
+    finish(bench.core.finish_rollback(rollback));
+    let report = revoke(&bench, json!({"token": token}));
+    assert!(unknown(&report).contains(&"forced".into()), "{report}");
+    assert!(report["manual"].to_string().contains("a restore discarded it"), "{report}");
+}
+
+#[test]
 fn a_value_is_recognized_however_it_is_written() {
     let bench = bench();
     let cases = [

@@ -159,6 +159,7 @@ fn a_restore_reserves_the_key_names_that_it_discards() {
     let lost = post(&bench, "team/transit/encrypt/k", plaintext.clone());
     post(&bench, "sys/mounts/new", json!({"type": "transit"}));
     post(&bench, "new/keys/k", json!({}));
+    post(&bench, "sys/remount", json!({"from": "transit", "to": "moved"}));
 
     // The second restore discards the reservations of the first.
     for (restore, count) in restores.into_iter().zip([3, 2]) {
@@ -166,6 +167,7 @@ fn a_restore_reserves_the_key_names_that_it_discards() {
         restore();
         let warnings = finish(bench.core.finish_rollback(before));
         assert_eq!(warnings.len(), count, "{warnings:?}");
+        assert!(warnings.concat().contains("list transit/reserved-keys"), "{warnings:?}");
         assert_eq!(bench.keys("transit/reserved-keys"), names);
         for path in ["transit/keys/k299", "team/transit/encrypt/k"] {
             assert!(bench.write(path, &plaintext).unwrap_err().message.contains("reserved"));

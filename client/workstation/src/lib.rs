@@ -12,6 +12,8 @@ mod offline;
 mod profile;
 mod project;
 mod saved_epoch;
+#[doc(hidden)]
+pub mod snapshot_file;
 pub mod values;
 
 pub use draft::{Draft, merge};

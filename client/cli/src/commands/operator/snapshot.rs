@@ -1,13 +1,13 @@
 //! `conclave operator snapshot`: backups of the whole cluster.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use conclave_platform::files;
 use conclave_sdk::{ErrorCode, Operation, RestoreOptions};
+use conclave_workstation::snapshot_file::{Draft, spool};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -141,62 +141,10 @@ impl Save {
     }
 }
 
-/// A temporary file in the target's directory. It is removed if it is dropped unfinished.
-struct Draft {
-    file: NamedTempFile,
-    target: PathBuf,
-}
-
-impl Draft {
-    fn create(path: &Path) -> io::Result<Self> {
-        let target = files::follow_links(std::path::absolute(path)?)?;
-        if fs::metadata(&target).is_ok_and(|found| !found.is_file()) {
-            return Err(io::Error::other("not a regular file"));
-        }
-        Self::beside(target)
-    }
-
-    /// A temporary file in `directory` that is never renamed.
-    fn staged(directory: &Path) -> io::Result<Self> {
-        Self::beside(directory.join("snapshot"))
-    }
-
-    fn beside(target: PathBuf) -> io::Result<Self> {
-        let directory = directory_of(&target);
-        let file = files::temporary_file(
-            tempfile::Builder::new().prefix(".backup").suffix(".part"),
-            directory,
-        )?;
-        Ok(Self { file, target })
-    }
-
-    /// Syncs the file, renames it to the target and syncs the directory. Returns its size.
-    fn finish(self) -> io::Result<u64> {
-        self.file.as_file().sync_all()?;
-        let file = self.file.persist(&self.target)?;
-        files::sync_rename(&file, &self.target)?;
-        Ok(file.metadata()?.len())
-    }
-}
-
-fn directory_of(target: &Path) -> &Path {
-    target.parent().expect("a target is absolute, and the root is no regular file")
-}
-
-/// Copies a pipe to a temporary file, because a retry reads the snapshot again.
-fn spool(path: &Path) -> io::Result<Option<NamedTempFile>> {
-    if fs::metadata(path)?.is_file() {
-        return Ok(None);
-    }
-    let mut copy = files::temporary_file(&tempfile::Builder::new(), &std::env::temp_dir())?;
-    io::copy(&mut File::open(path)?, &mut copy)?;
-    Ok(Some(copy))
-}
-
 /// Verifies the snapshot with `conclaved` and returns its report; `None` if it is not installed.
 fn verify(draft: &Draft, key: Option<&str>) -> Result<Option<Value>, Failure> {
     let arguments = verify_arguments(Format::Json, key, draft.file.path());
-    let result = conclaved::run(&arguments, directory_of(&draft.target))
+    let result = conclaved::run(&arguments, draft.directory())
         .map_err(|error| Failure::local(format!("cannot run conclaved: {error}")))?;
     let Some(process) = result else { return Ok(None) };
     if !process.status.success() {
@@ -293,48 +241,6 @@ mod tests {
                 golden(&format!("output/{name}.{end}"), &summary.text);
             }
         }
-    }
-
-    #[test]
-    fn an_unfinished_file_does_not_replace_the_target() {
-        let directory = tempfile::tempdir().expect("a folder");
-        let target = directory.path().join("b.tar.gz");
-        fs::write(&target, "old").expect("written");
-        let mut draft = Draft::create(&target).expect("created");
-        draft.file.write_all(b"half").expect("written");
-        drop(draft);
-        let names = || fs::read_dir(directory.path()).expect("listed").count();
-        assert_eq!((names(), fs::read(&target).expect("there")), (1, b"old".to_vec()));
-        let mut draft = Draft::create(&target).expect("created");
-        draft.file.write_all(b"whole").expect("written");
-        assert_eq!(draft.finish().expect("finished"), 5);
-        assert_eq!((names(), fs::read(&target).expect("there")), (1, b"whole".to_vec()));
-    }
-
-    #[test]
-    fn links_and_devices_are_not_replaced() {
-        let directory = tempfile::tempdir().expect("a folder");
-        let at = |name| directory.path().join(name);
-        for (link, to) in [("link", "file"), ("round", "round")] {
-            std::os::unix::fs::symlink(to, at(link)).expect("linked");
-        }
-        for text in ["first", "second"] {
-            let mut draft = Draft::create(&at("link")).expect("created");
-            draft.file.write_all(text.as_bytes()).expect("written");
-            draft.finish().expect("finished");
-            assert_eq!(fs::read_to_string(at("file")).expect("there"), text);
-        }
-        for path in [&at("round"), Path::new("/"), Path::new("/dev/null")] {
-            assert!(Draft::create(path).is_err(), "{}", path.display());
-        }
-    }
-
-    /// In a container, every run has the same process ID.
-    #[test]
-    fn a_leftover_temporary_file_does_not_block_a_save() {
-        let directory = tempfile::tempdir().expect("a folder");
-        let _left = Draft::create(&directory.path().join("b")).expect("created");
-        Draft::create(&directory.path().join("b")).expect("created");
     }
 
     #[test]

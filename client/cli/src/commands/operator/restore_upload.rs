@@ -40,7 +40,7 @@ pub(super) async fn restore(
         Ok(message) = interrupted => return Err(Failure::local(message.into())),
     };
     result.map_err(|error| match error.code() {
-        Some(ErrorCode::OutcomeUnknown) => Failure::Server(format!("{error}\n{INCOMPLETE}")),
+        Some(ErrorCode::OutcomeUnknown) => Failure::Server(UNKNOWN.into()),
         _ => error.into(),
     })
 }
@@ -52,5 +52,6 @@ fn has_unread_bytes(mut file: File) -> io::Result<bool> {
 
 const TOO_LATE: &str = "The snapshot is sent, so the restore cannot be cancelled. Waiting for its \
                         report; press Ctrl-C again to lose it.";
-const INCOMPLETE: &str = "If this is the cluster's own snapshot, repeat the restore even if it took \
-    effect: newer batch tokens may still be valid. Reserve the names of newer transit keys by hand.";
+const UNKNOWN: &str = "the leader did not confirm the restore, which may or may not have taken \
+    effect. If this is the cluster's own snapshot, repeat the restore either way, which revokes \
+    newer batch tokens, and reserve the names of newer transit keys by hand";

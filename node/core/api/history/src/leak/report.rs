@@ -366,6 +366,10 @@ impl Report {
 fn task(scope: &Scope<'_>, record: &Credential, status: Status, error: &str) -> Option<String> {
     let (id, expiry) = (&record.id, || scope.wall.format(record.expires_ms));
     Some(match (status, record.kind()) {
+        (Status::Ended, Kind::Lease) if !error.is_empty() => format!(
+            "In the external system, remove the account that {id} created at {}: {error}",
+            scope.wall.format(record.created_ms)
+        ),
         _ if !error.is_empty() => format!("Revoke {id}: {error}"),
         (Status::Revoking, _) => {
             format!("Check that {id} ends: its external system has not confirmed that.")

@@ -63,8 +63,9 @@ impl Unknown {
         let message = match self {
             Self::HistoryGap => {
                 "The history does not cover the whole time. Search the audit log for reads, changes \
-                 and credentials that are not stored. If it shows a login for a batch token, revoke \
-                 its entity too, which reaches what that token obtained."
+                 and credentials that are not stored. A batch token from a login may still work: \
+                 disable its entity, and then revoke the entity's credentials, which includes those \
+                 of its other logins."
             }
             Self::Origin => {
                 "The leak may predate an import or upgrade. Credentials from then are of unknown \

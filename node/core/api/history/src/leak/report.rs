@@ -179,7 +179,7 @@ impl Report {
                     Status::Ended
                         if credentials::is_discarded_lease(&part.scope, &found.record)? =>
                     {
-                        trace.unknown.insert(Unknown::Forced);
+                        trace.unknown.insert(Unknown::DiscardedWrites);
                         "a restore discarded it, so it may remain in its external system".into()
                     }
                     _ => outcome.failures.get(&found.record.id).cloned().unwrap_or_default(),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use conclave_budget::Charge;
 use conclave_kernel::call::Call;
+use conclave_kernel::errors::from_ledger;
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::transaction::READ_BATCH;
 use conclave_kernel::{Error, Kernel, rows, trash};
@@ -199,9 +200,11 @@ impl<'a, 'b> Trace<'a, 'b> {
         let window = snapshot.window(needed_ms, evicted_ms);
         let untraced = needed_ms..snapshot.origins_ms;
         let purged_ms: Option<u64> = rows::read(&mut scope.begin()?, &journal::path(&[PURGED]))?;
+        let epoch_ms = kernel.transaction().view().epoch_began_ms().map_err(from_ledger)?;
         let reasons = [
             (!window.complete).then_some(Unknown::HistoryGap),
             (!untraced.is_empty()).then_some(Unknown::Origin),
+            (epoch_ms >= needed_ms.max(1)).then_some(Unknown::DiscardedWrites),
             (purged_ms >= Some(needed_ms)).then_some(Unknown::NamespacePurged),
         ];
         self.unknown.extend(reasons.into_iter().flatten());

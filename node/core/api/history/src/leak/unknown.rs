@@ -20,6 +20,7 @@ pub(super) enum Unknown {
     HistoryGap,
     #[serde(rename = "unknown_origin")]
     Origin,
+    DiscardedWrites,
     NamespaceSkipped,
     NamespacePurged,
     CopiesEvicted,
@@ -68,9 +69,14 @@ impl Unknown {
                  of its other logins."
             }
             Self::Origin => {
-                "The leak may predate an import or upgrade. Credentials from then are of unknown \
-                 origin, and wrapped reads and copies are missing. If an upgrade is under way, \
-                 revoke again after it."
+                "The leak's start is unknown, or may predate an import or upgrade. Credentials from \
+                 before one are of unknown origin, and wrapped reads and copies are missing. If an \
+                 upgrade is under way, revoke again after it."
+            }
+            Self::DiscardedWrites => {
+                "A restore, recovery or promotion may have discarded leases and certificates of the \
+                 leak. Their external accounts and the certificates still work, and may be missing \
+                 here. Find them in the restore's output, the report of lost writes or the audit log."
             }
             Self::NamespaceSkipped => {
                 "Child namespaces that are sealed or in which your policies do not allow this \
@@ -107,7 +113,7 @@ impl Unknown {
                 "A certificate may have logged in outside this namespace. Such a token has its \
                  serial_number as metadata."
             }
-            Self::Forced => "A lease may have been removed by force, or by a restore.",
+            Self::Forced => "A lease may have been removed by force.",
             Self::Pending => "An external system has not confirmed a revocation.",
             Self::Paused => "The cluster is paused, so leases are not revoked until it resumes.",
         };

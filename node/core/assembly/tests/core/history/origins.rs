@@ -250,8 +250,29 @@ fn a_lease_that_a_restore_discarded_is_left_to_the_operator() {
     restore();
     finish(bench.core.finish_rollback(rollback));
     let report = revoke(&bench, json!({"token": token}));
-    assert!(unknown(&report).contains(&"forced".into()), "{report}");
+    assert!(unknown(&report).contains(&"discarded_writes".into()), "{report}");
     assert!(report["manual"].to_string().contains("a restore discarded it"), "{report}");
+}
+
+#[test]
+fn a_leak_from_before_a_restore_or_promotion_may_have_obtained_what_that_discarded() {
+    for is_promotion in [false, true] {
+        let bench = bench();
+        let (older, restore) = (token(&bench), bench.ledger.back_up());
+        let warns = |token: &str| {
+            unknown(&report(&bench, json!({"token": token}))).contains(&"discarded_writes".into())
+        };
+        bench.issue_lease_as(&older, "leasing/keys/600");
+        // The report also writes the pending history, so no record outlives the restore.
+        assert!(!warns(&older));
+        if is_promotion {
+            bench.ledger.promote()
+        } else {
+            restore()
+        }
+        bench.wait_ms(1000);
+        assert_eq!([older, token(&bench)].map(|it| warns(&it)), [true, false]);
+    }
 }
 
 #[test]

@@ -271,11 +271,12 @@ impl Verifier {
             }
             self.report.torn_end = true;
         }
-        let newest = self.newest_anchor();
+        // `from_start` sets a head before the first record, and requires that record.
+        let required = self.newest_anchor().max(self.head.is_some().into());
         let found = self.head.map_or(0, |head| head.seq);
-        if newest > found {
+        if required > found {
             let at = Position { line: self.at.line + 1, ..self.at.clone() };
-            self.fault(at, FaultKind::Missing { from: found + 1, to: newest });
+            self.fault(at, FaultKind::Missing { from: found + 1, to: required });
         }
     }
 

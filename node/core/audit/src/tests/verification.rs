@@ -39,12 +39,17 @@ fn an_unmodified_log_verifies() {
     let partly = Report { unanchored_from: Some(3), ..intact.clone() };
     assert_eq!(report(&lines, vec![anchor]), partly);
     assert_eq!(report(&lines, vec![]).unanchored_from, Some(1));
-    assert_eq!(report(&[], vec![]), Report::default());
+    assert_eq!(verify(&mut &b""[..], Expectation::default()).unwrap(), Report::default());
     let later = verify(
         &mut lines[2..].concat().as_bytes(),
         Expectation { anchors: vec![anchor], ..Expectation::default() },
     );
     assert_eq!(later.unwrap(), Report { lines: 4, begins: 3, ..partly });
+}
+
+#[test]
+fn an_empty_log_lacks_its_start() {
+    assert_eq!(report(&[], vec![]).fault.unwrap().kind, FaultKind::Missing { from: 1, to: 1 });
 }
 
 #[test]

@@ -106,6 +106,7 @@ fn table(report: &Report) -> String {
 
 fn begins(report: &Report) -> String {
     match report.begins {
+        0 if report.fault.is_some() => "no valid record precedes the fault".to_owned(),
         0 => "the files contain no record".to_owned(),
         1 => "with record 1".to_owned(),
         seq => format!("with record {seq}; earlier records are not in these files"),
@@ -191,6 +192,7 @@ Unanchored  nothing
         assert_eq!(document["whole"], false);
         assert_eq!(document["fault"]["what"], "missing before it: records 4 to 5");
         assert_eq!(document["torn_end"], true);
+        assert!(table(&Report { begins: 0, ..report }).contains("no valid record precedes"));
     }
 
     #[test]

@@ -76,7 +76,8 @@ impl Unknown {
             Self::DiscardedWrites => {
                 "A restore, recovery or promotion may have discarded leases and certificates of the \
                  leak. Their external accounts and the certificates still work, and may be missing \
-                 here. Find them in the restore's output, the report of lost writes or the audit log."
+                 here. Find them in the restore's output, the report of lost writes or the audit log. \
+                 If you cannot obtain such a certificate to revoke it, replace its issuer."
             }
             Self::NamespaceSkipped => {
                 "Child namespaces that are sealed or in which your policies do not allow this \

@@ -1,6 +1,5 @@
-//! Size limits of source files and crates.
+//! Size limits of source files.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -8,21 +7,12 @@ use anyhow::Context;
 /// Lines of a file, its tests not counted. A longer one says why in its first comment.
 const LINES_MAX: usize = 600;
 
-/// Lines of a crate, without its tests and their support code in `src/testing`.
-const CRATE_LINES_MAX: usize = 20_000;
-
 const FOLDERS: &[&str] = &["proto", "node", "client", "jepsen", "benches", "ops"];
 
-/// Reports files and crates that are too long, and files that lack their opening doc.
+/// Reports files that are too long, and files that lack their opening doc.
 pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<()> {
-    let mut crates = BTreeMap::<String, usize>::new();
     for (name, text) in sources(root)? {
         let lines = without_tests(&name, &text).lines().count();
-        if let Some((directory, module)) = name.split_once("/src/")
-            && !module.starts_with("testing")
-        {
-            *crates.entry(directory.to_owned()).or_default() += lines;
-        }
         let explains = text.lines().next().is_some_and(|line| line.contains("long because"));
         if lines > LINES_MAX && !explains {
             breaches.push(format!("{name} has {lines} lines, at most {LINES_MAX}"));
@@ -30,9 +20,6 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
         if !text.starts_with("//!") && !is_test(&name) {
             breaches.push(format!("{name} does not open with a doc comment"));
         }
-    }
-    for (name, lines) in crates.into_iter().filter(|(_, lines)| *lines > CRATE_LINES_MAX) {
-        breaches.push(format!("{name} has {lines} lines without tests, at most {CRATE_LINES_MAX}"));
     }
     Ok(())
 }

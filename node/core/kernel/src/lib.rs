@@ -74,6 +74,8 @@ pub mod operator;
 // Basic types.
 pub mod canonical;
 pub mod errors;
+#[doc(hidden)]
+pub mod internal;
 pub mod request;
 pub mod system_route;
 

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use conclave_core::Settings;
+use conclave_kernel::Settings;
 use conclave_network::AddressRule;
 use conclave_topology::Labels;
 

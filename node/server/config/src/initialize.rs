@@ -4,8 +4,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use conclave_core::Operation;
 use conclave_hcl::{Item, Value as Hcl};
+use conclave_kernel::Operation;
 use serde_json::{Map, Value, json};
 
 use crate::section::Section;

@@ -40,8 +40,8 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use conclave_core::Settings;
 use conclave_hcl::Body;
+use conclave_kernel::Settings;
 use conclave_network::{AddressRule, ValidationRule};
 use conclave_system::text::parse_boolean;
 use conclave_topology::Labels;

@@ -1,6 +1,6 @@
 //! Compares a reloaded configuration with the one that the node started with.
 
-use conclave_core::Settings;
+use conclave_kernel::Settings;
 
 use crate::{NodeConfig, Storage, StorageKind};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_core::{Settings, UserLockout};
+use conclave_kernel::settings::{Settings, UserLockout};
 use conclave_system::text::parse_boolean;
 
 use crate::section::Section;

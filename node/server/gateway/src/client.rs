@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use conclave_core::{Client, Networks};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+use crate::core::{Client, Networks};
 use crate::error::ApiError;
 use crate::path::percent_decode;
 

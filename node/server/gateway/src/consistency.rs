@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use conclave_core::ReadLevel;
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
 
+use crate::core::ReadLevel;
 use crate::error::ApiError;
 use crate::head::single;
 

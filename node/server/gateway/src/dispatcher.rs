@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use conclave_core::{ClientRequest, Operation, Reply, Request, Response, Served};
 use conclave_ports::{Elapsed, Ports, Spawn};
 use conclave_proto::ErrorCode;
 use futures::future::BoxFuture;
@@ -14,6 +13,7 @@ use zeroize::Zeroizing;
 use crate::admission::Permit;
 use crate::backup::{self, UploadLimits};
 use crate::config::{JsonLimits, Limits, TIME_LIMIT_GRACE};
+use crate::core::{ClientRequest, Operation, Reply, Request, Response, Served};
 use crate::error::ApiError;
 use crate::{
     Consistency, GatewayConfig, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus,

@@ -1,9 +1,10 @@
 //! The error type of both protocols, for errors from the core and from the gateway itself.
 
 use bytes::Bytes;
-use conclave_core as core;
 use conclave_mount::HttpHead;
 use conclave_proto::{ErrorCode, Reason};
+
+use crate::core;
 
 /// An error response.
 #[derive(Debug)]

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use conclave_core::{
-    HeaderSelection, Idempotency, IdempotencyKey, KEY_NOT_KEPT, Operation, PassCodes, ReadLevel,
-    Token, Wrap, check_namespace,
-};
 use conclave_mount::fields::parse_bool;
 use conclave_proto::ErrorCode;
 use http::header::{self, HeaderMap};
 use http::{Method, Uri};
 
 use crate::config::TOKEN_BYTES_MAX;
+use crate::core::{
+    HeaderSelection, Idempotency, IdempotencyKey, KEY_NOT_KEPT, Operation, PassCodes, ReadLevel,
+    Token, Wrap, check_namespace,
+};
 use crate::error::ApiError;
 use crate::path::percent_decode;
 

@@ -55,7 +55,7 @@ impl Fault {
     fn into_api_error(self) -> ApiError {
         match self.bound {
             Some(bound) => ApiError::invalid(format!("failed to parse JSON input: {bound}")),
-            None => conclave_core::Error::from_json(&self.error).into(),
+            None => crate::core::Error::from_json(&self.error).into(),
         }
     }
 }

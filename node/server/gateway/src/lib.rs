@@ -1,6 +1,6 @@
 //! The client API: Vault-compatible HTTP and gRPC, served on one port.
 //!
-//! The gateway translates a request of either protocol into a [`conclave_core::Request`], and the
+//! The gateway translates a request of either protocol into a [`conclave_kernel::Request`], and the
 //! result back into a response. Start with [`Gateway`], which serves connections, and [`Service`],
 //! which the node implements.
 //!
@@ -22,6 +22,7 @@ mod backup;
 mod client;
 mod config;
 mod consistency;
+mod core;
 mod deprecated;
 mod disconnect_probe;
 mod dispatcher;
@@ -50,7 +51,7 @@ mod telemetry;
 mod tests;
 
 pub use client::CertificateHeader;
-pub use conclave_core::API_VERSION;
+pub use conclave_kernel::internal::API_VERSION;
 pub use config::{GatewayConfig, HttpTimeouts, JsonLimits};
 pub use consistency::Consistency;
 #[doc(hidden)]

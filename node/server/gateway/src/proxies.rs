@@ -5,9 +5,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use conclave_core::Networks;
 use http::HeaderMap;
 
+use crate::core::Networks;
 use crate::error::ApiError;
 
 /// The proxies that a listener trusts.

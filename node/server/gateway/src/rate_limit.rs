@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use conclave_core::{RateLimitStatus, Token};
 use conclave_proto::ErrorCode;
 use http::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 
 use crate::Service;
+use crate::core::{RateLimitStatus, Token};
 use crate::error::ApiError;
 
 /// The parts of a request that a quota depends on.

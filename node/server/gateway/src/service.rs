@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use conclave_core::{
-    ClientRequest, Error, ErrorCode, HeaderSelection, Pause, RateLimitStatus, Request, Response,
-    Served, Token, WatchStream, packed,
-};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use zeroize::Zeroizing;
 
+use crate::core::{
+    ClientRequest, Error, ErrorCode, HeaderSelection, Pause, RateLimitStatus, Request, Response,
+    Served, Token, WatchStream, packed,
+};
 use crate::{Consistency, Hangup};
 
 /// A node's view of itself and its cluster, reported by `seal-status`, `health` and `leader`.

@@ -2,9 +2,9 @@
 //! available in every node state.
 
 use bytes::Bytes;
-use conclave_core::{Pause, format_time};
 use serde::Serialize;
 
+use crate::core::{Pause, format_time};
 use crate::dispatcher::Dispatcher;
 use crate::error::ApiError;
 use crate::{NodeStatus, Readiness};

@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conclave_core::{Error, ErrorCode, WatchStream};
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use http::{Extensions, Request};
 use tokio::sync::watch;
 
+use crate::core::{Error, ErrorCode, WatchStream};
 use crate::error::ApiError;
 
 /// What precedes the event type in a subscription's path.

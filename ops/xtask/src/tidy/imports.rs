@@ -55,7 +55,7 @@ const TABLE: &[(&str, &[&str])] = &[
         "conclave-config",
         &[
             "store", "system", "hcl", "audit", "seal", "mount", "tls", "gateway", "network",
-            "core", "sockaddr", "topology", "metrics",
+            "kernel", "sockaddr", "topology", "metrics",
         ],
     ),
     (
@@ -266,7 +266,7 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("conclave-metrics", &[]),
-    ("conclave-gateway", &["core", "metrics", "mount", "proto"]),
+    ("conclave-gateway", &["kernel", "metrics", "mount", "proto"]),
     ("conclave-workers", &["core", "gateway", "mount"]),
     ("conclave-process", &["config", "json-log", "mount", "system"]),
     ("conclave-dev", &["config", "process", "proto", "system", "tls"]),
@@ -408,6 +408,7 @@ const TABLE: &[(&str, &[&str])] = &[
 pub(super) fn check(metadata: &Value, breaches: &mut Vec<String>) {
     for package in own_packages(metadata) {
         breaches.extend(imports_of_the_core(package));
+        breaches.extend(imports_of_handlers(package));
         let name = text(package, "name");
         let Some((_, allowed)) = TABLE.iter().find(|(known, _)| *known == name) else {
             breaches.push(format!("{name} is not in the import table"));
@@ -440,9 +441,36 @@ fn imports_of_the_core(package: &Value) -> Vec<String> {
         .collect()
 }
 
+/// Reports the dependencies on handlers of a package in [`BESIDE_THE_HANDLERS`], including those of
+/// its tests.
+fn imports_of_handlers(package: &Value) -> Vec<String> {
+    let name = text(package, "name");
+    let has_handlers =
+        |path| ["/core/api/", "/core/assembly"].iter().any(|it| str::contains(path, it));
+    let dependencies = package["dependencies"].as_array().into_iter().flatten();
+    dependencies
+        .filter(|target| BESIDE_THE_HANDLERS.contains(&name) && has_handlers(text(target, "path")))
+        .map(|target| format!("{name} may not import the handlers in {}", text(target, "name")))
+        .collect()
+}
+
+/// Editing a handler must not rebuild these packages or their tests.
+const BESIDE_THE_HANDLERS: [&str; 5] =
+    ["conclave-gateway", "conclave-config", "conclave-process", "conclave-dev", "conclave-buckets"];
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_gateway_may_import_the_kernel_but_no_handler() {
+        for (path, breaches) in [("kernel", 0), ("api/sys", 1), ("assembly", 1)] {
+            let dependency = serde_json::json!({"name": "b", "path": format!("/node/core/{path}")});
+            let package =
+                serde_json::json!({"name": "conclave-gateway", "dependencies": [dependency]});
+            assert_eq!(imports_of_handlers(&package).len(), breaches, "{path}");
+        }
+    }
 
     #[test]
     fn libraries_and_keys_may_not_import_the_core() {

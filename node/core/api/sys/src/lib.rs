@@ -53,6 +53,7 @@ use conclave_kernel::{Error, Response, errors, help};
 use conclave_mount::effects::{ALL, CHANGES, CredentialKind, DELETES, EXPORTS, ROUTINE, SHOWS};
 
 pub use autopilot::{AutopilotConfig, autopilot_config};
+pub use conclave_kernel::internal::API_VERSION;
 pub use cors::{CorsCache, CorsRules, ORIGINS_MAX, STANDARD_HEADERS};
 pub use explain::operation_of;
 pub use mounts::import_mount;
@@ -63,10 +64,6 @@ pub use trash::lost::repairs as keep_lost_values;
 pub use trash::sweep as sweep_trash;
 pub use ui_headers::ui_headers;
 pub use version_history::{VERSION, first_version, record_first_version, record_version};
-
-/// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
-/// is the version of the API. Some of their parsers reject a dot after the `+`.
-pub const API_VERSION: &str = "1.21.0+conclave";
 
 fn is_header_name(text: &str) -> bool {
     let token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);

@@ -6,11 +6,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_core as core;
-use conclave_core::{
-    CanonicalPath, Idempotency, Operation, PassCodes, RateLimitStatus, ReadLevel, RequestNumber,
-    Token, Wrap,
-};
 use conclave_proto::v1;
 use http::HeaderMap;
 use serde::Deserialize;
@@ -20,6 +15,10 @@ use super::{CallState, Handlers};
 use crate::admission::Permit;
 use crate::client::{self, Certificates};
 use crate::consistency::{Consistency, StateAge};
+use crate::core::{
+    self, CanonicalPath, Idempotency, Operation, PassCodes, RateLimitStatus, ReadLevel,
+    RequestNumber, Token, Wrap,
+};
 use crate::error::ApiError;
 use crate::{head, json, rate_limit};
 

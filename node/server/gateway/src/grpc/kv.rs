@@ -1,7 +1,6 @@
 //! The `Kv` service: a typed API for the KV version 2 engine.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use conclave_core::Operation;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_server::Kv;
 use conclave_proto::v1::{
@@ -15,6 +14,7 @@ use tonic::{Request, Response, Status, async_trait};
 use super::Handlers;
 use super::context::{CoreCall, parse_data, split};
 use crate::config::JsonLimits;
+use crate::core::Operation;
 use crate::error::ApiError;
 use crate::json;
 

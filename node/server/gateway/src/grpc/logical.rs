@@ -1,7 +1,6 @@
 //! The `Logical` service: a generic call for any path of the HTTP API.
 
 use bytes::Bytes;
-use conclave_core as core;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::logical_server::Logical;
 use conclave_proto::v1::{LogicalRequest, LogicalResponse, Operation};
@@ -9,6 +8,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::context::{CoreCall, split};
 use super::{ERROR_DATA_BYTES_MAX, Handlers, status_with_data_limit};
+use crate::core;
 use crate::error::ApiError;
 use crate::routes::is_bare;
 use crate::status;

@@ -14,7 +14,6 @@ mod watch;
 
 use std::sync::{Arc, OnceLock};
 
-use conclave_core::RateLimitStatus;
 use conclave_ports::Ports;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_server::{self, KvServer};
@@ -33,6 +32,7 @@ use tower_service::Service as _;
 
 use crate::admission::{Admission, Permit, too_large};
 use crate::consistency::StateAge;
+use crate::core::RateLimitStatus;
 use crate::dispatcher::Dispatcher;
 use crate::error::ApiError;
 use crate::gateway::Peer;

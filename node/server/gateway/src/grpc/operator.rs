@@ -1,6 +1,5 @@
 //! The `Operator` service: node and cluster administration.
 
-use conclave_core::Operation;
 use conclave_mount::fields::Boolean;
 use conclave_proto::v1::operator_server::Operator;
 use conclave_proto::v1::{
@@ -18,6 +17,7 @@ use zeroize::Zeroizing;
 
 use super::context::{Context, CoreCall, split};
 use super::{Handlers, snapshot};
+use crate::core::Operation;
 use crate::error::ApiError;
 use crate::join_body::JoinBody;
 use crate::{InitRequest as NodeInit, NodeStatus};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use conclave_core::Operation;
 use conclave_proto::v1::recovery_server::Recovery;
 use conclave_proto::v1::restore_request::Part;
 use conclave_proto::v1::{
@@ -18,6 +17,7 @@ use super::Handlers;
 use super::context::{self, CoreCall, parse_data};
 use super::snapshot::{missing_start, restore_path};
 use crate::backup::{PREVIEW, restore_query};
+use crate::core::Operation;
 use crate::status::Paused;
 
 #[tonic::async_trait]

@@ -1,6 +1,5 @@
 //! The `Session` service. Requests are numbered within a session, which makes retries idempotent.
 
-use conclave_core::Operation;
 use conclave_proto::v1::session_server::Session;
 use conclave_proto::v1::{
     SessionCloseRequest, SessionCloseResponse, SessionOpenRequest, SessionOpenResponse,
@@ -10,6 +9,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
 use super::context::{CoreCall, split};
+use crate::core::Operation;
 use crate::error::ApiError;
 
 #[async_trait]

@@ -3,7 +3,6 @@
 use std::io;
 
 use bytes::Bytes;
-use conclave_core::Operation;
 use conclave_proto::v1::restore_snapshot_part::Part;
 use conclave_proto::v1::{
     RestoreSnapshotPart, RestoreSnapshotResponse, RestoreSnapshotStart, SnapshotBytes,
@@ -19,6 +18,7 @@ use tonic::{Response, Status, Streaming};
 use super::Handlers;
 use super::context::{Context, CoreCall, parse_data};
 use crate::admission::malformed_body;
+use crate::core::Operation;
 use crate::error::ApiError;
 use crate::request_body::RequestBody;
 

@@ -1,7 +1,6 @@
 //! The `Txn` service: a typed API for `sys/txn`.
 
 use bytes::Bytes;
-use conclave_core::Operation;
 use conclave_proto::v1::txn_server::Txn;
 use conclave_proto::v1::{TxnAction, TxnOperation, TxnRequest, TxnResponse, TxnResult};
 use serde::{Deserialize, Serialize};
@@ -10,6 +9,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
 use super::context::{CoreCall, split};
+use crate::core::Operation;
 use crate::error::ApiError;
 
 #[async_trait]

@@ -1,6 +1,5 @@
 //! The `Watch` service: streams committed changes.
 
-use conclave_core::{Operation, WatchBatch};
 use conclave_proto::v1::watch_server::Watch;
 use conclave_proto::v1::{WatchEvent, WatchRequest, WatchResponse};
 use futures::stream::BoxStream;
@@ -9,6 +8,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
 use super::context::{CoreCall, split};
+use crate::core::{Operation, WatchBatch};
 use crate::error::ApiError;
 use crate::subscriptions::{PATH, Subscriptions};
 

@@ -3,7 +3,6 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use conclave_core::{NODE_ROUTES, Operation, PgpKey};
 use conclave_mount::RouteTable;
 use conclave_mount::fields::{Boolean, Integer};
 use http::{Method, Request, StatusCode};
@@ -12,6 +11,7 @@ use zeroize::Zeroizing;
 
 use super::logical::with_request_id;
 use super::{HttpApi, HttpResult, json_response, require_method};
+use crate::core::{NODE_ROUTES, Operation, PgpKey};
 use crate::error::ApiError;
 use crate::gateway::Peer;
 use crate::join_body::JoinBody;
@@ -92,7 +92,7 @@ const WRITES: [Method; 2] = [Method::PUT, Method::POST];
 
 fn parse<'a, T: Deserialize<'a>>(body: &'a Bytes) -> Result<T, ApiError> {
     let body: &[u8] = if body.is_empty() { b"{}" } else { body };
-    serde_json::from_slice(body).map_err(|error| conclave_core::Error::from_json(&error).into())
+    serde_json::from_slice(body).map_err(|error| crate::core::Error::from_json(&error).into())
 }
 
 fn unknown_fields(path: &str, body: &[u8]) -> Vec<String> {

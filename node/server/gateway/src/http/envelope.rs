@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use conclave_core::Response;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use crate::core::Response;
 use crate::routes::is_document;
 
 /// The layout of a response body.

@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use conclave_core::{Error, Operation, WatchBatch};
 use futures::StreamExt;
 use http::{Method, Request, Response};
 use http_body_util::StreamBody;
@@ -14,6 +13,7 @@ use tonic::body::Body;
 use super::logical::with_request_id;
 use super::web_socket::Handshake;
 use super::{HttpApi, require_method, unbuffered_response};
+use crate::core::{Error, Operation, WatchBatch};
 use crate::error::ApiError;
 use crate::gateway::{Peer, ResponseBody};
 use crate::head;

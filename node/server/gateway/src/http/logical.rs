@@ -1,14 +1,13 @@
 //! Translates HTTP requests for the routes that the core serves.
 
 use bytes::Bytes;
-use conclave_core as core;
-use conclave_core::Operation;
 use conclave_mount::ignored;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
 use super::target::Target;
 use super::{HttpApi, HttpResult, ceremony, json_response, raw, sdk};
+use crate::core::{self, Operation};
 use crate::error::ApiError;
 use crate::gateway::Peer;
 use crate::request_body::RequestBody;

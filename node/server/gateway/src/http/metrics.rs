@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use conclave_core::format_time;
 use conclave_metrics::parse_line;
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Method, Request, StatusCode};
@@ -10,6 +9,7 @@ use serde::Serialize;
 
 use super::{HttpApi, HttpResult, json_response, require_method};
 use crate::admission::requests_in_flight;
+use crate::core::format_time;
 use crate::error::ApiError;
 use crate::gateway::Peer;
 use crate::head;

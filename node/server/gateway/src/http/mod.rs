@@ -19,7 +19,6 @@ mod web_socket;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use conclave_core::{RateLimitStatus, check_namespace};
 use conclave_ports::Ports;
 use conclave_proto::ErrorCode;
 use http::header::{self, HeaderMap, HeaderValue};
@@ -32,6 +31,7 @@ use envelope::Shape;
 
 use crate::admission::{Admission, Permit};
 use crate::consistency::StateAge;
+use crate::core::{RateLimitStatus, check_namespace};
 use crate::dispatcher::Dispatcher;
 use crate::error::ApiError;
 use crate::gateway::{Peer, ResponseBody, full_body};
@@ -122,10 +122,10 @@ impl HttpApi {
             // report "not found".
             Some(data) if error.code == ErrorCode::NotFound && error.head.is_none() => {
                 let warning = Some(error.message.clone()).filter(|text| !text.is_empty());
-                let enveloped = conclave_core::Response {
+                let enveloped = crate::core::Response {
                     data: Some(data.clone()),
                     warnings: warning.into_iter().collect(),
-                    ..conclave_core::Response::default()
+                    ..crate::core::Response::default()
                 };
                 envelope::success(&error.request_id, &enveloped, Shape::Enveloped)
             }
@@ -272,7 +272,7 @@ impl HttpApi {
         let is_binary = raw::is_binary(request.headers());
         let (mut body, permit) = self.read_body(request).await?;
         if is_binary {
-            return Ok((conclave_core::Raw::request_body(&body), permit));
+            return Ok((crate::core::Raw::request_body(&body), permit));
         }
         if may_be_form && form::is_form(&body) {
             body = form::to_object(&body, &self.dispatcher.json)?;

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 
-use conclave_core::Operation;
 use futures::StreamExt;
 use http::{Method, Request, Response};
 use http_body_util::StreamBody;
@@ -11,6 +10,7 @@ use tonic::body::Body;
 
 use super::logical::with_request_id;
 use super::{HttpApi, require_method, unbuffered_response};
+use crate::core::Operation;
 use crate::error::ApiError;
 use crate::gateway::{Peer, ResponseBody};
 use crate::head;

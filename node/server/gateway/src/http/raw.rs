@@ -2,10 +2,10 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use conclave_core::Raw;
 use conclave_mount::HttpHead;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri};
 
+use crate::core::Raw;
 use crate::{head, path};
 
 /// Whether the request's body is binary.
@@ -14,7 +14,7 @@ pub(super) fn is_binary(headers: &HeaderMap) -> bool {
 }
 
 /// The HTTP response, if the engine returned a raw one.
-pub(super) fn response(response: &conclave_core::Response) -> Option<Response<Bytes>> {
+pub(super) fn response(response: &crate::core::Response) -> Option<Response<Bytes>> {
     let raw = Raw::decode(response.status, response.data.as_deref())?;
     let mut response = super::json_response(StatusCode::from_u16(raw.status).ok()?, raw.body);
     for (name, value) in raw.headers {

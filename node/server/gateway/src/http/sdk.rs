@@ -2,11 +2,11 @@
 //! [`CLIENT`] get these additions.
 
 use bytes::Bytes;
-use conclave_core::{Idempotency, RequestNumber};
 use http::{HeaderMap, HeaderName};
 use serde_json::{Value, json};
 
 use crate::NodeStatus;
+use crate::core::{Idempotency, RequestNumber};
 use crate::error::ApiError;
 use crate::status::to_json;
 

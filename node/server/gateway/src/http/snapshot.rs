@@ -1,8 +1,6 @@
 //! `sys/storage/raft/snapshot`: streams backups as binary downloads and uploads.
 
 use bytes::Bytes;
-use conclave_core as core;
-use conclave_core::Operation;
 use conclave_proto::ErrorCode;
 use futures::StreamExt;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -15,6 +13,7 @@ use super::HttpApi;
 use super::envelope::Shape;
 use super::logical::{enveloped, with_request_id};
 use crate::backup::{PREVIEW, restore_query, too_large};
+use crate::core::{self, Operation};
 use crate::error::ApiError;
 use crate::gateway::{Peer, ResponseBody, full_body};
 use crate::head;

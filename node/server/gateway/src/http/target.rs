@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use conclave_core::{CanonicalPath, Operation};
 use http::{Method, Request, Uri};
 
 use super::HttpApi;
 use super::logical::is_help_request;
+use crate::core::{CanonicalPath, Operation};
 use crate::error::ApiError;
 use crate::head::{self, Query};
 use crate::request_body::RequestBody;

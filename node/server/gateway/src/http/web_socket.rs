@@ -3,9 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_core::{
-    Error, ErrorCode, WatchBatch, WatchEvent, WatchStream, check_namespace, format_time,
-};
 use conclave_ports::Ports;
 use futures::future::BoxFuture;
 use futures::{SinkExt, StreamExt, stream};
@@ -20,6 +17,9 @@ use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 
+use crate::core::{
+    Error, ErrorCode, WatchBatch, WatchEvent, WatchStream, check_namespace, format_time,
+};
 use crate::error::ApiError;
 use crate::gateway::{ResponseBody, full_body};
 
@@ -34,7 +34,7 @@ impl Handshake {
     /// `None` if the request is not a WebSocket upgrade.
     pub(super) fn of<B>(
         request: &mut Request<B>,
-        call: &conclave_core::Request,
+        call: &crate::core::Request,
     ) -> Result<Option<Self>, ApiError> {
         let protocol = request.headers().get(UPGRADE);
         if !protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket")) {

@@ -1,12 +1,12 @@
 //! `X-Forwarded-For` over HTTP and gRPC. Every connection comes from 192.0.2.7.
 
-use conclave_core::Networks;
 use conclave_proto::v1;
 use conclave_proto::v1::logical_client::LogicalClient;
 
 use super::grpc::connect;
 use super::support::{Server, body, status};
 use crate::Proxies;
+use crate::core::Networks;
 
 fn behind(network: &str, hop_skips: usize, strict: bool) -> Server {
     let networks = Networks::parse(&[network.to_owned()]).unwrap();

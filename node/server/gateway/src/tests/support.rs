@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_core::{Error, ErrorCode, Idempotency, Operation, RateLimitStatus, Request, Response};
 use conclave_ports::{Clock, Ports, Rng, Spawn};
 use std::future::ready;
 
@@ -19,6 +18,7 @@ use tokio::sync::watch;
 use zeroize::Zeroizing;
 
 use crate::config::Limits;
+use crate::core::{Error, ErrorCode, Idempotency, Operation, RateLimitStatus, Request, Response};
 use crate::{Gateway, GatewayConfig, InitRequest, InitResponse, JoinRequest, NodeStatus, Service};
 
 /// A service with a fixed response for each path. `echo/…` returns the request as JSON.
@@ -294,7 +294,7 @@ impl Service for FakeService {
         &self,
         path: &str,
         _: Option<IpAddr>,
-        _: &dyn Fn() -> Option<conclave_core::Token>,
+        _: &dyn Fn() -> Option<crate::core::Token>,
         may_be_exempt: &dyn Fn() -> bool,
     ) -> Option<RateLimitStatus> {
         let is_exempt = ["sys/leader", "echo/exempt", "tenant/echo/exempt"].contains(&path);

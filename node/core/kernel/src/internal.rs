@@ -1,0 +1,5 @@
+//! Items for the other crates of this workspace. They are outside the compatibility promise.
+
+/// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
+/// is the version of the API. Some of their parsers reject a dot after the `+`.
+pub const API_VERSION: &str = "1.21.0+conclave";

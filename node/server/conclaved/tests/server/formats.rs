@@ -69,6 +69,11 @@ fn a_repair_of_format_6_remains_readable() -> anyhow::Result<()> {
     check_fixture("6-repair")
 }
 
+#[test]
+fn the_files_of_version_0_3_0_remain_readable() -> anyhow::Result<()> {
+    check_fixture("6-released")
+}
+
 /// A node caches that its cluster is upgraded, which a restore can undo.
 #[test]
 fn the_feature_level_rises_again_after_each_restore_of_an_older_backup() -> anyhow::Result<()> {

@@ -50,10 +50,16 @@ pub(super) async fn make(
             "the password must have at most {PASSWORD_BYTES_MAX} bytes and no NUL byte"
         )));
     }
-    let hash = move || bcrypt::hash_with_salt(password.as_bytes(), COST, salt);
+    let cost = new_cost(workers);
+    let hash = move || bcrypt::hash_with_salt(password.as_bytes(), cost, salt);
     let internal = |_| EngineError::internal("a password cannot be hashed");
     let work = move || hash().map(|parts| parts.to_string()).map_err(internal);
     computed.once(workers, salt, work).await
+}
+
+/// The cost of new hashes, which is also the least that a login pays.
+pub(super) fn new_cost(workers: &dyn Workers) -> u32 {
+    if workers.danger_allows_cheap_hashes() { *COSTS.start() } else { COST }
 }
 
 /// Whether `password` matches `hash`. Without a hash it returns false, after the same amount of

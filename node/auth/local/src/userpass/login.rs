@@ -20,7 +20,8 @@ pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login
         None => None,
     };
     let stored = user.as_ref().map(|(_, record)| record.password_hash.clone());
-    let cost = record::cost(cx.storage())?;
+    let least = hash::new_cost(cx.workers());
+    let cost = record::cost(cx.storage(), least)?;
     let proven = hash::verify(&cx.request.computed, cx.workers(), password, stored, cost).await?;
     let Some((name, record)) = user.filter(|_| proven) else {
         return Err(EngineError::new(ErrorCode::PermissionDenied, "permission denied"));

@@ -57,12 +57,11 @@ impl PasswordBody {
                 let password = hash::given(password)?;
                 let Request { computed, unique, .. } = request;
                 let new = hash::make(computed, workers, password.clone(), *unique).await?;
-                let Ok(current) = hash::check(current, &(hash::COST..=hash::COST)) else {
+                let cost = hash::new_cost(workers);
+                let Ok(current) = hash::check(current, &(cost..=cost)) else {
                     return Ok(Some(new));
                 };
-                match hash::verify(computed, workers, password, Some(current.clone()), hash::COST)
-                    .await
-                {
+                match hash::verify(computed, workers, password, Some(current.clone()), cost).await {
                     Ok(true) => Ok(Some(current)),
                     Err(error) if error.code == ErrorCode::Busy => Err(error),
                     // A damaged hash must be replaceable.

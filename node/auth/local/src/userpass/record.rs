@@ -42,9 +42,9 @@ impl CostRecord {
     }
 }
 
-/// The bcrypt cost that every login on the mount pays.
-pub(super) fn cost(storage: &mut dyn Storage) -> Result<u32, EngineError> {
-    Ok(CostRecord::load(storage)?.highest.max(hash::COST))
+/// The bcrypt cost that every login on the mount pays, which is at least `least`.
+pub(super) fn cost(storage: &mut dyn Storage, least: u32) -> Result<u32, EngineError> {
+    Ok(CostRecord::load(storage)?.highest.max(least))
 }
 
 /// Scans the next page of users. After the last page, it lowers the mount's cost to the highest one

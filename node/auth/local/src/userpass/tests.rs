@@ -84,7 +84,9 @@ fn every_login_costs_one_hash() {
 #[test]
 fn every_login_pays_the_highest_cost() {
     let mut mount = with_anna();
-    let cost = |mount: &mut Mount<Userpass>| super::record::cost(&mut mount.rows).unwrap();
+    let cost = |mount: &mut Mount<Userpass>| {
+        super::record::cost(&mut mount.rows, super::hash::COST).unwrap()
+    };
     assert_eq!(cost(&mut mount), 10, "a cheap hash lowers nothing");
     for (imported, highest) in [(12, 12), (11, 12)] {
         let body = json!({"password_hash": SECRET.replacen("$04$", &format!("${imported}$"), 1)});
@@ -106,7 +108,7 @@ fn a_sweep_lowers_the_cost_to_that_of_the_remaining_hashes() {
     };
     let swept = |mount: &mut Mount<Userpass>| {
         mount.engine.sweep(0, &mut mount.rows).unwrap();
-        super::record::cost(&mut mount.rows).unwrap()
+        super::record::cost(&mut mount.rows, super::hash::COST).unwrap()
     };
     for number in 0..SWEEP_ROWS_MAX {
         import(&mut mount, &format!("user{number}"), 4);

@@ -19,3 +19,5 @@ mod repair;
 mod sync;
 mod sys;
 mod token;
+
+mod cheap_hashes;

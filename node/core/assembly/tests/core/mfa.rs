@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_auth::Userpass;
 use conclave_core::Core;
 use conclave_core::testing::{
     Bench, LoginBench, assert_invalid, client_token, code, entity_id, parsed, parsed_or_null,
@@ -18,6 +17,8 @@ use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, rows};
 use conclave_otp::{Algorithm, Totp, decode_key};
 use futures::future::join_all;
 use serde_json::{Value, json};
+
+use crate::cheap_hashes;
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -216,7 +217,7 @@ fn no_variant_of_a_name_bypasses_mfa() {
 #[test]
 fn a_pending_login_fails_if_its_user_has_lost_a_policy() {
     let bench = Bench::new();
-    let userpass = Arc::new(Userpass::new(bench.workers.clone()));
+    let userpass = Arc::new(cheap_hashes::userpass(bench.workers.clone()));
     let mfa = Mfa::on(LoginBench::on(bench.with_engine(userpass)));
     let (Mfa { bench, method_id, .. }, user) = (&mfa, "auth/userpass/users/bob");
     bench.write("sys/auth/userpass", &json!({"type": "userpass"})).unwrap();

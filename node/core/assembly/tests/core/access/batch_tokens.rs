@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use conclave_auth::Userpass;
 use conclave_core::testing::{Bench, client_token, entity_id, parsed};
 use conclave_kernel::rows;
 use conclave_kernel::testing::finish;
 use serde_json::{Value, json};
 
 use super::{column, items, log_in, readers, review, rule};
+use crate::cheap_hashes;
 
 fn bench() -> Bench {
     let bench = Bench::new();
-    let userpass = Arc::new(Userpass::new(bench.workers.clone()));
+    let userpass = Arc::new(cheap_hashes::userpass(bench.workers.clone()));
     let bench = bench.with_engine(userpass);
     bench.core.history().start();
     bench.write("sys/auth/userpass", &json!({"type": "userpass"})).unwrap();

@@ -13,14 +13,16 @@ mod reviews;
 
 use std::sync::Arc;
 
-use conclave_auth::{AppRole, Userpass};
+use conclave_auth::AppRole;
 use conclave_core::testing::{Bench, LoginBench, parsed};
 use serde_json::{Value, json};
+
+use crate::cheap_hashes;
 
 /// A cluster with AppRole and userpass, and the policy `reader` for `secret/app`.
 fn bench() -> LoginBench {
     let bench = Bench::new();
-    let userpass = Arc::new(Userpass::new(bench.workers.clone()));
+    let userpass = Arc::new(cheap_hashes::userpass(bench.workers.clone()));
     let bench = LoginBench::on(bench.with_engine(Arc::new(AppRole::new())).with_engine(userpass));
     for kind in ["approle", "userpass"] {
         bench.write(&format!("sys/auth/{kind}"), &json!({"type": kind})).unwrap();

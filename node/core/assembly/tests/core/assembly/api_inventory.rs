@@ -11,6 +11,7 @@ use conclave_mount::testing::Inline;
 use conclave_mount::{Engine, MountOptions, Route, RouteTable};
 
 use super::routes;
+use crate::cheap_hashes;
 
 const INVENTORY: &str = include_str!("api_inventory.txt");
 const MISSING: &str = include_str!("api_not_there.txt");
@@ -80,7 +81,7 @@ fn engine_routes() -> BTreeMap<&'static str, &'static [Route]> {
         ("kv2", of(Arc::new(Kv::new()), "2")),
         ("cubbyhole", of(Arc::new(Cubbyhole::new()), "")),
         ("approle", of(Arc::new(conclave_auth::AppRole::new()), "")),
-        ("userpass", of(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))), "")),
+        ("userpass", of(Arc::new(cheap_hashes::userpass(Arc::new(Inline))), "")),
     ])
 }
 

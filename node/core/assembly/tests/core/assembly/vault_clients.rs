@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use conclave_auth::{AppRole, Userpass};
+use conclave_auth::AppRole;
 use conclave_core::testing::Bench;
 use conclave_kernel::{ErrorCode, Operation};
 use serde_json::json;
 
+use crate::cheap_hashes;
+
 fn bench() -> Bench {
     let bench = Bench::new().with_engine(Arc::new(AppRole::new()));
-    let userpass = Userpass::new(bench.workers.clone());
+    let userpass = cheap_hashes::userpass(bench.workers.clone());
     let bench = bench.with_engine(Arc::new(userpass));
     for kind in ["approle", "userpass"] {
         let mount = json!({"type": kind, "config": {"max_lease_ttl": "10m"}});

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_auth::{AppRole, Userpass};
+use conclave_auth::AppRole;
 use conclave_core::testing::{Bench, code};
 use conclave_kernel::mounts::MountStorage;
 use conclave_kernel::testing::finish;
@@ -11,9 +11,11 @@ use conclave_kernel::{ErrorCode, Operation, request};
 use conclave_mount::{Engine, Request};
 use serde_json::{Value, json};
 
+use crate::cheap_hashes;
+
 fn bench() -> Bench {
     let bench = Bench::new().with_engine(Arc::new(AppRole::new()));
-    let userpass = Arc::new(Userpass::new(bench.workers.clone()));
+    let userpass = Arc::new(cheap_hashes::userpass(bench.workers.clone()));
     let bench = bench.with_engine(userpass);
     for kind in ["approle", "userpass"] {
         bench.write(&format!("sys/auth/{kind}"), &json!({"type": kind})).unwrap();

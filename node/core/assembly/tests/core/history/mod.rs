@@ -19,6 +19,8 @@ use conclave_kernel::testing::finish;
 use conclave_mount::testing::{Inline, LeasingEngine};
 use serde_json::{Value, json};
 
+use crate::cheap_hashes;
+
 const CONFIG: &str = "sys/config/access-history";
 const REPORT: &str = "sys/access/leak/report";
 const REVOKE: &str = "sys/access/leak/revoke";
@@ -29,7 +31,7 @@ const ALL: &str = r#"path "*" { capabilities = ["create", "read", "update", "del
 fn bench() -> Bench {
     let bench = Bench::new()
         .with_engine(Arc::new(conclave_auth::AppRole::new()))
-        .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))))
+        .with_engine(Arc::new(cheap_hashes::userpass(Arc::new(Inline))))
         .with_engine(Arc::new(conclave_cert::auth()))
         .with_engine(Arc::new(conclave_pki::engine()))
         .with_engine(Arc::new(conclave_transit::engine()))

@@ -28,6 +28,8 @@ use conclave_mount::{Context, Engine, Router};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
+use crate::cheap_hashes;
+
 /// The audit devices of one node. Each writes to an in-memory file.
 struct MemoryDevices {
     executor: Arc<Executor>,
@@ -168,7 +170,7 @@ fn local_engines() -> Vec<Arc<dyn Engine>> {
         Arc::new(Kv::new()),
         Arc::new(Cubbyhole::new()),
         Arc::new(conclave_auth::AppRole::new()),
-        Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))),
+        Arc::new(cheap_hashes::userpass(Arc::new(Inline))),
         Arc::new(conclave_pki::engine()),
         Arc::new(conclave_ssh::engine()),
         Arc::new(conclave_transit::engine()),

@@ -14,6 +14,8 @@ use conclave_mount::testing::{ExternalSystem, Inline, LeasingEngine};
 use futures::future::{BoxFuture, FutureExt, ready};
 use serde_json::{Value, json};
 
+use crate::cheap_hashes;
+
 const NODE: &str = "local";
 pub(super) const DAY_MS: u64 = 86_400_000;
 
@@ -60,7 +62,7 @@ impl Cluster {
         let database = Arc::new(Database::default());
         let bench = Bench::new()
             .with_engine(Arc::new(conclave_auth::AppRole::new()))
-            .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))))
+            .with_engine(Arc::new(cheap_hashes::userpass(Arc::new(Inline))))
             .with_engine(Arc::new(conclave_cert::auth()))
             .with_engine(Arc::new(conclave_pki::engine()))
             .with_engine(Arc::new(LeasingEngine { kind: "db", outside: Some(database.clone()) }));

@@ -15,6 +15,9 @@ mod world;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use case::Case;
 
@@ -26,23 +29,34 @@ fn reports_and_restores_agree_with_real_requests() {
 }
 
 #[test]
-#[ignore = "soak: takes ten minutes"]
+#[ignore = "faults: takes ten minutes"]
 fn reports_and_restores_agree_in_many_more_cases() {
     explore(CASES..11 * CASES);
 }
 
 fn explore(cases: Range<u64>) {
     let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let mut counts = BTreeMap::<_, u64>::new();
-    for number in cases.clone() {
-        let case = Case::generate(seed, number);
-        match case.run() {
-            Ok(events) => events.into_iter().for_each(|it| *counts.entry(it).or_default() += 1),
-            Err(failure) => {
+    let (next, counts) = (AtomicU64::new(cases.start), Mutex::new(BTreeMap::<_, u64>::new()));
+    let run_cases = || {
+        while let number = next.fetch_add(1, Relaxed)
+            && cases.contains(&number)
+        {
+            let case = Case::generate(seed, number);
+            let events = case.run().unwrap_or_else(|failure| {
+                next.store(cases.end, Relaxed);
                 panic!("PROPTEST_RNG_SEED={seed}, case {number}: {}", case.shrink(failure))
-            }
+            });
+            let mut counts = counts.lock().unwrap();
+            events.into_iter().for_each(|it| *counts.entry(it).or_default() += 1);
         }
-    }
+    };
+    // The cases are independent, and on one thread they would outlast all other tests.
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().unwrap().get() {
+            scope.spawn(run_cases);
+        }
+    });
+    let counts = counts.into_inner().unwrap();
     println!("{counts:#?}");
     // A cluster that refuses everything, or never gives an all-clear, violates no property.
     let actions = actions::ALL.iter().map(|action| (action.name, 1));

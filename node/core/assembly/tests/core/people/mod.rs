@@ -18,6 +18,8 @@ use conclave_otp::{Algorithm, Totp, decode_key};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
+use crate::cheap_hashes;
+
 const PASSWORD: &str = "correct horse battery";
 
 /// The secrets. Each has a policy and a group of its name that can read it.
@@ -33,7 +35,7 @@ impl Team {
     fn new(namespace: &'static str) -> Self {
         let bench = Bench::new()
             .with_engine(Arc::new(conclave_auth::AppRole::new()))
-            .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))))
+            .with_engine(Arc::new(cheap_hashes::userpass(Arc::new(Inline))))
             .with_engine(Arc::new(SingleSignOn));
         let history = bench.core.history();
         history.start();

@@ -11,6 +11,7 @@ use conclave_mount::{Context, Router, post};
 use serde_json::{Value, json};
 
 use super::finding;
+use crate::cheap_hashes;
 
 #[test]
 fn whichever_cluster_deleted_a_container_it_is_restored_repaired() {
@@ -134,7 +135,7 @@ fn repair_in_job(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), Err
 
 fn cluster() -> Bench {
     let bench = Bench::new()
-        .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))))
+        .with_engine(Arc::new(cheap_hashes::userpass(Arc::new(Inline))))
         .with_engine(Arc::new(conclave_pki::engine()))
         .with_engine(Arc::new(conclave_transit::engine()));
     put(&bench, "sys/config/trash", json!({"retention": "7d"}));

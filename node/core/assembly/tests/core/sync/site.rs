@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
 use super::network::{Net, Share};
+use crate::cheap_hashes;
 
 pub(crate) struct Site {
     pub(crate) bench: Bench,
@@ -58,7 +59,7 @@ impl Site {
         let engines: Vec<Arc<dyn Engine>> = vec![
             Arc::new(conclave_engines::Kv::new()),
             Arc::new(conclave_engines::Cubbyhole::new()),
-            Arc::new(conclave_auth::Userpass::new(Arc::new(conclave_mount::testing::Inline))),
+            Arc::new(cheap_hashes::userpass(Arc::new(conclave_mount::testing::Inline))),
             Arc::new(conclave_auth::AppRole::new()),
             Arc::new(conclave_pki::engine()),
             Arc::new(conclave_webhook::engine()),

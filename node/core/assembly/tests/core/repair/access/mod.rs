@@ -14,10 +14,12 @@ use conclave_kernel::Operation;
 use conclave_mount::testing::{Inline, LeasingEngine};
 use serde_json::{Value, json};
 
+use crate::cheap_hashes;
+
 fn cluster() -> Bench {
     let bench = Bench::new()
         .with_engine(Arc::new(conclave_auth::AppRole::new()))
-        .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))))
+        .with_engine(Arc::new(cheap_hashes::userpass(Arc::new(Inline))))
         .with_engine(Arc::new(LeasingEngine { kind: "keys", outside: None }));
     put(&bench, "sys/config/trash", json!({"retention": "7d"}));
     for kind in ["approle", "userpass"] {

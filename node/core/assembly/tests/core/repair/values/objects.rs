@@ -6,11 +6,12 @@ use conclave_core::testing::client_token;
 use conclave_mount::testing::Inline;
 
 use super::*;
+use crate::cheap_hashes;
 
 fn bench() -> Bench {
     let bench = Bench::new()
         .with_engine(Arc::new(conclave_auth::AppRole::new()))
-        .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))))
+        .with_engine(Arc::new(cheap_hashes::userpass(Arc::new(Inline))))
         .with_engine(Arc::new(conclave_jwt::jwt()))
         .with_engine(Arc::new(conclave_kubernetes::auth()))
         .with_engine(Arc::new(conclave_pki::engine()))

@@ -6,6 +6,7 @@ use conclave_core::testing::client_token;
 use conclave_mount::testing::Inline;
 
 use super::*;
+use crate::cheap_hashes;
 
 const USER: &str = "auth/userpass/users/ada";
 const READER: &str = r#"path "secret/*" { capabilities = ["read"] }"#;
@@ -14,7 +15,7 @@ const LIMITED: &str = r#"path "secret/data/payroll" { capabilities = ["deny"] }
                          path "other/*" { capabilities = ["read"] }"#;
 
 fn split() -> (Bench, Bench) {
-    let east = Bench::new().with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))));
+    let east = Bench::new().with_engine(Arc::new(cheap_hashes::userpass(Arc::new(Inline))));
     post(&east, "sys/auth/userpass", json!({"type": "userpass"}));
     post(&east, "sys/config/trash", json!({"retention": "7d"}));
     east.write_policy("reader", READER);

@@ -3,6 +3,7 @@
 use conclave_core::testing::client_token;
 
 use super::*;
+use crate::cheap_hashes;
 
 const DENY: &str = r#"path "old/a" { capabilities = ["deny"] }"#;
 const READ: &str = r#"path "old/*" { capabilities = ["read"] }"#;
@@ -11,7 +12,7 @@ const BEN: &str = "identity/entity/name/ben";
 /// Has the secret `old/a`, and `ben` and `cy` as readers of the project `shop`.
 fn team() -> Bench {
     let bench = bench();
-    let userpass = Arc::new(conclave_auth::Userpass::new(bench.workers.clone()));
+    let userpass = Arc::new(cheap_hashes::userpass(bench.workers.clone()));
     let bench = bench.with_engine(userpass).with_engine(Arc::new(conclave_auth::AppRole::new()));
     post(&bench, "old/a", json!({"a": 1}));
     post(&bench, "sys/projects/shop", json!({}));

@@ -6,6 +6,7 @@ use conclave_mount::testing::Inline;
 use conclave_mount::{Context, Router, delete};
 
 use super::*;
+use crate::cheap_hashes;
 
 fn mounted(engine: Router, kind: &str) -> Bench {
     let bench = Bench::new().with_engine(Arc::new(engine));
@@ -176,7 +177,7 @@ fn a_deletion_that_plans_a_job_or_empties_the_cubbyhole_is_final() {
 fn a_restored_auth_method_has_its_roles_and_users_but_no_revoked_secret_id() {
     let bench = bench()
         .with_engine(Arc::new(conclave_auth::AppRole::new()))
-        .with_engine(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))));
+        .with_engine(Arc::new(cheap_hashes::userpass(Arc::new(Inline))));
     for kind in ["approle", "userpass"] {
         post(&bench, &format!("sys/auth/{kind}"), json!({"type": kind}));
     }

@@ -9,6 +9,7 @@ use conclave_kernel::testing::finish;
 use conclave_mount::{Context, Router};
 
 use super::*;
+use crate::cheap_hashes;
 
 const SCARCE: Level = Level::SecondHalf { reserve_bytes: 8 << 20 };
 
@@ -118,7 +119,7 @@ fn floods_use_up_only_their_own_shares() {
 #[test]
 fn failed_logins_lock_a_user_out_without_using_the_reserve() {
     let bench = bench();
-    let userpass = conclave_auth::Userpass::new(bench.workers.clone());
+    let userpass = cheap_hashes::userpass(bench.workers.clone());
     let bench = bench.with_engine(Arc::new(userpass));
     post(&bench, "sys/auth/userpass", json!({"type": "userpass"}));
     post(&bench, "auth/userpass/users/ada", json!({"password": "right"}));

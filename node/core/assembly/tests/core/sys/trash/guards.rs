@@ -3,6 +3,7 @@
 use conclave_core::testing::{LoginBench, client_token, entity_id};
 
 use super::*;
+use crate::cheap_hashes;
 
 const GROUP: &str = "identity/group/name/temps";
 const ENFORCEMENT: &str = "identity/mfa/login-enforcement/e";
@@ -293,7 +294,7 @@ fn a_secret_waits_for_every_restriction_of_its_readers() {
 #[test]
 fn removed_people_and_projects_do_not_concern_other_restores() {
     let bench = bench();
-    let userpass = Arc::new(conclave_auth::Userpass::new(bench.workers.clone()));
+    let userpass = Arc::new(cheap_hashes::userpass(bench.workers.clone()));
     let bench = bench.with_engine(userpass).with_engine(Arc::new(conclave_auth::AppRole::new()));
     let invite =
         |name, roles| post(&bench, &format!("sys/people/{name}/invite"), json!({"roles": roles}));

@@ -49,10 +49,7 @@ async fn round() -> anyhow::Result<(Duration, usize)> {
     let gap = history.longest_gap();
     ensure!(gap < time::threshold(GAP_MAX), "writes stopped for {gap:?}");
     let failed = history.unknown;
-    ensure!(
-        failed == 0 || !time::has_thresholds(),
-        "{failed} writes failed though two nodes had space"
-    );
+    ensure!(failed == 0, "{failed} writes failed though two nodes had space");
     Box::pin(all_full(&cluster, &client)).await?;
     history.check(&cluster, &[0, 1, 2]).await?;
     wait_equal(&client, 3).await?;
@@ -80,7 +77,7 @@ async fn full_follower(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
         client.kv("secret").put("full-follower", json!({"i": i}), None).await?;
     }
     let moved = cluster.leader(client).await? != leader;
-    ensure!(!moved || !time::has_thresholds(), "a full follower moved the leadership");
+    ensure!(!moved, "a full follower moved the leadership");
     let direct = cluster.client_of(follower).await?;
     ensure!(direct.kv("secret").get("full-follower", None).await?.is_some(), "it serves no reads");
     set_full(cluster, follower, false)?;

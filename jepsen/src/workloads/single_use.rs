@@ -26,7 +26,9 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     prepare(&nodes[0]).await?;
     let (mut seed, mut all) = (Seed::new(effort.seed, 1), Tally::default());
     let (mut issued, mut secret_ids) = (0, 0);
-    for round in 0..rounds {
+    let mut round = 0;
+    // A kill can miss every request, so extra rounds follow until one has interrupted a request.
+    while round < rounds || (all.unknown == 0 && round < rounds + EXTRA_ROUNDS_MAX) {
         let kind = Kind::ALL[usize::try_from(round)? % Kind::ALL.len()];
         for attempt in 1.. {
             let credential = kind.issue(&nodes[0]).await?;
@@ -44,15 +46,13 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
                 tally.granted
             );
         }
+        round += 1;
     }
     // Each login leaves a token, even if its response was lost.
     let listed = nodes[0].list("sys/leases/lookup/auth/approle/login").await?;
     let tokens = listed.check_ok("the tokens of logins")?.strings("/data/keys")?.len();
     ensure!(tokens == secret_ids, "{secret_ids} secret IDs yielded {tokens} tokens");
-    ensure!(
-        all.unknown > 0 || !time::has_thresholds(),
-        "no kill interrupted a request: invalid run"
-    );
+    ensure!(all.unknown > 0, "no kill interrupted a request: invalid run");
     cluster.stop().await?;
     let Tally { granted, refused, unknown } = all;
     let summary = format!(
@@ -61,7 +61,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
          response, none granted twice"
     );
     Ok(Report::from(summary)
-        .with_fault("concurrent single use, leader killed", FaultCounts::healed(rounds)))
+        .with_fault("concurrent single use, leader killed", FaultCounts::healed(round)))
 }
 
 /// Races for a credential and kills the leader after `delay`. Then keeps using the credential until
@@ -200,6 +200,7 @@ impl Tally {
 const ROLE_ID: &str = "once";
 const ROUNDS_CI: u64 = 6;
 const ROUNDS_ALL: u64 = 200;
+const EXTRA_ROUNDS_MAX: u64 = 20;
 /// Attempts in one round. Later attempts tend to kill later.
 const ATTEMPTS_MAX: u64 = 12;
 const CONCURRENCY: usize = 64;

@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 use conclave_server::tls::make_dev_ca;
-use conclave_testkit::{Node, Response, Signal, exchange, free_ports, wait_until};
+use conclave_testkit::{Node, Signal, exchange, free_ports, wait_until};
 use serde_json::{Value, json};
 
 use crate::nodes::{self, static_seal};
@@ -14,7 +14,8 @@ use crate::nodes::{self, static_seal};
 fn a_stopping_leader_keeps_serving_writes_through_its_successor() -> anyhow::Result<()> {
     let base = tempfile::tempdir()?;
     let mut cluster = start_cluster(base.path());
-    // The node stays only briefly, so an overloaded machine can miss that time.
+    // The node listens for only 250 ms after the transfer, so the late write may get no response.
+    // No other failure is repeated.
     for _ in 0..5 {
         let leader = Node::leader(&cluster);
         let node = &mut cluster[leader];
@@ -32,16 +33,18 @@ fn a_stopping_leader_keeps_serving_writes_through_its_successor() -> anyhow::Res
         // Clients and followers that have not noticed the transfer still connect to this node.
         let late = node.api.send_raw("PUT", WRITE_PATH, &[], body);
         wait_until("the listener to close", || node.api.connect().is_err());
-        let responses = [late, exchange(stream, body)];
+        let pending = exchange(stream, body)?;
+        assert!(pending.is_success(), "the write in progress: {pending}");
         assert!(node.wait_for_exit()?.is_some_and(|status| status.success()));
         assert!(!node.log().contains("raft stopped"), "a clean stop logged errors");
-        if responses.iter().all(|response| response.as_ref().is_ok_and(Response::is_success)) {
+        if let Ok(late) = late {
+            assert!(late.is_success(), "the late write: {late}");
             return Ok(());
         }
         node.start()?;
         wait_until_ready(&cluster);
     }
-    anyhow::bail!("each stopping leader failed a write")
+    anyhow::bail!("no stopping leader accepted a connection after the transfer")
 }
 
 fn names_another_leader(status: &Value) -> bool {

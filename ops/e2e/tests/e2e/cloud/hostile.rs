@@ -1,6 +1,7 @@
 //! A tenant whose services repeat credentials, send oversized documents or stall.
 
-use std::net::TcpListener;
+use std::io::{self, Read as _};
+use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc;
 
 use base64::Engine;
@@ -70,7 +71,7 @@ fn hostile_documents_are_errors(api: &Api) {
 }
 
 /// A namespace has 64 connections, so some of 200 requests must give up waiting. On a slow machine,
-/// the first ones may time out before that.
+/// the first ones may time out before that, so the limit is checked at the server.
 #[test]
 fn stalled_servers_use_only_the_tenants_connections() {
     let cluster = Cluster::start(1);
@@ -95,10 +96,25 @@ fn stalled_servers_use_only_the_tenants_connections() {
         let refusal = responses.iter().find(|(_, body)| !body.to_string().contains("timed out"));
         let (status, refusal) = refusal.expect("a request is refused");
         assert!(status == 429 && refusal.to_string().contains("outbound connections"), "{refusal}");
+        let connections = open_connections(&silent);
+        assert!(connections.len() <= 64, "{} connections are open", connections.len());
         api.post("b/auth/github/config", json!({"organization": "o", "base_url": healthy.url}));
-        drop(silent);
+        drop((silent, connections));
     });
     assert!(!cluster.log().contains(&TOKEN[..12]));
+}
+
+/// Accepts the pending connections, and returns those that the client has not closed. All are
+/// accepted before any is read, so the returned ones were open at the same time.
+fn open_connections(listener: &TcpListener) -> Vec<TcpStream> {
+    listener.set_nonblocking(true).expect("a socket");
+    let mut connections = Vec::from_iter(listener.incoming().map_while(Result::ok));
+    connections.retain_mut(|stream| {
+        stream.set_nonblocking(true).expect("a socket");
+        let read = stream.read_to_end(&mut Vec::new());
+        read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    });
+    connections
 }
 
 fn kubernetes_error(api: &Api, url: &str) -> String {

@@ -55,16 +55,11 @@ fn three_nodes_form_a_cluster_without_a_manual_step() {
         node.retrying(&[474, 501, 503]).wait_for_status("sys/health?standbyok=true", 200);
     }
 
-    // A ready node can still lose its leader, and then asks the client to try again.
-    let password = json!({"password": "correct horse"});
-    let login = nodes[0].retrying(&[503]).post("auth/userpass/login/admin", password);
+    let login = nodes[0].post("auth/userpass/login/admin", json!({"password": "correct horse"}));
     let admin = |node: usize| nodes[node].with_token(text(&login["auth"]["client_token"]));
     wait_for_members(&admin(0), 3, 0);
-    admin(1).retrying(&[503]).post("secret/data/app", json!({"data": {"a": "b"}}));
-    assert_eq!(
-        admin(2).retrying(&[503]).wait_for_status("secret/data/app", 200)["data"]["data"]["a"],
-        "b"
-    );
+    admin(1).post("secret/data/app", json!({"data": {"a": "b"}}));
+    assert_eq!(admin(2).get("secret/data/app")["data"]["data"]["a"], "b");
 }
 
 /// A loaded test machine must not cause elections.

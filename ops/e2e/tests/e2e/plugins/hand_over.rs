@@ -82,8 +82,7 @@ impl Load {
         let body = if method == "POST" { json!({"delay": "300ms"}) } else { Null };
         while let Some(api) = entry() {
             let (status, reply) = api.request(method, path, body.clone());
-            // An overloaded machine can lose its quorum for a moment.
-            if ![200, 204, 503].contains(&status) {
+            if ![200, 204].contains(&status) {
                 self.failures.lock().unwrap().push(format!("{path}: {status} {reply}"));
             }
             let name = reply["data"]["username"].as_str().map(str::to_owned);
@@ -129,8 +128,9 @@ fn change_leaders(cluster: &mut Regions, load: &Load, count: usize) {
 
 fn hand_over_under_load(count: usize) {
     let [plugins, shared] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    // Long election timeouts keep the quorum on a busy machine. A hand-over does not wait for them.
     let config = json!({"plugin_directory": plugins.path(), "plugin_writable_paths": [shared.path()],
-        "raft": {"heartbeat_ms": 250, "election_timeout_ms_min": 1500, "election_timeout_ms_max": 2200}});
+        "raft": {"heartbeat_ms": 250, "election_timeout_ms_min": 5000, "election_timeout_ms_max": 6000}});
     let mut cluster =
         Regions::builder().voters("east", 3).replicas("west", 3).configure("", config).start();
     let api = cluster.api("west");
@@ -151,13 +151,14 @@ fn hand_over_under_load(count: usize) {
     });
     assert_eq!(*load.failures.lock().unwrap(), [""; 0]);
     let delivered = load.delivered.lock().unwrap();
-    wait_until("only delivered accounts exist", || accounts(shared.path()) == *delivered);
+    assert_eq!(accounts(shared.path()), *delivered);
     let leases = ["db/creds/account", "p/outside/creds"].map(|path| {
         let listing = api.retrying(&[503]).ok("LIST", &format!("sys/leases/lookup/{path}"), Null);
         listing["data"]["keys"].as_array().unwrap().len()
     });
     assert_eq!(leases[0] + leases[1], delivered.len());
     assert!(leases.iter().all(|leases| *leases >= count));
+    assert_eq!(api.get("db/static-creds/static")["warnings"], Null);
     assert_static_password_works(&api, shared.path());
     assert_eq!(unknown(&api), [Null; 0]);
 }
@@ -169,7 +170,7 @@ fn a_step_down_a_stop_and_a_switchover_lose_nothing() {
 }
 
 #[test]
-#[ignore = "soak: twenty hand-overs"]
+#[ignore = "faults: twenty hand-overs"]
 fn twenty_hand_overs_lose_nothing() {
     hand_over_under_load(20);
 }
@@ -262,7 +263,7 @@ fn a_rotation_that_times_out_is_reported_with_the_password() {
 }
 
 #[test]
-#[ignore = "soak: waits for slow calls"]
+#[ignore = "faults: waits for slow calls"]
 fn slow_calls_have_their_own_limits_and_fence_no_other() {
     let fixture = start(1, r#"database_plugin_timeout = "30s""#, "20s");
     let write = |arguments: &[&str]| {

@@ -3,6 +3,8 @@
 use conclave_testkit::{Regions, wait_for, wait_until};
 use serde_json::{Value, json};
 
+use crate::regions::switchover::switch;
+
 #[test]
 fn no_configuration_turns_a_tiebreaker_into_a_key_holder() {
     let peers = json!({"peer_unseal": {"allow": true}});
@@ -141,14 +143,14 @@ fn a_switchover_names_what_the_new_voters_lack() {
     let backup = json!({"backup": {"daily": {"interval": "24h", "storage_type": "local", "path_prefix": directory.path()}}});
     let cluster =
         Regions::builder().voters("east", 1).replicas("west", 1).configure("east", backup).start();
-    let mut switch = cluster.cli("east", &["operator", "region", "switch", "-detach", "west"]);
-    let output = wait_for("the start", || switch.output().ok().filter(|it| it.status.success()));
+    let arguments = ["operator", "region", "switch", "-detach", "west"];
+    let output = switch(&mut cluster.cli("east", &arguments));
     let warning = String::from_utf8(output.stderr).unwrap();
     assert!(warning.trim().ends_with(r#"west-1 lacks `backup "daily"`"#), "{warning}");
 }
 
 #[test]
-#[ignore = "soak: waits for two elections and a hand-back"]
+#[ignore = "faults: waits for two elections and a hand-back"]
 fn a_region_that_loses_its_leader_again_waits_longer() {
     let cluster =
         Regions::builder().voters("east", 1).voters("west", 1).tiebreaker("third").start();

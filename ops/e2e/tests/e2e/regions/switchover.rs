@@ -1,11 +1,38 @@
 //! Planned switchover, and the lag of a region.
 
+use std::process::{Command, Output};
 use std::time::Duration;
 
-use conclave_testkit::{Regions, run, wait_for, wait_until};
-use serde_json::json;
+use conclave_testkit::{Regions, Response, run, wait_for, wait_until};
+use serde_json::{Value, json};
 
 use crate::regions::writer::Writer;
+
+/// Runs `operator region switch`, and repeats it only if a member missed the leader's check.
+#[track_caller]
+pub(super) fn switch(command: &mut Command) -> Output {
+    let output = wait_for("a check that every member passes", || {
+        let output = command.output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let is_refused = !output.status.success() && is_missed_check(&errors);
+        (!is_refused).then_some(output)
+    });
+    assert!(output.status.success(), "{output:?}");
+    output
+}
+
+/// Whether a switchover was refused for lack of healthy members. The request itself checks them,
+/// and gives each only a second, so a test cannot wait for their health beforehand.
+fn is_missed_check(error: &str) -> bool {
+    error.contains("has healthy members for only") || error.contains("has no healthy")
+}
+
+/// Election timeouts that a busy machine does not reach.
+fn stable_leader() -> Value {
+    json!({"raft": {
+        "heartbeat_ms": 250, "election_timeout_ms_min": 1500, "election_timeout_ms_max": 2200,
+    }})
+}
 
 fn wait_for_voters_in(cluster: &Regions, region: &str) {
     let state = cluster.wait_for_state(region, |state| {
@@ -21,6 +48,7 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
         .voters("east", 3)
         .replicas("west", 3)
         .round_trip(Duration::from_millis(20))
+        .configure("", stable_leader())
         .start();
     let writer = Writer::start(cluster.api("west-2"), "crash");
     for (body, cause) in [(json!({}), "is required"), (json!({"region": "north"}), "east, west")] {
@@ -29,9 +57,7 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
             .retrying(&[503])
             .until("POST", SWITCH, body, |it| it.status == 400 && it.text().contains(cause));
     }
-    // A slow member misses a check on a loaded machine, and the switchover is then refused.
-    let mut switch = cluster.cli("east", &["operator", "region", "switch", "west"]);
-    wait_until("the switchover", || switch.output().unwrap().status.success());
+    switch(&mut cluster.cli("east", &["operator", "region", "switch", "west"]));
     wait_for_voters_in(&cluster, "west");
 
     // Nodes that lose their disks keep their new roles, whatever their configuration specifies.
@@ -52,7 +78,10 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
     }
     cluster.wait_for_state("west", |state| state["servers"]["east-3"]["role"] == "replica");
 
-    cluster.api("west").retrying(&[400, 503]).post(SWITCH, json!({"region": "east"}));
+    let (west, body) = (cluster.api("west"), json!({"region": "east"}));
+    let is_final = |it: &Response| it.status != 503 && !is_missed_check(&it.text());
+    let response = west.retrying(&[400, 503]).until("POST", SWITCH, body, is_final);
+    assert!(response.is_success(), "{response}");
     cluster.wait_for_state("west", |state| state["regions"]["east"]["voters"] != json!([]));
     cluster.kill("");
     cluster.restart("");
@@ -62,11 +91,11 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
 
 #[test]
 fn a_forced_switchover_names_the_members_that_it_leaves_out() {
-    let mut cluster = Regions::builder().voters("east", 2).replicas("west", 2).start();
+    let builder = Regions::builder().voters("east", 2).replicas("west", 2);
+    let mut cluster = builder.configure("", stable_leader()).start();
     cluster.kill("west-2");
-    let mut switch =
-        cluster.cli("east", &["operator", "region", "switch", "-force", "-detach", "west"]);
-    let output = wait_for("the start", || switch.output().ok().filter(|it| it.status.success()));
+    let arguments = ["operator", "region", "switch", "-force", "-detach", "west"];
+    let output = switch(&mut cluster.cli("east", &arguments));
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(text.contains("tolerance 0") && text.contains("stable: west-2;"), "{text}");
 }

@@ -30,10 +30,23 @@ fn the_log_stays_bounded_and_verifiable_also_after_a_crash_in_a_rotation() {
     assert!(copy.exists() && files().iter().all(|it| it.metadata().unwrap().len() < 40_000));
 
     fs::rename(&log, machine.path("logs/audit.log.r00009999")).unwrap();
+    let report = run(machine.conclave("audit verify").args(files()));
+    let crashed_at = report.lines().find_map(|line| sequence_number(line.strip_prefix("Head")?));
+    assert!(crashed_at.is_some(), "{report}");
     let server = machine.start();
-    anna.retrying(&[503]).get("auth/token/lookup-self");
+    // Files this small may rotate away between two anchors, so this needs a new one.
+    let anchors = anna.retrying(&[503]).wait_for("sys/audit-anchors", |response| {
+        let heads = response["data"]["anchors"][0]["anchors"].as_array();
+        heads.and_then(|heads| sequence_number(text(heads.last()?))) > crashed_at
+    });
     drop(server);
-    // Files this small may rotate away between two anchors.
-    let report = run(machine.conclave("audit verify").args(files()).arg(&log));
+    let file = machine.path("anchors");
+    fs::write(&file, anchors.to_string()).unwrap();
+    let report = run(machine.conclave("audit verify -anchors").arg(file).args(files()).arg(&log));
     assert!(report.contains("intact"), "{report}");
+}
+
+/// Parses the first part of `SEQ:HASH`.
+fn sequence_number(head: &str) -> Option<u64> {
+    head.trim().split_once(':')?.0.parse().ok()
 }

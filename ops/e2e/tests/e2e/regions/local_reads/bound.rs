@@ -10,7 +10,7 @@ use super::*;
 
 #[test]
 fn plain_http_clients_read_their_writes_and_new_tokens_work_at_once() {
-    let cluster = start("10m", "10m");
+    let cluster = start_connected();
     let (east, west) = (cluster.api("east"), cluster.api("west"));
     delay_replication(&cluster);
 
@@ -22,9 +22,7 @@ fn plain_http_clients_read_their_writes_and_new_tokens_work_at_once() {
 
         let created = east.post("auth/token/create", json!({}));
         let response = read(&west.with_token(token(&created)));
-        // Only a machine that stalls for seconds makes the replica decide alone.
-        let has_stalled = || cluster.nodes[1].log().contains("cut off");
-        assert!(response.status == 200 || has_stalled(), "{response}");
+        assert_eq!(response.status, 200, "{response}");
     }
     for strict in
         [linearizable(&west), west.with_header("X-Vault-Forward", "active-node"), east.clone()]
@@ -74,7 +72,11 @@ fn a_deposed_leader_keeps_neither_itself_nor_a_replica_fresh() {
     let (written, _) = write(&cluster.nodes[(leader + 1) % 3].api);
     std::thread::sleep(Duration::from_secs(1));
     for node in [leader, 3] {
-        cluster.nodes[node].api.expect(503, "GET", SECRET, Value::Null);
+        // Every read fails, but names the outage only once the node has detected it.
+        cluster.nodes[node].api.retrying(&[503]).until("GET", SECRET, Value::Null, |response| {
+            assert_eq!(response.status, 503, "{response}");
+            response.text().contains("this node is cut off")
+        });
     }
     cluster.links.heal();
     assert_eq!(version(&read(&cluster.api("west"))), written);

@@ -14,8 +14,21 @@ const SECRET: &str = "secret/data/app";
 /// A voter in the east and a replica in the west, which has version 1 of [`SECRET`].
 fn start(max_staleness: &str, outage_allowance: &str) -> Regions {
     let limits = json!({"max_staleness": max_staleness, "outage_allowance": outage_allowance});
+    start_with(json!({"local_reads": limits}))
+}
+
+/// Like [`start`], for a test without an outage. A replica measures the leader's silence and its
+/// own lag in election timeouts, so long ones keep a busy machine from causing either.
+fn start_connected() -> Regions {
+    start_with(json!({
+        "local_reads": {"max_staleness": "10m", "outage_allowance": "1h"},
+        "raft": {"election_timeout_ms_min": 15_000, "election_timeout_ms_max": 20_000},
+    }))
+}
+
+fn start_with(replica_config: Value) -> Regions {
     let builder = Regions::builder().voters("east", 1).replicas("west", 1);
-    let cluster = builder.configure("west", json!({"local_reads": limits})).start();
+    let cluster = builder.configure("west", replica_config).start();
     write(&cluster.api("east"));
     catch_up(&cluster);
     cluster

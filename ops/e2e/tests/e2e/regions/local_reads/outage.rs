@@ -100,7 +100,7 @@ fn batch_logins_work_with_lockout_and_their_tokens_expire() {
 
 #[test]
 fn each_request_is_audited_once_with_the_age_of_its_state() {
-    let mut cluster = start("10m", "1h");
+    let mut cluster = start_connected();
     let (west, file) = (cluster.api("west"), cluster.directory().join("audit.log"));
     cluster.nodes[1]
         .configure(&json!({"audit": {"file": {"options": {"file_path": file}}}}))
@@ -120,10 +120,6 @@ fn each_request_is_audited_once_with_the_age_of_its_state() {
         let records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let records = records.filter(|record| record["request"]["path"] == path);
         let ages = records.map(|record| record["state_age_ms"].as_u64().map(Duration::from_millis));
-        // On a stalled machine, the leader serves and audits a request that failed here.
-        if status != 200 && metric(&west, r#"conclave_local_reads_total{outcome="behind"}"#) > 0 {
-            continue;
-        }
         assert_eq!(Vec::from_iter(ages), [age(&response); 2], "{path}");
         assert!(status != 200 || age(&response).is_some());
     }

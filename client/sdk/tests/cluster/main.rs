@@ -1,8 +1,10 @@
-//! The client against nodes that lose responses, change leader, forget sessions and stop.
-#![expect(clippy::disallowed_methods, reason = "the fake nodes are real tasks in real time")]
+//! The client against fake nodes that lose responses, change leader, forget sessions and stop.
+//! [`live`] uses real ones.
+#![expect(clippy::disallowed_methods, reason = "the nodes, real or fake, run in real time")]
 
 mod fake;
 mod keeper;
+mod live;
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! A target whose manifest sets `test = false` or `doctest = false` has no such tests.
+//! A target's manifest sets `test = false` exactly if it has no tests, and `doctest = false` only if
+//! it has no doctests.
 //!
 //! These settings save building an empty test program, but Cargo silently skips a test that is
 //! added later.
@@ -10,17 +11,16 @@ use serde_json::Value;
 use super::files::collect;
 use super::{own_packages, text};
 
-/// Reports the files with tests that `cargo test` would skip.
+/// Reports the files with tests that `cargo test` would skip, and the test programs without tests.
 pub(super) fn check(metadata: &Value, breaches: &mut Vec<String>) -> anyhow::Result<()> {
     let targets = own_packages(metadata).filter_map(|package| package["targets"].as_array());
     for target in targets.flatten() {
         let skips_tests = target["test"] == false;
         let skips_doctests = target["doctest"] == false && target["kind"][0] == "lib";
-        if !skips_tests && !skips_doctests {
-            continue;
-        }
-        for file in files_of(Path::new(text(target, "src_path")))? {
+        let (root, mut is_empty) = (text(target, "src_path"), true);
+        for file in files_of(Path::new(root))? {
             let (code, name) = (std::fs::read_to_string(&file)?, file.display());
+            is_empty = is_empty && !has_test(&code);
             if skips_tests && has_test(&code) {
                 breaches.push(format!("{name} has a test, but its target has `test = false`"));
             }
@@ -28,6 +28,9 @@ pub(super) fn check(metadata: &Value, breaches: &mut Vec<String>) -> anyhow::Res
                 breaches
                     .push(format!("{name} has a doctest, but its target has `doctest = false`"));
             }
+        }
+        if is_empty && !skips_tests {
+            breaches.push(format!("{root} has no test; give its target `test = false`"));
         }
     }
     Ok(())
@@ -77,6 +80,14 @@ mod tests {
         assert!(!has_test("#[cfg(test)]\n// #[test]"));
         assert!(has_doctest("/// ```\n/// ```") && has_doctest("//! ```compile_fail,E0277"));
         assert!(!has_doctest("//! ```text\n//! a\n//! ```"));
+    }
+
+    #[test]
+    fn an_empty_test_program_is_reported() {
+        let root = crate::step::root().join("ops/e2e/src/lib.rs");
+        let (target, mut breaches) = (json!({"test": true, "src_path": root}), Vec::new());
+        check(&json!({"packages": [{"targets": [target]}]}), &mut breaches).unwrap();
+        assert!(breaches[0].contains("has no test"), "{breaches:?}");
     }
 
     #[test]

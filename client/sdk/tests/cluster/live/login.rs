@@ -3,7 +3,7 @@
 use conclave_sdk::{Error, Login, Operation, TokenSource};
 use serde_json::{Value, json};
 
-use crate::{approle, soon, start};
+use crate::live::{approle, soon, start};
 
 #[tokio::test]
 async fn a_wrapped_secret_id_is_checked_once_and_serves_later_logins() -> Result<(), Error> {

@@ -8,7 +8,7 @@ use conclave_testkit::Cluster;
 use serde_json::json;
 use tonic::transport::Endpoint;
 
-use crate::{connect, soon, start};
+use crate::live::{connect, soon, start};
 
 #[tokio::test]
 async fn a_transaction_arrives_as_one_batch() -> Result<(), Error> {

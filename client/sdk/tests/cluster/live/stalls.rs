@@ -6,7 +6,7 @@ use conclave_sdk::{Client, Config, Error, ReadPreference};
 use conclave_testkit::{Cluster, Signal};
 use serde_json::json;
 
-use crate::{PATIENCE, soon};
+use crate::live::{PATIENCE, soon};
 
 #[tokio::test]
 async fn reads_fail_over_while_a_write_without_a_request_id_waits() -> Result<(), Error> {

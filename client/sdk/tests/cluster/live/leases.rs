@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::{approle, connect, database_example, soon, start};
+use crate::live::{approle, connect, database_example, soon, start};
 
 #[tokio::test]
 #[ignore = "needs postgres"]

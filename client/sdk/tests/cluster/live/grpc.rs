@@ -10,7 +10,7 @@ use tonic_reflection::pb::v1::ServerReflectionRequest;
 use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 
-use crate::soon;
+use crate::live::soon;
 
 #[tokio::test]
 async fn a_node_describes_its_services_and_their_health() -> Result<(), Box<dyn std::error::Error>>

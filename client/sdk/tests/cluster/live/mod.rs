@@ -1,14 +1,13 @@
 //! The SDK and its examples against a real node. Build `conclaved` first.
-#![expect(clippy::disallowed_methods, reason = "real processes run in real time")]
 
 mod changes;
-#[path = "../../examples/database.rs"]
+#[path = "../../../examples/database.rs"]
 #[expect(dead_code, reason = "its main function reads the environment")]
 mod database_example;
 mod grpc;
 mod leases;
 mod login;
-#[path = "../../examples/settings.rs"]
+#[path = "../../../examples/settings.rs"]
 #[expect(dead_code, reason = "its main function reads the environment")]
 mod settings_example;
 mod stalls;

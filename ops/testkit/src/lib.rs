@@ -1,6 +1,6 @@
 //! The harness for tests and benchmarks that run real processes.
 //!
-//! - [`Cluster`] runs `conclaved dev`.
+//! - [`Cluster`] runs `conclaved dev`, or is a namespace of a node that tests share.
 //! - [`Node`] is one server process, either of a [`Cluster`] or with its own configuration.
 //! - [`Links`] delays and cuts the traffic between nodes.
 //! - [`Regions`] is a cluster in several regions, connected by such links.

@@ -7,8 +7,21 @@ use std::process::Command;
 
 use crate::{program, run, tools_directory};
 
-/// Omits debug information. Go commands share compiled packages only if they use the same flags.
-pub const GO_COMPILER_FLAGS: &str = "-gcflags=all=-dwarf=false";
+/// Omits debug information and inlining. Go commands share compiled packages only if they use the
+/// same flags.
+pub const GO_COMPILER_FLAGS: &str = "-gcflags=all=-dwarf=false -l";
+
+/// `go build`, `go vet` or another command that compiles, with the settings that let all of them
+/// share compiled packages.
+///
+/// # Panics
+/// If Go is missing.
+pub fn go(subcommand: &str) -> Command {
+    let mut go = Command::new(program("go"));
+    // The compiler otherwise spends much of its time collecting garbage.
+    go.env("CGO_ENABLED", "0").env("GOGC", "400").args([subcommand, GO_COMPILER_FLAGS]);
+    go
+}
 
 /// A plugin that HashiCorp publishes.
 #[derive(Debug, Clone, Copy)]
@@ -64,9 +77,9 @@ fn install(name: &str, working_directory: &Path, packages: &str) -> PathBuf {
     lock.lock().expect("a file can be locked");
     let marker = directory.join(".installed");
     if !marker.exists() {
-        let mut go = Command::new(program("go"));
-        go.current_dir(working_directory).env("CGO_ENABLED", "0").env("GOBIN", &directory);
-        run(go.args(["install", "-buildvcs=false", GO_COMPILER_FLAGS, "-ldflags=-s -w", packages]));
+        let mut go = go("install");
+        go.current_dir(working_directory).env("GOBIN", &directory);
+        run(go.args(["-buildvcs=false", "-ldflags=-s -w", packages]));
         fs::write(marker, "").expect("the tools directory is writable");
     }
     directory

@@ -1,8 +1,9 @@
-//! A PostgreSQL server for one test.
+//! A PostgreSQL server for one test, or a database of a server that tests share.
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use crate::{Service, free_port, program, unprivileged, wait_for};
@@ -11,6 +12,12 @@ use crate::{Service, free_port, program, unprivileged, wait_for};
 pub struct Postgres {
     /// The TCP port on 127.0.0.1.
     pub port: u16,
+    database: String,
+    /// `None` if the server is shared.
+    _server: Option<Server>,
+}
+
+struct Server {
     service: Option<Service>,
     directory: PathBuf,
 }
@@ -20,6 +27,29 @@ impl Postgres {
     pub const SUPERUSER: &str = "postgres";
     /// The superuser's password.
     pub const PASSWORD: &str = "test-superuser-password";
+
+    /// A new database of the server that `cargo xtask ci` starts, or else a new server.
+    ///
+    /// Roles belong to the whole server. So a test that names or counts roles, or that stops or
+    /// configures the server, must [`start`](Self::start) its own.
+    ///
+    /// # Panics
+    /// If the database cannot be created.
+    pub fn shared() -> Self {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let Ok(port) = std::env::var(SHARED_PORT) else { return Self::start() };
+        let port = port.parse().expect("the variable holds a port");
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        let database = format!("test_{}_{number}", std::process::id());
+        let default = Self { port, database: Self::SUPERUSER.into(), _server: None };
+        default.query(&format!("CREATE DATABASE {database}")).expect("the shared server runs");
+        Self { database, ..default }
+    }
+
+    /// Makes the tests that `command` runs use this server as the [`shared`](Self::shared) one.
+    pub fn share_with(&self, command: &mut Command) {
+        command.env(SHARED_PORT, self.port.to_string());
+    }
 
     /// Starts a server and waits until it accepts queries.
     ///
@@ -37,7 +67,7 @@ impl Postgres {
     pub fn start_with(settings: &[&str], files: &[(&str, &str)]) -> Self {
         let port = free_port();
         let name = format!("conclave-postgres-{}-{port}", std::process::id());
-        let mut server = Self { port, service: None, directory: std::env::temp_dir().join(name) };
+        let mut server = Server { service: None, directory: std::env::temp_dir().join(name) };
         server.initialize(files).expect("a data directory can be created");
         let mut command = unprivileged(&program("postgres"), &server.directory);
         command.args(["-D", "data", "-h", "127.0.0.1", "-k", "", "-p", &port.to_string()]);
@@ -45,13 +75,15 @@ impl Postgres {
             command.args(["-c", setting]);
         }
         server.service = Some(Service::start(&mut command, port, &server.directory.join("log")));
-        wait_for("PostgreSQL to accept queries", || server.query("SELECT 1").ok());
-        server
+        let postgres = Self { port, database: Self::SUPERUSER.into(), _server: Some(server) };
+        wait_for("PostgreSQL to accept queries", || postgres.query("SELECT 1").ok());
+        postgres
     }
 
     /// The `connection_url` for the database secrets engine.
     pub fn connection_url(&self) -> String {
-        format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/postgres", self.port)
+        let Self { port, database, .. } = self;
+        format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{port}/{database}")
     }
 
     /// Runs SQL as the superuser.
@@ -69,19 +101,29 @@ impl Postgres {
     pub fn query_as(&self, user: &str, password: &str, sql: &str) -> Result<String, String> {
         let mut psql = Command::new(program("psql"));
         psql.env_clear().env("PGPASSWORD", password).env("PGCLIENTENCODING", "UTF8");
-        psql.args(["-XAtqw", "-h", "127.0.0.1", "-p", &self.port.to_string(), "-d", "postgres"]);
+        psql.args([
+            "-XAtqw",
+            "-h",
+            "127.0.0.1",
+            "-p",
+            &self.port.to_string(),
+            "-d",
+            &self.database,
+        ]);
         let output = psql.args(["-U", user, "-c", sql]).output();
         let output = output.map_err(|error| error.to_string())?;
         let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
+}
 
+impl Server {
     fn initialize(&self, files: &[(&str, &str)]) -> std::io::Result<()> {
         std::fs::create_dir(&self.directory)?;
         let mut initdb = unprivileged(&program("initdb"), &self.directory);
-        initdb.args(["-D", "data", "-U", Self::SUPERUSER, "--pwfile=password", "--no-sync"]);
+        initdb.args(["-D", "data", "-U", Postgres::SUPERUSER, "--pwfile=password", "--no-sync"]);
         initdb.args(["--auth=scram-sha-256", "--encoding=UTF8", "--no-locale"]);
-        self.write("password", Self::PASSWORD)?;
+        self.write("password", Postgres::PASSWORD)?;
         let output = initdb.output()?;
         assert!(output.status.success(), "initdb: {}", String::from_utf8_lossy(&output.stderr));
         files.iter().try_for_each(|(name, content)| self.write(&format!("data/{name}"), content))
@@ -96,7 +138,7 @@ impl Postgres {
     }
 }
 
-impl Drop for Postgres {
+impl Drop for Server {
     fn drop(&mut self) {
         if let Some(service) = self.service.take() {
             // An immediate shutdown stops the backends and frees shared memory; SIGKILL does not.
@@ -111,5 +153,7 @@ impl Drop for Postgres {
         let _ = std::fs::remove_dir_all(&self.directory);
     }
 }
+
+const SHARED_PORT: &str = "CONCLAVE_TEST_POSTGRES_PORT";
 
 const SETTINGS: &[&str] = &["fsync=off", "shared_buffers=16MB", "dynamic_shared_memory_type=mmap"];

@@ -43,6 +43,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["certbot"], Package::Debian("certbot")),
     (&["lego"], Package::Debian("lego")),
     (&["chromium"], Package::Debian("chromium")),
+    (&["chromium-headless-shell"], Package::Debian("chromium-headless-shell")),
     (&["certutil"], Package::Debian("libnss3-tools")),
     (&["buildah"], Package::Debian("buildah")),
     (&["busybox"], Package::Debian("busybox")),

@@ -66,9 +66,9 @@ pub(super) fn porcupine() -> anyhow::Result<&'static Path> {
     let built = PROGRAM.get_or_init(|| {
         let _lock = crate::report::lock("porcupine")?;
         let program = crate::report::directory()?.join("porcupine");
-        let mut go = Command::new(conclave_testkit::program("go"));
-        go.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/porcupine")).env("CGO_ENABLED", "0");
-        run(go.args(["build", "-buildvcs=false", "-o"]).arg(&program))?;
+        let mut go = conclave_testkit::plugins::go("build");
+        go.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/porcupine"));
+        run(go.args(["-buildvcs=false", "-o"]).arg(&program))?;
         Ok(program)
     });
     built.as_deref().map_err(|error| anyhow!("cannot build jepsen/porcupine: {error:#}"))

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 pub(crate) fn flows(file: &str, home: &Path, mut servers: Value) -> Command {
     let directory = repository("client/ui");
     install_packages(&directory);
-    servers["chromium"] = json!(program("chromium"));
+    servers["chromium"] = json!(program("chromium-headless-shell"));
     let path = format!("{}:{}", built("").display(), std::env::var("PATH").unwrap());
     let mut node = Command::new(program("node"));
     node.current_dir(directory).env_clear().env("HOME", home).env("PATH", path);

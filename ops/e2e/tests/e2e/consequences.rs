@@ -86,7 +86,7 @@ fn warnings_go_to_standard_error_and_change_no_exit_code() {
 
 #[test]
 fn an_import_decodes_a_kubernetes_secret_and_warns_of_variables() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let manifest =
         "apiVersion: v1\nkind: Secret\ndata:\n  A: Y2FuYXJ5\n  E:\nstringData:\n  B: b\n";
     fs::write(cluster.directory().join("k.yaml"), manifest).unwrap();
@@ -151,7 +151,7 @@ fn a_link_or_wrapping_token_shows_its_secret_exactly_once() {
 #[test]
 #[ignore = "needs script"]
 fn a_terminal_gets_lines_that_fit_and_a_question_before_a_destruction() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     program("script");
     let on_terminal = |answer: &str, line: &str| {
         let line = format!("echo {answer} | script -qc 'stty cols 80; conclave {line}' /dev/null");
@@ -197,7 +197,7 @@ fn the_sdk_names_a_secret_alike_in_both_kv_versions() {
 #[test]
 #[ignore = "needs script"]
 fn only_a_script_is_told_of_success_when_nothing_was_there() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     shell(&cluster, "for n in 1 2; do conclave kv put secret/f/a A=$n; done");
     expect(&cluster, &[("conclave kv destroy -versions=1 secret/f/a", 0, "")]);
     for (line, has_effect) in [

@@ -21,7 +21,7 @@ fn github(member_of: &mut u32, request: &Request) -> (u16, Value) {
 
 #[test]
 fn members_get_the_policies_of_their_teams_until_they_leave() {
-    let (cluster, fake) = (Cluster::start(1), Fake::start(7, github));
+    let (cluster, fake) = (Cluster::shared(), Fake::start(7, github));
     let (api, base_url) = (cluster.api(), format!("{}/api/v3", fake.url));
     api.post("sys/auth/github", json!({"type": "github"}));
     let config =

@@ -67,5 +67,5 @@ fn directory_users_and_applications_have_their_own_names() {
         ("conclave access history auth/approle/role/web", 0, " web"),
         ("conclave people list | tail -1", 0, "removed"),
     ];
-    expect(&Cluster::start(1), &steps);
+    expect(&Cluster::shared(), &steps);
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 #[test]
 fn a_project_is_created_used_and_deleted() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let expect = |command: &str, code, text: &str| {
         let output = cluster.cli(&Vec::from_iter(command.split(' '))).output().unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -80,7 +80,7 @@ fn concurrent_grants_and_revocations_all_apply() {
 #[test]
 #[ignore = "needs terraform, terraform-provider-vault"]
 fn terraform_imports_and_manages_a_project() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let (api, [program, _]) =
         (cluster.api(), ["terraform", "terraform-provider-vault"].map(program));
     let terraform = |arguments: &[&str]| {

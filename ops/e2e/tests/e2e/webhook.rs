@@ -1,10 +1,9 @@
 //! The webhook engine, against the ESXi example and against an endpoint that fails.
 
-use std::process::Command;
-
 use conclave_e2e::{Cluster, repository, run};
 use conclave_fakes::Fake;
-use conclave_testkit::{program, wait_for};
+use conclave_testkit::plugins::go;
+use conclave_testkit::wait_for;
 use serde_json::{Value, json};
 
 #[test]
@@ -12,10 +11,10 @@ use serde_json::{Value, json};
 fn the_esxi_example_manages_accounts_on_the_simulator() {
     let cluster = Cluster::start(1);
     let test = cluster.directory().join("esxi.test");
-    let mut go = Command::new(program("go"));
+    let mut go = go("test");
     go.current_dir(repository("ops/integrations/esxi"));
-    go.envs([("GOVCS", "*:off"), ("CGO_ENABLED", "0")]);
-    run(go.args(["test", "-vet=all", "-c", "-o"]).arg(&test));
+    go.env("GOVCS", "*:off");
+    run(go.args(["-vet=all", "-c", "-o"]).arg(&test));
     assert!(run(&mut cluster.command(test)).ends_with("PASS"));
 }
 

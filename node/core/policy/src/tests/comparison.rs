@@ -81,7 +81,7 @@ fn the_matcher_decides_like_the_model() {
 }
 
 #[test]
-#[ignore = "soak: a million cases"]
+#[ignore = "faults: a million cases"]
 fn the_matcher_decides_a_million_cases_like_the_model() {
     check_cases(1_000_000);
 }

@@ -55,7 +55,7 @@ fn medians_ns(subjects: &[Subject; 2]) -> [u128; 2] {
 /// The median decision with 10,000 rules takes at most 1.5 times as long as with 10. A failed
 /// measurement is repeated.
 #[test]
-#[ignore = "soak: wall-clock threshold"]
+#[ignore = "faults: wall-clock threshold"]
 fn ten_thousand_rules_cost_little_more_than_ten() {
     for shape in SHAPES {
         let subjects = [10, 10_000].map(|rules| Subject::new(shape, rules));

@@ -25,7 +25,7 @@ async fn redis() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "soak: Valkey is a large download"]
+#[ignore = "compatibility: Valkey is a large download"]
 async fn valkey() {
     let server = redis_server::Redis::start("valkey");
     scenarios::run_all(&server).await;

@@ -14,7 +14,7 @@ use crate::mount::{issue, put, refusal};
 use crate::scenarios::{self, Database};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "soak: MongoDB is a large download"]
+#[ignore = "compatibility: MongoDB is a large download"]
 async fn mongodb() {
     let server = Mongodb::start(&[]);
     server.create_superuser();
@@ -40,7 +40,7 @@ async fn mongodb() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "soak: MongoDB is a large download"]
+#[ignore = "compatibility: MongoDB is a large download"]
 async fn a_mongodb_secondary_leads_to_the_primary() {
     let options = ["--replSet=set", "--keyFile=set.key"];
     let (primary, secondary) = (Mongodb::start(&options), Mongodb::start(&options));

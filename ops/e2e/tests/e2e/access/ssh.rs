@@ -12,7 +12,7 @@ use crate::access::{command, output, save};
 #[test]
 #[ignore = "needs ssh, ssh-keygen, sshd"]
 fn sshd_and_ssh_accept_each_others_certificates() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let (port, user) = (free_port(), run(Command::new("id").arg("-un")));
     output(&cluster, "conclave secrets enable ssh");
     cluster.api().post(

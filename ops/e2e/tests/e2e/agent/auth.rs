@@ -128,7 +128,7 @@ fn a_token_that_may_not_look_itself_up_is_replaced_only_when_revoked() {
 
 #[test]
 fn a_credential_file_is_read_and_removed_between_logins() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let (api, file) = (cluster.api(), cluster.directory().join("password"));
     api.post("sys/auth/people", json!({"type": "userpass"}));
     let set_password = |password: &str| {

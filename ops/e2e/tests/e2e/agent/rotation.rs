@@ -9,7 +9,7 @@ use super::*;
 
 /// Mounts the engine with a role `app` whose leases last at most `ttl` seconds.
 pub(crate) fn database(cluster: &Cluster, ttl: u32) -> Postgres {
-    let (postgres, api) = (Postgres::start(), cluster.api());
+    let (postgres, api) = (Postgres::shared(), cluster.api());
     api.post("sys/mounts/database", json!({"type": "database"}));
     let connection = json!({
         "plugin_name": "postgresql-database-plugin", "connection_url": postgres.connection_url(),

@@ -94,7 +94,7 @@ fn operations_see_earlier_ones_and_a_dry_run_commits_nothing() {
 
 #[test]
 fn a_failure_names_its_operation_and_changes_nothing() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let api = cluster.api();
     api.post("sys/mounts/old", json!({"type": "kv"}));
     api.post("secret/metadata/strict", json!({"cas_required": true}));
@@ -165,7 +165,7 @@ fn policies_quotas_and_token_uses_apply() {
 
 #[test]
 fn a_retry_returns_the_first_result() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let body = r#"{"operations": [{"op": "write", "path": "secret/a", "data": {}, "cas": 0}]}"#;
     for _ in 0..2 {
         let response =

@@ -131,7 +131,7 @@ fn a_tenants_failures_are_named_and_its_parent_resolves_them() {
 #[test]
 #[ignore = "needs postgres"]
 fn a_slow_revocation_completes() {
-    let (cluster, postgres) = (Cluster::start(1), Postgres::start());
+    let (cluster, postgres) = (Cluster::start(1), Postgres::shared());
     let api = cluster.api();
     cluster.mount_database(&postgres, "1h");
     let statements = ["SELECT pg_sleep(10.5)", r#"DROP ROLE "{{name}}""#];

@@ -27,7 +27,7 @@ use mutation::Mutation;
 use servers::{Protocol, Servers};
 
 #[test]
-#[ignore = "soak: runs for a fixed wall-clock time, and needs MongoDB"]
+#[ignore = "platforms: runs for a fixed wall-clock time, and needs MongoDB"]
 fn mutated_replies_neither_end_nor_grow_a_node() {
     let program = setting("SERVER").map_or_else(|| built("conclaved"), PathBuf::from);
     let cluster = Cluster::start_program(&program, 3);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::cross_built;
 
 #[test]
-#[ignore = "soak: it builds the programs for arm64"]
+#[ignore = "platforms: it builds the programs for arm64"]
 fn arm64_nodes_join_an_x86_64_node_and_have_its_state_hash() {
     let directory = tempfile::tempdir().unwrap();
     let node = |program: &_, name| {
@@ -67,7 +67,7 @@ fn arm64_nodes_join_an_x86_64_node_and_have_its_state_hash() {
 /// An allocator for smaller pages ends the program at its first allocation. A node cannot run with
 /// these, because qemu 7.2 then fails system calls on valid memory.
 #[test]
-#[ignore = "soak: it builds the programs for arm64"]
+#[ignore = "platforms: it builds the programs for arm64"]
 fn the_arm64_programs_start_with_pages_of_64_kib() {
     for name in ["conclaved", "conclave"] {
         let version = run(emulated(name, "65536").arg("--version"));
@@ -89,7 +89,7 @@ fn emulator(page_bytes: &str) -> [String; 5] {
 }
 
 #[test]
-#[ignore = "soak: it builds the CLI for musl"]
+#[ignore = "platforms: it builds the CLI for musl"]
 fn the_static_cli_needs_no_other_file() {
     let (cluster, root) = (Cluster::start_with(1, &[], ""), tempfile::tempdir().unwrap());
     cluster.api().post("secret/data/app", json!({"data": {"KEY": "größe"}}));

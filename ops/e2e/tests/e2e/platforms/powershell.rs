@@ -7,7 +7,7 @@ use conclave_testkit::program;
 use serde_json::json;
 
 #[test]
-#[ignore = "soak: it installs PowerShell"]
+#[ignore = "platforms: it installs PowerShell"]
 fn powershell_gets_secrets_unchanged() {
     let pwsh = program("pwsh");
     if !super::is_isolated() {

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::wine::Wine;
 
 #[test]
-#[ignore = "soak: it builds the CLI for Wine"]
+#[ignore = "platforms: it builds the CLI for Wine"]
 fn the_cli_and_the_agent_run_under_wine() {
     let cli = super::cross_built("conclave.exe");
     let _ = ["wine", "x86_64-w64-mingw32-gcc", "expect"].map(program);

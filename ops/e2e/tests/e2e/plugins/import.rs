@@ -68,7 +68,7 @@ fn data_leases_and_tokens_of_plugins_survive_an_import() {
 }
 
 #[test]
-#[ignore = "soak: builds published plugins"]
+#[ignore = "compatibility: builds published plugins"]
 fn published_plugins_read_the_imported_data() {
     let takeover = Takeover::start();
     let (vault, kv) = (&takeover.vault.api, "vault-plugin-secrets-kv");

@@ -18,7 +18,7 @@ use crate::plugins::missing::wait_for_missing;
 #[ignore = "needs go, postgres"]
 fn drivers_plugins_and_host_info_work_with_the_system_calls_of_linux_5_13() {
     let fixture = on_old_kernel(LAST_OF_LINUX_5_13, || database::start(1, ""));
-    let (api, postgres) = (&fixture.api, Postgres::start());
+    let (api, postgres) = (&fixture.api, Postgres::shared());
     fixture.process_of(api, "main");
 
     // Meanwhile, the driver's watchdog and the plugin's monitor both run several times.

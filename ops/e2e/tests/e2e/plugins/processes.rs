@@ -201,7 +201,7 @@ fn output_is_logged_if_the_operator_chooses_so() {
 }
 
 #[test]
-#[ignore = "soak: waits for two time limits"]
+#[ignore = "faults: waits for two time limits"]
 fn a_hung_call_times_out_and_a_frozen_process_is_replaced() {
     let fixture = start(1, "");
     assert_fails(&fixture, "hang", "timed out");

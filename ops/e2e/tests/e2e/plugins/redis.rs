@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::plugins::fixture::Fixture;
 
 #[test]
-#[ignore = "soak: builds a published plugin"]
+#[ignore = "compatibility: builds a published plugin"]
 fn the_redis_plugin_responds_as_under_vault_through_a_leader_kill() {
     let (mut fixture, directory) = (Fixture::start(3), tempfile::tempdir().unwrap());
     let (command, sha256) = fixture.install(&published(Published::Redis));

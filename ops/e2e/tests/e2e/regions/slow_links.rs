@@ -20,7 +20,7 @@ fn the_default_timeouts_elect_write_and_read_over_a_slow_link() {
 }
 
 #[test]
-#[ignore = "soak: takes three minutes"]
+#[ignore = "faults: takes three minutes"]
 #[expect(clippy::disallowed_methods, reason = "tests with real processes run in real time")]
 fn a_replica_joins_at_2_mbit_per_second_over_a_link_that_drops() {
     let regions = Regions::builder().voters("east", 1).replicas("west", 1);

@@ -135,7 +135,7 @@ fn rekey(cluster: &Regions) -> bool {
 }
 
 #[test]
-#[ignore = "soak: measures the wall-clock pauses in docs/reference/performance.md"]
+#[ignore = "faults: measures the wall-clock pauses in docs/reference/performance.md"]
 fn measure_the_loss_of_the_leaders_site() {
     let cluster = two_sites(2).round_trip(Duration::from_millis(80)).start();
     for (is_behind, prefix) in [(false, "caught-up"), (true, "behind")] {

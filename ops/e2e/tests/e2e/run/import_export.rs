@@ -12,7 +12,7 @@ use crate::run::fail;
 
 #[test]
 fn values_survive_every_syntax_and_a_shell() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let (api, file) = (cluster.api(), cluster.directory().join("saved"));
     let awkward = "it's \"$HOME\" $(echo a) `echo b` \\n #\r\n é 🔑";
     let data = json!({"A": awkward, "EMPTY": "", "PIN": "007", "NO": "no"});
@@ -48,7 +48,7 @@ fn values_survive_every_syntax_and_a_shell() {
 #[test]
 #[ignore = "needs node, python3"]
 fn shells_and_dotenv_libraries_read_the_same_values() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let (api, file) = (cluster.api(), cluster.directory().join("saved.env"));
     let alphabet = ["", "'", "\"", "\\", "$", "`", "#", " ", "\n", "\r", "n", "é", "${A}"];
     let pairs = alphabet.map(|first| alphabet.map(|second| format!("{first}{second}"))).concat();

@@ -12,7 +12,7 @@ use conclave_testkit::{Postgres, Signal, signal, wait_for};
 use serde_json::{Value, json};
 
 fn start() -> Cluster {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     cluster.api().post("secret/data/ci", json!({"data": {"key": "old"}}));
     let data = json!({"key": "canary $HOME", "pem": "first line\nsecond line\n", "port": 5432});
     cluster.api().post("secret/data/ci", json!({"data": data}));
@@ -104,7 +104,7 @@ fn files_are_in_memory_and_do_not_survive_a_kill() {
 #[test]
 #[ignore = "needs postgres"]
 fn one_lease_is_renewed_and_then_revoked() {
-    let (cluster, postgres) = (start(), Postgres::start());
+    let (cluster, postgres) = (start(), Postgres::shared());
     let api = cluster.api();
     cluster.mount_database(&postgres, "20s");
     let leases = || api.request("LIST", "sys/leases/lookup/database/creds/app/", Value::Null);

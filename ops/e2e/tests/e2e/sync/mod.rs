@@ -38,7 +38,7 @@ fn destinations_converge_through_faults_and_a_leader_kill() {
 }
 
 #[test]
-#[ignore = "soak: takes six minutes, with PostgreSQL, Moto, Kubernetes and Gitea"]
+#[ignore = "faults: takes six minutes, with PostgreSQL, Moto, Kubernetes and Gitea"]
 fn destinations_converge_through_reordered_requests_rotations_and_many_kills() {
     let (servers, postgres) = (Servers::start(), Postgres::start());
     let mut sync = Scenario::start(&servers);

@@ -64,9 +64,9 @@ impl Clients {
         fs::copy(ca_file, home.join("ca.crt")).unwrap();
         browser::trust(home, ca_file);
         fs::write(home.join("get.go"), include_str!("get.go")).unwrap();
-        let mut go = Command::new(program("go"));
-        go.envs([("CGO_ENABLED", "0"), ("GOTOOLCHAIN", "local"), ("GOPROXY", "off")]);
-        run(go.args(["build", "get.go"]).current_dir(home));
+        let mut go = conclave_testkit::plugins::go("build");
+        go.envs([("GOTOOLCHAIN", "local"), ("GOPROXY", "off")]);
+        run(go.arg("get.go").current_dir(home));
         this
     }
 

@@ -50,7 +50,7 @@ fn longest_apply(state: &State, rows: u64) -> Duration {
 
 /// Runs once with an undo buffer that holds all changes, and once with one that must spill.
 #[test]
-#[ignore = "soak: wall-clock threshold"]
+#[ignore = "faults: wall-clock threshold"]
 fn applies_do_not_wait_for_an_export() {
     const ROWS: u64 = 16 << 10;
     let undos = [64 << 20, 512 << 10];

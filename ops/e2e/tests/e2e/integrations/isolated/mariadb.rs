@@ -10,7 +10,7 @@ use super::{Machine, commands};
 use crate::integrations::example;
 
 #[test]
-#[ignore = "soak: needs mariadbd and its key management plugin"]
+#[ignore = "compatibility: needs mariadbd and its key management plugin"]
 fn an_encrypted_table_survives_restarts_and_key_rotations() {
     let [install, ..] = ["mariadb-install-db", "hashicorp_key_management.so"].map(program);
     Machine::run(|machine| {

@@ -12,7 +12,7 @@ use super::{Machine, PASSWORD};
 use crate::deploy::manual;
 
 #[test]
-#[ignore = "soak: needs nomad"]
+#[ignore = "compatibility: needs nomad"]
 fn only_the_bound_job_gets_its_secret() {
     let program = program("nomad");
     Machine::run(|machine| {

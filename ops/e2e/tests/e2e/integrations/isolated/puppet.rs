@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{MARKER, Machine, PASSWORD, assert_is_installed, commands};
 
 #[test]
-#[ignore = "soak: needs puppet"]
+#[ignore = "compatibility: needs puppet"]
 fn puppet_keeps_a_password_file_current() {
     let puppet = program("puppet");
     Machine::run(|machine| {

@@ -8,7 +8,7 @@ use super::{MARKER, Machine, PASSWORD, assert_is_installed, commands};
 use crate::integrations::example;
 
 #[test]
-#[ignore = "soak: needs salt"]
+#[ignore = "compatibility: needs salt"]
 fn a_minion_keeps_a_password_file_current() {
     let packages = ["salt==3008.4", "saltext-vault==1.8.0"];
     let salt = python_environment("salt-3008.4-vault-1.8.0", &packages).join("bin");

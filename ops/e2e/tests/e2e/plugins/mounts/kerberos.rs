@@ -13,7 +13,7 @@ use super::logged_in;
 use super::vault::{Pair, normalize};
 
 #[test]
-#[ignore = "soak: builds a published plugin and needs a KDC"]
+#[ignore = "compatibility: builds a published plugin and needs a KDC"]
 fn the_published_kerberos_plugin_survives_a_leader_kill() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();

@@ -13,7 +13,7 @@ use super::logged_in;
 use super::vault::{Pair, normalize};
 
 #[test]
-#[ignore = "soak: builds a published plugin"]
+#[ignore = "compatibility: builds a published plugin"]
 fn the_published_ldap_plugin_keeps_its_passwords_through_a_leader_kill() {
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let servers = directories.each_ref().map(|directory| Slapd::start(directory.path()));
@@ -57,7 +57,7 @@ fn the_published_ldap_plugin_keeps_its_passwords_through_a_leader_kill() {
 }
 
 #[test]
-#[ignore = "soak: builds a published plugin"]
+#[ignore = "compatibility: builds a published plugin"]
 fn the_published_jwt_plugin_survives_a_leader_kill_and_obeys_a_role_quota() {
     let (jwt, key) = sign(json!({"sub": "ada", "aud": "app", "nbf": 1, "exp": u32::MAX}));
     let mut pair = Pair::start("auth", &published(Published::Jwt), &[]);

@@ -91,7 +91,7 @@ pub(super) fn normalize(value: Value) -> Value {
 }
 
 #[test]
-#[ignore = "soak: builds a published plugin"]
+#[ignore = "compatibility: builds a published plugin"]
 fn the_published_kv_plugin_upgrades_and_survives_a_leader_kill() {
     let mut pair = Pair::start("secret", &published(Published::Kv), &[]);
     pair.both("POST", "sys/mounts/kv", json!({"type": "external"}));
@@ -121,7 +121,7 @@ fn the_published_kv_plugin_upgrades_and_survives_a_leader_kill() {
 }
 
 #[test]
-#[ignore = "soak: starts Vault and three nodes"]
+#[ignore = "compatibility: starts Vault and three nodes"]
 fn unusual_responses_are_those_of_vault() {
     let pair = Pair::start("secret", &test_plugin(), &["secret"]);
     let config = json!({"allowed_response_headers": ["X-Allowed"]});

@@ -8,7 +8,7 @@ use super::{finding, post_all, repair, revoke, split, start, text};
 use crate::plugins::hand_over::{accounts, assert_static_password_works, mount};
 
 #[test]
-#[ignore = "soak: waits for a promotion, and needs slapd"]
+#[ignore = "faults: waits for a promotion, and needs slapd"]
 fn directory_passwords_work_and_no_account_has_two_clients() {
     let (cluster, east, west) = start(json!({}));
     let slapd = Slapd::start(cluster.directory());
@@ -45,7 +45,7 @@ fn directory_passwords_work_and_no_account_has_two_clients() {
 }
 
 #[test]
-#[ignore = "soak: waits for a promotion"]
+#[ignore = "faults: waits for a promotion"]
 fn azure_and_google_keys_are_taken_over() {
     let (azure, google, (mut cluster, east, west)) =
         (Azure::start(), Google::start(), start(json!({})));
@@ -96,7 +96,7 @@ fn azure_and_google_keys_are_taken_over() {
 }
 
 #[test]
-#[ignore = "soak: waits for a promotion, and needs moto"]
+#[ignore = "faults: waits for a promotion, and needs moto"]
 fn aws_keys_are_taken_over() {
     let (cluster, east, west) = start(json!({}));
     let moto = Moto::start(cluster.directory());
@@ -128,7 +128,7 @@ fn aws_keys_are_taken_over() {
 }
 
 #[test]
-#[ignore = "soak: waits for a promotion, and needs go"]
+#[ignore = "faults: waits for a promotion, and needs go"]
 fn a_database_plugin_is_repaired_and_a_plugin_mount_is_reported() {
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [plugins, shared] = directories.each_ref().map(tempfile::TempDir::path);

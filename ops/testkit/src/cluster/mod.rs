@@ -1,5 +1,7 @@
 //! A development cluster: `conclaved dev` and its nodes.
 
+mod shared;
+
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
@@ -22,7 +24,10 @@ pub struct Cluster {
     pub ca_file: Option<PathBuf>,
     /// The content of `--ready-file`.
     pub ready: Value,
-    supervisor: Child,
+    /// The namespace of a [`shared`](Self::shared) cluster.
+    namespace: Option<String>,
+    /// A shared cluster has none, because it outlives the test.
+    supervisor: Option<Child>,
     /// Watches the supervisor. Each node has its own.
     watchdog: Watchdog,
     directory: PathBuf,
@@ -99,13 +104,14 @@ impl Cluster {
             nodes: Vec::new(),
             ca_file: None,
             ready: Value::Null,
-            supervisor: process::spawn(&mut command, &directory.join(LOG))?,
+            namespace: None,
+            supervisor: Some(process::spawn(&mut command, &directory.join(LOG))?),
             watchdog: Watchdog::new("conclaved dev"),
             directory: directory.to_owned(),
             temporary: None,
         };
         let waited = poll("the cluster", START_MAX, || {
-            (ready_file.exists() || !matches!(cluster.supervisor.try_wait(), Ok(None)))
+            (ready_file.exists() || !matches!(cluster.supervisor().try_wait(), Ok(None)))
                 .then_some(())
         });
         let ready = waited.and_then(|()| fs::read(&ready_file)).map_err(|_| {
@@ -151,6 +157,7 @@ impl Cluster {
     /// # Panics
     /// If there is no leader.
     pub fn kill_leader(&mut self) {
+        assert!(self.supervisor.is_some(), "{SHARED}");
         self.nodes.remove(self.leader()).signal(Signal::KILL).expect("the leader is running");
         self.leader();
     }
@@ -162,7 +169,7 @@ impl Cluster {
     pub fn stop(&mut self) -> io::Result<()> {
         self.prepare_for_exit();
         self.nodes.iter_mut().try_for_each(Node::stop_child)?;
-        process::terminate(&mut self.supervisor).map(drop)
+        process::terminate(self.supervisor()).map(drop)
     }
 
     /// Checks now what dropping the cluster would check.
@@ -188,6 +195,7 @@ impl Cluster {
 
     /// The [`output`](Self::output), followed by the complete log of each original node.
     pub fn log(&self) -> String {
+        assert!(self.supervisor.is_some(), "{SHARED}");
         let nodes = parse_nodes(&self.ready, Path::new("")).unwrap_or_default();
         nodes.iter().fold(self.output(), |log, node| log + &node.log())
     }
@@ -208,6 +216,7 @@ impl Cluster {
         command.env("HOME", self.directory()).env("PATH", path);
         command.env("VAULT_ADDR", self.api().address).env("VAULT_TOKEN", self.root_token());
         command.envs(self.ca_file.iter().map(|file| ("VAULT_CACERT", file)));
+        command.envs(self.namespace.iter().map(|name| ("VAULT_NAMESPACE", name)));
         command
     }
 
@@ -234,8 +243,12 @@ impl Cluster {
         self.watchdog.expect_exit();
     }
 
+    fn supervisor(&mut self) -> &mut Child {
+        self.supervisor.as_mut().expect(SHARED)
+    }
+
     fn record_exit(&mut self) {
-        if let Ok(Some(status)) = self.supervisor.try_wait() {
+        if let Some(Ok(Some(status))) = self.supervisor.as_mut().map(Child::try_wait) {
             self.watchdog.record_exit(status);
         }
     }
@@ -244,17 +257,17 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.prepare_for_exit();
+        let Some(supervisor) = &mut self.supervisor else { return };
         // Nodes that stop together wait five seconds for each other, to save data that nobody needs.
         if self.temporary.is_some() && self.nodes.len() > 1 {
-            let is_member =
-                |node: &&Node| process::parent_of(node.pid) == Some(self.supervisor.id());
+            let is_member = |node: &&Node| process::parent_of(node.pid) == Some(supervisor.id());
             self.nodes.iter().filter(is_member).for_each(|node| _ = node.signal(Signal::KILL));
         }
         // Before the nodes log their shutdown, which would push the cause out of view.
         if std::thread::panicking() {
             self.nodes.clear();
         }
-        let _ = process::terminate(&mut self.supervisor);
+        let _ = process::terminate(supervisor);
     }
 }
 
@@ -272,6 +285,7 @@ fn parse_nodes(ready: &Value, program: &Path) -> Option<Vec<Node>> {
     ready["nodes"].as_array()?.iter().map(parse).collect()
 }
 
+const SHARED: &str = "this test needs a cluster of its own";
 const LOG: &str = "dev.log";
 /// Two for each of five nodes.
 const PORTS_MAX: u16 = 10;

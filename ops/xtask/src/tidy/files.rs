@@ -39,7 +39,7 @@ pub(super) fn sources(root: &Path) -> anyhow::Result<Vec<(String, String)>> {
 }
 
 /// A file's text up to its test module; empty for a file of tests.
-pub(super) fn without_tests<'a>(name: &str, text: &'a str) -> &'a str {
+pub(crate) fn without_tests<'a>(name: &str, text: &'a str) -> &'a str {
     if is_test(name) {
         return "";
     }

@@ -1,7 +1,8 @@
-//! Rules that the compiler does not enforce: imports, file sizes, dependencies and their licences,
-//! comparisons of secrets, deprecated items, terminology, and the paths, links, commands and limits
-//! in the manual.
+//! Rules that the compiler does not enforce: public items, imports, file sizes, dependencies and
+//! their licences, comparisons of secrets, deprecated items, terminology, and the paths, links,
+//! commands and limits in the manual.
 
+mod api;
 mod architecture;
 mod assertions;
 mod commands;
@@ -20,6 +21,7 @@ use anyhow::{Context, bail};
 use serde_json::Value;
 
 use crate::step;
+pub(crate) use files::without_tests;
 
 /// Checks every rule and reports all violations.
 ///
@@ -34,6 +36,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     targets::check(&metadata, &mut breaches)?;
     let manifest = std::fs::read_to_string(step::root().join("Cargo.toml"))?;
     assertions::check(&manifest, &metadata, &mut breaches)?;
+    api::check(&step::root(), &metadata, &mut breaches)?;
     files::check(&step::root(), &mut breaches)?;
     deprecations::check(&step::root(), &mut breaches)?;
     layers::check(&step::root(), &mut breaches)?;

@@ -1,4 +1,4 @@
-# Everything that a change must pass. The soak workflow runs its own commands in this environment.
+# Everything that a change must pass. The other workflows run their own commands in this environment.
 name: CI
 
 on:

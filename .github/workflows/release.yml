@@ -1,5 +1,6 @@
 # A tag such as v0.3.0 publishes the packages and the image, with checksums and attestations.
-# The tagged commit must first pass CI and the soak. Only the last job can publish anything.
+# The tagged commit must pass CI, and have passed the soak.
+# Only the last job can publish anything.
 name: Release
 
 on:
@@ -14,13 +15,16 @@ jobs:
     permissions:
       contents: read
 
-  soak:
-    uses: ./.github/workflows/soak.yml
+  # Every step of the soak has passed with this source, and the new public items are marked as released.
+  gate:
+    uses: ./.github/workflows/ci.yml
+    with:
+      command: cargo xtask soak --status && ! grep -r '^+ ' ops/api
     permissions:
       contents: read
 
   build:
-    needs: [ci, soak]
+    needs: [ci, gate]
     strategy:
       matrix:
         include:

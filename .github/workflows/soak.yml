@@ -5,18 +5,16 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
-  workflow_call:
 
 permissions:
   contents: read
 
 jobs:
   soak:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [faults, compatibility, platforms, deployments]
     uses: ./.github/workflows/ci.yml
     with:
-      command: cargo xtask soak --once --install
-
-  deployments:
-    uses: ./.github/workflows/ci.yml
-    with:
-      command: cargo xtask soak --once --install deployments
+      command: cargo xtask ${{ matrix.part }} --restart --install

@@ -8,8 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::ensure;
-use serde_json::Value;
 
+use crate::crates::{Crates, SHARED};
+use crate::jobs::{self, Job};
+use crate::linted::Build;
 use crate::marked::TestProgram;
 use crate::report::Report;
 use crate::{step, tidy};
@@ -25,9 +27,6 @@ pub(crate) struct Arguments {
     all: bool,
 }
 
-/// A change to one of these affects every crate.
-const SHARED: [&str; 3] = ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml"];
-
 /// The crate with the core's integration tests. They need no server, so they run with unit tests.
 const CORE: &str = "node/core/assembly";
 
@@ -38,36 +37,41 @@ const CORE: &str = "node/core/assembly";
 /// A step fails.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let files = if arguments.all { vec![SHARED[0].into()] } else { changed(&arguments.base)? };
-    let crates = crates(&tidy::metadata()?);
+    let crates = Crates::load()?;
     let changed = owners(&crates, &files);
     let affected = with_dependants(&crates, &changed);
     let report = Report::new();
-    format_and_tidy(&report);
-    if report.command("lints", lints()) && !affected.is_empty() {
-        let mut programs = Vec::new();
-        report.step("build", || TestProgram::all().map(|built| programs = built));
-        for program @ TestProgram { name, directory, is_unit, .. } in &programs {
-            let is_quick = *is_unit || *directory == step::root().join(CORE);
-            if changed.contains(directory) || (is_quick && affected.contains(directory)) {
-                let mut command = program.command();
-                command.arg("--quiet");
-                report.command(&format!("tests of {name}"), command);
-            }
-        }
-    }
+    let build = build_beside(&report, || format_and_tidy(&report)).unwrap_or_default();
+    let is_changed = |program: &TestProgram| changed.contains(&*program.directory);
+    let is_quick = |program: &TestProgram| program.is_unit || program.directory == Path::new(CORE);
+    let mut programs = Vec::from_iter(build.tests.iter().filter(|program| {
+        is_changed(program) || (is_quick(program) && affected.contains(&*program.directory))
+    }));
+    // The edited crates are the most likely to fail, and integration tests take longest.
+    programs.sort_by_key(|program| (!is_changed(program), program.is_unit));
+    jobs::side_by_side(programs, |program| {
+        Job::new(format!("tests of {program}"), program.command()).run(&report);
+    });
     if affected.is_empty() {
         println!("\nNo crate differs from {}; use --base or --all to run tests.", arguments.base);
     }
+    report.write_times()?;
     report.finish()
+}
+
+/// Builds and lints the workspace while `other_steps` runs. Returns `None` if the build fails.
+pub(crate) fn build_beside(report: &Report, other_steps: impl FnOnce() + Send) -> Option<Build> {
+    let mut build = None;
+    std::thread::scope(|scope| {
+        scope.spawn(other_steps);
+        report.step("build", || Build::run().map(|built| build = Some(built)));
+    });
+    build.inspect(|build| _ = report.step("lints", || build.check_lints()))
 }
 
 pub(crate) fn format_and_tidy(report: &Report) {
     report.command("format", step::cargo(&["fmt", "--all", "--check"]));
     report.step("tidy", tidy::run);
-}
-
-pub(crate) fn lints() -> Command {
-    step::cargo(&["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"])
 }
 
 /// Paths relative to the repository root.
@@ -82,48 +86,17 @@ fn changed(base: &str) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// A crate of the workspace. Crates are identified by their absolute directories.
-struct Crate {
-    directory: PathBuf,
-    dependencies: Vec<PathBuf>,
-    dev_dependencies: Vec<PathBuf>,
+fn owners<'a>(crates: &'a Crates, files: &[PathBuf]) -> BTreeSet<&'a Path> {
+    if files.iter().any(|file| SHARED.iter().any(|shared| file == Path::new(shared))) {
+        return crates.all();
+    }
+    files.iter().filter_map(|file| crates.owner(file)).collect()
 }
 
-fn crates(metadata: &Value) -> Vec<Crate> {
-    let describe = |package: &Value| {
-        let paths = |dev: bool| {
-            let all = package["dependencies"].as_array().into_iter().flatten();
-            let of_kind = all.filter(|dependency| (dependency["kind"] == "dev") == dev);
-            of_kind.filter_map(|dependency| dependency["path"].as_str()).map(Into::into).collect()
-        };
-        let directory = directory_of(package);
-        Crate { directory, dependencies: paths(false), dev_dependencies: paths(true) }
-    };
-    tidy::own_packages(metadata).map(describe).collect()
-}
-
-fn directory_of(package: &Value) -> PathBuf {
-    let manifest = Path::new(package["manifest_path"].as_str().unwrap_or_default());
-    manifest.parent().unwrap_or(manifest).to_owned()
-}
-
-fn owners(crates: &[Crate], files: &[PathBuf]) -> BTreeSet<PathBuf> {
-    let touches = |directory: &Path, file: &PathBuf| {
-        SHARED.iter().any(|shared| file == Path::new(shared))
-            || step::root().join(file).starts_with(directory)
-    };
-    let directories = crates.iter().map(|one| one.directory.clone());
-    directories.filter(|directory| files.iter().any(|file| touches(directory, file))).collect()
-}
-
-/// A dev-dependency affects a crate's tests, but not the crates that depend on it.
-fn with_dependants(crates: &[Crate], changed: &BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
-    let grow = |set: &BTreeSet<PathBuf>, edges: fn(&Crate) -> &[PathBuf]| -> BTreeSet<PathBuf> {
-        let users = crates.iter().filter(|one| edges(one).iter().any(|used| set.contains(used)));
-        users.map(|one| &one.directory).chain(set).cloned().collect()
-    };
-    let rebuilt = crates.iter().fold(changed.clone(), |set, _| grow(&set, |one| &one.dependencies));
-    grow(&rebuilt, |one| &one.dev_dependencies)
+fn with_dependants<'a>(crates: &'a Crates, changed: &BTreeSet<&Path>) -> BTreeSet<&'a Path> {
+    let mut all = crates.all();
+    all.retain(|one| crates.linked_by_tests(one).iter().any(|linked| changed.contains(linked)));
+    all
 }
 
 #[cfg(test)]
@@ -131,15 +104,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_engine_edit_affects_only_the_crates_that_link_or_test_with_it() {
-        let crates = crates(&tidy::metadata().expect("cargo describes the workspace"));
+    fn an_edit_affects_only_the_crates_that_link_or_test_with_it() {
+        let crates = Crates::load().expect("cargo describes the workspace");
         let affected = |file: &str| with_dependants(&crates, &owners(&crates, &[file.into()]));
         let expected =
-            ["node/engines/transit", "node/import", "jepsen/fuzz", "node/server/conclaved", CORE]
-                .map(|path| step::root().join(path));
-        assert_eq!(affected("node/engines/transit/src/lib.rs"), expected.into());
-        assert!(affected("node/core/mount/src/lib.rs").contains(&step::root().join("node/sim")));
-        assert_eq!(affected("Cargo.lock").len(), crates.len());
+            ["node/engines/transit", "node/import", "jepsen/fuzz", "node/server/conclaved", CORE];
+        assert_eq!(affected("node/engines/transit/src/lib.rs"), expected.map(Path::new).into());
+        assert!(affected("node/core/mount/src/lib.rs").contains(Path::new("node/sim")));
+        assert_eq!(affected("Cargo.lock"), crates.all());
         assert!(affected("README.md").is_empty());
+
+        let handler = affected("node/core/api/sys/src/lib.rs");
+        assert!(handler.contains(Path::new(CORE)));
+        for beside in ["gateway", "config", "process", "dev", "buckets"] {
+            assert!(!handler.contains(&*Path::new("node/server").join(beside)), "{beside}");
+        }
     }
 }

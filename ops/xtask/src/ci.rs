@@ -2,11 +2,13 @@
 
 use std::path::Path;
 
+use conclave_testkit::Postgres;
+
 use crate::clients::Client;
 use crate::jobs::{self, Job};
-use crate::marked::{Mark, TestProgram};
+use crate::marked::{REPORT_TIME, TestProgram, UNSTABLE_OPTIONS};
 use crate::report::Report;
-use crate::{check, docs, needs, scripts, step};
+use crate::{check, docs, linted, needs, released, scripts, step, times};
 
 /// `cargo xtask ci`
 #[derive(clap::Args)]
@@ -16,20 +18,22 @@ pub(crate) struct Arguments {
     /// Print the names of the tests instead of running them. This builds them.
     #[arg(long, conflicts_with = "patterns")]
     list: bool,
+    /// Store this run's durations in ops/xtask/times.tsv, by which later runs order their steps.
+    #[arg(long, conflicts_with_all = ["patterns", "list"])]
+    record: bool,
 }
 
 /// Runs every step, even after one fails.
 ///
 /// # Errors
 /// A program is missing, or a step fails.
-pub(crate) fn run(Arguments { patterns, list }: &Arguments) -> anyhow::Result<()> {
+pub(crate) fn run(Arguments { patterns, list, record }: &Arguments) -> anyhow::Result<()> {
     let report = Report::new();
     if !list {
         needs::check_for_ci()?;
     }
     // Installing mostly waits for downloads, so it runs beside the build.
-    let is_built = std::thread::scope(|scope| {
-        let build = scope.spawn(|| report.step("build", step::build_programs));
+    let build = check::build_beside(&report, || {
         if !list {
             report.step("install", needs::install_for_ci);
         }
@@ -37,39 +41,44 @@ pub(crate) fn run(Arguments { patterns, list }: &Arguments) -> anyhow::Result<()
             check::format_and_tidy(&report);
             scripts::lint(&report);
         }
-        build.join().unwrap_or(false)
     });
-    if is_built {
-        let path = tempfile::tempdir()?;
-        let (mut tests, mut computing) = (tests(path.path())?, computing()?);
-        let names = Vec::from_iter(tests.iter().chain(&computing).map(|job| job.name.as_str()));
-        if *list {
-            names.iter().for_each(|name| println!("{name}"));
-            return Ok(());
-        }
-        jobs::check_patterns(&names, patterns)?;
-        for jobs in [&mut tests, &mut computing] {
-            jobs.retain(|job| jobs::is_selected(&job.name, patterns));
-        }
-        let run = |job: Job| _ = job.run(&report);
-        std::thread::scope(|scope| {
-            scope.spawn(|| computing.into_iter().map(Job::at_low_priority).for_each(run));
-            jobs::side_by_side(tests, run);
-        });
+    let Some(build) = build else { return report.finish() };
+    let path = tempfile::tempdir()?;
+    let mut tests = tests(&build.tests, path.path())?;
+    let names = Vec::from_iter(tests.iter().map(|job| job.name.as_str()).chain([UPGRADE]));
+    if *list {
+        names.iter().for_each(|name| println!("{name}"));
+        return Ok(());
+    }
+    jobs::check_patterns(&names, patterns)?;
+    if jobs::is_selected(UPGRADE, patterns) {
+        // Before the tests, because the build holds the lock that `cargo test` needs to start.
+        report.step("previous release", || upgrade().map(|job| tests.push(job)));
+    }
+    tests.retain(|job| jobs::is_selected(&job.name, patterns));
+    needs::programs(&["postgres"])?;
+    let postgres = Postgres::start();
+    tests.iter_mut().for_each(|job| postgres.share_with(&mut job.command));
+    times::longest_first(&mut tests);
+    jobs::side_by_side(tests, |job| _ = job.run(&report));
+    report.write_times()?;
+    if *record {
+        times::record()?;
     }
     report.finish()
 }
 
-/// The jobs that never wait. The lints are last, because they hold the lock that `cargo test` needs
-/// in order to start.
-fn computing() -> anyhow::Result<Vec<Job>> {
-    let simulation = Job::program("simulation", "conclave-sim", "--seeds 100")?;
-    Ok(vec![simulation, Job::new("lints", check::lints())])
+/// An upgrade from the previous release, which is built unless the tools directory has it.
+fn upgrade() -> anyhow::Result<Job> {
+    let mut job = Job::program(UPGRADE, "conclave-jepsen", released::UPGRADE)?;
+    job.command.arg("--old").arg(released::program(released::PREVIOUS, "conclaved")?);
+    Ok(job)
 }
 
-/// The jobs that start servers, roughly from the longest to the shortest.
-fn tests(path: &Path) -> anyhow::Result<Vec<Job>> {
+/// The jobs that need nothing but the build.
+fn tests(programs: &[TestProgram], path: &Path) -> anyhow::Result<Vec<Job>> {
     let mut jobs = vec![cargo_test(path)?, xtask("hvac's tests", "conformance hvac")?];
+    jobs.push(Job::program("simulation", "conclave-sim", "--seeds 100")?);
     for fault in FAULTS.split_whitespace() {
         let name = format!("fault test {fault}");
         jobs.push(Job::program(&name, "conclave-jepsen", &format!("{fault} --short"))?);
@@ -82,8 +91,8 @@ fn tests(path: &Path) -> anyhow::Result<Vec<Job>> {
     // One job, because clients share their directories and Maven's cache.
     let clients = Client::ALL.map(Client::name).join(" ");
     jobs.push(xtask("client libraries", &format!("clients {clients}"))?);
-    for program in TestProgram::all()? {
-        jobs.extend(program.marked(Mark::Needs)?.iter().map(|test| program.job(test)));
+    for program in programs {
+        jobs.extend(program.jobs_by_module()?);
     }
     for page in docs::PAGES {
         jobs.push(xtask(&format!("examples in {page}"), &format!("docs {page}"))?);
@@ -99,10 +108,20 @@ fn cargo_test(path: &Path) -> anyhow::Result<Job> {
             std::os::unix::fs::symlink(program, path.join(name))?;
         }
     }
-    let mut command = step::cargo(&["test", "--no-fail-fast"]);
+    let mut command = linted::cargo(&["test", "--no-fail-fast", "--config", &timing_runner()]);
     command.env("PATH", path).env("CONCLAVE_TEST_UNMARKED", "1");
+    // Other jobs use the time in which its tests wait.
+    command.env("RUST_TEST_THREADS", (jobs::cores() + 1).to_string());
     conclave_testkit::drop_privileges(&mut command);
     Ok(Job::new("cargo test", command))
+}
+
+/// Makes cargo's test programs print each test's duration. Setting the variable for cargo itself
+/// would rebuild dependencies, and rustdoc's programs take no arguments.
+fn timing_runner() -> String {
+    let timed = format!(r#"{UNSTABLE_OPTIONS}=1 exec "$0" "$@" {}"#, REPORT_TIME.join(" "));
+    let script = format!(r#"case $0 in */deps/*) {timed};; *) exec "$0" "$@";; esac"#);
+    format!("target.'cfg(unix)'.runner = ['sh', '-c', '{script}']")
 }
 
 /// Another task of this program, which uses the programs that are built.
@@ -112,7 +131,9 @@ fn xtask(name: &str, arguments: &str) -> anyhow::Result<Job> {
     Ok(job)
 }
 
-/// The fault workloads, longest first.
+const UPGRADE: &str = "rolling upgrade";
+
+/// The fault workloads.
 const FAULTS: &str = "security slow-disk damage rollback backup disk-full revocation recover clocks \
                       canary scrub membership ceremonies increments bad-input kill-leader kill-all \
                       lifecycle sealed-node";

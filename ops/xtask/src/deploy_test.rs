@@ -48,6 +48,12 @@ enum Stage {
     Cargo,
 }
 
+/// The names of the stages on the command line.
+pub(crate) fn stage_names() -> impl Iterator<Item = String> {
+    let values = Stage::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+    values.map(|value| value.get_name().to_owned())
+}
+
 /// Runs the stages to the end, whatever fails. The logs stay in `target/guest/logs`.
 ///
 /// # Errors
@@ -66,7 +72,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         variables.push(("PROGRAMS", given.map_or_else(build_optimized, given_programs)?));
     }
     if stages.contains(&Stage::Package) {
-        let build = || released::programs(released::PREVIOUS);
+        let program = |name| released::program(released::with_lower_version(), name);
+        let build = || Ok(program("conclave").and(program("conclaved"))?.with_file_name(""));
         variables
             .push(("RELEASED", arguments.released.as_deref().map_or_else(build, given_programs)?));
     }
@@ -178,8 +185,8 @@ mod tests {
     /// Otherwise only the next soak would notice that a page has changed.
     #[test]
     fn every_example_that_a_stage_runs_is_in_the_manual() {
-        for stage in Stage::value_variants().iter().filter_map(ValueEnum::to_possible_value) {
-            let script = format!("ops/guest/stages/{}.sh", stage.get_name());
+        for stage in stage_names() {
+            let script = format!("ops/guest/stages/{stage}.sh");
             let mut check = Command::new("bash");
             check.current_dir(step::root()).arg("-c").arg(
                 r#"source ops/guest/common.sh

@@ -19,7 +19,8 @@ pub(crate) struct Arguments {
 /// # Errors
 /// The build fails, or the server cannot be started.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    step::build(&["conclaved", "conclave"])?;
+    // Without the lints, so that the README's `cargo test` reuses this build.
+    step::build(step::cargo, &["conclaved", "conclave"])?;
     let mut server = step::built("conclaved", &["dev"])?;
     server.current_dir(std::env::current_dir()?).args(&arguments.rest);
     Err(server.exec()).context("conclaved cannot be started")

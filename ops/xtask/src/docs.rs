@@ -61,6 +61,17 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/use/tokens.md",
 ];
 
+/// The pages that get three nodes. The others get one.
+const ABOUT_CLUSTERS: [&str; 7] = [
+    "README.md",
+    "docs/use/leaks.md",
+    CI_JOB,
+    "docs/start/getting-started.md",
+    "docs/operate/autopilot.md",
+    "docs/operate/hand-over.md",
+    "docs/operate/tls.md",
+];
+
 /// The time limit for running one page.
 const TIME_MAX: Duration = Duration::from_secs(300);
 
@@ -130,7 +141,8 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
     let home = tempfile::tempdir()?;
     let home = home.path();
     let conclaved = isolated(&programs.join("conclaved"), programs, home);
-    let mut cluster = step::cluster(conclaved, home)?;
+    let nodes = if ABOUT_CLUSTERS.iter().any(|name| page.ends_with(name)) { 3 } else { 1 };
+    let mut cluster = step::cluster(conclaved, nodes, home)?;
 
     let mut script = exports(&cluster)? + "\n";
     if examples.iter().any(|example| example.commands.contains("$LEADER_PID")) {

@@ -45,25 +45,31 @@ impl Job {
         Self::new(name, nice)
     }
 
-    /// Runs the job and returns whether it passed.
+    /// Runs the job as a step, and returns whether it passed.
     pub(crate) fn run(self, report: &Report) -> bool {
+        report.step(&self.name.clone(), || self.execute(report))
+    }
+
+    /// Runs the job within a step.
+    ///
+    /// # Errors
+    /// With its output, if it fails.
+    pub(crate) fn execute(self, report: &Report) -> anyhow::Result<()> {
         let Self { name, mut command } = self;
-        report.step(&name, || {
-            let logs = step::root().join("target/logs");
-            fs::create_dir_all(&logs)?;
-            let path = logs.join(name.replace(|c: char| !c.is_alphanumeric(), "-") + ".log");
-            let log = File::create(&path)?;
-            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-            let status = step::status_within(TIME_MAX, command);
-            let output = String::from_utf8_lossy(&fs::read(path)?).into_owned();
-            report.read_output(&output);
-            let output = without_passes(&output);
-            match status {
-                Ok(status) if status.success() => Ok(()),
-                Ok(status) => anyhow::bail!("{output}{status}"),
-                Err(error) => anyhow::bail!("{output}{error:#}"),
-            }
-        })
+        let logs = step::root().join("target/logs");
+        fs::create_dir_all(&logs)?;
+        let path = logs.join(name.replace(|c: char| !c.is_alphanumeric(), "-") + ".log");
+        let log = File::create(&path)?;
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let status = step::status_within(TIME_MAX, command);
+        let output = String::from_utf8_lossy(&fs::read(path)?).into_owned();
+        report.read_output(&name, &output);
+        let output = without_passes(&output);
+        match status {
+            Ok(status) if status.success() => Ok(()),
+            Ok(status) => anyhow::bail!("{output}{status}"),
+            Err(error) => anyhow::bail!("{output}{error:#}"),
+        }
     }
 }
 
@@ -71,7 +77,10 @@ impl Job {
 /// hide a failure, and CI services truncate long logs.
 fn without_passes(output: &str) -> String {
     let is_routine = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
-        [] | ["test", .., "...", "ok"] | ["test", "result:", "ok.", ..] => true,
+        []
+        | ["test", .., "...", "ok"]
+        | ["test", .., "...", "ok", _]
+        | ["test", "result:", "ok.", ..] => true,
         ["test", _, "...", "ignored,", ..] | ["running", _, "test" | "tests"] => true,
         ["Running", .., program] => program.starts_with('('),
         _ => false,
@@ -98,18 +107,54 @@ pub(crate) fn check_patterns(names: &[&str], patterns: &[String]) -> anyhow::Res
 
 /// Calls `run` for each item, in order and on several threads. Put the longest first.
 ///
-/// Tests often wait, so there is a thread more than there are cores. Further ones would only add
-/// idle nodes, which use the CPU too.
+/// There is a thread for each core. Tests often wait, so further threads take an item whenever the
+/// CPUs have time to spare. A fixed number of them would overload the machine at other times.
 pub(crate) fn side_by_side<T: Send>(items: Vec<T>, run: impl Fn(T) + Sync) {
-    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let queue = Mutex::new(items.into_iter());
-    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let (always, at_most) = (cores().clamp(2, THREADS_MAX), (2 * cores() + 1).min(THREADS_MAX));
+    let (queue, measuring) = (Mutex::new(items.into_iter()), Mutex::new(()));
+    let queue = || queue.lock().unwrap_or_else(PoisonError::into_inner);
+    let next_when_idle = || {
+        // One at a time, so that the same idle period does not start several items.
+        let _turn = measuring.lock().unwrap_or_else(PoisonError::into_inner);
+        while queue().len() > 0 && !has_idle_cpu()? {}
+        queue().next()
+    };
     std::thread::scope(|scope| {
-        for _ in 0..(cores + 1).min(THREADS_MAX) {
-            scope.spawn(|| std::iter::from_fn(next).for_each(&run));
+        for _ in 0..always {
+            scope.spawn(|| std::iter::from_fn(|| queue().next()).for_each(&run));
+        }
+        for _ in always..at_most {
+            scope.spawn(|| std::iter::from_fn(next_when_idle).for_each(&run));
         }
     });
 }
+
+pub(crate) fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, NonZero::get)
+}
+
+/// Watches the CPUs for [`IDLE_SAMPLE`]. Returns `None` on a system without `/proc`.
+fn has_idle_cpu() -> Option<bool> {
+    let read = || cpu_ticks(&fs::read_to_string("/proc/stat").ok()?);
+    let before = read()?;
+    std::thread::sleep(IDLE_SAMPLE);
+    let after = read()?;
+    let [spare, all] = [0, 1].map(|index| after[index].saturating_sub(before[index]));
+    Some(spare * 100 > all * IDLE_PERCENT_MIN)
+}
+
+/// The spare and the total time in `/proc/stat`. Work at low priority only uses spare time.
+fn cpu_ticks(stat: &str) -> Option<[u64; 2]> {
+    let fields = stat.lines().next()?.split_whitespace().filter_map(|field| field.parse().ok());
+    let [user, nice, system, idle, io_wait, ..] = Vec::<u64>::from_iter(fields)[..] else {
+        return None;
+    };
+    let spare = nice + idle + io_wait;
+    Some([spare, spare + user + system])
+}
+
+const IDLE_SAMPLE: Duration = Duration::from_millis(500);
+const IDLE_PERCENT_MIN: u64 = 20;
 
 /// Bounds the memory and the ports in use.
 const THREADS_MAX: usize = 12;
@@ -136,8 +181,14 @@ mod tests {
     }
 
     #[test]
+    fn low_priority_work_counts_as_spare_time() {
+        assert_eq!(cpu_ticks("cpu  100 20 50 3 4 0 0\ncpu0 1 1 1 1 1\n"), Some([27, 177]));
+        assert_eq!(cpu_ticks(""), None);
+    }
+
+    #[test]
     fn a_failed_job_shows_only_its_failures() {
-        let passes = "  Running tests/a.rs (target/a-1)\n\nrunning 2 tests\ntest a ... ok\n\
+        let passes = "  Running tests/a.rs (target/a-1)\n\nrunning 2 tests\ntest a ... ok <0.001s>\n\
                       test b ... ignored, needs go\ntest result: ok. 1 passed; 0 failed\n";
         let failure = "test c ... FAILED\n---- c stdout ----\nnot ok\ntest result: FAILED.\n";
         assert_eq!(without_passes(&[passes, failure, passes].concat()), failure);

@@ -4,6 +4,7 @@ mod check;
 mod ci;
 mod clients;
 mod conformance;
+mod crates;
 mod cross;
 mod deploy_test;
 mod dev;
@@ -11,6 +12,7 @@ mod dist;
 mod docs;
 mod fuzz;
 mod jobs;
+mod linted;
 mod marked;
 mod mutants;
 mod needs;
@@ -24,10 +26,13 @@ mod soak;
 mod sources;
 mod step;
 mod tidy;
+mod times;
 
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+
+use soak::Part;
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Conclave's development tasks")]
@@ -48,12 +53,20 @@ enum Task {
     Check(check::Arguments),
     /// Run everything that a change must pass.
     Ci(ci::Arguments),
-    /// Check the repository's own rules: imports, licenses, file sizes, links.
+    /// Check the repository's own rules: public items, imports, licenses, file sizes, links.
     Tidy,
     /// Simulate whole clusters from a seed. A failure prints the command that replays it.
     Sim(sim::Arguments),
-    /// Run the long fault tests, searches for injected bugs and timed tests.
+    /// Run `faults`, `compatibility` and `platforms`, or show what a release still lacks.
     Soak(soak::Arguments),
+    /// Run the long fault tests, searches for injected bugs and timed tests.
+    Faults(soak::Selection),
+    /// Test upgrades from every release, their public APIs, and other projects' programs.
+    Compatibility(soak::Selection),
+    /// Build and test for other platforms, and test the optimized server.
+    Platforms(soak::Selection),
+    /// Run the stages of `deploy-test` that a release still lacks. Needs root.
+    Deployments(soak::Selection),
     /// Compile earlier releases' crates against today's public APIs.
     CheckApi,
     /// Compile for other platforms.
@@ -89,6 +102,10 @@ fn main() -> ExitCode {
         Task::Tidy => tidy::run(),
         Task::Sim(arguments) => sim::run(&arguments),
         Task::Soak(arguments) => soak::run(&arguments),
+        Task::Faults(selection) => soak::run_part(Part::Faults, &selection),
+        Task::Compatibility(selection) => soak::run_part(Part::Compatibility, &selection),
+        Task::Platforms(selection) => soak::run_part(Part::Platforms, &selection),
+        Task::Deployments(selection) => soak::run_part(Part::Deployments, &selection),
         Task::CheckApi => released::check_api(),
         Task::Cross(arguments) => cross::run(&arguments),
         Task::Mutants(arguments) => mutants::run(&arguments),

@@ -3,13 +3,16 @@
 //! The reason in `#[ignore = "…"]` decides which task runs a test. Any other reason is an error, so
 //! no test is left without a task.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use serde_json::Value;
 
-use crate::jobs::Job;
+use crate::jobs::{self, Job};
+use crate::soak::Part;
 use crate::{needs, step};
 
 /// Why a test is ignored.
@@ -17,8 +20,8 @@ use crate::{needs, step};
 pub(crate) enum Mark {
     /// `needs PROGRAMS`: `ci` runs it.
     Needs,
-    /// `soak: WHY`: `soak` runs it.
-    Soak,
+    /// `PART: WHY`: that part of `soak` runs it.
+    Soak(Part),
     /// `child: PARENT`: another test starts it as a process.
     Child,
 }
@@ -34,48 +37,41 @@ pub(crate) struct MarkedTest {
 /// A compiled test target.
 pub(crate) struct TestProgram {
     pub(crate) name: String,
-    /// The directory of its crate.
+    /// The directory of its crate, relative to the root.
     pub(crate) directory: PathBuf,
     pub(crate) is_unit: bool,
     path: PathBuf,
 }
 
 impl TestProgram {
-    /// Builds the test programs of the workspace.
-    ///
-    /// # Errors
-    /// They do not compile.
-    pub(crate) fn all() -> anyhow::Result<Vec<Self>> {
-        let mut build = step::cargo(&["test", "--workspace", "--locked", "--no-run"]);
-        build.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
-        let output = build.output().context("cannot start cargo")?;
-        ensure!(output.status.success(), "the tests do not compile");
-        let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
-        let tests = messages.flatten().filter(|message| message["profile"]["test"] == true);
-        let program = |test: Value| {
-            Some(Self {
-                name: test["target"]["name"].as_str()?.to_owned(),
-                directory: PathBuf::from(test["manifest_path"].as_str()?).parent()?.to_owned(),
-                is_unit: test["target"]["kind"][0] != "test",
-                path: test["executable"].as_str()?.into(),
-            })
-        };
-        Ok(tests.filter_map(program).collect())
+    /// The test program that a message of cargo announces, if any.
+    pub(crate) fn from_artifact(message: &Value) -> Option<Self> {
+        let target = (message["profile"]["test"] == true).then_some(&message["target"])?;
+        Some(Self {
+            name: target["name"].as_str()?.to_owned(),
+            directory: step::relative(message["manifest_path"].as_str()?).parent()?.to_owned(),
+            is_unit: target["kind"][0] != "test",
+            path: message["executable"].as_str()?.into(),
+        })
     }
 
     /// A command that runs its unmarked tests.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
-        command.current_dir(&self.directory).env("CARGO_MANIFEST_DIR", &self.directory);
+        let directory = step::root().join(&self.directory);
+        command.current_dir(&directory).env("CARGO_MANIFEST_DIR", &directory);
+        // Other jobs use the time in which its tests wait.
+        command.env("RUST_TEST_THREADS", jobs::cores().to_string());
+        command.env(UNSTABLE_OPTIONS, "1").args(REPORT_TIME);
         needs::permit(&mut command);
         command
     }
 
-    /// Lists its tests that have `mark`.
+    /// Lists its ignored tests.
     ///
     /// # Errors
     /// The program fails, or an ignored test has no valid reason.
-    pub(crate) fn marked(&self, mark: Mark) -> anyhow::Result<Vec<MarkedTest>> {
+    pub(crate) fn marked(&self) -> anyhow::Result<Vec<MarkedTest>> {
         let list = self.output(&["--list", "--ignored"])?;
         let names = Vec::from_iter(list.lines().filter_map(|line| line.strip_suffix(": test")));
         if names.is_empty() {
@@ -83,9 +79,7 @@ impl TestProgram {
         }
         // The list has no reasons. A run prints them, and executes none of these tests.
         let run = self.output(&[&["--exact"], &names[..]].concat())?;
-        let tests = names.iter().map(|name| MarkedTest::parse(name, &run));
-        let tests = tests.collect::<anyhow::Result<Vec<_>>>()?;
-        Ok(tests.into_iter().filter(|test| test.mark == mark).collect())
+        names.iter().map(|name| MarkedTest::parse(name, &run)).collect()
     }
 
     /// A job that runs one marked test.
@@ -95,10 +89,35 @@ impl TestProgram {
         Job::new(format!("{} {}", self.name, test.name), command)
     }
 
+    /// The jobs that run its tests with the mark `needs`. The tests of a module have one process, in
+    /// which they can share servers, and run one at a time.
+    ///
+    /// # Errors
+    /// As [`marked`](Self::marked).
+    pub(crate) fn jobs_by_module(&self) -> anyhow::Result<Vec<Job>> {
+        let mut modules = BTreeMap::<_, Vec<_>>::new();
+        for test in self.marked()?.into_iter().filter(|test| test.mark == Mark::Needs) {
+            let module = test.name.rfind("::").map_or(&*test.name, |end| &test.name[..end + 2]);
+            modules.entry(module.to_owned()).or_default().push(test.name);
+        }
+        let job = |(module, names): (String, Vec<String>)| {
+            let mut command = self.command();
+            command.args(["--ignored", "--test-threads=1", "--exact"]).args(names);
+            Job::new(format!("{} {module}", self.name), command)
+        };
+        Ok(modules.into_iter().map(job).collect())
+    }
+
     fn output(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let output = self.command().args(arguments).stderr(Stdio::inherit()).output()?;
         ensure!(output.status.success(), "cannot list the tests of {}", self.name);
         Ok(String::from_utf8(output.stdout)?)
+    }
+}
+
+impl fmt::Display for TestProgram {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({})", self.directory.display(), self.name)
     }
 }
 
@@ -108,13 +127,24 @@ impl MarkedTest {
         let (_, reason) = line.and_then(|line| line.split_once(" ignored, ")).unwrap_or_default();
         let mark = match reason.split_once(' ') {
             Some(("needs", _)) => Mark::Needs,
-            Some(("soak:", _)) => Mark::Soak,
+            Some(("faults:", _)) => Mark::Soak(Part::Faults),
+            Some(("compatibility:", _)) => Mark::Soak(Part::Compatibility),
+            Some(("platforms:", _)) => Mark::Soak(Part::Platforms),
             Some(("child:", _)) => Mark::Child,
-            _ => bail!("{name} is ignored; start its reason with `needs`, `soak:` or `child:`"),
+            _ => bail!(
+                "{name} is ignored; start its reason with `needs`, `faults:`, `compatibility:`, \
+                 `platforms:` or `child:`"
+            ),
         };
         Ok(Self { name: name.to_owned(), mark, reason: reason.to_owned() })
     }
 }
+
+/// The arguments that make a test program print each test's duration.
+pub(crate) const REPORT_TIME: [&str; 2] = ["-Zunstable-options", "--report-time"];
+
+/// The variable that allows those arguments. It has no effect on code that is already compiled.
+pub(crate) const UNSTABLE_OPTIONS: &str = "RUSTC_BOOTSTRAP";
 
 #[cfg(test)]
 mod tests {
@@ -122,10 +152,13 @@ mod tests {
 
     #[test]
     fn an_ignored_test_needs_a_reason_that_names_its_task() {
-        let output = "test a::bc ... ignored, soak: slow\ntest a::b ... ignored, needs go\n\
+        let output = "test a::bc ... ignored, faults: slow\ntest a::b ... ignored, needs go\n\
                       test bare ... ignored\ntest flaky ... ignored, fails at times\n";
         let mark = |name| MarkedTest::parse(name, output).ok().map(|test| test.mark);
-        assert_eq!(["a::b", "a::bc"].map(mark), [Some(Mark::Needs), Some(Mark::Soak)]);
+        assert_eq!(
+            ["a::b", "a::bc"].map(mark),
+            [Some(Mark::Needs), Some(Mark::Soak(Part::Faults))]
+        );
         assert_eq!(["bare", "flaky", "absent"].map(mark), [None; 3]);
     }
 }

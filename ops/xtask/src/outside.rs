@@ -1,6 +1,6 @@
 //! Leases on users of a real Redis, with the node killed between any two steps.
 
-use crate::{needs, step};
+use crate::{linted, needs, step};
 
 /// Runs the test.
 ///
@@ -9,7 +9,7 @@ use crate::{needs, step};
 pub(crate) fn run() -> anyhow::Result<()> {
     needs::programs(&["redis-server"])?;
     // With `-p`, cargo would select other features and rebuild the dependencies.
-    let mut test = step::cargo(&["test", "--workspace", "--locked", "--test", "server"]);
+    let mut test = linted::cargo(&["test", "--workspace", "--locked", "--test", "server"]);
     test.args(["--", "--ignored", "external_leases::"]);
     step::run("users of Redis", test)
 }

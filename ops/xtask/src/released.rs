@@ -1,4 +1,4 @@
-//! Earlier releases, built from the Git history in `target/released`.
+//! Earlier releases, built from the Git history and kept in the tools directory.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,51 +7,69 @@ use anyhow::Context;
 
 use crate::{step, tidy};
 
-/// The commits of all releases, oldest first. They have the storage formats 1, 2 and 5.
-pub(crate) const ALL: [&str; 3] = ["f2cf096", "7722b3db", PREVIOUS];
+/// The commits of all releases, oldest first. They have the storage formats 1, 2, 5 and 6.
+pub(crate) const ALL: [&str; 4] = ["f2cf096", "7722b3db", "8f75266e", PREVIOUS];
 
-/// The commit of the previous release, version 0.2.0.
-pub(crate) const PREVIOUS: &str = "8f75266e";
+/// The commit of the previous release.
+pub(crate) const PREVIOUS: &str = "cc813b6d";
+const PREVIOUS_VERSION: &str = "0.3.0";
 
-/// Builds a release's `conclaved` and `conclave` once, and returns their directory. The releases
-/// share a target directory, so their common dependencies are compiled once.
+/// The newest release whose version is below today's. A package manager upgrades only from that.
+pub(crate) fn with_lower_version() -> &'static str {
+    if env!("CARGO_PKG_VERSION") == PREVIOUS_VERSION { ALL[ALL.len() - 2] } else { PREVIOUS }
+}
+
+/// The arguments of `conclave-jepsen` for an upgrade. `--short` takes the same actions, with time
+/// limits for a busy machine.
+pub(crate) const UPGRADE: &str = "rolling-upgrade --short";
+
+/// The path of a release's program, such as `conclaved`. It is built once.
 ///
 /// # Errors
 /// The Git history lacks the commit, or the build fails.
-pub(crate) fn programs(commit: &str) -> anyhow::Result<PathBuf> {
-    std::fs::create_dir_all(step::root().join("target/released"))?;
-    // Every build writes its programs to the same paths.
-    let lock = std::fs::File::create(step::root().join("target/released/build.lock"))?;
+pub(crate) fn program(commit: &str, name: &str) -> anyhow::Result<PathBuf> {
+    let directory = conclave_testkit::tools_directory().join("released").join(commit);
+    std::fs::create_dir_all(&directory)?;
+    // The releases' crates have the same names, so their builds overwrite each other's files.
+    let lock = std::fs::File::create(directory.with_file_name("build.lock"))?;
     lock.lock()?;
-    let programs = step::root().join("target/released").join(commit).join("bin");
-    if !programs.join("conclaved").exists() {
-        let source = tempfile::tempdir_in(step::root().join("target"))?;
-        export(commit, source.path())?;
-        use_current_profiles(&source.path().join("Cargo.toml"))?;
-        let target = step::root().join("target/released/build");
-        let mut build = step::cargo(&["build", "--quiet", "--locked", "--target-dir"]);
-        build
-            .arg(&target)
-            .args(["-p", "conclave-server", "-p", "conclave-cli"])
-            .current_dir(&source);
-        build.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1");
-        step::run(&format!("build of release {commit}"), build)?;
-        std::fs::create_dir_all(&programs)?;
-        for name in ["conclave", "conclaved"] {
-            std::fs::rename(target.join("debug").join(name), programs.join(name))?;
-        }
+    let program = directory.canonicalize()?.join(name);
+    if !program.exists() {
+        let (source, staged) = (tempfile::tempdir()?, program.with_extension("new"));
+        build(commit, name, source.path())?;
+        std::fs::copy(source.path().join("target/debug").join(name), &staged)?;
+        std::fs::rename(staged, &program)?;
     }
-    Ok(programs)
+    Ok(program)
+}
+
+/// Builds a program in `source`, with the dependencies that today's build has already compiled.
+fn build(commit: &str, name: &str, source: &Path) -> anyhow::Result<()> {
+    export(commit, source)?;
+    use_current_profiles(&source.join("Cargo.toml"))?;
+    std::fs::copy(step::root().join(".cargo/config.toml"), source.join(".cargo/config.toml"))?;
+    let has_contract = source.join("proto/tests/contract.rs").exists();
+    let mut build = step::cargo(&["build", "--quiet", "--locked", "--workspace", "--bin", name]);
+    // As in `step::build`, any test selects the features of today's build.
+    build.args(has_contract.then_some("--test=contract"));
+    build.current_dir(source).env("CARGO_TARGET_DIR", source.join("target"));
+    build.env("CARGO_BUILD_BUILD_DIR", step::built_folder()?.with_file_name(""));
+    // Cargo names our crates' files after the wrapper, so these do not replace today's.
+    build.env("RUSTC_WORKSPACE_WRAPPER", "env");
+    build.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1");
+    step::run(&format!("build of {name} of release {commit}"), build)
 }
 
 /// Replaces a release's build profiles with today's. Builds share dependencies only if their
-/// profiles are equal, and the first releases optimized every dependency.
+/// profiles are equal, and the first releases optimized every dependency. None of the release's own
+/// crates is optimized, because its short runs would not repay the time.
 fn use_current_profiles(manifest: &Path) -> anyhow::Result<()> {
     let released = std::fs::read_to_string(manifest)?;
     let current = std::fs::read_to_string(step::root().join("Cargo.toml"))?;
     let start = |manifest: &str| manifest.find("\n[profile").context("a manifest has no profile");
-    let merged = [&released[..start(&released)?], &current[start(&current)?..]].concat();
-    Ok(std::fs::write(manifest, merged)?)
+    let profiles = current[start(&current)?..].split_inclusive('\n');
+    let profiles = String::from_iter(profiles.filter(|line| !line.starts_with("conclave-")));
+    Ok(std::fs::write(manifest, [&released[..start(&released)?], &profiles].concat())?)
 }
 
 /// Compiles every crate of each release but the first against today's versions of the crates that

@@ -2,10 +2,11 @@
 
 use std::cmp::Reverse;
 use std::sync::{Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::needs::Missing;
 use crate::step;
+use crate::times::{self, Time};
 
 /// The steps of one task. Several threads may add to it.
 pub(crate) struct Report {
@@ -21,11 +22,13 @@ struct Totals {
     failed: u64,
     /// The lines that qualify a pass.
     caveats: Vec<String>,
+    times: Vec<Time>,
 }
 
 struct Row {
     name: String,
-    seconds: u64,
+    elapsed: Duration,
+    cpu: Duration,
     outcome: anyhow::Result<()>,
 }
 
@@ -46,12 +49,13 @@ impl Report {
 
     /// Runs a step and returns whether it passed. A step whose software is [`Missing`] is skipped.
     pub(crate) fn step(&self, name: &str, run: impl FnOnce() -> anyhow::Result<()>) -> bool {
-        let start = step::now();
+        let (start, cpu_before) = (step::now(), step::cpu_time());
         let outcome = run();
         let passed = outcome.is_ok();
-        let row = Row { name: name.to_owned(), seconds: start.elapsed().as_secs(), outcome };
+        let (elapsed, cpu) = (start.elapsed(), step::cpu_time() - cpu_before);
+        let row = Row { name: name.to_owned(), elapsed, cpu, outcome };
         let (minutes, state) = (self.start.elapsed().as_secs() / 60, row.verdict());
-        println!("[minute {minutes}] {name}: {state}, {} s", row.seconds);
+        println!("[minute {minutes}] {name}: {state}, {} s", elapsed.as_secs());
         self.rows.lock().unwrap_or_else(PoisonError::into_inner).push(row);
         passed
     }
@@ -61,8 +65,8 @@ impl Report {
         self.step(name, || step::run(name, command))
     }
 
-    /// Takes the test counts, repeats and omitted checks of a step's output into the summary.
-    pub(crate) fn read_output(&self, output: &str) {
+    /// Takes the tests, repeats and omitted checks of a step's output into the summary.
+    pub(crate) fn read_output(&self, step: &str, output: &str) {
         let mut totals = self.totals.lock().unwrap_or_else(PoisonError::into_inner);
         for line in output.lines() {
             match Vec::from_iter(line.split(' '))[..] {
@@ -71,23 +75,39 @@ impl Report {
                     totals.failed += failed.parse().unwrap_or(0);
                 }
                 ["repeated:", ..] | ["not", "run:", ..] => totals.caveats.push(line.to_owned()),
-                _ => {}
+                _ => totals.times.extend(Time::of_test(step, line)),
             }
         }
     }
 
-    /// Prints the summary: the failures, the slowest steps, and whatever was skipped or repeated.
+    /// Writes the time of every step and test to [`times::LOG`].
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub(crate) fn write_times(&self) -> std::io::Result<()> {
+        let rows = self.rows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = Vec::from_iter(rows.iter().map(|Row { name, elapsed, cpu, .. }| Time {
+            step: name.clone(),
+            test: None,
+            elapsed: *elapsed,
+            cpu: Some(*cpu),
+        }));
+        all.append(&mut self.totals.lock().unwrap_or_else(PoisonError::into_inner).times);
+        times::write_log(&mut all)
+    }
+
+    /// Prints the summary: the failures, the costliest steps, and whatever was skipped or repeated.
     ///
     /// # Errors
     /// A step failed.
     pub(crate) fn finish(self) -> anyhow::Result<()> {
         let mut rows = self.rows.into_inner().unwrap_or_else(PoisonError::into_inner);
-        rows.sort_by_key(|row| Reverse(row.seconds));
+        rows.sort_by_key(|row| Reverse((row.cpu.as_secs(), row.elapsed)));
         let (mut failed, mut skipped) = (Vec::new(), Vec::new());
-        let mut table = String::new();
-        for (rank, row @ Row { name, seconds, outcome }) in rows.iter().enumerate() {
+        let mut table = format!("{:>8} {:>8}\n", "elapsed", "CPU");
+        for (rank, row @ Row { name, elapsed, cpu, outcome }) in rows.iter().enumerate() {
             match outcome {
-                Ok(()) if rank >= SLOWEST_SHOWN => continue,
+                Ok(()) if rank >= COSTLIEST_SHOWN => continue,
                 Ok(()) => {}
                 Err(error) if error.is::<Missing>() => skipped.push(name.as_str()),
                 Err(error) => {
@@ -95,11 +115,13 @@ impl Report {
                     failed.push(name.as_str());
                 }
             }
-            table += &format!("{seconds:>6} s  {name}: {}\n", row.verdict());
+            let (seconds, cpu) = (elapsed.as_secs(), cpu.as_secs());
+            table += &format!("{seconds:>6} s {cpu:>6} s  {name}: {}\n", row.verdict());
         }
         let skipped = if skipped.is_empty() { "nothing".to_owned() } else { skipped.join(", ") };
         let (seconds, steps) = (self.start.elapsed().as_secs(), rows.len());
-        println!("\n{table}{seconds:>6} s  for all {steps} steps; skipped: {skipped}");
+        let cpu = rows.iter().map(|row| row.cpu).sum::<Duration>().as_secs();
+        println!("\n{table}{seconds:>6} s {cpu:>6} s  for all {steps} steps; skipped: {skipped}");
         let totals = self.totals.into_inner().unwrap_or_else(PoisonError::into_inner);
         totals.caveats.iter().for_each(|line| println!("{line}"));
         if totals.passed + totals.failed > 0 {
@@ -110,7 +132,7 @@ impl Report {
     }
 }
 
-const SLOWEST_SHOWN: usize = 25;
+const COSTLIEST_SHOWN: usize = 25;
 
 #[cfg(test)]
 mod tests {
@@ -121,8 +143,9 @@ mod tests {
     #[test]
     fn the_summary_counts_tests_and_keeps_repeats() {
         let report = Report::new();
-        report.read_output("test result: ok. 3 passed; 0 failed; 1 ignored\nrepeated: backup\n");
-        report.read_output("running\ntest result: FAILED. 4 passed; 2 failed; 0 ignored\n");
+        report
+            .read_output("a", "test result: ok. 3 passed; 0 failed; 1 ignored\nrepeated: backup\n");
+        report.read_output("b", "running\ntest result: FAILED. 4 passed; 2 failed; 0 ignored\n");
         let totals = report.totals.into_inner().unwrap();
         assert_eq!((totals.passed, totals.failed), (7, 2));
         assert_eq!(totals.caveats, ["repeated: backup"]);

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use conclave_testkit::plugins::GO_COMPILER_FLAGS;
+use conclave_testkit::plugins::go;
 use conclave_testkit::program;
 
 use crate::report::Report;
@@ -30,8 +30,8 @@ fn go_module(path: &str) -> anyhow::Result<()> {
     let gofmt = program("go").canonicalize()?.with_file_name("gofmt");
     let diff = Command::new(gofmt).arg("-d").arg(&directory).output()?.stdout;
     anyhow::ensure!(diff.is_empty(), "gofmt:\n{}", String::from_utf8_lossy(&diff));
-    let mut vet = Command::new(program("go"));
-    vet.current_dir(directory).env("CGO_ENABLED", "0").args(["vet", GO_COMPILER_FLAGS]);
+    let mut vet = go("vet");
+    vet.current_dir(directory);
     step::run("go vet", vet)
 }
 

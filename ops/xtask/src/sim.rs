@@ -1,6 +1,6 @@
 //! `cargo xtask sim`: passes its arguments to the simulator.
 
-use crate::step;
+use crate::{linted, step};
 
 /// `cargo xtask sim`
 #[derive(clap::Args)]
@@ -16,6 +16,6 @@ pub(crate) struct Arguments {
 /// A seed fails.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let rest: Vec<_> = arguments.rest.iter().map(String::as_str).collect();
-    step::build(&["conclave-sim"])?;
+    step::build(linted::cargo, &["conclave-sim"])?;
     step::run("simulation", step::built("conclave-sim", &rest)?)
 }

@@ -1,6 +1,5 @@
 //! The source files of a working tree, including uncommitted changes.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 use std::process::Command;
 
@@ -17,16 +16,4 @@ pub(crate) fn list(root: &Path) -> anyhow::Result<Vec<String>> {
     files.retain(|file| root.join(file).is_file());
     files.sort();
     Ok(files)
-}
-
-/// A hash of the names and contents of the files in [`list`].
-///
-/// # Errors
-/// The files cannot be listed or read.
-pub(crate) fn hash(root: &Path) -> anyhow::Result<u64> {
-    let mut hasher = DefaultHasher::new();
-    for file in list(root)? {
-        (&file, std::fs::read(root.join(&file))?).hash(&mut hasher);
-    }
-    Ok(hasher.finish())
 }

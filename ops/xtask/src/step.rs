@@ -1,18 +1,26 @@
 //! Running the commands that tasks consist of.
 
+use std::cell::Cell;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use conclave_testkit::Cluster;
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
-use crate::needs;
+use crate::{linted, needs};
 
 /// The workspace's root.
 pub(crate) fn root() -> PathBuf {
     let here = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     here.ancestors().nth(2).expect("xtask is two levels below the root").to_path_buf()
+}
+
+/// A path in the workspace, relative to its root.
+pub(crate) fn relative(path: &str) -> PathBuf {
+    Path::new(path).strip_prefix(root()).unwrap_or(Path::new(path)).to_owned()
 }
 
 /// A command for the cargo that runs xtask, in the workspace's root.
@@ -30,7 +38,7 @@ pub(crate) fn cargo(arguments: &[&str]) -> Command {
     command
 }
 
-/// A command for a program that [`build_programs`] has built.
+/// A command for a program that has been built.
 ///
 /// # Errors
 /// The program is missing.
@@ -43,20 +51,13 @@ pub(crate) fn built(name: &str, arguments: &[&str]) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// Builds every program, example and test.
-///
-/// # Errors
-/// The build fails.
-pub(crate) fn build_programs() -> anyhow::Result<()> {
-    run("programs", cargo(&["build", "--workspace", "--bins", "--examples", "--tests", "--locked"]))
-}
-
 /// Builds some programs with the features that `cargo test` selects, so that nothing is compiled
 /// twice. Cargo does that for the whole workspace once any test is requested, here the smallest.
+/// `cargo` selects the plain build or the [`linted`] one.
 ///
 /// # Errors
 /// The build fails.
-pub(crate) fn build(programs: &[&str]) -> anyhow::Result<()> {
+pub(crate) fn build(cargo: fn(&[&str]) -> Command, programs: &[&str]) -> anyhow::Result<()> {
     let mut build = cargo(&["build", "--workspace", "--locked", "--test", "contract"]);
     build.args(programs.iter().flat_map(|program| ["--bin", program]));
     run("build", build)
@@ -70,13 +71,13 @@ pub(crate) fn programs(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     match given {
         Some(folder) => folder.canonicalize().with_context(|| folder.display().to_string()),
         None => {
-            build(&["conclaved", "conclave"])?;
+            build(linted::cargo, &["conclaved", "conclave"])?;
             built_folder()
         }
     }
 }
 
-/// The directory in which [`build_programs`] leaves the programs.
+/// The directory in which a build leaves the programs.
 ///
 /// # Errors
 /// The path of this program is unknown.
@@ -89,10 +90,11 @@ pub(crate) fn built_folder() -> anyhow::Result<PathBuf> {
 ///
 /// # Errors
 /// The cluster does not start.
-pub(crate) fn cluster(conclaved: Command, directory: &Path) -> anyhow::Result<Cluster> {
+pub(crate) fn cluster(conclaved: Command, nodes: u8, directory: &Path) -> anyhow::Result<Cluster> {
     let config = directory.join("timeouts.hcl");
     std::fs::write(&config, Cluster::STABLE_LEADER)?;
-    Ok(Cluster::launch(conclaved, &["--config", &config.to_string_lossy()], directory)?)
+    let flags = ["--nodes", &nodes.to_string(), "--config", &config.to_string_lossy()];
+    Ok(Cluster::launch(conclaved, &flags, directory)?)
 }
 
 /// Runs `command` and prints how long it took.
@@ -102,7 +104,7 @@ pub(crate) fn cluster(conclaved: Command, directory: &Path) -> anyhow::Result<Cl
 pub(crate) fn run(name: &str, mut command: Command) -> anyhow::Result<()> {
     println!("\n== {name}");
     let start = now();
-    let status = command.status().with_context(|| format!("{name} cannot be started"))?;
+    let status = wait(&mut command.spawn().with_context(|| format!("{name} cannot be started"))?)?;
     let seconds = start.elapsed().as_secs_f64();
     if !status.success() {
         bail!("{name} failed ({status}) after {seconds:.0} s");
@@ -117,15 +119,49 @@ pub(crate) fn run(name: &str, mut command: Command) -> anyhow::Result<()> {
 /// It cannot be started, or does not exit in time.
 pub(crate) fn status_within(limit: Duration, mut command: Command) -> anyhow::Result<ExitStatus> {
     let mut child = command.spawn().with_context(|| format!("{command:?} cannot be started"))?;
-    let waited =
-        conclave_testkit::poll(&format!("an exit within {} s", limit.as_secs()), limit, || {
-            child.try_wait().transpose()
-        });
+    let what = format!("an exit within {} s", limit.as_secs());
+    let waited = conclave_testkit::poll(&what, limit, || {
+        has_exited(&child, WaitIdOptions::NOHANG).unwrap_or(true).then_some(())
+    });
     if waited.is_err() {
         let _ = child.kill();
     }
-    let status = child.wait()?;
-    Ok(waited.map(|_| status)?)
+    let status = wait(&mut child)?;
+    Ok(waited.map(|()| status)?)
+}
+
+/// Waits for a child's exit, and adds its CPU time to [`cpu_time`].
+///
+/// # Errors
+/// It is not a child of this process.
+pub(crate) fn wait(child: &mut Child) -> io::Result<ExitStatus> {
+    has_exited(child, WaitIdOptions::empty())?;
+    CPU_TIME.set(CPU_TIME.get() + cpu_time_of(child).unwrap_or_default());
+    child.wait()
+}
+
+/// The CPU time of the children that this thread has waited for, with their own children. It is
+/// zero on a system without `/proc`.
+pub(crate) fn cpu_time() -> Duration {
+    CPU_TIME.get()
+}
+
+thread_local! {
+    static CPU_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Does not reap the child, so that its times can still be read.
+fn has_exited(child: &Child, options: WaitIdOptions) -> io::Result<bool> {
+    let options = options | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+    Ok(waitid(WaitId::Pid(Pid::from_child(child)), options)?.is_some())
+}
+
+fn cpu_time_of(child: &Child) -> Option<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
+    // The fields `utime`, `stime`, `cutime` and `cstime` of proc_pid_stat(5).
+    let times = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
+    let ticks: u64 = times.map(|field| field.parse::<u64>().ok()).sum::<Option<_>>()?;
+    Some(Duration::from_millis(ticks * 1000 / rustix::param::clock_ticks_per_second()))
 }
 
 #[expect(clippy::disallowed_methods, reason = "a build tool times its own steps")]
@@ -136,6 +172,16 @@ pub(crate) fn now() -> Instant {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cpu_time_of_a_grandchild_is_counted() {
+        let mut shell = Command::new("sh");
+        // The limit ends the loop after one second of CPU time, however busy the machine is.
+        shell.args(["-c", "sh -c 'ulimit -t 1; while :; do :; done'; true"]);
+        let before = cpu_time();
+        run("a busy loop", shell).expect("it ends");
+        assert!(cpu_time() - before > Duration::from_millis(900));
+    }
 
     #[test]
     fn a_command_that_exceeds_its_limit_is_killed() {

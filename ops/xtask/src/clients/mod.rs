@@ -115,7 +115,7 @@ impl Client {
         let files = folder.join("cluster");
         let _ = std::fs::remove_dir_all(&files);
         std::fs::create_dir(&files).with_context(|| files.display().to_string())?;
-        let mut cluster = step::cluster(Command::new(programs.join("conclaved")), &files)?;
+        let mut cluster = step::cluster(Command::new(programs.join("conclaved")), 3, &files)?;
         let report = program::run(self.command(&folder), &mut cluster)?;
         println!("{report}");
         report.ensure_passed(&checks)?;
@@ -170,11 +170,10 @@ impl Client {
         match self {
             Self::Node | Self::Openid | Self::Java | Self::Spring | Self::Ansible => None,
             Self::Go => {
-                let mut command = Command::new(go());
-                command.env("CGO_ENABLED", "0");
+                let mut command = conclave_testkit::plugins::go("build");
                 // The directory is inside this repository, whose version says nothing about the
                 // client.
-                command.current_dir(folder).args(["build", "-buildvcs=false", "-o", "check", "."]);
+                command.current_dir(folder).args(["-buildvcs=false", "-o", "check", "."]);
                 Some(command)
             }
         }

@@ -2,18 +2,25 @@
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::OnceLock;
 
+use super::Part::{self, Compatibility, Deployments, Faults, Platforms};
+use super::inputs::{CLI, Input, SERVER};
 use crate::jobs::Job;
-use crate::marked::{Mark, TestProgram};
-use crate::{cross, needs, released, step};
+use crate::marked::{Mark, MarkedTest, TestProgram};
+use crate::{cross, deploy_test, needs, released, step};
+use Schedule::{Alone, Background, SideBySide};
 
 /// A named command.
-pub(super) struct Step<'a> {
+pub(super) struct Step {
+    /// It starts with the part's name.
     pub(super) name: String,
+    pub(super) part: Part,
     pub(super) schedule: Schedule,
+    pub(super) inputs: Vec<Input>,
+    /// Whether another run tests other inputs or interleavings.
+    pub(super) is_random: bool,
     /// Builds or installs what the command needs, and returns the command.
-    pub(super) prepare: Box<dyn FnOnce() -> anyhow::Result<Command> + Send + 'a>,
+    pub(super) prepare: Box<dyn FnOnce() -> anyhow::Result<Command> + Send>,
 }
 
 /// What may run at the same time as a step.
@@ -27,13 +34,23 @@ pub(super) enum Schedule {
     Alone,
 }
 
-impl Schedule {
-    fn step<'a>(
+impl Part {
+    fn step(
         self,
-        name: impl Into<String>,
-        prepare: impl FnOnce() -> anyhow::Result<Command> + Send + 'a,
-    ) -> Step<'a> {
-        Step { name: name.into(), schedule: self, prepare: Box::new(prepare) }
+        name: &str,
+        schedule: Schedule,
+        inputs: &[Input],
+        prepare: impl FnOnce() -> anyhow::Result<Command> + Send + 'static,
+    ) -> Step {
+        let (name, prepare) = (format!("{self}: {name}"), Box::new(prepare));
+        Step { name, part: self, schedule, inputs: inputs.into(), is_random: true, prepare }
+    }
+}
+
+impl Step {
+    /// Marks a step whose result depends on its inputs alone.
+    fn deterministic(self) -> Self {
+        Self { is_random: false, ..self }
     }
 }
 
@@ -41,126 +58,134 @@ impl Schedule {
 #[derive(Clone, Copy)]
 pub(super) struct Pass<'a> {
     pub(super) seed: u64,
-    /// Whether it includes the steps that depend only on the source.
-    pub(super) is_first: bool,
     /// Whether the fault workloads have their full size.
     pub(super) is_full: bool,
     /// The servers to upgrade from. If it is empty, all releases are built.
     pub(super) released: &'a [PathBuf],
-    pub(super) tests: &'a [TestProgram],
 }
 
-impl<'a> Pass<'a> {
-    /// All steps. Those with the same schedule start in this order.
-    pub(super) fn steps(self) -> anyhow::Result<Vec<Step<'a>>> {
+impl Pass<'_> {
+    /// All steps. Those with the same part and schedule start in this order.
+    pub(super) fn steps(self, tests: &[TestProgram]) -> anyhow::Result<Vec<Step>> {
         let mut steps = self.faults();
-        for program in self.tests {
-            steps.extend(self.marked_tests(program)?);
+        steps.extend(self.upgrades());
+        for program in tests {
+            let marked = program.marked()?.into_iter();
+            steps.extend(marked.filter_map(|test| self.marked_test(program, test)));
             steps.extend(self.property_tests(program)?);
         }
-        steps.extend(self.upgrades());
         steps.extend(self.simulations());
-        if self.is_first {
-            steps.extend(source_checks());
-        }
+        steps.extend(source_checks().into_iter().chain(deployments()).map(Step::deterministic));
         Ok(steps)
     }
 
-    fn faults(self) -> Vec<Step<'a>> {
-        let size = if self.is_full { " --full" } else { "" };
-        let jepsen = |which| move || debug("conclave-jepsen", &format!("{which}{size}"));
+    fn faults(self) -> Vec<Step> {
+        let size = if self.is_full { "--full" } else { "" };
+        let jepsen = |which| move || debug("conclave-jepsen", &format!("{which} {size}"));
+        let big_state = || debug("conclave-benches", BIG_STATE);
         vec![
-            Schedule::SideBySide
-                .step(format!("fault tests without thresholds{size}"), jepsen("untimed --jobs 2")),
-            Schedule::SideBySide.step("faults of regions", || matrix(REGION_MATRIX)),
-            Schedule::Alone.step(format!("fault tests with thresholds{size}"), jepsen("timed")),
-            Schedule::Alone.step("big state", || debug("conclave-benches", BIG_STATE)),
+            Faults.step(
+                "workloads without thresholds",
+                SideBySide,
+                JEPSEN,
+                jepsen("untimed --jobs 2"),
+            ),
+            Faults.step("regions", SideBySide, JEPSEN, || matrix(REGION_MATRIX)),
+            Faults.step("workloads with thresholds", Alone, JEPSEN, jepsen("timed")),
+            Faults.step("big state", Alone, BENCHES, big_state),
         ]
     }
 
-    fn marked_tests(self, program: &TestProgram) -> anyhow::Result<Vec<Step<'a>>> {
-        let steps = program.marked(Mark::Soak)?.into_iter().map(|test| {
-            let Job { name, mut command } = program.job(&test);
-            command.arg("--nocapture").env("PROPTEST_RNG_SEED", self.seed.to_string());
-            let is_timed = test.reason.contains("wall-clock");
-            if is_timed { Schedule::Alone } else { Schedule::SideBySide }.step(name, move || {
-                if test.name.starts_with("mutations::") {
-                    let from = self.seed * MUTATIONS_PER_SEED;
-                    command.env("CONCLAVE_MUTATIONS_FROM", from.to_string());
-                    command.env("CONCLAVE_MUTATIONS_SERVER", optimized("conclaved")?);
+    fn marked_test(self, program: &TestProgram, test: MarkedTest) -> Option<Step> {
+        let (Mark::Soak(part), seed) = (test.mark, self.seed) else { return None };
+        let Job { name, mut command } = program.job(&test);
+        command.arg("--nocapture").env("PROPTEST_RNG_SEED", seed.to_string());
+        let schedule = if test.reason.contains("wall-clock") { Alone } else { SideBySide };
+        let mut inputs = vec![Input::Tests(program.directory.clone())];
+        let recipes = RECIPES.iter().filter(|(module, _)| test.name.starts_with(module));
+        inputs.extend(recipes.map(|(_, path)| Input::Files(path)));
+        Some(part.step(&name, schedule, &inputs, move || {
+            if test.name.starts_with("mutations::") {
+                command.env("CONCLAVE_MUTATIONS_FROM", (seed * MUTATIONS_PER_SEED).to_string());
+                command.env("CONCLAVE_MUTATIONS_SERVER", optimized_server()?);
+            }
+            for (word, target) in CROSS_BUILDS {
+                if test.reason.contains(word) {
+                    command.env("CONCLAVE_CROSS_PROGRAMS", target.compile()?);
                 }
-                for (word, target) in CROSS_BUILDS {
-                    if test.reason.contains(word) {
-                        command.env("CONCLAVE_CROSS_PROGRAMS", target.compile()?);
-                    }
-                }
-                Ok(command)
-            })
-        });
-        Ok(steps.collect())
+            }
+            Ok(command)
+        }))
     }
 
     /// Runs a program's unmarked tests with this pass's seed, if its crate uses proptest.
-    fn property_tests(self, program: &TestProgram) -> anyhow::Result<Option<Step<'a>>> {
-        let manifest = std::fs::read_to_string(program.directory.join("Cargo.toml"))?;
-        let directory = program.directory.strip_prefix(step::root())?.display();
-        let name = format!("property tests of {directory} ({})", program.name);
+    fn property_tests(self, program: &TestProgram) -> anyhow::Result<Option<Step>> {
+        let manifest = step::root().join(&program.directory).join("Cargo.toml");
         let mut command = program.command();
         command.env("PROPTEST_RNG_SEED", self.seed.to_string());
         // The seed replays a failure. A file of regressions would change the source.
         command.env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1");
-        Ok(manifest.contains("\nproptest").then(|| Schedule::SideBySide.step(name, || Ok(command))))
+        let inputs = [Input::Tests(program.directory.clone())];
+        let name = format!("property tests of {program}");
+        let step = Faults.step(&name, SideBySide, &inputs, || Ok(command));
+        Ok(std::fs::read_to_string(manifest)?.contains("\nproptest").then_some(step))
     }
 
-    fn upgrades(self) -> Vec<Step<'a>> {
-        let releases = match self.released {
-            [] => released::ALL.map(String::from).into(),
-            given => Vec::from_iter(given.iter().map(|path| path.display().to_string())),
+    fn upgrades(self) -> Vec<Step> {
+        let is_given = !self.released.is_empty();
+        let releases = match is_given {
+            true => Vec::from_iter(self.released.iter().map(|path| path.display().to_string())),
+            false => released::ALL.map(String::from).into(),
         };
         let upgrade = |what: &str, release: &String, command: fn() -> anyhow::Result<Command>| {
-            let release = release.clone();
-            Schedule::SideBySide.step(format!("{what} from {release}"), move || {
+            let (name, release) = (format!("{what} from {release}"), release.clone());
+            Compatibility.step(&name, SideBySide, JEPSEN, move || {
                 let mut command = command()?;
-                command.arg("--old").arg(match self.released {
-                    [] => released::programs(&release)?.join("conclaved"),
-                    _ => std::path::absolute(release)?,
+                command.arg("--old").arg(match is_given {
+                    true => std::path::absolute(release)?,
+                    false => released::program(&release, "conclaved")?,
                 });
                 Ok(command)
             })
         };
         let all = |previous| upgrade("upgrade matrix", previous, || matrix(UPGRADE_MATRIX));
-        let one = |old| upgrade("rolling upgrade", old, || debug("conclave-jepsen", UPGRADE));
+        let one =
+            |old| upgrade("rolling upgrade", old, || debug("conclave-jepsen", released::UPGRADE));
         releases.last().map(all).into_iter().chain(releases.iter().rev().map(one)).collect()
     }
 
-    fn simulations(self) -> Vec<Step<'a>> {
-        let simulate = |name: String, arguments: String| {
-            Schedule::Background.step(name, move || {
-                let mut command = Command::new(optimized("conclave-sim")?);
-                command.args(words(&arguments));
-                Ok(command)
-            })
+    fn simulations(self) -> Vec<Step> {
+        let simulate = |name: &str, arguments: String| {
+            let simulator = [Input::Programs("node/sim")];
+            Faults.step(name, Background, &simulator, move || debug("conclave-sim", &arguments))
         };
-        let seeds = format!("--seeds {SEEDS} --from {}", self.seed);
-        let mut steps = vec![simulate("simulation".into(), seeds)];
-        for bug in INJECTED_BUGS.iter().filter(|_| self.is_first) {
-            let search = format!("--seeds 1000 --inject-bug {bug} --expect-found");
-            steps.push(simulate(format!("injected bug {bug}"), search));
-        }
-        steps
+        let search = |bug| {
+            let arguments = format!("--seeds 1000 --inject-bug {bug} --expect-found");
+            simulate(&format!("injected bug {bug}"), arguments).deterministic()
+        };
+        let seeds = simulate("simulation", format!("--seeds {SEEDS} --from {}", self.seed));
+        [seeds].into_iter().chain(INJECTED_BUGS.map(search)).collect()
     }
 }
 
-fn source_checks<'a>() -> [Step<'a>; 6] {
+fn source_checks() -> [Step; 5] {
     let minimal = || Ok(step::cargo(&words(MINIMAL_SERVER)));
+    let all = &[Input::Workspace];
     [
-        Schedule::Background.step("public APIs", || debug("xtask", "check-api")),
-        Schedule::Background.step("server without optional engines", minimal),
-        Schedule::Background.step("other platforms", || debug("xtask", "cross")),
-        Schedule::Background.step("documentation", || Ok(documentation())),
-        Schedule::Alone.step("instruction counts", instruction_counts),
-        Schedule::Alone.step(DEPLOYMENTS, || debug("xtask", "deploy-test")),
+        Compatibility.step("released crates", Background, all, || debug("xtask", "check-api")),
+        Compatibility.step("server without optional engines", Background, &[SERVER], minimal),
+        Compatibility.step("rustdoc", Background, all, || Ok(documentation())),
+        Platforms.step("other targets", Background, all, || debug("xtask", "cross")),
+        Platforms.step("instruction counts", Alone, BENCHES, instruction_counts),
     ]
+}
+
+fn deployments() -> impl Iterator<Item = Step> {
+    let inputs = [&[SERVER, CLI][..], &DEPLOYED.map(Input::Files)].concat();
+    deploy_test::stage_names().map(move |stage| {
+        let arguments = format!("deploy-test {stage}");
+        Deployments.step(&stage, Alone, &inputs, move || debug("xtask", &arguments))
+    })
 }
 
 fn documentation() -> Command {
@@ -174,7 +199,7 @@ fn documentation() -> Command {
 fn instruction_counts() -> anyhow::Result<Command> {
     needs::programs(&["valgrind"])?;
     let mut count = debug("conclave-benches", "instructions --server")?;
-    count.arg(optimized("conclaved")?);
+    count.arg(optimized_server()?);
     Ok(count)
 }
 
@@ -190,33 +215,42 @@ fn debug(program: &str, arguments: &str) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// The path of the server or the simulator in the release profile. One build makes both, so that
-/// their crates are compiled once.
-fn optimized(program: &str) -> anyhow::Result<PathBuf> {
-    static BUILD: OnceLock<anyhow::Result<()>> = OnceLock::new();
-    let built = BUILD.get_or_init(|| {
-        let job = Job::new("release build", step::cargo(&words(RELEASE_BUILD))).at_low_priority();
-        step::run(&job.name, job.command)
-    });
-    built.as_ref().map_err(|error| anyhow::anyhow!("{error:#}"))?;
-    Ok(step::built_folder()?.with_file_name("release").join(program))
+/// The path of the server in the release profile.
+fn optimized_server() -> anyhow::Result<PathBuf> {
+    step::run("release build", step::cargo(&words(RELEASE_BUILD)))?;
+    Ok(step::built_folder()?.with_file_name("release").join("conclaved"))
 }
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-/// The step that runs in virtual machines, for well over an hour.
-pub(super) const DEPLOYMENTS: &str = "deployments";
+const JEPSEN: &[Input] = &[Input::Programs("jepsen"), SERVER, CLI];
+const BENCHES: &[Input] = &[Input::Programs("benches"), SERVER];
+
+/// Modules of tests that run files from outside their crate.
+const RECIPES: [(&str, &str); 2] =
+    [("integrations::", "ops/integrations"), ("platforms::powershell", "docs/use/run.md")];
+
+/// The pages that the stages of `deploy-test` follow, and the files that those pages use.
+const DEPLOYED: [&str; 10] = [
+    "Dockerfile",
+    "docs/reference/auth/kubernetes.md",
+    "docs/start",
+    "docs/operate",
+    "docs/use/orchestrators.md",
+    "ops/docker",
+    "ops/guest",
+    "ops/helm",
+    "ops/packaging",
+    "ops/testkit/plugin",
+];
 
 /// A test gets the programs of the target that its reason names.
 const CROSS_BUILDS: [(&str, &cross::Target); 3] =
     [("Wine", &cross::WINDOWS), ("arm64", &cross::ARM64), ("musl", &cross::MUSL)];
 
-const RELEASE_BUILD: &str = "build --quiet --locked --release -p conclave-server -p conclave-sim";
-
-/// `--short` takes the same actions, with time limits for a busy machine.
-const UPGRADE: &str = "rolling-upgrade --short";
+const RELEASE_BUILD: &str = "build --quiet --locked --release -p conclave-server";
 
 /// Upgrades a cluster under every workload of the fault matrix, and checks each history.
 const UPGRADE_MATRIX: &str = "--nemesis upgrade --nodes 3 --out target/jepsen/upgrades";

@@ -31,6 +31,8 @@ pub struct Cluster {
     /// Watches the supervisor. Each node has its own.
     watchdog: Watchdog,
     directory: PathBuf,
+    /// Whether dropping the cluster may kill the nodes, because nobody reads their data afterwards.
+    is_disposable: bool,
     /// The last field, so that the nodes can still read their logs when they are dropped.
     temporary: Option<TempDir>,
 }
@@ -80,7 +82,7 @@ impl Cluster {
         let cluster = Self::launch(command, &flags, directory.path());
         let mut cluster = cluster.unwrap_or_else(|error| panic!("{error}"));
         cluster.temporary = Some(directory);
-        cluster
+        cluster.disposable()
     }
 
     /// Runs `COMMAND dev FLAGS` and waits until the cluster is ready. By default it has three nodes,
@@ -108,6 +110,7 @@ impl Cluster {
             supervisor: Some(process::spawn(&mut command, &directory.join(LOG))?),
             watchdog: Watchdog::new("conclaved dev"),
             directory: directory.to_owned(),
+            is_disposable: false,
             temporary: None,
         };
         let waited = poll("the cluster", START_MAX, || {
@@ -124,6 +127,14 @@ impl Cluster {
         cluster.watchdog.watch(&directory.join(LOG), 0)?;
         cluster.nodes.iter().try_for_each(|node| node.watchdog().watch(&node.log_file(), 0))?;
         Ok(cluster)
+    }
+
+    /// Makes dropping a [launched](Self::launch) cluster kill its nodes, which saves the five seconds
+    /// of a graceful shutdown. Call [`stop`](Self::stop) first if the test needs one.
+    #[must_use]
+    pub fn disposable(mut self) -> Self {
+        self.is_disposable = true;
+        self
     }
 
     /// The root token.
@@ -259,7 +270,7 @@ impl Drop for Cluster {
         self.prepare_for_exit();
         let Some(supervisor) = &mut self.supervisor else { return };
         // Nodes that stop together wait five seconds for each other, to save data that nobody needs.
-        if self.temporary.is_some() && self.nodes.len() > 1 {
+        if self.is_disposable && self.nodes.len() > 1 {
             let is_member = |node: &&Node| process::parent_of(node.pid) == Some(supervisor.id());
             self.nodes.iter().filter(is_member).for_each(|node| _ = node.signal(Signal::KILL));
         }

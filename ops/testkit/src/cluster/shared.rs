@@ -42,6 +42,7 @@ impl Cluster {
             supervisor: None,
             watchdog: Watchdog::new("the shared cluster"),
             directory: directory.path().to_owned(),
+            is_disposable: true,
             temporary: Some(directory),
         }
     }

@@ -10,12 +10,13 @@ use serde_json::{Value, json};
 
 pub(crate) const CONCLAVED: &str = env!("CARGO_BIN_EXE_conclaved");
 
-/// Three nodes with TLS. A second call with the same directory restarts them.
+/// Three nodes with TLS. After [`Cluster::stop`], a second call with the same directory restarts
+/// them.
 pub(crate) fn dev(directory: &Path) -> Cluster {
     let config = directory.join("extra.hcl");
     fs::write(&config, Cluster::STABLE_LEADER).unwrap();
     let flags = ["--config", config.to_str().unwrap()];
-    Cluster::launch(Command::new(CONCLAVED), &flags, directory).unwrap()
+    Cluster::launch(Command::new(CONCLAVED), &flags, directory).unwrap().disposable()
 }
 
 /// A plain-HTTP node in `base/name`, on new ports and with `patch` applied to its configuration.

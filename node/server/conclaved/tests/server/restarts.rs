@@ -7,10 +7,11 @@ use crate::nodes::{self, dev};
 #[test]
 fn a_cluster_whose_states_were_deleted_comes_up_with_its_secrets() {
     let directory = tempfile::tempdir().unwrap();
-    let cluster = dev(directory.path());
+    let mut cluster = dev(directory.path());
     cluster.api().expect(200, "PUT", "secret/data/app", json!({"data": {"kept": "in the log"}}));
     let states = cluster.nodes.iter().map(|node| node.directory().join("data/state"));
     let states = Vec::from_iter(states);
+    cluster.stop().unwrap();
     drop(cluster);
     states.iter().try_for_each(std::fs::remove_dir_all).unwrap();
 
@@ -46,8 +47,9 @@ fn a_single_node_is_initialized_before_it_has_replayed_its_log() {
 #[test]
 fn a_node_that_was_sealed_on_purpose_comes_up_unsealed() {
     let directory = tempfile::tempdir().unwrap();
-    let cluster = dev(directory.path());
+    let mut cluster = dev(directory.path());
     cluster.nodes[1].api.expect(204, "PUT", "sys/seal", Value::Null);
+    cluster.stop().unwrap();
     drop(cluster);
 
     let cluster = dev(directory.path());

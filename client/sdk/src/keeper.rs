@@ -293,3 +293,40 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const TTL_MIN: Duration = Duration::from_secs(1);
 /// TTLs are capped at ten years, so that time arithmetic cannot overflow.
 const TTL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// A keeper whose lease expires in three hours and is not being renewed.
+    fn ending() -> (watch::Sender<Hold>, Keeper) {
+        let ending = Hold::Ending { at: runtime::now() + HOUR * 3, why: TIMED_OUT.to_owned() };
+        let (sender, hold) = watch::channel(ending);
+        (sender, Keeper { hold, due: None })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replacement_is_due_after_two_thirds_of_the_remaining_time() {
+        let (_sender, mut keeper) = ending();
+        let start = tokio::time::Instant::now();
+        assert!(matches!(keeper.replacement_due().await, Hold::Ending { .. }));
+        // The expiry is on the real clock, which keeps running during the test.
+        let waited = start.elapsed();
+        assert!(waited.abs_diff(HOUR * 2) < HOUR / 60, "{waited:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_successful_renewal_cancels_the_replacement() {
+        let (sender, mut keeper) = ending();
+        let mut due = std::pin::pin!(keeper.replacement_due());
+        assert_eq!(runtime::within(HOUR, &mut due).await, None);
+        sender.send_replace(Hold::Kept { until: None });
+        assert_eq!(runtime::within(HOUR * 24, &mut due).await, None);
+
+        let ended = Hold::Ended { why: "revoked".to_owned() };
+        sender.send_replace(ended.clone());
+        assert_eq!(runtime::within(HOUR / 60, &mut due).await, Some(ended));
+    }
+}

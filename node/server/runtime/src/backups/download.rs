@@ -113,12 +113,16 @@ mod tests {
         (Download::start(export, permit, conclave_system::ports()), resume)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_bytes_sent_during_a_slow_export_are_part_of_a_valid_backup() {
         let (mut download, resume) = stalled(&Arc::new(Semaphore::new(1)));
         let mut backup = Vec::new();
         while backup.len() <= GZIP_HEADER.len() {
-            backup.extend(download.next().await.unwrap().unwrap());
+            // A paused clock does not advance by itself while the export's thread runs. Timers round
+            // up to a millisecond.
+            let silence = tokio::time::advance(SILENCE_MAX + Duration::from_millis(1));
+            let (piece, ()) = futures::join!(download.next(), silence);
+            backup.extend(piece.unwrap().unwrap());
         }
         resume.send(()).unwrap();
         while let Some(piece) = download.next().await.unwrap() {

@@ -6,7 +6,7 @@ use conclave_testkit::Postgres;
 
 use crate::clients::Client;
 use crate::jobs::{self, Job};
-use crate::marked::{REPORT_TIME, TestProgram, UNSTABLE_OPTIONS};
+use crate::marked::{Mark, REPORT_TIME, UNSTABLE_OPTIONS};
 use crate::report::Report;
 use crate::{check, docs, linted, needs, released, scripts, step, times};
 
@@ -44,18 +44,27 @@ pub(crate) fn run(Arguments { patterns, list, record }: &Arguments) -> anyhow::R
     });
     let Some(build) = build else { return report.finish() };
     let path = tempfile::tempdir()?;
-    let mut tests = tests(&build.tests, path.path())?;
-    let names = Vec::from_iter(tests.iter().map(|job| job.name.as_str()).chain([UPGRADE]));
+    let (mut tests, mut marked) = (tests(path.path())?, Vec::new());
+    let mut names =
+        Vec::from_iter(tests.iter().map(|job| job.name.clone()).chain([UPGRADE.into()]));
+    for program in &build.tests {
+        let mut of_program = program.marked()?;
+        of_program.retain(|test| test.mark == Mark::Needs);
+        names.extend(of_program.iter().map(|test| program.name_of(&test.name)));
+        of_program.retain(|test| jobs::is_selected(&program.name_of(&test.name), patterns));
+        marked.extend(program.jobs_by_module(&of_program));
+    }
     if *list {
         names.iter().for_each(|name| println!("{name}"));
         return Ok(());
     }
-    jobs::check_patterns(&names, patterns)?;
+    jobs::check_patterns(&Vec::from_iter(names.iter().map(String::as_str)), patterns)?;
     if jobs::is_selected(UPGRADE, patterns) {
         // Before the tests, because the build holds the lock that `cargo test` needs to start.
         report.step("previous release", || upgrade().map(|job| tests.push(job)));
     }
     tests.retain(|job| jobs::is_selected(&job.name, patterns));
+    tests.extend(marked);
     needs::programs(&["postgres"])?;
     let postgres = Postgres::start();
     tests.iter_mut().for_each(|job| postgres.share_with(&mut job.command));
@@ -75,8 +84,8 @@ fn upgrade() -> anyhow::Result<Job> {
     Ok(job)
 }
 
-/// The jobs that need nothing but the build.
-fn tests(programs: &[TestProgram], path: &Path) -> anyhow::Result<Vec<Job>> {
+/// The jobs other than marked tests and the upgrade.
+fn tests(path: &Path) -> anyhow::Result<Vec<Job>> {
     let mut jobs = vec![cargo_test(path)?, xtask("hvac's tests", "conformance hvac")?];
     jobs.push(Job::program("simulation", "conclave-sim", "--seeds 100")?);
     for fault in FAULTS.split_whitespace() {
@@ -91,9 +100,6 @@ fn tests(programs: &[TestProgram], path: &Path) -> anyhow::Result<Vec<Job>> {
     // One job, because clients share their directories and Maven's cache.
     let clients = Client::ALL.map(Client::name).join(" ");
     jobs.push(xtask("client libraries", &format!("clients {clients}"))?);
-    for program in programs {
-        jobs.extend(program.jobs_by_module()?);
-    }
     for page in docs::PAGES {
         jobs.push(xtask(&format!("examples in {page}"), &format!("docs {page}"))?);
     }

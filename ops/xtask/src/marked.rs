@@ -86,26 +86,28 @@ impl TestProgram {
     pub(crate) fn job(&self, test: &MarkedTest) -> Job {
         let mut command = self.command();
         command.args(["--ignored", "--exact", &test.name]);
-        Job::new(format!("{} {}", self.name, test.name), command)
+        Job::new(self.name_of(&test.name), command)
     }
 
-    /// The jobs that run its tests with the mark `needs`. The tests of a module have one process, in
-    /// which they can share servers, and run one at a time.
-    ///
-    /// # Errors
-    /// As [`marked`](Self::marked).
-    pub(crate) fn jobs_by_module(&self) -> anyhow::Result<Vec<Job>> {
+    /// The jobs that run marked tests. Those of a module run one at a time in one process, where they
+    /// can share a node.
+    pub(crate) fn jobs_by_module(&self, tests: &[MarkedTest]) -> Vec<Job> {
         let mut modules = BTreeMap::<_, Vec<_>>::new();
-        for test in self.marked()?.into_iter().filter(|test| test.mark == Mark::Needs) {
-            let module = test.name.rfind("::").map_or(&*test.name, |end| &test.name[..end + 2]);
-            modules.entry(module.to_owned()).or_default().push(test.name);
+        for MarkedTest { name, .. } in tests {
+            let module = name.rfind("::").map_or(&**name, |end| &name[..end + 2]);
+            modules.entry(module).or_default().push(name);
         }
-        let job = |(module, names): (String, Vec<String>)| {
+        let job = |(module, names): (&str, Vec<&String>)| {
             let mut command = self.command();
             command.args(["--ignored", "--test-threads=1", "--exact"]).args(names);
-            Job::new(format!("{} {module}", self.name), command)
+            Job::new(self.name_of(module), command)
         };
-        Ok(modules.into_iter().map(job).collect())
+        modules.into_iter().map(job).collect()
+    }
+
+    /// The name of a test or a module in reports and patterns.
+    pub(crate) fn name_of(&self, path: &str) -> String {
+        format!("{} {path}", self.name)
     }
 
     fn output(&self, arguments: &[&str]) -> anyhow::Result<String> {

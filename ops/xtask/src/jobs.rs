@@ -108,7 +108,8 @@ pub(crate) fn check_patterns(names: &[&str], patterns: &[String]) -> anyhow::Res
 /// Calls `run` for each item, in order and on several threads. Put the longest first.
 ///
 /// There is a thread for each core. Tests often wait, so further threads take an item whenever the
-/// CPUs have time to spare. A fixed number of them would overload the machine at other times.
+/// CPUs have time to spare. They take the shortest, because the pause may be short too, and
+/// tests on an overloaded machine use more CPU time: their idle nodes live longer.
 pub(crate) fn side_by_side<T: Send>(items: Vec<T>, run: impl Fn(T) + Sync) {
     let (always, at_most) = (cores().clamp(2, THREADS_MAX), (2 * cores() + 1).min(THREADS_MAX));
     let (queue, measuring) = (Mutex::new(items.into_iter()), Mutex::new(()));
@@ -117,7 +118,7 @@ pub(crate) fn side_by_side<T: Send>(items: Vec<T>, run: impl Fn(T) + Sync) {
         // One at a time, so that the same idle period does not start several items.
         let _turn = measuring.lock().unwrap_or_else(PoisonError::into_inner);
         while queue().len() > 0 && !has_idle_cpu()? {}
-        queue().next()
+        queue().next_back()
     };
     std::thread::scope(|scope| {
         for _ in 0..always {

@@ -116,7 +116,8 @@ fn the_manual_names_the_variables_that_a_git_install_lacks() {
     let config = source(".cargo/config.toml");
     let (_, variables) = config.split_once("[env]").unwrap();
     let page = source("docs/operate/install.md");
-    let is_for_builds = |line: &&str| !line.starts_with('#') && !line.starts_with("PROPTEST_");
+    let is_for_builds =
+        |line: &&str| !["#", "PROPTEST_", "RUST_TEST_"].iter().any(|start| line.starts_with(start));
     for line in variables.lines().filter(is_for_builds) {
         assert!(page.contains(&line.replace([' ', '"'], "")), "the page lacks {line}");
     }

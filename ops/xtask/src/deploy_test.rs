@@ -23,7 +23,7 @@ pub(crate) struct Arguments {
     /// Deploy `conclaved` and `conclave` from this directory [default: a release build]
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
-    /// Upgrade from the programs in this directory [default: the previous release, built from Git]
+    /// Upgrade from the programs in this directory [default: the newest release of a lower version]
     #[arg(long, value_name = "DIR")]
     released: Option<PathBuf>,
 }

@@ -65,9 +65,12 @@ pub(crate) fn run(Arguments { patterns, list, record }: &Arguments) -> anyhow::R
     }
     tests.retain(|job| jobs::is_selected(&job.name, patterns));
     tests.extend(marked);
-    needs::programs(&["postgres"])?;
-    let postgres = Postgres::start();
-    tests.iter_mut().for_each(|job| postgres.share_with(&mut job.command));
+    // Selected tests start a server themselves, if they need one.
+    let postgres = patterns.is_empty().then(|| needs::programs(&["postgres"]));
+    let postgres = postgres.transpose()?.map(|()| Postgres::start());
+    if let Some(postgres) = &postgres {
+        tests.iter_mut().for_each(|job| postgres.share_with(&mut job.command));
+    }
     times::longest_first(&mut tests);
     jobs::side_by_side(tests, |job| _ = job.run(&report));
     report.write_times()?;

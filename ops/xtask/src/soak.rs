@@ -189,7 +189,7 @@ impl<'a> Soak<'a> {
     }
 
     fn run_steps(&self, mut steps: Vec<Step>, seed: u64, report: &Report) {
-        let run = |Step { name, schedule, inputs, prepare, .. }: Step| {
+        let run = |Step { name, schedule, inputs, is_recorded, prepare, .. }: Step| {
             let passed = report.step(&name, || match (prepare()?, schedule) {
                 (command, Schedule::Background) => {
                     Job::new(&name, command).at_low_priority().execute(report)
@@ -197,6 +197,7 @@ impl<'a> Soak<'a> {
                 (command, _) => Job::new(&name, command).execute(report),
             });
             let stored = match passed {
+                _ if !is_recorded => Ok(()),
                 true => self.record_pass(&name, &inputs, seed),
                 false => self.record.remove(&name),
             };

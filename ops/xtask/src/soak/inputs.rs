@@ -21,6 +21,8 @@ pub(super) enum Input {
     Tests(PathBuf),
     /// A file, or the files below a directory.
     Files(&'static str),
+    /// The arguments that determine how much a program checks.
+    Arguments(&'static str),
 }
 
 pub(super) const SERVER: Input = Input::Programs(SERVER_CRATE);
@@ -65,12 +67,14 @@ impl Snapshot {
 
     pub(super) fn digest(&self, crates: &Crates, inputs: &[Input]) -> u64 {
         let (mut linked, mut paths) = (BTreeSet::new(), SHARED.map(Path::new).to_vec());
+        let mut arguments = Vec::new();
         let programs = |directory| crates.with_dependencies(Path::new(directory));
         for input in inputs {
             match input {
                 Input::Programs(directory) => linked.extend(programs(*directory)),
                 Input::Workspace => linked.extend(crates.all()),
                 Input::Files(path) => paths.push(Path::new(path)),
+                Input::Arguments(text) => arguments.push(*text),
                 Input::Tests(directory) => {
                     let by_tests = crates.linked_by_tests(directory);
                     if by_tests.contains(Path::new(TEST_KIT)) {
@@ -84,7 +88,7 @@ impl Snapshot {
         let code = self.code.iter().filter(|(directory, _)| linked.contains(directory.as_path()));
         let files =
             self.files.iter().filter(|(file, _)| paths.iter().any(|it| file.starts_with(it)));
-        hash(Vec::from_iter(code.chain(files)))
+        hash((Vec::from_iter(code.chain(files)), arguments))
     }
 }
 

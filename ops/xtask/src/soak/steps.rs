@@ -19,6 +19,8 @@ pub(super) struct Step {
     pub(super) inputs: Vec<Input>,
     /// Whether another run tests other inputs or interleavings.
     pub(super) is_random: bool,
+    /// False if it runs a program that the user named, which `inputs` cannot describe.
+    pub(super) is_recorded: bool,
     /// Builds or installs what the command needs, and returns the command.
     pub(super) prepare: Box<dyn FnOnce() -> anyhow::Result<Command> + Send>,
 }
@@ -42,12 +44,18 @@ impl Part {
         inputs: &[Input],
         prepare: impl FnOnce() -> anyhow::Result<Command> + Send + 'static,
     ) -> Step {
-        let (name, prepare) = (format!("{self}: {name}"), Box::new(prepare));
-        Step { name, part: self, schedule, inputs: inputs.into(), is_random: true, prepare }
+        let (name, inputs, prepare) = (format!("{self}: {name}"), inputs.into(), Box::new(prepare));
+        Step { name, part: self, schedule, inputs, is_random: true, is_recorded: true, prepare }
     }
 }
 
 impl Step {
+    /// Repeats the step when `arguments` change, and not only when its programs do.
+    fn keyed_on(mut self, arguments: &'static str) -> Self {
+        self.inputs.push(Input::Arguments(arguments));
+        self
+    }
+
     /// Marks a step whose result depends on its inputs alone.
     fn deterministic(self) -> Self {
         Self { is_random: false, ..self }
@@ -90,9 +98,11 @@ impl Pass<'_> {
                 JEPSEN,
                 jepsen("untimed --jobs 2"),
             ),
-            Faults.step("regions", SideBySide, JEPSEN, || matrix(REGION_MATRIX)),
+            Faults
+                .step("regions", SideBySide, JEPSEN, || matrix(REGION_MATRIX))
+                .keyed_on(REGION_MATRIX),
             Faults.step("workloads with thresholds", Alone, JEPSEN, jepsen("timed")),
-            Faults.step("big state", Alone, BENCHES, big_state),
+            Faults.step("big state", Alone, BENCHES, big_state).keyed_on(BIG_STATE),
         ]
     }
 
@@ -139,18 +149,23 @@ impl Pass<'_> {
         };
         let upgrade = |what: &str, release: &String, command: fn() -> anyhow::Result<Command>| {
             let (name, release) = (format!("{what} from {release}"), release.clone());
-            Compatibility.step(&name, SideBySide, JEPSEN, move || {
+            let step = Compatibility.step(&name, SideBySide, JEPSEN, move || {
                 let mut command = command()?;
                 command.arg("--old").arg(match is_given {
                     true => std::path::absolute(release)?,
                     false => released::program(&release, "conclaved")?,
                 });
                 Ok(command)
-            })
+            });
+            Step { is_recorded: !is_given, ..step }
         };
-        let all = |previous| upgrade("upgrade matrix", previous, || matrix(UPGRADE_MATRIX));
-        let one =
-            |old| upgrade("rolling upgrade", old, || debug("conclave-jepsen", released::UPGRADE));
+        let all = |previous| {
+            upgrade("upgrade matrix", previous, || matrix(UPGRADE_MATRIX)).keyed_on(UPGRADE_MATRIX)
+        };
+        let one = |old| {
+            upgrade("rolling upgrade", old, || debug("conclave-jepsen", released::UPGRADE))
+                .keyed_on(released::UPGRADE)
+        };
         releases.last().map(all).into_iter().chain(releases.iter().rev().map(one)).collect()
     }
 

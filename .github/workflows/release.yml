@@ -15,11 +15,15 @@ jobs:
     permissions:
       contents: read
 
-  # Every step of the soak has passed with this source, and the new public items are marked as released.
+  # The tag names the version, the new public items are marked as released, and every step of the
+  # soak has passed with this source.
   gate:
     uses: ./.github/workflows/ci.yml
     with:
-      command: cargo xtask soak --status && ! grep -r '^+ ' ops/api
+      command: >-
+        grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml &&
+        ! grep -r '^+ ' ops/api &&
+        cargo xtask soak --status
     permissions:
       contents: read
 

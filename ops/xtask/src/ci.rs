@@ -8,7 +8,7 @@ use crate::clients::Client;
 use crate::jobs::{self, Job};
 use crate::marked::{Mark, REPORT_TIME, UNSTABLE_OPTIONS};
 use crate::report::Report;
-use crate::{check, docs, linted, needs, released, scripts, step, times};
+use crate::{check, docs, linted, needs, released, scripts, step, tidy, times};
 
 /// `cargo xtask ci`
 #[derive(clap::Args)]
@@ -39,6 +39,7 @@ pub(crate) fn run(Arguments { patterns, list, record }: &Arguments) -> anyhow::R
         }
         if patterns.is_empty() && !list {
             check::format_and_tidy(&report);
+            report.step("released items", tidy::check_release);
             scripts::lint(&report);
         }
     });

@@ -54,6 +54,8 @@ enum Task {
     /// Run everything that a change must pass.
     Ci(ci::Arguments),
     /// Check the repository's own rules: public items, imports, licenses, file sizes, links.
+    ///
+    /// With UPDATE=1 in the environment, it adds new public items to the lists in ops/api.
     Tidy,
     /// Simulate whole clusters from a seed. A failure prints the command that replays it.
     Sim(sim::Arguments),

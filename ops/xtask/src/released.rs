@@ -78,7 +78,8 @@ fn use_current_profiles(manifest: &Path) -> anyhow::Result<()> {
 /// # Errors
 /// The Git history lacks the release, or a crate does not compile.
 pub(crate) fn check_api() -> anyhow::Result<()> {
-    for commit in &ALL[1..] {
+    tidy::check_release()?;
+    for commit in ALL[1..].iter().rev() {
         check_crates(commit, Crates::Raft)?;
         check_crates(commit, Crates::Others)?;
     }
@@ -106,7 +107,9 @@ fn check_crates(commit: &str, crates: Crates) -> anyhow::Result<()> {
     };
     let manifest = source.join("Cargo.toml");
     let original = std::fs::read_to_string(&manifest)?;
-    let redirected = redirect(&original, directory_of)?;
+    // A lock file cannot hold two local packages with the same name and version.
+    let version = format!("\nversion = \"{}\"", env!("CARGO_PKG_VERSION"));
+    let redirected = redirect(&original, directory_of)?.replace(&version, "\nversion = \"0.0.0\"");
     let mut check = step::cargo(&["check", "--workspace", "--lib", "--bins", "--examples"]);
     let (old, new) = match crates {
         Crates::Raft => {
@@ -157,7 +160,7 @@ fn redirect(
 
 /// Extracts a commit. Its files get the current time, or cargo would take the build of another
 /// commit for theirs.
-fn export(commit: &str, directory: &Path) -> anyhow::Result<()> {
+pub(crate) fn export(commit: &str, directory: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(directory)?;
     let mut export = Command::new("bash");
     export.args(["-o", "pipefail", "-c", r#"git archive "$0" | tar -xm -C "$1""#, commit]);

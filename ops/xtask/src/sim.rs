@@ -4,8 +4,9 @@ use crate::{linted, step};
 
 /// `cargo xtask sim`
 #[derive(clap::Args)]
+#[command(disable_help_flag = true)]
 pub(crate) struct Arguments {
-    /// Arguments for the simulator; see `cargo xtask sim --help`.
+    /// Arguments for the simulator, including `--help`.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     rest: Vec<String>,
 }

@@ -204,8 +204,9 @@ fn deployments() -> impl Iterator<Item = Step> {
 }
 
 fn documentation() -> Command {
-    let mut docs =
-        step::cargo(&words("doc --workspace --no-deps --document-private-items --locked"));
+    let mut docs = step::cargo(&words(
+        "doc --workspace --no-deps --document-private-items --locked --keep-going",
+    ));
     // These pages are for developers, so links to private items are intended.
     docs.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links");
     docs

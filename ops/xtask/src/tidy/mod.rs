@@ -17,10 +17,13 @@ mod secrets;
 mod targets;
 mod words;
 
+use std::path::Path;
+
 use anyhow::{Context, bail};
 use serde_json::Value;
 
 use crate::step;
+pub(crate) use api::check_release;
 pub(crate) use files::without_tests;
 
 /// Checks every rule and reports all violations.
@@ -29,7 +32,7 @@ pub(crate) use files::without_tests;
 /// There is a breach.
 pub(crate) fn run() -> anyhow::Result<()> {
     println!("\n== tidy");
-    let metadata = cargo_metadata("--locked")?;
+    let metadata = cargo_metadata(&step::root(), "--locked")?;
     let mut breaches = Vec::new();
     imports::check(&metadata, &mut breaches);
     dependencies::check(&metadata, &mut breaches);
@@ -58,11 +61,16 @@ pub(crate) fn run() -> anyhow::Result<()> {
 
 /// Describes our own packages, which needs no download.
 pub(crate) fn metadata() -> anyhow::Result<Value> {
-    cargo_metadata("--no-deps")
+    metadata_of(&step::root())
 }
 
-fn cargo_metadata(flag: &str) -> anyhow::Result<Value> {
+fn metadata_of(workspace: &Path) -> anyhow::Result<Value> {
+    cargo_metadata(workspace, "--no-deps")
+}
+
+fn cargo_metadata(workspace: &Path, flag: &str) -> anyhow::Result<Value> {
     let output = step::cargo(&["metadata", "--format-version", "1", flag])
+        .current_dir(workspace)
         .output()
         .context("cargo metadata cannot be started")?;
     if !output.status.success() {

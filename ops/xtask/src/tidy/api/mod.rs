@@ -2,7 +2,8 @@
 //!
 //! A list has one line for each thing that a dependant can rely on. A line without a prefix was
 //! released, so it must stay. A line with `+` is new, and may change until the next release.
-//! `UPDATE=1` rewrites the new lines and never removes a released one.
+//! A line with `~` was released, and a compatible one has replaced it. `UPDATE=1` rewrites the new
+//! lines and never removes a released one, and [`check_release`] finds one that an edit removed.
 //!
 //! [`sources`] parses the crates, [`signature`] describes their items, and [`exports`] finds the
 //! paths at which the items are public. A module named `internal` is outside the promise.
@@ -14,7 +15,7 @@ mod sources;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -22,8 +23,8 @@ use std::sync::{Mutex, PoisonError};
 use anyhow::Context as _;
 use serde_json::Value;
 
-use super::{own_packages, text};
-use crate::jobs;
+use super::{metadata_of, own_packages, text};
+use crate::{jobs, released, step};
 use exports::Workspace;
 use sources::Library;
 
@@ -33,22 +34,16 @@ pub(super) fn check(
     metadata: &Value,
     breaches: &mut Vec<String>,
 ) -> anyhow::Result<()> {
-    let workspace = Workspace::new(libraries(metadata)?);
     let is_update = std::env::var_os("UPDATE").is_some_and(|value| value == "1");
     let mut files = BTreeSet::new();
-    for package in own_packages(metadata) {
-        let Some(library) = library_of(package) else { continue };
-        let mut lines = workspace.public_items(text(library, "name"));
-        let features = package["features"].as_object().into_iter().flatten();
-        lines.extend(features.map(|(name, _)| format!("[feature] {name}")));
-
-        let file = format!("{LISTS}/{}.txt", text(package, "name"));
+    for (file, lines) in lists(metadata)? {
         let list = fs::read_to_string(root.join(&file)).unwrap_or_default();
         let Comparison { violations, updated } = compare(&list, &lines);
         breaches.extend(violations.iter().map(|violation| format!("{file}: {violation}")));
-        if updated != list && is_update {
+        let is_outdated = violations.is_empty() && updated != list;
+        if is_outdated && is_update {
             fs::write(root.join(&file), updated)?;
-        } else if updated != list {
+        } else if is_outdated {
             breaches.push(format!("{file} is outdated; run `UPDATE=1 cargo xtask tidy`"));
         }
         files.insert(root.join(file));
@@ -60,6 +55,45 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// Checks that the lists still have every item of the previous release, by parsing its source.
+///
+/// # Errors
+/// A list lacks a line, or the Git history lacks the release.
+pub(crate) fn check_release() -> anyhow::Result<()> {
+    let source = tempfile::tempdir()?;
+    released::export(released::PREVIOUS, source.path())?;
+    let mut lost = String::new();
+    for (file, lines) in lists(&metadata_of(source.path())?)? {
+        let list = fs::read_to_string(step::root().join(&file)).unwrap_or_default();
+        lost.extend(unlisted(&list, &lines).map(|line| format!("\n{file}: {line}")));
+    }
+    anyhow::ensure!(lost.is_empty(), "restore these released lines, without `{NEW}`:{lost}");
+    Ok(())
+}
+
+/// The lines of a release that a list does not mark as released.
+fn unlisted<'a>(list: &'a str, release: &'a BTreeSet<String>) -> impl Iterator<Item = &'a String> {
+    let lines = list.lines().map(|line| line.strip_prefix(REPLACED).unwrap_or(line));
+    let listed = BTreeSet::from_iter(lines);
+    release.iter().filter(move |line| !listed.contains(line.as_str()))
+}
+
+/// The public items and features of each library, by the file of its list.
+fn lists(metadata: &Value) -> anyhow::Result<BTreeMap<String, BTreeSet<String>>> {
+    let (workspace, mut lists) = (Workspace::new(libraries(metadata)?), BTreeMap::new());
+    for package in own_packages(metadata) {
+        let Some(library) = library_of(package) else { continue };
+        let mut lines = workspace.public_items(text(library, "name"));
+        let features = package["features"].as_object().into_iter().flatten();
+        lines.extend(features.map(|(name, _)| format!("[feature] {name}")));
+        let defaults = package["features"]["default"].as_array().into_iter().flatten();
+        let defaults = defaults.filter_map(Value::as_str);
+        lines.extend(defaults.map(|name| format!("[feature] default enables {name}")));
+        lists.insert(format!("{LISTS}/{}.txt", text(package, "name")), lines);
+    }
+    Ok(lists)
 }
 
 fn libraries(metadata: &Value) -> anyhow::Result<Vec<Library>> {
@@ -82,29 +116,59 @@ struct Comparison {
 }
 
 fn compare(list: &str, current: &BTreeSet<String>) -> Comparison {
-    let released = BTreeSet::from_iter(list.lines().filter(|line| !line.starts_with(NEW)));
+    let replaced = BTreeSet::from_iter(list.lines().filter_map(|line| line.strip_prefix(REPLACED)));
+    let released = list.lines().filter(|line| !line.starts_with(NEW));
+    let released = BTreeSet::from_iter(released.map(|line| line.trim_start_matches(REPLACED)));
     let (mut violations, mut updated) = (Vec::new(), String::new());
     let all = BTreeSet::from_iter(current.iter().map(String::as_str).chain(released.clone()));
     for line in all {
         let is_released = released.contains(line);
-        if !current.contains(line) {
-            violations.push(format!("a released item was removed or changed: {line}"));
-        } else if !is_released && is_new_exhaustive_type(line, &released) {
+        let prefix = match (is_released, current.contains(line)) {
+            (true, true) => "",
+            (true, false) if replaced.contains(line) && has_path_of(current, line) => REPLACED,
+            (true, false) => {
+                violations.push(describe_break(line, &released, current));
+                ""
+            }
+            (false, _) => NEW,
+        };
+        if !is_released && is_new_exhaustive_type(line, &released) {
             violations.push(format!("a new type needs #[non_exhaustive]: {line}"));
         }
-        updated.extend([if is_released { "" } else { NEW }, line, "\n"]);
+        updated.extend([prefix, line, "\n"]);
     }
     Comparison { violations, updated }
 }
 
+fn describe_break(line: &str, released: &BTreeSet<&str>, current: &BTreeSet<String>) -> String {
+    let is_successor = |now: &&String| path(now) == path(line) && !released.contains(now.as_str());
+    let now = current.iter().filter(is_successor).map(|now| format!("\n    now: {now}"));
+    format!(
+        "a released item was removed or changed; keep it as a re-export or an adapter (see \
+         \"Public items\" in docs/develop/contributing.md)\n    was: {line}{}",
+        String::from_iter(now)
+    )
+}
+
+fn has_path_of(lines: &BTreeSet<String>, line: &str) -> bool {
+    lines.iter().any(|other| path(other) == path(line))
+}
+
+/// The path of the item that a line describes.
+fn path(line: &str) -> &str {
+    line.split_once(' ').map_or(line, |(path, _)| path)
+}
+
 /// A changed type is not new: its released line is reported instead.
 fn is_new_exhaustive_type(line: &str, released: &BTreeSet<&str>) -> bool {
-    let Some((path, description)) = line.split_once(' ') else { return false };
-    description.starts_with(signature::EXHAUSTIVE)
-        && !released.iter().any(|line| line.split(' ').next() == Some(path))
+    line[path(line).len()..].trim_start().starts_with(signature::EXHAUSTIVE)
+        && !released.iter().any(|other| path(other) == path(line))
 }
 
 const LISTS: &str = "ops/api";
 
 /// Starts a line that no release has.
 const NEW: &str = "+ ";
+
+/// Starts a released line whose item has changed compatibly.
+const REPLACED: &str = "~ ";

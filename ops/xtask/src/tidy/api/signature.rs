@@ -39,6 +39,10 @@ pub(super) fn definitions(item: &Item) -> Vec<Definition> {
         Item::Type(syn::ItemType { ident, vis, generics, ty, .. }) => {
             (ident, vis, line(quote!(type #generics = #ty)))
         }
+        Item::Macro(item) if is_call_of(item, "pin_project") => {
+            let wrapped = syn::parse2(item.mac.tokens.clone());
+            return wrapped.as_ref().map(definitions).unwrap_or_default();
+        }
         Item::Macro(item) => return generated_structs(item).unwrap_or_default(),
         _ => return Vec::new(),
     };
@@ -218,6 +222,10 @@ fn generated_structs(item: &ItemMacro) -> Option<Vec<Definition>> {
     let line = format!(" {EXHAUSTIVE}struct {}", render(tokens[body..].iter().cloned().collect()));
     let define = |name: &&Ident| definition(name, true, vec![line.clone()]);
     (*visibility == "pub" && *keyword == "struct").then(|| names.iter().map(define).collect())
+}
+
+fn is_call_of(item: &ItemMacro, name: &str) -> bool {
+    item.mac.path.segments.last().is_some_and(|last| last.ident == name)
 }
 
 fn definition(name: &Ident, is_public: bool, lines: Vec<String>) -> Definition {

@@ -83,6 +83,7 @@ fn compatible_changes_are_accepted() {
         ("#[non_exhaustive] pub enum E { A }", "#[non_exhaustive] pub enum E { A, B }"),
         ("#[derive(Clone)] pub struct S;", "pub struct S; impl Clone for S {}"),
         ("pub trait T { fn a(); }", "pub trait T { fn a(); fn b() {} }"),
+        ("pin_project! { pub struct S<F> { a: F } }", "pin_project! { pub struct S<F> { b: F } }"),
         ("pub fn f() {}", "mod f { pub fn f() {} } pub use f::f;"),
         ("pub struct S; impl S { pub fn f() {} }", "pub use b::internal::S;"),
         ("pub struct S; impl S { pub fn f() {} }", "use b::internal as i; pub use i::*;"),
@@ -105,7 +106,24 @@ fn an_update_rewrites_only_the_new_lines() {
     let current = BTreeSet::from(["a fn()", "c fn(u8)"].map(String::from));
     let Comparison { violations, updated } = compare("a fn()\nb fn()\n+ c fn()\n", &current);
     assert_eq!(updated, "a fn()\nb fn()\n+ c fn(u8)\n");
-    assert_eq!(violations, ["a released item was removed or changed: b fn()"]);
+    assert!(matches!(&violations[..], [only] if only.ends_with("was: b fn()")), "{violations:?}");
+}
+
+#[test]
+fn a_changed_item_is_shown_in_both_forms_until_it_is_marked_as_compatible() {
+    let current = BTreeSet::from(["a const fn()".to_owned()]);
+    let found = compare("a fn()\n", &current).violations;
+    assert!(found[0].ends_with("was: a fn()\n    now: a const fn()"), "{found:?}");
+    let Comparison { violations, updated } = compare("~ a fn()\n", &current);
+    assert_eq!((violations.len(), &*updated), (0, "+ a const fn()\n~ a fn()\n"));
+    assert_eq!(compare("~ b fn()\n", &current).violations.len(), 1, "a removal is a break");
+}
+
+#[test]
+fn a_list_cannot_drop_a_line_of_the_release_or_call_it_new() {
+    let release = BTreeSet::from(["a fn()", "b fn()", "c fn()", "d fn()"].map(String::from));
+    let lost = unlisted("a fn()\n~ b fn()\n+ c fn()\n", &release);
+    assert_eq!(Vec::from_iter(lost), ["c fn()", "d fn()"]);
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub struct Entry {
     pub mount: String,
     /// How it is read and written.
     pub kind: Kind,
-    /// The digests of its [view](crate::view).
+    /// The digests of its [view](crate::view()).
     pub fields: Fingerprint,
 }
 

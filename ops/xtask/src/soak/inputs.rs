@@ -17,6 +17,8 @@ pub(super) enum Input {
     Programs(&'static str),
     /// The code of every crate.
     Workspace,
+    /// Every Rust file, with its comments.
+    Comments,
     /// The tests of the crate in this directory.
     Tests(PathBuf),
     /// A file, or the files below a directory.
@@ -31,7 +33,7 @@ pub(super) const CLI: Input = Input::Programs(CLI_CRATE);
 /// The hashes of the working tree at one moment.
 pub(super) struct Snapshot {
     files: BTreeMap<PathBuf, u64>,
-    /// For each crate, the hash of what goes into programs: no tests and no documentation.
+    /// For each crate, the hash of what goes into programs: no tests, documentation or comments.
     code: BTreeMap<PathBuf, u64>,
 }
 
@@ -59,7 +61,9 @@ impl Snapshot {
             if !text.is_empty() && !name.ends_with(".md") {
                 let embedded = Vec::from_iter(embedded_files(&root.join(name), text));
                 let so_far = code.entry(owner.to_owned()).or_default();
-                *so_far = hash((*so_far, name, text, embedded));
+                let is_comment = |line: &&str| is_rust(name) && line.trim_start().starts_with("//");
+                let lines = Vec::from_iter(text.lines().filter(|line| !is_comment(line)));
+                *so_far = hash((*so_far, name, lines, embedded));
             }
         }
         Self { files, code }
@@ -73,6 +77,10 @@ impl Snapshot {
             match input {
                 Input::Programs(directory) => linked.extend(programs(*directory)),
                 Input::Workspace => linked.extend(crates.all()),
+                Input::Comments => {
+                    let rust = self.files.keys().filter(|file| is_rust(file));
+                    paths.extend(rust.map(PathBuf::as_path));
+                }
                 Input::Files(path) => paths.push(Path::new(path)),
                 Input::Arguments(text) => arguments.push(*text),
                 Input::Tests(directory) => {
@@ -98,6 +106,10 @@ fn embedded_files(file: &Path, code: &str) -> impl Iterator<Item = Vec<u8>> {
         code.split("include_str!(\"").skip(1).chain(code.split("include_bytes!(\"").skip(1));
     let paths = calls.filter_map(|rest| rest.split('"').next());
     paths.filter_map(|path| std::fs::read(file.with_file_name(path)).ok())
+}
+
+fn is_rust(file: impl AsRef<Path>) -> bool {
+    file.as_ref().extension().is_some_and(|extension| extension == "rs")
 }
 
 fn hash(value: impl Hash) -> u64 {
@@ -130,6 +142,8 @@ mod tests {
             (&SERVER, "node/replication/store/src/lib.rs", "", true),
             (&SERVER, "client/ui/src/app.js", "", true),
             (&SERVER, "Cargo.lock", "", true),
+            (&SERVER, "node/replication/store/src/lib.rs", "code\n    /// ", false),
+            (&Input::Comments, "node/replication/store/src/lib.rs", "code\n    /// ", true),
             (&SERVER, "CHANGELOG.md", "", false),
             (&SERVER, "client/cli/src/main.rs", "", false),
             (&SERVER, "node/server/conclaved/tests/server/main.rs", "", false),

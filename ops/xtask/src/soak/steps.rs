@@ -185,11 +185,11 @@ impl Pass<'_> {
 
 fn source_checks() -> [Step; 5] {
     let minimal = || Ok(step::cargo(&words(MINIMAL_SERVER)));
-    let all = &[Input::Workspace];
+    let (all, documented) = (&[Input::Workspace], &[Input::Workspace, Input::Comments]);
     [
         Compatibility.step("released crates", Background, all, || debug("xtask", "check-api")),
         Compatibility.step("server without optional engines", Background, &[SERVER], minimal),
-        Compatibility.step("rustdoc", Background, all, || Ok(documentation())),
+        Compatibility.step("rustdoc", Background, documented, || Ok(documentation())),
         Platforms.step("other targets", Background, all, || debug("xtask", "cross")),
         Platforms.step("instruction counts", Alone, BENCHES, instruction_counts),
     ]

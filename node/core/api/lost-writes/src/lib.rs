@@ -9,7 +9,7 @@
 //! 3. The leader stores them in their namespace, and queues those that are new ([`receive`]).
 //! 4. It passes each queued row to its owner ([`repair`]): an engine, or an [`Area`] of the core. The
 //!    repair, its findings and the removal from the queue are one entry, so each happens once.
-//! 5. The uploaded values are erased ([`sweep`]). The findings alert until they are acknowledged.
+//! 5. The uploaded values are erased ([`sweep()`]). The findings alert until they are acknowledged.
 //!
 //! A finding closes once its command has nothing left to do ([`Recheck`]). The repair knows no specific
 //! engine, only those commands. The report has names, but never values.

@@ -1,5 +1,5 @@
 //! `sys/people/:name/invite`: creates a person or resets their credentials, and returns an
-//! [invitation](super::invitation). The invitation becomes valid only with the last step.
+//! [invitation]. The invitation becomes valid only with the last step.
 
 use std::sync::Arc;
 

@@ -2,8 +2,9 @@
 //!
 //! A list has one line for each thing that a dependant can rely on. A line without a prefix was
 //! released, so it must stay. A line with `+` is new, and may change until the next release.
-//! A line with `~` was released, and a compatible one has replaced it. `UPDATE=1` rewrites the new
-//! lines and never removes a released one, and [`check_release`] finds one that an edit removed.
+//! A line with `~` is a released function whose signature has changed compatibly. `UPDATE=1`
+//! rewrites the new lines and never removes a released one, and [`check_release`] finds one that an
+//! edit removed.
 //!
 //! [`sources`] parses the crates, [`signature`] describes their items, and [`exports`] finds the
 //! paths at which the items are public. A module named `internal` is outside the promise.
@@ -125,7 +126,9 @@ fn compare(list: &str, current: &BTreeSet<String>) -> Comparison {
         let is_released = released.contains(line);
         let prefix = match (is_released, current.contains(line)) {
             (true, true) => "",
-            (true, false) if replaced.contains(line) && has_path_of(current, line) => REPLACED,
+            (true, false) if replaced.contains(line) && is_still_a_function(line, current) => {
+                REPLACED
+            }
             (true, false) => {
                 violations.push(describe_break(line, &released, current));
                 ""
@@ -133,7 +136,7 @@ fn compare(list: &str, current: &BTreeSet<String>) -> Comparison {
             (false, _) => NEW,
         };
         if !is_released && is_new_exhaustive_type(line, &released) {
-            violations.push(format!("a new type needs #[non_exhaustive]: {line}"));
+            violations.push(format!("a new type needs #[non_exhaustive] ({MANUAL}): {line}"));
         }
         updated.extend([prefix, line, "\n"]);
     }
@@ -143,15 +146,20 @@ fn compare(list: &str, current: &BTreeSet<String>) -> Comparison {
 fn describe_break(line: &str, released: &BTreeSet<&str>, current: &BTreeSet<String>) -> String {
     let is_successor = |now: &&String| path(now) == path(line) && !released.contains(now.as_str());
     let now = current.iter().filter(is_successor).map(|now| format!("\n    now: {now}"));
-    format!(
-        "a released item was removed or changed; keep it as a re-export or an adapter (see \
-         \"Public items\" in docs/develop/contributing.md)\n    was: {line}{}",
-        String::from_iter(now)
-    )
+    let now = String::from_iter(now);
+    let remedy = match is_still_a_function(line, current) {
+        true => "restore it, or put `~ ` before its line if every caller still compiles",
+        false => "restore it, if need be as a re-export or an adapter",
+    };
+    format!("a released item was removed or changed; {remedy} ({MANUAL})\n    was: {line}{now}")
 }
 
-fn has_path_of(lines: &BTreeSet<String>, line: &str) -> bool {
-    lines.iter().any(|other| path(other) == path(line))
+fn is_still_a_function(line: &str, current: &BTreeSet<String>) -> bool {
+    let is_function = |line: &str| {
+        let mut words = line.split([' ', '<', '(']).skip(1);
+        words.find(|word| !["const", "async", "unsafe"].contains(word)) == Some("fn")
+    };
+    is_function(line) && current.iter().any(|now| path(now) == path(line) && is_function(now))
 }
 
 /// The path of the item that a line describes.
@@ -167,8 +175,10 @@ fn is_new_exhaustive_type(line: &str, released: &BTreeSet<&str>) -> bool {
 
 const LISTS: &str = "ops/api";
 
+const MANUAL: &str = r#"see "Public items" in docs/develop/contributing.md"#;
+
 /// Starts a line that no release has.
 const NEW: &str = "+ ";
 
-/// Starts a released line whose item has changed compatibly.
+/// Starts the released line of a function that has changed compatibly.
 const REPLACED: &str = "~ ";

@@ -116,7 +116,20 @@ fn a_changed_item_is_shown_in_both_forms_until_it_is_marked_as_compatible() {
     assert!(found[0].ends_with("was: a fn()\n    now: a const fn()"), "{found:?}");
     let Comparison { violations, updated } = compare("~ a fn()\n", &current);
     assert_eq!((violations.len(), &*updated), (0, "+ a const fn()\n~ a fn()\n"));
-    assert_eq!(compare("~ b fn()\n", &current).violations.len(), 1, "a removal is a break");
+}
+
+#[test]
+fn nothing_but_a_signature_can_be_marked_as_compatible() {
+    for (released, now) in [
+        ("a fn()", "b fn()"),
+        ("a fn()", "a mod"),
+        ("S impl Copy for S", "S struct"),
+        ("S::f field: fn()", "S::f field: fn(u8)"),
+        ("[feature] default enables a", "[feature] default"),
+    ] {
+        let found = compare(&format!("~ {released}\n"), &BTreeSet::from([now.into()])).violations;
+        assert!(matches!(&found[..], [only] if !only.contains('~')), "{released}: {found:?}");
+    }
 }
 
 #[test]

@@ -26,9 +26,9 @@ use crate::services::{Services, Signer};
 
 /// The HTTP client of one bucket.
 #[derive(Clone)]
-pub(crate) struct Connection {
+pub struct Connection {
     /// The bucket's URL, without a trailing slash.
-    pub(crate) url: String,
+    pub url: String,
     pub(crate) ports: Ports,
     signer: Arc<Signer>,
     credentials: Cloud,
@@ -169,10 +169,12 @@ const TRANSIENT_CODES: [&str; 6] = [
     "Md5Mismatch",
     "XAmzContentSHA256Mismatch",
 ];
-pub(crate) const ATTEMPTS_MAX: usize = 8;
+#[doc(hidden)]
+pub const ATTEMPTS_MAX: usize = 8;
 const BACKOFF_MAX: Duration = Duration::from_secs(15);
 /// The sum of the delays between attempts, which a server can extend with `Retry-After`.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(300);
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(120);
+#[doc(hidden)]
+pub const SILENCE_MAX: Duration = Duration::from_secs(120);
 /// Enough for a part at 3 KB/s.
-pub(crate) const REQUEST_TIME_MAX: Duration = Duration::from_secs(30 * 60);
+pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(30 * 60);

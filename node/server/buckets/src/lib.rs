@@ -12,8 +12,8 @@ mod store;
 
 mod connection;
 
-#[cfg(test)]
-mod tests;
+#[doc(hidden)]
+pub mod internal;
 
 use std::sync::Arc;
 

@@ -21,15 +21,17 @@ use crate::connection::Connection;
 use crate::store::Store;
 
 /// Creates stores. Each builder gets empty credentials, so that it searches for none.
-pub(crate) struct Services {
+#[doc(hidden)]
+pub struct Services {
     /// Obtains credentials.
-    pub(crate) cloud: Cloud,
-    pub(crate) network: Arc<dyn Network>,
-    pub(crate) ports: Ports,
+    pub cloud: Cloud,
+    pub network: Arc<dyn Network>,
+    pub ports: Ports,
 }
 
 impl Services {
-    pub(crate) fn s3(self, location: &S3Location) -> anyhow::Result<Store> {
+    #[doc(hidden)]
+    pub fn s3(self, location: &S3Location) -> anyhow::Result<Store> {
         let S3Location { bucket, prefix, region, endpoint, kms_key, path_style, .. } = location;
         let service = aws::Service::new(&self.cloud, "s3", region, endpoint);
         let endpoint = checked_url(&service.endpoint, "aws_s3_endpoint")?;
@@ -61,7 +63,8 @@ impl Services {
         Ok(Store::new(builder.build()?, connection, format!("s3://{bucket}"), prefix))
     }
 
-    pub(crate) fn bucket(self, bucket: &Bucket) -> anyhow::Result<Store> {
+    #[doc(hidden)]
+    pub fn bucket(self, bucket: &Bucket) -> anyhow::Result<Store> {
         match bucket {
             Bucket::Azure(location) => self.azure(location),
             Bucket::Google(location) => self.google(location),

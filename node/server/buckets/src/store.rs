@@ -25,13 +25,15 @@ pub(crate) trait Api: ObjectStore + MultipartStore + PaginatedListStore {}
 impl<T: ObjectStore + MultipartStore + PaginatedListStore> Api for T {}
 
 /// The objects below a prefix.
-pub(crate) struct Store {
+pub struct Store {
     api: Box<dyn Api>,
-    pub(crate) connection: Connection,
+    /// Sends the requests.
+    pub connection: Connection,
     /// The bucket's URL in the form that the provider's tools accept.
     display_url: String,
     prefix: String,
-    pub(crate) part_bytes_min: u64,
+    /// The size of a part of an upload, unless the file is too large for that.
+    pub part_bytes_min: u64,
 }
 
 impl Store {
@@ -161,7 +163,7 @@ fn read(file: &File, bytes_max: u64) -> std::io::Result<PutPayload> {
 
 /// Turns invalid settings and the library's panics into errors of an operation. A panic in the
 /// scheduler's task would stop the node.
-pub(crate) fn guarded(store: anyhow::Result<Store>) -> Box<dyn BackupStore> {
+pub fn guarded(store: anyhow::Result<Store>) -> Box<dyn BackupStore> {
     Box::new(Guarded(store))
 }
 

@@ -96,7 +96,7 @@ pub(crate) struct Exit {
 
 /// The last lines of a log, indented. They are shown because a temporary log is deleted with its
 /// cluster.
-fn log_tail(log: &Path) -> String {
+pub fn log_tail(log: &Path) -> String {
     let Ok(text) = read_end(log) else { return String::new() };
     let text = String::from_utf8_lossy(&text);
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
@@ -118,18 +118,3 @@ const TAIL_LINES: usize = 3;
 /// How much of the end of the log is read to find those lines.
 const TAIL_BYTES: u64 = 4_096;
 const STOP_MAX: std::time::Duration = std::time::Duration::from_secs(10);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_end_of_a_log_is_shown() {
-        let directory = tempfile::tempdir().expect("a folder");
-        let log = directory.path().join("node.log");
-        assert_eq!(log_tail(&log), "", "there is no log yet");
-        let long = "x".repeat(10_000);
-        std::fs::write(&log, format!("{long}\none\ntwo\n\nthree\nfour\n")).expect("written");
-        assert_eq!(log_tail(&log), "\n  two\n  three\n  four");
-    }
-}

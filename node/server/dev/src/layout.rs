@@ -13,19 +13,21 @@ use crate::cluster::DevOptions;
 
 /// One node's addresses and files.
 #[derive(Debug, Clone)]
-pub(crate) struct NodeLayout {
-    pub(crate) name: String,
-    pub(crate) api: SocketAddr,
-    pub(crate) cluster: SocketAddr,
-    pub(crate) data_dir: PathBuf,
-    pub(crate) config: PathBuf,
-    pub(crate) log: PathBuf,
+#[doc(hidden)]
+pub struct NodeLayout {
+    pub name: String,
+    pub api: SocketAddr,
+    pub cluster: SocketAddr,
+    pub data_dir: PathBuf,
+    pub config: PathBuf,
+    pub log: PathBuf,
     /// Whether its API listener has no TLS.
-    pub(crate) plain: bool,
+    pub plain: bool,
 }
 
 impl NodeLayout {
-    pub(crate) fn api_addr(&self) -> String {
+    #[doc(hidden)]
+    pub fn api_addr(&self) -> String {
         let scheme = if self.plain { "http" } else { "https" };
         format!("{scheme}://{}", self.api)
     }
@@ -51,17 +53,18 @@ impl DevSeal {
 }
 
 /// The files of a whole cluster.
-pub(crate) struct Layout {
-    pub(crate) base: PathBuf,
+#[doc(hidden)]
+pub struct Layout {
+    pub base: PathBuf,
     /// The CA of the API listeners, if they use TLS.
-    pub(crate) ca_file: Option<PathBuf>,
-    pub(crate) nodes: Vec<NodeLayout>,
+    pub ca_file: Option<PathBuf>,
+    pub nodes: Vec<NodeLayout>,
 }
 
 impl Layout {
     /// Creates the files of a new cluster, or reuses existing ones so that the nodes keep their
     /// addresses.
-    pub(crate) fn prepare(options: &DevOptions, ports: &Ports) -> anyhow::Result<Self> {
+    pub fn prepare(options: &DevOptions, ports: &Ports) -> anyhow::Result<Self> {
         let DevOptions { nodes, base_port, seal, .. } = *options;
         let base = options.data_dir.canonicalize().context("the data directory")?;
         let ca_file = |nodes: &[NodeLayout]| {
@@ -258,56 +261,5 @@ fn existing_nodes(base: &Path) -> anyhow::Result<Vec<NodeLayout>> {
             log: directory.join("node.log"),
             name,
         });
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn prepare(base: &Path, base_port: Option<u16>, seal: Option<DevSeal>) -> anyhow::Result<()> {
-        let data_dir = base.to_path_buf();
-        let options = DevOptions { nodes: 1, data_dir, base_port, seal, ..DevOptions::default() };
-        Layout::prepare(&options, &conclave_system::ports()).map(drop)
-    }
-
-    #[test]
-    fn a_cluster_without_tls_keeps_that_setting_and_has_no_ca() {
-        let temporary = tempfile::tempdir().expect("a folder");
-        let options = |plain_http| DevOptions {
-            nodes: 1,
-            data_dir: temporary.path().to_path_buf(),
-            plain_http,
-            ..DevOptions::default()
-        };
-        for plain_http in [true, false] {
-            let layout = Layout::prepare(&options(plain_http), &conclave_system::ports());
-            let layout = layout.expect("made, then found again");
-            assert_eq!(layout.ca_file, None);
-            assert!(layout.nodes[0].api_addr().starts_with("http://127.0.0.1:"));
-        }
-        assert!(!temporary.path().join("ca.pem").exists());
-    }
-
-    #[test]
-    fn options_that_contradict_an_existing_cluster_are_rejected() {
-        let temporary = tempfile::tempdir().expect("a folder");
-        prepare(temporary.path(), Some(41_200), None).expect("made");
-        prepare(temporary.path(), None, None).expect("no options");
-        prepare(temporary.path(), Some(41_200), Some(DevSeal::Shamir)).expect("the same options");
-        let plain_http = DevOptions {
-            nodes: 1,
-            data_dir: temporary.path().to_path_buf(),
-            plain_http: true,
-            ..DevOptions::default()
-        };
-        let error = Layout::prepare(&plain_http, &conclave_system::ports()).map(drop);
-        let error = error.expect_err("it has TLS");
-        assert!(error.to_string().contains("omit --plain-http"), "{error}");
-        let error = prepare(temporary.path(), Some(41_300), None).expect_err("another port");
-        assert!(error.to_string().contains("first port is 41200"), "{error}");
-        let error =
-            prepare(temporary.path(), None, Some(DevSeal::Static)).expect_err("another seal");
-        assert!(error.to_string().contains("use --seal shamir"), "{error}");
     }
 }

@@ -11,6 +11,9 @@ mod layout;
 mod phases;
 mod report;
 
+#[doc(hidden)]
+pub mod internal;
+
 pub use cluster::{DevCluster, DevOptions};
 pub use layout::DevSeal;
 pub use phases::Phases;

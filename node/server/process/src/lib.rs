@@ -5,3 +5,6 @@
 pub mod host_info;
 pub mod logging;
 pub mod service_manager;
+
+#[doc(hidden)]
+pub mod internal;

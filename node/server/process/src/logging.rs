@@ -4,6 +4,7 @@
 //! Only Conclave's crates follow the configured level. Third-party crates stay at `warn`, because
 //! their debug output prints frames and headers, which may contain secrets.
 
+pub(crate) mod loggers;
 mod monitor;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ use tracing_subscriber::fmt::writer::OptionalWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
+
+use loggers::{LOGGERS, filter_for, logger_of};
 
 /// Why logging could not be set up or changed.
 #[derive(Debug, thiserror::Error)]
@@ -189,31 +192,6 @@ fn event_level(level: Level) -> LogLevel {
     }
 }
 
-fn filter_for(level: LogLevel) -> EnvFilter {
-    // openraft warns at every heartbeat to a dead peer, and we log leader changes ourselves. h2
-    // warns for every connection of a flood, which would let a client fill the disk. The two
-    // muted modules only repeat that Raft has stopped, even after a clean shutdown.
-    let muted = "openraft::raft::raft_inner=off,openraft::raft::stream_append=off";
-    EnvFilter::new(format!("warn,openraft=error,{muted},h2=error,conclave={}", level.name()))
-}
-
-/// The logger name for a `tracing` target: `raft` for `conclave_raft::node`, and `runtime` for
-/// crates without a logger of their own.
-fn logger_of(target: &str) -> &'static str {
-    let name = target.split("::").next().and_then(|name| name.strip_prefix("conclave_"));
-    let is_core =
-        matches!(name, Some("kernel" | "sys_api" | "token_api" | "identity_api" | "mfa" | "oidc"));
-    if is_core || target.starts_with("conclave_audit::writer") {
-        return "core";
-    }
-    LOGGERS.into_iter().find(|logger| Some(*logger) == name).unwrap_or("runtime")
-}
-
-const LOGGERS: [&str; 12] = [
-    "auth", "barrier", "core", "database", "engines", "gateway", "jwt", "raft", "runtime", "seal",
-    "store", "transit",
-];
-
 static INSTALLED: OnceLock<LogControl> = OnceLock::new();
 
 /// Sends the logs of this process to standard error.
@@ -239,42 +217,4 @@ pub fn install(format: LogFormat, level: LogLevel) -> Result<LogControl, Logging
         .try_init()
         .map_err(|_| LoggingError::Installed)?;
     Ok(INSTALLED.get_or_init(|| LogControl { filter: control, outputs }).clone())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn levels_parse_as_in_vault_and_sort_by_verbosity() {
-        assert_eq!("WARN".parse(), Ok(LogLevel::Warn));
-        assert_eq!("err".parse(), Ok(LogLevel::Error));
-        assert_eq!("loud".parse::<LogLevel>(), Err(()));
-        assert!(LogLevel::Error < LogLevel::Trace);
-    }
-
-    #[test]
-    fn crates_without_a_logger_use_that_of_their_layer() {
-        assert_eq!(logger_of("conclave_audit::writer"), "core");
-        assert_eq!(logger_of("conclave_audit::sinks::file"), "runtime");
-        assert_eq!(logger_of("conclave_peer::listener"), "runtime");
-    }
-
-    #[test]
-    fn third_party_crates_stay_at_warn() {
-        for level in [LogLevel::Info, LogLevel::Debug, LogLevel::Trace] {
-            let filter = filter_for(level).to_string();
-            assert!(filter.split(',').any(|part| part == "warn"), "{filter}");
-        }
-    }
-
-    #[test]
-    fn installing_twice_is_refused_and_the_level_can_change() {
-        let control = install(LogFormat::Json, LogLevel::Error).expect("nothing was installed");
-        assert!(matches!(install(LogFormat::Text, LogLevel::Info), Err(LoggingError::Installed)));
-        assert!(!tracing::enabled!(target: "conclave_raft", tracing::Level::DEBUG));
-        control.set_level(LogLevel::Debug).expect("the subscriber lives");
-        assert!(tracing::enabled!(target: "conclave_raft", tracing::Level::DEBUG));
-        assert!(!tracing::enabled!(target: "h2", tracing::Level::DEBUG));
-    }
 }

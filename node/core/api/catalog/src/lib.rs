@@ -22,6 +22,9 @@ mod namespaces;
 mod target;
 mod version;
 
+#[doc(hidden)]
+pub mod internal;
+
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 

@@ -3,7 +3,7 @@
 use conclave_kernel::Error;
 
 /// The stored form of a version: `1.2` becomes `v1.2.0`. An empty one stays empty.
-pub(crate) fn normalize(field: &str, text: &str) -> Result<String, Error> {
+pub fn normalize(field: &str, text: &str) -> Result<String, Error> {
     if text.is_empty() {
         return Ok(String::new());
     }
@@ -20,7 +20,7 @@ pub(crate) fn is_built_in(version: &str) -> bool {
 
 /// A sort key with the precedence of Semantic Versioning 2.0.0, section 11. The empty version is
 /// first.
-pub(crate) fn precedence(version: &str) -> impl Ord + use<> {
+pub fn precedence(version: &str) -> impl Ord + use<> {
     let (numbers, suffix) = split(version).unwrap_or_default();
     let prerelease = suffix.split('+').next().and_then(|text| text.strip_prefix('-'));
     // `Ok` sorts before `Err`, as a numeric identifier does before any other.
@@ -48,26 +48,3 @@ fn split(text: &str) -> Option<(Vec<u64>, &str)> {
 
 const NUMBERS_MAX: usize = 8;
 const SUFFIX_BYTES_MAX: usize = 128;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_are_normalized() {
-        for (text, stored) in
-            [("1", "v1.0.0"), ("v01.2", "v1.2.0"), ("1.2.3.4-x+y", "v1.2.3.4-x+y")]
-        {
-            assert_eq!(normalize("version", text).unwrap(), stored);
-        }
-        for text in ["v", "one", "1..2", "1.0-", "1+a+b", "+1", "1-é", "1/2", "1-a..b"] {
-            assert!(normalize("version", text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn versions_sort_by_precedence() {
-        let sorted = ["", "v1.2.0-2", "v1.2.0-10", "v1.2.0-rc", "v1.2.0-rc.1", "v1.2.0", "v1.10.0"];
-        assert!(sorted.is_sorted_by(|a, b| precedence(a) < precedence(b)));
-    }
-}

@@ -43,7 +43,8 @@ pub(crate) struct Key {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct Buffer(Arc<Mutex<Pending>>);
+#[doc(hidden)]
+pub struct Buffer(Arc<Mutex<Pending>>);
 
 #[derive(Default)]
 struct Pending {
@@ -98,7 +99,8 @@ impl Buffer {
         }
     }
 
-    pub(crate) fn add(&self, namespace: NamespaceId, credential: Credential) {
+    #[doc(hidden)]
+    pub fn add(&self, namespace: NamespaceId, credential: Credential) {
         let (bytes, now_ms) = (credential.encoded_len(), credential.created_ms);
         let mut pending = self.lock();
         pending.has_news = true;
@@ -109,7 +111,7 @@ impl Buffer {
 
     /// Returns how long to wait between batches. Each batch costs a log entry, so the wait is
     /// longer on a busy node, or if the pending records only repeat recent ones.
-    pub(crate) fn interval(&self) -> Duration {
+    pub fn interval(&self) -> Duration {
         let pending = self.lock();
         let namespaces = u32::try_from(pending.namespaces.len()).unwrap_or(u32::MAX);
         match pending.bytes {
@@ -119,13 +121,14 @@ impl Buffer {
         }
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    #[doc(hidden)]
+    pub fn bytes(&self) -> usize {
         self.lock().bytes
     }
 
     /// Empties the buffer, and returns its records as the parts of a batch. It is synchronous, so
     /// that cancelling a flush cannot lose records.
-    pub(crate) fn take(&self) -> Vec<Part> {
+    pub fn take(&self) -> Vec<Part> {
         let namespaces = self.lock().take();
         let mut parts = Vec::new();
         for (namespace, records) in namespaces {
@@ -185,39 +188,5 @@ impl Pending {
         self.bytes += bytes;
         records.bytes += bytes;
         Some(records)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The pending MiB at which a batch cannot wait.
-    fn mib_until_due(namespaces: u128) -> usize {
-        let buffer = Buffer::default();
-        for number in (0..namespaces).cycle().take_while(|_| !buffer.interval().is_zero()) {
-            buffer.add(NamespaceId(number.to_be_bytes()), Credential::default());
-        }
-        let mib = (buffer.bytes() + (1 << 19)) >> 20;
-        assert!(buffer.take().iter().all(|part| !part.segment.is_empty()), "nothing is dropped");
-        assert!(!buffer.interval().is_zero());
-        mib
-    }
-
-    #[test]
-    fn a_batch_waits_longer_for_thousands_of_namespaces() {
-        let seconds = |namespaces: u128| {
-            let buffer = Buffer::default();
-            for number in 0..namespaces {
-                buffer.add(NamespaceId(number.to_be_bytes()), Credential::default());
-            }
-            buffer.interval().as_secs()
-        };
-        assert_eq!([1, 3_000, 10_000].map(seconds), [1, 10, 30]);
-    }
-
-    #[test]
-    fn a_batch_is_due_at_half_of_the_memory_that_its_namespaces_may_use() {
-        assert_eq!([1, 10_000].map(mib_until_due), [8, 16]);
     }
 }

@@ -18,20 +18,21 @@ pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The stored settings of the access history. Tags are never reused.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct Config {
+#[doc(hidden)]
+pub struct Config {
     #[prost(bool, tag = "1")]
-    pub(crate) enabled: bool,
+    pub enabled: bool,
     #[prost(uint64, tag = "2")]
-    pub(crate) retention_ms: u64,
+    pub retention_ms: u64,
     /// The size limit of each namespace's compacted history.
     #[prost(uint64, tag = "3")]
-    pub(crate) bytes_max: u64,
+    pub bytes_max: u64,
     /// When recording was last turned on again, or 0.
     #[prost(uint64, tag = "4")]
-    pub(crate) resumed_ms: u64,
+    pub resumed_ms: u64,
     /// When recording was first turned off within the retention, or 0 if that is not known.
     #[prost(uint64, tag = "5")]
-    pub(crate) stopped_ms: u64,
+    pub stopped_ms: u64,
 }
 
 impl Config {
@@ -92,16 +93,4 @@ pub(crate) fn write(cx: &mut Context<'_>, body: ConfigBody) -> Result<Response, 
     }
     rows::write(cx.tx, &row(), &new)?;
     Ok(Response::empty())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layout() {
-        let config =
-            Config { enabled: true, retention_ms: 2, bytes_max: 3, resumed_ms: 4, stopped_ms: 5 };
-        assert_eq!(hex::encode(config.encode_to_vec()), "08011002180320042805");
-    }
 }

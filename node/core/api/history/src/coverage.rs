@@ -15,34 +15,36 @@ use crate::record::Batch;
 use crate::{journal, origins};
 
 /// The maximum number of stored gaps. Older gaps are merged to make room for new ones.
-const GAPS_MAX: usize = 256;
+pub const GAPS_MAX: usize = 256;
 
 /// The cluster's runs. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Runs {
+#[doc(hidden)]
+pub struct Runs {
     /// The time of the first batch; 0 before it.
     #[prost(uint64, tag = "1")]
-    pub(crate) since_ms: u64,
+    pub since_ms: u64,
     #[prost(uint64, tag = "2")]
-    epoch: u64,
+    pub epoch: u64,
     #[prost(btree_map = "string, message", tag = "3")]
-    by_node: BTreeMap<String, Run>,
+    pub by_node: BTreeMap<String, Run>,
     /// Since when origins are known to be stored; 0 before that.
     #[prost(uint64, tag = "4")]
-    pub(crate) origins_ms: u64,
+    pub origins_ms: u64,
 }
 
 /// The state of a run after its latest [`Batch`].
 #[derive(Clone, Copy, PartialEq, Message)]
-struct Run {
+#[doc(hidden)]
+pub struct Run {
     #[prost(fixed64, tag = "1")]
-    id: u64,
+    pub id: u64,
     #[prost(uint64, tag = "2")]
-    sequence: u64,
+    pub sequence: u64,
     #[prost(uint64, tag = "3")]
-    complete_ms: u64,
+    pub complete_ms: u64,
     #[prost(bool, tag = "4")]
-    is_closed: bool,
+    pub is_closed: bool,
 }
 
 impl Runs {
@@ -133,31 +135,34 @@ impl Runs {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Gaps {
+#[doc(hidden)]
+pub struct Gaps {
     #[prost(message, repeated, tag = "1")]
-    all: Vec<Gap>,
+    pub all: Vec<Gap>,
 }
 
 /// A time range in which records may be missing.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
-pub(crate) struct Gap {
+#[doc(hidden)]
+pub struct Gap {
     #[prost(uint64, tag = "1")]
-    from_ms: u64,
+    pub from_ms: u64,
     #[prost(uint64, tag = "2")]
-    to_ms: u64,
+    pub to_ms: u64,
     #[prost(enumeration = "Reason", tag = "3")]
-    reason: i32,
+    pub reason: i32,
     #[prost(string, tag = "4")]
-    node: String,
+    pub node: String,
     /// The ID of the affected namespace; empty if all are affected.
     #[prost(bytes = "vec", tag = "5")]
-    namespace: Vec<u8>,
+    pub namespace: Vec<u8>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, prost::Enumeration)]
 #[serde(rename_all = "snake_case")]
 #[repr(i32)]
-pub(crate) enum Reason {
+#[doc(hidden)]
+pub enum Reason {
     Crash = 0,
     Unreachable = 1,
     Overflow = 2,
@@ -169,11 +174,13 @@ pub(crate) enum Reason {
 }
 
 impl Gap {
-    pub(crate) fn new(reason: Reason, node: &str, from_ms: u64, to_ms: u64) -> Self {
+    #[doc(hidden)]
+    pub fn new(reason: Reason, node: &str, from_ms: u64, to_ms: u64) -> Self {
         Self { from_ms, to_ms, reason: reason as i32, node: node.to_owned(), namespace: Vec::new() }
     }
 
-    pub(crate) fn only_in(self, namespace: &[u8]) -> Self {
+    #[doc(hidden)]
+    pub fn only_in(self, namespace: &[u8]) -> Self {
         Self { namespace: namespace.to_vec(), ..self }
     }
 
@@ -187,7 +194,7 @@ impl Gap {
 impl Gaps {
     /// Adds a gap. At the limit, it first merges two old gaps. It prefers those of the new gap's
     /// namespace, so that one namespace's gaps do not spread to the others.
-    fn push(&mut self, new: Gap) {
+    pub fn push(&mut self, new: Gap) {
         if self.all.len() >= GAPS_MAX {
             let mut own = (0..self.all.len()).filter(|&at| self.all[at].namespace == new.namespace);
             let (first, second) = own.next().zip(own.next()).unwrap_or((0, 1));
@@ -261,38 +268,6 @@ impl Window {
             if !self.gaps.contains(&gap) {
                 self.gaps.push(gap);
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layouts() {
-        let run = Run { id: 1, sequence: 2, complete_ms: 3, is_closed: true };
-        let runs =
-            Runs { since_ms: 4, epoch: 5, by_node: [("n".to_owned(), run)].into(), origins_ms: 6 };
-        assert_eq!(
-            hex::encode(runs.encode_to_vec()),
-            "080410051a140a016e120f0901000000000000001002180320012006"
-        );
-        let gaps = Gaps { all: vec![Gap::new(Reason::Sealed, "n", 1, 2).only_in(&[3])] };
-        assert_eq!(hex::encode(gaps.encode_to_vec()), "0a0c08011002180522016e2a0103");
-    }
-
-    #[test]
-    fn merged_gaps_cover_the_same_times_and_stay_in_their_namespace() {
-        let crash = Gap::new(Reason::Crash, "n", 0, 1);
-        let mut gaps = Gaps { all: vec![crash.clone()] };
-        for ms in 10..1000 {
-            gaps.push(Gap::new(Reason::Overflow, "n", ms, ms).only_in(&[7]));
-        }
-        assert_eq!((gaps.all.len(), &gaps.all[0]), (GAPS_MAX, &crash));
-        assert!(gaps.all[1..].iter().all(|gap| gap.namespace == [7]));
-        for ms in 10..1000 {
-            assert!(gaps.all.iter().any(|gap| (gap.from_ms..=gap.to_ms).contains(&ms)));
         }
     }
 }

@@ -27,7 +27,8 @@ const HASH_STACK_BYTES_MAX: usize = 4 << 10;
 
 /// Where a response has its secret.
 #[derive(Clone, Copy)]
-pub(crate) enum Format {
+#[doc(hidden)]
+pub enum Format {
     /// In every field. The number is its version.
     Plain(u64),
     /// In `data`, beside the `metadata` of KV version 2.
@@ -112,7 +113,8 @@ pub(crate) fn compare(
 
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
-fn parse(format: Format, data: &[u8]) -> serde_json::Result<(u64, Fields<'_>)> {
+#[doc(hidden)]
+pub fn parse(format: Format, data: &[u8]) -> serde_json::Result<(u64, Fields<'_>)> {
     #[derive(Deserialize)]
     struct Versioned<'a> {
         #[serde(borrow)]
@@ -207,21 +209,4 @@ fn canonical(json: &str) -> Zeroizing<String> {
 fn fingerprint(barrier: &Barrier, json: &str) -> u32 {
     let [a, b, c, d, ..] = barrier.keyed_hash(HashPurpose::Fingerprint, json.as_bytes());
     u32::from_le_bytes([a, b, c, d])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_static_roles_schedule_and_username_are_not_its_secret() {
-        for (data, secret) in [
-            (r#"{"dn": "d", "password": "p", "last_password": "o", "ttl": 1}"#, "password"),
-            (r#"{"username": "u", "api_key": "k", "rotation_period": 5, "ttl": 1}"#, "api_key"),
-        ] {
-            let format = Format::Field(&["password", "last_password"]);
-            let (_, fields) = parse(format, data.as_bytes()).unwrap();
-            assert_eq!(Vec::from_iter(fields.into_keys()), [secret]);
-        }
-    }
 }

@@ -40,49 +40,51 @@ const DECODED_FACTOR: usize = 10;
 
 /// The row that identifies a namespace's current base and journal. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Head {
+#[doc(hidden)]
+pub struct Head {
     /// The random ID of the base.
     #[prost(fixed64, tag = "1")]
-    pub(crate) generation: u64,
+    pub generation: u64,
     #[prost(uint64, tag = "2")]
-    pub(crate) base_rows: u64,
+    pub base_rows: u64,
     #[prost(uint64, tag = "3")]
-    pub(crate) base_bytes: u64,
+    pub base_bytes: u64,
     #[prost(uint64, tag = "4")]
-    pub(crate) journal_start: u64,
+    pub journal_start: u64,
     #[prost(uint64, tag = "5")]
-    pub(crate) journal_end: u64,
+    pub journal_end: u64,
     #[prost(uint64, tag = "6")]
-    pub(crate) journal_bytes: u64,
+    pub journal_bytes: u64,
     /// The time of the last compaction, or of the first batch.
     #[prost(uint64, tag = "7")]
-    pub(crate) compacted_ms: u64,
+    pub compacted_ms: u64,
     /// Records before this time were removed because of their age.
     #[prost(uint64, tag = "8")]
-    pub(crate) expired_ms: u64,
+    pub expired_ms: u64,
     #[prost(message, required, tag = "9")]
-    pub(crate) evicted: Evicted,
+    pub evicted: Evicted,
     /// The numbers of earlier journal rows that belong to the base, and count in `base_bytes`.
     #[prost(uint64, repeated, tag = "10")]
-    pub(crate) kept: Vec<u64>,
+    pub kept: Vec<u64>,
 }
 
 /// For each class of records, the time up to which the size limit has removed them.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct Evicted {
+#[doc(hidden)]
+pub struct Evicted {
     #[prost(uint64, tag = "1")]
-    pub(crate) uses_ms: u64,
+    pub uses_ms: u64,
     #[prost(uint64, tag = "2")]
-    pub(crate) changes_ms: u64,
+    pub changes_ms: u64,
     #[prost(uint64, tag = "3")]
-    pub(crate) credentials_ms: u64,
+    pub credentials_ms: u64,
     #[prost(uint64, tag = "4")]
-    pub(crate) last_uses_ms: u64,
+    pub last_uses_ms: u64,
     /// The time for last writes; `None` until the feature level lets compactions keep them.
     #[prost(uint64, optional, tag = "5")]
-    pub(crate) last_writes_ms: Option<u64>,
+    pub last_writes_ms: Option<u64>,
     #[prost(uint64, tag = "6")]
-    pub(crate) copies_ms: u64,
+    pub copies_ms: u64,
 }
 
 impl Head {
@@ -115,7 +117,7 @@ impl Head {
     }
 
     /// The rows of the base and the journal.
-    pub(crate) fn rows(&self) -> Vec<Path> {
+    pub fn rows(&self) -> Vec<Path> {
         self.base().into_iter().chain(self.numbers().map(journal_row)).collect()
     }
 
@@ -124,12 +126,14 @@ impl Head {
         self.kept.iter().copied().chain(self.journal_start..self.journal_end)
     }
 
-    pub(crate) fn row_count(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn row_count(&self) -> u64 {
         self.base_rows + self.kept.len() as u64 + self.journal_end - self.journal_start
     }
 }
 
-pub(crate) fn path(segments: &[&str]) -> Path {
+#[doc(hidden)]
+pub fn path(segments: &[&str]) -> Path {
     let segments = segments.iter().map(|segment| (*segment).to_owned()).collect();
     Path { owner: Owner::Namespace, mount: mounts::HISTORY_ID, segments, flat: false }
 }
@@ -226,42 +230,4 @@ pub(crate) async fn yield_now() {
         if std::mem::take(&mut is_first) { Poll::Pending } else { Poll::Ready(()) }
     };
     std::future::poll_fn(poll).await;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layout() {
-        let head = Head {
-            generation: 10,
-            base_rows: 1,
-            base_bytes: 3,
-            journal_start: 4,
-            journal_end: 5,
-            journal_bytes: 6,
-            compacted_ms: 7,
-            expired_ms: 8,
-            evicted: Evicted {
-                uses_ms: 1,
-                changes_ms: 2,
-                credentials_ms: 3,
-                last_uses_ms: 4,
-                last_writes_ms: None,
-                copies_ms: 0,
-            },
-            kept: Vec::new(),
-        };
-        assert_eq!(
-            hex::encode(head.encode_to_vec()),
-            "090a0000000000000010011803200428053006380740084a080801100218032004"
-        );
-        let evicted = Evicted { last_writes_ms: Some(0), copies_ms: 1, ..Evicted::default() };
-        assert_eq!(hex::encode(evicted.encode_to_vec()), "28003001");
-        assert_eq!(head.rows(), [path(&["base", "a.0"]), path(&["journal", "4"])]);
-        let head = Head { kept: vec![2], ..head };
-        assert!(head.encode_to_vec().ends_with(&[0x52, 1, 2]));
-        assert_eq!((head.rows()[1].clone(), head.row_count()), (path(&["journal", "2"]), 3));
-    }
 }

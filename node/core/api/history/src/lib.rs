@@ -41,6 +41,9 @@ mod journal;
 mod origins;
 mod record;
 
+#[doc(hidden)]
+pub mod internal;
+
 use conclave_kernel::endpoint::{Endpoint, get, post};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 

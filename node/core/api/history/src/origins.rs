@@ -24,13 +24,14 @@ const ORIGINS: &str = "origins";
 
 /// The value of a row. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Origin {
+#[doc(hidden)]
+pub struct Origin {
     /// In the row of a namespace, it has only a creator.
     #[prost(message, required, tag = "1")]
-    pub(crate) credential: Credential,
+    pub credential: Credential,
     /// The ID of the child namespace; empty in the row of a credential.
     #[prost(bytes = "vec", tag = "2")]
-    pub(crate) namespace: Vec<u8>,
+    pub namespace: Vec<u8>,
 }
 
 impl Origin {
@@ -96,7 +97,8 @@ fn write(
     sources.iter().try_for_each(|source| rows::write(tx, &origin.row(kernel, source), origin))
 }
 
-pub(crate) fn entity_key(namespace: &[u8], id: &str) -> Vec<u8> {
+#[doc(hidden)]
+pub fn entity_key(namespace: &[u8], id: &str) -> Vec<u8> {
     [b"entity ", namespace, id.as_bytes()].concat()
 }
 
@@ -179,26 +181,3 @@ impl Walk {
 }
 
 type Rows = Vec<(String, Origin)>;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layout() {
-        let credential = Credential {
-            obtained_ms: 1,
-            wraps: true,
-            is_authority: true,
-            policies: vec!["p".into()],
-            display_name: "d".into(),
-            ..Credential::default()
-        };
-        let origin = Origin { credential, namespace: vec![2] };
-        assert_eq!(
-            hex::encode(origin.encode_to_vec()),
-            "0a102200680170017801820101708a010164120102"
-        );
-        assert_eq!(entity_key(b"n", "e"), b"entity ne");
-    }
-}

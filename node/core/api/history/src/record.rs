@@ -25,48 +25,51 @@ pub(crate) const DIGEST_BYTES: usize = 16;
 
 /// The value of one row. A namespace's history is the sum of its segments, in any order.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Segment {
+#[doc(hidden)]
+pub struct Segment {
     #[prost(message, repeated, tag = "1")]
-    pub(crate) activities: Vec<Activity>,
+    pub activities: Vec<Activity>,
     #[prost(message, repeated, tag = "2")]
-    pub(crate) credentials: Vec<Credential>,
+    pub credentials: Vec<Credential>,
     #[prost(message, repeated, tag = "3")]
-    pub(crate) last_uses: Vec<LastUse>,
+    pub last_uses: Vec<LastUse>,
     /// The last writes to KV version 1 secrets, which store no time themselves.
     #[prost(message, repeated, tag = "4")]
-    pub(crate) last_writes: Vec<LastUse>,
+    pub last_writes: Vec<LastUse>,
 }
 
 /// The accesses of one token.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Activity {
+#[doc(hidden)]
+pub struct Activity {
     #[prost(message, required, tag = "1")]
-    pub(crate) actor: Actor,
+    pub actor: Actor,
     #[prost(message, repeated, tag = "2")]
-    pub(crate) entries: Vec<Entry>,
+    pub entries: Vec<Entry>,
 }
 
 /// The token that made a request. Its details are copied, because the history outlives it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
-pub(crate) struct Actor {
+#[doc(hidden)]
+pub struct Actor {
     /// The [`digest`] of the token.
     #[prost(bytes = "vec", tag = "1")]
-    pub(crate) digest: Vec<u8>,
+    pub digest: Vec<u8>,
     #[prost(string, tag = "2")]
-    pub(crate) accessor: String,
+    pub accessor: String,
     #[prost(string, tag = "3")]
-    pub(crate) display_name: String,
+    pub display_name: String,
     #[prost(string, tag = "4")]
-    pub(crate) entity_id: String,
+    pub entity_id: String,
     /// The ID of the token's namespace; empty for the root.
     #[prost(bytes = "vec", tag = "5")]
-    pub(crate) namespace: Vec<u8>,
+    pub namespace: Vec<u8>,
     /// Whether it is a wrapping token, which holds the response to another token's request.
     #[prost(bool, tag = "6")]
-    pub(crate) wraps: bool,
+    pub wraps: bool,
     /// If it is a sync: the tokens that set it up, each by its [`digest`].
     #[prost(message, repeated, tag = "7")]
-    pub(crate) authors: Vec<Author>,
+    pub authors: Vec<Author>,
 }
 
 impl Actor {
@@ -94,32 +97,34 @@ pub(crate) fn digest(hash: &[u8; 32]) -> Vec<u8> {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Entry {
+#[doc(hidden)]
+pub struct Entry {
     #[prost(message, required, tag = "1")]
-    pub(crate) access: Access,
+    pub access: Access,
     #[prost(message, required, tag = "2")]
-    pub(crate) span: Span,
+    pub span: Span,
 }
 
 /// What was done to which object.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
-pub(crate) struct Access {
+#[doc(hidden)]
+pub struct Access {
     #[prost(message, required, tag = "1")]
-    pub(crate) object: Object,
+    pub object: Object,
     #[prost(enumeration = "Action", tag = "2")]
-    pub(crate) action: i32,
+    pub action: i32,
     /// The version that was read; 0 if the secret has none.
     #[prost(uint64, tag = "3")]
-    pub(crate) version: u64,
+    pub version: u64,
     /// A fingerprint of each field that was read.
     #[prost(fixed32, repeated, tag = "4")]
-    pub(crate) fingerprints: Vec<u32>,
+    pub fingerprints: Vec<u32>,
     /// Whether it is a write to KV version 1. The mount may have been upgraded since.
     #[prost(bool, tag = "5")]
-    pub(crate) is_unversioned_write: bool,
+    pub is_unversioned_write: bool,
     /// The secret of the same mount that a write has copied, or empty.
     #[prost(string, tag = "6")]
-    pub(crate) source: String,
+    pub source: String,
 }
 
 impl Access {
@@ -130,15 +135,16 @@ impl Access {
 
 /// A path in a mount.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
-pub(crate) struct Object {
+#[doc(hidden)]
+pub struct Object {
     #[prost(string, tag = "1")]
-    pub(crate) path: String,
+    pub path: String,
     /// The mount's accessor, which a remount does not change.
     #[prost(string, tag = "2")]
-    pub(crate) mount: String,
+    pub mount: String,
     /// The mount's path at the time of the access. It is shown if the mount no longer exists.
     #[prost(string, tag = "3")]
-    pub(crate) mount_path: String,
+    pub mount_path: String,
 }
 
 #[derive(
@@ -165,13 +171,14 @@ impl Action {
 
 /// When and how often something happened.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct Span {
+#[doc(hidden)]
+pub struct Span {
     #[prost(uint64, tag = "1")]
-    pub(crate) first_ms: u64,
+    pub first_ms: u64,
     #[prost(uint64, tag = "2")]
-    pub(crate) last_ms: u64,
+    pub last_ms: u64,
     #[prost(uint64, tag = "3")]
-    pub(crate) count: u64,
+    pub count: u64,
 }
 
 impl Span {
@@ -190,59 +197,61 @@ impl Span {
 
 /// The creation of a credential.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Credential {
+#[doc(hidden)]
+pub struct Credential {
     #[prost(enumeration = "Kind", tag = "1")]
-    pub(crate) kind: i32,
+    pub kind: i32,
     /// An accessor, a serial number or a lease ID.
     #[prost(string, tag = "2")]
-    pub(crate) id: String,
+    pub id: String,
     /// The [`digest`] of its text, unless it is a lease or certificate.
     #[prost(bytes = "vec", tag = "3")]
-    pub(crate) digest: Vec<u8>,
+    pub digest: Vec<u8>,
     /// The path of the request or, for a secret ID, of its role.
     #[prost(message, required, tag = "4")]
-    pub(crate) origin: Object,
+    pub origin: Object,
     #[prost(uint64, tag = "5")]
-    pub(crate) created_ms: u64,
+    pub created_ms: u64,
     /// The expiry, if it is fixed. That of an X.509 certificate is in wall time.
     #[prost(uint64, tag = "6")]
-    pub(crate) expires_ms: u64,
+    pub expires_ms: u64,
     /// The token that requested it; `None` for a login.
     #[prost(message, optional, boxed, tag = "7")]
-    pub(crate) creator: Option<Box<Actor>>,
+    pub creator: Option<Box<Actor>>,
     /// The credential that a login presented.
     #[prost(message, optional, boxed, tag = "8")]
-    pub(crate) presented: Option<Box<Credential>>,
+    pub presented: Option<Box<Credential>>,
     /// A token's entity.
     #[prost(string, tag = "9")]
-    pub(crate) entity_id: String,
+    pub entity_id: String,
     #[prost(bool, tag = "10")]
-    pub(crate) is_orphan: bool,
+    pub is_orphan: bool,
     /// The hash of a batch token's parent.
     #[prost(bytes = "vec", tag = "11")]
-    pub(crate) parent: Vec<u8>,
+    pub parent: Vec<u8>,
     /// The PEM of a certificate that its mount does not store. Revocation needs it.
     #[prost(string, tag = "12")]
-    pub(crate) certificate: String,
+    pub certificate: String,
     /// When `creator` unwrapped or rewrapped it; 0 if it created it.
     #[prost(uint64, tag = "13")]
-    pub(crate) obtained_ms: u64,
+    pub obtained_ms: u64,
     /// Whether it is a wrapping token.
     #[prost(bool, tag = "14")]
-    pub(crate) wraps: bool,
+    pub wraps: bool,
     /// Whether it is a CA's certificate.
     #[prost(bool, tag = "15")]
-    pub(crate) is_authority: bool,
+    pub is_authority: bool,
     /// A batch token's policies.
     #[prost(string, repeated, tag = "16")]
-    pub(crate) policies: Vec<String>,
+    pub policies: Vec<String>,
     /// A batch token's name.
     #[prost(string, tag = "17")]
-    pub(crate) display_name: String,
+    pub display_name: String,
 }
 
 impl Credential {
-    pub(crate) fn new(kind: Kind, id: &str, origin: Object, created_ms: u64) -> Self {
+    #[doc(hidden)]
+    pub fn new(kind: Kind, id: &str, origin: Object, created_ms: u64) -> Self {
         Self { kind: kind as i32, id: id.to_owned(), origin, created_ms, ..Self::default() }
     }
 
@@ -315,7 +324,8 @@ impl Credential {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, prost::Enumeration)]
 #[serde(rename_all = "snake_case")]
 #[repr(i32)]
-pub(crate) enum Kind {
+#[doc(hidden)]
+pub enum Kind {
     Token = 0,
     BatchToken = 1,
     SecretId = 2,
@@ -333,11 +343,12 @@ pub(crate) enum Kind {
 
 /// The time of an object's last use or write, which is kept after its entries have expired.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct LastUse {
+#[doc(hidden)]
+pub struct LastUse {
     #[prost(message, required, tag = "1")]
-    pub(crate) object: Object,
+    pub object: Object,
     #[prost(uint64, tag = "2")]
-    pub(crate) last_ms: u64,
+    pub last_ms: u64,
 }
 
 /// Packs records into encoded segments of about [`SEGMENT_BYTES`].
@@ -397,95 +408,34 @@ impl Packer {
 
 /// The records that a node sends to the leader in one message.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Batch {
+#[doc(hidden)]
+pub struct Batch {
     /// Identifies the node's *run*: the time from an unseal until it seals or stops.
     #[prost(fixed64, tag = "1")]
-    pub(crate) run: u64,
+    pub run: u64,
     /// Counts the run's batches from 1.
     #[prost(uint64, tag = "2")]
-    pub(crate) sequence: u64,
+    pub sequence: u64,
     /// With this batch, the node has sent everything before this time; 0 if more follows.
     #[prost(uint64, tag = "3")]
-    pub(crate) complete_ms: u64,
+    pub complete_ms: u64,
     /// Whether the run ends.
     #[prost(bool, tag = "4")]
-    pub(crate) is_last: bool,
+    pub is_last: bool,
     #[prost(message, repeated, tag = "5")]
-    pub(crate) parts: Vec<Part>,
+    pub parts: Vec<Part>,
 }
 
 /// One namespace's part of a batch.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Part {
+#[doc(hidden)]
+pub struct Part {
     #[prost(bytes = "vec", tag = "1")]
-    pub(crate) namespace: Vec<u8>,
+    pub namespace: Vec<u8>,
     /// An encoded [`Segment`]. It is empty if the node had to drop the records.
     #[prost(bytes = "bytes", tag = "2")]
-    pub(crate) segment: bytes::Bytes,
+    pub segment: bytes::Bytes,
     /// The time that the records cover.
     #[prost(message, required, tag = "3")]
-    pub(crate) span: Span,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layouts() {
-        let object = Object { path: "p".into(), mount: "m".into(), mount_path: "q".into() };
-        let actor = Actor {
-            digest: vec![1],
-            accessor: "a".into(),
-            display_name: "d".into(),
-            entity_id: "e".into(),
-            namespace: vec![2],
-            ..Actor::default()
-        };
-        let span = Span { first_ms: 1, last_ms: 2, count: 3 };
-        let access =
-            Access { object, action: 4, version: 5, fingerprints: vec![6], ..Access::default() };
-        let activity = Activity { actor, entries: vec![Entry { access, span }] };
-        assert_eq!(
-            hex::encode(activity.encode_to_vec()),
-            "0a0f0a01011201611a01642201652a0102\
-             121f0a150a090a017012016d1a0171100418052204060000001206080110021803"
-        );
-        let credential = Credential {
-            digest: vec![1],
-            expires_ms: 3,
-            creator: Some(Box::default()),
-            presented: Some(Box::default()),
-            entity_id: "e".into(),
-            is_orphan: true,
-            parent: vec![4],
-            certificate: "c".into(),
-            ..Credential::new(Kind::Certificate, "i", Object::default(), 2)
-        };
-        let segment = Segment {
-            activities: vec![Activity::default()],
-            credentials: vec![credential],
-            last_uses: vec![LastUse { object: Object::default(), last_ms: 7 }],
-            last_writes: Vec::new(),
-        };
-        assert_eq!(
-            hex::encode(segment.encode_to_vec()),
-            "0a020a00121f08041201691a01012200280230033a00420222004a016550015a01046201631a040a001007"
-        );
-        let segment = Segment { last_writes: segment.last_uses, ..Segment::default() };
-        assert_eq!(hex::encode(segment.encode_to_vec()), "22040a001007");
-        let access = Access { is_unversioned_write: true, ..Access::default() };
-        assert_eq!(hex::encode(access.encode_to_vec()), "0a002801");
-        let copy = Access { source: "s".into(), ..Access::default() };
-        assert_eq!(hex::encode(copy.encode_to_vec()), "0a00320173");
-        assert_eq!(Actor { wraps: true, ..Actor::default() }.encode_to_vec(), [0x30, 1]);
-        let authors = vec![Author { time_ms: 1, ..Author::default() }];
-        assert_eq!(Actor { authors, ..Actor::default() }.encode_to_vec(), [0x3a, 2, 0x28, 1]);
-        let parts = vec![Part { namespace: vec![1], segment: "s".into(), span: Span::default() }];
-        let batch = Batch { run: 1, sequence: 2, complete_ms: 3, is_last: true, parts };
-        assert_eq!(
-            hex::encode(batch.encode_to_vec()),
-            "0901000000000000001002180320012a080a01011201731a00"
-        );
-    }
+    pub span: Span,
 }

@@ -14,6 +14,9 @@ mod merge;
 mod trash;
 mod views;
 
+#[doc(hidden)]
+pub mod internal;
+
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, patch, post};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 

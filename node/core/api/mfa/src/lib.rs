@@ -25,6 +25,9 @@ mod settings;
 mod trash;
 mod validate;
 
+#[doc(hidden)]
+pub mod internal;
+
 use std::ops::ControlFlow;
 
 use conclave_barrier::Transaction;

@@ -12,7 +12,7 @@ use crate::scan::Scan;
 
 /// What the associations of one destination yielded when they were last read.
 #[derive(Default)]
-pub(crate) struct Inventory {
+pub struct Inventory {
     associations: BTreeMap<Source, Association>,
     /// What each secret or folder contributes.
     entries: BTreeMap<Source, Entry>,
@@ -23,23 +23,25 @@ pub(crate) struct Inventory {
     /// The number of values that cannot be sent, whatever the platform does.
     faults: usize,
     /// Whether a secret was left out for lack of memory, so that no name is known to be unwanted.
-    pub(crate) is_incomplete: bool,
+    pub is_incomplete: bool,
     /// Whether that has happened since the last scan of all sources began.
     has_overflowed: bool,
 }
 
 #[derive(Default)]
-struct Entry {
-    names: Vec<String>,
-    problems: Vec<Problem>,
-    bytes: usize,
+#[doc(hidden)]
+pub struct Entry {
+    pub names: Vec<String>,
+    pub problems: Vec<Problem>,
+    pub bytes: usize,
 }
 
 /// The names whose wanted value has changed.
-pub(crate) type Changed = BTreeSet<String>;
+pub type Changed = BTreeSet<String>;
 
 impl Inventory {
-    pub(crate) fn new(usage: Usage) -> Self {
+    #[doc(hidden)]
+    pub fn new(usage: Usage) -> Self {
         Self { memory: Charge::new(usage), ..Self::default() }
     }
 
@@ -97,7 +99,8 @@ impl Inventory {
         found.values
     }
 
-    fn replace(&mut self, source: &Source, found: &Yield, changed: &mut Changed) {
+    #[doc(hidden)]
+    pub fn replace(&mut self, source: &Source, found: &Yield, changed: &mut Changed) {
         let old = self.entries.remove(source).unwrap_or_default();
         self.memory.resize(self.memory.bytes() - old.bytes);
         self.faults -= old.faults();
@@ -203,7 +206,7 @@ impl Inventory {
     }
 
     /// How many values cannot be sent, whatever the platform does.
-    pub(crate) fn faults(&self) -> usize {
+    pub fn faults(&self) -> usize {
         self.faults + usize::from(self.is_incomplete)
     }
 }
@@ -214,7 +217,8 @@ fn faults_of(candidates: &[Wanted]) -> usize {
 }
 
 impl Entry {
-    fn of(source: &Source, found: &Yield) -> Self {
+    #[doc(hidden)]
+    pub fn of(source: &Source, found: &Yield) -> Self {
         let size = |origin: &Origin, text: &str| {
             let key = origin.key.as_ref().map_or(0, String::len);
             ENTRY_BYTES + 2 * (source.name.len() + text.len()) + key
@@ -236,54 +240,3 @@ impl Entry {
 /// The memory for the names of one destination and region.
 const BYTES_MAX: usize = 96 << 20;
 const ENTRY_BYTES: usize = 640;
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::Ordering;
-
-    use super::*;
-    use crate::memory::TENANT_BYTES_MAX;
-
-    fn source(name: &str) -> Source {
-        Source { mount: vec![1], name: name.into() }
-    }
-
-    fn fault(source: &Source) -> Yield {
-        Yield { problems: vec![Problem::of(source, String::new(), true)], values: Vec::new() }
-    }
-
-    #[test]
-    fn inventories_that_grow_together_share_their_tenants_memory() {
-        let (usage, source) = (Usage::default(), source("a"));
-        let found = fault(&source);
-        let others = TENANT_BYTES_MAX - 2 * Entry::of(&source, &found).bytes;
-        usage.tenant.store(others, Ordering::Relaxed);
-        let mut all = [(); 3].map(|()| Inventory::new(usage.clone()));
-        all.iter_mut().for_each(|it| it.replace(&source, &found, &mut Changed::new()));
-        assert_eq!(all.each_ref().map(|it| it.is_incomplete), [false, false, true]);
-        drop(all);
-        assert_eq!([usage.tenant, usage.node].map(|it| it.load(Ordering::Relaxed)), [others, 0]);
-    }
-
-    #[test]
-    fn the_count_of_faults_follows_collisions_errors_and_problems() {
-        let named = |secret: &Source, error: Option<String>| {
-            let origin = Origin { secret: secret.clone(), key: None };
-            let wanted = Wanted { origin, version: 1, digest: vec![1], error };
-            let value = Value { text: String::new().into(), is_object: true };
-            Yield { values: vec![("same".into(), wanted, value)], problems: Vec::new() }
-        };
-        let (a, b, mut inventory) = (source("a"), source("b"), Inventory::default());
-        let steps = [
-            (&b, named(&b, None), 0),
-            (&a, named(&a, None), 1),
-            (&a, named(&a, Some("too large".into())), 2),
-            (&a, fault(&a), 1),
-            (&a, Yield::default(), 0),
-        ];
-        for (secret, found, faults) in steps {
-            inventory.replace(secret, &found, &mut Changed::new());
-            assert_eq!(inventory.faults(), faults);
-        }
-    }
-}

@@ -31,5 +31,8 @@ mod reader;
 mod scan;
 mod setup;
 
+#[doc(hidden)]
+pub mod internal;
+
 pub use reconciler::Reconciler;
 pub use routes::routes;

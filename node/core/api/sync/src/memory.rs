@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The memory of all lanes of a top-level namespace, and of the node.
 #[derive(Clone, Default)]
-pub(crate) struct Usage {
-    pub(crate) tenant: Arc<AtomicUsize>,
-    pub(crate) node: Arc<AtomicUsize>,
+#[doc(hidden)]
+pub struct Usage {
+    pub tenant: Arc<AtomicUsize>,
+    pub node: Arc<AtomicUsize>,
 }
 
 /// Memory that counts towards a [`Usage`] until this is dropped.
@@ -53,5 +54,6 @@ impl Drop for Charge {
     }
 }
 
-pub(crate) const TENANT_BYTES_MAX: usize = 256 << 20;
+#[doc(hidden)]
+pub const TENANT_BYTES_MAX: usize = 256 << 20;
 const NODE_BYTES_MAX: usize = 1 << 30;

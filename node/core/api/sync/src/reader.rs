@@ -25,28 +25,31 @@ pub(crate) struct Reader<'a> {
 
 /// A value that a destination should have under one name.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Wanted {
-    pub(crate) origin: Origin,
-    pub(crate) version: u64,
-    pub(crate) digest: Vec<u8>,
+#[doc(hidden)]
+pub struct Wanted {
+    pub origin: Origin,
+    pub version: u64,
+    pub digest: Vec<u8>,
     /// Why the platform cannot store the value.
-    pub(crate) error: Option<String>,
+    pub error: Option<String>,
 }
 
 /// Why a folder, secret or key yields no name.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Problem {
-    pub(crate) origin: Origin,
-    pub(crate) message: String,
+#[doc(hidden)]
+pub struct Problem {
+    pub origin: Origin,
+    pub message: String,
     /// Whether it is a fault, so that the copies stay. Otherwise the source must have none.
-    pub(crate) is_fault: bool,
+    pub is_fault: bool,
 }
 
 /// What one secret yields.
 #[derive(Default)]
-pub(crate) struct Yield {
-    pub(crate) values: Vec<(String, Wanted, Value)>,
-    pub(crate) problems: Vec<Problem>,
+#[doc(hidden)]
+pub struct Yield {
+    pub values: Vec<(String, Wanted, Value)>,
+    pub problems: Vec<Problem>,
 }
 
 /// The current version of a secret, or a static role's credential.
@@ -60,7 +63,8 @@ pub(crate) struct Secret {
 
 impl Problem {
     /// A problem of a whole folder or secret.
-    pub(crate) fn of(source: &Source, message: String, is_fault: bool) -> Self {
+    #[doc(hidden)]
+    pub fn of(source: &Source, message: String, is_fault: bool) -> Self {
         Self { origin: Origin { secret: source.clone(), key: None }, message, is_fault }
     }
 }

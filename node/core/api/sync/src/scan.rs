@@ -107,24 +107,15 @@ impl Walk {
 }
 
 /// How many of the longest names fit into `room`. A scan without any room still finds deletions.
-fn page_size(room: usize) -> usize {
+pub fn page_size(room: usize) -> usize {
     (room / (SOURCE_BYTES + PATH_BYTES_MAX)).clamp(1, PAGE_SECRETS_MAX)
 }
 
 const FOLDER_SECRETS_MAX: usize = 100_000;
-const PAGE_SECRETS_MAX: usize = 1024;
+#[doc(hidden)]
+pub const PAGE_SECRETS_MAX: usize = 1024;
 /// The memory of a listed secret besides its name.
 const SOURCE_BYTES: usize = 96;
 /// A change waits for at most this many reads of a scan.
 const STEP_SECRETS: usize = 64;
 const YIELD_SECRETS: usize = 16;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_page_of_the_longest_names_fits_into_the_remaining_memory() {
-        assert_eq!([0, 1 << 20, 1 << 30].map(page_size), [1, 250, PAGE_SECRETS_MAX]);
-    }
-}

@@ -346,7 +346,7 @@ impl Body {
 }
 
 /// `token-<name>`, with non-alphanumeric characters replaced by dashes.
-fn display_name(requested: &str) -> String {
+pub fn display_name(requested: &str) -> String {
     let mut name = String::from("token");
     let cleaned: String =
         requested.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
@@ -356,18 +356,4 @@ fn display_name(requested: &str) -> String {
         name.push_str(cleaned);
     }
     name
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn display_names_are_clean() {
-        for (requested, name) in
-            [("", "token"), ("a b", "token-a-b"), ("-x-", "token-x"), ("é", "token")]
-        {
-            assert_eq!(display_name(requested), name);
-        }
-    }
 }

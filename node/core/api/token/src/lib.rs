@@ -10,6 +10,9 @@ mod tidy;
 mod trash;
 mod view;
 
+#[doc(hidden)]
+pub mod internal;
+
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, ROUTINE, SHOWS, USES};
 

@@ -10,9 +10,10 @@ pub const TRASH_KINDS: &[Kind] = &[Kind::of::<DeletedRole>()];
 
 /// Tags are never reused.
 #[derive(Message)]
-pub(crate) struct DeletedRole {
+#[doc(hidden)]
+pub struct DeletedRole {
     #[prost(message, required, tag = "1")]
-    pub(crate) role: RoleRecord,
+    pub role: RoleRecord,
 }
 
 impl Restorable for DeletedRole {
@@ -24,16 +25,5 @@ impl Restorable for DeletedRole {
             return Err(name_in_use("a token role"));
         }
         tokens::put_role(cx.tx, name, &self.role)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layout() {
-        let role = RoleRecord { allowed_policies: vec!["p".into()], ..RoleRecord::default() };
-        assert_eq!(DeletedRole { role }.encode_to_vec(), b"\x0a\x03\x0a\x01p");
     }
 }

@@ -19,5 +19,6 @@ mod repair;
 mod sync;
 mod sys;
 mod token;
+mod units;
 
 mod cheap_hashes;

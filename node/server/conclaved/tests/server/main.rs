@@ -42,6 +42,7 @@ mod space_budget;
 mod static_seal;
 mod stops;
 mod transit;
+mod units;
 mod vault_setups;
 
 // Support code.

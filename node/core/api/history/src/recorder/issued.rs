@@ -290,21 +290,9 @@ fn certificate(mut record: Credential, detail: Option<&Detail>) -> Credential {
 }
 
 /// Extracts the first certificate from base64 DER or a PEM bundle, and returns it as PEM.
-fn leaf(text: &str) -> String {
+pub fn leaf(text: &str) -> String {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
     let block = text.split_once(BEGIN).and_then(|(_, rest)| rest.split_once(END));
     format!("{BEGIN}\n{}\n{END}", block.map_or(text, |(base64, _)| base64).trim())
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn only_the_certificate_of_a_bundle_is_kept() {
-        let pem =
-            |label, base64| format!("-----BEGIN {label}-----\n{base64}\n-----END {label}-----");
-        let own = pem("CERTIFICATE", "own");
-        let bundle = [pem("PRIVATE KEY", "key"), own.clone(), pem("CERTIFICATE", "ca")].join("\n");
-        assert_eq!([super::leaf(&bundle), super::leaf("own")], [own.clone(), own]);
-    }
 }

@@ -1,6 +1,6 @@
 //! Turns a successful request into records, as its route declares.
 
-mod issued;
+pub(crate) mod issued;
 mod sync;
 mod wrapping;
 

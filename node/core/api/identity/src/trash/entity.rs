@@ -16,15 +16,16 @@ use super::{can_return, id_path, lifted, mount_is_gone, path, rejoin};
 /// Tags are never reused.
 #[derive(Message)]
 #[prost(skip_debug)]
-pub(crate) struct DeletedEntity {
+#[doc(hidden)]
+pub struct DeletedEntity {
     #[prost(message, required, tag = "1")]
-    entity: EntityRecord,
+    pub entity: EntityRecord,
     #[prost(message, repeated, tag = "2")]
-    aliases: Vec<DeletedAlias>,
+    pub aliases: Vec<DeletedAlias>,
     #[prost(message, repeated, tag = "3")]
-    rosters: Vec<GroupRecord>,
+    pub rosters: Vec<GroupRecord>,
     #[prost(bytes = "bytes", optional, tag = "4")]
-    mfa_keys: Option<Bytes>,
+    pub mfa_keys: Option<Bytes>,
 }
 
 impl DeletedEntity {
@@ -97,17 +98,18 @@ impl Restorable for DeletedEntity {
 
 /// Tags are never reused.
 #[derive(Message)]
-pub(crate) struct DeletedAlias {
+#[doc(hidden)]
+pub struct DeletedAlias {
     #[prost(message, required, tag = "1")]
-    alias: AliasRecord,
+    pub alias: AliasRecord,
     #[prost(message, optional, tag = "2")]
-    metadata: Option<AliasMetadata>,
+    pub metadata: Option<AliasMetadata>,
     /// The external groups that its entity left because of the deletion.
     #[prost(message, repeated, tag = "3")]
-    pub(crate) rosters: Vec<GroupRecord>,
+    pub rosters: Vec<GroupRecord>,
     /// Its entity's path, unless they were deleted together.
     #[prost(string, tag = "4")]
-    owner: String,
+    pub owner: String,
 }
 
 impl DeletedAlias {
@@ -167,31 +169,5 @@ impl Restorable for DeletedAlias {
         cx.outcome.objects =
             vec![id_path("entity", &entity.id), path("entity", &entity.id, &entity.name)];
         policy_store::invalidate_acls(cx.tx)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layout() {
-        let (rosters, metadata) = (vec![GroupRecord::default()], Some(AliasMetadata::default()));
-        let alias = DeletedAlias {
-            alias: AliasRecord::default(),
-            metadata,
-            rosters: rosters.clone(),
-            owner: "o".into(),
-        };
-        let deleted = DeletedEntity {
-            entity: EntityRecord::default(),
-            aliases: vec![alias],
-            rosters,
-            mfa_keys: Some("k".into()),
-        };
-        assert_eq!(
-            deleted.encode_to_vec(),
-            b"\x0a\0\x12\x09\x0a\0\x12\0\x1a\0\x22\x01o\x1a\0\x22\x01k"
-        );
     }
 }

@@ -14,14 +14,15 @@ use super::{can_return, id_path, is_enabled, lifted, mount_is_gone, path, rejoin
 
 /// Tags are never reused.
 #[derive(Message)]
-pub(crate) struct DeletedGroup {
+#[doc(hidden)]
+pub struct DeletedGroup {
     #[prost(message, required, tag = "1")]
-    group: GroupRecord,
+    pub group: GroupRecord,
     #[prost(message, optional, tag = "2")]
-    alias: Option<AliasRecord>,
+    pub alias: Option<AliasRecord>,
     /// Those of the groups that contained it.
     #[prost(message, repeated, tag = "3")]
-    rosters: Vec<GroupRecord>,
+    pub rosters: Vec<GroupRecord>,
 }
 
 impl DeletedGroup {
@@ -87,15 +88,16 @@ impl Restorable for DeletedGroup {
 
 /// Tags are never reused.
 #[derive(Message)]
-pub(crate) struct DeletedAlias {
+#[doc(hidden)]
+pub struct DeletedAlias {
     #[prost(message, required, tag = "1")]
-    alias: AliasRecord,
+    pub alias: AliasRecord,
     /// Its group's member list before the deletion.
     #[prost(uint64, tag = "2")]
-    roster: u64,
+    pub roster: u64,
     /// Its group's path.
     #[prost(string, tag = "3")]
-    owner: String,
+    pub owner: String,
 }
 
 impl DeletedAlias {
@@ -176,21 +178,4 @@ fn attach(
         return Ok(());
     }
     suspended::empty(cx.kernel, cx.tx, &alias.accessor, group)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layouts() {
-        let (group, alias) = (GroupRecord::default(), AliasRecord::default());
-        let deleted =
-            DeletedGroup { group: group.clone(), alias: Some(alias.clone()), rosters: vec![group] };
-        assert_eq!(deleted.encode_to_vec(), b"\x0a\0\x12\0\x1a\0");
-        assert_eq!(
-            DeletedAlias { alias, roster: 2, owner: "o".into() }.encode_to_vec(),
-            b"\x0a\0\x10\x02\x1a\x01o"
-        );
-    }
 }

@@ -21,13 +21,14 @@ const GROUP_BYTES: u64 = 1024;
 
 /// Tags are never reused.
 #[derive(Message)]
-struct Suspended {
+#[doc(hidden)]
+pub struct Suspended {
     /// Only `id`, `alias_id` and `roster` are set.
     #[prost(message, repeated, tag = "1")]
-    groups: Vec<GroupRecord>,
+    pub groups: Vec<GroupRecord>,
     /// The size of all emptied groups. Those beyond [`BYTES_MAX`] are not kept.
     #[prost(uint64, tag = "2")]
-    bytes: u64,
+    pub bytes: u64,
 }
 
 /// Gives a group an empty member list, and keeps the old one. The caller must store the group.
@@ -101,15 +102,4 @@ fn take(tx: &mut Transaction, accessor: &str) -> Result<Suspended, Error> {
 
 fn row(accessor: &str) -> Path {
     rows::identity(&["suspended-rosters", accessor])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layout() {
-        let suspended = Suspended { groups: vec![GroupRecord::default()], bytes: 2 };
-        assert_eq!(suspended.encode_to_vec(), b"\x0a\0\x10\x02");
-    }
 }

@@ -8,7 +8,7 @@ mod batch;
 mod drift;
 mod trail;
 
-mod queue;
+pub(crate) mod queue;
 mod rate_limit;
 mod worker;
 
@@ -405,8 +405,12 @@ fn scan_interval(took: Duration) -> Duration {
     SCAN_INTERVAL.max(took * SCAN_SHARE)
 }
 
-const PENDING: Task = Task { inspects: false, is_pending: true, is_awaited: false, failures: 0 };
-const INSPECT: Task = Task { inspects: true, is_pending: false, is_awaited: false, failures: 0 };
+#[doc(hidden)]
+pub const PENDING: Task =
+    Task { inspects: false, is_pending: true, is_awaited: false, failures: 0 };
+#[doc(hidden)]
+pub const INSPECT: Task =
+    Task { inspects: true, is_pending: false, is_awaited: false, failures: 0 };
 
 pub(crate) const DRIFT_INTERVAL_S: u64 = 600;
 /// A scan finds the changes that have no event, such as an expired version or a deleted role.

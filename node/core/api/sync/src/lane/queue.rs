@@ -6,32 +6,34 @@ use std::time::Duration;
 /// Each name is queued at most once. A name that is only to be inspected waits for all others that
 /// are due, so that a drift check delays no change and no retry.
 #[derive(Default)]
-pub(super) struct Queue {
+#[doc(hidden)]
+pub struct Queue {
     tasks: BTreeMap<String, (i64, Task)>,
     /// For each rank, by due time in monotonic milliseconds, which is in the past for urgent names.
     order: [BTreeSet<(i64, String)>; 2],
     /// The number of tasks that are pending, that are awaited, and whose last attempt has failed.
-    pub(super) pending: usize,
-    pub(super) awaited: usize,
-    pub(super) failing: usize,
+    pub pending: usize,
+    pub awaited: usize,
+    pub failing: usize,
 }
 
 /// Why a name is queued.
 #[derive(Default, Clone, Copy)]
-pub(super) struct Task {
+#[doc(hidden)]
+pub struct Task {
     /// Whether to inspect the platform even if the record shows nothing to do.
-    pub(super) inspects: bool,
+    pub inspects: bool,
     /// Whether the source is known to differ from the record.
-    pub(super) is_pending: bool,
+    pub is_pending: bool,
     /// Whether a requested check waits for a success or a stored error of this name.
-    pub(super) is_awaited: bool,
+    pub is_awaited: bool,
     /// The number of consecutive attempts that have failed.
-    pub(super) failures: u32,
+    pub failures: u32,
 }
 
 impl Queue {
     /// Queues a name unless it is queued already. The reasons add up, and the earlier time stays.
-    pub(super) fn add(&mut self, name: &str, task: Task, due: Duration) {
+    pub fn add(&mut self, name: &str, task: Task, due: Duration) {
         let due = self.tasks.get(name).map_or(milliseconds(due), |(old, _)| *old);
         self.put(name, task, due);
     }
@@ -42,7 +44,7 @@ impl Queue {
     }
 
     /// Makes a name due now, at the latest.
-    pub(super) fn wake(&mut self, name: &str, task: Task, now: Duration) {
+    pub fn wake(&mut self, name: &str, task: Task, now: Duration) {
         self.put(name, task, milliseconds(now));
     }
 
@@ -71,7 +73,7 @@ impl Queue {
     }
 
     /// Removes up to `count` names that are due.
-    pub(super) fn take(&mut self, now: Duration, count: usize) -> Vec<(String, Task)> {
+    pub fn take(&mut self, now: Duration, count: usize) -> Vec<(String, Task)> {
         let is_due = |(due, _): &&(i64, String)| *due <= milliseconds(now);
         let due = self.order.iter().flat_map(|order| order.iter().take_while(is_due));
         let names = Vec::from_iter(due.take(count).map(|(_, name)| name.clone()));
@@ -80,7 +82,7 @@ impl Queue {
     }
 
     /// When the first name is due.
-    pub(super) fn due(&self) -> Option<Duration> {
+    pub fn due(&self) -> Option<Duration> {
         let (due, _) = self.order.iter().filter_map(BTreeSet::first).min()?;
         Some(Duration::from_millis(u64::try_from(*due).unwrap_or(0)))
     }
@@ -97,24 +99,3 @@ fn milliseconds(time: Duration) -> i64 {
 }
 
 const HEAD_START_MS: i64 = 3_600_000;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::lane::{INSPECT, PENDING};
-
-    #[test]
-    fn the_retry_of_a_change_comes_before_earlier_inspections() {
-        let (mut queue, second) = (Queue::default(), Duration::from_secs(1));
-        ["a", "b", "c"].into_iter().for_each(|name| queue.add(name, INSPECT, second));
-        queue.add("retry", Task { inspects: true, failures: 1, ..PENDING }, 2 * second);
-        queue.add("later", PENDING, 9 * second);
-        queue.wake("c", Task { is_awaited: true, ..PENDING }, 3 * second);
-        assert_eq!([queue.pending, queue.awaited, queue.failing], [3, 1, 1]);
-
-        let names = Vec::from_iter(queue.take(3 * second, 3).into_iter().map(|(name, _)| name));
-        assert_eq!(names, ["c", "retry", "a"]);
-        assert_eq!([queue.pending, queue.awaited, queue.failing], [1, 0, 0]);
-        assert_eq!(queue.due(), Some(second));
-    }
-}

@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use conclave_buckets::internal::{REQUEST_TIME_MAX, SILENCE_MAX};
 use conclave_ports::Clock;
 use futures::future::BoxFuture;
 use md5::{Digest, Md5};
 use tokio::sync::watch;
-
-use crate::connection::{REQUEST_TIME_MAX, SILENCE_MAX};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Fault {

@@ -5,6 +5,7 @@ mod server;
 use std::sync::Arc;
 
 use conclave_backup::BackupStore;
+use conclave_buckets::internal::{ATTEMPTS_MAX, Services, Store, guarded};
 use conclave_cloud::Cloud;
 use conclave_config::{Destination, NodeConfig, Overrides};
 use conclave_fakes::Fake;
@@ -12,9 +13,6 @@ use conclave_network::{AddressRule, Outbound};
 use conclave_ports::Ports;
 use serde_json::json;
 
-use crate::connection::ATTEMPTS_MAX;
-use crate::services::Services;
-use crate::store::{Store, guarded};
 use server::{Fault, Server, State, page};
 
 const S3: &str = r#"storage_type = "aws-s3" aws_s3_bucket = "b""#;

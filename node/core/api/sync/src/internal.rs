@@ -1,0 +1,9 @@
+//! The private items that the tests in `node/core/assembly/tests/core/units` use.
+//! They are outside the compatibility promise.
+
+pub use crate::inventory::{Changed, Entry, Inventory};
+pub use crate::lane::queue::{Queue, Task};
+pub use crate::lane::{INSPECT, PENDING};
+pub use crate::memory::{TENANT_BYTES_MAX, Usage};
+pub use crate::reader::{Problem, Wanted, Yield};
+pub use crate::scan::{PAGE_SECRETS_MAX, page_size};

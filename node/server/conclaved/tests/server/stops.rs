@@ -13,38 +13,27 @@ use crate::nodes::{self, static_seal};
 #[test]
 fn a_stopping_leader_keeps_serving_writes_through_its_successor() -> anyhow::Result<()> {
     let base = tempfile::tempdir()?;
-    let mut cluster = start_cluster(base.path());
-    // The node listens for only 250 ms after the transfer, so the late write may get no response.
-    // No other failure is repeated.
-    for _ in 0..5 {
-        let leader = Node::leader(&cluster);
-        let node = &mut cluster[leader];
-        let body = WRITE_BODY.as_bytes();
-        let request = node.api.encode("PUT", WRITE_PATH, &[("expect", "100-continue")], body);
-        let mut stream = node.api.connect()?;
-        stream.write_all(&request[..request.len() - body.len()])?;
-        stream.read_exact(&mut [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()])?;
+    // The node listens for two heartbeats after the transfer, which is time for the late write.
+    let mut cluster = start_cluster(base.path(), 1000);
+    let leader = Node::leader(&cluster);
+    let node = &mut cluster[leader];
+    let body = WRITE_BODY.as_bytes();
+    let request = node.api.encode("PUT", WRITE_PATH, &[("expect", "100-continue")], body);
+    let mut stream = node.api.connect()?;
+    stream.write_all(&request[..request.len() - body.len()])?;
+    stream.read_exact(&mut [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()])?;
 
-        node.signal(Signal::TERM)?;
-        // Polls without a pause, until the node has a successor or has gone.
-        let mut statuses =
-            (0..100_000).map_while(|_| node.api.send("GET", "sys/leader", &Value::Null).ok());
-        statuses.find(|status| names_another_leader(&status.json()));
-        // Clients and followers that have not noticed the transfer still connect to this node.
-        let late = node.api.send_raw("PUT", WRITE_PATH, &[], body);
-        wait_until("the listener to close", || node.api.connect().is_err());
-        let pending = exchange(stream, body)?;
-        assert!(pending.is_success(), "the write in progress: {pending}");
-        assert!(node.wait_for_exit()?.is_some_and(|status| status.success()));
-        assert!(!node.log().contains("raft stopped"), "a clean stop logged errors");
-        if let Ok(late) = late {
-            assert!(late.is_success(), "the late write: {late}");
-            return Ok(());
-        }
-        node.start()?;
-        wait_until_ready(&cluster);
-    }
-    anyhow::bail!("no stopping leader accepted a connection after the transfer")
+    node.signal(Signal::TERM)?;
+    node.api.retrying(&[503]).wait_for("sys/leader", names_another_leader);
+    // Clients and followers that have not noticed the transfer still connect to this node.
+    let late = node.api.send_raw("PUT", WRITE_PATH, &[], body)?;
+    assert!(late.is_success(), "the late write: {late}");
+    wait_until("the listener to close", || node.api.connect().is_err());
+    let pending = exchange(stream, body)?;
+    assert!(pending.is_success(), "the write in progress: {pending}");
+    assert!(node.wait_for_exit()?.is_some_and(|status| status.success()));
+    assert!(!node.log().contains("raft stopped"), "a clean stop logged errors");
+    Ok(())
 }
 
 fn names_another_leader(status: &Value) -> bool {
@@ -54,7 +43,7 @@ fn names_another_leader(status: &Value) -> bool {
 #[test]
 fn a_pod_delays_its_stop_until_the_others_have_a_quorum() -> anyhow::Result<()> {
     let base = tempfile::tempdir()?;
-    let mut cluster = start_cluster(base.path());
+    let mut cluster = start_cluster(base.path(), 100);
     fs::write(base.path().join("namespace"), "conclave")?;
     fs::write(base.path().join("token"), "token")?;
     fs::write(base.path().join("ca.crt"), make_dev_ca()?.certificate_pem)?;
@@ -83,10 +72,14 @@ fn a_pod_delays_its_stop_until_the_others_have_a_quorum() -> anyhow::Result<()> 
 }
 
 /// Three voters that are ready.
-fn start_cluster(base: &Path) -> Vec<Node> {
+fn start_cluster(base: &Path, heartbeat_ms: u64) -> Vec<Node> {
     let mut config = static_seal("07");
     // A loaded test machine must not cause elections.
-    config["raft"] = json!({"election_timeout_ms_min": 2000, "election_timeout_ms_max": 3000});
+    config["raft"] = json!({
+        "heartbeat_ms": heartbeat_ms,
+        "election_timeout_ms_min": 2000 + heartbeat_ms,
+        "election_timeout_ms_max": 3000 + heartbeat_ms,
+    });
     let mut first = nodes::start(base, "conclave-0", &config, &[], "");
     let (token, _) = nodes::init(&mut first);
     let [second, third] = ["conclave-1", "conclave-2"]

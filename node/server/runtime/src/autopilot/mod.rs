@@ -103,7 +103,8 @@ impl Autopilot {
             self.base.ports.clock.sleep(SETTLE_POLL).await;
         }
         let (config, record) = (self.settings()?, self.topology.record()?);
-        let checked = join(self.check_members(&running, &config), self.own_health.diagnose());
+        let checked =
+            join(self.check_members(&running, &config, CHECK_TIME_MAX), self.own_health.diagnose());
         let (status, diagnosis) = checked.await;
         let (level, wall_ms) = (self.membership.feature_level(), self.base.ports.clock.wall_ms());
         let health = self.health();
@@ -160,7 +161,7 @@ impl Autopilot {
         if let Some(switchover) = self.topology.record()?.switchover {
             self.membership.connect_ahead(&running, &switchover.voters);
         }
-        let status = self.check_members(&running, &config).await;
+        let status = self.check_members(&running, &config, CHECK_TIME_MAX).await;
         if !status.is_leader || !is_settled_at(&running, status.membership_index) {
             return Ok(());
         }
@@ -212,11 +213,17 @@ impl Autopilot {
         }
     }
 
-    /// Records the status of every member. Returns Raft's status from before the check.
-    async fn check_members(&self, running: &Running, config: &AutopilotConfig) -> RaftStatus {
+    /// Records the status of every member. Each has `time_max` to respond. Returns Raft's status
+    /// from before the check.
+    async fn check_members(
+        &self,
+        running: &Running,
+        config: &AutopilotConfig,
+        time_max: Duration,
+    ) -> RaftStatus {
         let status = running.raft.status();
         let is_settled = is_settled_at(running, status.membership_index);
-        let checks = status.members.iter().map(|view| self.check(running, &view.member));
+        let checks = status.members.iter().map(|view| self.check(running, &view.member, time_max));
         let checks = join_all(checks).await;
         self.topology.forget_former_members(&running.raft.status());
         let feature_level = self.membership.feature_level();
@@ -230,9 +237,9 @@ impl Autopilot {
         status
     }
 
-    async fn check(&self, running: &Running, member: &v1::Member) -> Check {
+    async fn check(&self, running: &Running, member: &v1::Member, time_max: Duration) -> Check {
         let sent_at = self.base.ports.clock.monotonic();
-        let reply = self.status_of(running, member).await;
+        let reply = self.status_of(running, member, time_max).await;
         let round_trip = self.base.ports.clock.monotonic().saturating_sub(sent_at);
         let own = (member.node_id == running.node_id).then(|| self.own_health.report());
         Check {
@@ -245,13 +252,18 @@ impl Autopilot {
         }
     }
 
-    async fn status_of(&self, running: &Running, member: &v1::Member) -> Option<v1::StatusReply> {
+    async fn status_of(
+        &self,
+        running: &Running,
+        member: &v1::Member,
+        time_max: Duration,
+    ) -> Option<v1::StatusReply> {
         if member.node_id == running.node_id {
             let request = v1::StatusRequest { from: running.node_id, ..Default::default() };
             let reply = running.raft.on_status(request).await.ok()?;
             return Some(v1::StatusReply { info: Some(self.node_info()), ..reply });
         }
-        self.membership.request_status(running, member, CHECK_TIME_MAX).await
+        self.membership.request_status(running, member, time_max).await
     }
 
     fn settings(&self) -> Result<AutopilotConfig, Error> {

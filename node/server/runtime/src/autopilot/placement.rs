@@ -1,6 +1,7 @@
 //! Carries out the decisions of [`conclave_topology`] on the leader, and stores the operator's intent.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use conclave_core::{AutopilotConfig, Error};
 use conclave_raft::RaftStatus;
@@ -152,8 +153,11 @@ impl Autopilot {
 
     async fn check_cluster(&self) -> Result<(RaftStatus, Cluster), Error> {
         let (running, config) = (self.base.phase().serving()?.0.clone(), self.settings()?);
-        let status = self.check_members(&running, &config).await;
+        let status = self.check_members(&running, &config, OPERATOR_CHECK_TIME_MAX).await;
         let cluster = self.health().cluster(status.leader_id, &config);
         Ok((status, cluster))
     }
 }
+
+/// An operator's request is decided by one check, so a member that is only busy must not miss it.
+const OPERATOR_CHECK_TIME_MAX: Duration = Duration::from_secs(5);

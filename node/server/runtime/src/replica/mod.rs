@@ -240,9 +240,11 @@ impl Replica {
             return;
         }
         // The requests in progress here can finish only if the new leader connects to this node
-        // before its listener closes. The followers also need a moment to stop forwarding to it.
+        // before its listener closes. The followers also forward to it until a heartbeat of the new
+        // leader has reached them.
         drop(running.raft.read_barrier().await);
-        self.base.ports.clock.sleep(HAND_OVER_PAUSE).await;
+        let pause = HAND_OVER_PAUSE_MIN.max(self.base.config.raft.heartbeat * 2);
+        self.base.ports.clock.sleep(pause).await;
     }
 
     /// Stops Raft and closes the store.
@@ -285,4 +287,4 @@ fn not_active() -> Status {
     Status::unavailable("this node is not an active cluster member; use another node")
 }
 
-const HAND_OVER_PAUSE: Duration = Duration::from_millis(250);
+const HAND_OVER_PAUSE_MIN: Duration = Duration::from_millis(250);

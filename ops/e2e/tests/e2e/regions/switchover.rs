@@ -3,28 +3,17 @@
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use conclave_testkit::{Regions, Response, run, wait_for, wait_until};
+use conclave_testkit::{Regions, run, wait_until};
 use serde_json::{Value, json};
 
 use crate::regions::writer::Writer;
 
-/// Runs `operator region switch`, and repeats it only if a member missed the leader's check.
+/// Runs `operator region switch`, which must succeed.
 #[track_caller]
 pub(super) fn switch(command: &mut Command) -> Output {
-    let output = wait_for("a check that every member passes", || {
-        let output = command.output().unwrap();
-        let errors = String::from_utf8_lossy(&output.stderr);
-        let is_refused = !output.status.success() && is_missed_check(&errors);
-        (!is_refused).then_some(output)
-    });
+    let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     output
-}
-
-/// Whether a switchover was refused for lack of healthy members. The request itself checks them,
-/// and gives each only a second, so a test cannot wait for their health beforehand.
-fn is_missed_check(error: &str) -> bool {
-    error.contains("has healthy members for only") || error.contains("has no healthy")
 }
 
 /// Election timeouts that a busy machine does not reach.
@@ -76,12 +65,11 @@ fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
             })
         });
     }
-    cluster.wait_for_state("west", |state| state["servers"]["east-3"]["role"] == "replica");
+    cluster.wait_for_state("west", |state| {
+        state["servers"]["east-3"]["role"] == "replica" && state["healthy"] == true
+    });
 
-    let (west, body) = (cluster.api("west"), json!({"region": "east"}));
-    let is_final = |it: &Response| it.status != 503 && !is_missed_check(&it.text());
-    let response = west.retrying(&[400, 503]).until("POST", SWITCH, body, is_final);
-    assert!(response.is_success(), "{response}");
+    cluster.api("west").post(SWITCH, json!({"region": "east"}));
     cluster.wait_for_state("west", |state| state["regions"]["east"]["voters"] != json!([]));
     cluster.kill("");
     cluster.restart("");

@@ -1,7 +1,7 @@
 //! A PostgreSQL server for one test, or a database of a server that tests share.
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub struct Postgres {
     pub port: u16,
     database: String,
     /// `None` if the server is shared.
-    _server: Option<Server>,
+    server: Option<Server>,
 }
 
 struct Server {
@@ -41,14 +41,16 @@ impl Postgres {
         let port = port.parse().expect("the variable holds a port");
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let database = format!("test_{}_{number}", std::process::id());
-        let default = Self { port, database: Self::SUPERUSER.into(), _server: None };
+        let default = Self { port, database: Self::SUPERUSER.into(), server: None };
         default.query(&format!("CREATE DATABASE {database}")).expect("the shared server runs");
         Self { database, ..default }
     }
 
     /// Makes the tests that `command` runs use this server as the [`shared`](Self::shared) one.
+    /// Those that start their own copy its initial files instead of running `initdb`.
     pub fn share_with(&self, command: &mut Command) {
         command.env(SHARED_PORT, self.port.to_string());
+        command.envs(self.server.iter().map(|it| (INITIAL_FILES, it.directory.join("initial"))));
     }
 
     /// Starts a server and waits until it accepts queries.
@@ -75,7 +77,7 @@ impl Postgres {
             command.args(["-c", setting]);
         }
         server.service = Some(Service::start(&mut command, port, &server.directory.join("log")));
-        let postgres = Self { port, database: Self::SUPERUSER.into(), _server: Some(server) };
+        let postgres = Self { port, database: Self::SUPERUSER.into(), server: Some(server) };
         wait_for("PostgreSQL to accept queries", || postgres.query("SELECT 1").ok());
         postgres
     }
@@ -120,13 +122,23 @@ impl Postgres {
 impl Server {
     fn initialize(&self, files: &[(&str, &str)]) -> std::io::Result<()> {
         std::fs::create_dir(&self.directory)?;
+        let initial = match std::env::var_os(INITIAL_FILES) {
+            Some(shared) => shared.into(),
+            None => self.run_initdb()?,
+        };
+        let mut copy = unprivileged(Path::new("cp"), &self.directory);
+        crate::run(copy.arg("-a").arg(initial).arg("data"));
+        files.iter().try_for_each(|(name, content)| self.write(&format!("data/{name}"), content))
+    }
+
+    /// Creates the files of a new server, and returns their directory.
+    fn run_initdb(&self) -> std::io::Result<PathBuf> {
         let mut initdb = unprivileged(&program("initdb"), &self.directory);
-        initdb.args(["-D", "data", "-U", Postgres::SUPERUSER, "--pwfile=password", "--no-sync"]);
+        initdb.args(["-D", "initial", "-U", Postgres::SUPERUSER, "--pwfile=password", "--no-sync"]);
         initdb.args(["--auth=scram-sha-256", "--encoding=UTF8", "--no-locale"]);
         self.write("password", Postgres::PASSWORD)?;
-        let output = initdb.output()?;
-        assert!(output.status.success(), "initdb: {}", String::from_utf8_lossy(&output.stderr));
-        files.iter().try_for_each(|(name, content)| self.write(&format!("data/{name}"), content))
+        crate::run(&mut initdb);
+        Ok(self.directory.join("initial"))
     }
 
     /// Writes a file that only the server's user can read, as PostgreSQL requires of keys.
@@ -155,5 +167,6 @@ impl Drop for Server {
 }
 
 const SHARED_PORT: &str = "CONCLAVE_TEST_POSTGRES_PORT";
+const INITIAL_FILES: &str = "CONCLAVE_TEST_POSTGRES_FILES";
 
 const SETTINGS: &[&str] = &["fsync=off", "shared_buffers=16MB", "dynamic_shared_memory_type=mmap"];

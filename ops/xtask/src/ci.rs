@@ -67,11 +67,7 @@ pub(crate) fn run(Arguments { patterns, list, record }: &Arguments) -> anyhow::R
     tests.retain(|job| jobs::is_selected(&job.name, patterns));
     tests.extend(marked);
     // Selected tests start a server themselves, if they need one.
-    let postgres = patterns.is_empty().then(|| needs::programs(&["postgres"]));
-    let postgres = postgres.transpose()?.map(|()| Postgres::start());
-    if let Some(postgres) = &postgres {
-        tests.iter_mut().for_each(|job| postgres.share_with(&mut job.command));
-    }
+    let _postgres = if patterns.is_empty() { Some(share_postgres(&mut tests)?) } else { None };
     times::longest_first(&mut tests);
     jobs::side_by_side(tests, |job| _ = job.run(&report));
     report.write_times()?;
@@ -79,6 +75,14 @@ pub(crate) fn run(Arguments { patterns, list, record }: &Arguments) -> anyhow::R
         times::record()?;
     }
     report.finish()
+}
+
+/// Starts the PostgreSQL that the jobs share.
+fn share_postgres(jobs: &mut [Job]) -> anyhow::Result<Postgres> {
+    needs::programs(&["postgres"])?;
+    let postgres = Postgres::start();
+    jobs.iter_mut().for_each(|job| postgres.share_with(&mut job.command));
+    Ok(postgres)
 }
 
 /// An upgrade from the previous release, which is built unless the tools directory has it.

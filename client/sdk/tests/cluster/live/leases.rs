@@ -15,7 +15,7 @@ use crate::live::{approle, connect, database_example, soon, start};
 #[tokio::test]
 #[ignore = "needs postgres"]
 async fn a_lost_response_never_issues_a_second_credential() -> Result<(), Error> {
-    let ((cluster, direct), postgres) = (start().await, Postgres::start());
+    let ((cluster, direct), postgres) = (start().await, Postgres::shared());
     cluster.mount_database(&postgres, "1h");
     let (client, lose_next) = lossy_client(&cluster.api().address).await;
     let leases = async || direct.list("sys/leases/lookup/database/creds/app").await.unwrap().len();

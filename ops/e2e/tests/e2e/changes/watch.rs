@@ -124,7 +124,7 @@ fn watchers_see_exactly_the_committed_writes_through_three_leader_kills() {
 
 #[test]
 fn every_kind_of_change_has_an_event() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let api = cluster.api();
     api.post("sys/mounts/old", json!({"type": "kv"}));
     let [all, old, patches] =
@@ -171,7 +171,7 @@ fn every_kind_of_change_has_an_event() {
 
 #[test]
 fn a_commit_that_overflows_the_queue_is_delivered_whole() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let watcher = watch(&cluster, Cluster::TOKEN, &[]);
     let writes: Vec<_> = (0..1000).map(|name| write(&format!("secret/from/{name}"))).collect();
     for chunk in writes.chunks(125) {
@@ -184,7 +184,7 @@ fn a_commit_that_overflows_the_queue_is_delivered_whole() {
 
 #[test]
 fn policies_apply_at_delivery_and_the_watch_ends_with_its_token() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let api = cluster.api();
     let rules = r#"
         path "secret/data/a" { capabilities = ["read"] }

@@ -85,7 +85,7 @@ fn an_issued_aws_key_logs_in_until_the_next_leader_revokes_it() {
 #[test]
 #[ignore = "needs openssl"]
 fn an_ec2_instance_logs_in_with_its_identity_document() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let api = enable(&cluster, "aws");
     let file = |name| cluster.directory().join(name);
     let document = json!({"accountId": "1", "region": "us-east-1", "instanceId": "i-1",
@@ -154,7 +154,7 @@ fn azure_works_with_identity_tokens_instead_of_a_secret() {
 
 #[test]
 fn gcp_accounts_and_instances_log_in_and_keys_are_leased() {
-    let (google, cluster) = (Google::start(), Cluster::start(1));
+    let (google, cluster) = (Google::start(), Cluster::shared());
     let (api, url) = (enable(&cluster, "gcp"), google.url.as_str());
     let key = google.state().key_file(url);
     let services = ["api", "iam", "iamcredentials", "crm", "compute", "oauth2", "sts"];

@@ -16,7 +16,10 @@ use serde_json::json;
 
 /// A cluster with the secret, policy and AppRole that `docs/use/integrations.md` sets up.
 fn start() -> Cluster {
-    let cluster = Cluster::start(1);
+    with_example(Cluster::shared())
+}
+
+fn with_example(cluster: Cluster) -> Cluster {
     let (api, policy) = (cluster.api(), r#"path "secret/data/deploy" { capabilities = ["read"] }"#);
     api.post("secret/data/deploy", json!({"data": {"password": PASSWORD, "tls_key": "a key"}}));
     api.post("sys/policies/acl/deploy", json!({"policy": policy}));

@@ -4,11 +4,12 @@ use conclave_e2e::{Cluster, run};
 use conclave_testkit::program;
 use serde_json::json;
 
-use crate::integrations::{example, installed, job, start};
+use crate::integrations::{example, installed, job, with_example};
 
 /// Creates a key and saves its public half as `key.pub`.
 fn start_with_key(name: &str, kind: &str) -> Cluster {
-    let cluster = start();
+    // Jsign cannot name a namespace.
+    let cluster = with_example(Cluster::start(1));
     let (api, path) = (cluster.api(), format!("transit/keys/{name}"));
     api.post("sys/policies/acl/deploy", json!({"policy": example("code-signing/policy.hcl")}));
     api.post("sys/mounts/transit", json!({"type": "transit"}));

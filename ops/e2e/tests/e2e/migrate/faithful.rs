@@ -74,7 +74,7 @@ fn settings_keys_and_certificates_are_copied_or_reported() {
 #[test]
 #[ignore = "needs vault"]
 fn a_dry_run_and_a_rehearsal_predict_the_failures() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
     put(&vault, "wide", fields(9_999, 1));
     put(&vault, "wider", json!({"a": fields(6_000, 1), "b": fields(6_000, 1)}));
@@ -175,7 +175,7 @@ fn a_dry_run_predicts_denials_and_collisions() {
 #[test]
 #[ignore = "needs vault"]
 fn a_large_group_is_summarized_and_copied() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
     let entity = |_| vault.post("identity/entity", json!({}))["data"]["id"].take();
     let mut members = Vec::from_iter((0..101).map(entity));

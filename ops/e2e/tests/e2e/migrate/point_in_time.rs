@@ -60,7 +60,7 @@ fn a_prefix_is_restored_and_losses_are_named() {
 
 #[test]
 fn a_diff_shows_values_only_on_request() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::shared();
     put(&cluster.api(), "app", json!({"a": "canary-1", "b": 1, "same": 1}));
     let from = format!("-from={}", mark_time(&cluster.api()));
     put(&cluster.api(), "app", json!({"a": "canary-2", "c": 1, "same": 1}));

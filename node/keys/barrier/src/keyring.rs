@@ -265,10 +265,23 @@ impl Keyring {
 
     /// `HMAC-SHA-256(K, data)` (RFC 2104), with a separate key `K` for each purpose.
     pub(crate) fn hash(&self, purpose: HashPurpose, data: &[u8]) -> [u8; 32] {
-        let key = self.hash_keys[purpose as usize].expose();
-        hmac::sign(key, data).as_ref().try_into().expect("SHA-256 gives 32 bytes")
+        let hash = sign(self.hash_keys[purpose as usize].expose(), data);
+        if matches!(purpose, HashPurpose::Token) {
+            // The hash leaves its last block on the stack, where a token would outlive sealing.
+            zeroize::zeroize_stack::<HASH_STACK_BYTES_MAX>();
+        }
+        hash
     }
 }
+
+/// Computes an HMAC. It is never inlined, so that the caller can wipe its stack frame.
+#[inline(never)]
+fn sign(key: &hmac::Key, data: &[u8]) -> [u8; 32] {
+    hmac::sign(key, data).as_ref().try_into().expect("SHA-256 gives 32 bytes")
+}
+
+/// Twice what the frames of the hash take on x86-64.
+const HASH_STACK_BYTES_MAX: usize = 4 << 10;
 
 /// The secret for messages between nodes. It is never rotated, so nodes with different keyring
 /// revisions can communicate.

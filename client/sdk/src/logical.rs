@@ -7,6 +7,7 @@ use bytes::Bytes;
 use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::{self, LogicalRequest};
 use conclave_proto::{ErrorCode, Notice};
+use conclave_routes::{Call, Method};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -40,6 +41,18 @@ pub enum Operation {
 impl Operation {
     fn is_read(self) -> bool {
         matches!(self, Self::Read | Self::List | Self::Scan)
+    }
+
+    /// The operation of a typed route.
+    #[doc(hidden)]
+    pub fn of(method: Method) -> Self {
+        match method {
+            Method::Get => Self::Read,
+            Method::List => Self::List,
+            Method::Post => Self::Write,
+            Method::Patch => Self::Patch,
+            Method::Delete => Self::Delete,
+        }
     }
 
     fn into_wire(self) -> v1::Operation {
@@ -209,6 +222,16 @@ impl Logical {
             _ => Replay::Tagged,
         };
         self.send(operation, path, query, body, replay).await
+    }
+
+    /// Sends a request to a typed route. A response without data gives the type's default.
+    pub(crate) async fn call_typed<T: DeserializeOwned + Default>(
+        &self,
+        call: &Call<T>,
+    ) -> Result<T, Error> {
+        let (operation, query) = (Operation::of(call.method), call.query());
+        let response = self.call_with_query(operation, &call.path, &query, call.body()).await?;
+        if response.data.is_empty() { Ok(T::default()) } else { response.parse() }
     }
 
     pub(crate) async fn send(

@@ -4,6 +4,7 @@ mod consequences;
 mod curl;
 mod deleted_version;
 mod required_policy;
+mod typed;
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,7 @@ use crate::numbers::Exact;
 use crate::{Failure, Response, Style, hint};
 pub(crate) use curl::Curl;
 pub(crate) use deleted_version::DeletedVersion;
+pub(crate) use typed::Typed;
 
 /// Sends requests to API paths.
 pub(crate) struct Api {

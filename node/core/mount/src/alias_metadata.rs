@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use crate::EngineError;
 use crate::fields::{Pairs, present};
+use crate::internal::Meaning;
 
 /// `alias_metadata` in a request body. Include it with `#[serde(flatten)]`, and pass the stored
 /// map to [`Context::set_alias_custom_metadata`](crate::Context::set_alias_custom_metadata).
@@ -14,6 +15,7 @@ use crate::fields::{Pairs, present};
 pub struct AliasMetadataBody {
     /// Custom metadata of the entity aliases that logins create.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Meaning::Other)]
     alias_metadata: Option<Option<Pairs>>,
 }
 

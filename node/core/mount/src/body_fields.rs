@@ -218,7 +218,10 @@ impl Kind {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::TokenFieldsBody;
     use crate::fields::{DurationMs, Object, StringList};
 
     #[derive(JsonSchema)]
@@ -257,5 +260,25 @@ mod tests {
     fn a_schema_is_parsed_once() {
         let body = BodyFields::schema::<Body<'_>>();
         assert!(std::ptr::eq(body.fields()[0].name, body.fields()[0].name));
+    }
+
+    #[derive(JsonSchema)]
+    #[schemars(transform = Hint::Replaces)]
+    #[expect(dead_code, reason = "only its schema is used")]
+    struct Hinted {
+        #[schemars(transform = Hint::Essential(1), transform = Hint::Secret)]
+        password: Option<String>,
+        note: String,
+        #[schemars(flatten)]
+        token: TokenFieldsBody,
+    }
+
+    #[test]
+    fn hints_combine_and_survive_flattening() {
+        let body = BodyFields::schema::<Hinted>();
+        assert_eq!(body.hints(None), Some(&json!({"replaces": true})));
+        assert_eq!(body.hints(Some("password")), Some(&json!({"essential": 1, "secret": true})));
+        assert_eq!(body.hints(Some("note")), None);
+        assert_eq!(body.hints(Some("token_policies")).unwrap()["reference"], "sys/policies/acl");
     }
 }

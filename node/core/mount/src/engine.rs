@@ -7,6 +7,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use schemars::JsonSchema;
 
 use crate::effects::Effects;
+use crate::internal::{Coverage, Facts};
 use crate::stored_secrets::StoredSecrets;
 use crate::{
     BodyFields, Context, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions, Operation,
@@ -113,6 +114,19 @@ pub trait Engine: Send + Sync + 'static {
     /// The type's name in the mount table, such as `kv`.
     fn kind(&self) -> &'static str;
 
+    /// What it does about each feature that spans engines. Every built-in engine has an answer; the
+    /// method has a default only because engines of earlier releases must compile.
+    #[doc(hidden)]
+    fn coverage(&self) -> Option<Coverage> {
+        own_router(self)?.coverage()
+    }
+
+    /// The parts of Vault's API that it has.
+    #[doc(hidden)]
+    fn facts(&self) -> Facts {
+        own_router(self).map(Router::facts).unwrap_or_default()
+    }
+
     /// The cluster feature level (the version of the data formats) that introduced this type. It
     /// cannot be mounted until every member supports that level.
     fn feature_level(&self) -> u32 {
@@ -162,8 +176,8 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// The route table of a storage-only engine, for a mount with these options. It provides the
-    /// defaults of [`routes`](Self::routes), [`access`](Self::access), [`exists`](Self::exists) and
-    /// [`handle`](Self::handle). Its handlers get a [`Context::storage_only`].
+    /// defaults of [`routes`](Self::routes), [`handle`](Self::handle) and the hooks. Its handlers
+    /// get a [`Context::storage_only`]. A hook without a mount uses the table for no options.
     fn router(&self, _options: &MountOptions) -> Option<&Router> {
         None
     }
@@ -234,10 +248,10 @@ pub trait Engine: Send + Sync + 'static {
     /// As a read.
     fn token_fields(
         &self,
-        _metadata: &BTreeMap<String, String>,
-        _storage: &mut dyn Storage,
+        metadata: &BTreeMap<String, String>,
+        storage: &mut dyn Storage,
     ) -> Result<Option<TokenFields>, EngineError> {
-        Ok(None)
+        own_router(self).map_or(Ok(None), |router| router.token_fields(metadata, storage))
     }
 
     /// Deletes expired and orphaned rows, at most [`SWEEP_ROWS_MAX`] at a time. The leader calls it
@@ -317,8 +331,8 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// The role that a login names in its body, for rate quotas with a `role`. Must only read.
-    fn login_role(&self, _request: &Request, _storage: &mut dyn Storage) -> Option<String> {
-        None
+    fn login_role(&self, request: &Request, storage: &mut dyn Storage) -> Option<String> {
+        self.router(&request.mount.options)?.login_role(request, storage)
     }
 
     /// The OpenAPI schema of the `data` that a route returns.
@@ -333,7 +347,7 @@ pub trait Engine: Send + Sync + 'static {
 
     /// The hooks for what it passes to [`Storage::keep_deleted`].
     fn trash(&self) -> Option<&'static dyn crate::trash::Trash> {
-        None
+        own_router(self)?.trash()
     }
 
     /// Whether the GET route of `path` also serves HEAD.
@@ -345,37 +359,45 @@ pub trait Engine: Send + Sync + 'static {
     /// `None`, [`Engine::token_fields`] decides.
     fn renew_login<'a>(
         &'a self,
-        _cx: Context<'a>,
-        _login: &'a IssuedLogin,
+        cx: Context<'a>,
+        login: &'a IssuedLogin,
     ) -> Option<BoxFuture<'a, Result<Renewal, EngineError>>> {
-        None
+        self.router(&cx.request.mount.options)?.renew_login(cx, login)
     }
 
     /// Runs the job named by the request's path. See [`Context::schedule`].
-    fn run_job<'a>(&'a self, _cx: Context<'a>) -> BoxFuture<'a, Result<(), EngineError>> {
-        ready(Ok(())).boxed()
+    fn run_job<'a>(&'a self, cx: Context<'a>) -> BoxFuture<'a, Result<(), EngineError>> {
+        let router = self.router(&cx.request.mount.options);
+        router.map_or_else(|| ready(Ok(())).boxed(), |router| router.run_job(cx))
+    }
+
+    /// The patterns of its jobs' names.
+    #[doc(hidden)]
+    fn job_patterns(&self) -> Vec<&'static str> {
+        own_router(self).map(Router::job_patterns).unwrap_or_default()
     }
 
     /// Whether the job changes no external system, so that it runs while the cluster is paused.
-    fn is_local_job(&self, _job: &str) -> bool {
-        false
+    fn is_local_job(&self, job: &str) -> bool {
+        own_router(self).is_some_and(|router| router.is_local_job(job))
     }
 
     /// Whether the job replaces a root credential or key that Vault needs, so that it waits during
     /// the trial period after an import.
-    fn is_held_in_trial(&self, _job: &str) -> bool {
-        false
+    fn is_held_in_trial(&self, job: &str) -> bool {
+        own_router(self).is_some_and(|router| router.is_held_in_trial(job))
     }
 
     /// The rows that hold a password of an external system: a row's path, or `DIRECTORY/:name`.
     fn password_rows(&self) -> Vec<&'static str> {
-        Vec::new()
+        own_router(self).map(Router::password_rows).unwrap_or_default()
     }
 
     /// Logs in with the password in the row that the request's path names, and changes nothing.
     /// `UnsupportedOperation` means that it cannot be tested.
-    fn check_password<'a>(&'a self, _cx: Context<'a>) -> BoxFuture<'a, Result<(), EngineError>> {
-        ready(Ok(())).boxed()
+    fn check_password<'a>(&'a self, cx: Context<'a>) -> BoxFuture<'a, Result<(), EngineError>> {
+        let router = self.router(&cx.request.mount.options);
+        router.map_or_else(|| ready(Ok(())).boxed(), |router| router.check_password(cx))
     }
 
     /// Reports the changes that restoring an earlier backup would undo. Must only read.
@@ -384,10 +406,10 @@ pub trait Engine: Send + Sync + 'static {
     /// As a read.
     fn undone_changes(
         &self,
-        _storage: &mut dyn Storage,
-        _changes: &mut crate::UndoneChanges,
+        storage: &mut dyn Storage,
+        changes: &mut crate::UndoneChanges,
     ) -> Result<(), EngineError> {
-        Ok(())
+        own_router(self).map_or(Ok(()), |router| router.undone_changes(storage, changes))
     }
 
     /// Counts the valid credentials that a new [epoch](Storage::epoch) would end. Must only read.
@@ -421,7 +443,10 @@ pub trait Engine: Send + Sync + 'static {
         cx: Context<'a>,
         lease: &'a Lease,
     ) -> BoxFuture<'a, Result<(), EngineError>> {
-        self.renew(lease, cx.into_storage())
+        match self.router(&cx.request.mount.options).filter(|router| router.renews_leases()) {
+            Some(router) => router.renew_lease(cx, lease),
+            None => self.renew(lease, cx.into_storage()),
+        }
     }
 
     /// [`Engine::revoke`] with a context. The core calls this.
@@ -430,23 +455,27 @@ pub trait Engine: Send + Sync + 'static {
         cx: Context<'a>,
         lease: &'a Lease,
     ) -> BoxFuture<'a, Result<(), EngineError>> {
-        self.revoke(lease, cx.into_storage())
+        match self.router(&cx.request.mount.options).filter(|router| router.lends_outside()) {
+            Some(router) => router.revoke_lease(cx, lease),
+            None => self.revoke(lease, cx.into_storage()),
+        }
     }
 
     /// Whether its leases cover credentials in an external system, so that revocation can block or
     /// fail. If not, [`Engine::revoke`] must complete without waiting.
     fn lends_outside(&self) -> bool {
-        false
+        own_router(self).is_some_and(Router::lends_outside)
     }
 
     /// Whether revocation changes no external system, so that it runs while the cluster is paused.
     fn revokes_locally(&self) -> bool {
-        !self.lends_outside()
+        let router = own_router(self).filter(|router| router.lends_outside());
+        router.map_or(!self.lends_outside(), Router::revokes_locally)
     }
 
     /// The credential that revoking this lease removes; `None` if there is nothing to remove.
-    fn credential(&self, _lease: &Lease) -> Option<crate::Credential> {
-        None
+    fn credential(&self, lease: &Lease) -> Option<crate::Credential> {
+        own_router(self)?.credential(lease)
     }
 
     /// What revoking this lease reads. After a forced promotion, the core uses it to revoke a lease
@@ -456,16 +485,17 @@ pub trait Engine: Send + Sync + 'static {
     /// As a read.
     fn revocation_inputs(
         &self,
-        _lease: &Lease,
-        _storage: &mut dyn Storage,
+        lease: &Lease,
+        storage: &mut dyn Storage,
     ) -> Result<crate::RevocationInputs, EngineError> {
-        Ok(crate::RevocationInputs::default())
+        let inputs = own_router(self).map(|router| router.revocation_inputs(lease, storage));
+        Ok(inputs.transpose()?.unwrap_or_default())
     }
 
     /// Whether `path` holds settings that revocation needs. Operators can read and write them through
     /// `sys/leases/repair` after the mount was disabled.
-    fn is_repairable(&self, _path: &str) -> bool {
-        false
+    fn is_repairable(&self, path: &str) -> bool {
+        own_router(self).is_some_and(|router| router.is_repairable(path))
     }
 
     /// Extends a leased credential that has an expiry time of its own. The core has checked that
@@ -494,4 +524,9 @@ pub trait Engine: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<(), EngineError>> {
         ready(Ok(())).boxed()
     }
+}
+
+/// The router that provides the hooks which get no mount.
+fn own_router<E: Engine + ?Sized>(engine: &E) -> Option<&Router> {
+    engine.router(&MountOptions::new())
 }

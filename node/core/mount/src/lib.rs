@@ -68,8 +68,10 @@
 //! An engine may also implement [`Engine`] directly.
 
 // Routes and handlers.
+mod coverage;
 pub mod effects;
 mod engine;
+mod facts;
 mod purpose;
 mod router;
 
@@ -83,9 +85,9 @@ mod client;
 mod duration;
 pub mod embedded;
 pub mod fields;
-mod hint;
 mod http_head;
 pub mod ignored;
+mod meaning;
 pub mod names;
 pub mod packed;
 mod page;
@@ -125,6 +127,8 @@ mod computed;
 mod workers;
 
 mod deprecated;
+#[doc(hidden)]
+pub mod internal;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
@@ -137,6 +141,7 @@ pub use conclave_base::{
     EngineError, ErrorCode, Network, Notice, Offline, Reason, Reservation, TlsOptions, Validation,
     path, redact,
 };
+pub use conclave_wire::Hint;
 pub use context::{Context, Host, JOB_TIME_MAX, Plan, Services};
 #[doc(hidden)]
 #[expect(deprecated, reason = "released items stay reachable")]
@@ -144,7 +149,6 @@ pub use deprecated::{Word, word};
 pub use duration::{format_duration, parse_duration};
 pub use engine::{Access, Class, Engine, Route, SWEEP_ROWS_MAX};
 pub use event::Event;
-pub use hint::Hint;
 pub use http_head::HttpHead;
 pub use issue::{Issued, PendingIssue};
 pub use job_failure::JobFailure;

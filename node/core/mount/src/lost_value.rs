@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::repair::{Finding, Severity, Status};
+use crate::repair::{Finding, Remedy, Severity, Status};
 use crate::{EngineError, Storage};
 
 /// The directory of a mount's lost values.
@@ -88,9 +88,15 @@ impl LostValue {
     }
 }
 
-/// The finding for the lost values of `name`. `flags` is empty, or ends in a space.
-pub fn finding(name: &str, consequence: &str, flags: &str) -> Finding {
+/// The finding for the lost values of `name`. Its remedy restores the newest one.
+pub fn restorable(name: &str, consequence: &str, overwrite: bool) -> Finding {
     Finding::new(Severity::Warning, Status::Restorable, FINDING_KIND, name, consequence)
+        .remedy(Remedy::restore_lost(name, overwrite))
+}
+
+/// [`restorable`] with the command's flags as text, which is empty or ends in a space.
+pub fn finding(name: &str, consequence: &str, flags: &str) -> Finding {
+    restorable(name, consequence, false)
         .command(format!("conclave operator region lost-writes restore {flags}{}", argument(name)))
 }
 

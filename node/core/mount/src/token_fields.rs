@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::fields::{Boolean, DurationMs, Integer, StringList, present};
+use crate::internal::Meaning;
 use crate::{EngineError, ErrorCode, Hint, Login, Networks, Response, TokenKind};
 
 pub use unprefixed::DeprecatedTokenFields;
@@ -62,28 +63,37 @@ pub struct TokenFieldsBody {
     /// Policies attached to issued tokens.
     #[serde(default, deserialize_with = "present")]
     #[schemars(transform = Hint::Essential(8), transform = Hint::policies())]
+    #[schemars(transform = Meaning::Policies)]
     token_policies: Option<StringList>,
     /// Initial TTL of issued tokens.
-    #[schemars(transform = Hint::Essential(9))]
+    #[schemars(transform = Hint::Essential(9), transform = Meaning::Limit)]
     token_ttl: Option<DurationMs>,
     /// Maximum TTL of issued tokens, including renewals.
+    #[schemars(transform = Meaning::Limit)]
     token_max_ttl: Option<DurationMs>,
     /// If set, tokens are periodic: each renewal resets the TTL to this value.
+    #[schemars(transform = Meaning::Limit)]
     token_period: Option<DurationMs>,
     /// Hard limit on the lifetime of issued tokens, periodic ones included.
+    #[schemars(transform = Meaning::Limit)]
     token_explicit_max_ttl: Option<DurationMs>,
     /// Number of times a token can be used; 0 means unlimited.
+    #[schemars(transform = Meaning::Limit)]
     token_num_uses: Option<Integer>,
     /// CIDR blocks from which clients can log in and use the token.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Meaning::BoundNetworks)]
     token_bound_cidrs: Option<StringList>,
     /// Do not attach the `default` policy.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Meaning::Other)]
     token_no_default_policy: Option<Boolean>,
     /// Token type: `service`, `batch` or `default`.
     #[schemars(transform = Hint::OneOf(&["service", "batch", "default"]))]
+    #[schemars(transform = Meaning::Other)]
     token_type: Option<String>,
     /// Bind each token to the IP address of its login.
+    #[schemars(transform = Meaning::Requirement)]
     token_strictly_bind_ip: Option<Boolean>,
 }
 

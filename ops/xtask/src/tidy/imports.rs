@@ -13,6 +13,8 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-ports", &[]),
     ("conclave-base", &["codes"]),
     ("conclave-duration", &[]),
+    ("conclave-wire", &[]),
+    ("conclave-routes", &["wire"]),
     ("conclave-egress", &["x509"]),
     ("conclave-resolver", &[]),
     ("conclave-glob", &[]),
@@ -25,7 +27,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-topology", &[]),
     ("conclave-sim-runtime", &[]),
     ("conclave-promotion", &["proto", "raft", "store"]),
-    ("conclave-lost-writes", &["barrier", "kernel", "mount"]),
+    ("conclave-lost-writes", &["routes", "barrier", "kernel", "mount"]),
     (
         "conclave-lost-access",
         &[
@@ -40,11 +42,11 @@ const TABLE: &[(&str, &[&str])] = &[
             "sync-state",
         ],
     ),
-    ("conclave-team", &["barrier", "kernel", "mfa", "mount", "policy"]),
+    ("conclave-team", &["routes", "barrier", "kernel", "mfa", "mount", "policy"]),
     ("conclave-plugin-mounts", &["barrier", "kernel", "mount", "plugin"]),
     ("conclave-barrier", &["memory"]),
     ("conclave-seal", &["barrier", "memory"]),
-    ("conclave-mount", &["base", "glob"]),
+    ("conclave-mount", &["wire", "base", "glob"]),
     ("conclave-engines", &["mount"]),
     ("conclave-auth", &["mount"]),
     ("conclave-audit", &["memory", "mount", "system"]),
@@ -94,6 +96,7 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "conclave-sync",
         &[
+            "routes",
             "access",
             "barrier",
             "destinations",
@@ -192,6 +195,7 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "conclave-kernel",
         &[
+            "wire",
             "audit",
             "audit-devices",
             "barrier",
@@ -207,11 +211,12 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-token-api", &["barrier", "kernel", "mount"]),
     (
         "conclave-history",
-        &["barrier", "budget", "kernel", "mfa", "mount", "sync-state", "sys-api", "x509"],
+        &["routes", "barrier", "budget", "kernel", "mfa", "mount", "sync-state", "sys-api", "x509"],
     ),
     (
         "conclave-access",
         &[
+            "routes",
             "barrier",
             "budget",
             "history",
@@ -231,6 +236,7 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "conclave-sys-api",
         &[
+            "routes",
             "barrier",
             "catalog",
             "hcl",
@@ -357,10 +363,11 @@ const TABLE: &[(&str, &[&str])] = &[
             "runtime",
         ],
     ),
-    ("conclave-sdk", &["proto", "cloud", "egress", "resolver"]),
+    ("conclave-sdk", &["routes", "proto", "cloud", "egress", "resolver"]),
     (
         "conclave-cli",
         &[
+            "routes",
             "sdk",
             "hcl",
             "agent",
@@ -381,7 +388,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-formats", &["hcl", "sdk"]),
     ("conclave-platform", &[]),
     ("conclave-references", &[]),
-    ("conclave-sync-cli", &["conventions", "sdk", "workstation"]),
+    ("conclave-sync-cli", &["routes", "conventions", "sdk", "workstation"]),
     ("conclave-workstation", &["dotenv", "formats", "hcl", "platform", "references", "sdk"]),
     ("conclave-jepsen", &["fakes", "proto", "sdk", "testkit"]),
     (

@@ -6,6 +6,7 @@
 
 mod context;
 mod steps;
+pub(crate) mod typed;
 
 use conclave_mount::effects::Effects;
 use conclave_mount::{Api, Class, IntoResponse, Purpose, Route};

@@ -121,6 +121,13 @@ impl<I: HandlerInput> HandlerInput for Immediate<I> {
     const BODIES: &'static [BodyFields] = I::BODIES;
 }
 
+/// The input of a handler that suits a route with the request type `Body`.
+pub trait Takes<Body>: HandlerInput {}
+
+impl<Body> Takes<Body> for () {}
+impl<Body: JsonSchema> Takes<Body> for (Body,) {}
+impl<Body, I: Takes<Body>> Takes<Body> for Immediate<I> {}
+
 pub(super) type BoxedHandler<A = EngineApi> =
     Box<dyn for<'a> Fn(Argument<'a, A>) -> Handling<'a, A> + Send + Sync>;
 

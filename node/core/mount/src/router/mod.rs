@@ -4,7 +4,7 @@ mod api;
 mod body;
 mod empty_entries;
 mod endpoint;
-mod handler;
+pub(crate) mod handler;
 mod reply;
 mod table;
 
@@ -25,6 +25,7 @@ pub use reply::{IntoResponse, Json, Reply};
 pub use table::RouteTable;
 
 use crate::effects::Effects;
+use crate::internal::{Coverage, Facts};
 use crate::repair::LostRow;
 use crate::token_fields::without_unset_extension;
 use crate::trash::Trash;
@@ -57,6 +58,8 @@ pub struct Router {
     kind: &'static str,
     class: Class,
     feature_level: u32,
+    coverage: Option<Coverage>,
+    facts: Facts,
     endpoints: Vec<Endpoint>,
     /// Built at first use and never freed: a program builds each engine once.
     routes: OnceLock<&'static [Route]>,
@@ -89,6 +92,8 @@ impl Router {
             kind,
             class: Class::Secret,
             feature_level: 0,
+            coverage: None,
+            facts: Facts::default(),
             endpoints: Vec::new(),
             routes: OnceLock::new(),
             jobs: Vec::new(),
@@ -123,6 +128,18 @@ impl Router {
     /// [`Engine::feature_level`].
     pub fn since_level(self, feature_level: u32) -> Self {
         Self { feature_level, ..self }
+    }
+
+    /// Sets what the engine does about each feature that spans engines.
+    #[doc(hidden)]
+    pub fn covering(self, coverage: Coverage) -> Self {
+        Self { coverage: Some(coverage), ..self }
+    }
+
+    /// Sets the parts of Vault's API that the engine has.
+    #[doc(hidden)]
+    pub fn with_facts(self, facts: Facts) -> Self {
+        Self { facts, ..self }
     }
 
     /// Adds routes.
@@ -263,6 +280,10 @@ impl Router {
         self.endpoints.find_path(path).is_some()
     }
 
+    pub(crate) fn renews_leases(&self) -> bool {
+        self.renew.is_some()
+    }
+
     fn check_names(&self, route: &Route, cx: &mut Context<'_>) -> Result<(), EngineError> {
         let request = cx.request;
         let is_login = route.public && request.operation == Operation::Write;
@@ -352,6 +373,18 @@ fn run_matching<'a>(jobs: &'a [(&'static str, BoxedHandler)], mut cx: Context<'a
 impl Engine for Router {
     fn kind(&self) -> &'static str {
         self.kind
+    }
+
+    fn coverage(&self) -> Option<Coverage> {
+        self.coverage
+    }
+
+    fn facts(&self) -> Facts {
+        self.facts
+    }
+
+    fn job_patterns(&self) -> Vec<&'static str> {
+        self.jobs.iter().map(|(pattern, _)| *pattern).collect()
     }
 
     fn class(&self) -> Class {

@@ -7,28 +7,29 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::fields::{DurationMs, Integer, StringList};
+use crate::internal::Meaning;
 use crate::{EngineError, Hint, TokenFields};
 
 /// The old names in a role's request. Apply them before [`TokenFieldsBody`](crate::TokenFieldsBody).
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 pub struct DeprecatedTokenFields {
     /// Deprecated: use `token_policies`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Policies)]
     policies: Option<StringList>,
     /// Deprecated: use `token_bound_cidrs`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::BoundNetworks)]
     bound_cidrs: Option<StringList>,
     /// Deprecated: use `token_ttl`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Limit)]
     ttl: Option<DurationMs>,
     /// Deprecated: use `token_max_ttl`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Limit)]
     max_ttl: Option<DurationMs>,
     /// Deprecated: use `token_period`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Limit)]
     period: Option<DurationMs>,
     /// Deprecated: use `token_num_uses`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Limit)]
     num_uses: Option<Integer>,
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use conclave_mount::catalog::Launcher;
+use conclave_mount::internal::{Claim, Coverage, Facts};
 use conclave_mount::{Class, Engine, Network, Offline, Workers};
 
 use super::record::MountRecord;
@@ -76,6 +77,13 @@ impl EngineRegistry {
         alias.unwrap_or((name, None))
     }
 
+    /// The facts of a mount's engine. A plugin, a system mount and an unknown type have none.
+    #[doc(hidden)]
+    pub fn facts(&self, mount: &MountRecord) -> Facts {
+        let class = if mount.is_auth() { Class::Auth } else { Class::Secret };
+        self.get(class, &mount.kind).map(|engine| engine.facts()).unwrap_or_default()
+    }
+
     /// The engine that serves a mount.
     pub fn of(&self, mount: &MountRecord) -> Result<&Arc<dyn Engine>, Error> {
         static EXTERNAL: LazyLock<Arc<dyn Engine>> = LazyLock::new(|| Arc::new(External));
@@ -97,6 +105,20 @@ struct External;
 impl Engine for External {
     fn kind(&self) -> &'static str {
         conclave_mount::catalog::MOUNT_KIND
+    }
+
+    fn coverage(&self) -> Option<Coverage> {
+        Some(Coverage {
+            trash: Claim::NotApplicable(
+                "the core cannot tell which rows make up a plugin's object",
+            ),
+            restore: Claim::Manual("check what the plugin has changed since the backup"),
+            promotion: Claim::Manual("check what the plugin has changed in the old cluster"),
+            history: Claim::HOOK,
+            sync: Claim::NotApplicable("reading from a plugin may create a credential"),
+            pause: Claim::HOOK,
+            password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+        })
     }
 
     fn feature_level(&self) -> u32 {

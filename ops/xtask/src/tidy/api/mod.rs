@@ -7,7 +7,8 @@
 //! edit removed.
 //!
 //! [`sources`] parses the crates, [`signature`] describes their items, and [`exports`] finds the
-//! paths at which the items are public. A module named `internal` is outside the promise.
+//! paths at which the items are public. A module named `internal` is outside the promise, and so is
+//! a crate with `#![doc(hidden)]`.
 
 mod exports;
 mod signature;

@@ -52,7 +52,9 @@ impl Library {
     /// A file is missing or invalid, or a public module `internal` is not hidden.
     pub(super) fn parse(name: &str, root: &Path) -> anyhow::Result<Self> {
         let mut library = Self { name: name.to_owned(), modules: Vec::new() };
-        library.add_module(None, read_items(root)?, &root.with_file_name(""))?;
+        let is_internal = std::fs::read_to_string(root)?.lines().any(|it| it == "#![doc(hidden)]");
+        let items = if is_internal { Vec::new() } else { read_items(root)? };
+        library.add_module(None, items, &root.with_file_name(""))?;
         Ok(library)
     }
 

@@ -5,11 +5,14 @@
 //! what is always safe, and reports a [`Finding`]. A repair never grants access, overwrites a newer
 //! value, or brings back what this cluster destroyed.
 
+mod remedy;
+
 use bytes::Bytes;
 use prost::Message;
 
 use crate::storage::decode;
 use crate::{EngineError, Storage};
+pub use remedy::{Leaked, Remedy, VersionChange, Which};
 
 /// A row that the old cluster wrote or deleted after the fork. If no hook claims it with
 /// [`report`](Self::report) or [`ignore`](Self::ignore), it gets a generic finding.
@@ -197,6 +200,10 @@ pub struct Finding {
     pub consequence: String,
     /// What an operator should run, or empty.
     pub command: String,
+    /// What that command does, unless it was given as text.
+    pub remedy: Option<Remedy>,
+    /// See [`Self::until_deleted`].
+    pub awaits_deletion: bool,
     /// The object's namespace, if it is not the row's.
     pub namespace: Option<[u8; 16]>,
     /// See [`Self::until_job`].
@@ -243,6 +250,8 @@ impl Finding {
             object: object.into(),
             consequence: consequence.into(),
             command: String::new(),
+            remedy: None,
+            awaits_deletion: false,
             namespace: None,
             awaited_job: String::new(),
             awaited_row: String::new(),
@@ -254,10 +263,21 @@ impl Finding {
         Self::new(Severity::Critical, Status::Repaired, ACCESS, object, consequence)
     }
 
-    /// Sets the command. The core adds the namespace, and replaces `{mount}` with the mount's path,
-    /// which ends in a slash.
+    /// Sets what an operator should do, and the command that does it.
+    pub fn remedy(self, remedy: Remedy) -> Self {
+        Self { command: remedy.command(), remedy: Some(remedy), ..self }
+    }
+
+    /// Sets a command for which there is no [`Remedy`]. The core adds the namespace, and replaces
+    /// `{mount}` with the mount's path, which ends in a slash.
     pub fn command(self, command: impl Into<String>) -> Self {
-        Self { command: command.into(), ..self }
+        Self { command: command.into(), remedy: None, ..self }
+    }
+
+    /// Closes the finding when its object is gone. Its remedy may be only the first step, such as
+    /// allowing the deletion.
+    pub fn until_deleted(self) -> Self {
+        Self { awaits_deletion: true, ..self }
     }
 
     /// Sets the namespace of an object whose row is cluster-wide, such as a token.

@@ -70,31 +70,3 @@ impl Transform for Hint {
         hints[name] = value;
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use schemars::JsonSchema;
-
-    use super::*;
-    use crate::{BodyFields, TokenFieldsBody};
-
-    #[derive(JsonSchema)]
-    #[schemars(transform = Hint::Replaces)]
-    #[expect(dead_code, reason = "only its schema is used")]
-    struct Body {
-        #[schemars(transform = Hint::Essential(1), transform = Hint::Secret)]
-        password: Option<String>,
-        note: String,
-        #[schemars(flatten)]
-        token: TokenFieldsBody,
-    }
-
-    #[test]
-    fn hints_combine_and_survive_flattening() {
-        let body = BodyFields::schema::<Body>();
-        assert_eq!(body.hints(None), Some(&json!({"replaces": true})));
-        assert_eq!(body.hints(Some("password")), Some(&json!({"essential": 1, "secret": true})));
-        assert_eq!(body.hints(Some("note")), None);
-        assert_eq!(body.hints(Some("token_policies")).unwrap()["reference"], "sys/policies/acl");
-    }
-}

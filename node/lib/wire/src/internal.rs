@@ -1,0 +1,18 @@
+//! Items for the other crates of this workspace. They are outside the compatibility promise.
+
+use std::str::FromStr;
+
+pub use crate::route::{Call, Method, Route};
+
+/// Parses a decimal integer. An empty string is 0.
+pub fn parse_integer<T: FromStr + Default>(text: &str) -> Option<T> {
+    if text.is_empty() { Some(T::default()) } else { text.parse().ok() }
+}
+
+// The expected types, as errors name them.
+pub const INTEGER: &str = "a whole number";
+pub const BOOLEAN: &str = "true or false";
+pub const DURATION: &str = "seconds or a duration such as 1h30m";
+pub const INTEGER_LIST: &str = "a list of whole numbers";
+pub const STRING_LIST: &str = "a list of strings";
+pub const PAIRS: &str = "an object of strings";

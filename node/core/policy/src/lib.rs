@@ -25,6 +25,7 @@ mod lint;
 pub mod narrowing;
 pub mod overlap;
 mod review;
+mod widening;
 
 // Building blocks.
 mod capability;
@@ -41,6 +42,8 @@ mod time_window;
 mod trie;
 pub mod weight;
 
+#[doc(hidden)]
+pub mod internal;
 #[cfg(test)]
 mod tests;
 

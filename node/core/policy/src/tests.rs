@@ -6,3 +6,4 @@ mod golden;
 mod oracle;
 mod random;
 mod speed;
+mod widening;

@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_kernel::transaction::read_each;
 use conclave_kernel::{Error, errors, policy_store, rows};
 use conclave_lost_writes::AreaContext;
+use conclave_policy::Policy;
+use conclave_policy::internal::{Options, Rule, is_administrator, may_uncover};
 use conclave_policy::overlap::Outline;
-use conclave_policy::{AccessRequest, Acl, Capability, Policy};
 
 use crate::requests::scratch;
 
 /// The rules of all policies.
 #[derive(Default)]
 pub(crate) struct Restrictions {
-    rules: BTreeMap<String, Vec<Outline>>,
+    rules: BTreeMap<String, Vec<Rule>>,
     /// The policies that may rewrite themselves, so that a rule that only allows cannot limit them.
     pub(crate) administrators: BTreeSet<String>,
     /// Whether a denied path depends on the caller's identity.
@@ -38,19 +39,22 @@ impl Restrictions {
     fn add(&mut self, name: &str, policy: Policy) {
         self.denies_by_identity |=
             policy.rules().any(|it| it.grant.denies() && !it.selectors.is_empty());
-        self.rules.insert(name.into(), policy.rules().map(|rule| Outline::of(&rule)).collect());
-        let (acl, path) = (Acl::compile(&[policy.into()], None, 0), policy_path(name));
-        if acl.decide(&AccessRequest::new(&path, Capability::Update)).allowed {
+        self.rules.insert(name.into(), Rule::all_of(&policy));
+        if is_administrator(name, policy) {
             self.administrators.insert(name.into());
         }
     }
 
-    /// The policies that allow more without `rule` than with it.
-    pub(crate) fn limited_by<'a>(&'a self, rule: &'a Outline) -> impl Iterator<Item = &'a String> {
-        let all = self.rules.iter();
-        all.filter(|(name, _)| rule.restricts || !self.administrators.contains(*name))
-            .filter(|(_, rules)| rules.iter().any(|wider| rule.limits(wider)))
-            .map(|(name, _)| name)
+    /// The policies that may allow more without `rule` than with it.
+    pub(crate) fn limited_by(&self, rule: &Outline) -> impl Iterator<Item = &String> {
+        let removed = [Rule::from(rule.clone())];
+        self.rules.keys().filter(move |name| self.is_uncovered(name, &removed))
+    }
+
+    /// Whether a token with the policy `name` may gain access by losing the rules `removed`.
+    fn is_uncovered(&self, name: &str, removed: &[Rule]) -> bool {
+        let is_administrator = self.administrators.contains(name);
+        may_uncover(removed, &self.rules[name], Options { is_administrator, ..Options::default() })
     }
 
     /// The rules of all other policies, without the grants of administrators.
@@ -58,7 +62,10 @@ impl Restrictions {
         let others = self.rules.iter().filter(|(other, _)| *other != name);
         others
             .flat_map(|(other, rules)| {
-                rules.iter().filter(move |it| it.restricts || !self.administrators.contains(other))
+                rules
+                    .iter()
+                    .map(|it| &it.outline)
+                    .filter(move |it| it.restricts || !self.administrators.contains(other))
             })
             .collect()
     }
@@ -67,9 +74,9 @@ impl Restrictions {
     pub(crate) fn uncovered_by(&self, taken: &[String]) -> BTreeSet<String> {
         let mut uncovered = BTreeSet::new();
         for name in taken.iter().map(|name| stored_name(name)) {
-            for rule in self.rules.get(&name).into_iter().flatten() {
-                uncovered.extend(self.limited_by(rule).filter(|it| **it != name).cloned());
-            }
+            let Some(removed) = self.rules.get(&name) else { continue };
+            let others = self.rules.keys().filter(|other| **other != name);
+            uncovered.extend(others.filter(|other| self.is_uncovered(other, removed)).cloned());
         }
         uncovered
     }

@@ -40,7 +40,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
         (self.next() % bound as u64) as usize
     }
 
@@ -307,7 +307,7 @@ pub(super) fn in_namespace(build: impl Fn(usize) -> Policy) -> Vec<Arc<Policy>> 
     (0..POLICIES).map(counted).collect()
 }
 
-fn rule(line: u32, stanza: &Stanza) -> Rule {
+pub(super) fn rule(line: u32, stanza: &Stanza) -> Rule {
     let parameters = |list: &[(String, Vec<Value>)]| {
         let mut rules = ParameterRules::default();
         list.iter().for_each(|(name, values)| rules.add(name, values));

@@ -62,7 +62,7 @@ impl AdminPaths {
 
     /// Whether a policy might allow a request that [`edits`].
     fn may_edit(&self, policy: &str) -> bool {
-        let mut rules = self.rules.get(policy).into_iter().flatten().map(|rule| &rule.outline);
+        let mut rules = self.rules.get(policy).into_iter().flatten().map(|it| &it.rule.outline);
         rules.any(|rule| {
             let grants = |needed: Capability| rule.grants.iter().any(|it| it == needed.name());
             let mut controls = self.controls.iter().filter(|it| edits(it));

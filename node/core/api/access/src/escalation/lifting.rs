@@ -9,7 +9,7 @@ use conclave_barrier::Transaction;
 use conclave_kernel::identity::{GROUPS, GroupRecord, membership};
 use conclave_kernel::policy_store::DEFAULT_POLICY;
 use conclave_kernel::{Error, tokens};
-use conclave_policy::overlap::Outline;
+use conclave_policy::internal::{self as widening, Options, may_uncover};
 
 use super::control::{Control, Names};
 use super::{Actor, AdminPaths, Method};
@@ -20,7 +20,7 @@ use crate::reader::Reader;
 use crate::subject::{Kind, Subject, assignable};
 
 pub(super) struct Rule {
-    pub(super) outline: Outline,
+    pub(super) rule: widening::Rule,
     /// Whether it concerns a path that controls access.
     is_administrative: bool,
 }
@@ -39,7 +39,7 @@ impl AdminPaths {
             for rule in policy.rules() {
                 reader.charge(rule.weight())?;
                 rules.push(Rule {
-                    outline: Outline::of(&rule),
+                    rule: widening::Rule::of(&rule),
                     is_administrative: area.is_affected_by(&rule),
                 });
             }
@@ -54,18 +54,20 @@ impl AdminPaths {
         policies: &BTreeSet<String>,
         only_administrative: bool,
     ) -> Result<BTreeSet<String>, Error> {
-        let (mut rules, mut found) = (Vec::new(), BTreeSet::new());
-        for name in policies {
+        let rules_of = |name: &String| {
             let all = self.rules.get(name).into_iter().flatten();
-            let selected = all.filter(|rule| rule.is_administrative || !only_administrative);
-            rules.extend(selected.map(|rule| (name, &rule.outline)));
-        }
-        for &(name, rule) in &rules {
-            reader.step().await?;
-            if name != DEFAULT_POLICY
-                && rules.iter().any(|(it, other)| *it != name && rule.limits(other))
-            {
-                found.insert(name.clone());
+            all.filter(|it| it.is_administrative || !only_administrative).map(|it| &it.rule)
+        };
+        let mut found = BTreeSet::new();
+        // Nobody can delete the default policy.
+        for name in policies.iter().filter(|name| *name != DEFAULT_POLICY) {
+            let kept = Vec::from_iter(policies.iter().filter(|it| *it != name).flat_map(rules_of));
+            for removed in rules_of(name) {
+                reader.step().await?;
+                if may_uncover(&[removed], &kept, Options::default()) {
+                    found.insert(name.clone());
+                    break;
+                }
             }
         }
         Ok(found)

@@ -5,14 +5,16 @@
 //! compared.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice::from_ref;
 
 use conclave_barrier::Transaction;
 use conclave_kernel::restorable::{Guard, Lifted};
 use conclave_kernel::transaction::read_each;
 use conclave_kernel::trash::Entry;
 use conclave_kernel::{Error, Kernel, policy_store};
+use conclave_policy::Policy;
+use conclave_policy::internal::{Options, Rule, is_administrator, may_uncover};
 use conclave_policy::overlap::Outline;
-use conclave_policy::{AccessRequest, Acl, Capability, Policy};
 
 use super::opening::Unused;
 use super::policy;
@@ -38,7 +40,7 @@ pub(super) struct Rules<'a> {
     unused: Unused,
     by_name: BTreeMap<String, Restriction>,
     /// The rules that only allow, with the names of their policies.
-    allowing: BTreeMap<Outline, BTreeSet<String>>,
+    allowing: BTreeMap<Rule, BTreeSet<String>>,
     /// The parts of an identity, `entity` or `groups`, on which a denied path depends.
     denied_by: BTreeSet<String>,
 }
@@ -89,14 +91,16 @@ impl<'a> Rules<'a> {
             .unwrap_or_default()
     }
 
+    /// Records the lost rules of a policy. One that restricts even an administrator is explicit, and
+    /// the others are kept for [`Self::compare`].
     fn add(&mut self, name: &str, rules: impl Iterator<Item = Outline>) {
-        let area = self.area;
-        for mut rule in rules.filter(|rule| is_in(area, rule)) {
+        let (area, everything) = (self.area, [Rule::everything()]);
+        let options = Options { area: None, is_administrator: true, exempts_delegations: true };
+        for mut rule in rules.filter(|rule| area.iter().any(|pattern| rule.touches(pattern))) {
             let unused = self.unused.get(&rule.pattern).copied().unwrap_or_default();
             rule.grants.extend(unused.iter().copied().map(String::from));
-            // The constraints of a rule that delegates users or roles only bound its own grant.
-            let delegates = rule.pattern.starts_with("auth/") && !rule.grants.is_empty();
-            if rule.restricts && !delegates {
+            let rule = Rule::from(rule);
+            if may_uncover(from_ref(&rule), &everything, options) {
                 self.by_name.insert(name.into(), Restriction::Explicit);
             } else if self.allowing.len() < COMPARED_MAX {
                 self.allowing.entry(rule).or_default().insert(name.into());
@@ -106,21 +110,19 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// Finds the rules that override those of this policy.
+    /// Marks the lost policies whose rules override those of this policy.
     fn compare(&mut self, name: &str, policy: Policy) {
-        let mut overriding = BTreeSet::new();
-        for rule in policy.rules() {
-            if rule.grant.denies() {
-                let parts = rule.selectors.iter().filter_map(|it| it.split('.').nth(1));
-                self.denied_by.extend(parts.map(String::from));
-            }
-            let wider = Outline::of(&rule);
-            if is_in(self.area, &wider) {
-                let narrower = self.allowing.iter().filter(|(it, _)| it.limits(&wider));
-                overriding.extend(narrower.flat_map(|(_, names)| names).filter(|it| *it != name));
-            }
+        for rule in policy.rules().filter(|rule| rule.grant.denies()) {
+            let parts = rule.selectors.iter().filter_map(|it| it.split('.').nth(1));
+            self.denied_by.extend(parts.map(String::from));
         }
-        if !overriding.is_empty() && !may_rewrite_itself(name, policy) {
+        let kept = Rule::all_of(&policy);
+        let options = Options { area: Some(self.area), ..Options::default() };
+        let lost =
+            self.allowing.iter().filter(|(it, _)| may_uncover(from_ref(*it), &kept, options));
+        let overriding =
+            BTreeSet::from_iter(lost.flat_map(|(_, names)| names).filter(|it| *it != name));
+        if !overriding.is_empty() && !is_administrator(name, policy) {
             for name in overriding {
                 self.by_name.entry(name.clone()).or_insert(Restriction::Overrides);
             }
@@ -133,18 +135,8 @@ fn name_of_rules(guard: &Guard) -> Option<String> {
     policy::name(&guard.entry).map(|name| [name, if guard.is_edit { "//" } else { "" }].concat())
 }
 
-fn is_in(area: &[String], rule: &Outline) -> bool {
-    area.iter().any(|pattern| rule.touches(pattern))
-}
-
 pub(super) fn stored_name(name: &str) -> String {
     name.trim().to_lowercase()
-}
-
-/// Such an administrator's policy can add any capability to a rule that only allows.
-fn may_rewrite_itself(name: &str, policy: Policy) -> bool {
-    let (acl, path) = (Acl::compile(&[policy.into()], None, 0), [policy::PREFIX, name].concat());
-    acl.decide(&AccessRequest::new(&path, Capability::Update)).allowed
 }
 
 /// Visits the stored policies with these names, and those among `returning`.

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use conclave_kernel::policy_store::{self, DEFAULT_POLICY};
 use conclave_kernel::{Error, identity};
-use conclave_policy::Capability::{self, Create, Delete, List, Patch, Read, Update};
-use conclave_policy::overlap::{self, OTHER_NAME};
+use conclave_policy::Capability::{self, List, Scan, Subscribe, Sudo};
+use conclave_policy::internal::{Example, Rule, Shift, example_paths};
+use conclave_policy::overlap::OTHER_NAME;
 use conclave_policy::{AccessRequest, Acl, IdentityView, MergedRule, ROOT_POLICY};
 use conclave_ports::yield_once;
 
@@ -71,7 +72,7 @@ pub(super) async fn compare(
         for role in [&none].into_iter().chain(roles) {
             let (before, alone) = (compile(&(kept | role)), compile(role));
             for path in &paths {
-                for capability in [Read, Update, Create, Patch, Delete, List] {
+                for capability in Example::CAPABILITIES {
                     let request = AccessRequest::new(path, capability);
                     let found =
                         [conflict(&before, &after, &request), overridden(&alone, &after, &request)];
@@ -97,13 +98,10 @@ fn identity_of(directory: &Directory<'_>, person: &Person) -> Result<IdentityVie
 
 /// A path for each overlap of a new rule with any rule; `None` if there are too many.
 async fn paths(new: &Acl, all: &Acl) -> Option<BTreeSet<String>> {
-    let patterns = |acl: &Acl| Vec::from_iter(acl.rules().iter().map(|rule| rule.pattern.text()));
-    let (others, mut paths) = (patterns(all), BTreeSet::new());
-    for pattern in patterns(new) {
-        for common in others.iter().flat_map(|other| overlap::overlaps(&pattern, other)) {
-            let segments = common.split('/').map(|it| if it == "+" { OTHER_NAME } else { it });
-            paths.insert(Vec::from_iter(segments).join("/").replace('*', OTHER_NAME));
-        }
+    let (others, mut paths) =
+        (Vec::from_iter(all.rules().iter().map(Rule::of_merged)), BTreeSet::new());
+    for rule in new.rules().iter().map(Rule::of_merged) {
+        paths.extend(others.iter().flat_map(|other| example_paths(&rule, other)));
         if paths.len() > PATHS_MAX {
             return None;
         }
@@ -114,12 +112,13 @@ async fn paths(new: &Acl, all: &Acl) -> Option<BTreeSet<String>> {
 
 fn conflict(before: &Acl, after: &Acl, request: &AccessRequest<'_>) -> Option<(Finding, String)> {
     let rule = after.deciding_rule(request.path, request.capability)?;
-    let (finding, effect) = if lifts(before, after, request) {
-        (Finding::Lifts, "lifts another policy's deny or condition for")
-    } else if loses(before, after, request) && !rule.grant.denies() {
-        (loss(rule, request.path, request.capability)?, "overrides a broader rule, and takes away")
-    } else {
-        return None;
+    let (finding, effect) = match Shift::of(before, after, request) {
+        Shift::Lifted => (Finding::Lifts, "lifts another policy's deny or condition for"),
+        Shift::Lost if !rule.grant.denies() => (
+            loss(rule, request.path, request.capability)?,
+            "overrides a broader rule, and takes away",
+        ),
+        _ => return None,
     };
     let (policy, capability) = (&rule.sources.first()?.policy, request.capability.name());
     Some((finding, format!("the policy {policy} {effect} '{capability}' on {}", request.path)))
@@ -133,11 +132,12 @@ fn overridden(role: &Acl, after: &Acl, request: &AccessRequest<'_>) -> Option<(F
     let is_common = |rule: &MergedRule| {
         !rule.grant.denies() && rule.sources.iter().all(|it| &*it.policy == DEFAULT_POLICY)
     };
+    let shift = Shift::of(role, after, request);
     let (finding, verb) = if winner.is_some_and(is_common) {
         return None;
-    } else if lifts(role, after, request) {
+    } else if shift == Shift::Lifted {
         (Finding::RestrictionOverridden, "restrict")
-    } else if loses(role, after, request)
+    } else if shift == Shift::Lost
         && winner.is_none_or(|rule| loss(rule, path, capability) == Some(Finding::Loses))
     {
         (Finding::Overridden, "give")
@@ -153,25 +153,14 @@ fn overridden(role: &Acl, after: &Acl, request: &AccessRequest<'_>) -> Option<(F
     ))
 }
 
-fn lifts(before: &Acl, after: &Acl, request: &AccessRequest<'_>) -> bool {
-    let Some(new) = after.permission(request, &[]) else { return false };
-    let rule =
-        |acl: &Acl| acl.deciding_rule(request.path, request.capability).map(|it| it.pattern.text());
-    // Rules with the same pattern are merged, which keeps their denials and conditions.
-    rule(before) != rule(after)
-        && match before.permission(request, &[]) {
-            Some(old) => old.constraints.iter().any(|it| !new.constraints.contains(it)),
-            None => before.denies(request.path),
-        }
-}
-
-fn loses(before: &Acl, after: &Acl, request: &AccessRequest<'_>) -> bool {
-    before.permission(request, &[]).is_some() && after.permission(request, &[]).is_none()
-}
-
-/// A project's rules leave out operations that do not exist, such as a write to `subkeys/`.
+/// How much it matters that `rule` takes a capability away; `None` if nothing is lost. A project's
+/// rules leave out operations that do not exist, such as a write to `subkeys/`.
 fn loss(rule: &MergedRule, path: &str, capability: Capability) -> Option<Finding> {
     let is_of_project = rule.sources.iter().all(|it| Role::from_group(&it.policy).is_some());
+    // Few rules name these, so their loss is only a warning.
+    if matches!(capability, Scan | Subscribe | Sudo) {
+        return (!is_of_project).then_some(Finding::LosesSettings);
+    }
     let is_in =
         |prefix: &str| path.starts_with(prefix) && !path.ends_with('/') && capability != List;
     if !is_of_project || is_in("secret/data/") {

@@ -164,9 +164,14 @@ impl Fields {
     /// Like [`refuse`](Self::refuse) for the fields with this prefix that have not been read, such
     /// as the bounds that a later version of Vault has added.
     pub(crate) fn refuse_unread(&self, prefix: &str) -> Result {
+        self.refuse_unread_if(|name| name.starts_with(prefix))
+    }
+
+    /// Like [`refuse`](Self::refuse) for the fields that `restricts` selects and that have not been
+    /// read.
+    pub(crate) fn refuse_unread_if(&self, restricts: impl Fn(&str) -> bool) -> Result {
         let fields = self.values.iter();
-        let unread =
-            fields.filter(|(name, field)| name.starts_with(prefix) && !field.is_read.get());
+        let unread = fields.filter(|(name, field)| restricts(name) && !field.is_read.get());
         self.refuse(&Vec::from_iter(unread.map(|(name, _)| name.as_str())))
     }
 

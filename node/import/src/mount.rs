@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::request::without_body;
+use conclave_mount::RouteTable;
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Operation, Request};
 use serde_json::Value;
 
-use crate::{Kind, Namespace, Result, View};
+use crate::{Fields, Kind, Namespace, Result, View};
 
 pub(crate) struct Mount {
     pub(crate) namespace: Rc<Namespace>,
@@ -27,6 +29,17 @@ pub(crate) struct Mount {
 }
 
 impl Mount {
+    /// Closes a role that has a restriction which its importer has not read: a field that the role's
+    /// route declares as one, or a bound that only a later version of Vault has.
+    pub(crate) fn refuse_unread_restrictions(&self, role: &Fields) -> Result {
+        let engine = self.namespace.kernel().engines.of(&self.record)?;
+        let route = engine.routes(&self.record.options).find_route(Operation::Write, "role/NAME");
+        role.refuse_unread_if(|field| match route.and_then(|it| Meaning::of(it, field)) {
+            Some(Meaning::Neutral | Meaning::Other) | None => field.starts_with("bound_"),
+            Some(_) => true,
+        })
+    }
+
     /// Sends any API request to a path of this mount, and returns the response's `data`.
     pub(crate) fn request(&self, operation: Operation, path: &str, body: &Value) -> Result<Value> {
         self.namespace.request(operation, &format!("{}{path}", self.record.path), body)

@@ -18,6 +18,7 @@ mod ocsp;
 mod revocations;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, LOGS_IN, SHOWS};
+use conclave_mount::internal::{Claim, Coverage};
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
 
 /// The most roles or CRLs that a login reads.
@@ -26,6 +27,7 @@ const NAMES_MAX: usize = 10_000;
 /// The auth method of type `cert`.
 pub fn auth() -> Router {
     Router::auth("cert")
+        .covering(COVERAGE)
         .serving([
             post("login", "Log in with the TLS client certificate.", login::login)
                 .does(LOGS_IN.on("certs/:cert_name").accepting(CredentialKind::Certificate))
@@ -76,3 +78,13 @@ fn update<T>(field: &mut T, value: Option<T>) {
 
 #[cfg(test)]
 mod tests;
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::NotApplicable("nothing outside the cluster depends on its settings"),
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("an auth method returns no secret"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

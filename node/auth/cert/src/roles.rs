@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{
     AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Hint, Response, Storage,
     TokenFields, TokenFieldsBody,
@@ -93,48 +94,63 @@ pub(crate) struct RoleRecord {
 pub(crate) struct RoleRequest {
     /// The trusted CA certificates, or a single client's certificate, in PEM.
     #[schemars(transform = Hint::Essential(1), transform = Hint::Pem)]
+    #[schemars(transform = Meaning::Other)]
     certificate: Option<String>,
     /// The display name of tokens. Defaults to the role's name.
-    #[schemars(transform = Hint::Essential(2))]
+    #[schemars(transform = Hint::Essential(2), transform = Meaning::Neutral)]
     display_name: Option<String>,
     /// Deprecated: globs for the common name, or a DNS or email name.
+    #[schemars(transform = Meaning::Bound)]
     allowed_names: Option<StringList>,
     /// Globs for the common name.
-    #[schemars(transform = Hint::Essential(3))]
+    #[schemars(transform = Hint::Essential(3), transform = Meaning::Bound)]
     allowed_common_names: Option<StringList>,
     /// Globs, of which one must match a DNS name.
+    #[schemars(transform = Meaning::Bound)]
     allowed_dns_sans: Option<StringList>,
     /// Globs, of which one must match an email address.
+    #[schemars(transform = Meaning::Bound)]
     allowed_email_sans: Option<StringList>,
     /// Globs, of which one must match a URI.
+    #[schemars(transform = Meaning::Bound)]
     allowed_uri_sans: Option<StringList>,
     /// Globs, of which one must match an organization.
+    #[schemars(transform = Meaning::Bound)]
     allowed_organizations: Option<StringList>,
     /// Globs, of which one must match an organizational unit.
+    #[schemars(transform = Meaning::Bound)]
     allowed_organizational_units: Option<StringList>,
     /// Extensions that must all match, as `OID:GLOB` or `hex:OID:GLOB`.
+    #[schemars(transform = Meaning::Other)]
     required_extensions: Option<StringList>,
     /// OIDs of extensions to copy into the token's metadata.
+    #[schemars(transform = Meaning::Other)]
     allowed_metadata_extensions: Option<StringList>,
     #[serde(flatten)]
     alias_metadata: AliasMetadataBody,
     /// Check the client's certificate with OCSP.
+    #[schemars(transform = Meaning::Other)]
     ocsp_enabled: Option<Boolean>,
     /// Additional certificates that may sign OCSP responses, in PEM.
-    #[schemars(transform = Hint::Pem)]
+    #[schemars(transform = Hint::Pem, transform = Meaning::Other)]
     ocsp_ca_certificates: Option<String>,
     /// Responder URLs to use instead of those in the certificate.
+    #[schemars(transform = Meaning::Other)]
     ocsp_servers_override: Option<StringList>,
     /// Allow the login if the status cannot be determined.
+    #[schemars(transform = Meaning::Other)]
     ocsp_fail_open: Option<Boolean>,
     /// Require a good status from every responder instead of one.
+    #[schemars(transform = Meaning::Other)]
     ocsp_query_all_servers: Option<Boolean>,
     /// The maximum age of a response; 0 means no limit.
+    #[schemars(transform = Meaning::Other)]
     ocsp_this_update_max_age: Option<DurationMs>,
     /// Retries per responder. Defaults to 4.
+    #[schemars(transform = Meaning::Other)]
     ocsp_max_retries: Option<Integer>,
     /// Deprecated: use `token_ttl`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Other)]
     lease: Option<DurationMs>,
     #[serde(flatten)]
     deprecated: DeprecatedTokenFields,

@@ -6,6 +6,7 @@ mod login;
 mod settings;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::{decode, delete_row, list_rows, read_row};
 
@@ -23,6 +24,8 @@ pub fn auth() -> Router {
         ]
     };
     Router::auth("github")
+        .covering(COVERAGE)
+        .with_facts(Facts::of_logins(Logins::Accounts))
         .serving([
             post("login", "Log in with a GitHub token.", login::login)
                 .does(LOGS_IN.on("map/users/:username").secret(&["token"]))
@@ -40,3 +43,13 @@ pub fn auth() -> Router {
             rows.get("config")?.map(|row| Ok(decode::<Config>(&row.value)?.token.0)).transpose()
         })
 }
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::NotApplicable("nothing outside the cluster depends on its settings"),
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("an auth method returns no secret"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

@@ -1,5 +1,6 @@
 //! The organization, and the policies of its teams and users.
 
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Response, check_policy_name};
 use conclave_provider::{AliasMetadata, List, Setting, TokenSettings, require, settings};
 use serde_json::json;
@@ -26,8 +27,10 @@ settings! {
 settings! {
     pub(crate) struct Mapping, MappingRequest {
         /// The policies to grant.
+        #[schemars(transform = Meaning::Policies)]
         value: List = 1,
         /// The name as reads return it. It may differ from the one in the path only in case.
+        #[schemars(transform = Meaning::Other)]
         key: String = 2,
     }
 }

@@ -19,6 +19,7 @@ mod provider;
 mod remote_keys;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, ROUTINE, SHOWS};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
 use conclave_mount::{Router, delete, get, list, post};
 
 pub use remote_keys::RemoteKeys;
@@ -32,16 +33,18 @@ pub mod jose {
 
 /// The auth method of type `jwt`.
 pub fn jwt() -> Router {
-    router("jwt")
+    router("jwt", Logins::AccountsIfOidcClient)
 }
 
 /// The same auth method under its other type name, `oidc`.
 pub fn oidc() -> Router {
-    router("oidc")
+    router("oidc", Logins::Accounts)
 }
 
-fn router(kind: &'static str) -> Router {
+fn router(kind: &'static str, logins: Logins) -> Router {
     Router::auth(kind)
+        .covering(COVERAGE)
+        .with_facts(Facts::of_logins(logins))
         .serving([
             post("login", "Log in with a JWT.", login::login)
                 .does(LOGS_IN.on("role/:role").secret(&["jwt", "distributed_claim_access_token"]))
@@ -87,3 +90,13 @@ mod tests;
 
 const ROLE_MAPS: &[&str] = &["alias_metadata", "bound_claims", "claim_mappings"];
 const CALLBACK_SECRETS: &[&str] = &["code", "id_token", "state", "client_nonce"];
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::NotApplicable("nothing outside the cluster depends on its settings"),
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("an auth method returns no secret"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it never rotates its client secret"),
+};

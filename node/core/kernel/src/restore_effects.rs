@@ -42,7 +42,7 @@ pub fn is_empty(kernel: &Kernel) -> Result<bool, Error> {
     let table = kernel.mounts.at(&mut tx)?;
     for mount in table.mounts().filter(|mount| !mount.path.starts_with("auth/")) {
         let page = tx.list(&rows::of_mount(mount.id()), None, 1).map_err(errors::from_barrier)?;
-        if !page.names.is_empty() && mount.kind != "cubbyhole" {
+        if !page.names.is_empty() && !kernel.engines.facts(mount).is_per_token {
             return Ok(false);
         }
     }

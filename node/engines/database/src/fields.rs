@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use conclave_mount::fields::{DurationMs, Pairs};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint};
 use schemars::JsonSchema;
 use serde::de::{Error, SeqAccess, Visitor};
@@ -22,8 +23,10 @@ pub(crate) struct Statements(#[schemars(transform = Hint::Multiline)] Vec<String
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct CredentialFields {
     /// `password`, or with an external plugin `rsa_private_key` or `client_certificate`.
+    #[schemars(transform = Meaning::Other)]
     credential_type: Option<String>,
     /// Credential settings. `password_policy` overrides the connection's policy.
+    #[schemars(transform = Meaning::Other)]
     credential_config: Option<Pairs>,
 }
 

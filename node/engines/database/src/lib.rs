@@ -45,6 +45,7 @@ mod sql;
 mod warnings;
 
 use conclave_mount::effects::{CHANGES, DELETES, READS, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage, Facts, SyncSource};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::{confirmation, repair};
 
@@ -79,6 +80,8 @@ pub fn engine() -> Router {
 
 fn routes() -> Router {
     Router::secrets("database")
+        .covering(COVERAGE)
+        .with_facts(Facts { runs_database_plugins: true, ..Facts::default() })
         .serving([
             list("config/", "List connections.", connections::list).does(SHOWS),
             get("config/:name", "Read a connection, without its secrets.", connections::read)
@@ -139,3 +142,13 @@ fn routes() -> Router {
 
 const CONNECTION_SECRETS: &[&str] =
     &["password", "connection_url", "private_key", "tls_certificate_key"];
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::Hook(SyncSource::STATIC_ROLES),
+    pause: Claim::HOOK,
+    password_check: Claim::HOOK,
+};

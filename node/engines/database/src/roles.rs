@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::DurationMs;
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,21 +18,25 @@ use crate::{external, keys, trash};
 pub(crate) struct WriteRequest {
     /// The connection that users are created in.
     #[schemars(transform = Hint::Essential(1), transform = Hint::Reference("./config"))]
+    #[schemars(transform = Meaning::Other)]
     db_name: Option<String>,
     /// The TTL of a lease. Defaults to the mount's.
-    #[schemars(transform = Hint::Essential(3))]
+    #[schemars(transform = Hint::Essential(3), transform = Meaning::Limit)]
     default_ttl: Option<DurationMs>,
     /// The longest that a lease can last with renewals. Defaults to the mount's.
-    #[schemars(transform = Hint::Essential(4))]
+    #[schemars(transform = Hint::Essential(4), transform = Meaning::Limit)]
     max_ttl: Option<DurationMs>,
     /// The statements that create a user, with `{{name}}`, `{{password}}` and `{{expiration}}`.
-    #[schemars(transform = Hint::Essential(2))]
+    #[schemars(transform = Hint::Essential(2), transform = Meaning::Other)]
     creation_statements: Option<Statements>,
     /// The statements that run when a lease is renewed, with `{{name}}` and `{{expiration}}`.
+    #[schemars(transform = Meaning::Other)]
     renew_statements: Option<Statements>,
     /// The statements that remove a user, with `{{name}}`. By default the user is dropped.
+    #[schemars(transform = Meaning::Other)]
     revocation_statements: Option<Statements>,
     /// The statements with which an external plugin undoes a failed creation.
+    #[schemars(transform = Meaning::Other)]
     rollback_statements: Option<Statements>,
     #[serde(flatten)]
     credential: CredentialFields,

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use conclave_mount::internal::{Claim, Coverage, Facts, SyncSource};
 use conclave_mount::repair::LostRow;
 use conclave_mount::stored_secrets::StoredSecrets;
 use conclave_mount::trash::Trash;
@@ -26,6 +27,14 @@ impl Kv {
 impl Engine for Kv {
     fn kind(&self) -> &'static str {
         "kv"
+    }
+
+    fn coverage(&self) -> Option<Coverage> {
+        Some(COVERAGE)
+    }
+
+    fn facts(&self) -> Facts {
+        Facts { stores_secrets: true, ..Facts::default() }
     }
 
     fn former_kind(&self) -> Option<&'static str> {
@@ -113,3 +122,13 @@ static UNKNOWN_VERSION: LazyLock<Router> = LazyLock::new(|| {
         EngineError::invalid("the mount's 'version' option must be 1 or 2; tune the mount")
     })
 });
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::NotApplicable("it changes nothing outside the cluster"),
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::Hook(SyncSource::Secrets),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

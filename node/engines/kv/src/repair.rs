@@ -2,7 +2,7 @@
 //! applications have been reading those since.
 
 use conclave_mount::lost_value::{self, LostValue};
-use conclave_mount::repair::{Fate, LostRow};
+use conclave_mount::repair::{Fate, LostRow, Remedy, Which};
 use conclave_mount::{Context, EngineError, trash};
 
 use crate::unversioned::UnversionedRecord;
@@ -33,7 +33,7 @@ fn unversioned(
         if !has_secret(lost.old.rows(), name)? {
             lost_value::erase(storage, name)?;
             if lost.is_removal() || is_upgraded {
-                lost.report(deletion(name, "delete", lost.fate));
+                lost.report(deletion(name, Remedy::DeleteSecret(name.into()), lost.fate));
             }
         }
         return Ok(());
@@ -44,8 +44,8 @@ fn unversioned(
         LostValue::secret("kv-v1", data).keep(storage, name, now_ms)?;
         let text = "The secret's last value is missing.";
         lost.report(match storage.contains(lost.path)? {
-            true => replacement(name, text, "", lost.fate != Fate::Unchanged),
-            false => lost_value::finding(name, text, ""),
+            true => replacement(name, text, Which::Newest, lost.fate != Fate::Unchanged),
+            false => lost_value::restorable(name, text, false),
         });
     }
     Ok(())

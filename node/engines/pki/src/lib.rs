@@ -33,10 +33,13 @@ mod settings;
 mod syntax;
 
 use conclave_mount::Router;
+use conclave_mount::internal::{Claim, Coverage, Facts};
 
 /// The `pki` engine.
 pub fn engine() -> Router {
     Router::secrets("pki")
+        .covering(COVERAGE)
+        .with_facts(Facts { lists_certificates: true, ..Facts::default() })
         .serving(routes::issue::routes())
         .serving(routes::ocsp::routes())
         .serving(routes::revoke::routes())
@@ -73,3 +76,13 @@ pub fn engine() -> Router {
         .local_job(acme::nonce::JOB, acme::nonce::forget)
         .local_job(acme::validation::JOB, acme::validation::job)
 }
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("a private key is returned only once"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

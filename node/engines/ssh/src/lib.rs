@@ -20,11 +20,13 @@ mod options;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
 use conclave_mount::fields::DurationMs;
+use conclave_mount::internal::{Claim, Coverage};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `ssh`.
 pub fn engine() -> Router {
     Router::secrets("ssh")
+        .covering(COVERAGE)
         .serving([
             get("config/ca", "Read the CA's public key.", ca::read).does(SHOWS),
             post("config/ca", "Generate or import the CA key.", ca::write)
@@ -112,3 +114,13 @@ const SIGNS: Effects = USES
     .user_data(&["critical_options", "extensions"]);
 
 const ROLE_MAPS: &[&str] = &["default_critical_options", "default_extensions"];
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("it returns no stored credential"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

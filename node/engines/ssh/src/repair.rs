@@ -1,6 +1,6 @@
 //! Keeps the CA keys that the other half of a forced promotion added. Hosts may trust them already.
 
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_mount::{Context, EngineError, ErrorCode};
 
 use crate::ca::{self, CaRecord};
@@ -13,23 +13,25 @@ pub(crate) fn issuer(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(),
     report_deletion(cx, lost)?;
     let Some(mut record) = lost.decode::<CaRecord>()? else { return Ok(()) };
     let (id, name) = (record.id(), std::mem::take(&mut record.name));
-    let command = match lost.path {
-        ca::ROW => format!("conclave write {{mount}}config/issuers default={id}"),
-        _ => format!("conclave write {{mount}}issuer/{id} issuer_name={name}"),
+    let remedy = match lost.path {
+        ca::ROW => Remedy::write("config/issuers", [("default", &id)]),
+        _ => Remedy::write(format!("issuer/{id}"), [("issuer_name", &name)]),
     };
     // A node with a longer log must not bring back an adopted key that was deleted since.
     let marker = format!("repaired/{id}");
-    let (text, command) = match issuers::find(cx, &id)? {
+    let (text, remedy) = match issuers::find(cx, &id)? {
         Some((_, own)) if lost.path != ca::ROW && own.name == name => return Ok(()),
-        Some(_) => ("This CA key was the old cluster's default, or had another name.", command),
+        Some(_) => ("This CA key was the old cluster's default, or had another name.", remedy),
         None if cx.storage().contains(&marker)? => return Ok(()),
-        None if may_be_destroyed(lost, &record)? => (NOT_ADOPTED, EXPORT.into()),
+        None if may_be_destroyed(lost, &record)? => (NOT_ADOPTED, Remedy::ExportOldData),
         None => match issuers::add(cx, &record) {
-            Err(error) if error.code == ErrorCode::InvalidRequest => (NOT_ADOPTED, EXPORT.into()),
-            added => added.and_then(|()| cx.store(&marker, &())).map(|()| (ADOPTED, command))?,
+            Err(error) if error.code == ErrorCode::InvalidRequest => {
+                (NOT_ADOPTED, Remedy::ExportOldData)
+            }
+            added => added.and_then(|()| cx.store(&marker, &())).map(|()| (ADOPTED, remedy))?,
         },
     };
-    lost.report(finding(Severity::Warning, &id, text).command(command));
+    lost.report(finding(Severity::Warning, &id, text).remedy(remedy));
     Ok(())
 }
 
@@ -48,8 +50,8 @@ fn report_deletion(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), E
         && old.load::<CaRecord>(ca::ROW)?.is_none_or(|default| default.id() != id)
     {
         let text = "The old cluster deleted or replaced this CA key, but it still signs.";
-        let command = format!("conclave delete {{mount}}issuer/{id}");
-        lost.report(finding(Severity::Critical, &id, text).command(command));
+        let remedy = Remedy::Delete(format!("issuer/{id}"));
+        lost.report(finding(Severity::Critical, &id, text).remedy(remedy));
     }
     Ok(())
 }
@@ -61,4 +63,3 @@ fn finding(severity: Severity, id: &str, text: &str) -> Finding {
 const ADOPTED: &str = "The old cluster's CA key was adopted, but no role signs with it yet.";
 const NOT_ADOPTED: &str = "The old cluster's CA key was not adopted: this cluster may have deleted \
     it, or cannot add it. Hosts that trust only that key refuse new certificates.";
-const EXPORT: &str = "conclaved export-backup DATA/set-aside-N old.snap";

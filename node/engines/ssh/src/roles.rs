@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::{DurationMs, IntegerList, nullable};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Networks, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -20,131 +21,155 @@ pub(crate) struct Role {
     #[prost(string, tag = "1")]
     #[serde(deserialize_with = "nullable")]
     #[schemars(transform = Hint::Essential(1), transform = Hint::OneOf(&["ca", "otp"]))]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) key_type: String,
     /// The user if a request names none.
     #[prost(string, tag = "2")]
     #[serde(deserialize_with = "nullable")]
-    #[schemars(transform = Hint::Essential(4))]
+    #[schemars(transform = Hint::Essential(4), transform = Meaning::Other)]
     pub(crate) default_user: String,
     /// Whether `default_user` is an identity template.
     #[prost(bool, tag = "3")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) default_user_template: bool,
     /// Comma-separated users, or `*`. If empty, only `default_user` is allowed.
     #[prost(string, tag = "4")]
     #[serde(deserialize_with = "nullable")]
-    #[schemars(transform = Hint::Essential(3))]
+    #[schemars(transform = Hint::Essential(3), transform = Meaning::Scope)]
     pub(crate) allowed_users: String,
     /// Whether `allowed_users` holds identity templates.
     #[prost(bool, tag = "5")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) allowed_users_template: bool,
     /// Comma-separated domains of host certificates, or `*`.
     #[prost(string, tag = "6")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::ScopeDomains)]
     pub(crate) allowed_domains: String,
     /// Whether `allowed_domains` holds identity templates.
     #[prost(bool, tag = "7")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) allowed_domains_template: bool,
     /// Let one identity value supply several comma-separated names.
     #[prost(bool, tag = "8")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Permission)]
     pub(crate) allow_commas_in_identity_templates: bool,
     /// Sign user certificates.
     #[prost(bool, tag = "9")]
     #[serde(deserialize_with = "nullable")]
-    #[schemars(transform = Hint::Essential(2))]
+    #[schemars(transform = Hint::Essential(2), transform = Meaning::Permission)]
     pub(crate) allow_user_certificates: bool,
     /// Sign host certificates.
     #[prost(bool, tag = "10")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Permission)]
     pub(crate) allow_host_certificates: bool,
     /// Allow the names in `allowed_domains` themselves.
     #[prost(bool, tag = "11")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Permission)]
     pub(crate) allow_bare_domains: bool,
     /// Allow names below `allowed_domains`.
     #[prost(bool, tag = "12")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Permission)]
     pub(crate) allow_subdomains: bool,
     /// Sign certificates without principals, which may be valid for any name.
     #[prost(bool, tag = "13")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Permission)]
     pub(crate) allow_empty_principals: bool,
     /// Let requests set `key_id`.
     #[prost(bool, tag = "14")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Permission)]
     pub(crate) allow_user_key_ids: bool,
     /// The key ID, with `{{token_display_name}}`, `{{role_name}}` and `{{public_key_hash}}`.
     #[prost(string, tag = "15")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) key_id_format: String,
     /// Comma-separated critical options that requests may set. Empty allows all.
     #[prost(string, tag = "16")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Scope)]
     pub(crate) allowed_critical_options: String,
     /// The critical options if a request sets none.
     #[prost(btree_map = "string, string", tag = "17")]
     #[serde(deserialize_with = "options::deserialize")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) default_critical_options: BTreeMap<String, String>,
     /// Comma-separated extensions that requests may set, or `*`. Empty allows none.
     #[prost(string, tag = "18")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Scope)]
     pub(crate) allowed_extensions: String,
     /// The extensions if a request sets none.
     #[prost(btree_map = "string, string", tag = "19")]
     #[serde(deserialize_with = "options::deserialize")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) default_extensions: BTreeMap<String, String>,
     /// Whether the values of `default_extensions` are identity templates.
     #[prost(bool, tag = "20")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) default_extensions_template: bool,
     /// The allowed sizes in bits, by key type. Empty allows any key.
     #[prost(btree_map = "string, message", tag = "21")]
     #[serde(deserialize_with = "fields::map")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) allowed_user_key_lengths: BTreeMap<String, Sizes>,
     /// The signature algorithm of an RSA CA: `rsa-sha2-256` (the default) or `rsa-sha2-512`.
     #[prost(string, tag = "22")]
     #[serde(deserialize_with = "nullable")]
     #[schemars(transform = Hint::OneOf(&["rsa-sha2-256", "rsa-sha2-512"]))]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) algorithm_signer: String,
     /// The default lifetime. Defaults to the mount's.
     #[prost(uint64, tag = "23")]
     #[serde(deserialize_with = "seconds")]
     #[schemars(with = "DurationMs")]
-    #[schemars(transform = Hint::Essential(5))]
+    #[schemars(transform = Hint::Essential(5), transform = Meaning::Limit)]
     pub(crate) ttl: u64,
     /// The longest lifetime. Defaults to the mount's.
     #[prost(uint64, tag = "24")]
     #[serde(deserialize_with = "seconds")]
-    #[schemars(with = "DurationMs")]
+    #[schemars(with = "DurationMs", transform = Meaning::Limit)]
     pub(crate) max_ttl: u64,
     /// How far certificates are backdated. Defaults to 30 seconds.
     #[prost(uint64, tag = "25", default = "30")]
     #[serde(deserialize_with = "backdating")]
-    #[schemars(with = "DurationMs")]
+    #[schemars(with = "DurationMs", transform = Meaning::Other)]
     pub(crate) not_before_duration: u64,
     /// Comma-separated CIDR blocks of the hosts that passwords are issued for.
     #[prost(string, tag = "26")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::ScopeNetworks)]
     pub(crate) cidr_list: String,
     /// Comma-separated exceptions to `cidr_list`.
     #[prost(string, tag = "27")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) exclude_cidr_list: String,
     /// The SSH port that is returned with a password. Defaults to 22.
     #[prost(uint64, tag = "28")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) port: u64,
     /// No effect. hvac always sends this setting of Vault's former dynamic mode.
     #[prost(uint64, optional, tag = "29")]
     #[serde(skip_serializing)]
+    #[schemars(transform = Meaning::Other)]
     key_bits: Option<u64>,
     /// The name or ID of the issuer that signs. Defaults to the mount's default issuer.
     #[prost(string, tag = "30")]
     #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     #[schemars(transform = Hint::Reference("./issuers"))]
+    #[schemars(transform = Meaning::Other)]
     pub(crate) issuer_ref: String,
 }
 

@@ -8,11 +8,12 @@ pub mod import;
 mod keys;
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `totp`.
 pub fn engine() -> Router {
-    Router::secrets("totp").serving([
+    Router::secrets("totp").covering(COVERAGE).serving([
         list("keys/", "List the keys.", keys::list).does(SHOWS),
         get("keys/:name", "Read a key's settings.", keys::read).does(SHOWS),
         post("keys/:name", "Generate or import a key.", keys::write)
@@ -27,3 +28,13 @@ pub fn engine() -> Router {
 
 #[cfg(test)]
 mod tests;
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("a key is never returned again"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

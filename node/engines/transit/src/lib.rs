@@ -15,6 +15,7 @@ mod text;
 mod tests;
 
 use conclave_mount::effects::{CHANGES, DELETES, EXPORTS, Effects, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage};
 use conclave_mount::{Endpoint, Router, delete, get, list, post};
 
 use routes::{backup, certificate, config, encrypt, export, keys, reserved, sign, tools};
@@ -22,6 +23,7 @@ use routes::{backup, certificate, config, encrypt, export, keys, reserved, sign,
 /// The `transit` engine.
 pub fn engine() -> Router {
     Router::secrets("transit")
+        .covering(COVERAGE)
         .serving([
             post("encrypt/:name", "Encrypt data.", encrypt::encrypt)
                 .does(USES_KEY)
@@ -146,3 +148,13 @@ const EXPORTS_KEY: Effects = EXPORTS
     .on("keys/:name")
     .secret(&["keys"])
     .public_below(&["export/public-key/", "export/certificate-chain/"]);
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("its keys are used in place"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

@@ -1,5 +1,6 @@
 //! Leased credentials. A lease keeps its role's name and parameters and its username, as JSON.
 
+use conclave_mount::internal::Meaning;
 use conclave_mount::{
     Context, Credential, EngineError, Hint, Issued, JOB_TIME_MAX, Lease, NewLease, Reply,
     format_time,
@@ -13,13 +14,17 @@ use crate::make_password;
 settings! {
     pub(crate) struct Role, RoleRequest {
         /// Strings that are sent with every request, such as the permissions to grant.
+        #[schemars(transform = Meaning::Other)]
         parameters: Map = 1,
         /// The lease TTL. Defaults to the mount's.
+        #[schemars(transform = Meaning::Limit)]
         ttl: Seconds = 2,
         /// The longest that a lease can last with renewals.
+        #[schemars(transform = Meaning::Limit)]
         max_ttl: Seconds = 3,
         /// The policy that generates passwords.
         #[schemars(transform = Hint::Reference("sys/policies/password"))]
+        #[schemars(transform = Meaning::Other)]
         password_policy: String = 4,
     }
 }

@@ -8,12 +8,14 @@ mod endpoint;
 mod static_roles;
 
 use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage, SyncSource};
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
 use conclave_provider::{Secret, confirmation, delete_row, list_rows, read_row, repair};
 
 /// The secrets engine of type `webhook`.
 pub fn engine() -> Router {
     Router::secrets("webhook")
+        .covering(COVERAGE)
         .serving([
             get("config", "Read the endpoint's settings.", read_row::<endpoint::Config>)
                 .does(SHOWS),
@@ -62,6 +64,16 @@ fn make_password(cx: &mut Context<'_>, policy: &str) -> Result<Secret, EngineErr
     }
     Ok(Secret(cx.password(policy)?.to_string()))
 }
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::Hook(SyncSource::STATIC_ROLES),
+    pause: Claim::HOOK,
+    password_check: Claim::Manual("test the endpoint's accounts by hand"),
+};
 
 #[cfg(test)]
 mod tests {

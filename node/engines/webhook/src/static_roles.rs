@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_mount::internal::Meaning;
 use conclave_mount::{
     Context, EngineError, Hint, Json, Response, Storage, UndoneChanges, format_time,
 };
@@ -22,6 +23,7 @@ settings! {
         parameters: Map = 2,
         /// The policy that generates passwords.
         #[schemars(transform = Hint::Reference("sys/policies/password"))]
+        #[schemars(transform = Meaning::Other)]
         password_policy: String = 3,
     }
     flatten {

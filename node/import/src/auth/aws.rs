@@ -87,7 +87,7 @@ fn role(mount: &Mount, name: &str, role: &Fields) -> Result {
     }
     let principal_ids = list(role, "bound_iam_principal_id")?;
     let (role_id, tag_key) = (role.text("role_id")?, role.text("hmac_key")?);
-    role.refuse_unread("bound_")?;
+    mount.refuse_unread_restrictions(role)?;
     mount.store_object(&format!("role/{}", name.to_lowercase()), &body, move |cx| {
         import::auth_role(cx, &role_id, &principal_ids, &tag_key)
     })?;

@@ -20,7 +20,7 @@ fn import(mount: &Mount) -> Result {
     mount.source.one("config", |config| mount.write("config", &config_body(config)?))?;
     mount.source.each("role/", |name, role| {
         let (path, role_id) = (format!("role/{}", name.to_lowercase()), role.text("role_id")?);
-        if !mount.write_row(&path, &role_request(role)?)? || role_id.is_empty() {
+        if !mount.write_row(&path, &role_request(mount, role)?)? || role_id.is_empty() {
             return Ok(());
         }
         mount.store_with(&path, &json!({}), move |cx| import::set_role_id(cx, &role_id))
@@ -40,7 +40,7 @@ fn config_body(config: &Fields) -> Result<Value> {
     Ok(body)
 }
 
-fn role_request(role: &Fields) -> Result<Value> {
+fn role_request(mount: &Mount, role: &Fields) -> Result<Value> {
     let mut body = role_body(role, ROLE)?;
     for (field, legacy) in SINGULARS {
         let mut values: Vec<String> = role.get(field)?;
@@ -49,7 +49,7 @@ fn role_request(role: &Fields) -> Result<Value> {
     }
     let labels: BTreeMap<String, String> = role.get("bound_labels")?;
     body["bound_labels"] = labels.iter().map(|(key, value)| format!("{key}:{value}")).collect();
-    role.refuse_unread("bound_")?;
+    mount.refuse_unread_restrictions(role)?;
     Ok(body)
 }
 

@@ -23,7 +23,7 @@ fn import(mount: &Mount) -> Result {
             source.note("imported, but only the callback mode 'client' works; log in with that");
         }
         let mut body = role_body(role, ROLE)?;
-        role.refuse_unread("bound_")?;
+        mount.refuse_unread_restrictions(role)?;
         repeat_legacy_names(role, &mut body);
         // A role without a type is older than browser logins.
         if !role.is_set("role_type") {

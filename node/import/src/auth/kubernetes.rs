@@ -15,7 +15,7 @@ fn import(mount: &Mount) -> Result {
     write_config(mount, "config", CONFIG)?;
     mount.source.each("role/", |name, role| {
         let body = role_body(role, ROLE)?;
-        role.refuse_unread("bound_")?;
+        mount.refuse_unread_restrictions(role)?;
         mount.write(&format!("role/{name}"), &body)
     })
 }

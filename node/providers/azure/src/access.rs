@@ -2,6 +2,7 @@
 
 use conclave_cloud::azure::{Environment, Identity, Source};
 use conclave_cloud::{Assertion, Cloud};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint};
 use conclave_provider::rotation::{self, ROOT};
 use conclave_provider::{
@@ -26,6 +27,7 @@ settings! {
         ]))]
         environment: String = 3,
         /// The lifetime of a rotated client secret. Defaults to six months.
+        #[schemars(transform = Meaning::Limit)]
         root_password_ttl: Seconds = 4,
         /// Must be empty: rotation policies are not supported.
         rotation_policy: RotationPolicy = 8,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError};
 use futures::lock::Mutex;
 
@@ -14,6 +15,7 @@ settings! {
         /// Authenticate with identity tokens for this audience instead of a stored key.
         identity_token_audience: String = 1,
         /// The TTL of those tokens. Defaults to one hour.
+        #[schemars(transform = Meaning::Limit)]
         identity_token_ttl: Seconds = 2,
     }
 }

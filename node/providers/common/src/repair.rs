@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use conclave_mount::lost_value::argument;
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_mount::{Context, EngineError, ErrorCode, Response, Storage};
 use prost::Message;
 
@@ -303,18 +302,18 @@ fn finding<R: Repair>(own: &Stored, old: &Stored) -> Finding {
 fn deletion<R: Repair>(object: &str) -> Finding {
     // An account of a library set is named `SET (ACCOUNT)`, and has no path of its own.
     let mut finding = if R::IS_SERVED && !object.ends_with(')') {
-        needs_operator(object, ROLE_DELETED)
-            .command(format!("conclave delete {}", argument(object)))
+        needs_operator(object, ROLE_DELETED).remedy(Remedy::Delete(object.into()))
     } else {
         needs_operator(object, DELETED)
     };
     finding.kind = "settings-deletion".into();
+    finding.awaits_deletion = true;
     finding
 }
 
 fn needs_operator(object: &str, consequence: &str) -> Finding {
     Finding::new(Severity::Warning, Status::NeedsOperator, "settings", object, consequence)
-        .command(format!("conclave read {}", argument(object)))
+        .remedy(Remedy::Read(object.into()))
 }
 
 fn still_rotating(own: &Stored) -> EngineError {

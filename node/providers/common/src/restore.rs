@@ -29,7 +29,7 @@ pub fn offer<R: Repair>(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<
 /// Replaces the row's finding about its settings with one that advises their restore.
 pub fn offer_row(lost: &mut LostRow<'_>) {
     let text = "The old cluster had other settings. Restoring them keeps the current credential.";
-    let mut finding = lost_value::finding(lost.path, text, "-overwrite ");
+    let mut finding = lost_value::restorable(lost.path, text, true);
     finding.kind = "settings".into();
     lost.report(finding);
     lost.decline();

@@ -1,6 +1,7 @@
 //! When a credential is rotated automatically.
 
 use conclave_mount::EngineError;
+use conclave_mount::internal::Meaning;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -13,6 +14,7 @@ settings! {
     /// A period or a cron schedule.
     pub struct Schedule, ScheduleRequest {
         /// Rotate the credential this often.
+        #[schemars(transform = Meaning::Limit)]
         rotation_period: crate::Seconds = 1,
         /// Rotate the credential on this cron schedule.
         rotation_schedule: String = 2,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use conclave_mount::fields::{Boolean, DurationMs, Pairs, StringList, present};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{
     AliasMetadataBody, DeprecatedTokenFields, EngineError, Hint, TokenFieldsBody, parse_duration,
 };
@@ -19,51 +20,59 @@ use crate::claims;
 pub(crate) struct RoleRequest {
     /// `oidc` (default) for browser logins, or `jwt`.
     #[schemars(transform = Hint::Essential(1), transform = Hint::OneOf(&["oidc", "jwt"]))]
+    #[schemars(transform = Meaning::Other)]
     role_type: Option<String>,
     /// The `aud` claim must contain one of these. Required for a JWT that has that claim.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Essential(3))]
+    #[schemars(transform = Hint::Essential(3), transform = Meaning::Bound)]
     bound_audiences: Option<StringList>,
     /// The required `sub` claim.
-    #[schemars(transform = Hint::Essential(4))]
+    #[schemars(transform = Hint::Essential(4), transform = Meaning::Other)]
     bound_subject: Option<String>,
     /// Required claims, each with a value or a list of allowed values. A name that starts with `/` is
     /// a JSON pointer.
     #[serde(default, deserialize_with = "present")]
     #[schemars(with = "Option<Map<String, Value>>")]
-    #[schemars(transform = Hint::Essential(5))]
+    #[schemars(transform = Hint::Essential(5), transform = Meaning::Other)]
     bound_claims: Option<Value>,
     /// `string` (default), or `glob`, in which `*` matches any characters.
     #[schemars(transform = Hint::OneOf(&["string", "glob"]))]
+    #[schemars(transform = Meaning::Other)]
     bound_claims_type: Option<String>,
     /// The claim that identifies the user and names the entity alias.
-    #[schemars(transform = Hint::Essential(2))]
+    #[schemars(transform = Hint::Essential(2), transform = Meaning::Other)]
     user_claim: Option<String>,
     /// Treat `user_claim` as a JSON pointer.
+    #[schemars(transform = Meaning::Other)]
     user_claim_json_pointer: Option<Boolean>,
     /// The claim with the user's groups, which name group aliases.
+    #[schemars(transform = Meaning::Other)]
     groups_claim: Option<String>,
     /// Claims to copy, each with its key in the token's and the entity alias's metadata.
+    #[schemars(transform = Meaning::Other)]
     claim_mappings: Option<Pairs>,
     /// Tolerance for all time claims: 60 seconds by default, -1 for none.
-    #[schemars(with = "Option<DurationMs>")]
+    #[schemars(with = "Option<DurationMs>", transform = Meaning::Other)]
     clock_skew_leeway: Option<Seconds>,
     /// Lifetime of a token without `exp`: 150 seconds by default, -1 for none.
-    #[schemars(with = "Option<DurationMs>")]
+    #[schemars(with = "Option<DurationMs>", transform = Meaning::Other)]
     expiration_leeway: Option<Seconds>,
     /// Validity before `exp` of a token without `nbf` and `iat`: 150 seconds by default, -1 for none.
-    #[schemars(with = "Option<DurationMs>")]
+    #[schemars(with = "Option<DurationMs>", transform = Meaning::Other)]
     not_before_leeway: Option<Seconds>,
     /// The allowed `redirect_uri` values of a browser login.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Essential(6))]
+    #[schemars(transform = Hint::Essential(6), transform = Meaning::Bound)]
     allowed_redirect_uris: Option<StringList>,
     /// Scopes to request in addition to `openid`.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Meaning::Other)]
     oidc_scopes: Option<StringList>,
     /// The longest time since the user last authenticated at the provider.
+    #[schemars(transform = Meaning::Other)]
     max_age: Option<DurationMs>,
     /// Stored for compatibility. Tokens and claims are never logged.
+    #[schemars(transform = Meaning::Other)]
     verbose_oidc_logging: Option<Boolean>,
     #[serde(flatten)]
     alias_metadata: AliasMetadataBody,

@@ -54,6 +54,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, LOGS_IN, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
 use conclave_mount::trash::Trash;
 use conclave_mount::{
     Class, Context, Engine, EngineError, MountOptions, Request, Response, Router, Storage,
@@ -69,6 +70,8 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     let by_accessor = "Destroy a secret ID by accessor.";
     let local = "Whether secret IDs are marked as local to this cluster. They always are.";
     Router::auth("approle")
+        .covering(COVERAGE)
+        .with_facts(Facts::of_logins(Logins::SecretIds))
         .serving([
             post("login", "Log in with a role ID and a secret ID.", login::log_in)
                 .does(LOGIN)
@@ -219,3 +222,13 @@ const fn on_role(effects: Effects) -> Effects {
 const LOGIN: Effects =
     LOGS_IN.on("role/:role_name").accepting(CredentialKind::SecretId).secret(CREDENTIALS);
 const CREDENTIALS: &[&str] = &["role_id", "secret_id"];
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::NotApplicable("a secret ID is checked only by the cluster"),
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("an auth method returns no secret"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

@@ -1,7 +1,6 @@
 //! Role IDs and secret IDs across a forced promotion. The core repairs the settings of roles.
 
-use conclave_mount::lost_value::argument;
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_mount::{Context, EngineError, Storage, trash};
 
 use super::record::{DELETED_ROLES, ROLES, RoleRecord};
@@ -30,7 +29,7 @@ fn role(cx: &mut Context<'_>, lost: &mut LostRow<'_>, name: &str) -> Result<(), 
         let consequence = "The old cluster replaced the role ID, so it has a new one here; give it to the clients.";
         lost.report(reissue(
             Severity::Critical,
-            "read",
+            Remedy::Read,
             &format!("role/{name}/role-id"),
             consequence,
         ));
@@ -41,7 +40,7 @@ fn role(cx: &mut Context<'_>, lost: &mut LostRow<'_>, name: &str) -> Result<(), 
         let consequence = "The old cluster deleted the role and created it again, so all its secret IDs are destroyed.";
         lost.report(reissue(
             Severity::Critical,
-            "write -f",
+            generate,
             &format!("role/{name}/secret-id"),
             consequence,
         ));
@@ -107,7 +106,7 @@ fn secret_id(cx: &mut Context<'_>, lost: &mut LostRow<'_>, row: &str) -> Result<
         let consequence = "Secret IDs that only the old cluster issued are invalid here.";
         lost.report(reissue(
             Severity::Warning,
-            "write -f",
+            generate,
             &format!("role/{name}/secret-id"),
             consequence,
         ));
@@ -115,11 +114,20 @@ fn secret_id(cx: &mut Context<'_>, lost: &mut LostRow<'_>, row: &str) -> Result<
     Ok(())
 }
 
-fn reissue(severity: Severity, verb: &str, path: &str, consequence: &str) -> Finding {
+fn reissue(
+    severity: Severity,
+    remedy: fn(String) -> Remedy,
+    path: &str,
+    consequence: &str,
+) -> Finding {
     let kind =
         if severity == Severity::Critical { "replaced-credential" } else { "lost-credential" };
     Finding::new(severity, Status::NeedsOperator, kind, path, consequence)
-        .command(format!("conclave {verb} {}", argument(path)))
+        .remedy(remedy(path.into()))
+}
+
+fn generate(path: String) -> Remedy {
+    Remedy::Write(path, Vec::new())
 }
 
 fn role_name(storage: &mut dyn Storage, storage_id: &str) -> Result<Option<String>, EngineError> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList, present};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{
     AliasMetadataBody, EngineError, Hint, Networks, TokenFieldsBody, TokenFieldsView,
 };
@@ -20,31 +21,35 @@ const NETWORKS_MAX: usize = 128;
 pub(super) struct Settings {
     /// A custom role ID. Generated if omitted.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Meaning::Other)]
     role_id: Option<String>,
     /// Whether a login requires a secret ID. Defaults to true.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Meaning::Requirement)]
     bind_secret_id: Option<Boolean>,
     /// CIDR blocks from which clients can log in.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Meaning::BoundNetworks)]
     secret_id_bound_cidrs: Option<StringList>,
     /// Deprecated alias of `secret_id_bound_cidrs`.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::BoundNetworks)]
     bound_cidr_list: Option<StringList>,
     /// Number of logins that a new secret ID allows; 0 means unlimited.
-    #[schemars(transform = Hint::Essential(2))]
+    #[schemars(transform = Hint::Essential(2), transform = Meaning::Limit)]
     secret_id_num_uses: Option<Integer>,
     /// TTL of new secret IDs; 0 means no expiry.
-    #[schemars(transform = Hint::Essential(1))]
+    #[schemars(transform = Hint::Essential(1), transform = Meaning::Limit)]
     secret_id_ttl: Option<DurationMs>,
     /// Causes a warning: secret IDs are always local to the cluster.
+    #[schemars(transform = Meaning::Other)]
     local_secret_ids: Option<Boolean>,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Policies)]
     policies: Option<StringList>,
     /// Deprecated alias of `token_period`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Limit)]
     period: Option<DurationMs>,
     #[serde(flatten)]
     token: TokenFieldsBody,

@@ -28,6 +28,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use conclave_mount::effects::{CHANGES, DELETES, Effects, LOGS_IN, SHOWS};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
 use conclave_mount::trash::Trash;
 use conclave_mount::{
     Class, Context, Engine, EngineError, MountOptions, Operation, Request, Response, Router,
@@ -40,6 +41,8 @@ use record::UserRecord;
 static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     let user = "Create, update, read or delete a user. The password is never returned.";
     Router::auth("userpass")
+        .covering(COVERAGE)
+        .with_facts(Facts::of_logins(Logins::Passwords))
         .on_unknown_path(|path| crate::unknown_path(path == "users"))
         .serving([
             post("login/:user", "Log in with a username and password.", login::log_in)
@@ -135,3 +138,13 @@ impl Engine for Userpass {
 
 const CHANGES_USER: Effects =
     CHANGES.on("users/:user").secret(&["password", "password_hash"]).user_data(&["alias_metadata"]);
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::NotApplicable("a password is checked only by the cluster"),
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("an auth method returns no secret"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

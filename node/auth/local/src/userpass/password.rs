@@ -1,6 +1,7 @@
 //! `users/:user/password`: changes a user's password.
 
 use conclave_mount::fields::present;
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, ErrorCode, Hint, Request, Workers};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -25,11 +26,11 @@ pub(super) async fn write(mut cx: Context<'_>, body: PasswordBody) -> Result<(),
 pub(super) struct PasswordBody {
     /// The password.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Secret)]
+    #[schemars(transform = Hint::Secret, transform = Meaning::Other)]
     pub(super) password: Option<String>,
     /// A bcrypt hash of the password, instead of `password`.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Secret)]
+    #[schemars(transform = Hint::Secret, transform = Meaning::Other)]
     pub(super) password_hash: Option<String>,
 }
 

@@ -1,6 +1,7 @@
 //! `users/:user/policies`: changes a user's token policies.
 
 use conclave_mount::fields::{StringList, present};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -29,6 +30,6 @@ pub(super) struct PoliciesBody {
     token_policies: Option<StringList>,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Policies)]
     policies: Option<StringList>,
 }

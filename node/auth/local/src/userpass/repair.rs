@@ -1,7 +1,6 @@
 //! Ends the passwords that the old cluster replaced before a forced promotion was repaired.
 
-use conclave_mount::lost_value::argument;
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_mount::{Context, EngineError, trash};
 
 use super::hash;
@@ -26,7 +25,7 @@ pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
             own.password_hash = hash::unmatchable(hash::cost_of(&own.password_hash));
             own.store(cx.storage(), name)?;
             let consequence = "The old cluster changed the password; neither password works here until you restore the user or set another.";
-            let restore = "conclave operator region lost-writes restore -overwrite";
+
             let finding = Finding::new(
                 Severity::Critical,
                 Status::NeedsOperator,
@@ -34,7 +33,7 @@ pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
                 lost.path,
                 consequence,
             );
-            lost.report(finding.command(format!("{restore} {}", argument(lost.path))));
+            lost.report(finding.remedy(Remedy::restore_lost(lost.path, true)));
         }
         lost.decline();
     }

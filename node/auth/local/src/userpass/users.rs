@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::{DurationMs, StringList, present};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{
     AliasMetadataBody, Context, EngineError, Hint, Response, TokenFieldsBody, TokenFieldsView,
 };
@@ -52,10 +53,11 @@ pub(super) struct UserBody {
     /// The password.
     #[serde(default, deserialize_with = "present")]
     #[schemars(transform = Hint::Essential(1), transform = Hint::Secret)]
+    #[schemars(transform = Meaning::Other)]
     password: Option<String>,
     /// A bcrypt hash of the password, instead of `password`.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Secret)]
+    #[schemars(transform = Hint::Secret, transform = Meaning::Other)]
     password_hash: Option<String>,
     #[serde(flatten)]
     token: TokenFieldsBody,
@@ -63,17 +65,17 @@ pub(super) struct UserBody {
     alias_metadata: AliasMetadataBody,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Policies)]
     policies: Option<StringList>,
     /// Deprecated alias of `token_ttl`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Limit)]
     ttl: Option<DurationMs>,
     /// Deprecated alias of `token_max_ttl`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Limit)]
     max_ttl: Option<DurationMs>,
     /// Deprecated alias of `token_bound_cidrs`.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::BoundNetworks)]
     bound_cidrs: Option<StringList>,
 }
 

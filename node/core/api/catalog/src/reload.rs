@@ -57,7 +57,8 @@ async fn by_name(
     let mut response = reload(cx, &selected, scope).await?;
     let users = find_mounts(cx.kernel, |_, mount| {
         // Only the database engine knows which plugins its connections use.
-        (known.contains(&PluginType::Database) && mount.kind == "database")
+        (known.contains(&PluginType::Database)
+            && cx.kernel.engines.facts(mount).runs_database_plugins)
             || (known.contains(&binding::kind(mount)) && mount.type_name() == name)
     });
     if users.await?.is_empty() {

@@ -9,6 +9,7 @@ use conclave_kernel::transaction::{aside, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, Response, policy_store, restorable};
 use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, Pairs, StringList};
+use conclave_mount::internal::Meaning;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -171,15 +172,19 @@ fn discard(
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
     /// ID of the entity to update. A new entity is created if neither ID nor name exists.
+    #[schemars(transform = Meaning::Other)]
     id: Option<String>,
     /// The name. It is unique without regard to case.
+    #[schemars(transform = Meaning::Neutral)]
     name: Option<String>,
     /// Metadata. Policy templates can use it.
+    #[schemars(transform = Meaning::Other)]
     metadata: Option<Pairs>,
     /// Policies added to all of the entity's tokens.
-    #[schemars(transform = Hint::policies())]
+    #[schemars(transform = Hint::policies(), transform = Meaning::Policies)]
     policies: Option<StringList>,
     /// Whether the entity is disabled. Its tokens are then refused.
+    #[schemars(transform = Meaning::Requirement)]
     disabled: Option<Boolean>,
 }
 

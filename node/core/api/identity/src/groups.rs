@@ -8,6 +8,7 @@ use conclave_kernel::ids::make_id;
 use conclave_kernel::{Error, Response, policy_store};
 use conclave_mount::Hint;
 use conclave_mount::fields::{Pairs, StringList};
+use conclave_mount::internal::Meaning;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -138,23 +139,30 @@ fn removal(
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
     /// ID of the group to update. A new group is created if neither ID nor name exists.
+    #[schemars(transform = Meaning::Other)]
     id: Option<String>,
     /// The name. It is unique without regard to case.
+    #[schemars(transform = Meaning::Neutral)]
     name: Option<String>,
     /// `internal`, or `external` if logins determine its members.
     #[serde(rename = "type")]
     #[schemars(transform = Hint::OneOf(&["internal", "external"]))]
+    #[schemars(transform = Meaning::Other)]
     kind: Option<String>,
     /// Metadata. Policy templates can use it.
+    #[schemars(transform = Meaning::Other)]
     metadata: Option<Pairs>,
     /// Policies added to the tokens of all members.
     #[schemars(transform = Hint::Essential(1), transform = Hint::policies())]
+    #[schemars(transform = Meaning::Policies)]
     policies: Option<StringList>,
     /// IDs of the member entities. Replaces the current list.
     #[schemars(transform = Hint::Essential(2), transform = Hint::Reference("identity/entity/id"))]
+    #[schemars(transform = Meaning::Other)]
     member_entity_ids: Option<StringList>,
     /// IDs of the member groups. Replaces the current list.
     #[schemars(transform = Hint::Essential(3), transform = Hint::Reference("identity/group/id"))]
+    #[schemars(transform = Meaning::Other)]
     member_group_ids: Option<StringList>,
 }
 

@@ -4,7 +4,7 @@
 use conclave_kernel::identity::{AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord};
 use conclave_kernel::{Error, Operation, policy_store};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::repair::{Fate, LostRow};
+use conclave_mount::repair::{Fate, LostRow, Remedy};
 use serde_json::json;
 
 use crate::memberships::object;
@@ -46,7 +46,7 @@ pub(crate) async fn block(
                 let consequence = format!("{cause}. Here the login still works, with this entity.");
                 lost.report(
                     findings::unapplied(&path, consequence)
-                        .command(format!("conclave write {path} disabled=true")),
+                        .remedy(Remedy::write(&path, [("disabled", true)])),
                 );
             }
             None if is_new || lost.fate == Fate::Absent => {

@@ -1,7 +1,6 @@
 //! The findings about access.
 
-use conclave_mount::lost_value::argument;
-use conclave_mount::repair::{ACCESS, Finding, Severity, Status};
+use conclave_mount::repair::{ACCESS, Finding, Remedy, Severity, Status};
 
 pub(crate) fn repaired(object: &str, consequence: impl Into<String>) -> Finding {
     Finding::access_removed(object, consequence)
@@ -24,13 +23,12 @@ pub(crate) fn deleted(object: &str) -> Finding {
 
 pub(crate) fn not_deleted(object: &str, reason: &str) -> Finding {
     unapplied(object, format!("The old cluster deleted it, but {reason}."))
-        .command(format!("conclave delete {}", argument(object)))
+        .remedy(Remedy::Delete(object.into()))
 }
 
 /// The row must be declined, so that its value is kept.
 pub(crate) fn not_written(object: &str, consequence: impl Into<String>) -> Finding {
-    let restore = "conclave operator region lost-writes restore -overwrite";
-    unapplied(object, consequence).command(format!("{restore} {}", argument(object)))
+    unapplied(object, consequence).remedy(Remedy::restore_lost(object, true))
 }
 
 pub(crate) const MAY_GRANT: &str =

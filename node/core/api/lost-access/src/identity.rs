@@ -6,7 +6,7 @@ use conclave_kernel::identity::{
 };
 use conclave_kernel::{Error, Operation};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::repair::{Fate, LostRow};
+use conclave_mount::repair::{Fate, LostRow, Remedy};
 use serde_json::{Value, json};
 
 use crate::holders::{self, Holder, Loss};
@@ -63,7 +63,12 @@ async fn edit_entity(
     let is_disabling = old.disabled && base["disabled"] == false;
     let (old, current) = (&view(old), &view(own));
     let holder = EntityRecord { disabled: own.disabled || is_disabling, ..own.clone() };
-    let mut merge = Merge::of(cx, Holder::Entity(&holder), Versions { base, old, current }).await?;
+    let mut merge = Merge::of(
+        cx,
+        (Holder::Entity(&holder), requests::write_route(cx, "identity/entity/id/ID")),
+        Versions { base, old, current },
+    )
+    .await?;
     // A removed person is a disabled entity, with a mark in its metadata and a new name.
     for field in ["metadata", "name"] {
         let is_taken = field == "name"
@@ -107,8 +112,9 @@ async fn delete_entity(
             object,
             "The old cluster merged it into an entity whose restrictions it lacks here.",
         )
-        .command(format!(
-            "conclave write identity/entity/merge from_entity_ids={id} to_entity_id={into}"
+        .remedy(Remedy::write(
+            "identity/entity/merge",
+            [("from_entity_ids", id.to_string()), ("to_entity_id", into.to_string())],
         ))
     } else if may_detach(cx, entity).await? && requests::delete(cx, path).await? {
         findings::deleted(object)
@@ -151,7 +157,12 @@ async fn group(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>, id: &str) -> Re
             }
             let (base, old, current) =
                 (&base.as_ref().map_or(Value::Null, view), &view(&old), &view(&own));
-            let merge = Merge::of(cx, Holder::Group(&own), Versions { base, old, current }).await?;
+            let merge = Merge::of(
+                cx,
+                (Holder::Group(&own), requests::write_route(cx, "identity/group/id/ID")),
+                Versions { base, old, current },
+            )
+            .await?;
             write(cx, lost, merge, ("group", id, &own.name)).await?;
         }
         (None, Some(own)) => {
@@ -162,9 +173,12 @@ async fn group(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>, id: &str) -> Re
                 return Ok(());
             }
             let (current, old) = (&view(&own), &json!({"policies": []}));
-            let merge =
-                Merge::of(cx, Holder::Group(&own), Versions { base: current, old, current })
-                    .await?;
+            let merge = Merge::of(
+                cx,
+                (Holder::Group(&own), requests::write_route(cx, "identity/group/id/ID")),
+                Versions { base: current, old, current },
+            )
+            .await?;
             if !merge.changes.is_empty()
                 && requests::send(cx, Operation::Write, &path, &merge.changes.into()).await?
             {

@@ -4,8 +4,7 @@ use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{ENTITIES, EntityRecord, GROUPS, GroupRecord};
 use conclave_kernel::{Error, policy_store};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::lost_value::argument;
-use conclave_mount::repair::{Fate, LostRow, Severity};
+use conclave_mount::repair::{Fate, LostRow, Remedy, Severity};
 
 use crate::findings;
 use crate::holders::Loss;
@@ -115,7 +114,7 @@ impl Named {
             let consequence = "The old cluster removed this member; it stays here, because leaving may lift a restriction.";
             lost.report(
                 findings::unapplied(&self.within(group), consequence)
-                    .command(self.command(group, "remove")),
+                    .remedy(self.remedy(group, "remove")),
             );
             return Ok(false);
         }
@@ -149,7 +148,7 @@ impl Named {
         {
             finding.severity = Severity::Warning;
         }
-        lost.report(finding.command(self.command(group, "add")));
+        lost.report(finding.remedy(self.remedy(group, "add")));
         Ok(())
     }
 
@@ -157,17 +156,15 @@ impl Named {
         format!("{} ({})", object("group", &group.id, &group.name), self.name)
     }
 
-    fn command(&self, group: &GroupRecord, verb: &str) -> String {
-        let path = argument(&object("group", &group.id, &group.name));
+    fn remedy(&self, group: &GroupRecord, verb: &str) -> Remedy {
+        let path = object("group", &group.id, &group.name);
         match self.kind {
-            Member::Group => format!("conclave write {path} member_group_ids=IDS"),
+            Member::Group => Remedy::write(path, [("member_group_ids", "IDS")]),
             // Its next login corrects an external membership.
             Member::Entity if group.external => {
-                format!("conclave write identity/entity/id/{} disabled=true", self.id)
+                Remedy::write(format!("identity/entity/id/{}", self.id), [("disabled", true)])
             }
-            Member::Entity => {
-                format!("conclave patch {path} {verb}_entity_names={}", argument(&self.name))
-            }
+            Member::Entity => Remedy::patch(path, &format!("{verb}_entity_names"), &self.name),
         }
     }
 }

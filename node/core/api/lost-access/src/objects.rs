@@ -7,8 +7,7 @@ use conclave_kernel::{Error, Operation, errors};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::RouteTable;
 use conclave_mount::effects::Action;
-use conclave_mount::lost_value::argument;
-use conclave_mount::repair::{Fate, LostRow};
+use conclave_mount::repair::{Fate, LostRow, Remedy};
 use serde_json::{Map, Value, json};
 
 use crate::holders::Holder;
@@ -159,7 +158,8 @@ async fn narrow(
     trashed: Option<&Trashed>,
 ) -> Result<(), Error> {
     let Versions { old, current, .. } = versions;
-    let mut merge = Merge::of(cx, Holder::Role(path), versions).await?;
+    let mut merge =
+        Merge::of(cx, (Holder::Role(path), requests::write_route(cx, name)), versions).await?;
     // Writing a configuration can call an external system, or reset a credential that is not shown.
     if !merge.changes.is_empty()
         && (name.starts_with("config")
@@ -170,7 +170,7 @@ async fn narrow(
     }
     if name.starts_with("config") && has_root_credential(cx)? {
         merge.unproven.retain(|field| !ROTATED.iter().any(|part| field.contains(part)));
-        merge.command = Some(write_command(name, &merge.unproven, old));
+        merge.remedy = Some(write_remedy(name, &merge.unproven, old));
     }
     merge.report(lost, name);
     Ok(())
@@ -190,16 +190,14 @@ fn has_root_credential(cx: &AreaContext<'_>) -> Result<bool, Error> {
 }
 
 /// Only token settings have their values, because another field may contain a password.
-fn write_command(name: &str, fields: &[String], old: &Value) -> String {
-    let assign = |field: &String| match &old[field] {
-        _ if !field.starts_with("token_") => format!("{field}=VALUE"),
-        list @ Value::Array(_) => {
-            format!("{field}='{}'", entries(list).join(",").replace('\'', r"'\''"))
-        }
-        value => format!("{field}={value}"),
+fn write_remedy(name: &str, fields: &[String], old: &Value) -> Remedy {
+    let value = |field: &String| match &old[field] {
+        _ if !field.starts_with("token_") => "VALUE".to_owned(),
+        list @ Value::Array(_) => entries(list).join(","),
+        Value::String(text) => text.clone(),
+        value => value.to_string(),
     };
-    let fields = Vec::from_iter(BTreeSet::from_iter(fields).into_iter().map(assign));
-    format!("conclave write {} {}", argument(name), fields.join(" "))
+    Remedy::write(name, BTreeSet::from_iter(fields).into_iter().map(|it| (it, value(it))))
 }
 
 async fn delete(

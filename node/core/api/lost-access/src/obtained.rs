@@ -7,8 +7,7 @@ use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, ErrorCode};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::lost_value::argument;
-use conclave_mount::repair::{Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Finding, Leaked, LostRow, Remedy, Severity, Status};
 
 use crate::findings;
 use crate::requests::scratch;
@@ -33,8 +32,8 @@ pub(crate) async fn with_token(
     let count = count_obtained(cx.kernel, tx, Source::Token(hash), lost.fork.fork_ms).await?;
     if count > 0 {
         let object = format!("auth/token/accessors/{}", token.accessor);
-        let command = leak_command(cx, lost, "accessor", &token.accessor);
-        lost.report(finding(&object, count, command).in_namespace(namespace.0));
+        let remedy = revoke_leak(cx, lost, Leaked::Token(token.accessor.clone()));
+        lost.report(finding(&object, count, remedy).in_namespace(namespace.0));
     }
     Ok(())
 }
@@ -50,8 +49,8 @@ pub(crate) async fn with_secret_id(
     let (tx, source) = (&mut scratch(cx), Source::SecretId(accessor));
     let count = count_obtained(cx.kernel, tx, source, lost.fork.fork_ms).await?;
     if count > 0 {
-        let command = leak_command(cx, lost, "secret-id-accessor", accessor);
-        lost.report(finding(&format!("login (secret ID {accessor})"), count, command));
+        let remedy = revoke_leak(cx, lost, Leaked::SecretId(accessor.into()));
+        lost.report(finding(&format!("login (secret ID {accessor})"), count, remedy));
     }
     Ok(())
 }
@@ -107,15 +106,15 @@ pub(crate) async fn by_logins_of(
     })
     .await?;
     if count > LISTED_MAX {
-        let path = argument(&listed[0].path[mount.path.len()..]);
-        let mut all = finding(row, count, format!("conclave lease revoke -prefix {path}"));
+        let path = listed[0].path[mount.path.len()..].into();
+        let mut all = finding(row, count, Remedy::RevokePrefix(path));
         all.consequence.push_str(" The command revokes all tokens of that login path.");
         lost.report(all);
         return Ok(());
     }
     for TokenRecord { accessor, .. } in listed {
-        let command = format!("conclave token revoke -accessor {accessor}");
-        lost.report(finding(&format!("{row} (token {accessor})"), 1, command));
+        let remedy = Remedy::RevokeToken(accessor.clone());
+        lost.report(finding(&format!("{row} (token {accessor})"), 1, remedy));
     }
     Ok(())
 }
@@ -124,16 +123,16 @@ fn object(lost: &LostRow<'_>) -> String {
     lost.path.replacen("roles/", "role/", 1)
 }
 
-fn leak_command(cx: &AreaContext<'_>, lost: &LostRow<'_>, flag: &str, accessor: &str) -> String {
+fn revoke_leak(cx: &AreaContext<'_>, lost: &LostRow<'_>, leaked: Leaked) -> Remedy {
     let since = WallTime::new(cx.now_ms, cx.kernel.wall_ms()).format(lost.fork.fork_ms);
-    format!("conclave access leak revoke -since={since} -{flag}={accessor}")
+    Remedy::RevokeLeak(leaked, since)
 }
 
-fn finding(object: &str, count: usize, command: String) -> Finding {
+fn finding(object: &str, count: usize, remedy: Remedy) -> Finding {
     let noun = if count == 1 { "credential" } else { "credentials" };
     let consequence = format!(
         "The old cluster ended this access, but it obtained {count} {noun} here, which may still be valid."
     );
     Finding::new(Severity::Critical, Status::NeedsOperator, "obtained", object, consequence)
-        .command(command)
+        .remedy(remedy)
 }

@@ -5,6 +5,7 @@ use conclave_barrier::Transaction;
 use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, ErrorCode, Operation, Response, errors};
 use conclave_lost_writes::AreaContext;
+use conclave_mount::{Route, RouteTable};
 use serde_json::Value;
 
 /// A transaction for trials, which is never committed. It lacks the hook's own writes.
@@ -69,6 +70,15 @@ pub(crate) async fn read_as(
     let tx = &mut scratch(cx);
     tx.put(cx.row, value).map_err(errors::from_barrier)?;
     read(cx, tx, path).await
+}
+
+/// The route that writes `name`, which is relative to the repair's mount if it has one.
+pub(crate) fn write_route(cx: &AreaContext<'_>, name: &str) -> Option<Route> {
+    let Some(mount) = cx.mount else {
+        return cx.kernel.routes.find_route(Operation::Write, name).map(|it| it.route);
+    };
+    let routes = cx.kernel.engines.of(mount).ok()?.routes(&mount.options);
+    routes.find_route(Operation::Write, name).copied()
 }
 
 fn encode(body: &Value) -> Bytes {

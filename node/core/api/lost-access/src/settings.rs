@@ -2,9 +2,10 @@
 
 use conclave_kernel::{Error, policy_store};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::Networks;
+use conclave_mount::internal::Meaning;
 use conclave_mount::pattern::matches_glob;
-use conclave_mount::repair::LostRow;
+use conclave_mount::repair::{LostRow, Remedy};
+use conclave_mount::{Networks, Route};
 use serde_json::{Map, Value};
 
 use crate::findings;
@@ -28,58 +29,19 @@ pub(crate) struct Merge {
     /// Whether there are other changes, such as grants.
     pub(crate) has_rest: bool,
     /// What applies the unproven changes, if a restore cannot.
-    pub(crate) command: Option<String>,
-}
-
-/// How a field restricts. Vault's API gives a name the same meaning everywhere.
-enum Meaning {
-    Policies,
-    /// A caller must match one entry.
-    Allowed,
-    /// The same, but an empty list allows everyone.
-    Bound,
-    /// `true` restricts.
-    Requirement,
-    /// `false` restricts.
-    Permission,
-    /// A smaller number restricts, but 0 selects a default.
-    Limit,
-    Label,
-    Unknown,
-}
-
-impl Meaning {
-    fn of(field: &str) -> Self {
-        match field {
-            // GitHub's mappings have their policies in `value`.
-            "policies" | "token_policies" | "allowed_policies" | "value" => Self::Policies,
-            "assignments" | "entity_ids" | "group_ids" | "redirect_uris" | "allowed_client_ids" => {
-                Self::Allowed
-            }
-            "bind_secret_id"
-            | "disabled"
-            | "disallow_reauthentication"
-            | "enforce_hostnames"
-            | "require_cn" => Self::Requirement,
-            "name" | "display_name" => Self::Label,
-            "allowed_policies_glob" => Self::Unknown,
-            "cidr_list" => Self::Bound,
-            _ if field.starts_with("allow_") => Self::Permission,
-            _ if field.contains("bound_") || field.starts_with("allowed_") => Self::Bound,
-            _ if ["ttl", "period", "num_uses"].iter().any(|it| field.ends_with(it)) => Self::Limit,
-            _ => Self::Unknown,
-        }
-    }
+    pub(crate) remedy: Option<Remedy>,
 }
 
 impl Merge {
+    /// Compares the versions field by field. `route` writes the object, and its request type declares
+    /// how each field restricts.
     pub(crate) async fn of(
         cx: &mut AreaContext<'_>,
-        holder: Holder<'_>,
+        (holder, route): (Holder<'_>, Option<Route>),
         Versions { base, old, current }: Versions<'_>,
     ) -> Result<Self, Error> {
-        let (mut merge, has_base) = (Self::default(), !base.is_null());
-        let is_engine = cx.mount.is_some_and(|mount| !mount.is_auth());
+        // Without a base, nothing tells which side made a change.
+        let (mut merge, route) = (Self::default(), route.filter(|_| !base.is_null()));
         for (field, old) in old.as_object().into_iter().flatten() {
             let values = Versions { base: &base[field], old, current: &current[field] };
             // A deprecated name is shown only after it was written.
@@ -87,24 +49,28 @@ impl Merge {
             if old == values.base || old == values.current || is_alias {
                 continue;
             }
-            match if has_base { Meaning::of(field) } else { Meaning::Unknown } {
-                Meaning::Policies => merge.policies(cx, holder, field, &values).await?,
-                Meaning::Allowed => merge.list(field, &values, true),
-                // In a secrets engine, an empty list may allow everything or nothing.
-                Meaning::Bound if is_engine && entries(old).is_empty() => {
-                    merge.unproven.push(field.clone())
+            let meaning = route.and_then(|it| Meaning::of(&it, field)).unwrap_or(Meaning::Other);
+            match meaning {
+                Meaning::Policies | Meaning::AllowedPolicies => {
+                    merge.policies(cx, holder, (field, meaning), &values).await?
                 }
-                Meaning::Bound if old.is_array() || (is_engine && !field.ends_with("selector")) => {
-                    merge.list(field, &values, false)
+                Meaning::AllowList => merge.list((field, meaning), &values),
+                Meaning::Bound | Meaning::BoundNetworks if old.is_array() => {
+                    merge.list((field, meaning), &values)
+                }
+                Meaning::Scope | Meaning::ScopeNetworks | Meaning::ScopeDomains
+                    if !entries(old).is_empty() =>
+                {
+                    merge.list((field, meaning), &values)
                 }
                 Meaning::Requirement if *old == true => merge.set(field, old.clone()),
                 Meaning::Permission if *old == false => merge.set(field, old.clone()),
                 Meaning::Limit if values.is_lowered() => merge.set(field, old.clone()),
                 Meaning::Limit if *values.current == 0 => merge.unproven.push(field.clone()),
-                Meaning::Requirement | Meaning::Permission | Meaning::Limit | Meaning::Label => {
+                Meaning::Requirement | Meaning::Permission | Meaning::Limit | Meaning::Neutral => {
                     merge.has_rest = true
                 }
-                Meaning::Bound | Meaning::Unknown => merge.unproven.push(field.clone()),
+                _ => merge.unproven.push(field.clone()),
             }
         }
         Ok(merge)
@@ -124,8 +90,8 @@ impl Merge {
             let consequence = format!(
                 "The old cluster changed {fields}; that is not applied, because it may also grant access."
             );
-            lost.report(match self.command.take() {
-                Some(command) => findings::unapplied(object, consequence).command(command),
+            lost.report(match self.remedy.take() {
+                Some(remedy) => findings::unapplied(object, consequence).remedy(remedy),
                 None => findings::not_written(object, consequence),
             });
         }
@@ -144,13 +110,15 @@ impl Merge {
         self.changes.insert(field.into(), value);
     }
 
-    fn list(&mut self, field: &str, values: &Versions<'_>, may_be_empty: bool) {
+    /// Removes the entries that the old cluster removed, unless the shorter list could allow more.
+    fn list(&mut self, (field, meaning): (&str, Meaning), values: &Versions<'_>) {
+        let may_be_empty = meaning == Meaning::AllowList;
         let (mut kept, taken, added) = values.entries();
         let old = entries(values.old);
         for (own, theirs) in taken.iter().flat_map(|own| old.iter().map(move |it| (own, it))) {
-            let shared = if field.contains("cidr") {
+            let shared = if matches!(meaning, Meaning::BoundNetworks | Meaning::ScopeNetworks) {
                 shared_network(own, theirs)
-            } else if may_include(field, own, theirs) || may_include(field, theirs, own) {
+            } else if may_include(meaning, own, theirs) || may_include(meaning, theirs, own) {
                 self.unproven.push(field.into());
                 Some(own)
             } else {
@@ -161,7 +129,7 @@ impl Merge {
         }
         if !may_be_empty && old.is_empty() {
             self.has_rest = true;
-        } else if field.ends_with("bound_cidrs") && entries(values.current).is_empty() {
+        } else if meaning == Meaning::BoundNetworks && entries(values.current).is_empty() {
             self.set(field, values.old.clone());
         } else if !may_be_empty && (kept.is_empty() || entries(values.base).is_empty()) {
             self.unproven.push(field.into());
@@ -177,7 +145,7 @@ impl Merge {
         &mut self,
         cx: &mut AreaContext<'_>,
         holder: Holder<'_>,
-        field: &str,
+        (field, meaning): (&str, Meaning),
         values: &Versions<'_>,
     ) -> Result<(), Error> {
         let (mut kept, taken, added) = values.entries();
@@ -192,7 +160,7 @@ impl Merge {
             }
         }
         // Without this list, a token role allows all policies of its caller.
-        if field == "allowed_policies" && kept.is_empty() {
+        if meaning == Meaning::AllowedPolicies && kept.is_empty() {
             self.unproven.push(field.into());
             return Ok(());
         }
@@ -244,9 +212,9 @@ fn shared_network<'a>(one: &'a String, other: &'a String) -> Option<&'a String> 
 }
 
 /// Whether globs and subdomains count depends on the engine and the role.
-fn may_include(field: &str, wide: &str, narrow: &str) -> bool {
+fn may_include(meaning: Meaning, wide: &str, narrow: &str) -> bool {
     matches_glob(wide, narrow)
-        || (field.ends_with("domains") && narrow.ends_with(&format!(".{wide}")))
+        || (meaning == Meaning::ScopeDomains && narrow.ends_with(&format!(".{wide}")))
 }
 
 /// The entries of a list, or of a comma-separated string.

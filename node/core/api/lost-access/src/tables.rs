@@ -9,8 +9,7 @@ use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::tokens::auth_mount;
 use conclave_kernel::{Error, ErrorCode, Operation, rows, trash};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::lost_value::argument;
-use conclave_mount::repair::{Finding, LostRow};
+use conclave_mount::repair::{Finding, LostRow, Remedy};
 use prost::Message;
 use serde_json::Value;
 
@@ -188,7 +187,7 @@ pub(crate) fn sealed_namespace(
                 &path,
                 "The old cluster sealed the namespace, but it is open here.",
             );
-            lost.report(finding.command(format!("conclave write -f {}", argument(&path))));
+            lost.report(finding.remedy(Remedy::Write(path, Vec::new())));
         }
     }
     Ok(())
@@ -232,8 +231,12 @@ pub(crate) async fn discard(cx: &mut AreaContext<'_>, path: &str) -> Result<bool
 
 fn discarded(object: &str, path: &str) -> Finding {
     let consequence = "The old cluster removed it, so it is in the trash, with all that was written to it here; restore it if you need that.";
-    let command = format!("conclave trash restore {}", argument(path.trim_end_matches('/')));
-    findings::repaired(object, consequence).command(command)
+    let path = path.trim_end_matches('/').into();
+    findings::repaired(object, consequence).remedy(Remedy::RestoreTrash {
+        path,
+        id: None,
+        to: None,
+    })
 }
 
 const CHANGED: &str = "changed";

@@ -4,7 +4,7 @@
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::{Error, authorization, tokens};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::repair::LostRow;
+use conclave_mount::repair::{LostRow, Remedy};
 use conclave_policy::{AccessRequest, Capability};
 
 use crate::findings;
@@ -25,11 +25,10 @@ pub(crate) async fn check(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
     .await?;
     if !is_open {
         // Nobody may be able to read the report.
-        tracing::error!("{CLOSED} `{COMMAND}`");
-        lost.report(findings::unapplied("sys/generate-root", CLOSED).command(COMMAND));
+        tracing::error!("{CLOSED} `{}`", Remedy::RecoverAdmin.command());
+        lost.report(findings::unapplied("sys/generate-root", CLOSED).remedy(Remedy::RecoverAdmin));
     }
     Ok(())
 }
 
 const CLOSED: &str = "After the old cluster's revocations, no administrator has a valid token; if none can log in, run this command on the leader.";
-const COMMAND: &str = "conclaved recover-admin NAME";

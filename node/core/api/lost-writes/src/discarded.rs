@@ -6,7 +6,7 @@ use conclave_barrier::NamespaceId;
 use conclave_kernel::mounts::disabled;
 use conclave_kernel::trash::Entry;
 use conclave_kernel::{Error, restorable};
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 
 use crate::area::{Area, AreaContext};
 use crate::layout::id_of;
@@ -41,7 +41,7 @@ fn report(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error>
         );
         let finding =
             Finding::new(Severity::Warning, Status::NeedsOperator, "discarded", object, text);
-        lost.report(finding.command("conclaved export-backup DATA/set-aside-N old.snap"));
+        lost.report(finding.remedy(Remedy::ExportOldData));
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use conclave_kernel::errors::from_barrier;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::transaction::{aside, has_children, update};
 use conclave_kernel::{Error, Kernel, rows};
-use conclave_mount::repair::{Finding, Severity, Status};
+use conclave_mount::repair::{Finding, Remedy, Severity, Status};
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -125,6 +125,15 @@ pub(crate) struct StoredFinding {
     /// Set if the finding closes with its cause: the ID of its mount, or empty for the core.
     #[prost(bytes = "vec", optional, tag = "14")]
     pub(crate) watched_mount: Option<Vec<u8>>,
+    /// The [`Remedy`] of the command, as JSON. It is empty if an earlier version stored the finding.
+    #[prost(string, tag = "15")]
+    pub(crate) remedy: String,
+    /// The path to which the remedy's paths are relative.
+    #[prost(string, tag = "16")]
+    pub(crate) mount_path: String,
+    /// Whether the finding closes when its object is gone, whatever its remedy is.
+    #[prost(bool, tag = "17")]
+    pub(crate) awaits_deletion: bool,
 }
 
 impl StoredFinding {
@@ -136,9 +145,10 @@ impl StoredFinding {
     ) -> Self {
         let prefix = mount.map_or("", |mount| &mount.path);
         let object = [prefix, &finding.object].concat();
-        let mut command = finding.command.replace("{mount}", &quoted(prefix));
-        if command.is_empty() && finding.status == Status::Restorable {
-            command = format!("conclave operator region lost-writes restore {}", quoted(&object));
+        let mut finding = finding.clone();
+        if finding.command.is_empty() && finding.status == Status::Restorable {
+            let restore = Remedy::restore_lost(&finding.object, false);
+            finding = finding.remedy(restore);
         }
         let (job_mount, awaited) = match mount.filter(|_| !finding.awaited_job.is_empty()) {
             Some(mount) => (mount.id.clone(), finding.awaited_job.clone()),
@@ -154,11 +164,14 @@ impl StoredFinding {
             severity: finding.severity as u32,
             status: finding.status as u32,
             consequence: finding.consequence.clone(),
-            command,
+            command: finding.command.replace("{mount}", &quoted(prefix)),
             job_mount,
             awaited,
             is_leading: false,
             watched_mount: None,
+            remedy: finding.remedy.map(|it| json!(it).to_string()).unwrap_or_default(),
+            mount_path: prefix.to_owned(),
+            awaits_deletion: finding.awaits_deletion,
         }
     }
 
@@ -202,7 +215,8 @@ impl StoredFinding {
     }
 
     fn closed(self, status: u32) -> Self {
-        Self { status, command: String::new(), watched_mount: None, ..self }
+        let (command, remedy) = Default::default();
+        Self { status, command, remedy, watched_mount: None, ..self }
     }
 
     /// Replaces the object's earlier finding, and raises the alert.
@@ -377,6 +391,12 @@ mod tests {
         assert_eq!(hex::encode(stored.encode_to_vec()), golden);
         let watched = StoredFinding { watched_mount: Some(Vec::new()), ..stored };
         assert_eq!(hex::encode(watched.encode_to_vec()), format!("{golden}7200"));
+        let finding = Finding::new(Severity::Warning, Status::Repaired, "", "", "");
+        let typed = finding.remedy(Remedy::Delete("p".into())).until_deleted();
+        let typed = StoredFinding { mount_path: "m".into(), ..StoredFinding::leading(&typed, 0) };
+        assert!(
+            typed.encode_to_vec().ends_with(b"\x7a\x0e{\"delete\":\"p\"}\x82\x01\x01m\x88\x01\x01")
+        );
         let summary =
             Summary { generation: 2, is_alerting: true, needs_old_data: true, reported_epoch: 4 };
         assert_eq!(hex::encode(summary.encode_to_vec()), "0802100118012004");

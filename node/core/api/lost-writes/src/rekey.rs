@@ -2,7 +2,7 @@
 
 use conclave_barrier::ledger::LedgerView;
 use conclave_barrier::{BackupSeal, Barrier, BarrierError};
-use conclave_mount::repair::{Finding, Severity, Status};
+use conclave_mount::repair::{Finding, Remedy, Severity, Status};
 
 use crate::returned::Returned;
 
@@ -26,16 +26,16 @@ impl Returned {
         let seal = current.backup_seal([seal.value, keyring.value])?;
         let kinds = Vec::from_iter(seal.record.recipients.iter().map(|one| one.kind.as_str()));
         let with_shares = kinds.iter().filter(|kind| kind.contains("shamir")).count();
-        let (text, command) = match with_shares {
-            _ if seal.root_key_known => (SEAL_UNDONE, "conclave status"),
-            0 => (REKEY_UNDONE, "conclave write -force sys/rotate/root"),
-            _ if with_shares == kinds.len() => (REKEY_UNDONE, "conclave operator rekey -init"),
-            _ => (REKEY_UNDONE, "conclave operator rekey -init -target=recovery"),
+        let (text, remedy) = match with_shares {
+            _ if seal.root_key_known => (SEAL_UNDONE, Remedy::ShowStatus),
+            0 => (REKEY_UNDONE, Remedy::RotateRootKey),
+            _ if with_shares == kinds.len() => (REKEY_UNDONE, Remedy::RekeyUnseal),
+            _ => (REKEY_UNDONE, Remedy::RekeyRecovery),
         };
         let text = if has_root_key { text.to_owned() } else { format!("{text} {UNREADABLE}") };
         let finding =
             Finding::new(Severity::Critical, Status::NeedsOperator, "rekey", "sys/rekey", text);
-        self.findings.push(finding.command(command));
+        self.findings.push(finding.remedy(remedy));
         Ok(())
     }
 }

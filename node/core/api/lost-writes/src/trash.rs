@@ -9,7 +9,7 @@ use conclave_kernel::namespaces::NamespaceTable;
 use conclave_kernel::transaction::aside;
 use conclave_kernel::trash::{self, Entry};
 use conclave_kernel::{Error, Kernel, rows};
-use conclave_mount::repair::{Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Finding, LostRow, Remedy, Severity, Status};
 
 use crate::area::AreaContext;
 use crate::layout::Branch;
@@ -113,7 +113,7 @@ pub(crate) fn report_purge(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> 
     // One path can have several entries, and each needs its own command.
     let object = format!("{object} (trash entry {})", entry.id);
     let finding = Finding::new(Severity::Warning, Status::NeedsOperator, "trash", object, PURGED);
-    lost.report(finding.command(format!("conclave trash purge -id={}", entry.id)));
+    lost.report(finding.remedy(Remedy::PurgeTrash(entry.id.clone())));
     Ok(())
 }
 

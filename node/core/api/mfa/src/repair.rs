@@ -3,8 +3,7 @@
 use conclave_barrier::Transaction;
 use conclave_kernel::Error;
 use conclave_kernel::identity::ENTITIES;
-use conclave_mount::lost_value::argument;
-use conclave_mount::repair::{ACCESS, Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{ACCESS, Fate, Finding, LostRow, Remedy, Severity, Status};
 use prost::Message;
 
 use crate::record::{EnforcementRecord, KeyRecord, KeysRecord, SettingsRecord};
@@ -48,7 +47,7 @@ pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Erro
                 rule,
                 "The old cluster's version is not fully applied.",
             )
-            .command(command(rule)),
+            .remedy(Remedy::restore_lost(path_of(rule), true)),
         });
     }
     for rule in base.enforcements.iter().filter(|it| old.enforcement(&it.name).is_none()) {
@@ -58,7 +57,7 @@ pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Erro
                 rule,
                 "The old cluster deleted it, but it still applies here.",
             );
-            lost.report(finding.command(format!("conclave delete {}", argument(&path_of(rule)))));
+            lost.report(finding.remedy(Remedy::Delete(path_of(rule))));
         }
     }
     own.enforcements.sort_by(|one, other| one.name.cmp(&other.name));
@@ -135,10 +134,10 @@ pub fn keys(tx: &mut Transaction, lost: &mut LostRow<'_>, entity_id: &str) -> Re
                 let consequence =
                     "The TOTP secret that the old cluster generated does not work here.";
                 let route = "identity/mfa/method/totp/admin-generate";
-                let command = format!(
-                    "conclave write {route} method_id={} entity_id={entity_id}",
-                    key.method_id
-                );
+                let fields = [
+                    ("method_id", key.method_id.to_string()),
+                    ("entity_id", entity_id.to_string()),
+                ];
                 lost.report(
                     Finding::new(
                         Severity::Warning,
@@ -147,7 +146,7 @@ pub fn keys(tx: &mut Transaction, lost: &mut LostRow<'_>, entity_id: &str) -> Re
                         &object,
                         consequence,
                     )
-                    .command(command),
+                    .remedy(Remedy::write(route, fields)),
                 );
             }
         }
@@ -181,8 +180,4 @@ fn path_of(rule: &EnforcementRecord) -> String {
 
 fn unapplied(severity: Severity, rule: &EnforcementRecord, consequence: &str) -> Finding {
     Finding::new(severity, Status::NeedsOperator, ACCESS, path_of(rule), consequence)
-}
-
-fn command(rule: &EnforcementRecord) -> String {
-    format!("conclave operator region lost-writes restore -overwrite {}", argument(&path_of(rule)))
 }

@@ -3,7 +3,7 @@
 
 use conclave_kernel::{Error, errors};
 use conclave_lost_writes::{Area, AreaContext};
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 
 use crate::signing_key::{KeyRecord, PairRecord, RETIRED_MAX, private_row};
 use crate::store;
@@ -28,8 +28,8 @@ fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error>
     let Some(theirs) = lost.decode::<KeyRecord>()? else {
         if ours.is_some() && lost.fate != Fate::Deleted {
             let text = "The old cluster deleted this key, but its tokens verify again.";
-            let command = format!("conclave delete {object}");
-            lost.report(open(Severity::Critical, "oidc-key", text).command(command));
+            let remedy = Remedy::Delete(object.clone());
+            lost.report(open(Severity::Critical, "oidc-key", text).remedy(remedy));
         }
         return Ok(());
     };
@@ -62,13 +62,13 @@ fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error>
     };
     if ours.signing.as_ref().is_some_and(is_withdrawn) {
         let text = "The old cluster withdrew the key pair that this cluster signs with.";
-        let command = format!("conclave write {object}/rotate verification_ttl=0");
-        lost.report(open(Severity::Critical, "oidc-key-rotation", text).command(command));
+        let remedy = Remedy::write(format!("{object}/rotate"), [("verification_ttl", 0)]);
+        lost.report(open(Severity::Critical, "oidc-key-rotation", text).remedy(remedy));
     }
     if settings(&ours) != settings(&theirs) {
         let text = "The key had other settings or allowed other clients in the old cluster.";
-        let command = format!("conclave write {object} {}", settings(&theirs));
-        lost.report(open(Severity::Warning, "oidc-key-settings", text).command(command));
+        let remedy = Remedy::write(&object, settings(&theirs));
+        lost.report(open(Severity::Warning, "oidc-key-settings", text).remedy(remedy));
     }
     store::put(cx.tx, name, &ours)
 }
@@ -120,14 +120,13 @@ fn publish(
 }
 
 /// The key's settings as shell arguments.
-fn settings(key: &KeyRecord) -> String {
-    format!(
-        "algorithm={} rotation_period={} verification_ttl={} allowed_client_ids='{}'",
-        key.algorithm().name(),
-        key.rotation_period_ms / 1000,
-        key.verification_ttl_ms / 1000,
-        key.allowed_client_ids.join(",").replace('\'', r"'\''"),
-    )
+fn settings(key: &KeyRecord) -> [(&'static str, String); 4] {
+    [
+        ("algorithm", key.algorithm().name().to_owned()),
+        ("rotation_period", (key.rotation_period_ms / 1000).to_string()),
+        ("verification_ttl", (key.verification_ttl_ms / 1000).to_string()),
+        ("allowed_client_ids", key.allowed_client_ids.join(",")),
+    ]
 }
 
 fn private_path(pair: &PairRecord) -> String {

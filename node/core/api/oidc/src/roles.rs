@@ -4,6 +4,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, ids};
 use conclave_mount::Hint;
 use conclave_mount::fields::{DurationMs, Object};
+use conclave_mount::internal::Meaning;
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -86,13 +87,16 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) struct Body {
     /// Name of the signing key. Required on creation.
     #[schemars(transform = Hint::Reference("identity/oidc/key"))]
+    #[schemars(transform = Meaning::Other)]
     key: Option<String>,
     /// Additional claims: JSON, optionally base64-encoded, with `{{…}}` placeholders.
-    #[schemars(transform = Hint::Multiline)]
+    #[schemars(transform = Hint::Multiline, transform = Meaning::Other)]
     template: Option<String>,
     /// Audience of the tokens. Generated if omitted.
+    #[schemars(transform = Meaning::Other)]
     client_id: Option<String>,
     /// TTL of the tokens.
+    #[schemars(transform = Meaning::Limit)]
     ttl: Option<DurationMs>,
 }
 

@@ -16,6 +16,7 @@ use conclave_kernel::mounts::MountStorage;
 use conclave_kernel::pause::Pause;
 use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::effects::{CHANGES, SHOWS};
+use conclave_mount::internal::Logins;
 use conclave_mount::{Storage, format_time};
 use prost::Message;
 use schemars::JsonSchema;
@@ -145,10 +146,11 @@ fn revision(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (path, table) = (format!("{}/", cx.name()), cx.kernel.mounts.at(cx.tx)?);
     let mount = table.find(&path).filter(|it| !it.is_built_in()).ok_or_else(Error::not_found)?;
     let is_plugin = mount.plugin().is_some();
+    let has_passwords = cx.kernel.engines.facts(mount).logins == Logins::Passwords;
     let directory = match path.get(mount.path.len()..).unwrap_or_default() {
         // The other rows change whenever the plugin starts.
         "" if is_plugin => "data/",
-        user if mount.kind == "userpass" && user.starts_with("users/") && user != "users/" => {
+        user if has_passwords && user.starts_with("users/") && user != "users/" => {
             return password_revision(&mut MountStorage::new(cx.tx, mount), user);
         }
         directory => directory,

@@ -96,7 +96,11 @@ fn check_kv(
         let kind = if only_lists { "metadata" } else { "data" };
         let problem = format!("matches no request, because {at} is KV version 2; use");
         (problem, format!("{at}{kind}/{name}"))
-    } else if mount.kind == "kv" && secret.is_some() && rule.path.ends_with('/') && !only_lists {
+    } else if engine.facts().stores_secrets
+        && secret.is_some()
+        && rule.path.ends_with('/')
+        && !only_lists
+    {
         ("matches the folder, but no secret in it; use".into(), format!("{}*", rule.path))
     } else {
         let meant = format!("{at}metadata/{}", secret.filter(|_| has_versions && lists(rule))?);

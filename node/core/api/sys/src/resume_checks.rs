@@ -8,6 +8,7 @@ use bytes::Bytes;
 use conclave_barrier::NamespaceId;
 use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::{Error, ErrorCode, Kernel};
+use conclave_mount::internal::Claim;
 use conclave_mount::{Storage, TlsOptions};
 use futures::{FutureExt, StreamExt, stream};
 use serde::Serialize;
@@ -106,15 +107,13 @@ impl Checks {
         kernel.enter(&mut tx, namespace)?;
         for mount in kernel.mounts.at(&mut tx)?.mounts().filter(|mount| !mount.is_built_in()) {
             let base = format!("{path}{}", mount.path);
-            if mount.plugin().is_some() || CLOUDS.contains(&mount.type_name()) {
-                self.add(
-                    base,
-                    Err(untestable("test the credentials of plugins and clouds by hand")),
-                );
+            let engine = kernel.engines.of(mount)?;
+            if let Some(Claim::Manual(advice)) = engine.coverage().map(|it| it.password_check) {
+                self.add(base, Err(untestable(advice)));
                 continue;
             }
             let mut storage = MountStorage::new(&mut tx, mount);
-            for pattern in kernel.engines.of(mount)?.password_rows() {
+            for pattern in engine.password_rows() {
                 for row in matching_rows(&mut storage, pattern)? {
                     logins.push(Login { namespace, mount: mount.clone(), base: base.clone(), row });
                 }
@@ -192,8 +191,6 @@ fn untestable(cause: &str) -> Error {
     Error::new(ErrorCode::UnsupportedOperation, cause)
 }
 
-/// The mount types with credentials that no check covers.
-const CLOUDS: [&str; 4] = ["aws", "azure", "gcp", "kubernetes"];
 const CONCURRENCY: usize = 8;
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(15);
 const PROBE_TIME_MAX: Duration = Duration::from_secs(5);

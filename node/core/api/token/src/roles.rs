@@ -8,6 +8,7 @@ use conclave_kernel::policy_store::DEFAULT_POLICY;
 use conclave_kernel::tokens::{self, RoleRecord};
 use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
+use conclave_mount::internal::Meaning;
 use conclave_mount::pattern::check_comparisons;
 use conclave_mount::{Hint, Networks, check_policy_name, names};
 use schemars::JsonSchema;
@@ -112,44 +113,56 @@ pub(crate) fn check_entity_alias(role: &RoleRecord, alias: &str) -> Result<(), E
 pub(crate) struct Body {
     /// Policies that the role's tokens may have.
     #[schemars(transform = Hint::Essential(1), transform = Hint::policies())]
+    #[schemars(transform = Meaning::AllowedPolicies)]
     allowed_policies: Option<StringList>,
     /// Policies that the role's tokens may not have.
-    #[schemars(transform = Hint::policies())]
+    #[schemars(transform = Hint::policies(), transform = Meaning::Other)]
     disallowed_policies: Option<StringList>,
     /// Like `allowed_policies`, with `*` wildcards.
+    #[schemars(transform = Meaning::Other)]
     allowed_policies_glob: Option<StringList>,
     /// Like `disallowed_policies`, with `*` wildcards.
+    #[schemars(transform = Meaning::Other)]
     disallowed_policies_glob: Option<StringList>,
     /// Whether the role's tokens are orphans.
+    #[schemars(transform = Meaning::Other)]
     orphan: Option<Boolean>,
     /// Whether the role's tokens can be renewed.
+    #[schemars(transform = Meaning::Other)]
     renewable: Option<Boolean>,
     /// Suffix appended to the tokens' creation path, for revocation by prefix.
+    #[schemars(transform = Meaning::Other)]
     path_suffix: Option<String>,
     /// Deprecated alias of `token_explicit_max_ttl`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Limit)]
     explicit_max_ttl: Option<DurationMs>,
     /// Hard limit on the tokens' lifetime, including renewals.
+    #[schemars(transform = Meaning::Limit)]
     token_explicit_max_ttl: Option<DurationMs>,
     /// Deprecated alias of `token_period`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::Limit)]
     period: Option<DurationMs>,
     /// Make the tokens periodic: each renewal resets the TTL to this value.
-    #[schemars(transform = Hint::Essential(2))]
+    #[schemars(transform = Hint::Essential(2), transform = Meaning::Limit)]
     token_period: Option<DurationMs>,
     /// Number of times each token can be used; 0 means unlimited.
+    #[schemars(transform = Meaning::Limit)]
     token_num_uses: Option<Integer>,
     /// Deprecated alias of `token_bound_cidrs`.
-    #[schemars(transform = Hint::Deprecated)]
+    #[schemars(transform = Hint::Deprecated, transform = Meaning::BoundNetworks)]
     bound_cidrs: Option<StringList>,
     /// CIDR blocks from which the tokens can be used.
+    #[schemars(transform = Meaning::BoundNetworks)]
     token_bound_cidrs: Option<StringList>,
     /// Do not attach the `default` policy.
+    #[schemars(transform = Meaning::Other)]
     token_no_default_policy: Option<Boolean>,
     /// `service`, `batch`, `default-service` or `default-batch`.
     #[schemars(transform = Hint::OneOf(&["service", "batch", "default-service", "default-batch"]))]
+    #[schemars(transform = Meaning::Other)]
     token_type: Option<String>,
     /// Entity aliases of `auth/token/` that the role's tokens may be associated with.
+    #[schemars(transform = Meaning::Bound)]
     allowed_entity_aliases: Option<StringList>,
 }
 

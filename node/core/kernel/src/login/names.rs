@@ -1,6 +1,7 @@
 //! Finds and labels entities by their logins, because a login's entity has a generated name.
 
 use conclave_barrier::Transaction;
+use conclave_mount::internal::Logins;
 
 use crate::identity::{self, ENTITIES, ENTITY_ALIASES, EntityRecord, alias_metadata, name_key};
 use crate::{Error, Kernel};
@@ -38,11 +39,12 @@ pub fn login_name(
 ) -> Result<String, Error> {
     let id = entity.alias_ids.first().map_or("", String::as_str);
     let Some(alias) = ENTITY_ALIASES.load(tx, id)? else { return Ok(String::new()) };
-    Ok(match kernel.mounts.at(tx)?.by_accessor(&alias.accessor) {
-        // An AppRole's alias is its role ID, which can be a credential.
-        None | Some((_, "approle")) => {
-            alias_metadata::load(tx, id)?.metadata.remove("role_name").unwrap_or_default()
-        }
-        Some(_) => alias.name,
+    let table = kernel.mounts.at(tx)?;
+    let is_credential = |(path, _): (&str, &str)| {
+        table.get(path).is_some_and(|it| kernel.engines.facts(it).logins == Logins::SecretIds)
+    };
+    Ok(match table.by_accessor(&alias.accessor).is_none_or(is_credential) {
+        true => alias_metadata::load(tx, id)?.metadata.remove("role_name").unwrap_or_default(),
+        false => alias.name,
     })
 }

@@ -11,6 +11,7 @@ mod tests;
 
 use std::sync::LazyLock;
 
+use conclave_mount::internal::{Claim, Coverage, Facts};
 use conclave_mount::{Engine, EngineError, ErrorCode, MountOptions, Request, Router};
 
 use crate::unversioned;
@@ -33,6 +34,14 @@ impl Engine for Cubbyhole {
         "cubbyhole"
     }
 
+    fn coverage(&self) -> Option<Coverage> {
+        Some(COVERAGE)
+    }
+
+    fn facts(&self) -> Facts {
+        Facts { is_per_token: true, ..Facts::default() }
+    }
+
     fn router(&self, _: &MountOptions) -> Option<&Router> {
         static ROUTER: LazyLock<Router> =
             LazyLock::new(|| unversioned::router::<Cubbyhole>("cubbyhole"));
@@ -52,3 +61,14 @@ impl unversioned::Unversioned for Cubbyhole {
         }
     }
 }
+
+const REASON: &str = "its data belongs to one token, and ends with it";
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::NotApplicable(REASON),
+    restore: Claim::NotApplicable(REASON),
+    promotion: Claim::NotApplicable(REASON),
+    history: Claim::NotApplicable(REASON),
+    sync: Claim::NotApplicable(REASON),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+};

@@ -4,7 +4,9 @@
 //! ID, its number, its time and its data. No version from before the fork is copied.
 
 use conclave_mount::lost_value::{self, LostValue, argument};
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{
+    Fate, Finding, LostRow, Remedy, Severity, Status, VersionChange, Which,
+};
 use conclave_mount::{Context, EngineError, Storage, trash};
 use prost::Message;
 use serde_json::{Value, json};
@@ -38,7 +40,7 @@ pub(crate) fn repair(
     let (now_ms, storage) = (cx.request.now_ms, cx.storage());
     let Some(old) = lost.decode::<SecretRecord>()? else {
         if lost.is_removal() {
-            lost.report(deletion(name, "metadata delete", lost.fate));
+            lost.report(deletion(name, Remedy::DeleteSecretMetadata(name.into()), lost.fate));
         }
         return lost_value::erase(storage, name);
     };
@@ -49,13 +51,10 @@ pub(crate) fn repair(
     } else if let (Some(_), Fate::Unchanged | Fate::Rewritten) = (&current, lost.fate) {
         let text =
             "The old cluster deleted it and created it again; its earlier versions are back.";
-        lost.report(Finding::new(
-            Severity::Warning,
-            Status::NeedsOperator,
-            "secret-deletion",
-            name,
-            text,
-        ));
+        lost.report(
+            Finding::new(Severity::Warning, Status::NeedsOperator, "secret-deletion", name, text)
+                .until_deleted(),
+        );
     }
     for row in trash::rows(storage, name)?.iter().take(EXAMINED_MAX) {
         shared =
@@ -71,29 +70,35 @@ pub(crate) fn repair(
     keep_versions(storage, lost, name, &old, shared.as_ref())
 }
 
-/// The finding of a lost deletion, which the `conclave kv` subcommand repeats.
-pub(crate) fn deletion(name: &str, subcommand: &str, fate: Fate) -> Finding {
-    let (text, subcommand) = match fate {
-        Fate::Unchanged => ("The old cluster deleted it, but it is readable again.", subcommand),
+/// The finding of a lost deletion, which `repetition` repeats.
+pub(crate) fn deletion(name: &str, repetition: Remedy, fate: Fate) -> Finding {
+    let (text, remedy) = match fate {
+        Fate::Unchanged => ("The old cluster deleted it, but it is readable again.", repetition),
         _ => (
             "The old cluster deleted it, but this cluster has changed it since. Deleting it \
              again removes those changes too.",
-            "get",
+            Remedy::ReadSecret(name.into()),
         ),
     };
     Finding::new(Severity::Warning, Status::NeedsOperator, "secret-deletion", name, text)
-        .command(format!("conclave kv {subcommand} {}", argument(name)))
+        .remedy(remedy)
+        .until_deleted()
 }
 
 /// The finding of a value whose restore replaces the current one, which may have changed too.
-pub(crate) fn replacement(name: &str, text: &str, flags: &str, is_changed: bool) -> Finding {
+pub(crate) fn replacement(name: &str, text: &str, which: Which, is_changed: bool) -> Finding {
     if !is_changed {
-        return lost_value::finding(name, text, &format!("-overwrite {flags}"));
+        return restoration(name, text, true, which);
     }
     let text =
         format!("{text} This cluster has changed it too, which `restore -overwrite` undoes.");
-    lost_value::finding(name, &text, "")
-        .command(format!("conclave operator region lost-writes show {flags}{}", argument(name)))
+    lost_value::restorable(name, &text, false).remedy(Remedy::ShowLost(name.into(), which))
+}
+
+/// The finding of a lost value whose remedy restores it.
+fn restoration(name: &str, text: &str, overwrite: bool, which: Which) -> Finding {
+    let remedy = Remedy::RestoreLost { path: name.into(), overwrite, which, to: None };
+    lost_value::restorable(name, text, overwrite).remedy(remedy)
 }
 
 pub(crate) fn erased(name: &str) -> Finding {
@@ -162,7 +167,7 @@ fn keep_versions(
         _ => "; this cluster has changed the secret too",
     };
     let text = describe(old, &kept, rival);
-    lost.report(lost_value::finding(name, &text, &format!("-version={last} ")));
+    lost.report(restoration(name, &text, false, Which::Version(last)));
     Ok(storage.put(&progress, last.encode_to_vec().into())?)
 }
 
@@ -208,7 +213,7 @@ fn keep_metadata(
     let value = LostValue::settings("kv-v2-metadata", "metadata/", wanted.to_string());
     let text = "The old cluster had other metadata.";
     let is_changed = lost.fate != Fate::Unchanged && current.metadata_version > 0;
-    let mut finding = replacement(name, text, &format!("-id={id} "), is_changed);
+    let mut finding = replacement(name, text, Which::Id(id.clone()), is_changed);
     finding.kind.clone_from(&value.kind);
     lost.report(finding);
     value.store(storage, name, &id)
@@ -236,28 +241,38 @@ fn report_removals(
     let change = |theirs: &VersionMetadata| {
         let ours = same_version(current, theirs).filter(|it| !it.destroyed)?;
         match (theirs.is_deleted(now_ms), ours.is_deleted(now_ms)) {
-            _ if theirs.destroyed => Some("destroy"),
-            (true, false) if theirs.deletion_ms + REQUEST_MS_MAX >= fork_ms => Some("delete"),
-            (false, true) if ours.deletion_ms <= fork_ms => Some("undelete"),
+            _ if theirs.destroyed => Some(VersionChange::Destroy),
+            (true, false) if theirs.deletion_ms + REQUEST_MS_MAX >= fork_ms => {
+                Some(VersionChange::Delete)
+            }
+            (false, true) if ours.deletion_ms <= fork_ms => Some(VersionChange::Undelete),
             _ => None,
         }
     };
-    for (verb, severity, text) in [
-        ("destroy", Severity::Critical, "Versions that the old cluster destroyed exist again."),
-        ("delete", Severity::Warning, "Versions that the old cluster deleted are readable again."),
+    for (wanted, severity, text) in [
         (
-            "undelete",
+            VersionChange::Destroy,
+            Severity::Critical,
+            "Versions that the old cluster destroyed exist again.",
+        ),
+        (
+            VersionChange::Delete,
+            Severity::Warning,
+            "Versions that the old cluster deleted are readable again.",
+        ),
+        (
+            VersionChange::Undelete,
             Severity::Warning,
             "Versions that the old cluster undeleted are deleted again.",
         ),
     ] {
-        let changed = old.versions.iter().filter(|it| change(it) == Some(verb));
-        let numbers = Vec::from_iter(changed.map(|it| it.number.to_string())).join(",");
+        let changed = old.versions.iter().filter(|it| change(it) == Some(wanted));
+        let numbers = Vec::from_iter(changed.map(|it| it.number));
         if !numbers.is_empty() {
-            let kind = format!("version-{verb}");
-            let command = format!("conclave kv {verb} -versions={numbers} {}", argument(name));
+            let kind = format!("version-{}", wanted.verb());
+            let remedy = Remedy::ChangeVersions(name.into(), wanted, numbers);
             lost.report(
-                Finding::new(severity, Status::NeedsOperator, kind, name, text).command(command),
+                Finding::new(severity, Status::NeedsOperator, kind, name, text).remedy(remedy),
             );
         }
     }

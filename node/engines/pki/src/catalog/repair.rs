@@ -3,7 +3,7 @@
 
 use conclave_mount::Context;
 use conclave_mount::lost_value::{self, LostValue};
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_x509::Certificate;
 use prost::Message;
 use serde_json::json;
@@ -74,7 +74,7 @@ fn keep_urls(
                 now_ms,
             )?;
             let text = "The old cluster had other URLs. A restore replaces any set here since.";
-            lost.report(lost_value::finding(path, text, "-overwrite "));
+            lost.report(lost_value::restorable(path, text, true));
         }
     }
     Ok(())
@@ -89,8 +89,8 @@ fn claim(cx: &mut Context<'_>, id: &str) -> Result<bool> {
 }
 
 fn adopt(lost: &mut LostRow<'_>, ours: &CatalogRecord, mut issuer: IssuerRecord) -> IssuerRecord {
-    let command = set_usage(&issuer);
-    lost.report(finding(Severity::Warning, &issuer, ADOPTED).command(command));
+    let remedy = set_usage(&issuer);
+    lost.report(finding(Severity::Warning, &issuer, ADOPTED).remedy(remedy));
     let settings = &mut issuer.settings;
     settings.usage.retain(|usage| usage != ISSUING);
     if ours.issuers.iter().any(|own| own.settings.issuer_name == settings.issuer_name) {
@@ -112,13 +112,13 @@ fn report_changes(
         let keeps_key = key.is_none() || key_id(theirs, issuer)?.is_some();
         if let Some(other) = find(theirs, issuer).filter(|_| keeps_key) {
             if other.settings.encode_to_vec() != issuer.settings.encode_to_vec() {
-                lost.report(finding(Severity::Warning, issuer, CHANGED).command(set_usage(other)));
+                lost.report(finding(Severity::Warning, issuer, CHANGED).remedy(set_usage(other)));
             }
         } else if base.is_some()
             || key.map(|id| lost.old.fate(&key_row(id))).transpose()? != Some(Fate::Absent)
         {
-            let command = format!("conclave delete {{mount}}issuer/{}", issuer.id);
-            lost.report(finding(Severity::Critical, issuer, DELETED).command(command));
+            let remedy = Remedy::Delete(format!("issuer/{}", issuer.id));
+            lost.report(finding(Severity::Critical, issuer, DELETED).remedy(remedy));
         }
     }
     let settings = |catalog: &CatalogRecord| {
@@ -133,7 +133,7 @@ fn report_changes(
             let text = "The old cluster had other settings. Check them, and repeat its change.";
             let found =
                 Finding::new(Severity::Warning, Status::NeedsOperator, "config", object, text);
-            lost.report(found.command(format!("conclave read {{mount}}{object}")));
+            lost.report(found.remedy(Remedy::Read(object.to_string())));
         }
     }
     Ok(())
@@ -153,8 +153,8 @@ fn finding(severity: Severity, issuer: &IssuerRecord, text: &str) -> Finding {
     Finding::new(severity, Status::NeedsOperator, "pki-issuer", object, text)
 }
 
-fn set_usage(IssuerRecord { id, settings, .. }: &IssuerRecord) -> String {
-    format!("conclave patch {{mount}}issuer/{id} usage={}", settings.usage.join(","))
+fn set_usage(IssuerRecord { id, settings, .. }: &IssuerRecord) -> Remedy {
+    Remedy::patch(format!("issuer/{id}"), "usage", settings.usage.join(","))
 }
 
 const ADOPTED: &str = "The old cluster's issuer was adopted for CRLs and OCSP. It issues no \

@@ -1,6 +1,7 @@
 //! The request fields that describe a CA.
 
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
+use conclave_mount::internal::Meaning;
 use conclave_x509::{KeyType, Name, oid};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -21,18 +22,25 @@ pub(super) struct CaFields {
     #[serde(flatten)]
     pub(super) output: Output,
     /// The subject's countries.
+    #[schemars(transform = Meaning::Other)]
     country: StringList,
     /// The subject's states or provinces.
+    #[schemars(transform = Meaning::Other)]
     province: StringList,
     /// The subject's localities.
+    #[schemars(transform = Meaning::Other)]
     locality: StringList,
     /// The subject's street addresses.
+    #[schemars(transform = Meaning::Other)]
     street_address: StringList,
     /// The subject's postal codes.
+    #[schemars(transform = Meaning::Other)]
     postal_code: StringList,
     /// The subject's organizations.
+    #[schemars(transform = Meaning::Other)]
     organization: StringList,
     /// The subject's organizational units.
+    #[schemars(transform = Meaning::Other)]
     ou: StringList,
     /// Key usages. A CA certificate always has `CertSign` and `CRLSign`.
     key_usage: StringList,

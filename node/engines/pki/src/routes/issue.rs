@@ -2,6 +2,7 @@
 
 use conclave_mount::effects::{CredentialKind, Detail, Effects, USES};
 use conclave_mount::fields::StringList;
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, Endpoint, Hint, NewLease, Reply, post};
 use conclave_x509::{PrivateKey, oid};
 use schemars::JsonSchema;
@@ -92,8 +93,10 @@ struct VerbatimRequest {
     /// More extended key usages, as OIDs.
     ext_key_usage_oids: Option<StringList>,
     /// The hash size for an RSA issuer: 256, 384 or 512.
+    #[schemars(transform = Meaning::Other)]
     signature_bits: Option<i64>,
     /// Sign with PSS padding if the issuer has an RSA key.
+    #[schemars(transform = Meaning::Other)]
     use_pss: Option<bool>,
     #[serde(flatten)]
     sign: SignRequest,

@@ -1,6 +1,6 @@
 //! Repairs the keys that the other half of a forced promotion changed, and reports the rest.
 
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_mount::{Context, EngineError, trash};
 
 use super::merge::WholeKey;
@@ -15,14 +15,12 @@ pub(crate) fn key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
     let current = store::load(cx, name)?;
     let Some(theirs) = lost.decode::<KeyRecord>()? else {
         if let Some(current) = current.filter(|_| lost.fate != Fate::Deleted) {
-            let command = match current.settings.deletion_allowed {
-                true => format!("conclave delete {{mount}}keys/{name}"),
-                false => {
-                    format!("conclave write {{mount}}keys/{name}/config deletion_allowed=true")
-                }
+            let remedy = match current.settings.deletion_allowed {
+                true => Remedy::Delete(lost.path.into()),
+                false => Remedy::configure(lost.path, [("deletion_allowed", true)]),
             };
             let finding = open(lost, Severity::Critical, "transit-key-deletion", DELETED_THERE);
-            lost.report(finding.command(command));
+            lost.report(finding.remedy(remedy).until_deleted());
         }
         return Ok(());
     };
@@ -80,7 +78,7 @@ fn adopt(
             } else {
                 (MISSING, DELETED_HERE)
             };
-            lost.report(open(lost, Severity::Warning, kind, text).command(EXPORT));
+            lost.report(open(lost, Severity::Warning, kind, text).remedy(Remedy::ExportOldData));
         }
         return Ok(());
     }
@@ -141,10 +139,10 @@ fn merge_into_trash(
         } else if !is_deleted {
             let id = row.rsplit('/').next().unwrap_or_default();
             let is_taken = cx.storage().contains(lost.path)?;
-            let to =
-                if is_taken { format!("-to={{mount}}keys/{name}-old ") } else { String::new() };
-            let command = format!("conclave trash restore -id={id} {to}{{mount}}keys/{name}");
-            lost.report(open(lost, Severity::Warning, MISSING, IN_TRASH).command(command));
+            let to = is_taken.then(|| format!("keys/{name}-old"));
+            let remedy =
+                Remedy::RestoreTrash { path: format!("keys/{name}"), id: Some(id.to_string()), to };
+            lost.report(open(lost, Severity::Warning, MISSING, IN_TRASH).remedy(remedy));
             report_unusable(lost, &copy, theirs, merged.first_added, true);
             raise_minimum(lost, &mut copy, theirs);
         }
@@ -233,11 +231,11 @@ fn raise_minimum(lost: &mut LostRow<'_>, ours: &mut WholeKey, theirs: &WholeKey)
              verify. If this cluster has used them since, allow them again and rewrap that data."
         );
         let finding = open(lost, Severity::Warning, RETIRED, &text);
-        lost.report(finding.command(set_minimum(lost.path, previous)));
+        lost.report(finding.remedy(set_minimum(lost.path, previous)));
     }
     if ours.allows_retired(theirs) {
         let finding = open(lost, Severity::Critical, RETIRED, STILL_ALLOWED);
-        lost.report(finding.command(set_minimum(lost.path, other.min_decryption_version)));
+        lost.report(finding.remedy(set_minimum(lost.path, other.min_decryption_version)));
     }
 }
 
@@ -252,32 +250,36 @@ fn report_unusable(
     let (settings, usable) = (&ours.key.settings, theirs.key.settings.min_decryption_version);
     let mut trimmed = theirs.key.numbers(usable).take_while(|number| *number < settings.oldest());
     if trimmed.any(|number| !is_related || settings.skips(number)) {
-        lost.report(open(lost, Severity::Critical, MISSING, TRIMMED_HERE).command(EXPORT));
+        lost.report(
+            open(lost, Severity::Critical, MISSING, TRIMMED_HERE).remedy(Remedy::ExportOldData),
+        );
     } else if let Some(first) = first_added.map(|first| first.max(usable))
         && first < settings.min_decryption_version
     {
         let finding = open(lost, Severity::Warning, MISSING, RETIRED_HERE);
-        lost.report(finding.command(set_minimum(lost.path, first)));
+        lost.report(finding.remedy(set_minimum(lost.path, first)));
     }
     if !is_related && theirs.key.numbers(1).next() < Some(usable) {
-        lost.report(open(lost, Severity::Warning, RETIRED, RETIRED_THERE).command(EXPORT));
+        lost.report(
+            open(lost, Severity::Warning, RETIRED, RETIRED_THERE).remedy(Remedy::ExportOldData),
+        );
     }
 }
 
 fn report_settings(lost: &mut LostRow<'_>, ours: &Settings, theirs: &Settings) {
     let fields = |key: &Settings| {
         [
-            format!("deletion_allowed={}", key.deletion_allowed),
-            format!("auto_rotate_period={}", key.auto_rotate_period_ms / 1000),
+            ("deletion_allowed", key.deletion_allowed.to_string()),
+            ("auto_rotate_period", (key.auto_rotate_period_ms / 1000).to_string()),
             // This cluster's value stays if it cannot be undone, or is stricter.
-            format!("exportable={}", key.exportable || ours.exportable),
-            format!(
-                "allow_plaintext_backup={}",
-                key.allow_plaintext_backup || ours.allow_plaintext_backup
+            ("exportable", (key.exportable || ours.exportable).to_string()),
+            (
+                "allow_plaintext_backup",
+                (key.allow_plaintext_backup || ours.allow_plaintext_backup).to_string(),
             ),
-            format!(
-                "min_encryption_version={}",
-                key.min_encryption_version.max(ours.min_encryption_version)
+            (
+                "min_encryption_version",
+                key.min_encryption_version.max(ours.min_encryption_version).to_string(),
             ),
         ]
     };
@@ -285,8 +287,8 @@ fn report_settings(lost: &mut LostRow<'_>, ours: &Settings, theirs: &Settings) {
     let differing = Vec::from_iter(fields(theirs).into_iter().filter(|it| !current.contains(it)));
     if !differing.is_empty() {
         let text = "The old cluster had other settings for this key.";
-        let command = format!("conclave write {{mount}}{path}/config {}", differing.join(" "));
-        lost.report(open(lost, Severity::Info, "transit-key-settings", text).command(command));
+        let remedy = Remedy::configure(path, differing);
+        lost.report(open(lost, Severity::Info, "transit-key-settings", text).remedy(remedy));
     }
     let oldest = theirs.oldest().min(ours.min_decryption_version);
     if oldest > ours.oldest() {
@@ -325,13 +327,12 @@ fn open(lost: &LostRow<'_>, severity: Severity, kind: &'static str, text: &str) 
     Finding::new(severity, Status::NeedsOperator, kind, lost.path, text)
 }
 
-fn set_minimum(path: &str, minimum: u64) -> String {
-    format!("conclave write {{mount}}{path}/config min_decryption_version={minimum}")
+fn set_minimum(path: &str, minimum: u64) -> Remedy {
+    Remedy::configure(path, [("min_decryption_version", minimum)])
 }
 
 const MISSING: &str = "transit-key-versions";
 const RETIRED: &str = "transit-key-minimum";
-const EXPORT: &str = "conclaved export-backup DATA/set-aside-N old.snap";
 
 const ADOPTED: &str = "The old cluster's versions of this key were adopted.";
 const ADOPTED_TWINS: &str = "The old cluster's versions of this key were adopted. Some only decrypt \

@@ -1,5 +1,6 @@
 //! `config/client`, `config/identity` and `config/sts`.
 
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{List, MetadataFields, Setting, View, read_row, require, settings};
 
@@ -16,6 +17,7 @@ settings! {
         /// The value that logins must sign in the `X-Vault-AWS-IAM-Server-ID` header.
         iam_server_id_header_value: String = 3,
         /// Additional `X-Amz-` headers that a login may contain.
+        #[schemars(transform = Meaning::Bound)]
         allowed_sts_header_values: List = 4,
         /// Send each login to the STS endpoint of the region that it was signed for.
         use_sts_region_from_client: bool = 5,

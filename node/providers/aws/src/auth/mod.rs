@@ -17,6 +17,7 @@ pub(crate) mod role_tag;
 pub(crate) mod tidy;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{
@@ -53,6 +54,7 @@ macro_rules! list_routes {
 /// The auth method of type `aws`.
 pub fn auth() -> Router {
     Router::auth("aws")
+        .covering(COVERAGE)
         .serving([
             post("login", "Log in as an IAM principal or an EC2 instance.", login::login)
                 .does(LOGS_IN.on("role/:role").secret(LOGIN_SECRETS))
@@ -134,3 +136,13 @@ const LOGIN_SECRETS: &[&str] = &[
     "signature",
     "nonce",
 ];
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("an auth method returns no secret"),
+    pause: Claim::HOOK,
+    password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+};

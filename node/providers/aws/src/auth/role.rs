@@ -1,5 +1,6 @@
 //! Roles, which define who may log in.
 
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint};
 use conclave_provider::{
     AliasMetadata, List, Secret, Setting, TokenSettings, make_uuid, require, settings,
@@ -12,37 +13,53 @@ settings! {
     pub(crate) struct Role, RoleRequest {
         /// `iam`, the default, or `ec2`. It cannot be changed.
         #[schemars(transform = Hint::Essential(1), transform = Hint::OneOf(&["iam", "ec2"]))]
+        #[schemars(transform = Meaning::Other)]
         auth_type: String = 1,
         /// The IAM users and roles that may log in. An ARN may end in `*`.
         #[schemars(transform = Hint::Essential(2), transform = Hint::ChangedOnly)]
+        #[schemars(transform = Meaning::Bound)]
         bound_iam_principal_arn: List = 2,
         /// Bind to unique IDs, so that a recreated principal is refused. Defaults to true.
+        #[schemars(transform = Meaning::Other)]
         resolve_aws_unique_ids: bool = 3,
         /// `ec2_instance` treats an IAM session's name as the ID of an instance to check.
+        #[schemars(transform = Meaning::Other)]
         inferred_entity_type: String = 4,
         /// The region of inferred instances.
+        #[schemars(transform = Meaning::Other)]
         inferred_aws_region: String = 5,
         /// The allowed accounts of the instance.
+        #[schemars(transform = Meaning::Bound)]
         bound_account_id: List = 6,
         /// The allowed AMIs of the instance.
+        #[schemars(transform = Meaning::Bound)]
         bound_ami_id: List = 7,
         /// The allowed instance IDs.
+        #[schemars(transform = Meaning::Bound)]
         bound_ec2_instance_id: List = 8,
         /// The allowed instance profiles. An ARN may end in `*`.
+        #[schemars(transform = Meaning::Bound)]
         bound_iam_instance_profile_arn: List = 9,
         /// The allowed roles of the instance profile. An ARN may end in `*`.
+        #[schemars(transform = Meaning::Bound)]
         bound_iam_role_arn: List = 10,
         /// The allowed regions of the instance.
+        #[schemars(transform = Meaning::Bound)]
         bound_region: List = 11,
         /// The allowed subnets of the instance.
+        #[schemars(transform = Meaning::Bound)]
         bound_subnet_id: List = 12,
         /// The allowed VPCs of the instance.
+        #[schemars(transform = Meaning::Bound)]
         bound_vpc_id: List = 13,
         /// The key of the instance tag that must hold a role tag.
+        #[schemars(transform = Meaning::Other)]
         role_tag: String = 14,
         /// Accept a new nonce after the instance was stopped and started.
+        #[schemars(transform = Meaning::Permission)]
         allow_instance_migration: bool = 15,
         /// Allow only one login for each instance.
+        #[schemars(transform = Meaning::Requirement)]
         disallow_reauthentication: bool = 16,
     }
     flatten {

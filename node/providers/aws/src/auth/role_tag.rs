@@ -7,6 +7,7 @@ use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use conclave_mount::fields::{DurationMs, StringList};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Json};
 use conclave_provider::{Seconds, existing, require, role_row};
 use schemars::JsonSchema;
@@ -28,6 +29,7 @@ pub(crate) struct TagRequest {
     /// Accept a new nonce after a restart, if the role allows that too.
     allow_instance_migration: bool,
     /// Allow only one login for each instance.
+    #[schemars(transform = Meaning::Requirement)]
     disallow_reauthentication: bool,
 }
 

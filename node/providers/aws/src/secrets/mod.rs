@@ -9,6 +9,7 @@ pub(crate) mod static_roles;
 mod users;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, READS, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage, SyncSource};
 use conclave_mount::{RevocationInputs, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{confirmation, delete_row, list_rows, read_row, repair};
@@ -24,6 +25,7 @@ pub fn engine() -> Router {
         [get(path, help, credentials::issue).writes(), post(path, help, credentials::issue)]
     });
     Router::secrets("aws")
+        .covering(COVERAGE)
         .serving(issuing.map(|endpoint| endpoint.does(ISSUES).concurrent()))
         .serving([
             get("config/root", "Read the configuration.", read_row::<Config>).does(SHOWS),
@@ -93,3 +95,13 @@ const ISSUES: Effects = USES.on("roles/:name").issuing(CredentialKind::External)
     "security_token",
     "mfa_code",
 ]);
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::Hook(SyncSource::STATIC_ROLES),
+    pause: Claim::HOOK,
+    password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+};

@@ -1,50 +1,61 @@
 //! Roles, which define the credentials to issue.
 
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{List, Map, Seconds, Setting, View, read_row, require, settings, warned};
 
 settings! {
     pub(crate) struct Role, RoleRequest {
         /// `iam_user`, `assumed_role`, `federation_token` or `session_token`.
-        #[schemars(transform = Hint::Essential(1))]
+        #[schemars(transform = Hint::Essential(1), transform = Meaning::Other)]
         #[schemars(transform = Hint::OneOf(&[
             "iam_user", "assumed_role", "federation_token", "session_token",
         ]))]
         credential_type: String = 1,
         /// The IAM roles that can be assumed.
-        #[schemars(transform = Hint::Essential(2))]
+        #[schemars(transform = Hint::Essential(2), transform = Meaning::Other)]
         role_arns: List = 2,
         /// Managed policies to attach to a user, or to limit a session.
-        #[schemars(transform = Hint::Essential(3))]
+        #[schemars(transform = Hint::Essential(3), transform = Meaning::Other)]
         policy_arns: List = 3,
         /// A JSON policy to attach to a user, or to limit a session.
         #[schemars(transform = Hint::Essential(4), transform = Hint::Multiline)]
+        #[schemars(transform = Meaning::Other)]
         policy_document: String = 4,
         /// Groups that a user joins, or whose policies limit a session.
+        #[schemars(transform = Meaning::Other)]
         iam_groups: List = 5,
         /// The tags of a user.
+        #[schemars(transform = Meaning::Other)]
         iam_tags: Map = 6,
         /// The IAM path of a user. Defaults to `/`.
+        #[schemars(transform = Meaning::Other)]
         user_path: String = 7,
         /// The policy that is a user's permissions boundary.
+        #[schemars(transform = Meaning::Other)]
         permissions_boundary_arn: String = 8,
         /// The default TTL of STS credentials. Defaults to one hour.
+        #[schemars(transform = Meaning::Limit)]
         default_sts_ttl: Seconds = 9,
         /// The maximum TTL of STS credentials.
+        #[schemars(transform = Meaning::Limit)]
         max_sts_ttl: Seconds = 10,
         /// The session tags of an assumed role.
+        #[schemars(transform = Meaning::Other)]
         session_tags: Map = 11,
         /// The external ID that an assumed role requires.
+        #[schemars(transform = Meaning::Other)]
         external_id: String = 12,
         /// The MFA device of the mount's user, for session tokens and assumed roles.
+        #[schemars(transform = Meaning::Other)]
         mfa_serial_number: String = 13,
     }
     secret {
         /// Deprecated; use `role_arns` or `policy_arns`.
-        #[schemars(transform = Hint::Deprecated)]
+        #[schemars(transform = Hint::Deprecated, transform = Meaning::Other)]
         arn: String = 14,
         /// Deprecated; use `policy_document`.
-        #[schemars(transform = Hint::Deprecated)]
+        #[schemars(transform = Hint::Deprecated, transform = Meaning::Other)]
         policy: String = 15,
     }
     state {

@@ -1,6 +1,7 @@
 //! The auth method's configuration and roles.
 
 use conclave_cloud::Cloud;
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Json};
 use conclave_provider::{
     AliasMetadata, List, Seconds, Setting, TokenSettings, View, read_row, require, settings,
@@ -28,18 +29,22 @@ settings! {
 settings! {
     pub(crate) struct Role, RoleRequest {
         /// The object IDs of the allowed service principals, or `*`.
-        #[schemars(transform = Hint::Essential(1))]
+        #[schemars(transform = Hint::Essential(1), transform = Meaning::Bound)]
         bound_service_principal_ids: List = 1,
         /// The caller must be in one of these groups; `*` allows any.
-        #[schemars(transform = Hint::Essential(2))]
+        #[schemars(transform = Hint::Essential(2), transform = Meaning::Bound)]
         bound_group_ids: List = 2,
         /// The allowed subscriptions of the caller's resource.
+        #[schemars(transform = Meaning::Bound)]
         bound_subscription_ids: List = 3,
         /// The allowed resource groups of the caller's resource.
+        #[schemars(transform = Meaning::Bound)]
         bound_resource_groups: List = 4,
         /// The allowed locations of the caller's resource.
+        #[schemars(transform = Meaning::Bound)]
         bound_locations: List = 5,
         /// The allowed scale sets of the caller's virtual machine. Names may contain `*`.
+        #[schemars(transform = Meaning::Bound)]
         bound_scale_sets: List = 6,
     }
     flatten {

@@ -8,6 +8,7 @@ pub(crate) mod grant;
 pub mod import;
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage};
 use conclave_mount::{Context, EngineError, Hint, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{Setting, list_rows, repair, settings};
@@ -19,6 +20,7 @@ use crate::root::RootSecret;
 /// The secrets engine of type `azure`.
 pub fn engine() -> Router {
     Router::secrets("azure")
+        .covering(COVERAGE)
         .serving([
             get("creds/:name", "Generate a client secret from a role.", credentials::issue)
                 .does(USES.on("roles/:name").secret(&["client_secret"]).user_data(&["metadata"]))
@@ -95,3 +97,13 @@ async fn write_config(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), En
     config.access.accept(&mut cx, &old.access).await?;
     cx.store(ROW, &config)
 }
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("it returns no stored credential"),
+    pause: Claim::HOOK,
+    password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+};

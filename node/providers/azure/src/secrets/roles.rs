@@ -1,6 +1,7 @@
 //! Roles, which define a service principal's permissions or name an existing application.
 
 use conclave_cloud::{escape, text};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{
     List, Map, Seconds, Setting, View, existing, read_row, require, settings, warned,
@@ -20,29 +21,37 @@ settings! {
     pub(crate) struct Role, RoleRequest {
         /// A JSON list of Azure roles, each with `role_name` or `role_id`, and `scope`.
         #[schemars(transform = Hint::Essential(1), transform = Hint::Multiline)]
+        #[schemars(transform = Meaning::Other)]
         azure_roles: AzureRoles = 1,
         /// A JSON list of groups, each with `group_name` or `object_id`.
-        #[schemars(transform = Hint::Multiline)]
+        #[schemars(transform = Hint::Multiline, transform = Meaning::Other)]
         azure_groups: Groups = 2,
         /// Add secrets to this existing application instead of creating applications.
+        #[schemars(transform = Meaning::Other)]
         application_object_id: String = 3,
         /// Create one application for the role instead of one for each lease.
+        #[schemars(transform = Meaning::Other)]
         persist_app: bool = 4,
         /// Purge deleted applications and principals, which otherwise count towards the quota for 30 days.
+        #[schemars(transform = Meaning::Other)]
         permanently_delete: bool = 5,
         /// The account types of created applications, such as `AzureADMyOrg`.
+        #[schemars(transform = Meaning::Other)]
         sign_in_audience: String = 6,
         /// The tags of created applications.
+        #[schemars(transform = Meaning::Other)]
         tags: List = 7,
         /// The initial TTL of a lease.
-        #[schemars(transform = Hint::Essential(2))]
+        #[schemars(transform = Hint::Essential(2), transform = Meaning::Limit)]
         ttl: Seconds = 8,
         /// The maximum TTL of a lease.
-        #[schemars(transform = Hint::Essential(3))]
+        #[schemars(transform = Hint::Essential(3), transform = Meaning::Limit)]
         max_ttl: Seconds = 9,
         /// A further limit on a lease and its secret's lifetime.
+        #[schemars(transform = Meaning::Limit)]
         explicit_max_ttl: Seconds = 10,
         /// Metadata to return with the role's credentials.
+        #[schemars(transform = Meaning::Other)]
         metadata: Map = 12,
     }
     state {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::StringList;
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{
     AliasMetadata, List, Seconds, Setting, TokenSettings, View, existing, make_uuid, read_row,
@@ -19,26 +20,34 @@ settings! {
     pub(crate) struct Role, RoleRequest {
         /// `iam` or `gce`. It cannot be changed.
         #[schemars(transform = Hint::Essential(1), transform = Hint::OneOf(&["iam", "gce"]))]
+        #[schemars(transform = Meaning::Other)]
         r#type: String = 1,
         /// The emails or IDs of the allowed service accounts, or `*`.
-        #[schemars(transform = Hint::Essential(2))]
+        #[schemars(transform = Hint::Essential(2), transform = Meaning::Bound)]
         bound_service_accounts | service_accounts: List = 2,
         /// The allowed projects of the service account or instance.
-        #[schemars(transform = Hint::Essential(3))]
+        #[schemars(transform = Hint::Essential(3), transform = Meaning::Bound)]
         bound_projects | project_id: List = 3,
         /// Add the project, its folders and its organization as group aliases.
+        #[schemars(transform = Meaning::Other)]
         add_group_aliases: bool = 4,
         /// The longest remaining lifetime of a self-signed JWT. Defaults to 15 minutes.
+        #[schemars(transform = Meaning::Other)]
         max_jwt_exp: Seconds = 5,
         /// Let an IAM role accept the metadata server's tokens. Defaults to true.
+        #[schemars(transform = Meaning::Permission)]
         allow_gce_inference: bool = 6,
         /// The allowed zones of the instance.
+        #[schemars(transform = Meaning::Bound)]
         bound_zones | bound_zone: List = 7,
         /// The allowed regions of the instance, unless zones are given.
+        #[schemars(transform = Meaning::Bound)]
         bound_regions | bound_region: List = 8,
         /// The instance must be in one of these groups.
+        #[schemars(transform = Meaning::Bound)]
         bound_instance_groups | bound_instance_group: List = 9,
         /// The labels that the instance must have, as `key:value`.
+        #[schemars(transform = Meaning::Bound)]
         bound_labels: Labels = 10,
     }
     flatten {

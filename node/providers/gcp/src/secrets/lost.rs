@@ -1,6 +1,6 @@
 //! Token keys and service accounts that a forced promotion lost. See [`conclave_provider::repair`].
 
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_mount::{Context, EngineError, Storage};
 use conclave_provider::repair::{self, Repair, Stored};
 use conclave_provider::rotation::Key;
@@ -39,8 +39,8 @@ pub(super) fn account(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()
         );
     } else {
         let text = "It may have deleted this roleset's. Check the bindings, rotate the roleset, and delete that account.";
-        let command = format!("conclave write -f {{mount}}{row}/rotate");
-        lost.report(finding(Status::NeedsOperator, text).command(command));
+        let remedy = Remedy::Write(format!("{row}/rotate"), Vec::new());
+        lost.report(finding(Status::NeedsOperator, text).remedy(remedy));
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ pub(crate) mod policy;
 pub(crate) mod rollout;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage};
 use conclave_mount::{
     Context, EngineError, Json, Response, RevocationInputs, Router, delete, get, list, post,
 };
@@ -63,6 +64,7 @@ pub fn engine() -> Router {
             .map(|endpoint| endpoint.does(USES.on(account(path)).secret(&["private_key_data"])))
     });
     Router::secrets("gcp")
+        .covering(COVERAGE)
         .serving(tokens.into_iter().flatten())
         .serving(keys.into_iter().flatten().map(|endpoint| endpoint.concurrent()))
         .serving(account_routes!("roleset"))
@@ -146,3 +148,13 @@ async fn write_config(mut cx: Context<'_>, body: ConfigRequest) -> Result<Respon
 
 const TOKEN: &str = "Generate an OAuth 2.0 access token.";
 const KEY: &str = "Generate a service account key.";
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("it returns no stored credential"),
+    pause: Claim::HOOK,
+    password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+};

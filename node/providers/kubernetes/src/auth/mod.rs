@@ -6,11 +6,13 @@ mod role;
 mod login;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
+use conclave_mount::internal::{Claim, Coverage};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The auth method of type `kubernetes`.
 pub fn auth() -> Router {
     Router::auth("kubernetes")
+        .covering(COVERAGE)
         .serving([
             post("login", "Log in with a service account token.", login::login)
                 .does(LOGS_IN.on("role/:role").secret(&["jwt"]))
@@ -31,3 +33,13 @@ pub fn auth() -> Router {
         .with_login_role(login::role_name)
         .with_token_fields(role::token_fields)
 }
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::NotApplicable("nothing outside the cluster depends on its settings"),
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("an auth method returns no secret"),
+    pause: Claim::NotApplicable("it changes no external system"),
+    password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+};

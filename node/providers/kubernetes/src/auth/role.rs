@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::StringList;
+use conclave_mount::internal::Meaning;
 use conclave_mount::{
     AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Hint, Response, Storage,
     TokenFields, TokenFieldsBody,
@@ -66,19 +67,20 @@ impl Role {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct RoleRequest {
     /// Service accounts that may log in. `*` matches any text.
-    #[schemars(transform = Hint::Essential(1))]
+    #[schemars(transform = Hint::Essential(1), transform = Meaning::Bound)]
     bound_service_account_names: Option<StringList>,
     /// Namespaces whose accounts may log in. `*` matches any text.
-    #[schemars(transform = Hint::Essential(2))]
+    #[schemars(transform = Hint::Essential(2), transform = Meaning::Bound)]
     bound_service_account_namespaces: Option<StringList>,
     /// A label selector in JSON or YAML that admits further namespaces.
-    #[schemars(transform = Hint::Multiline)]
+    #[schemars(transform = Hint::Multiline, transform = Meaning::Other)]
     bound_service_account_namespace_selector: Option<String>,
     /// An audience that the token must have.
-    #[schemars(transform = Hint::Essential(3))]
+    #[schemars(transform = Hint::Essential(3), transform = Meaning::Other)]
     audience: Option<String>,
     /// The entity alias's name: `serviceaccount_uid` (default) or `serviceaccount_name`.
     #[schemars(transform = Hint::OneOf(&["serviceaccount_uid", "serviceaccount_name"]))]
+    #[schemars(transform = Meaning::Other)]
     alias_name_source: Option<String>,
     #[serde(flatten)]
     alias: AliasMetadataBody,

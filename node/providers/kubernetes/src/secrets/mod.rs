@@ -9,11 +9,13 @@ mod objects;
 pub mod import;
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage};
 use conclave_mount::{RevocationInputs, Router, delete, get, list, post};
 
 /// The secrets engine of type `kubernetes`.
 pub fn engine() -> Router {
     Router::secrets("kubernetes")
+        .covering(COVERAGE)
         .serving([
             get("check", "Check that the node runs in a Kubernetes pod.", config::check)
                 .does(SHOWS),
@@ -45,3 +47,13 @@ pub fn engine() -> Router {
         })
         .repairable(&["config"])
 }
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::NotApplicable("it rotates nothing, and the core reports its leases"),
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("each credential has a lease of its own"),
+    pause: Claim::HOOK,
+    password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use conclave_mount::fields::{DurationMs, Pairs, StringList};
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Response};
 use conclave_template::{Environment, Template};
 use schemars::JsonSchema;
@@ -115,34 +116,41 @@ struct Rule {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct RoleRequest {
     /// Namespaces in which tokens can be issued; `*` allows all.
-    #[schemars(transform = Hint::Essential(1))]
+    #[schemars(transform = Hint::Essential(1), transform = Meaning::Scope)]
     allowed_kubernetes_namespaces: Option<StringList>,
     /// A label selector in JSON or YAML that allows further namespaces.
-    #[schemars(transform = Hint::Multiline)]
+    #[schemars(transform = Hint::Multiline, transform = Meaning::Other)]
     allowed_kubernetes_namespace_selector: Option<String>,
     /// An existing service account to issue tokens for.
-    #[schemars(transform = Hint::Essential(2))]
+    #[schemars(transform = Hint::Essential(2), transform = Meaning::Other)]
     service_account_name: Option<String>,
     /// An existing Kubernetes role to bind each new service account to.
-    #[schemars(transform = Hint::Essential(3))]
+    #[schemars(transform = Hint::Essential(3), transform = Meaning::Other)]
     kubernetes_role_name: Option<String>,
     /// The `rules`, in JSON or YAML, of a Kubernetes role to create for each new service account.
-    #[schemars(transform = Hint::Multiline)]
+    #[schemars(transform = Hint::Multiline, transform = Meaning::Other)]
     generated_role_rules: Option<String>,
     /// `Role` (default) or `ClusterRole`.
     #[schemars(transform = Hint::OneOf(&["Role", "ClusterRole"]))]
+    #[schemars(transform = Meaning::Other)]
     kubernetes_role_type: Option<String>,
     /// A template for the names of created objects.
+    #[schemars(transform = Meaning::Other)]
     name_template: Option<String>,
     /// Default TTL of tokens.
+    #[schemars(transform = Meaning::Limit)]
     token_default_ttl: Option<DurationMs>,
     /// Maximum TTL of tokens.
+    #[schemars(transform = Meaning::Limit)]
     token_max_ttl: Option<DurationMs>,
     /// Default audiences of tokens; the API server's own if empty.
+    #[schemars(transform = Meaning::Other)]
     token_default_audiences: Option<StringList>,
     /// Labels for created objects.
+    #[schemars(transform = Meaning::Other)]
     extra_labels: Option<Pairs>,
     /// Annotations for created objects.
+    #[schemars(transform = Meaning::Other)]
     extra_annotations: Option<Pairs>,
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_mount::fields::StringList;
+use conclave_mount::internal::Meaning;
 use conclave_mount::{
     Context, EngineError, Hint, Renewal, Response, TokenFields, login_name, path,
 };
@@ -34,16 +35,17 @@ pub(crate) struct User {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct GroupRequest {
     /// The policies of the group's members.
-    #[schemars(transform = Hint::policies())]
+    #[schemars(transform = Hint::policies(), transform = Meaning::Policies)]
     policies: Option<StringList>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct UserRequest {
     /// The user's own policies.
-    #[schemars(transform = Hint::policies())]
+    #[schemars(transform = Hint::policies(), transform = Meaning::Policies)]
     policies: Option<StringList>,
     /// Groups to add to those in the directory.
+    #[schemars(transform = Meaning::Other)]
     groups: Option<StringList>,
 }
 

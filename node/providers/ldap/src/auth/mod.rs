@@ -7,6 +7,7 @@ mod lookup;
 pub(crate) mod mappings;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::{delete_row, list_rows, read_row, repair, rotation};
 
@@ -18,6 +19,8 @@ use mappings::{Group, User};
 pub fn auth() -> Router {
     let rotate_root = rotation::start::<Root<Config>>;
     Router::auth("ldap")
+        .covering(COVERAGE)
+        .with_facts(Facts::of_logins(Logins::Directory))
         .serving([
             get("config", "Read the configuration.", config::read)
                 .does(SHOWS.user_data(&["alias_metadata"])),
@@ -65,3 +68,13 @@ pub fn auth() -> Router {
 }
 
 const LOGIN: &str = "login/:username";
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::NotApplicable("an auth method returns no secret"),
+    pause: Claim::HOOK,
+    password_check: Claim::HOOK,
+};

@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use conclave_mount::internal::Meaning;
 use conclave_mount::{Context, EngineError, Hint, Issued, Lease, NewLease, Reply, format_time};
 use conclave_provider::{ISSUE_TIME_MAX, Seconds, Setting, existing, require, settings};
 use schemars::JsonSchema;
@@ -19,19 +20,22 @@ settings! {
     /// How to create and delete an account.
     pub(crate) struct Role, RoleRequest {
         /// The LDIF template that creates the account, optionally in base64.
-        #[schemars(transform = Hint::Multiline)]
+        #[schemars(transform = Hint::Multiline, transform = Meaning::Other)]
         creation_ldif: String = 1,
         /// The LDIF template that deletes the account, optionally in base64.
-        #[schemars(transform = Hint::Multiline)]
+        #[schemars(transform = Hint::Multiline, transform = Meaning::Other)]
         deletion_ldif: String = 2,
         /// The LDIF template that undoes a failed creation. Defaults to `deletion_ldif`.
-        #[schemars(transform = Hint::Multiline)]
+        #[schemars(transform = Hint::Multiline, transform = Meaning::Other)]
         rollback_ldif: String = 3,
         /// The template for usernames.
+        #[schemars(transform = Meaning::Other)]
         username_template: String = 4,
         /// The default lease TTL.
+        #[schemars(transform = Meaning::Limit)]
         default_ttl: Seconds = 5,
         /// The maximum lease TTL.
+        #[schemars(transform = Meaning::Limit)]
         max_ttl: Seconds = 6,
     }
 }

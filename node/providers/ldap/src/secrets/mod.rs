@@ -15,6 +15,7 @@ mod restore;
 pub mod import;
 
 use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
+use conclave_mount::internal::{Claim, Coverage, SyncSource};
 use conclave_mount::{Context, Credential, EngineError, Lease, Router, delete, get, list, post};
 use conclave_provider::{confirmation, decode, delete_row, list_rows, read_row, repair, rotation};
 
@@ -106,6 +107,7 @@ fn routes(kind: &'static str) -> Router {
         delete("library/*name", "Delete a set.", library::delete).does(DELETES),
     ];
     Router::secrets(kind)
+        .covering(COVERAGE)
         .serving([
             get("config", "Read the configuration.", config::read).does(SHOWS),
             post("config", "Configure the directory.", config::write)
@@ -146,3 +148,16 @@ fn describe(lease: &Lease) -> Option<Credential> {
     dns.dedup();
     Some(Credential::named(dns.join("; ")))
 }
+
+const COVERAGE: Coverage = Coverage {
+    trash: Claim::HOOK,
+    restore: Claim::HOOK,
+    promotion: Claim::HOOK,
+    history: Claim::HOOK,
+    sync: Claim::Hook(SyncSource::StaticRoles {
+        roles: "static-role/",
+        credentials: "static-cred/",
+    }),
+    pause: Claim::HOOK,
+    password_check: Claim::HOOK,
+};

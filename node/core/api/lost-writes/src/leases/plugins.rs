@@ -4,7 +4,7 @@ use conclave_kernel::call_journal::CallRecord;
 use conclave_kernel::mounts::MountStorage;
 use conclave_kernel::{Error, rows};
 use conclave_mount::Storage as _;
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 
 use crate::AreaContext;
 
@@ -25,9 +25,7 @@ pub(super) fn row(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<()
                 "",
                 CHANGED,
             );
-            lost.report(
-                finding.command("conclaved export-backup DATA_DIRECTORY/set-aside-N old.snap"),
-            );
+            lost.report(finding.remedy(Remedy::ExportOldData));
         }
         _ => {}
     }
@@ -47,7 +45,7 @@ pub(super) fn call(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(
         "sys/leases/unknown",
         UNKNOWN,
     );
-    lost.report(finding.command("conclave lease unknown -include-child-namespaces"));
+    lost.report(finding.remedy(Remedy::ListUnknownLeases));
     rows::write(cx.tx, cx.row, &call)
 }
 

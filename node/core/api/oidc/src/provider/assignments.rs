@@ -5,6 +5,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
 use conclave_mount::Hint;
 use conclave_mount::fields::{Object, StringList};
+use conclave_mount::internal::Meaning;
 use conclave_policy::IdentityView;
 use prost::Message;
 use schemars::JsonSchema;
@@ -120,9 +121,11 @@ pub(super) fn admit(
 pub(super) struct Body {
     /// IDs of the allowed entities.
     #[schemars(transform = Hint::Reference("identity/entity/id"))]
+    #[schemars(transform = Meaning::AllowList)]
     entity_ids: Option<StringList>,
     /// IDs of the allowed groups.
     #[schemars(transform = Hint::Reference("identity/group/id"))]
+    #[schemars(transform = Meaning::AllowList)]
     group_ids: Option<StringList>,
 }
 

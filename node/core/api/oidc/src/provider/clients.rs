@@ -8,6 +8,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, errors, ids, rows};
 use conclave_mount::Hint;
 use conclave_mount::fields::{DurationMs, Object, StringList};
+use conclave_mount::internal::Meaning;
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -175,19 +176,25 @@ fn id_row(client_id: &str) -> conclave_barrier::Path {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
     /// Allowed redirect URIs. They must match exactly.
+    #[schemars(transform = Meaning::AllowList)]
     redirect_uris: Option<StringList>,
     /// Assignments that determine who can log in; `allow_all` allows everyone.
     #[schemars(transform = Hint::Reference("identity/oidc/assignment"))]
+    #[schemars(transform = Meaning::AllowList)]
     assignments: Option<StringList>,
     /// Signing key. Defaults to `default` and cannot be changed.
     #[schemars(transform = Hint::Reference("identity/oidc/key"))]
+    #[schemars(transform = Meaning::Other)]
     key: Option<String>,
     /// TTL of ID tokens.
+    #[schemars(transform = Meaning::Limit)]
     id_token_ttl: Option<DurationMs>,
     /// TTL of access tokens.
+    #[schemars(transform = Meaning::Limit)]
     access_token_ttl: Option<DurationMs>,
     /// `confidential`, or `public` for a client without a secret. Cannot be changed.
     #[schemars(transform = Hint::OneOf(&["confidential", "public"]))]
+    #[schemars(transform = Meaning::Other)]
     client_type: Option<String>,
 }
 

@@ -9,6 +9,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Kernel, Response};
 use conclave_mount::Hint;
 use conclave_mount::fields::StringList;
+use conclave_mount::internal::Meaning;
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -187,11 +188,14 @@ pub(super) fn keys(cx: &mut Context<'_>) -> Result<Response, Error> {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
     /// Issuer URL in tokens: scheme, host and port.
+    #[schemars(transform = Meaning::Other)]
     issuer: Option<String>,
     /// Client IDs that may use the provider; `*` allows all.
+    #[schemars(transform = Meaning::AllowList)]
     allowed_client_ids: Option<StringList>,
     /// Scopes that clients may request.
     #[schemars(transform = Hint::Reference("identity/oidc/scope"))]
+    #[schemars(transform = Meaning::Other)]
     scopes_supported: Option<StringList>,
 }
 

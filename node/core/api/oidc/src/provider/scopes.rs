@@ -7,6 +7,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, ErrorCode, Response};
 use conclave_mount::Hint;
 use conclave_mount::fields::Object;
+use conclave_mount::internal::Meaning;
 use conclave_policy::IdentityView;
 use prost::Message;
 use schemars::JsonSchema;
@@ -140,9 +141,10 @@ const TEMPLATES_BYTES_MAX: usize = 1 << 20;
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
     /// Claims template: JSON, optionally base64-encoded, with `{{…}}` placeholders.
-    #[schemars(transform = Hint::Multiline)]
+    #[schemars(transform = Hint::Multiline, transform = Meaning::Other)]
     template: Option<String>,
     /// A description.
+    #[schemars(transform = Meaning::Other)]
     description: Option<String>,
 }
 

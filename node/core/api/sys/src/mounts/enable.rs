@@ -55,14 +55,14 @@ pub(crate) async fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
         mount.options.insert("version".into(), version.into());
     }
     check_version(&mount, &**engine)?;
-    super::tune::check_max_age(&mount, &mount.options)?;
+    super::tune::check_max_age(cx.kernel, &mount, &mount.options)?;
     let external_entropy_access = matches!(body.external_entropy_access, Some(Boolean(true)));
     let mut warnings = no_effect([
         ("local", mount.local, NOT_REPLICATED),
         ("seal_wrap", mount.seal_wrap, "the barrier encrypts every value, the seal only its key"),
         ("external_entropy_access", external_entropy_access, "seals supply no entropy"),
     ]);
-    warnings.extend(super::tune::unused_options(&mount, &mount.options));
+    warnings.extend(super::tune::unused_options(cx.kernel, &mount, &mount.options));
     warnings.extend(body.plugin.warning(cx.kernel, &mount));
     let tuning = tuning.of_config(&mount, &mut warnings);
     warnings.extend(tuning.warnings(cx.kernel, &mount));

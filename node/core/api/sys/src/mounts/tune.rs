@@ -113,7 +113,9 @@ impl Tuning {
                 "this auth method has no lockout; use a rate limit quota",
             ),
         ]);
-        warnings.extend(self.options.iter().flat_map(|options| unused_options(mount, &options.0)));
+        warnings.extend(
+            self.options.iter().flat_map(|options| unused_options(kernel, mount, &options.0)),
+        );
         warnings.extend(self.plugin.warning(kernel, mount));
         warnings
     }
@@ -178,6 +180,7 @@ impl Tuning {
 
 /// The warnings for the options that a KV mount does not read.
 pub(super) fn unused_options(
+    kernel: &Kernel,
     mount: &MountRecord,
     options: &BTreeMap<String, String>,
 ) -> Vec<String> {
@@ -185,7 +188,7 @@ pub(super) fn unused_options(
         !value.is_empty()
             && !["version", "list_filter", "max_age", "max_age_ignore"].contains(&name.as_str())
     };
-    let has_unused = mount.kind == "kv" && options.iter().any(is_unused);
+    let has_unused = kernel.engines.facts(mount).stores_secrets && options.iter().any(is_unused);
     let warning = "KV reads only the options \"version\", \"list_filter\", \"max_age\" and \
                    \"max_age_ignore\"; the others have no effect";
     Vec::from_iter(has_unused.then(|| warning.to_owned()))
@@ -274,10 +277,13 @@ fn check_token_type(mount: &MountRecord, kind: String) -> Result<String, Error> 
 
 /// Validates a KV mount's `max_age`, which the hygiene report reads.
 pub(super) fn check_max_age(
+    kernel: &Kernel,
     mount: &MountRecord,
     options: &BTreeMap<String, String>,
 ) -> Result<(), Error> {
-    let max_age = options.get("max_age").filter(|text| mount.kind == "kv" && !text.is_empty());
+    let max_age = options
+        .get("max_age")
+        .filter(|text| kernel.engines.facts(mount).stores_secrets && !text.is_empty());
     if max_age.is_some_and(|text| conclave_mount::parse_duration(text).is_none()) {
         return Err(Error::invalid("the option 'max_age' must be a duration such as 90d"));
     }
@@ -303,7 +309,7 @@ fn set_options(
         )));
     }
     plugin::check_options(mount, &options)?;
-    check_max_age(mount, &options)?;
+    check_max_age(kernel, mount, &options)?;
     mount.options.extend(options);
     mount.options.retain(|_, value| !value.is_empty());
     Ok(())

@@ -15,13 +15,13 @@ use conclave_kernel::{Error, errors, policy_store, restorable, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::effects::Detail;
 use conclave_mount::lost_value::{self, LostValue};
-use conclave_mount::repair::{Fate, Finding, LostRow, OldState, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, OldState, Remedy, Severity, Status, Which};
 use conclave_mount::{Storage, pattern};
 use prost::Message;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::objects::{Current, offer, show_command};
+use super::objects::{Current, offer};
 use super::stored::{Stored, storage};
 use crate::mounts::extras::ExtrasTable;
 use crate::trash::apply::apply;
@@ -227,10 +227,20 @@ fn missing_mount(cx: &mut AreaContext<'_>, name: &str) -> Result<Finding, Error>
     }
     to.pop();
     if to == name {
-        return Ok(lost_value::finding(name, "This mount is missing, with all its data.", ""));
+        return Ok(lost_value::restorable(
+            name,
+            "This mount is missing, with all its data.",
+            false,
+        ));
     }
     let text = "This cluster has another mount at this path, which lacks the old cluster's data.";
-    Ok(lost_value::finding(name, text, &format!("-to={} ", lost_value::argument(&to))))
+    let remedy = Remedy::RestoreLost {
+        path: name.into(),
+        overwrite: false,
+        which: Which::Newest,
+        to: Some(to),
+    };
+    Ok(lost_value::restorable(name, text, false).remedy(remedy))
 }
 
 /// Like [`park_mount`]. It parks the outermost namespace first.
@@ -260,10 +270,10 @@ fn park_namespace(
     keep(cx, namespace::KIND, name, &shown, old.id.encode_to_vec().into())?;
     let seal = if old.seal.is_some() { " It returns without its own seal." } else { "" };
     let text = format!("This namespace is missing, with all its data.{seal}");
-    let mut finding = lost_value::finding(name, &text, "").in_namespace(parent.0);
+    let mut finding = lost_value::restorable(name, &text, false).in_namespace(parent.0);
     if table.all().any(|it| !it.removed && it.path == old.path) {
         finding.consequence += " It cannot be restored while another namespace has its name.";
-        finding.command = show_command(name);
+        finding = finding.remedy(Remedy::ShowLost(name.into(), Which::Newest));
     }
     lost.report(finding);
     lost.again();

@@ -12,8 +12,8 @@ use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, ErrorCode, Operation, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::Storage;
-use conclave_mount::lost_value::{LostValue, argument};
-use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
+use conclave_mount::lost_value::LostValue;
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use serde_json::Value;
 
 use super::objects::{Current, offer};
@@ -228,7 +228,7 @@ impl Declared {
         let verb = if is_certain { "deleted" } else { "deleted or never had" };
         let text = format!("The old cluster {verb} this {}, but it applies here.", self.kind);
         Finding::new(Severity::Warning, Status::NeedsOperator, "deletion", path, text)
-            .command(format!("conclave delete {}", argument(path)))
+            .remedy(Remedy::Delete(path.into()))
     }
 }
 

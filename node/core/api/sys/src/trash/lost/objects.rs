@@ -11,7 +11,7 @@ use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, ErrorCode, Kernel, Operation, Response};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::lost_value::{self, LostValue};
-use conclave_mount::repair::{Fate, LostRow, Status};
+use conclave_mount::repair::{Fate, LostRow, Remedy, Status, Which};
 use conclave_mount::{Engine, Request, Storage, effects, pattern, trash};
 use conclave_policy::Capability;
 use serde_json::Value;
@@ -68,11 +68,6 @@ impl Current {
     }
 }
 
-/// The command for a value that must not be restored unseen.
-pub(super) fn show_command(name: &str) -> String {
-    format!("conclave operator region lost-writes show {}", lost_value::argument(name))
-}
-
 /// Keeps and reports an object's settings. If they are too large, the row gets the generic finding.
 pub(super) fn offer(
     rows: &mut dyn Storage,
@@ -87,23 +82,24 @@ pub(super) fn offer(
         kept => kept?,
     }
     let kind = &value.kind;
-    let (text, flags) = match current {
-        Current::Missing => (format!("This {kind} is missing."), ""),
-        _ => (format!("The old cluster's changes to this {kind} are missing."), "-overwrite "),
+    let (text, overwrite) = match current {
+        Current::Missing => (format!("This {kind} is missing."), false),
+        _ => (format!("The old cluster's changes to this {kind} are missing."), true),
     };
     // An owner's finding that advises this restore stays the only one.
     let advice = lost.findings().iter().rfind(|it| {
         it.object == name
             && it.status != Status::Repaired
-            && it.command.contains("lost-writes restore")
+            && matches!(it.remedy, Some(Remedy::RestoreLost { .. }))
     });
-    let mut finding = advice.cloned().unwrap_or_else(|| lost_value::finding(name, &text, flags));
+    let mut finding =
+        advice.cloned().unwrap_or_else(|| lost_value::restorable(name, &text, overwrite));
     if current == Current::Changed {
         finding.consequence = format!(
             "{}. This cluster has changed it too, which `restore -overwrite` undoes.",
             finding.consequence.trim_end_matches('.')
         );
-        finding.command = show_command(name);
+        finding = finding.remedy(Remedy::ShowLost(name.into(), Which::Newest));
     }
     lost.report(finding);
     Ok(())

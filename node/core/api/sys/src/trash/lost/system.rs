@@ -15,12 +15,12 @@ use conclave_kernel::{Error, ErrorCode, Operation, restorable, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::Storage;
 use conclave_mount::lost_value::{self, LostValue};
-use conclave_mount::repair::{Fate, LostRow, Severity};
+use conclave_mount::repair::{Fate, LostRow, Remedy, Severity, Which};
 use prost::Message;
 use serde_json::{Value, json};
 
 use super::declared;
-use super::objects::{Current, offer, show_command};
+use super::objects::{Current, offer};
 use super::stored::{Stored, storage};
 use crate::trash::apply::apply;
 use crate::trash::policy;
@@ -78,9 +78,9 @@ pub(super) fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(
              entity and then its alias only if something refers to the entity's ID.",
             old.kind, old.body["name"]
         );
-        let mut finding = lost_value::finding(&old.path, &text, "");
+        let mut finding = lost_value::restorable(&old.path, &text, false);
         finding.severity = Severity::Info;
-        lost.report(finding.command(show_command(&old.path)));
+        lost.report(finding.remedy(Remedy::ShowLost(old.path.clone(), Which::Newest)));
         return value.keep(rows, &old.path, cx.now_ms);
     }
     let exists = current.is_some() || is_name_taken(cx.tx, old.kind, &old.body)?;

@@ -1,7 +1,9 @@
-//! Decides whether a finding's command still has something to do.
+//! Decides whether a finding's remedy still has something to do.
 //!
-//! The command states what the operator is to achieve, so no owner of a row needs a second hook. The
-//! check only reads, and a command that it does not know leaves its finding open.
+//! The remedy states what the operator is to achieve, so no owner of a row needs a second hook. The
+//! check only reads, and a remedy whose effect no read shows leaves its finding open.
+
+mod untyped;
 
 use std::collections::BTreeSet;
 
@@ -13,7 +15,8 @@ use conclave_kernel::pipeline::Pipeline;
 use conclave_kernel::trash::entry_row;
 use conclave_kernel::{Error, ErrorCode, Operation, tokens};
 use conclave_mount::format_time;
-use serde_json::Value;
+use conclave_mount::repair::{Leaked, Remedy, VersionChange};
+use serde_json::{Value, json};
 
 use crate::findings::StoredFinding;
 use crate::layout::id_of;
@@ -27,15 +30,15 @@ pub(crate) async fn is_checkable(
     mount: &[u8],
     now_ms: u64,
 ) -> bool {
-    match Remedy::of(finding) {
+    match Goal::of(finding) {
         None => false,
         // Tracing a leak would delay the repair.
-        Some(Remedy::RevokeLeak(_)) => true,
+        Some(Goal::LeakRevoked(..)) => true,
         Some(_) => is_done(pipeline, finding, mount, now_ms).await == Some(false),
     }
 }
 
-/// Whether the command has nothing left to do; `None` if that is unknown, as in a sealed namespace.
+/// Whether the remedy has nothing left to do; `None` if that is unknown, as in a sealed namespace.
 /// `mount` is the ID of the finding's mount, or empty.
 pub(crate) async fn is_done(
     pipeline: &Pipeline,
@@ -43,7 +46,7 @@ pub(crate) async fn is_done(
     mount: &[u8],
     now_ms: u64,
 ) -> Option<bool> {
-    let (kernel, remedy) = (&*pipeline.kernel, Remedy::of(finding)?);
+    let (kernel, goal) = (&*pipeline.kernel, Goal::of(finding)?);
     let mut tx = kernel.transaction();
     kernel.enter(&mut tx, NamespaceId(id_of(&finding.namespace_id).ok()?)).ok()?;
     let enabled = kernel.mounts.at(&mut tx).ok()?;
@@ -56,53 +59,49 @@ pub(crate) async fn is_done(
         return None;
     }
     let mut check = Check { pipeline, tx, table: &table, mount: own.map(|it| &**it), now_ms };
-    contain_panic(Box::pin(check.run(&remedy))).await.ok()
+    contain_panic(Box::pin(check.run(&goal))).await.ok()
 }
 
-/// What a command achieves.
-enum Remedy {
-    Delete(String),
-    /// Writes these fields to the object at a path.
-    Write(String, Vec<(String, String)>),
-    /// Destroys, deletes or undeletes versions of a KV secret.
-    Versions {
-        verb: String,
-        numbers: Vec<u64>,
-        path: String,
-    },
-    RevokeToken(String),
-    /// Revokes what the leak report with this body lists.
-    RevokeLeak(Value),
-    Purge(String),
+/// The state in which a remedy has nothing left to do. Paths include their mount.
+#[derive(PartialEq)]
+enum Goal {
+    Absent(String),
+    /// The object at a path shows these values.
+    Fields(String, Vec<(String, String)>),
+    /// These versions of a KV secret are in the state that the change leaves.
+    Versions(String, VersionChange, Vec<u64>),
+    TokenRevoked(String),
+    /// Nothing remains of what a credential has obtained since a time.
+    LeakRevoked(Leaked, String),
+    /// The trash has no entry with this ID.
+    Purged(String),
 }
 
-impl Remedy {
+impl Goal {
+    /// `None` if no read shows that the remedy has run, or a later version stored an unknown one.
     fn of(finding: &StoredFinding) -> Option<Self> {
-        let (object, words) = (&finding.object, words(&finding.command));
-        // Their command may be only the first step, such as a read or the permission to delete.
-        if finding.kind.ends_with("-deletion") {
-            return Some(Self::Delete(object.clone()));
+        if finding.awaits_deletion {
+            return Some(Self::Absent(finding.object.clone()));
         }
-        let words = words.iter().map(String::as_str).skip_while(|it| *it != "conclave").skip(1);
-        Some(match Vec::from_iter(words).as_slice() {
-            ["delete", path] => Self::Delete((*path).into()),
-            ["write" | "patch", path, fields @ ..] if !fields.is_empty() => {
-                let path = path.strip_suffix("/config").filter(|it| it == object).unwrap_or(path);
-                Self::Write(path.into(), assignments(fields)?)
+        if finding.remedy.is_empty() {
+            return untyped::goal(finding);
+        }
+        let full = |path: String| finding.mount_path.clone() + &path;
+        Some(match serde_json::from_str(&finding.remedy).ok()? {
+            Remedy::Delete(path) => Self::Absent(full(path)),
+            Remedy::Write(path, fields)
+            | Remedy::Patch(path, fields)
+            | Remedy::Configure(path, fields)
+                if !fields.is_empty() =>
+            {
+                Self::Fields(full(path), fields)
             }
-            ["kv", verb, versions, path] => {
-                let numbers = versions.strip_prefix("-versions=")?.split(',');
-                let numbers = numbers.map(|it| it.parse().ok()).collect::<Option<_>>()?;
-                Self::Versions { verb: (*verb).into(), numbers, path: (*path).into() }
+            Remedy::ChangeVersions(name, change, numbers) => {
+                Self::Versions(full(name), change, numbers)
             }
-            ["token", "revoke", "-accessor", accessor] => Self::RevokeToken((*accessor).into()),
-            ["access", "leak", "revoke", flags @ ..] => {
-                let field = |(flag, value): (String, String)| {
-                    (flag.trim_start_matches('-').replace('-', "_"), value)
-                };
-                Self::RevokeLeak(assignments(flags)?.into_iter().map(field).collect())
-            }
-            ["trash", "purge", id] => Self::Purge(id.strip_prefix("-id=")?.into()),
+            Remedy::RevokeToken(accessor) => Self::TokenRevoked(accessor),
+            Remedy::RevokeLeak(leaked, since) => Self::LeakRevoked(leaked, since),
+            Remedy::PurgeTrash(id) => Self::Purged(id),
             _ => return None,
         })
     }
@@ -118,18 +117,18 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
-    async fn run(&mut self, remedy: &Remedy) -> Result<bool, Error> {
-        Ok(match remedy {
-            Remedy::Delete(path) => self.read(path).await?.is_null(),
-            Remedy::Write(path, fields) => {
+    async fn run(&mut self, goal: &Goal) -> Result<bool, Error> {
+        Ok(match goal {
+            Goal::Absent(path) => self.read(path).await?.is_null(),
+            Goal::Fields(path, fields) => {
                 let shown = self.read(path).await?;
                 fields.iter().all(|(name, wanted)| has_value(&shown[name], wanted))
             }
-            Remedy::Versions { verb, numbers, path } => {
+            Goal::Versions(path, change, numbers) => {
                 let (secret, now) = (self.read(path).await?, format_time(self.now_ms));
-                numbers.iter().all(|number| is_version_done(verb, &secret, *number, &now))
+                numbers.iter().all(|number| is_version_done(*change, &secret, *number, &now))
             }
-            Remedy::RevokeToken(accessor) => {
+            Goal::TokenRevoked(accessor) => {
                 let barrier = &self.pipeline.kernel.barrier;
                 match tokens::find_by_accessor(barrier, &mut self.tx, accessor)? {
                     Some((_, token)) => !tokens::is_valid(&mut self.tx, &token, self.now_ms)?,
@@ -137,12 +136,17 @@ impl Check<'_> {
                 }
             }
             // Like the finding's count, this covers only its own namespace.
-            Remedy::RevokeLeak(body) => {
+            Goal::LeakRevoked(leaked, since) => {
+                let body = match leaked {
+                    Leaked::Token(it) => json!({"accessor": it, "since": since}),
+                    Leaked::SecretId(it) => json!({"secret_id_accessor": it, "since": since}),
+                    _ => return Ok(false),
+                };
                 let body = body.to_string().into();
                 let report = self.send(Operation::Write, LEAK_REPORT, body).await?;
                 ["remaining", "pending", "irrevocable"].iter().all(|it| report[it] == 0)
             }
-            Remedy::Purge(id) => self.tx.revision_of(&entry_row(id)).map_err(from_barrier)? == 0,
+            Goal::Purged(id) => self.tx.revision_of(&entry_row(id)).map_err(from_barrier)? == 0,
         })
     }
 
@@ -178,17 +182,17 @@ impl Check<'_> {
 }
 
 /// A secret that is gone counts as deleted but not as destroyed, because the trash may keep it.
-fn is_version_done(verb: &str, secret: &Value, number: u64, now: &str) -> bool {
+fn is_version_done(change: VersionChange, secret: &Value, number: u64, now: &str) -> bool {
     let version = &secret["versions"][number.to_string()];
     let is_destroyed =
         version["destroyed"] == true || secret["oldest_version"].as_u64() > Some(number);
     // Up to the seconds, these times sort as text.
     let deletion = version["deletion_time"].as_str().and_then(|it| it.get(..SECONDS_CHARS));
     let is_readable = !version.is_null() && !is_destroyed && deletion.is_none_or(|it| it > now);
-    match verb {
-        "destroy" => is_destroyed,
-        "delete" => !is_readable,
-        "undelete" => is_readable,
+    match change {
+        VersionChange::Destroy => is_destroyed,
+        VersionChange::Delete => !is_readable,
+        VersionChange::Undelete => is_readable,
         _ => false,
     }
 }
@@ -205,28 +209,6 @@ fn has_value(shown: &Value, wanted: &str) -> bool {
         }
         Value::Null | Value::Object(_) => false,
     }
-}
-
-fn assignments(words: &[&str]) -> Option<Vec<(String, String)>> {
-    let split = |word: &&str| word.split_once('=').map(|(name, it)| (name.into(), it.into()));
-    words.iter().map(split).collect()
-}
-
-/// Splits a command as a shell does.
-fn words(command: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
-    let mut characters = command.chars();
-    while let Some(character) = characters.next() {
-        match (quote, character) {
-            (None, ' ') => words.push(std::mem::take(&mut word)),
-            (None, '\'' | '"') => quote = Some(character),
-            (None | Some('"'), '\\') => word.extend(characters.next()),
-            _ if quote == Some(character) => quote = None,
-            _ => word.push(character),
-        }
-    }
-    words.push(word);
-    words
 }
 
 const LEAK_REPORT: &str = "sys/access/leak/report";

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use conclave_mount::{Context, EngineError, ErrorCode, Hint, Network, TlsOptions};
+use conclave_mount::{
+    Context, EngineError, ErrorCode, Hint, Lease, Network, RevocationInputs, Storage, TlsOptions,
+};
 use conclave_provider::{Secret, Setting, existing, require, settings, webhook};
 use serde_json::{Map, Value};
 
@@ -30,6 +32,15 @@ pub(crate) async fn configure(mut cx: Context<'_>, body: ConfigRequest) -> Resul
     let is_pem = config.ca_cert.contains("BEGIN CERTIFICATE");
     require!(is_pem || config.ca_cert.is_empty(), "'ca_cert' must hold PEM certificates");
     cx.store("config", &config)
+}
+
+/// Names the only row that a revocation reads, so that a lease can be revoked after a forced
+/// promotion has lost its mount or the endpoint's settings.
+pub(crate) fn revocation_inputs(
+    _: &Lease,
+    storage: &mut dyn Storage,
+) -> Result<RevocationInputs, EngineError> {
+    RevocationInputs::of(storage, "config", |config: Config| config.url)
 }
 
 pub(crate) struct Endpoint {

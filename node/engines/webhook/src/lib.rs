@@ -5,6 +5,7 @@
 
 mod dynamic;
 mod endpoint;
+mod lost;
 mod static_roles;
 
 use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
@@ -50,10 +51,13 @@ pub fn engine() -> Router {
         ])
         .job("accounts/:name", static_roles::run)
         .with_undone_changes(static_roles::undone)
+        .repairs("accounts/:name", lost::account)
+        .repairs("static-roles/:name", lost::static_role)
         .repairs(confirmation::ROWS, repair::ignore)
         .on_renew(dynamic::renew)
         .on_revoke(dynamic::revoke)
         .with_credential(dynamic::describe)
+        .with_revocation_inputs(endpoint::revocation_inputs)
         .repairable(&["config"])
 }
 

@@ -33,15 +33,15 @@ settings! {
 
 #[derive(prost::Message)]
 #[prost(skip_debug)]
-struct Account {
+pub(crate) struct Account {
     /// The current credential, as JSON.
     #[prost(bytes = "bytes", optional, tag = "1")]
-    credential: Option<Bytes>,
+    pub(crate) credential: Option<Bytes>,
     #[prost(uint64, tag = "2")]
-    rotated_ms: u64,
+    pub(crate) rotated_ms: u64,
     /// The next password, until the endpoint has confirmed it.
     #[prost(message, optional, tag = "3")]
-    pending: Option<Secret>,
+    pub(crate) pending: Option<Secret>,
     /// The `webhook-id` of the request that sets it.
     #[prost(string, tag = "4")]
     request_id: String,

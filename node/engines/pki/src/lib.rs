@@ -67,6 +67,7 @@ pub fn engine() -> Router {
         .with_trash(&trash::Deleted)
         .on_local_revoke(routes::revoke::lease)
         .with_credential(|lease| Some(routes::revoke::serial_of(lease)))
+        .with_undone_changes(catalog::undone)
         .with_undone_changes(store::revocations::undone)
         .repairs("*row", repair::row)
         .local_job(crl::JOB, crl::job)

@@ -29,6 +29,9 @@ pub(crate) struct CaRecord {
     pub(crate) given_id: String,
     #[prost(string, tag = "4")]
     pub(crate) name: String,
+    /// The wall time at which the mount got the key; 0 if it is unknown, as after a migration.
+    #[prost(uint64, tag = "5")]
+    pub(crate) created_ms: u64,
 }
 
 /// The parsed key.
@@ -78,7 +81,7 @@ pub(crate) async fn write(mut cx: Context<'_>, body: CaRequest) -> Result<Respon
     }
     let (ca, warnings) = body.into_record(&mut cx).await?;
     issuers::check_is_new(&mut cx, &ca)?;
-    cx.store(ROW, &*ca)?;
+    cx.store(ROW, &ca)?;
     Ok(Response { warnings, ..Response::json(&json!({"public_key": ca.public_key}))? })
 }
 
@@ -91,13 +94,13 @@ impl CaRequest {
     pub(crate) async fn into_record(
         self,
         cx: &mut Context<'_>,
-    ) -> Result<(Arc<CaRecord>, Vec<String>), EngineError> {
+    ) -> Result<(CaRecord, Vec<String>), EngineError> {
         let given = |field: Option<String>| field.filter(|text| !text.is_empty());
         if given(self.managed_key_name).or(given(self.managed_key_id)).is_some() {
             return Err(EngineError::invalid("managed keys are not supported"));
         }
         let key_type = keys::key_type(self.key_type.as_deref(), self.key_bits);
-        let (ca, warnings) = match (given(self.private_key), given(self.public_key)) {
+        let (mut ca, warnings) = match (given(self.private_key), given(self.public_key)) {
             (Some(private), public) => {
                 let key = keys::parse_private(&private).map_err(|error| {
                     EngineError::invalid(format!("invalid 'private_key': {error}"))
@@ -112,7 +115,7 @@ impl CaRequest {
                         "'key_type' and 'key_bits' have no effect on an imported key".into()
                     }),
                 ];
-                (Arc::new(CaRecord::with_public_key(&key, public)?), warnings)
+                (CaRecord::with_public_key(&key, public)?, warnings)
             }
             (None, None) if self.generate_signing_key != Some(false) => {
                 let key_type = key_type?;
@@ -120,7 +123,7 @@ impl CaRequest {
                     CaRecord::new(&PrivateKey::generate(key_type).map_err(internal)?).map(Arc::new)
                 };
                 let ca = cx.once((), cx.blocking(generate)).await?;
-                (ca, [keys::unused_bits(key_type, self.key_bits), None, None])
+                (Arc::unwrap_or_clone(ca), [keys::unused_bits(key_type, self.key_bits), None, None])
             }
             (None, _) => {
                 return Err(EngineError::invalid(
@@ -128,6 +131,7 @@ impl CaRequest {
                 ));
             }
         };
+        ca.created_ms = cx.wall_time_ms();
         Ok((ca, warnings.into_iter().flatten().collect()))
     }
 }
@@ -153,7 +157,7 @@ impl CaRecord {
         let public_key =
             keys::to_openssh(key).map_err(internal)?.public_key().to_openssh().map_err(internal)?;
         let (pkcs8, public_key) = (key.pkcs8().map_err(internal)?.to_vec(), public_key + "\n");
-        Ok(Self { pkcs8, public_key, given_id: String::new(), name: String::new() })
+        Ok(Self { pkcs8, public_key, given_id: String::new(), name: String::new(), created_ms: 0 })
     }
 
     /// Checks `public`, and keeps its comment.

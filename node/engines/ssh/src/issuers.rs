@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use conclave_mount::{Context, EngineError, Hint, Json, Raw, Reply, Response};
+use conclave_mount::{
+    Change, Context, EngineError, Hint, Json, Raw, Reply, Response, Storage, UndoneChanges,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
@@ -72,8 +74,7 @@ pub(crate) async fn create(
     mut cx: Context<'_>,
     body: CaRequest,
 ) -> Result<Reply<IssuerView>, EngineError> {
-    let (key, warnings) = body.into_record(&mut cx).await?;
-    let mut record = CaRecord::clone(&key);
+    let (mut record, warnings) = body.into_record(&mut cx).await?;
     record.name = cx.param("issuer_name").into();
     add(&mut cx, &record)?;
     Ok(Reply::new(&view(&record))?.with_warnings(warnings))
@@ -110,6 +111,26 @@ pub(crate) async fn write_config(
 ) -> Result<Json<IssuersConfig>, EngineError> {
     set_default(&mut cx, &body.default)?;
     read_config(cx).await
+}
+
+/// Reports the CA keys that a backup lacks. Hosts that trust only such a key refuse the certificates
+/// that the mount signs after the restore.
+pub(crate) fn undone(
+    storage: &mut dyn Storage,
+    undone: &mut UndoneChanges,
+) -> Result<(), EngineError> {
+    let mut report = |path: &str, record: &CaRecord| {
+        if record.created_ms > undone.backup_wall_ms() {
+            undone.add(Change::KeyVersions, path);
+        }
+    };
+    if let Some(default) = storage.load::<CaRecord>(ca::ROW)? {
+        report(ca::ROW, &default);
+    }
+    UndoneChanges::each_row(storage, DIRECTORY, |id, record: CaRecord| {
+        let reference = if record.name.is_empty() { id } else { &record.name };
+        report(&format!("issuer/{reference}"), &record);
+    })
 }
 
 /// The issuer with this ID or name. An empty reference means the default one.

@@ -91,6 +91,7 @@ pub fn engine() -> Router {
         })
         .repairs(ca::ROW, repair::issuer)
         .repairs("issuers/:id", repair::issuer)
+        .with_undone_changes(issuers::undone)
         .with_trash(&trash::Deleted)
         .on_local_revoke(otp::revoke)
 }

@@ -13,6 +13,8 @@ pub(crate) fn issuer(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(),
     report_deletion(cx, lost)?;
     let Some(mut record) = lost.decode::<CaRecord>()? else { return Ok(()) };
     let (id, name) = (record.id(), std::mem::take(&mut record.name));
+    // No backup that this cluster has taken so far has the key.
+    record.created_ms = cx.wall_time_ms();
     let remedy = match lost.path {
         ca::ROW => Remedy::write("config/issuers", [("default", &id)]),
         _ => Remedy::write(format!("issuer/{id}"), [("issuer_name", &name)]),

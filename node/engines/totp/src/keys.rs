@@ -1,7 +1,9 @@
 //! The `keys` endpoints.
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Context, EngineError, Hint, Response, parse_duration};
+use conclave_mount::{
+    Change, Context, EngineError, Hint, Response, Storage, UndoneChanges, parse_duration,
+};
 use conclave_otp::{Algorithm, Totp, barcode, decode_key};
 use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
@@ -35,6 +37,9 @@ pub(crate) struct Key {
     /// The time steps of the last accepted codes, newest first.
     #[prost(uint64, repeated, tag = "8")]
     pub(crate) used_steps: Vec<u64>,
+    /// The wall time at which the mount got the secret; 0 if it is unknown, as after a migration.
+    #[prost(uint64, tag = "9")]
+    pub(crate) created_ms: u64,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -105,6 +110,18 @@ pub(crate) async fn write(
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     cx.delete(&row(&cx))
+}
+
+/// Reports the keys that a backup lacks. An authenticator or a site still has each of them.
+pub(crate) fn undone(
+    storage: &mut dyn Storage,
+    undone: &mut UndoneChanges,
+) -> Result<(), EngineError> {
+    UndoneChanges::each_row(storage, "keys", |name, key: Key| {
+        if key.created_ms > undone.backup_wall_ms() {
+            undone.add(Change::KeyVersions, &row_of(name));
+        }
+    })
 }
 
 pub(crate) fn row(cx: &Context<'_>) -> String {
@@ -187,6 +204,7 @@ impl KeyRequest {
             period_s: self.period.map_or(30, |period| period.0 / 1000),
             skew: self.skew.unwrap_or(1),
             used_steps: Vec::new(),
+            created_ms: 0,
         };
         let is_unnamed = key.issuer.is_empty() || key.account_name.is_empty();
         let faults = [
@@ -229,12 +247,15 @@ impl Key {
         }
     }
 
-    /// Importing the same key again does not make its used codes valid.
+    /// Stores the key. Importing the same secret again keeps its creation time, and does not make its
+    /// used codes valid.
     fn store(mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+        self.created_ms = cx.wall_time_ms();
         if let Some(old) =
             cx.load::<Self>(&row(cx))?.filter(|old| old.secret.ct_eq(&self.secret).into())
         {
             self.used_steps.clone_from(&old.used_steps);
+            self.created_ms = old.created_ms;
         }
         cx.store(&row(cx), &self)
     }

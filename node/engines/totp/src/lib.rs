@@ -13,7 +13,7 @@ use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `totp`.
 pub fn engine() -> Router {
-    Router::secrets("totp").covering(COVERAGE).serving([
+    Router::secrets("totp").covering(COVERAGE).with_undone_changes(keys::undone).serving([
         list("keys/", "List the keys.", keys::list).does(SHOWS),
         get("keys/:name", "Read a key's settings.", keys::read).does(SHOWS),
         post("keys/:name", "Generate or import a key.", keys::write)

@@ -2,6 +2,7 @@
 
 use conclave_mount::Operation;
 use conclave_mount::testing::{Harness, block_on};
+use prost::Message;
 use serde_json::json;
 
 #[test]
@@ -93,8 +94,10 @@ fn golden_layout() {
     .unwrap();
     let code = block_on(mount.read("code/a")).unwrap();
     block_on(mount.write("code/a", &code)).unwrap();
-    assert_eq!(
-        hex::encode(&mount.mount.rows.rows["keys/a"]),
-        "0a01661201691a016120012806301e3801420101"
-    );
+    let (stored, first) =
+        (&mount.mount.rows.rows["keys/a"], "0a01661201691a016120012806301e3801420101");
+    assert_eq!(hex::encode(stored), format!("{first}48b0ea01"));
+    let mut key = crate::keys::Key::decode(&stored[..]).unwrap();
+    key.created_ms = 0;
+    assert_eq!(hex::encode(key.encode_to_vec()), first, "without a creation time");
 }

@@ -55,7 +55,7 @@ fn text(report: &RestoreReport, options: RestoreOptions) -> String {
 fn title(kind: &str) -> &str {
     match kind {
         "revoked_certificates" => "Revoked certificates that the restore makes valid again",
-        "key_versions" => "Transit key versions that the restore deletes",
+        "key_versions" => "Keys and key versions that the restore deletes",
         "rotated_passwords" => "Rotated passwords and keys that the restore forgets",
         "issued_credentials" => "Issued credentials that the restore leaves without a lease",
         other => other,

@@ -13,7 +13,7 @@ mod urls;
 
 use std::sync::Arc;
 
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges};
 use conclave_x509::{Certificate, PrivateKey};
 use prost::Message;
 
@@ -105,6 +105,20 @@ impl Catalog {
 pub(crate) fn private_key(cx: &mut Context<'_>, id: &str) -> Result<Arc<PrivateKey>> {
     let parse = |record: PrivateKeyRecord| PrivateKey::from_der(&record.pkcs8).internal();
     cx.cached(&key_row(id), parse)?.ok_or_else(|| EngineError::internal("pki: a key is missing"))
+}
+
+/// Reports the CA keys that a backup lacks. After the restore, nothing can revoke the certificates
+/// that they have signed.
+pub(crate) fn undone(storage: &mut dyn Storage, undone: &mut UndoneChanges) -> Result<()> {
+    let catalog: CatalogRecord = storage.load(ROW)?.unwrap_or_default();
+    for key in &catalog.keys {
+        let private = storage.load::<PrivateKeyRecord>(&key_row(&key.id))?;
+        if private.is_some_and(|private| private.created_ms > undone.backup_wall_ms()) {
+            let reference = if key.name.is_empty() { &key.id } else { &key.name };
+            undone.add(Change::KeyVersions, &format!("key/{reference}"));
+        }
+    }
+    Ok(())
 }
 
 fn resolve_default<'a>(reference: &'a str, default: &'a str, kind: &str) -> Result<&'a str> {

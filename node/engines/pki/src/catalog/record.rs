@@ -65,6 +65,9 @@ pub(crate) struct KeyRecord {
 pub(super) struct PrivateKeyRecord {
     #[prost(bytes = "vec", tag = "1")]
     pub(super) pkcs8: Vec<u8>,
+    /// The wall time at which the mount got the key; 0 if an earlier release stored it.
+    #[prost(uint64, tag = "2")]
+    pub(super) created_ms: u64,
 }
 
 settings! {
@@ -168,7 +171,8 @@ impl CatalogRecord {
         let public_key = key.public_key().as_bytes().to_vec();
         let record = KeyRecord { id: id.to_owned(), name: name.to_owned(), public_key };
         let pkcs8 = key.pkcs8().internal()?.to_vec();
-        cx.store(&key_row(&record.id), &PrivateKeyRecord { pkcs8 })?;
+        let created_ms = cx.wall_time_ms();
+        cx.store(&key_row(&record.id), &PrivateKeyRecord { pkcs8, created_ms })?;
         if self.default_key.is_empty() {
             self.default_key.clone_from(&record.id);
         }

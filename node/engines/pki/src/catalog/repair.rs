@@ -24,9 +24,11 @@ pub(crate) fn catalog(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()
         let row = key_row(&key.id);
         if known.all(|own| own.public_key != key.public_key)
             && lost.old.fate(&row)? == Fate::Absent
-            && let Some(private) = lost.old.rows().load::<PrivateKeyRecord>(&row)?
+            && let Some(mut private) = lost.old.rows().load::<PrivateKeyRecord>(&row)?
             && claim(cx, &key.id)?
         {
+            // No backup that this cluster has taken so far has the key.
+            private.created_ms = cx.wall_time_ms();
             cx.store(&row, &private)?;
             if ours.keys.iter().any(|own| own.name == key.name) {
                 key.name.clear();

@@ -1,6 +1,6 @@
 //! Rolesets, which own a service account, and static accounts, which use an existing one.
 
-use conclave_mount::{Context, EngineError, Hint, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response, Storage, UndoneChanges};
 use conclave_provider::{
     List, Secret, Setting, View, existing, read_row, require, settings, warned,
 };
@@ -41,6 +41,9 @@ settings! {
         /// Those of `bindings` that a static account already had when they were written.
         #[serde(skip)]
         prior_bindings: Bindings = 10,
+        /// The wall time at which its key or its service account was last replaced, or 0.
+        #[serde(skip)]
+        rotated_ms: u64 = 11,
     }
 }
 
@@ -101,6 +104,19 @@ pub(crate) async fn rotate_key(mut cx: Context<'_>) -> Result<(), EngineError> {
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let row = row(&cx);
     rollout::begin(&mut cx, &row, None)
+}
+
+/// Reports the accounts whose key or service account was replaced after a backup. The ones in the
+/// backup have been deleted in Google Cloud.
+pub(crate) fn undone(
+    storage: &mut dyn Storage,
+    undone: &mut UndoneChanges,
+) -> Result<(), EngineError> {
+    ["roleset", "static-account"].into_iter().try_for_each(|directory| {
+        UndoneChanges::each_row(storage, directory, |name, account: Account| {
+            undone.add_rotation(&format!("{directory}/{name}"), account.rotated_ms);
+        })
+    })
 }
 
 /// The row that the request's path refers to. The paths `key/` and `token/` refer to rolesets.

@@ -50,6 +50,7 @@ impl Repair for Account {
 
     fn read(storage: &mut dyn Storage, row: &str) -> Result<Option<Stored>, EngineError> {
         let Some(mut account) = storage.load::<Self>(row)? else { return Ok(None) };
+        account.rotated_ms = 0;
         let id = std::mem::take(&mut account.public_key).id;
         let key = Key::new(id, std::mem::take(&mut account.private_key));
         Ok(Some(Stored::new(row, &account.service_account_email, key, &account)))

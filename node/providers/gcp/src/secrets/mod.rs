@@ -97,6 +97,7 @@ pub fn engine() -> Router {
         .job(ROOT, run::<RootKey<EngineConfig>>)
         .held_in_trial(ROOT)
         .with_undone_changes(undone)
+        .with_undone_changes(accounts::undone)
         .repairs("config", repair::lost::<RootKey<EngineConfig>>)
         .job("repair/config", repair::run::<RootKey<EngineConfig>>)
         .repairs("config", conclave_provider::restore::offer::<RootKey<EngineConfig>>)
@@ -154,7 +155,7 @@ const COVERAGE: Coverage = Coverage {
     restore: Claim::HOOK,
     promotion: Claim::HOOK,
     history: Claim::HOOK,
-    sync: Claim::NotApplicable("it returns no stored credential"),
+    sync: Claim::NotApplicable("each request creates a token or a key"),
     pause: Claim::HOOK,
     password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
 };

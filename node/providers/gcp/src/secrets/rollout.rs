@@ -70,6 +70,13 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
     let outcome = create(&client, &mut next, row).await;
     match &outcome {
         Ok(()) => {
+            let is_replaced = |old: &Account| {
+                old.private_key != next.private_key
+                    || old.service_account_email != next.service_account_email
+            };
+            if current.as_ref().is_some_and(is_replaced) {
+                next.rotated_ms = cx.wall_time_ms();
+            }
             rollout.retired.extend(current);
             cx.store(row, &next)?;
             cx.effect(job)?;

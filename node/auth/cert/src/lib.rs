@@ -81,7 +81,7 @@ mod tests;
 
 const COVERAGE: Coverage = Coverage {
     trash: Claim::HOOK,
-    restore: Claim::NotApplicable("nothing outside the cluster depends on its settings"),
+    restore: Claim::NotApplicable("its roles and CRLs are checked only by the cluster"),
     promotion: Claim::HOOK,
     history: Claim::HOOK,
     sync: Claim::NotApplicable("an auth method returns no secret"),

@@ -103,7 +103,7 @@ const COVERAGE: Coverage = Coverage {
     restore: Claim::HOOK,
     promotion: Claim::HOOK,
     history: Claim::HOOK,
-    sync: Claim::NotApplicable("it returns no stored credential"),
+    sync: Claim::NotApplicable("each credential has a lease of its own"),
     pause: Claim::HOOK,
     password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
 };

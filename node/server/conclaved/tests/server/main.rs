@@ -11,6 +11,7 @@ mod addresses;
 mod allocator;
 mod audit;
 mod canary_sinks;
+mod coverage;
 mod cross_origin;
 mod database;
 mod driver_processes;

@@ -1,0 +1,147 @@
+//! The webhook engine, whose endpoint is in memory, so that its external work runs to the end.
+
+use serde_json::{Value, json};
+
+use super::samples;
+use super::site::{Site, Subject};
+
+#[test]
+fn a_pause_holds_a_revocation_and_a_rotation() {
+    let site = with_roles();
+    site.bench.issue_lease("m/creds/web");
+    site.system("sys/pause", &json!({}));
+    site.bench.tend_after(25 * 3600);
+    assert_eq!(operations(&site), ["rotate", "create"]);
+    site.system("sys/resume", &json!({}));
+    (0..2).for_each(|_| site.bench.tend_after(2));
+    let mut resumed = operations(&site).split_off(2);
+    resumed.sort();
+    assert_eq!(resumed, ["revoke", "rotate"]);
+}
+
+#[test]
+fn a_lease_of_a_lost_mount_is_revoked() {
+    let old = Site::unmounted(subject());
+    let promoted = old.fork();
+    old.enable();
+    configure(&old);
+    old.bench.issue_lease("m/creds/web");
+    promoted.repair_from(&old);
+    promoted.bench.tend_after(2);
+    assert_eq!(operations(&promoted), ["create", "revoke"]);
+}
+
+#[test]
+fn a_lost_rotation_is_adopted_with_its_schedule() {
+    let old = with_roles();
+    let promoted = old.fork();
+    old.bench.wait_ms(12 * 3_600_000);
+    rotate(&old);
+    let finding = finding(&promoted, &old, "static-credential");
+    assert_eq!(finding["status"], "repaired");
+    assert_eq!(password(&promoted), password(&old));
+    for (hours, rotations) in [(0, 2), (13, 2), (12, 3)] {
+        promoted.bench.tend_after(hours * 3600 + 2);
+        assert_eq!(operations(&promoted).len(), rotations);
+    }
+}
+
+#[test]
+fn a_rotation_that_the_old_cluster_could_not_confirm_is_repeated() {
+    let old = with_roles();
+    let promoted = old.fork();
+    old.hosts.webhook.lock().unwrap().requests_left = Some(0);
+    old.bench.write("m/rotate-role/app", &json!({})).unwrap_err();
+    old.hosts.webhook.lock().unwrap().requests_left = None;
+    promoted.repair_from(&old);
+    promoted.bench.tend_after(2);
+    assert_ne!(password(&promoted), password(&old));
+    rotate(&old);
+    assert_eq!(password(&promoted), password(&old), "both have set the pending password");
+}
+
+#[test]
+fn a_role_that_both_clusters_rotated_keeps_its_password_until_the_remedy() {
+    let old = with_roles();
+    let promoted = old.fork();
+    rotate(&promoted);
+    let own = password(&promoted);
+    rotate(&old);
+    let finding = finding(&promoted, &old, "static-credential");
+    assert_eq!(finding["status"], "needs_operator");
+    assert!(finding["command"].as_str().unwrap().ends_with("write -f m/rotate-role/app"));
+    assert_eq!(password(&promoted), own);
+    assert!(is_unconfirmed(&promoted));
+    rotate(&promoted);
+    assert!(!is_unconfirmed(&promoted));
+}
+
+#[test]
+fn a_role_that_one_cluster_deleted_adopts_nothing() {
+    let old = with_roles();
+    let promoted = old.fork();
+    promoted.delete("static-roles/app");
+    rotate(&old);
+    assert_eq!(promoted.repair_from(&old), [""; 0]);
+    assert!(!promoted.is_waiting("accounts/app"));
+
+    let promoted = old.fork();
+    old.delete("static-roles/app");
+    let finding = finding(&promoted, &old, "settings-deletion");
+    assert!(finding["command"].as_str().unwrap().ends_with("delete m/static-roles/app"));
+    assert!(is_unconfirmed(&promoted));
+}
+
+#[test]
+fn a_role_that_was_created_again_gets_no_password_of_another_account() {
+    let old = with_roles();
+    let (promoted, own) = (old.fork(), password(&old));
+    old.delete("static-roles/app");
+    old.post("static-roles/app", &json!({"username": "other", "rotation_period": "24h"}));
+    assert_eq!(finding(&promoted, &old, "static-credential")["status"], "needs_operator");
+    assert_eq!(password(&promoted), own);
+}
+
+fn subject() -> Subject {
+    Subject::all().into_iter().find(|it| it.name() == "webhook").unwrap()
+}
+
+/// Has the role `web`, and the static role `app`, which is rotated daily.
+fn with_roles() -> Site {
+    let site = Site::new(subject());
+    configure(&site);
+    samples::of("webhook").unwrap().store_credentials(&site);
+    site
+}
+
+fn configure(site: &Site) {
+    let sample = samples::of("webhook").unwrap();
+    (sample.setup)(site);
+    sample.objects[0].create(site);
+}
+
+fn rotate(site: &Site) {
+    site.post("rotate-role/app", &json!({}));
+}
+
+fn password(site: &Site) -> String {
+    site.shown("static-creds/app")["password"].as_str().unwrap().to_owned()
+}
+
+fn is_unconfirmed(site: &Site) -> bool {
+    site.bench.get("m/static-creds/app").unwrap().warnings.concat().contains("unconfirmed")
+}
+
+/// Runs the repair, and returns its finding of this kind about the static role.
+fn finding(promoted: &Site, old: &Site, kind: &str) -> Value {
+    let findings = promoted.repair_from(old);
+    let found =
+        findings.iter().find(|it| it["kind"] == kind && it["object"] == "m/static-roles/app");
+    found.unwrap_or_else(|| panic!("{findings:?}")).clone()
+}
+
+/// The operations that the endpoint has accepted.
+fn operations(site: &Site) -> Vec<String> {
+    let messages = &site.hosts.webhook.lock().unwrap().messages;
+    messages.iter().map(|(_, body)| body["operation"].as_str().unwrap().to_owned()).collect()
+}

@@ -1,12 +1,14 @@
 //! The report and the values of the writes that a forced promotion lost.
 
-use std::collections::BTreeMap;
-
+use conclave_routes::Call;
+use conclave_routes::fields::Boolean;
+use conclave_routes::lost_writes::{
+    self as routes, AcknowledgeRequest, ListRequest, ReportRequest, RestoreRequest, Selection,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::Error;
-use crate::kv::parse;
 use crate::logical::{LogicalResponse, Operation};
 use crate::operator::Operator;
 
@@ -27,25 +29,43 @@ pub struct LostValue {
 impl Operator {
     /// Returns the response of `sys/storage/raft/region/lost-writes`, with the findings of all pages.
     pub async fn lost_writes(&self) -> Result<Value, Error> {
-        self.read_pages(REPORT, "findings").await
+        let logical = self.client.logical();
+        let mut all =
+            logical.call_typed(&routes::READ.call(&[], &ReportRequest::default())).await?;
+        while let Some(next) = all.next.take().filter(|next| !next.is_empty()) {
+            let request = ReportRequest { after: Some(next), limit: None };
+            let page = logical.call_typed(&routes::READ.call(&[], &request)).await?;
+            all.findings.extend(page.findings);
+            all.next = page.next;
+        }
+        Ok(json!(all))
     }
 
     /// Ends the report's alert. An incomplete report needs `force`.
     pub async fn acknowledge_lost_writes(&self, force: bool) -> Result<(), Error> {
-        let (path, body) = (format!("{REPORT}/acknowledge"), json!({"force": force}));
-        self.client.logical().call(Operation::Write, &path, Some(&body)).await.map(drop)
+        let call = routes::ACKNOWLEDGE.call(&[], &AcknowledgeRequest { force: Some(force) });
+        self.client.logical().call_typed(&call).await
     }
 
     /// Lists the lost values of the client's namespace.
     pub async fn lost_values(&self) -> Result<Vec<LostValue>, Error> {
-        let all = self.read_pages("sys/lost-writes/values", "values").await?;
-        crate::value::deserialize(all["values"].to_string().as_bytes())
+        let (logical, mut all) = (self.client.logical(), Vec::new());
+        let mut request = ListRequest::default();
+        loop {
+            let page = logical.call_typed(&routes::LIST.call(&[], &request)).await?;
+            for routes::LostValue { id, path, kind, version } in page.values {
+                all.push(LostValue { id, path, kind, version });
+            }
+            if page.next.is_empty() {
+                return Ok(all);
+            }
+            request.after = Some(page.next);
+        }
     }
 
     /// Reads a lost value. This also needs the permission for the ordinary read.
     pub async fn show_lost_value(&self, value: &LostValue) -> Result<LogicalResponse, Error> {
-        let (path, query) = (value.route("show"), [("id".into(), value.id.clone())].into());
-        self.client.logical().call_with_query(Operation::Read, &path, &query, None).await
+        self.whole_response(&routes::SHOW.call(&[&value.path], &value.selection())).await
     }
 
     /// Restores a lost value, at the path `to` if that is set. A KV version 2 secret gets a new
@@ -58,39 +78,31 @@ impl Operator {
         overwrite: bool,
         allow_wider_access: bool,
     ) -> Result<LogicalResponse, Error> {
-        let body = json!({
-            "id": value.id, "to": to, "overwrite": overwrite, "allow_wider_access": allow_wider_access,
-        });
-        self.client.logical().call(Operation::Write, &value.route("restore"), Some(&body)).await
+        let request = RestoreRequest {
+            id: Some(value.id.clone()),
+            to: to.map(str::to_owned),
+            overwrite: Some(Boolean(overwrite)),
+            allow_wider_access: Some(Boolean(allow_wider_access)),
+            ..RestoreRequest::default()
+        };
+        self.whole_response(&routes::RESTORE.call(&[&value.path], &request)).await
     }
 
     /// Permanently erases a lost value.
     pub async fn purge_lost_value(&self, value: &LostValue) -> Result<(), Error> {
-        let (path, body) = (value.route("purge"), json!({"id": value.id}));
-        self.client.logical().call(Operation::Write, &path, Some(&body)).await.map(drop)
+        let call = routes::PURGE.call(&[&value.path], &value.selection());
+        self.client.logical().call_typed(&call).await.map(drop)
     }
 
-    /// The first page, with the items of `list` from all pages.
-    async fn read_pages(&self, path: &str, list: &str) -> Result<Value, Error> {
-        let logical = self.client.logical();
-        let mut all: Value = parse(&logical.call(Operation::Read, path, None).await?.data)?;
-        while let Some(next) = all["next"].as_str().filter(|next| !next.is_empty()) {
-            let query = BTreeMap::from([("after".into(), next.into())]);
-            let page: Value =
-                parse(&logical.call_with_query(Operation::Read, path, &query, None).await?.data)?;
-            all["next"] = page["next"].clone();
-            if let (Some(items), Some(more)) = (all[list].as_array_mut(), page[list].as_array()) {
-                items.extend_from_slice(more);
-            }
-        }
-        Ok(all)
+    /// Sends a request to a typed route, and returns the response unparsed, with its warnings.
+    async fn whole_response<T>(&self, call: &Call<T>) -> Result<LogicalResponse, Error> {
+        let (operation, query) = (Operation::of(call.method), call.query());
+        self.client.logical().call_with_query(operation, &call.path, &query, call.body()).await
     }
 }
 
 impl LostValue {
-    fn route(&self, verb: &str) -> String {
-        format!("sys/lost-writes/{verb}/{}", self.path)
+    fn selection(&self) -> Selection {
+        Selection { id: Some(self.id.clone()), version: None }
     }
 }
-
-const REPORT: &str = "sys/storage/raft/region/lost-writes";

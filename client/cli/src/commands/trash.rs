@@ -1,13 +1,19 @@
 //! `conclave trash`.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use conclave_sdk::Operation;
-use serde_json::{Value, json};
+use conclave_routes::fields::Boolean;
+use conclave_routes::trash::{
+    self as routes, AllowLoginsRequest, ConfigRequest, Entry, ListRequest, NamespaceUsage, Page,
+    PurgeRequest, RestoreRequest, Restored, UsageRequest,
+};
+use conclave_routes::{Call, Route};
+use serde::Serialize;
+use serde_json::json;
 
 use super::confirmation::Confirmation;
+use crate::api::Typed;
 use crate::{Context, Failure, Output, duration, output, path};
 
 #[derive(Debug, Subcommand)]
@@ -58,19 +64,21 @@ impl List {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, api) = (context.format()?, context.api().await?);
         let prefix = self.prefix.as_deref().map(|prefix| prefix.trim_start_matches('/'));
-        let filters = [("kind", self.kind.as_deref()), ("prefix", prefix)].into_iter();
-        let mut query: BTreeMap<String, String> =
-            filters.filter_map(|(name, value)| Some((name.into(), value?.into()))).collect();
+        let mut request = ListRequest {
+            kind: self.kind.clone(),
+            prefix: prefix.map(str::to_owned),
+            ..ListRequest::default()
+        };
         let mut entries = Vec::new();
         let notes = loop {
-            let response = api.read("sys/trash", &query).await?.ok_or_else(unsupported)?;
-            let page = &response.data;
-            entries.extend(page["entries"].as_array().cloned().unwrap_or_default());
-            match page["next"].as_str().filter(|next| !next.is_empty()) {
-                Some(next) => query.insert("after".into(), next.into()),
-                None if page["retention"] == 0 => break closed_notes(page) + OFF,
-                None => break closed_notes(page) + &response.warning_text(),
-            };
+            let found = api.find(&routes::LIST.call(&[], &request)).await?;
+            let Typed { data: mut page, response } = found.ok_or_else(unsupported)?;
+            entries.append(&mut page.entries);
+            match page.next.is_empty() {
+                false => request.after = Some(page.next),
+                true if page.retention == 0 => break closed_notes(&page) + OFF,
+                true => break closed_notes(&page) + &response.warning_text(),
+            }
         };
         let output = match entries.is_empty() {
             _ if !format.is_table() => Output::document(format, &json!(entries)),
@@ -81,20 +89,19 @@ impl List {
     }
 }
 
-fn closed_notes(page: &Value) -> String {
-    let paths = page["logins_closed"].as_array().into_iter().flatten().map(output::plain);
+fn closed_notes(page: &Page) -> String {
     let note = |path| {
         format!("Logins to {path} are closed. Open them with: conclave trash allow-logins {path}\n")
     };
-    paths.map(note).collect()
+    page.logins_closed.iter().map(note).collect()
 }
 
-fn table(entries: &[Value]) -> String {
-    let row = |entry: &Value| {
-        let text = |field: &str| output::plain(&entry[field]);
+fn table(entries: &[Entry]) -> String {
+    let row = |entry: &Entry| {
+        let Entry { path, kind, deleted_by, id, .. } = entry;
         let [deleted, expires] =
-            ["deleted_at", "expires_at"].map(|field| format!("{:.19}Z", text(field)));
-        vec![text("path"), text("kind"), deleted, text("deleted_by"), expires, text("id")]
+            [&entry.deleted_at, &entry.expires_at].map(|it| format!("{it:.19}Z"));
+        vec![path.clone(), kind.clone(), deleted, deleted_by.clone(), expires, id.clone()]
     };
     let rows: Vec<_> = entries.iter().map(row).collect();
     output::table(&["Path", "Kind", "Deleted", "By", "Expires", "ID"], &rows)
@@ -124,71 +131,51 @@ pub(crate) struct Restore {
 
 impl Restore {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (name, route) = route("restore", self.path.as_deref(), self.id.as_deref())?;
-        context.allow_long_requests();
-        let mut body = selecting(self.id.as_deref());
-        if let Some(to) = &self.to {
-            body["to"] = path::clean(to)?.into();
-        }
-        if self.no_contents {
-            body["contents"] = false.into();
-        }
-        if self.allow_wider_access {
-            body["allow_wider_access"] = true.into();
-        }
-        let (format, api) = (context.format()?, context.api().await?);
-        let response = if self.dry_run {
-            // An older server would ignore `dry_run` in a POST, and restore the entry.
-            let text =
-                |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            let fields = body.as_object().into_iter().flatten();
-            let query = fields.map(|(name, value)| (name.clone(), text(value))).collect();
-            api.call(
-                &format!("previewing the restore of {name}"),
-                Operation::Read,
-                &route,
-                &query,
-                None,
-            )
-            .await?
-        } else {
-            api.write(&format!("restoring {name}"), &route, &body).await?
+        let request = RestoreRequest {
+            id: self.id.clone(),
+            to: self.to.as_deref().map(path::clean).transpose()?,
+            contents: self.no_contents.then_some(Boolean(false)),
+            allow_wider_access: self.allow_wider_access.then_some(Boolean(true)),
+            ..RestoreRequest::default()
         };
+        // An older server would ignore `dry_run` in a POST, and restore the entry.
+        let (verb, pair) = match self.dry_run {
+            true => ("previewing the restore of", [routes::PREVIEW, routes::PREVIEW_BY_ID]),
+            false => ("restoring", [routes::RESTORE, routes::RESTORE_BY_ID]),
+        };
+        let (name, call) = select(pair, self.path.as_deref(), self.id.as_deref(), &request)?;
+        context.allow_long_requests();
+        let (format, api) = (context.format()?, context.api().await?);
+        let Typed { data, response } = api.send(&format!("{verb} {name}"), &call).await?;
         let output = match format.is_table() {
-            true => Output::new(self.report(&response.data)),
+            true => Output::new(self.report(data)),
             false => Output::document(format, &response.data),
         };
         Ok(output.with_notes(&response.warning_text()))
     }
 
-    fn report(&self, data: &Value) -> String {
-        const LISTS: [&str; 3] = ["restored", "skipped", "missing"];
-        let [kind, path] = ["kind", "path"].map(|field| output::plain(&data[field]));
-        let count = data["contents_restored"].as_u64().unwrap_or_default();
-        let contents = match count {
+    fn report(&self, data: Restored) -> String {
+        let Restored { kind, path, restored, skipped, missing, .. } = data;
+        let contents = match data.contents_restored {
             0 => String::new(),
             1 => ", and 1 entry that was deleted with it".into(),
             count => format!(", and {count} entries that were deleted with it"),
         };
         let verb = match self.dry_run {
-            true if data["refused"] == true => "Dry run: would refuse to restore",
+            true if data.refused => "Dry run: would refuse to restore",
             true => "Dry run: would restore",
             false => "Success! Restored",
         };
         let (heading, mut rows) = (format!("{verb} {path} ({kind}){contents}\n"), Vec::new());
-        let results = if self.dry_run { ["would restore", "would skip", "missing"] } else { LISTS };
-        for (list, result) in LISTS.into_iter().zip(results) {
-            for one in data[list].as_array().into_iter().flatten() {
-                let notes =
-                    one["warnings"].as_array().into_iter().flatten().chain(one.get("reason"));
-                let notes = notes.map(output::plain).collect::<Vec<_>>().join("; ");
-                rows.push(vec![
-                    output::plain(&one["path"]),
-                    output::plain(&one["kind"]),
-                    result.into(),
-                    notes,
-                ]);
-            }
+        let [restore, skip] =
+            if self.dry_run { ["would restore", "would skip"] } else { ["restored", "skipped"] };
+        for one in restored {
+            rows.push(vec![one.path, one.kind, restore.into(), one.warnings.join("; ")]);
+        }
+        for (list, result) in [(skipped, skip), (missing, "missing")] {
+            rows.extend(
+                list.into_iter().map(|it| vec![it.path, it.kind, result.into(), it.reason]),
+            );
         }
         match rows.is_empty() {
             true => heading,
@@ -206,15 +193,11 @@ pub(crate) struct AllowLogins {
 
 impl AllowLogins {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (format, (path, route)) =
-            (context.format()?, route("allow-logins", Some(&self.path), None)?);
-        let response = context
-            .api()
-            .await?
-            .write(&format!("allowing logins to {path}"), &route, &json!({}))
-            .await?;
+        let (format, path) = (context.format()?, path::clean(&self.path)?);
+        let call = routes::ALLOW_LOGINS.call(&[&path], &AllowLoginsRequest {});
+        let sent = context.api().await?.send(&format!("allowing logins to {path}"), &call).await?;
         Ok(Output::success(format, &format!("Allowed logins to {path}"))
-            .with_notes(&response.warning_text()))
+            .with_notes(&sent.response.warning_text()))
     }
 }
 
@@ -232,17 +215,16 @@ pub(crate) struct Purge {
 
 impl Purge {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (path, route) = route("purge", self.path.as_deref(), self.id.as_deref())?;
+        let (pair, request) =
+            ([routes::PURGE, routes::PURGE_BY_ID], PurgeRequest { id: self.id.clone() });
+        let (path, call) = select(pair, self.path.as_deref(), self.id.as_deref(), &request)?;
         let (format, action) = (context.format()?, format!("purging {path}"));
         self.confirmation.ask(context, &format!("Permanently erase what was deleted at {path}"))?;
-        let (api, body) = (context.api().await?, selecting(self.id.as_deref()));
+        let api = context.api().await?;
         let (mut purged, mut has_more, mut notes) = (0, true, String::new());
         while has_more {
-            let response = api.write(&action, &route, &body).await?;
-            notes = response.warning_text();
-            let data = response.data;
-            purged += data["purged"].as_u64().unwrap_or_default();
-            has_more = data["more"] == true;
+            let Typed { data, response } = api.send(&action, &call).await?;
+            (purged, has_more, notes) = (purged + data.purged, data.more, response.warning_text());
         }
         let noun = if purged == 1 { "entry" } else { "entries" };
         let output = match format.is_table() {
@@ -255,18 +237,21 @@ impl Purge {
 
 async fn usage(context: &Context) -> Result<Output, Failure> {
     let (format, api) = (context.format()?, context.api().await?);
-    let (mut query, mut namespaces) = (BTreeMap::<String, String>::new(), Vec::new());
+    let (mut request, mut namespaces) = (UsageRequest::default(), Vec::new());
     loop {
-        let page = api.read("sys/trash/usage", &query).await?.ok_or_else(unsupported)?.data;
-        namespaces.extend(page["namespaces"].as_array().cloned().unwrap_or_default());
-        let Some(next) = page["next"].as_str().filter(|next| !next.is_empty()) else { break };
-        query.insert("after".into(), next.into());
+        let page =
+            api.find(&routes::USAGE.call(&[], &request)).await?.ok_or_else(unsupported)?.data;
+        namespaces.extend(page.namespaces);
+        if page.next.is_empty() {
+            break;
+        }
+        request.after = Some(page.next);
     }
-    namespaces.sort_by_key(|one| Reverse((one["table_bytes"].as_u64(), one["entries"].as_u64())));
-    let row = |one: &Value| {
-        let path = one["path"].as_str().filter(|path| !path.is_empty()).unwrap_or("root");
-        let number = |field: &str| one[field].as_u64().map_or("sealed".into(), |n| n.to_string());
-        vec![path.into(), number("entries"), number("deleted_namespaces"), number("table_bytes")]
+    namespaces.sort_by_key(|one| Reverse((one.table_bytes, one.entries)));
+    let row = |one: &NamespaceUsage| {
+        let path = if one.path.is_empty() { "root" } else { &one.path };
+        let entries = one.entries.map_or("sealed".into(), |count| count.to_string());
+        vec![path.into(), entries, one.deleted_namespaces.to_string(), one.table_bytes.to_string()]
     };
     let rows: Vec<Vec<String>> = namespaces.iter().map(row).collect();
     let header = ["Namespace", "Entries", "Deleted namespaces", "Table bytes"];
@@ -288,32 +273,36 @@ impl Config {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, api) = (context.format()?, context.api().await?);
         if let Some(retention) = &self.retention {
-            let body = json!({"retention": retention});
-            let response = api.write("setting the retention", CONFIG, &body).await?;
+            let request = ConfigRequest { retention: Some(retention.as_str().into()) };
+            let call = routes::WRITE_CONFIG.call(&[], &request);
+            let response = api.send("setting the retention", &call).await?.response;
             let output = Output::success(format, &format!("Set the retention to {retention}"));
             return Ok(output.with_notes(&response.warning_text()));
         }
-        let data = api.read(CONFIG, &BTreeMap::new()).await?.ok_or_else(unsupported)?.data;
-        let seconds = data["retention"].as_u64().unwrap_or_default();
+        let found = api.find(&routes::READ_CONFIG.call(&[], &())).await?.ok_or_else(unsupported)?;
+        let seconds = found.data.retention;
         let output = match format.is_table() {
             true => Output::new(output::pairs([("retention", duration::format(seconds))])),
-            false => Output::document(format, &data),
+            false => Output::document(format, &found.response.data),
         };
         Ok(output.with_notes(if seconds == 0 { OFF } else { "" }))
     }
 }
 
-/// The entry's name for messages, and the request's path.
-fn route(verb: &str, path: Option<&str>, id: Option<&str>) -> Result<(String, String), Failure> {
+/// Builds the request for the entry at `path`, or else for the one with this ID. Also returns the
+/// entry's name for messages.
+fn select<Request: Serialize, Response>(
+    [by_path, by_id]: [Route<Request, Response>; 2],
+    path: Option<&str>,
+    id: Option<&str>,
+    request: &Request,
+) -> Result<(String, Call<Response>), Failure> {
     let Some(path) = path else {
-        return Ok((format!("ID {}", id.unwrap_or_default()), format!("sys/trash/{verb}")));
+        return Ok((format!("ID {}", id.unwrap_or_default()), by_id.call(&[], request)));
     };
     let path = path::clean(path)?;
-    Ok((path.to_owned(), format!("sys/trash/{verb}/{path}")))
-}
-
-fn selecting(id: Option<&str>) -> Value {
-    id.map_or_else(|| json!({}), |id| json!({"id": id}))
+    let call = by_path.call(&[&path], request);
+    Ok((path, call))
 }
 
 fn unsupported() -> Failure {
@@ -321,8 +310,6 @@ fn unsupported() -> Failure {
         "the server has no such path here; check the namespace, or upgrade the server".into(),
     )
 }
-
-const CONFIG: &str = "sys/config/trash";
 
 const KINDS: [&str; 22] = [
     "mount",

@@ -1,1 +1,231 @@
-//! Lost writes.
+//! The report of the writes that a forced promotion lost, and the lost values that can be restored.
+
+use schemars::JsonSchema;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+
+use crate::fields::{Boolean, Integer};
+use crate::trash::Purged;
+use crate::{Method, Route};
+
+/// Reads the cluster's report, with one page of its findings.
+pub const READ: Route<ReportRequest, Report> =
+    Route::new(Method::Get, "sys/storage/raft/region/lost-writes");
+/// Deletes the report, but not the lost values.
+pub const CLEAR: Route<(), ()> = Route::new(Method::Delete, READ.pattern);
+
+/// The page of [`READ`].
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ReportRequest {
+    /// The `next` of the previous page.
+    pub after: Option<String>,
+    /// The most findings to return. The default and maximum is 1000.
+    pub limit: Option<Integer>,
+}
+
+/// What the returned nodes had, and what the repair has done about it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// Whether the alert has ended.
+    pub acknowledged: bool,
+    /// Whether the findings cover everything that the returned nodes have.
+    pub complete: bool,
+    pub findings: Vec<Finding>,
+    /// Why it is not complete. `None` from a server that repairs nothing.
+    pub incomplete: Option<Vec<String>>,
+    /// The `after` of the next page.
+    pub next: Option<String>,
+    /// The number of findings on all pages that need an operator or an unfinished repair.
+    pub open: u64,
+    pub reports: Vec<NodeReport>,
+    /// The number of findings on all pages.
+    pub total: u64,
+    /// The changed storage keys. Only the first page has them.
+    pub writes: Vec<Write>,
+}
+
+/// What one lost write means for one object.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Finding {
+    /// The shell command that an operator should run, if there is one.
+    pub command: String,
+    pub consequence: String,
+    /// The epoch of the promotion.
+    pub epoch: u64,
+    /// The last error of an unfinished repair.
+    pub error: String,
+    pub id: String,
+    /// What it is about, such as `lease`. Every engine has its own kinds.
+    pub kind: String,
+    pub namespace: String,
+    /// The object's path in its namespace.
+    pub object: String,
+    /// `None` if a later version stored one that the server does not know.
+    pub severity: Option<Severity>,
+    /// `None` as for the severity.
+    pub status: Option<Status>,
+}
+
+/// How urgent a [`Finding`] is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    Critical,
+    Warning,
+    Info,
+    #[serde(other)]
+    Unknown,
+}
+
+/// What has been done about a [`Finding`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    NeedsOperator,
+    /// [`RESTORE`] can bring its lost value back.
+    Restorable,
+    /// A job is still repairing it.
+    Repairing,
+    Repaired,
+    /// An operator has restored its newest lost value.
+    Restored,
+    /// Its command has nothing left to do.
+    Resolved,
+    #[serde(other)]
+    Unknown,
+}
+
+/// What one node of the old cluster had when it returned.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeReport {
+    /// The number of its log entries that the cluster lacks.
+    pub entries: u64,
+    pub epoch: u64,
+    /// Whether its old data is no longer needed. `None` from a server that repairs nothing.
+    pub may_delete_set_aside: Option<bool>,
+    pub node: String,
+    /// The number of its changes that [`Report::writes`] leaves out.
+    pub omitted: u64,
+    /// What could not be compared.
+    pub warnings: Vec<String>,
+}
+
+/// The old cluster's last change of one storage key.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Write {
+    pub epoch: u64,
+    pub key: String,
+    pub mount: String,
+    pub namespace: String,
+    /// The returned nodes that have this change.
+    pub nodes: Vec<String>,
+    pub operation: Change,
+    /// Its revision in the old cluster; `None` for a deletion.
+    pub revision: Option<u64>,
+}
+
+/// What a [`Write`] did.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    Write,
+    Delete,
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// Ends the report's alert, until further lost writes arrive.
+pub const ACKNOWLEDGE: Route<AcknowledgeRequest, ()> =
+    Route::new(Method::Post, "sys/storage/raft/region/lost-writes/acknowledge");
+
+/// The body of [`ACKNOWLEDGE`].
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct AcknowledgeRequest {
+    /// Acknowledge the report although it is incomplete.
+    pub force: Option<bool>,
+}
+
+/// Lists the lost values of a namespace, by path.
+pub const LIST: Route<ListRequest, Values> = Route::new(Method::Get, "sys/lost-writes/values");
+
+/// The filter and the page of [`LIST`].
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ListRequest {
+    /// List only the paths that start with this text.
+    pub prefix: Option<String>,
+    /// The `next` of the previous page.
+    pub after: Option<String>,
+}
+
+/// One page of [`LIST`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Values {
+    /// The `after` of the next page. It is empty on the last one.
+    pub next: String,
+    pub values: Vec<LostValue>,
+}
+
+/// Names a lost value. It does not have the data.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LostValue {
+    pub id: String,
+    /// The name of a [`Kind`](crate::trash::Kind).
+    pub kind: String,
+    pub path: String,
+    /// The version that a secret had in the old cluster.
+    pub version: Option<u64>,
+}
+
+/// Reads a lost value. The response is that of the object's ordinary read, so it has no fixed type.
+pub const SHOW: Route<Selection, IgnoredAny> =
+    Route::new(Method::Get, "sys/lost-writes/show/*path");
+/// Permanently erases the lost values at a path.
+pub const PURGE: Route<Selection, Purged> = Route::new(Method::Post, "sys/lost-writes/purge/*path");
+
+/// Selects among the lost values at a path.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Selection {
+    /// The value's ID, from `sys/lost-writes/values`.
+    pub id: Option<String>,
+    /// The version that a secret had in the old cluster.
+    pub version: Option<Integer>,
+}
+
+/// Restores a lost value, and removes it from [`LIST`].
+pub const RESTORE: Route<RestoreRequest, Restored> =
+    Route::new(Method::Post, "sys/lost-writes/restore/*path");
+
+/// The options of [`RESTORE`].
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RestoreRequest {
+    /// The value's ID. The default is the newest value at the path.
+    pub id: Option<String>,
+    /// The version that a secret had in the old cluster.
+    pub version: Option<Integer>,
+    /// Another path for a mount, or for a secret within its mount.
+    pub to: Option<String>,
+    /// Replace the current object. A secret with versions gets a new version in any case.
+    pub overwrite: Option<Boolean>,
+    /// Restore it, and allow logins, even if policies, groups or other restrictions are missing.
+    pub allow_wider_access: Option<Boolean>,
+    /// Refused if true: unlike the trash, this restore has no dry run.
+    pub dry_run: Option<Boolean>,
+}
+
+/// The value that [`RESTORE`] has restored.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Restored {
+    pub id: String,
+    /// The name of a [`Kind`](crate::trash::Kind).
+    pub kind: String,
+    /// The path that the object has now.
+    pub path: String,
+}

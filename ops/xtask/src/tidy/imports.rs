@@ -31,6 +31,7 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "conclave-lost-access",
         &[
+            "routes",
             "access",
             "barrier",
             "history",

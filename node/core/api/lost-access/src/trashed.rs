@@ -8,6 +8,7 @@ use conclave_kernel::{Error, errors, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::repair::LostRow;
 use conclave_mount::trash::directory;
+use conclave_routes::trash::Kind;
 use prost::Message;
 
 /// One deletion of the object that a lost row stores.
@@ -58,7 +59,7 @@ impl Trashed {
             if let Some(record) = record.filter(|it| it.revision > lost.fork.revision)
                 && let Some(entry) = rows::read::<Entry>(cx.tx, &entry_row(&id))?
             {
-                let opened = open(&entry.kind, record.value, path);
+                let opened = open(Kind::of(&entry.kind), record.value, path);
                 return Ok(opened.map(|(value, format)| Self { value, entry, row, format }));
             }
         }
@@ -89,11 +90,11 @@ impl Trashed {
 }
 
 /// `None` if the record lacks the row at `path`.
-fn open(kind: &str, record: Bytes, path: &str) -> Option<(Bytes, Format)> {
+fn open(kind: Kind<'_>, record: Bytes, path: &str) -> Option<(Bytes, Format)> {
     match kind {
-        "role" | "user" => Some((record, Format::Plain)),
-        "token-role" => Some((TokenRole::decode(record).ok()?.role, Format::TokenRole)),
-        "object" => {
+        Kind::Role | Kind::User => Some((record, Format::Plain)),
+        Kind::TokenRole => Some((TokenRole::decode(record).ok()?.role, Format::TokenRole)),
+        Kind::Object => {
             let removed = Removed::decode(record).ok()?;
             Some((removed.rows.get(path)?.clone(), Format::Rows(removed, path.to_owned())))
         }

@@ -6,8 +6,9 @@ use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::transaction::{aside, has_children, update};
 use conclave_kernel::{Error, Kernel, rows};
 use conclave_mount::repair::{Finding, Remedy, Severity, Status};
+use conclave_routes::lost_writes as api;
 use prost::Message;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::layout::{cluster, hash, id_of, reports, row_at};
 use crate::trash::{self, Container};
@@ -280,18 +281,29 @@ impl StoredFinding {
         format!("CONCLAVE_NAMESPACE={} {}", quoted(namespace), self.command)
     }
 
-    pub(crate) fn to_json(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Value, Error> {
+    /// Converts the finding for the report, with the current progress of its repair.
+    pub(crate) fn shown(
+        &self,
+        kernel: &Kernel,
+        tx: &mut Transaction,
+    ) -> Result<api::Finding, Error> {
         let status = if self.awaited.is_empty() {
-            STATUSES.get(self.status as usize)
+            STATUSES.get(self.status as usize).copied()
         } else {
-            Some(&"repairing")
+            Some(api::Status::Repairing)
         };
-        Ok(json!({
-            "id": self.id, "epoch": self.epoch, "namespace": self.namespace, "kind": self.kind,
-            "object": self.object, "severity": SEVERITIES.get(self.severity as usize),
-            "status": status, "consequence": self.consequence, "command": self.pasted(),
-            "error": self.progress(kernel, tx)?.unwrap_or_default(),
-        }))
+        Ok(api::Finding {
+            id: self.id.clone(),
+            epoch: self.epoch,
+            namespace: self.namespace.clone(),
+            kind: self.kind.clone(),
+            object: self.object.clone(),
+            severity: SEVERITIES.get(self.severity as usize).copied(),
+            status,
+            consequence: self.consequence.clone(),
+            command: self.pasted(),
+            error: self.progress(kernel, tx)?.unwrap_or_default(),
+        })
     }
 }
 
@@ -364,8 +376,15 @@ pub(crate) const RANKS: [&str; 7] = ["0", "1", "2", "3", "4", "5", "6"];
 pub(crate) const OPEN_RANKS: usize = 4;
 pub(crate) const WAITING: &str = "waiting";
 pub(crate) const WATCHED: &str = "watched";
-const SEVERITIES: [&str; 3] = ["critical", "warning", "info"];
-const STATUSES: [&str; 5] = ["needs_operator", "restorable", "repaired", "restored", "resolved"];
+const SEVERITIES: [api::Severity; 3] =
+    [api::Severity::Critical, api::Severity::Warning, api::Severity::Info];
+const STATUSES: [api::Status; 5] = [
+    api::Status::NeedsOperator,
+    api::Status::Restorable,
+    api::Status::Repaired,
+    api::Status::Restored,
+    api::Status::Resolved,
+];
 const SUSPENDED: &str = "it is in the trash; the repair continues within a minute of its restore";
 const RESTORED: u32 = 3;
 const RESOLVED: u32 = 4;

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::{Path, Transaction};
-use conclave_kernel::endpoint::{Context, Endpoint, delete, get, post};
+use conclave_kernel::endpoint::{Context, Endpoint};
 use conclave_kernel::errors::from_barrier;
+use conclave_kernel::internal::{Data, typed};
 use conclave_kernel::pause::Pause;
-use conclave_kernel::{Error, Kernel, Response, rows};
+use conclave_kernel::{Error, Kernel, rows};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::fields::Integer;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use conclave_routes::lost_writes::{
+    self as api, ACKNOWLEDGE, AcknowledgeRequest, CLEAR, Change, NodeReport, READ, ReportRequest,
+    Write,
+};
 
 use crate::findings::{OPEN_RANKS, RANKS, StoredFinding, Summary, count_running};
 use crate::journal;
@@ -21,49 +23,49 @@ use crate::report::{LostWrite, Report};
 /// The routes that read, acknowledge and delete the report.
 pub fn routes() -> Vec<Endpoint> {
     vec![
-        get(PATH, "List the writes that forced promotions lost.", read).does(SHOWS).sudo(),
-        delete(PATH, "Delete the reports of lost writes.", clear).does(DELETES).sudo(),
-        post(ACKNOWLEDGE, "End the alert about lost writes.", acknowledge)
+        typed(READ, "List the writes that forced promotions lost.", read).does(SHOWS).sudo(),
+        typed(CLEAR, "Delete the reports of lost writes.", clear).does(DELETES).sudo(),
+        typed(ACKNOWLEDGE, "End the alert about lost writes.", acknowledge)
             .does(CHANGES)
             .controls()
             .sudo(),
     ]
 }
 
-#[derive(Deserialize, JsonSchema)]
-struct Query {
-    /// The `next` of the previous page.
-    after: Option<String>,
-    /// The most findings to return. The default and maximum is 1000.
-    limit: Option<Integer>,
-}
-
-async fn read(cx: &mut Context<'_>, query: Query) -> Result<Response, Error> {
+async fn read(cx: &mut Context<'_>, query: ReportRequest) -> Result<Data<api::Report>, Error> {
     let (kernel, tx) = (cx.kernel, &mut *cx.tx);
     let after = query.after.filter(|after| !after.is_empty());
     let limit = query.limit.and_then(|Integer(limit)| usize::try_from(limit).ok());
     let limit = limit.filter(|limit| (1..PAGE_MAX).contains(limit)).unwrap_or(PAGE_MAX);
     let (summary, stored) = (Summary::load(tx)?, load_reports(tx)?);
     let (findings, next) = page(tx, summary, after.as_deref().unwrap_or("0-"), limit)?;
-    let findings: Result<Vec<_>, _> = findings.iter().map(|it| it.to_json(kernel, tx)).collect();
+    let findings: Result<Vec<_>, _> = findings.iter().map(|it| it.shown(kernel, tx)).collect();
     let counts: Vec<u64> =
         RANKS.iter().map(|rank| count(tx, &summary.path(&[rank]))).collect::<Result<_, _>>()?;
     let incomplete = incomplete(kernel, tx, &stored)?;
     let may_delete = incomplete.is_empty() && !summary.needs_old_data;
     let mut reports = Vec::new();
     for report in &stored {
-        reports.push(json!({
-            "node": report.node, "epoch": report.epoch, "entries": report.entries,
-            "omitted": report.omitted, "warnings": report.all_warnings(tx)?,
-            "may_delete_set_aside": may_delete,
-        }));
+        reports.push(NodeReport {
+            node: report.node.clone(),
+            epoch: report.epoch,
+            entries: report.entries,
+            omitted: report.omitted,
+            warnings: report.all_warnings(tx)?,
+            may_delete_set_aside: Some(may_delete),
+        });
     }
-    Response::json(&json!({
-        "reports": reports, "writes": if after.is_none() { writes(&stored) } else { Vec::new() },
-        "findings": findings?, "next": next, "total": counts.iter().sum::<u64>(),
-        "open": counts[..OPEN_RANKS].iter().sum::<u64>(), "complete": incomplete.is_empty(),
-        "incomplete": incomplete, "acknowledged": !summary.is_alerting,
-    }))
+    Data::new(&api::Report {
+        reports,
+        writes: if after.is_none() { writes(&stored) } else { Vec::new() },
+        findings: findings?,
+        next,
+        total: counts.iter().sum(),
+        open: counts[..OPEN_RANKS].iter().sum(),
+        complete: incomplete.is_empty(),
+        incomplete: Some(incomplete),
+        acknowledged: !summary.is_alerting,
+    })
 }
 
 /// The findings after a cursor, and the next cursor.
@@ -95,20 +97,18 @@ fn page(
 }
 
 /// The changed storage keys of all reports.
-fn writes(reports: &[Report]) -> Vec<Value> {
-    let mut merged = BTreeMap::<_, Vec<&str>>::new();
+fn writes(reports: &[Report]) -> Vec<Write> {
+    let mut merged = BTreeMap::<_, Vec<String>>::new();
     for report in reports {
         for write in &report.writes {
-            merged.entry((report.epoch, write)).or_default().push(&report.node);
+            merged.entry((report.epoch, write)).or_default().push(report.node.clone());
         }
     }
     let writes = merged.into_iter().map(|((epoch, write), nodes)| {
-        let LostWrite { namespace, mount, key, revision } = write;
-        let operation = if *revision == 0 { "delete" } else { "write" };
-        json!({
-            "epoch": epoch, "namespace": namespace, "mount": mount, "key": key,
-            "operation": operation, "revision": (*revision > 0).then_some(revision), "nodes": nodes,
-        })
+        let LostWrite { namespace, mount, key, revision } = write.clone();
+        let operation = if revision == 0 { Change::Delete } else { Change::Write };
+        let revision = (revision > 0).then_some(revision);
+        Write { epoch, namespace, mount, key, operation, revision, nodes }
     });
     writes.collect()
 }
@@ -151,13 +151,7 @@ fn incomplete(
     Ok(reasons)
 }
 
-#[derive(Deserialize, JsonSchema)]
-struct AcknowledgeBody {
-    /// Acknowledge the report although it is incomplete.
-    force: Option<bool>,
-}
-
-async fn acknowledge(cx: &mut Context<'_>, body: AcknowledgeBody) -> Result<Response, Error> {
+async fn acknowledge(cx: &mut Context<'_>, body: AcknowledgeRequest) -> Result<Data<()>, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, "acknowledging lost writes")?;
     let stored = load_reports(cx.tx)?;
     if let Some(reason) =
@@ -168,11 +162,11 @@ async fn acknowledge(cx: &mut Context<'_>, body: AcknowledgeBody) -> Result<Resp
         )));
     }
     Summary::change(cx.tx, |it| Summary { is_alerting: false, needs_old_data: false, ..it })?;
-    Ok(Response::empty())
+    Ok(Data::empty())
 }
 
 /// A running repair continues, and what was repaired is not repaired again.
-async fn clear(cx: &mut Context<'_>) -> Result<Response, Error> {
+async fn clear(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
     if cx.kernel.operator.feature_level() >= FEATURE_LEVEL {
         let reported_epoch = cx.tx.view().epoch();
         Summary::change(cx.tx, |it| Summary { reported_epoch, ..it })?;
@@ -187,7 +181,7 @@ async fn clear(cx: &mut Context<'_>) -> Result<Response, Error> {
     for row in report_rows(cx.tx)? {
         cx.tx.delete(&row).map_err(from_barrier)?;
     }
-    Ok(Response::empty())
+    Ok(Data::empty())
 }
 
 fn load_reports(tx: &mut Transaction) -> Result<Vec<Report>, Error> {
@@ -203,8 +197,6 @@ fn count(tx: &mut Transaction, directory: &Path) -> Result<u64, Error> {
     tx.count(directory, false).map_err(from_barrier)
 }
 
-const PATH: &str = "sys/storage/raft/region/lost-writes";
-const ACKNOWLEDGE: &str = "sys/storage/raft/region/lost-writes/acknowledge";
 /// The reports that one request reads or deletes.
 const REPORTS_MAX: usize = 256;
 const PAGE_MAX: usize = 1000;

@@ -1,11 +1,17 @@
 //! `conclave operator region lost-writes`.
 
-use std::collections::BTreeMap;
-
 use clap::{Args, Subcommand};
-use conclave_sdk::Operation;
+use conclave_routes::Call;
+use conclave_routes::fields::{Boolean, Integer};
+use conclave_routes::lost_writes::{
+    self as routes, AcknowledgeRequest, Finding, ListRequest, LostValue, NodeReport, Report,
+    ReportRequest, RestoreRequest, Write,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::api::{Api, Typed};
 use crate::commands::confirmation::Confirmation;
 use crate::{Context, Failure, Output, output, path};
 
@@ -67,139 +73,155 @@ struct Selection {
 }
 
 impl Selection {
-    /// The path and parameters of a request.
-    fn request(&self, verb: &str) -> Result<(String, BTreeMap<String, String>), Failure> {
-        let all = [("id", self.id.clone()), ("version", self.version.map(|it| it.to_string()))];
-        let given = all.into_iter().filter_map(|(name, value)| Some((name.into(), value?)));
-        Ok((format!("sys/lost-writes/{verb}/{}", path::clean(&self.path)?), given.collect()))
+    fn request(&self) -> routes::Selection {
+        routes::Selection { id: self.id.clone(), version: self.version.map(Integer) }
     }
 }
 
 impl LostWrites {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, api) = (context.format()?, context.api().await?);
-        let print = |data: &Value, table: fn(&Value) -> Output| match format.is_table() {
-            true => table(data),
-            false => Output::document(format, data),
-        };
         Ok(match &self.action {
             Some(_) if self.clear => {
                 return Err(Failure::local("-clear takes no subcommand".into()));
             }
             None if self.clear => {
-                api.delete("deleting the reports", PATH).await?;
+                api.send("deleting the reports", &routes::CLEAR.call(&[], &())).await?;
                 Output::success(format, "Deleted the reports of lost writes.")
             }
-            None => print(&read_pages(context, PATH, "findings").await?, report),
-            Some(Action::List) => {
-                print(&read_pages(context, VALUES, "values").await?["values"], values)
-            }
+            None if format.is_table() => report(&read_report(&api).await?),
+            None => Output::document(format, &json!(read_report(&api).await?)),
+            Some(Action::List) if format.is_table() => values(&read_values(&api).await?),
+            Some(Action::List) => Output::document(format, &json!(read_values(&api).await?)),
             Some(Action::Show(selection)) => {
-                let ((route, query), api) =
-                    (selection.request("show")?, context.wrapping_api().await?);
-                let response =
-                    api.call("reading the lost value", Operation::Read, &route, &query, None);
-                response.await?.show(format, None)?
+                let call =
+                    routes::SHOW.call(&[&path::clean(&selection.path)?], &selection.request());
+                let api = context.wrapping_api().await?;
+                api.send("reading the lost value", &call).await?.response.show(format, None)?
             }
-            Some(Action::Restore { selection, to, overwrite, allow_wider_access: is_agreed }) => {
-                let (route, mut body) = selection.request("restore")?;
-                body.extend(
-                    to.as_deref().map(path::clean).transpose()?.map(|to| ("to".into(), to)),
-                );
-                body.extend(overwrite.then(|| ("overwrite".into(), "true".into())));
-                body.extend(is_agreed.then(|| ("allow_wider_access".into(), "true".into())));
-                let response = api.write("restoring the lost value", &route, &json!(body)).await?;
-                let table =
-                    |it: &Value| Output::new(format!("Success! Restored {}\n", text(it, "path")));
-                print(&response.data, table).with_notes(&response.warning_text())
+            Some(Action::Restore { selection, to, overwrite, allow_wider_access }) => {
+                let path = path::clean(&selection.path)?;
+                let request = RestoreRequest {
+                    id: selection.id.clone(),
+                    version: selection.version.map(Integer),
+                    to: to.as_deref().map(path::clean).transpose()?,
+                    overwrite: overwrite.then_some(Boolean(true)),
+                    allow_wider_access: allow_wider_access.then_some(Boolean(true)),
+                    dry_run: None,
+                };
+                let call = routes::RESTORE.call(&[&path], &request);
+                let Typed { data, response } = api.send("restoring the lost value", &call).await?;
+                let output = match format.is_table() {
+                    true => Output::new(format!("Success! Restored {}\n", text(&data.path))),
+                    false => Output::document(format, &response.data),
+                };
+                output.with_notes(&response.warning_text())
             }
             Some(Action::Purge { selection, confirmation }) => {
-                let ((route, body), path) = (selection.request("purge")?, &selection.path);
+                let path = &selection.path;
+                let call = routes::PURGE.call(&[&path::clean(path)?], &selection.request());
                 confirmation.ask(context, &format!("Permanently erase lost values at {path}"))?;
-                while api.write("purging lost values", &route, &json!(body)).await?.data["more"]
-                    == true
-                {}
+                while api.send("purging lost values", &call).await?.data.more {}
                 Output::success(format, &format!("Purged lost values at: {path}"))
             }
             Some(Action::Acknowledge { force }) => {
-                let route = format!("{PATH}/acknowledge");
-                api.write("acknowledging the report", &route, &json!({"force": force})).await?;
+                let request = AcknowledgeRequest { force: Some(*force) };
+                let call = routes::ACKNOWLEDGE.call(&[], &request);
+                api.send("acknowledging the report", &call).await?;
                 Output::success(format, "Acknowledged the report of lost writes.")
             }
         })
     }
 }
 
-/// The first page, with the items of `list` from all pages.
-async fn read_pages(context: &Context, path: &str, list: &str) -> Result<Value, Failure> {
-    let (api, missing) = (context.api().await?, || Failure::no_value(path));
-    let mut all = api.read(path, &BTreeMap::new()).await?.ok_or_else(missing)?.data;
-    while let Some(next) = all["next"].as_str().filter(|next| !next.is_empty()) {
-        let page = api.read(path, &[("after".into(), next.into())].into()).await?;
-        let page = page.ok_or_else(missing)?.data;
-        all[list] = [items(&all[list]), items(&page[list])].concat().into();
-        all["next"] = page["next"].clone();
+/// Reads the report's first page, and adds the findings of all others.
+async fn read_report(api: &Api) -> Result<Report, Failure> {
+    let mut all = read_page(api, routes::READ.call(&[], &ReportRequest::default())).await?;
+    while let Some(next) = all.next.take().filter(|next| !next.is_empty()) {
+        let request = ReportRequest { after: Some(next), limit: None };
+        let page = read_page(api, routes::READ.call(&[], &request)).await?;
+        all.findings.extend(page.findings);
+        all.next = page.next;
     }
     Ok(all)
 }
 
-fn values(list: &Value) -> Output {
-    Output::new(match items(list) {
+async fn read_values(api: &Api) -> Result<Vec<LostValue>, Failure> {
+    let (mut request, mut all) = (ListRequest::default(), Vec::new());
+    loop {
+        let page = read_page(api, routes::LIST.call(&[], &request)).await?;
+        all.extend(page.values);
+        if page.next.is_empty() {
+            return Ok(all);
+        }
+        request.after = Some(page.next);
+    }
+}
+
+async fn read_page<T: DeserializeOwned + Default>(api: &Api, call: Call<T>) -> Result<T, Failure> {
+    Ok(api.find(&call).await?.ok_or_else(|| Failure::no_value(&call.path))?.data)
+}
+
+fn values(all: &[LostValue]) -> Output {
+    let row = |it: &LostValue| vec![text(&it.path), text(&it.kind), text(it.version), text(&it.id)];
+    Output::new(match all {
         [] => "Nothing to restore.\n".to_owned(),
-        all => table(all, &["Path", "Kind", "Version", "ID"], &["path", "kind", "version", "id"]),
+        _ => {
+            output::table(&["Path", "Kind", "Version", "ID"], &Vec::from_iter(all.iter().map(row)))
+        }
     })
 }
 
-fn report(data: &Value) -> Output {
-    let [reports, findings, writes] = ["reports", "findings", "writes"].map(|it| items(&data[it]));
+fn report(Report { reports, findings, writes, complete, incomplete, .. }: &Report) -> Output {
     let titles = ["Returned Node", "Epoch", "Lost Entries", "Not Listed", "May Delete Old Data"];
-    let mut parts = vec![match reports {
-        [] => "No node has reported since a forced promotion.\n".to_owned(),
-        _ => table(
-            reports,
-            &titles,
-            &["node", "epoch", "entries", "omitted", "may_delete_set_aside"],
-        ),
+    let row = |it: &NodeReport| {
+        let may_delete = text(it.may_delete_set_aside);
+        vec![text(&it.node), text(it.epoch), text(it.entries), text(it.omitted), may_delete]
+    };
+    let mut parts = vec![match reports.is_empty() {
+        true => "No node has reported since a forced promotion.\n".to_owned(),
+        false => output::table(&titles, &Vec::from_iter(reports.iter().map(row))),
     }];
-    parts.extend(findings.iter().map(|it| {
-        let [severity, status, object] =
-            ["severity", "status", "namespace+object"].map(|name| text(it, name));
-        let lines = ["consequence", "error", "command"].into_iter().filter(|name| it[name] != "");
-        let lines = lines.flat_map(|name| ["  ".to_owned(), text(it, name) + "\n"]);
-        format!("{object} ({severity}, {})\n{}", status.replace('_', " "), String::from_iter(lines))
-    }));
+    parts.extend(findings.iter().map(paragraph));
     // Only a complete report has findings for all storage keys. Older servers have no findings.
-    if !writes.is_empty() && (findings.is_empty() || data["complete"] != true) {
-        let fields = ["namespace+mount+key", "operation", "epoch", "nodes"];
-        parts.push(table(writes, &["Path", "Operation", "Epoch", "Nodes"], &fields));
+    if !writes.is_empty() && (findings.is_empty() || !complete) {
+        let row = |Write { namespace, mount, key, operation, epoch, nodes, .. }: &Write| {
+            vec![
+                text(format!("{namespace}{mount}{key}")),
+                text(operation),
+                text(epoch),
+                text(nodes),
+            ]
+        };
+        let rows = Vec::from_iter(writes.iter().map(row));
+        parts.push(output::table(&["Path", "Operation", "Epoch", "Nodes"], &rows));
     }
     // `incomplete` includes the warnings of the nodes.
-    let of_nodes = reports.iter().filter(|_| data["incomplete"].is_null());
-    let of_nodes = of_nodes.map(|it| (text(it, "node"), &it["warnings"]));
-    let all = of_nodes.chain([("the report is incomplete".to_owned(), &data["incomplete"])]);
-    let warnings = all.flat_map(|(source, list)| {
-        items(list).iter().map(move |it| format!("warning: {source}: {}\n", output::plain(it)))
+    let sources = match incomplete {
+        Some(reasons) => vec![("the report is incomplete".to_owned(), reasons)],
+        None => Vec::from_iter(reports.iter().map(|it| (text(&it.node), &it.warnings))),
+    };
+    let warnings = sources.iter().flat_map(|(source, list)| {
+        list.iter().map(move |warning| format!("warning: {source}: {warning}\n"))
     });
     Output::new(parts.join("\n")).with_notes(&String::from_iter(warnings))
 }
 
-fn table(objects: &[Value], titles: &[&str], fields: &[&str]) -> String {
-    let row = |object| Vec::from_iter(fields.iter().map(|field| text(object, field)));
-    output::table(titles, &Vec::from_iter(objects.iter().map(row)))
+fn paragraph(finding: &Finding) -> String {
+    let object = text(format!("{}{}", finding.namespace, finding.object));
+    let (severity, status) = (text(finding.severity), text(finding.status).replace('_', " "));
+    let lines = [&finding.consequence, &finding.error, &finding.command].into_iter();
+    let lines = lines.filter(|line| !line.is_empty()).map(|line| format!("  {}\n", text(line)));
+    format!("{object} ({severity}, {status})\n{}", String::from_iter(lines))
 }
 
-/// The text of a field, or of several that `+` joins.
-fn text(object: &Value, fields: &str) -> String {
-    let values = fields.split('+').map(|field| &object[field]).filter(|value| !value.is_null());
-    output::printable(&String::from_iter(values.map(output::plain)))
+/// Formats a field as the JSON spells it, with control characters escaped. `None` is `n/a`.
+fn text(field: impl Serialize) -> String {
+    output::printable(&match json!(field) {
+        Value::Null => String::new(),
+        value => output::plain(&value),
+    })
 }
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-const PATH: &str = "sys/storage/raft/region/lost-writes";
-const VALUES: &str = "sys/lost-writes/values";
 
 #[cfg(test)]
 mod tests {
@@ -207,16 +229,17 @@ mod tests {
 
     #[test]
     fn an_incomplete_report_lists_the_writes_beside_its_findings() {
-        let mut data = json!({
+        let data = json!({
             "reports": [{"node": "east", "warnings": ["too late"]}],
             "findings": [{"object": "secret/found"}],
             "writes": [{"mount": "secret/", "key": "unrepaired", "operation": "write"}],
             "complete": false, "incomplete": ["east: too late"],
         });
+        let mut data: Report = serde_json::from_value(data).unwrap();
         let Output { text, notes, .. } = report(&data);
         assert!(text.contains("secret/found") && text.contains("secret/unrepaired"), "{text}");
         assert_eq!(notes.matches("too late").count(), 1, "{notes}");
-        data["complete"] = true.into();
+        data.complete = true;
         assert!(!report(&data).text.contains("secret/unrepaired"));
     }
 }

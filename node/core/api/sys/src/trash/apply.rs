@@ -8,6 +8,7 @@ use conclave_kernel::trash::Entry;
 use conclave_kernel::{Error, errors};
 use conclave_mount::{Operation, RouteTable};
 use conclave_policy::Capability;
+use conclave_routes::trash::Kind;
 
 use super::report::{NAMED_MAX, Omitted};
 use super::scope::{Found, Scope};
@@ -23,7 +24,7 @@ pub(super) fn apply(
     let (kind, mut outcome) = (kinds::of(entry), Outcome::default());
     if let Some(owner) = owner {
         item::restore(scope, tx, owner, entry, to)?;
-    } else if kind.is_none() && entry.kind != namespace::KIND {
+    } else if kind.is_none() && Kind::of(&entry.kind) != Kind::Namespace {
         outcome = mount::restore(scope, tx, entry, to)?;
     } else if to != path {
         return Err(Error::invalid(format!("this {} cannot be renamed; omit 'to'", entry.kind)));

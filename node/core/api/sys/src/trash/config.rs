@@ -1,12 +1,11 @@
 //! `sys/config/trash`: the cluster's retention.
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::pause::Pause;
-use conclave_kernel::{Error, Response, trash};
+use conclave_kernel::{Error, trash};
 use conclave_mount::fields::DurationMs;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use conclave_routes::trash::{Config, ConfigRequest};
 
 use super::index;
 
@@ -17,18 +16,11 @@ const PAUSED: &str = "the cluster is paused, so expired entries are only hidden 
 const REVIVED: &str =
     "the cluster is paused, so expired entries that were not erased yet may be restorable again";
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Body {
-    /// How long deleted data is kept, including what is in the trash now. 0 turns the trash off.
-    #[schemars(with = "DurationMs")]
-    retention: Option<serde_json::Value>,
+pub(super) fn read(cx: &mut Context<'_>) -> Result<Data<Config>, Error> {
+    Data::new(&Config { retention: trash::retention_ms(cx.tx)? / 1000 })
 }
 
-pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
-    Response::json(&json!({"retention": trash::retention_ms(cx.tx)? / 1000}))
-}
-
-pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(super) fn write(cx: &mut Context<'_>, body: ConfigRequest) -> Result<Data<()>, Error> {
     // An empty duration is usually 0. Here, an unset shell variable would then empty the trash.
     let retention = body.retention.filter(|value| value.as_str().map(str::trim) != Some(""));
     let retention = retention.and_then(|value| serde_json::from_value(value).ok());
@@ -47,13 +39,13 @@ pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
             index::settle_expiry(cx.tx, cx.call.now_ms)?;
         }
     }
-    let mut response = Response::empty();
+    let mut warnings = Vec::new();
     if is_paused && retention_ms < trash::retention_ms(cx.tx)? {
-        response.warnings.push(PAUSED.into());
+        warnings.push(PAUSED.into());
     }
     if is_paused && retention_ms > trash::retention_ms(cx.tx)? {
-        response.warnings.push(REVIVED.into());
+        warnings.push(REVIVED.into());
     }
     trash::set_retention_ms(cx.tx, retention_ms)?;
-    Ok(response)
+    Ok(Data::empty().with_warnings(warnings))
 }

@@ -13,13 +13,14 @@ use conclave_kernel::trash::{Content, Entry, GUARDS_LEVEL, id_prefix};
 use conclave_kernel::{Error, ErrorCode, errors, restorable, rows};
 use conclave_mount::Storage;
 use conclave_policy::Capability;
+use conclave_routes::trash::{Kind, RESTORE};
 use prost::Message;
 
 use super::apply::{apply, changed};
 use super::index::{self, LEAD_MS_MAX, Order};
+use super::mount;
 use super::report::{HIDDEN, NAMED_MAX, Omitted, summary};
 use super::scope::{EXAMINED_MAX, Found, Scope, item_of, not_in_trash};
-use super::{mount, namespace};
 
 /// The most entries that one log entry restores.
 const BATCH_ENTRIES: usize = 128;
@@ -184,18 +185,17 @@ fn restore_one(
     found: &Found,
 ) -> Result<(), Error> {
     let Found { entry, path, owner } = found;
-    if scope.namespace.is_locked()
-        || scope.denies(Capability::Update, &format!("sys/trash/restore/{path}"))
-    {
+    if scope.namespace.is_locked() || scope.denies(Capability::Update, &RESTORE.path(&[path])) {
         return Err(errors::permission_denied());
     }
-    if entry.kind == namespace::KIND {
+    let kind = Kind::of(&entry.kind);
+    if kind == Kind::Namespace {
         return Err(Error::invalid("a namespace cannot be restored before its parent"));
     }
     if entry.ended_access {
         return Err(Error::invalid("it was deleted with a project, application or person"));
     }
-    let is_auth = owner.is_none() && entry.kind == mount::AUTH_KIND;
+    let is_auth = owner.is_none() && kind == Kind::Auth;
     let auth = is_auth.then(|| mount::record(tx, entry)).transpose()?;
     let mut outcome = apply(scope, tx, found, path)?;
     let changed = changed(scope, entry, &outcome);

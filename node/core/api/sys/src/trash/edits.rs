@@ -11,6 +11,7 @@ use conclave_kernel::trash::Entry;
 use conclave_kernel::{Error, policy_store};
 use conclave_policy::Policy;
 use conclave_policy::overlap::Outline;
+use conclave_routes::trash::Kind;
 
 use super::policy::PREFIX;
 use super::scope::Scope;
@@ -37,7 +38,8 @@ pub(super) async fn guards(
         let lifted = lifted(tx, name, entry, scope.call.now_ms, &mut bytes)?;
         if lifted.as_ref().is_none_or(|it| !it.rules.is_empty()) {
             let mut guard = Guard::default().lifting(lifted);
-            (guard.entry.kind, guard.entry.name) = ("policy".into(), format!("{PREFIX}{name}"));
+            (guard.entry.kind, guard.entry.name) =
+                (Kind::Policy.name().into(), format!("{PREFIX}{name}"));
             guard.is_edit = true;
             guards.push(guard);
         }

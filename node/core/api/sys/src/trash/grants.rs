@@ -7,7 +7,9 @@ use conclave_kernel::identity::{self, ENTITIES, ENTITY_ALIASES};
 use conclave_kernel::restorable::Guard;
 use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, errors, policy_store, rows, tokens};
+use conclave_mount::internal::Logins;
 use conclave_policy::overlap::reach;
+use conclave_routes::trash::Kind;
 
 use super::holders;
 use super::opening::PATTERNS_MAX;
@@ -54,12 +56,12 @@ async fn policies(
     found: &Found,
 ) -> Result<Option<Vec<String>>, Error> {
     let Found { entry, owner, .. } = found;
-    match (entry.kind.as_str(), owner) {
-        ("group" | "group-alias", None) => {
+    match (Kind::of(&entry.kind), owner) {
+        (Kind::Group | Kind::GroupAlias, None) => {
             let guard = rows::read::<Guard>(before, &Guard::row(&entry.id))?;
             Ok(guard.and_then(|it| it.lifted).map(|it| it.policies))
         }
-        ("user", Some(owner)) => {
+        (Kind::User, Some(owner)) => {
             let user =
                 holders::read(scope, after, &owner.mount, &entry.name).await?.unwrap_or_default();
             let Some(mut names) = of_user(&user) else { return Ok(None) };
@@ -71,7 +73,7 @@ async fn policies(
             }
             Ok(Some(names))
         }
-        ("entity", None) => Box::pin(of_entity(scope, after, &entry.name)).await,
+        (Kind::Entity, None) => Box::pin(of_entity(scope, after, &entry.name)).await,
         _ => Ok(None),
     }
 }
@@ -89,7 +91,8 @@ async fn of_entity(
     for id in &entity.alias_ids {
         let Some(alias) = ENTITY_ALIASES.load(tx, id)? else { return Ok(None) };
         let mount = mounts.mounts().find(|it| it.accessor == alias.accessor);
-        let Some(mount) = mount.filter(|it| it.kind == "userpass") else { return Ok(None) };
+        let mount = mount.filter(|it| scope.kernel.engines.facts(it).logins == Logins::Passwords);
+        let Some(mount) = mount else { return Ok(None) };
         let user = holders::read(scope, tx, mount, &holders::user_path(&alias.name)).await?;
         // Batch tokens are not stored, and may have policies that their user has lost.
         let user =

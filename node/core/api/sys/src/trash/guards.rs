@@ -15,6 +15,7 @@ use conclave_kernel::transaction::{ROWS_MAX, begin, read_each, update};
 use conclave_kernel::trash::{self, Entry, id_prefix};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
 use conclave_policy::Capability;
+use conclave_routes::trash::{Kind, LIST};
 use prost::Message;
 
 use super::contents::Contents;
@@ -118,7 +119,7 @@ impl Subject<'_> {
         let there = (!is_foreign).then(|| scope.in_namespace(tx, namespace.clone())).transpose()?;
         let manages_access = is_own && opening.opens != Opens::Paths;
         let viewer =
-            there.filter(|it| manages_access || it.require(Capability::Read, "sys/trash").is_ok());
+            there.filter(|it| manages_access || it.require(Capability::Read, LIST.pattern).is_ok());
         let (mut seen, mut missing) = (contents.simulated.clone(), Vec::new());
         seen.extend(guards.iter().map(|it| &it.entry).chain([entry]).map(|it| it.id.clone()));
         read_each(&kernel.barrier, tx, &guards, |tx, guard| {
@@ -165,7 +166,7 @@ impl Subject<'_> {
         if guard.is_edit && !guard.entry.mount.is_empty() {
             // One user or role does not restrict the logins of another.
             let is_other = matches!(self.opening.opens, Opens::Logins(_))
-                && (self.entry.kind == "user" || Guard::is_role(&self.entry.name));
+                && (Kind::of(&self.entry.kind) == Kind::User || Guard::is_role(&self.entry.name));
             if is_other || guard.entry.deleted_ms < edits::absent_since_ms(self.entry) {
                 return false;
             }
@@ -177,10 +178,10 @@ impl Subject<'_> {
             (_, Opens::Logins(own)) => {
                 guard.accessors.is_empty() || guard.accessors.iter().any(|it| it == own)
             }
-            (_, Opens::Identity) => match guard.entry.kind.as_str() {
+            (_, Opens::Identity) => match Kind::of(&guard.entry.kind) {
                 // Their logins get a new entity, to which the restore gives nothing. An alias that
                 // granted memberships concerns all mounts.
-                "entity" | "entity-alias" => guard.accessors.is_empty(),
+                Kind::Entity | Kind::EntityAlias => guard.accessors.is_empty(),
                 // An external group has no members until its alias returns.
                 _ => !guard.needs.contains(&self.entry.name),
             },
@@ -208,8 +209,9 @@ impl Subject<'_> {
         for guard in guards {
             // A tenant learns only of what applied to its own paths and logins.
             let Some(lifted) = &guard.lifted else {
-                let is_kept =
-                    !is_foreign || guard.covered.is_some() || guard.entry.kind == "policy";
+                let is_kept = !is_foreign
+                    || guard.covered.is_some()
+                    || Kind::of(&guard.entry.kind) == Kind::Policy;
                 found.extend(is_kept.then_some(guard));
                 continue;
             };
@@ -237,7 +239,7 @@ impl Subject<'_> {
         let accompanied = guard.entry.has_deleter_of(self.entry)
             && guard.entry.deleted_ms <= self.entry.deleted_ms + LEAD_MS_MAX;
         guard.is_edit
-            && guard.entry.kind != "policy"
+            && Kind::of(&guard.entry.kind) != Kind::Policy
             && !accompanied
             && (self.opening.opens == Opens::Paths || !base.is_empty())
     }
@@ -296,9 +298,10 @@ fn reason(
     restored: &Entry,
     guard: &Guard,
 ) -> Result<&'static str, Error> {
+    let kind = Kind::of(&guard.entry.kind);
     Ok(if guard.entry.id == lost::LOST_ID {
         "still a lost value"
-    } else if guard.is_edit && guard.entry.kind == "policy" {
+    } else if guard.is_edit && kind == Kind::Policy {
         match guard.lifted {
             Some(_) => "rules were changed or removed since the deletion",
             None => "it was edited too much since the deletion to compare its rules",
@@ -309,7 +312,7 @@ fn reason(
         "expired"
     } else if index::load(tx, &guard.entry.id)?.is_none() {
         "purged or deleted permanently"
-    } else if guard.entry.kind == "quota" {
+    } else if kind == Kind::Quota {
         "still in the trash, and can return only after its mount or namespace"
     } else if tx.namespace() != scope.namespace.id()? {
         "in the trash of a parent namespace"
@@ -332,7 +335,7 @@ fn shown_path(
         None => disabled::load(tx, &entry.mount)?.map(|mount| mount.path),
     };
     let path = mount.unwrap_or_default() + &entry.name;
-    let api_path = kinds::api_path(&entry.kind, &path);
+    let api_path = kinds::api_path(Kind::of(&entry.kind), &path);
     let is_hidden = scope.namespace.is_locked() || scope.hides_path(&api_path);
     Ok(if is_hidden { HIDDEN.into() } else { path })
 }

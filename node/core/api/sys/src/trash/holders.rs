@@ -12,6 +12,8 @@ use conclave_kernel::transaction::aside;
 use conclave_kernel::trash::Entry;
 use conclave_kernel::{Error, ErrorCode, Operation};
 use conclave_mount::Request;
+use conclave_mount::internal::Logins;
+use conclave_routes::trash::Kind;
 
 use super::opening::{Opening, Opens};
 use super::scope::Scope;
@@ -45,15 +47,15 @@ impl Holders<'_> {
         lifted: &Lifted,
         holder: &Holder,
     ) -> Result<bool, Error> {
-        match self.opening.opens {
-            Opens::Identity if self.entry.kind.starts_with("entity") => {
+        match (self.opening.opens, Kind::of(&self.entry.kind)) {
+            (Opens::Identity, Kind::Entity | Kind::EntityAlias) => {
                 return Ok(self.opening.outcome.objects.iter().any(|it| it.ends_with(&holder.id)));
             }
-            Opens::Logins(accessor) if self.entry.kind == "user" => {
+            (Opens::Logins(accessor), Kind::User) => {
                 let is_restored = |name: &String| user_path(name) == self.entry.name;
                 return Ok(holder.logins.get(accessor).is_some_and(is_restored));
             }
-            Opens::Logins(_) | Opens::Namespace if self.is_simulated => return Ok(true),
+            (Opens::Logins(_) | Opens::Namespace, _) if self.is_simulated => return Ok(true),
             _ => {}
         }
         let lacks_any = |now: Identity| {
@@ -92,7 +94,7 @@ impl Holders<'_> {
         mount: &MountRecord,
         name: &str,
     ) -> Result<bool, Error> {
-        Ok(mount.kind != "userpass"
+        Ok(self.scope.kernel.engines.facts(mount).logins != Logins::Passwords
             || read(self.scope, tx, mount, &user_path(name)).await?.is_some())
     }
 }

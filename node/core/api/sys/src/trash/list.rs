@@ -1,11 +1,10 @@
 //! `GET sys/trash`: the entries of a namespace, newest first.
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Response, transaction, trash};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, transaction, trash};
 use conclave_mount::fields::Integer;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use conclave_routes::trash::{Entry, ListRequest, Page};
 
 use super::index::{self, Order};
 use super::logins;
@@ -14,19 +13,7 @@ use crate::actors::Viewer;
 
 const PAGE_ENTRIES_MAX: usize = 1000;
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Query {
-    /// List only the paths that start with this text.
-    prefix: Option<String>,
-    /// List only entries of this kind, such as `mount`.
-    kind: Option<String>,
-    /// The `next` of the previous page.
-    after: Option<String>,
-    /// The most entries to return. The default and maximum is 1000.
-    limit: Option<Integer>,
-}
-
-pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response, Error> {
+pub(super) async fn list(cx: &mut Context<'_>, query: ListRequest) -> Result<Data<Page>, Error> {
     let (scope, viewer) = (Scope::of(cx)?, Viewer::of(cx)?);
     let [prefix, kind, after] =
         [query.prefix, query.kind, query.after].map(Option::unwrap_or_default);
@@ -59,27 +46,26 @@ pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response,
         examined += 1;
         if let Some(Found { entry, path, .. }) = scope.load(tx, id)?.filter(is_listed) {
             let (name, entity_id) = viewer.identify(&entry.actor);
-            entries.push(json!({
-                "id": entry.id,
-                "path": path,
-                "kind": entry.kind,
-                "deleted_at": wall.format(entry.deleted_ms),
-                "expires_at": wall.format(entry.deleted_ms + retention_ms),
-                "deleted_by": name,
-                "entity_id": entity_id,
-            }));
+            entries.push(Entry {
+                deleted_at: wall.format(entry.deleted_ms),
+                expires_at: wall.format(entry.deleted_ms + retention_ms),
+                deleted_by: name,
+                entity_id: entity_id.to_owned(),
+                id: entry.id,
+                kind: entry.kind,
+                path,
+            });
         }
         Ok(())
     })
     .await?;
     let has_more = examined < ids.len() || examined == EXAMINED_MAX;
     let next = if has_more { ids[examined - 1].as_str() } else { "" };
-    let page = json!({
-        "retention": retention_ms / 1000,
-        "entries": entries,
-        "next": next,
-        "logins_closed": logins::closed_paths(&scope, cx.tx)?,
-    });
-    let warnings = Vec::from_iter(scope.child_hint(cx.tx, &prefix)?);
-    Ok(Response { warnings, ..Response::json(&page)? })
+    let page = Page {
+        retention: retention_ms / 1000,
+        entries,
+        next: next.to_owned(),
+        logins_closed: logins::closed_paths(&scope, cx.tx)?,
+    };
+    Ok(Data::new(&page)?.with_warnings(scope.child_hint(cx.tx, &prefix)?))
 }

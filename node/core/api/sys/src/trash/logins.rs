@@ -2,11 +2,13 @@
 
 use conclave_barrier::{Path, Transaction};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::trash::Entry;
-use conclave_kernel::{Error, ErrorCode, Response, errors, rows};
+use conclave_kernel::{Error, ErrorCode, errors, rows};
 use conclave_mount::effects::Detail;
 use conclave_policy::Capability;
+use conclave_routes::trash::Kind;
 
 use super::contents::Contents;
 use super::guards::Subject;
@@ -14,7 +16,6 @@ use super::kinds::api_path;
 use super::opening::{Opening, Opens};
 use super::report::summary;
 use super::scope::Scope;
-use super::{mount, namespace};
 
 /// An auth mount or child namespace whose logins are closed.
 struct Closed {
@@ -27,7 +28,7 @@ struct Closed {
     accessor: Option<String>,
 }
 
-pub(super) async fn allow(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn allow(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
     let scope = Scope::of(cx)?;
     let Some(closed) = closed(&scope, cx.tx)?.into_iter().find(|one| one.path == cx.name()) else {
         return Err(Error::new(
@@ -50,7 +51,7 @@ pub(super) async fn allow(cx: &mut Context<'_>) -> Result<Response, Error> {
         .then(|| format!("restrictions that are still missing: {}", summary(&missing)));
     cx.tx.delete(&closed.row).map_err(errors::from_barrier)?;
     cx.call.note(Detail::Object(closed.api_path));
-    Ok(Response { warnings: Vec::from_iter(warning), ..Response::empty() })
+    Ok(Data::empty().with_warnings(warning))
 }
 
 /// The paths that [`allow`] accepts, except those that the caller's policies hide.
@@ -62,7 +63,7 @@ pub(super) fn closed_paths(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Ve
 fn closed(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Vec<Closed>, Error> {
     let (mounts, namespaces) = (scope.kernel.mounts.at(tx)?, scope.kernel.namespaces.at(tx)?);
     let (here, mut found) = (&scope.namespace.path, Vec::new());
-    let mut add = |kind, path: &str, row, namespace: &NamespaceRecord, accessor| {
+    let mut add = |kind: Kind<'static>, path: &str, row, namespace: &NamespaceRecord, accessor| {
         let path = path.trim_end_matches('/');
         found.push(Closed {
             path: path.into(),
@@ -74,7 +75,7 @@ fn closed(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Vec<Closed>, Error>
     };
     for mount in ids(tx, rows::closed_mount)?.iter().filter_map(|id| mounts.by_id(id)) {
         add(
-            mount::AUTH_KIND,
+            Kind::Auth,
             &mount.path,
             rows::closed_mount(&mount.id),
             &scope.namespace,
@@ -84,7 +85,7 @@ fn closed(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Vec<Closed>, Error>
     let ids = ids(tx, rows::closed_namespace)?;
     for child in namespaces.below(here).filter(|child| ids.binary_search(&child.id).is_ok()) {
         if let Some(name) = child.below(here).filter(|name| name.matches('/').count() == 1) {
-            add(namespace::KIND, name, rows::closed_namespace(&child.id), child, None);
+            add(Kind::Namespace, name, rows::closed_namespace(&child.id), child, None);
         }
     }
     Ok(found)

@@ -43,45 +43,38 @@ mod report;
 mod scope;
 pub(crate) mod usage;
 
-use conclave_kernel::endpoint::{Endpoint, get, post};
+use conclave_kernel::endpoint::Endpoint;
+use conclave_kernel::internal::typed;
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
+use conclave_routes::trash;
 
 pub use purge::sweep;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        get("sys/trash", "List what was deleted and can be restored.", list::list).does(SHOWS),
-        get("sys/trash/usage", "Read how much each namespace has in the trash.", usage::read)
+        typed(trash::LIST, "List what was deleted and can be restored.", list::list).does(SHOWS),
+        typed(trash::USAGE, "Read how much each namespace has in the trash.", usage::read)
             .does(SHOWS)
             .sudo(),
-        post("sys/trash/restore/*path", "Restore what was deleted at a path.", restore::restore)
+        typed(trash::RESTORE, "Restore what was deleted at a path.", restore::restore)
             .does(CHANGES),
-        post(
-            "sys/trash/purge/*path",
-            "Permanently erase what was deleted at a path.",
-            purge::purge,
-        )
-        .does(DELETES)
-        .removes(),
-        get("sys/trash/restore/*path", "Preview the restore of a path.", restore::restore)
-            .does(SHOWS),
-        post("sys/trash/restore", "Restore an entry by its ID.", restore::restore).does(CHANGES),
-        get("sys/trash/restore", "Preview the restore of an entry by its ID.", restore::restore)
-            .does(SHOWS),
-        post("sys/trash/purge", "Permanently erase an entry by its ID.", purge::purge)
+        typed(trash::PURGE, "Permanently erase what was deleted at a path.", purge::purge)
             .does(DELETES)
             .removes(),
-        post(
-            "sys/trash/allow-logins/*path",
-            "Open the logins that a restore has closed.",
-            logins::allow,
-        )
-        .does(CHANGES)
-        .controls(),
-        get("sys/config/trash", "Read how long deleted data is kept.", config::read)
+        typed(trash::PREVIEW, "Preview the restore of a path.", restore::restore).does(SHOWS),
+        typed(trash::RESTORE_BY_ID, "Restore an entry by its ID.", restore::restore).does(CHANGES),
+        typed(trash::PREVIEW_BY_ID, "Preview the restore of an entry by its ID.", restore::restore)
+            .does(SHOWS),
+        typed(trash::PURGE_BY_ID, "Permanently erase an entry by its ID.", purge::purge)
+            .does(DELETES)
+            .removes(),
+        typed(trash::ALLOW_LOGINS, "Open the logins that a restore has closed.", logins::allow)
+            .does(CHANGES)
+            .controls(),
+        typed(trash::READ_CONFIG, "Read how long deleted data is kept.", config::read)
             .does(SHOWS)
             .sudo(),
-        post("sys/config/trash", "Set how long deleted data is kept.", config::write)
+        typed(trash::WRITE_CONFIG, "Set how long deleted data is kept.", config::write)
             .does(CHANGES)
             .removes()
             .sudo(),

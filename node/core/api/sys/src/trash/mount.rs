@@ -11,6 +11,7 @@ use conclave_kernel::trash::{self, Entry};
 use conclave_kernel::{Error, ErrorCode, errors, events, rows};
 use conclave_mount::Event;
 use conclave_policy::Capability;
+use conclave_routes::trash::Kind;
 use prost::Message;
 
 use super::kinds::api_path;
@@ -18,8 +19,6 @@ use super::quotas::SavedQuotas;
 use super::scope::Scope;
 use crate::mounts::extras::{Extras, ExtrasTable};
 use crate::mounts::{check_addressable, check_free_in, check_path};
-
-pub(super) const AUTH_KIND: &str = "auth";
 
 /// What disabling a mount removes besides its record. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
@@ -38,8 +37,8 @@ pub(crate) fn keep(
     mount: &MountRecord,
     warnings: &mut Vec<String>,
 ) -> Result<bool, Error> {
-    let kind = if mount.is_auth() { AUTH_KIND } else { "mount" };
-    let entry = restorable::make_entry(cx.kernel, cx.call, cx.tx, kind, &mount.path)?;
+    let entry =
+        restorable::make_entry(cx.kernel, cx.call, cx.tx, kind_of(mount).name(), &mount.path)?;
     let before = &mut aside(&cx.kernel.barrier, cx.tx);
     if let Some(guard) = conclave_identity_api::guard_of_mount(before, &mount.accessor)? {
         guard.store(cx.tx, &entry)?;
@@ -58,6 +57,10 @@ pub(crate) fn keep(
     };
     restorable::keep(cx.tx, &entry, &deleted)?;
     rows::write(cx.tx, &rows::retained_mount(&mount.id), &()).map(|()| true)
+}
+
+pub(super) fn kind_of(mount: &MountRecord) -> Kind<'static> {
+    if mount.is_auth() { Kind::Auth } else { Kind::Mount }
 }
 
 /// The record of a mount without quotas.
@@ -79,7 +82,7 @@ pub(super) fn restore(
 ) -> Result<Outcome, Error> {
     let (kernel, path) = (scope.kernel, format!("{to}/"));
     let mut mount = record(tx, entry)?;
-    scope.require(Capability::Update, &api_path(&entry.kind, &entry.name))?;
+    scope.require(Capability::Update, &api_path(Kind::of(&entry.kind), &entry.name))?;
     if path != mount.path {
         scope.require(Capability::Update, "sys/remount")?;
         check_path(&path)?;

@@ -6,6 +6,7 @@ use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::trash::{self, Entry};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors, restorable, rows};
 use conclave_policy::Capability;
+use conclave_routes::trash::Kind;
 use prost::Message;
 
 use super::kinds::api_path;
@@ -13,8 +14,6 @@ use super::quotas::SavedQuotas;
 use super::scope::Scope;
 use super::usage;
 use crate::mounts::check_free_in;
-
-pub(super) const KIND: &str = "namespace";
 
 /// The namespace's own record stays in the namespace table. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
@@ -49,7 +48,8 @@ pub(crate) fn keep(
             entered?;
             let quotas = SavedQuotas::below(cx.kernel, cx.tx, &namespace.path)?;
             let name = namespace.path.rsplit_terminator('/').next().unwrap_or_default();
-            let entry = restorable::make_entry(cx.kernel, cx.call, cx.tx, KIND, name)?;
+            let entry =
+                restorable::make_entry(cx.kernel, cx.call, cx.tx, Kind::Namespace.name(), name)?;
             restorable::keep(
                 cx.tx,
                 &entry,
@@ -80,7 +80,7 @@ pub(super) fn restore(
     entry: &Entry,
 ) -> Result<Vec<String>, Error> {
     let (kernel, name) = (scope.kernel, format!("{}/", entry.name));
-    scope.require(Capability::Update, &api_path(&entry.kind, &entry.name))?;
+    scope.require(Capability::Update, &api_path(Kind::Namespace, &entry.name))?;
     check_free_in(kernel, tx, &scope.namespace.path, &name)?;
     let DeletedNamespace { id, quotas } = restorable::record(tx, entry)?;
     tx.delete(&rows::retained_namespace(&id)).map_err(errors::from_barrier)?;

@@ -9,11 +9,12 @@ use conclave_kernel::mounts::BuiltIn;
 use conclave_kernel::restorable::{self, Outcome};
 use conclave_policy::Policy;
 use conclave_policy::overlap::Outline;
+use conclave_routes::trash::Kind;
 
+use super::apply;
 use super::policy::{self, DeletedPolicy};
 use super::report::Omitted;
 use super::scope::{Found, Scope};
-use super::{apply, namespace};
 
 /// A policy with more rules counts as opening every path.
 pub(super) const PATTERNS_MAX: usize = 256;
@@ -84,7 +85,7 @@ impl<'a> Opening<'a> {
         let (Found { entry, owner, path }, pending) = (found, scope.pending_mount.as_deref());
         let mut this = Self::new(Opens::Paths, scope.call.location.full_path(path));
         (this.changed, this.outcome) = (apply::changed(scope, entry, &outcome), outcome);
-        match (owner.as_ref().map(|owner| &*owner.mount).or(pending), entry.kind.as_str()) {
+        match (owner.as_ref().map(|owner| &*owner.mount).or(pending), Kind::of(&entry.kind)) {
             (Some(mount), _) if mount.is_auth() && entry.name.starts_with("crls/") => {
                 this.area.clear()
             }
@@ -93,31 +94,54 @@ impl<'a> Opening<'a> {
                 this.fills_groups =
                     owner.is_none() && !GROUP_ALIASES.of_mount(tx, &mount.accessor, 1)?.is_empty();
             }
-            (Some(mount), kind) if kind.starts_with("kv-") => {
+            (
+                Some(mount),
+                kind @ (Kind::KvV1 | Kind::KvV2 | Kind::KvV2Version | Kind::KvV2Metadata),
+            ) => {
                 let names =
                     [path.as_str(), to].into_iter().filter_map(|it| it.strip_prefix(&mount.path));
                 let routes = |name| ["", "+/"].map(|route| [&mount.path, route, name].concat());
                 let unused =
                     |name| KV_UNUSED.map(|(route, all)| ([&mount.path, route, name].concat(), all));
-                if kind != "kv-v1" {
+                if kind != Kind::KvV1 {
                     this.unused = names.clone().flat_map(unused).collect();
                 }
                 this.area = names.flat_map(routes).collect();
             }
             (Some(mount), _) if owner.is_some() => this.area = vec![format!("{}*", mount.path)],
             (Some(_), _) => this.area = vec![format!("{path}/*"), format!("{to}/*")],
-            (None, "token-role") => this.opens = Opens::Logins(BuiltIn::TOKEN.accessor),
-            (None, "entity" | "entity-alias" | "group" | "group-alias") => {
-                this.opens = Opens::Identity
-            }
-            (None, namespace::KIND) => this.opens = Opens::Namespace,
-            (None, "policy") => this.narrow_to_policy(scope, tx, found)?,
-            (None, "quota" | "password-policy" | "mfa-method" | "mfa-enforcement") => {
-                this.area.clear()
-            }
-            (None, _) => {}
+            (None, _) => this.narrow_to_system_object(scope, tx, found)?,
         }
         Ok(this)
+    }
+
+    /// Sets what an entry outside any mount opens. The match is exhaustive, so that a new kind must
+    /// decide.
+    fn narrow_to_system_object(
+        &mut self,
+        scope: &Scope<'_>,
+        tx: &mut Transaction,
+        found: &Found,
+    ) -> Result<(), Error> {
+        match Kind::of(&found.entry.kind) {
+            Kind::TokenRole => self.opens = Opens::Logins(BuiltIn::TOKEN.accessor),
+            Kind::Entity | Kind::EntityAlias | Kind::Group | Kind::GroupAlias => {
+                self.opens = Opens::Identity
+            }
+            Kind::Namespace => self.opens = Opens::Namespace,
+            Kind::Policy => self.narrow_to_policy(scope, tx, found)?,
+            Kind::Quota | Kind::PasswordPolicy | Kind::MfaMethod | Kind::MfaEnforcement => {
+                self.area.clear()
+            }
+            // These exist only as lost values, whose restore narrows the area afterwards.
+            Kind::Configuration | Kind::Header => {}
+            Kind::OidcAssignment | Kind::OidcClient | Kind::OidcProvider => {}
+            Kind::OidcRole | Kind::OidcScope => {}
+            // These have a mount. Without one, they count as opening every path.
+            Kind::Mount | Kind::Auth | Kind::Role | Kind::User | Kind::Object | Kind::Other(_) => {}
+            Kind::KvV1 | Kind::KvV2 | Kind::KvV2Version | Kind::KvV2Metadata => {}
+        }
+        Ok(())
     }
 
     /// Narrows the area to what a policy grants, and returns the rules that do.

@@ -4,6 +4,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::password_policy::{self, PasswordPolicyRecord};
 use conclave_kernel::restorable::{Restorable, Restoring, name_in_use};
 use conclave_kernel::{Error, Response};
+use conclave_routes::trash::Kind;
 use prost::Message;
 
 const PREFIX: &str = "sys/policies/password/";
@@ -25,7 +26,7 @@ pub(crate) fn keep(cx: &mut Context<'_>, name: &str) -> Result<Response, Error> 
 }
 
 impl Restorable for DeletedPolicy {
-    const KIND: &str = "password-policy";
+    const KIND: &str = Kind::PasswordPolicy.name();
     const LEVEL: u32 = 5;
     const USES_RESERVE: bool = true;
 

@@ -7,6 +7,7 @@ use conclave_kernel::restorable::{self, Guard, Lifted, Restorable, Restoring, na
 use conclave_kernel::{Error, Response, rows, trash};
 use conclave_policy::Policy;
 use conclave_policy::overlap::Outline;
+use conclave_routes::trash::Kind;
 use prost::Message;
 
 use crate::policy_versions::History;
@@ -33,7 +34,7 @@ pub(crate) fn keep(cx: &mut Context<'_>, name: &str) -> Result<Response, Error> 
 
 /// The name of an entry's policy, if it is one.
 pub(super) fn name(entry: &trash::Entry) -> Option<&str> {
-    entry.name.strip_prefix(PREFIX).filter(|_| entry.kind == DeletedPolicy::KIND)
+    entry.name.strip_prefix(PREFIX).filter(|_| Kind::of(&entry.kind) == Kind::Policy)
 }
 
 /// An entry's policy, if it is one.
@@ -44,7 +45,7 @@ pub(super) fn parsed(tx: &mut Transaction, entry: &trash::Entry) -> Result<Optio
 }
 
 impl Restorable for DeletedPolicy {
-    const KIND: &str = "policy";
+    const KIND: &str = Kind::Policy.name();
     const LEVEL: u32 = trash::LEVEL;
     const USES_RESERVE: bool = true;
 

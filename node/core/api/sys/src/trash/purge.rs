@@ -2,14 +2,13 @@
 
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::pause::Pause;
 use conclave_kernel::transaction::{begin, update};
 use conclave_kernel::trash::Entry;
-use conclave_kernel::{Error, ErrorCode, Kernel, Response};
+use conclave_kernel::{Error, ErrorCode, Kernel};
 use conclave_policy::Capability;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use conclave_routes::trash::{Kind, PurgeRequest, Purged};
 
 use super::index::{self, Order};
 use super::scope::{Found, Scope};
@@ -21,13 +20,10 @@ const BATCH_ENTRIES: usize = 64;
 /// The most entries of a namespace that expire in one maintenance round.
 const ROUND_ENTRIES: usize = 1024;
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Body {
-    /// The entry to erase. The default is every deletion at the path.
-    id: Option<String>,
-}
-
-pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response, Error> {
+pub(super) fn purge(
+    cx: &mut Context<'_>,
+    PurgeRequest { id }: PurgeRequest,
+) -> Result<Data<Purged>, Error> {
     let (scope, path) = (Scope::of(cx)?, cx.name());
     let ids = scope.find(cx.tx, path, id.as_deref(), BATCH_ENTRIES + 1)?;
     let (mut purged, mut warning) = (0, None);
@@ -41,18 +37,20 @@ pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response,
         if let Some(owner) = owner {
             item::purge(&scope, cx.tx, &owner, &entry)?;
             let at = owner.mount.path.trim_end_matches('/');
-            if scope.latest(cx.tx, at)?.is_some_and(|it| it.kind != namespace::KIND) {
+            if scope.latest(cx.tx, at)?.is_some_and(|it| Kind::of(&it.kind) != Kind::Namespace) {
                 warning = Some(conclave_mount::trash::mount_warning(at));
             }
         } else {
-            scope.require(Capability::Delete, &kinds::api_path(&entry.kind, &entry.name))?;
+            scope.require(
+                Capability::Delete,
+                &kinds::api_path(Kind::of(&entry.kind), &entry.name),
+            )?;
             erase(cx.kernel, cx.tx, &entry, cx.call.now_ms)?;
         }
         index::remove(cx.tx, &entry)?;
         purged += 1;
     }
-    let response = Response::json(&json!({"purged": purged, "more": ids.len() > BATCH_ENTRIES}))?;
-    Ok(Response { warnings: Vec::from_iter(warning), ..response })
+    Ok(Data::new(&Purged { purged, more: ids.len() > BATCH_ENTRIES })?.with_warnings(warning))
 }
 
 /// Erases a namespace's expired entries. A paused cluster keeps them, so that an operator who has
@@ -104,7 +102,7 @@ fn erase(kernel: &Kernel, tx: &mut Transaction, entry: &Entry, now_ms: u64) -> R
     match kinds::of(entry) {
         Some(kind) => (kind.erase)(tx, entry),
         None if !entry.mount.is_empty() => item::expire(kernel, tx, entry, now_ms),
-        None if entry.kind == namespace::KIND => namespace::erase(tx, entry),
+        None if Kind::of(&entry.kind) == Kind::Namespace => namespace::erase(tx, entry),
         None => mount::erase(tx, entry),
     }
 }

@@ -15,6 +15,7 @@ use conclave_kernel::restorable::{Guard, Restorable, Restoring};
 use conclave_kernel::trash::GUARDS_LEVEL;
 use conclave_kernel::{Error, ErrorCode, Kernel, Response};
 use conclave_policy::fold::fold_name;
+use conclave_routes::trash::Kind;
 use prost::Message;
 
 use crate::quota_path;
@@ -120,7 +121,7 @@ impl SavedQuotas {
 
 /// As an entry of its own, it has one quota.
 impl Restorable for SavedQuotas {
-    const KIND: &str = "quota";
+    const KIND: &str = Kind::Quota.name();
 
     fn guard(&self) -> Option<Guard> {
         self.first_path().filter(|path| !path.is_empty()).map(|path| Guard::covering(path))

@@ -1,6 +1,6 @@
 //! Names what a restore leaves out.
 
-use serde::Serialize;
+use conclave_routes::trash;
 
 /// The most entries that each list of a response names.
 pub(super) const NAMED_MAX: usize = 1000;
@@ -9,13 +9,12 @@ pub(super) const NAMED_MAX: usize = 1000;
 pub(super) const HIDDEN: &str = "(hidden)";
 
 /// An object that does not return.
-#[derive(Clone, Serialize)]
+#[derive(Clone)]
 pub(super) struct Omitted {
     pub(super) path: String,
     pub(super) kind: String,
     pub(super) reason: String,
     /// Whether its absence also benefits tokens that closed logins do not stop.
-    #[serde(skip)]
     pub(super) frees_tokens: bool,
 }
 
@@ -27,6 +26,12 @@ impl Omitted {
     /// Stands for guards that cannot be named.
     pub(super) fn unknown(reason: &str) -> Self {
         Self::new("(unknown)", "", reason)
+    }
+}
+
+impl From<Omitted> for trash::Omitted {
+    fn from(Omitted { path, kind, reason, .. }: Omitted) -> Self {
+        Self { kind, path, reason }
     }
 }
 

@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use conclave_barrier::{Path, Transaction};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::leases::{self, BulkRevocation};
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::transaction::{aside, update};
-use conclave_kernel::trash::{Content, Entry, GUARDS_LEVEL};
-use conclave_kernel::{Error, Response, errors, rows};
+use conclave_kernel::trash::{Entry, GUARDS_LEVEL};
+use conclave_kernel::{Error, errors, rows};
 use conclave_mount::effects::Detail;
 use conclave_mount::fields::Boolean;
 use conclave_policy::Capability;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use conclave_routes::trash::{ALLOW_LOGINS, Content, Kind, RestoreRequest, Restored};
 
 use super::apply::apply;
 use super::contents::Contents;
@@ -26,24 +25,10 @@ use super::{grants, index, kinds, mount, namespace};
 
 const AGREEMENT: &str = "'allow_wider_access' (CLI: -allow-wider-access)";
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Body {
-    /// The entry to restore. The default is the latest deletion at the path.
-    id: Option<String>,
-    /// Another path for a mount, or for a secret or key within its mount.
-    to: Option<String>,
-    /// Also restore what the same token deleted in the mount or namespace during the hour before.
-    /// The default is true.
-    contents: Option<Boolean>,
-    /// Report what the restore would do, and change nothing. A GET is always a dry run.
-    dry_run: Option<Boolean>,
-    /// Restore it, and allow logins, even if policies, groups, MFA or other restrictions are missing.
-    allow_wider_access: Option<Boolean>,
-    /// Another name for `allow_wider_access`.
-    allow_logins: Option<Boolean>,
-}
-
-pub(super) async fn restore(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(super) async fn restore(
+    cx: &mut Context<'_>,
+    body: RestoreRequest,
+) -> Result<Data<Restored>, Error> {
     let is_set = |flag: &Option<Boolean>| matches!(flag, Some(Boolean(true)));
     let is_dry = is_set(&body.dry_run) || cx.call.request.operation.reads();
     let scope = Scope::of(cx)?;
@@ -87,7 +72,7 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: Body) -> Result<Response
             (false, _) => {}
         }
         if contents.has_restored {
-            return cx.restart();
+            return cx.restart().map(|_| Data::empty());
         }
     }
     report.find_missing(inner, opening).await?;
@@ -118,7 +103,7 @@ pub(super) async fn settle_lost(
     report.find_missing(inside.unwrap_or(scope), opening).await?;
     report.decide(scope, to)?;
     report.settle_logins(scope, tx, to)?;
-    report.into_response(to).map(|response| response.warnings)
+    Ok(report.all_warnings())
 }
 
 #[derive(Default)]
@@ -194,12 +179,12 @@ impl Report {
         rows::write(tx, row, &earlier.unwrap_or_else(|| index::dating(&self.entry)))
     }
 
-    fn into_response(self, to: &str) -> Result<Response, Error> {
-        let is_refused = self.is_refused();
-        let Self { is_dry, entry, contents, missing, logins_closed, mut warnings, .. } = self;
-        warnings.extend(is_refused.then(|| format!("the restore needs {AGREEMENT}")));
+    /// Returns the restore's own warnings, followed by summaries of what it leaves out.
+    fn all_warnings(&self) -> Vec<String> {
+        let (Self { contents, missing, .. }, mut warnings) = (self, self.warnings.clone());
+        warnings.extend(self.is_refused().then(|| format!("the restore needs {AGREEMENT}")));
         for (what, all) in [
-            ("restrictions that are missing", &missing),
+            ("restrictions that are missing", missing),
             ("contents that stay in the trash", &contents.skipped),
         ] {
             if !all.is_empty() {
@@ -212,28 +197,35 @@ impl Report {
                 contents.unexamined
             ));
         }
-        let named =
-            |it: &Content| json!({"path": it.path, "kind": it.kind, "warnings": it.warnings});
-        let response = Response::json(&json!({
-            "id": entry.id,
-            "path": to,
-            "kind": entry.kind,
-            "dry_run": is_dry,
-            "contents_restored": entry.contents_restored,
-            "contents_skipped": contents.skipped_count,
-            "restored": Vec::from_iter(entry.contents.iter().map(named)),
-            "skipped": contents.skipped,
-            "missing": missing,
-            "logins_closed": logins_closed,
-            "refused": is_refused,
-        }))?;
-        Ok(Response { warnings, ..response })
+        warnings
+    }
+
+    fn into_response(self, to: &str) -> Result<Data<Restored>, Error> {
+        let (refused, warnings) = (self.is_refused(), self.all_warnings());
+        let Self { is_dry, entry, contents, missing, logins_closed, .. } = self;
+        let restored = entry.contents.into_iter();
+        let restored =
+            restored.map(|it| Content { path: it.path, kind: it.kind, warnings: it.warnings });
+        let response = Restored {
+            id: entry.id,
+            path: to.to_owned(),
+            kind: entry.kind,
+            dry_run: is_dry,
+            contents_restored: entry.contents_restored,
+            contents_skipped: contents.skipped_count,
+            restored: restored.collect(),
+            skipped: contents.skipped.into_iter().map(Into::into).collect(),
+            missing: missing.into_iter().map(Into::into).collect(),
+            logins_closed,
+            refused,
+        };
+        Ok(Data::new(&response)?.with_warnings(warnings))
     }
 }
 
 /// Accepting wider access is a permission of its own, because the restorer may be the one who gains.
 fn may_agree(scope: &Scope<'_>, to: &str) -> Result<(), Error> {
-    scope.require(Capability::Update, &format!("sys/trash/allow-logins/{to}")).map_err(|error| {
+    scope.require(Capability::Update, &ALLOW_LOGINS.path(&[to])).map_err(|error| {
         let text = "permission denied: allowing wider access needs update on 'sys/trash/allow-logins/PATH'";
         Error::new(error.code, text)
     })
@@ -274,7 +266,7 @@ pub(super) fn contents_scope<'a>(
     to: &str,
 ) -> Result<Scope<'a>, Error> {
     let (kernel, mut scope) = (scope.kernel, scope.clone());
-    if found.entry.kind == namespace::KIND {
+    if Kind::of(&found.entry.kind) == Kind::Namespace {
         let record = namespace::record(kernel, tx, &found.entry)?;
         scope = scope.in_namespace(tx, record)?;
     } else {
@@ -317,8 +309,9 @@ fn note(
     to: &str,
     mut objects: Vec<String>,
 ) {
-    objects.insert(0, kinds::api_path(&entry.kind, to));
-    if entry.kind != namespace::KIND {
+    let kind = Kind::of(&entry.kind);
+    objects.insert(0, kinds::api_path(kind, to));
+    if kind != Kind::Namespace {
         objects.extend(entry.contents.iter().map(|it| it.path.clone()).filter(|it| it != HIDDEN));
     }
     for object in objects {

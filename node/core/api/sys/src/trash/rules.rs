@@ -15,6 +15,7 @@ use conclave_kernel::{Error, Kernel, policy_store};
 use conclave_policy::Policy;
 use conclave_policy::internal::{Options, Rule, is_administrator, may_uncover};
 use conclave_policy::overlap::Outline;
+use conclave_routes::trash::Kind;
 
 use super::opening::Unused;
 use super::policy;
@@ -78,8 +79,9 @@ impl<'a> Rules<'a> {
 
     /// The most certain restriction among what a guard has lifted.
     pub(super) fn of(&self, guard: &Guard, lifted: &Lifted) -> Restriction {
-        let names_a_denial = self.denied_by.contains("groups")
-            || (self.denied_by.contains("entity") && guard.entry.kind.starts_with("entity"));
+        let is_entity = matches!(Kind::of(&guard.entry.kind), Kind::Entity | Kind::EntityAlias);
+        let names_a_denial =
+            self.denied_by.contains("groups") || (self.denied_by.contains("entity") && is_entity);
         if names_a_denial && !lifted.ids.is_empty() {
             return Restriction::Explicit;
         }

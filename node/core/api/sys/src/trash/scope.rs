@@ -13,6 +13,7 @@ use conclave_kernel::{Error, ErrorCode, Kernel, authorization, errors, transacti
 use conclave_mount::Storage;
 use conclave_mount::trash::{Action, Item, Trash, directory};
 use conclave_policy::{AccessRequest, Acl, Capability, Factor, Usage};
+use conclave_routes::trash::Kind;
 
 use super::object::Objects;
 use super::report::HIDDEN;
@@ -200,7 +201,7 @@ impl<'a> Scope<'a> {
     /// Whether the entry's name must not be revealed.
     pub(super) fn hides(&self, Found { entry, owner, path }: &Found) -> bool {
         let Some(Owner { mount, hooks }) = owner else {
-            return self.hides_path(&kinds::api_path(&entry.kind, path));
+            return self.hides_path(&kinds::api_path(Kind::of(&entry.kind), path));
         };
         let uses = hooks.permissions(&mount.options, &item_of(entry), Action::Rename);
         // Engines list the paths that show the item itself first.

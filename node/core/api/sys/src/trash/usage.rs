@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::namespaces::{NamespaceRecord, NamespaceTable};
-use conclave_kernel::{Error, ErrorCode, Kernel, Response, errors, rows, transaction, trash};
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows, transaction, trash};
+use conclave_routes::trash::{NamespaceUsage, Usage, UsageRequest};
 
 /// A tenant whose deleted namespaces take this much, a sixteenth of the table, cannot create more.
 const TENANT_BYTES_MAX: usize = 1 << 20;
@@ -76,14 +75,11 @@ fn live_ancestor<'a>(table: &'a NamespaceTable, deleted: &'a NamespaceRecord) ->
     line.find(|one| !one.removed).map_or("", |one| &one.path)
 }
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Query {
-    /// The `next` of the previous page.
-    after: Option<String>,
-}
-
 /// Lists the namespaces whose trash is not empty, by path.
-pub(super) async fn read(cx: &mut Context<'_>, Query { after }: Query) -> Result<Response, Error> {
+pub(super) async fn read(
+    cx: &mut Context<'_>,
+    UsageRequest { after }: UsageRequest,
+) -> Result<Data<Usage>, Error> {
     let (kernel, after) = (cx.kernel, after.unwrap_or_default());
     let (table, root) = (kernel.namespaces.at(cx.tx)?, NamespaceRecord::default());
     let mut deleted = BTreeMap::<&str, (usize, usize)>::new();
@@ -106,19 +102,19 @@ pub(super) async fn read(cx: &mut Context<'_>, Query { after }: Query) -> Result
         };
         let (count, bytes) = deleted.get(namespace.path.as_str()).copied().unwrap_or_default();
         if entries != Some(0) || count > 0 {
-            namespaces.push(json!({
-                "path": namespace.path,
-                "entries": entries,
-                "deleted_namespaces": count,
-                "table_bytes": bytes,
-            }));
+            namespaces.push(NamespaceUsage {
+                path: namespace.path.clone(),
+                entries,
+                deleted_namespaces: count,
+                table_bytes: bytes,
+            });
         }
         Ok(())
     })
     .await?;
-    Response::json(&json!({
-        "namespaces": namespaces,
-        "tenant_table_bytes_max": TENANT_BYTES_MAX,
-        "next": next,
-    }))
+    Data::new(&Usage {
+        namespaces,
+        tenant_table_bytes_max: TENANT_BYTES_MAX,
+        next: next.to_owned(),
+    })
 }

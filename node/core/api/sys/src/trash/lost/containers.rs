@@ -17,6 +17,7 @@ use conclave_mount::effects::Detail;
 use conclave_mount::lost_value::{self, LostValue};
 use conclave_mount::repair::{Fate, Finding, LostRow, OldState, Remedy, Severity, Status, Which};
 use conclave_mount::{Storage, pattern};
+use conclave_routes::trash::Kind;
 use prost::Message;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
@@ -44,10 +45,6 @@ struct MountList {
 struct NamespaceList {
     #[prost(message, repeated, tag = "1")]
     namespaces: Vec<NamespaceRecord>,
-}
-
-pub(super) fn is_container(kind: &str) -> bool {
-    matches!(kind, "mount" | mount::AUTH_KIND | namespace::KIND)
 }
 
 /// Copies a row into its parked mount or namespace.
@@ -117,7 +114,7 @@ pub(super) fn keep_mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
             continue;
         };
         let base = base.mounts.iter().chain(&base.of_tokens).find(is_same).unwrap_or(ours);
-        let path = kinds::api_path(kind_of(ours), &format!("{}tune", ours.path));
+        let path = kinds::api_path(mount::kind_of(ours), &format!("{}tune", ours.path));
         let [mut changed, before, now] = [theirs, base, ours].map(tuning);
         let mut current = Current::Unchanged;
         if let Some(fields) = changed.as_object_mut() {
@@ -127,7 +124,8 @@ pub(super) fn keep_mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
             }
         }
         if changed != json!({}) {
-            let mut value = LostValue::settings("configuration", "", changed.to_string());
+            let mut value =
+                LostValue::settings(Kind::Configuration.name(), "", changed.to_string());
             value.row = MOUNTS.into();
             offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms)?;
         }
@@ -211,7 +209,7 @@ fn park_mount(
         json!({"type": mount.shown_kind(), "accessor": mount.accessor, "config": tuning(mount)});
     let record = mount::encode(mount, extras.of(&mount.accessor));
     let name = mount.path.trim_end_matches('/');
-    keep(cx, kind_of(mount), name, &shown, record)?;
+    keep(cx, mount::kind_of(mount), name, &shown, record)?;
     lost.report(missing_mount(cx, name)?);
     lost.again();
     Ok(true)
@@ -267,7 +265,7 @@ fn park_namespace(
     let name = old.path.rsplit_terminator('/').next().unwrap_or_default();
     let shown = json!({"id": namespaces::display_id(&old.id), "path": old.path, "custom_metadata": old.custom_metadata});
     // The trash's record has the ID as its first field, as does Protobuf's wrapper for bytes.
-    keep(cx, namespace::KIND, name, &shown, old.id.encode_to_vec().into())?;
+    keep(cx, Kind::Namespace, name, &shown, old.id.encode_to_vec().into())?;
     let seal = if old.seal.is_some() { " It returns without its own seal." } else { "" };
     let text = format!("This namespace is missing, with all its data.{seal}");
     let mut finding = lost_value::restorable(name, &text, false).in_namespace(parent.0);
@@ -312,18 +310,14 @@ fn begin_parking(tx: &mut Transaction, id: &[u8], marker: &Path) -> Result<bool,
 
 fn keep(
     cx: &mut AreaContext<'_>,
-    kind: &str,
+    kind: Kind<'_>,
     name: &str,
     shown: &Value,
     record: Bytes,
 ) -> Result<(), Error> {
-    let mut value = LostValue::settings(kind, &kinds::api_path(kind, ""), shown.to_string());
+    let mut value = LostValue::settings(kind.name(), &kinds::api_path(kind, ""), shown.to_string());
     value.record = Some(record);
     value.keep(&mut storage(cx.tx, None), name, cx.now_ms)
-}
-
-fn kind_of(mount: &MountRecord) -> &'static str {
-    if mount.is_auth() { mount::AUTH_KIND } else { "mount" }
 }
 
 /// Returns warnings.
@@ -335,7 +329,7 @@ pub(super) fn restore(
 ) -> Result<Vec<String>, Error> {
     let (kernel, entry) = (scope.kernel, &stored.found.entry);
     stage(tx, stored)?;
-    if entry.kind == namespace::KIND {
+    if Kind::of(&entry.kind) == Kind::Namespace {
         let (here, id) = (tx.namespace(), namespace::record(kernel, tx, entry)?.id()?);
         kernel.enter(tx, id)?;
         // The parents of its tokens are cluster-wide rows, which were lost.
@@ -353,7 +347,7 @@ pub(super) fn restore(
         return Err(Error::invalid("another mount has the same accessor; disable it first"));
     }
     let mut warnings = apply(scope, tx, &stored.found, to)?.warnings;
-    scope.call.note(Detail::Object(kinds::api_path(&entry.kind, to)));
+    scope.call.note(Detail::Object(kinds::api_path(Kind::of(&entry.kind), to)));
     warnings.push("restore its quotas separately, and write its rotation schedules again".into());
     Ok(warnings)
 }
@@ -362,7 +356,7 @@ pub(super) fn restore(
 pub(super) fn erase(tx: &mut Transaction, stored: &Stored) -> Result<(), Error> {
     let entry = &stored.found.entry;
     stage(tx, stored)?;
-    if entry.kind == namespace::KIND {
+    if Kind::of(&entry.kind) == Kind::Namespace {
         namespace::erase(tx, entry)
     } else {
         mount::erase(tx, entry)

@@ -14,6 +14,7 @@ use conclave_lost_writes::AreaContext;
 use conclave_mount::Storage;
 use conclave_mount::lost_value::LostValue;
 use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
+use conclave_routes::trash::Kind;
 use serde_json::Value;
 
 use super::objects::{Current, offer};
@@ -24,7 +25,7 @@ use crate::{cors, ui_headers};
 /// One kind of object.
 pub(super) struct Declared {
     /// Its kind, as in the trash.
-    kind: &'static str,
+    kind: Kind<'static>,
     /// Its API path, without the name of an object.
     path: &'static str,
     layout: Layout,
@@ -53,36 +54,46 @@ use Layout::{Directory, Single, Table};
 const RATE_QUOTAS: &[&str] = &["quotas", "quota-options"];
 
 static ALL: [Declared; 16] = [
-    declare("quota", "sys/quotas/rate-limit/", Table(rate_quotas), RATE_QUOTAS)
+    declare(Kind::Quota, "sys/quotas/rate-limit/", Table(rate_quotas), RATE_QUOTAS)
         .without(&["name"])
         .adapted(exact_intervals),
-    declare("quota", "sys/quotas/lease-count/", Table(lease_quotas), &["lease-quotas"])
+    declare(Kind::Quota, "sys/quotas/lease-count/", Table(lease_quotas), &["lease-quotas"])
         .without(&["counter", "name", "type"]),
-    declare("configuration", "sys/quotas/config", Single, RATE_QUOTAS),
-    declare("configuration", "sys/config/access-history", Single, &["access-history"]),
-    declare("configuration", "sys/config/cors", Single, &["cors"]).adapted(own_headers),
-    declare("configuration", "sys/rotate/config", Single, &["rotation"]),
-    declare("configuration", "sys/storage/raft/autopilot/configuration", Single, &["autopilot"]),
-    declare("header", "sys/config/ui/headers/", Table(ui_headers::stored_names), &["ui-headers"])
-        .adapted(ui_headers::show_all_values),
-    declare("mfa-method", "identity/mfa/method/totp/", Table(method_ids), &["identity/mfa"])
+    declare(Kind::Configuration, "sys/quotas/config", Single, RATE_QUOTAS),
+    declare(Kind::Configuration, "sys/config/access-history", Single, &["access-history"]),
+    declare(Kind::Configuration, "sys/config/cors", Single, &["cors"]).adapted(own_headers),
+    declare(Kind::Configuration, "sys/rotate/config", Single, &["rotation"]),
+    declare(
+        Kind::Configuration,
+        "sys/storage/raft/autopilot/configuration",
+        Single,
+        &["autopilot"],
+    ),
+    declare(
+        Kind::Header,
+        "sys/config/ui/headers/",
+        Table(ui_headers::stored_names),
+        &["ui-headers"],
+    )
+    .adapted(ui_headers::show_all_values),
+    declare(Kind::MfaMethod, "identity/mfa/method/totp/", Table(method_ids), &["identity/mfa"])
         .without(&["id", "name", "namespace_id", "namespace_path", "type"])
         .adapted(method_name),
     declare(
-        "mfa-enforcement",
+        Kind::MfaEnforcement,
         "identity/mfa/login-enforcement/",
         Table(enforcement_names),
         &["identity/mfa"],
     )
     .without(&["id", "name", "namespace_id", "namespace_path"]),
-    declare("configuration", "identity/oidc/config", Single, &["oidc/config"]),
-    declare("oidc-assignment", "identity/oidc/assignment/", Directory, &["oidc/assignments"]),
-    declare("oidc-client", "identity/oidc/client/", Directory, &["oidc/clients"])
+    declare(Kind::Configuration, "identity/oidc/config", Single, &["oidc/config"]),
+    declare(Kind::OidcAssignment, "identity/oidc/assignment/", Directory, &["oidc/assignments"]),
+    declare(Kind::OidcClient, "identity/oidc/client/", Directory, &["oidc/clients"])
         .without(&["client_id", "client_secret"]),
-    declare("oidc-provider", "identity/oidc/provider/", Directory, &["oidc/providers"])
+    declare(Kind::OidcProvider, "identity/oidc/provider/", Directory, &["oidc/providers"])
         .adapted(own_issuer),
-    declare("oidc-role", "identity/oidc/role/", Directory, &["oidc/roles"]),
-    declare("oidc-scope", "identity/oidc/scope/", Directory, &["oidc/scopes"]),
+    declare(Kind::OidcRole, "identity/oidc/role/", Directory, &["oidc/roles"]),
+    declare(Kind::OidcScope, "identity/oidc/scope/", Directory, &["oidc/scopes"]),
 ];
 
 /// The most objects that one log entry keeps or reports.
@@ -201,7 +212,7 @@ impl Declared {
         }
         let fate = if base == Some(own) { Fate::Unchanged } else { lost.fate };
         let current = Current::of(self.has(cx.tx, name)?, fate);
-        let value = LostValue::settings(self.kind, "", old.to_string());
+        let value = LostValue::settings(self.kind.name(), "", old.to_string());
         offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms).map(|()| true)
     }
 
@@ -219,7 +230,7 @@ impl Declared {
         let old = &mut aside(&cx.kernel.barrier, cx.tx);
         storage(old, None).put(lost.path, record)?;
         let body = Reader::of(cx).read(self, old, name).await?;
-        let value = LostValue::settings(self.kind, "", body.to_string());
+        let value = LostValue::settings(self.kind.name(), "", body.to_string());
         let (path, current) = ([self.path, name].concat(), Current::of(own.is_some(), lost.fate));
         offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms)
     }
@@ -260,7 +271,7 @@ impl<'a> Reader<'a> {
 }
 
 const fn declare(
-    kind: &'static str,
+    kind: Kind<'static>,
     path: &'static str,
     layout: Layout,
     rows: &'static [&'static str],

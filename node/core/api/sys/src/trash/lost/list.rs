@@ -1,28 +1,19 @@
 //! `GET sys/lost-writes/values`: the lost values of a namespace, by path.
 
+use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::transaction::aside;
-use conclave_kernel::{Error, Response};
 use conclave_mount::Storage;
 use conclave_mount::lost_value::DIRECTORY;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use conclave_routes::lost_writes::{ListRequest, LostValue, Values};
 
 use super::stored::{Stored, ValueKey, mount_path, storage};
 use crate::trash::scope::{Owner, Scope};
 
 const PAGE_VALUES_MAX: usize = 500;
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Query {
-    /// List only the paths that start with this text.
-    prefix: Option<String>,
-    /// The `next` of the previous page.
-    after: Option<String>,
-}
-
-pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response, Error> {
+pub(super) async fn list(cx: &mut Context<'_>, query: ListRequest) -> Result<Data<Values>, Error> {
     let (scope, table) = (Scope::of(cx)?, cx.kernel.mounts.at(cx.tx)?);
     let [prefix, after] = [query.prefix, query.after].map(Option::unwrap_or_default);
     let owners = table.mounts().filter_map(|it| Owner::new(cx.kernel, it.clone().into()));
@@ -40,9 +31,12 @@ pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response,
             let Stored { found, value } = key.load(tx)?;
             if path > after && path.starts_with(&prefix) && !scope.hides(&found) {
                 let version = (value.version > 0).then_some(value.version);
-                values.push(
-                    json!({"id": id, "path": found.path, "kind": value.kind, "version": version}),
-                );
+                values.push(LostValue {
+                    id: id.into(),
+                    path: found.path,
+                    kind: value.kind,
+                    version,
+                });
             }
         } else if (path > after || after.starts_with(&path))
             && (path.starts_with(&prefix) || prefix.starts_with(&path))
@@ -60,5 +54,5 @@ pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response,
             conclave_ports::yield_once().await;
         }
     }
-    Response::json(&json!({"values": values, "next": next}))
+    Data::new(&Values { values, next })
 }

@@ -19,24 +19,22 @@ mod declared;
 mod objects;
 mod system;
 
-use conclave_kernel::endpoint::{Endpoint, get, post};
+use conclave_kernel::endpoint::{Endpoint, get};
+use conclave_kernel::internal::typed;
 use conclave_lost_writes::Area;
 use conclave_mount::effects::{ALL, CHANGES, DELETES, ROUTINE, SHOWS};
+use conclave_routes::lost_writes::{LIST, PURGE, RESTORE, SHOW};
 
 pub(super) use restrictions::{LOST_ID, guards};
 pub(super) use stored::erase_at;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        get("sys/lost-writes/values", "List the values that a promotion lost.", list::list)
-            .does(SHOWS),
-        get("sys/lost-writes/show/*path", "Read a lost value.", requests::show)
-            .does(ROUTINE.secret(ALL)),
-        post("sys/lost-writes/restore/*path", "Restore a lost value.", requests::restore)
-            .does(CHANGES),
-        post("sys/lost-writes/purge/*path", "Permanently erase lost values.", requests::purge)
-            .does(DELETES)
-            .removes(),
+        typed(LIST, "List the values that a promotion lost.", list::list).does(SHOWS),
+        // It returns the object's ordinary response, whose bytes must pass unchanged.
+        get(SHOW.pattern, "Read a lost value.", requests::show).does(ROUTINE.secret(ALL)),
+        typed(RESTORE, "Restore a lost value.", requests::restore).does(CHANGES),
+        typed(PURGE, "Permanently erase lost values.", requests::purge).does(DELETES).removes(),
     ]
 }
 

@@ -14,15 +14,13 @@ use conclave_mount::lost_value::{self, LostValue};
 use conclave_mount::repair::{Fate, LostRow, Remedy, Status, Which};
 use conclave_mount::{Engine, Request, Storage, effects, pattern, trash};
 use conclave_policy::Capability;
+use conclave_routes::trash::Kind;
 use serde_json::Value;
 
 use super::settings;
 use super::stored::{Stored, storage};
 use crate::trash::item;
 use crate::trash::scope::{Owner, Scope, item_of};
-
-/// The kind of an object that is one row, and nothing else.
-const OBJECT: &str = "object";
 
 pub(super) async fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let (kernel, Some(mount), Some(record)) = (cx.kernel, cx.mount, lost.value.clone()) else {
@@ -40,7 +38,7 @@ pub(super) async fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Re
         if lost.fate == Fate::Deleted && trash::rows(rows, &path)?.is_empty() {
             break;
         }
-        let kind = engine.trash().and_then(|it| it.kind_at(&path)).unwrap_or(OBJECT);
+        let kind = engine.trash().and_then(|it| it.kind_at(&path)).unwrap_or(Kind::Object.name());
         let mut value = LostValue::settings(kind, "", shown);
         (value.record, value.row) = (Some(record), lost.path.into());
         let current = Current::of(rows.contains(lost.path)?, lost.fate);
@@ -157,7 +155,7 @@ pub(super) async fn restore(
         }
     };
     // The trash restores an auth method's role without the credentials that it has issued.
-    let keeps_logins = exists && value.kind == "role" && owner.mount.is_auth();
+    let keeps_logins = exists && Kind::of(&value.kind) == Kind::Role && owner.mount.is_auth();
     let Some(record) = value.record.clone().filter(|_| !keeps_logins) else {
         write.body.clone_from(&value.data);
         return Ok((exists, cx.run_nested(write, None).await?.warnings));
@@ -179,7 +177,7 @@ pub(super) async fn restore(
         ));
     }
     let mut rows = storage(cx.tx, Some(owner));
-    if value.kind == OBJECT {
+    if Kind::of(&value.kind) == Kind::Object {
         may_update()?;
         rows.put(&value.row, record)?;
         let warning = "write it again to schedule its password's rotation";

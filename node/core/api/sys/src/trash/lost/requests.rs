@@ -1,15 +1,17 @@
 //! The requests that show, restore and purge the lost values at a path.
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, Operation, Request, Response, errors};
 use conclave_mount::effects::Detail;
 use conclave_mount::fields::{Boolean, Integer};
+use conclave_mount::repair::ACCESS;
 use conclave_mount::trash::{Action, Item};
 use conclave_mount::{Transactional, lost_value};
 use conclave_policy::Capability;
-use schemars::JsonSchema;
-use serde::Deserialize;
+use conclave_routes::lost_writes::{RestoreRequest, Restored, Selection};
+use conclave_routes::trash::{Kind, Purged};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -19,76 +21,14 @@ use crate::trash::scope::{Owner, Scope, item_of};
 use crate::trash::{item, kinds};
 
 /// The kinds of findings that restoring an object's newest value resolves.
-const RESOLVED: [&str; 4] = [lost_value::FINDING_KIND, "access", "password", "settings"];
+const RESOLVED: [&str; 4] = [lost_value::FINDING_KIND, ACCESS, "password", "settings"];
 
 /// The most values that one log entry erases.
 const PURGED_MAX: usize = 64;
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Selection {
-    /// The value's ID, from `sys/lost-writes/values`.
-    id: Option<String>,
-    /// The version that a secret had in the old cluster.
-    version: Option<Integer>,
-}
-
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct RestoreBody {
-    /// The value's ID. The default is the newest value at the path.
-    id: Option<String>,
-    /// The version that a secret had in the old cluster.
-    version: Option<Integer>,
-    /// Another path for a mount, or for a secret within its mount.
-    to: Option<String>,
-    /// Replace the current object. A secret with versions gets a new version in any case.
-    overwrite: Option<Boolean>,
-    /// Restore it, and allow logins, even if policies, groups or other restrictions are missing.
-    allow_wider_access: Option<Boolean>,
-    /// Refused if true: unlike the trash, this restore has no dry run.
-    dry_run: Option<Boolean>,
-}
-
-impl Selection {
-    /// Up to `limit` values at the request's path, newest first. Fails if there are none.
-    fn find(
-        &self,
-        cx: &mut Context<'_>,
-        scope: &Scope<'_>,
-        limit: usize,
-    ) -> Result<Vec<Stored>, Error> {
-        let (path, mut found) = (cx.name(), Vec::new());
-        for key in ValueKey::all(cx.kernel, cx.tx, path)? {
-            if found.len() < limit && self.id.as_ref().is_none_or(|id| *id == key.id) {
-                // The listing is a condition of the commit already.
-                let stored = key.load(&mut aside(&cx.kernel.barrier, cx.tx))?;
-                if self.version.is_none_or(|Integer(it)| it == stored.value.version)
-                    && !scope.hides(&stored.found)
-                {
-                    found.push(stored);
-                }
-            }
-        }
-        if found.is_empty() && is_hidden(scope, cx.tx, path)? {
-            return Err(errors::permission_denied());
-        }
-        if found.is_empty() { Err(not_found()) } else { Ok(found) }
-    }
-
-    /// The newest value. A deleted version also needs the permission to undelete it.
-    fn open(&self, cx: &mut Context<'_>, scope: &Scope<'_>) -> Result<Stored, Error> {
-        let stored = self.find(cx, scope, 1)?.pop().ok_or_else(not_found)?;
-        if let Some(owner) = &stored.found.owner
-            && (1..=cx.call.now_ms).contains(&stored.value.deletion_ms)
-        {
-            authorize(scope, owner, &item_of(&stored.found.entry), Action::Restore)?;
-        }
-        Ok(stored)
-    }
-}
-
 pub(super) async fn show(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
     let scope = Scope::of(cx)?;
-    let stored = selection.open(cx, &scope)?;
+    let stored = open(&selection, cx, &scope)?;
     let (path, data) = match Secret::of(cx, &stored)? {
         Some(secret) => {
             (secret.path(&stored.found.entry.name), secret.engine.body(secret.data, None))
@@ -102,17 +42,20 @@ pub(super) async fn show(cx: &mut Context<'_>, selection: Selection) -> Result<R
     cx.run_nested(read, Some(Response { data: Some(data), ..Response::empty() })).await
 }
 
-pub(super) async fn restore(cx: &mut Context<'_>, body: RestoreBody) -> Result<Response, Error> {
-    let RestoreBody { id, version, to, overwrite, allow_wider_access, dry_run } = body;
+pub(super) async fn restore(
+    cx: &mut Context<'_>,
+    body: RestoreRequest,
+) -> Result<Data<Restored>, Error> {
+    let RestoreRequest { id, version, to, overwrite, allow_wider_access, dry_run } = body;
     let scope = Scope::of(cx)?;
     if dry_run == Some(Boolean(true)) {
         return Err(Error::invalid("'dry_run' is not supported; read 'sys/lost-writes/show/PATH'"));
     }
-    let stored = Selection { id, version }.open(cx, &scope)?;
+    let stored = open(&Selection { id, version }, cx, &scope)?;
     let Stored { found, value } = &stored;
     let to = &crate::trash::restore::target(&scope, found, to.as_deref())?;
     let may_overwrite = matches!(overwrite, Some(Boolean(true)));
-    let (exists, mut warnings) = if containers::is_container(&value.kind) {
+    let (exists, mut warnings) = if Kind::of(&value.kind).is_container() {
         (false, containers::restore(&scope, cx.tx, &stored, to)?)
     } else if let Some(secret) = Secret::of(cx, &stored)? {
         secret.restore(cx, &scope, &stored, to).await?
@@ -143,22 +86,24 @@ pub(super) async fn restore(cx: &mut Context<'_>, body: RestoreBody) -> Result<R
     }
     warnings.extend((others.len() > 1).then(|| "this path has further lost values".to_owned()));
     stored.remove(cx.tx)?;
-    let response = Response::json(&json!({"id": found.entry.id, "path": to, "kind": value.kind}))?;
-    Ok(Response { warnings, ..response })
+    let restored =
+        Restored { id: found.entry.id.clone(), path: to.clone(), kind: value.kind.clone() };
+    Ok(Data::new(&restored)?.with_warnings(warnings))
 }
 
-pub(super) async fn purge(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
+pub(super) async fn purge(
+    cx: &mut Context<'_>,
+    selection: Selection,
+) -> Result<Data<Purged>, Error> {
     let scope = Scope::of(cx)?;
-    let all = selection.find(cx, &scope, PURGED_MAX + 1)?;
+    let all = find(&selection, cx, &scope, PURGED_MAX + 1)?;
     for stored in all.iter().take(PURGED_MAX) {
-        let entry = &stored.found.entry;
+        let (entry, kind) = (&stored.found.entry, Kind::of(&stored.value.kind));
         match &stored.found.owner {
             Some(owner) => authorize(&scope, owner, &item_of(entry), Action::Purge)?,
-            None => {
-                scope.require(Capability::Delete, &kinds::api_path(&entry.kind, &entry.name))?
-            }
+            None => scope.require(Capability::Delete, &kinds::api_path(kind, &entry.name))?,
         }
-        if containers::is_container(&entry.kind) {
+        if kind.is_container() {
             containers::erase(cx.tx, stored)?;
         }
         if let Some(kind) = stored.own_finding() {
@@ -173,7 +118,43 @@ pub(super) async fn purge(cx: &mut Context<'_>, selection: Selection) -> Result<
             conclave_lost_writes::withdraw(cx.tx, kind, path)?;
         }
     }
-    Response::json(&json!({"purged": all.len().min(PURGED_MAX), "more": all.len() > PURGED_MAX}))
+    Data::new(&Purged { purged: all.len().min(PURGED_MAX) as u64, more: all.len() > PURGED_MAX })
+}
+
+/// Up to `limit` values at the request's path, newest first. Fails if there are none.
+fn find(
+    selection: &Selection,
+    cx: &mut Context<'_>,
+    scope: &Scope<'_>,
+    limit: usize,
+) -> Result<Vec<Stored>, Error> {
+    let (path, mut found) = (cx.name(), Vec::new());
+    for key in ValueKey::all(cx.kernel, cx.tx, path)? {
+        if found.len() < limit && selection.id.as_ref().is_none_or(|id| *id == key.id) {
+            // The listing is a condition of the commit already.
+            let stored = key.load(&mut aside(&cx.kernel.barrier, cx.tx))?;
+            if selection.version.is_none_or(|Integer(it)| it == stored.value.version)
+                && !scope.hides(&stored.found)
+            {
+                found.push(stored);
+            }
+        }
+    }
+    if found.is_empty() && is_hidden(scope, cx.tx, path)? {
+        return Err(errors::permission_denied());
+    }
+    if found.is_empty() { Err(not_found()) } else { Ok(found) }
+}
+
+/// The newest value. A deleted version also needs the permission to undelete it.
+fn open(selection: &Selection, cx: &mut Context<'_>, scope: &Scope<'_>) -> Result<Stored, Error> {
+    let stored = find(selection, cx, scope, 1)?.pop().ok_or_else(not_found)?;
+    if let Some(owner) = &stored.found.owner
+        && (1..=cx.call.now_ms).contains(&stored.value.deletion_ms)
+    {
+        authorize(scope, owner, &item_of(&stored.found.entry), Action::Restore)?;
+    }
+    Ok(stored)
 }
 
 /// The error lists what is needed. It can name the item, which is in the request's path.

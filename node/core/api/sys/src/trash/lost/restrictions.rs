@@ -16,6 +16,7 @@ use conclave_kernel::{Error, policy_store};
 use conclave_mount::Storage;
 use conclave_mount::lost_value::{self, DIRECTORY};
 use conclave_policy::Policy;
+use conclave_routes::trash::Kind;
 use serde_json::Value;
 
 use super::containers;
@@ -47,7 +48,7 @@ pub(super) async fn check(
 ) -> Result<Vec<String>, Error> {
     let (Stored { found, .. }, before) = (stored, &mut aside(&cx.kernel.barrier, cx.tx));
     let mut inside = None;
-    if containers::is_container(&found.entry.kind) {
+    if Kind::of(&found.entry.kind).is_container() {
         containers::stage(before, stored)?;
         inside = Some(restore::contents_scope(scope, before, found, to)?);
     }
@@ -77,24 +78,34 @@ async fn narrow(
 ) -> Result<(), Error> {
     let (Stored { found, value }, body) = (stored, body(stored));
     let mut area = None;
-    match (found.entry.kind.as_str(), &found.owner) {
-        ("policy", None) => parse_policy(found, &body).iter().for_each(|it| {
+    match (Kind::of(&found.entry.kind), &found.owner) {
+        (Kind::Policy, None) => parse_policy(found, &body).iter().for_each(|it| {
             opening.narrow_to(it);
         }),
         // Nobody has a new entity before its alias returns.
-        ("entity", None) if ENTITIES.load(before, id_of(stored))?.is_none() => {
+        (Kind::Entity, None) if ENTITIES.load(before, id_of(stored))?.is_none() => {
             area = Some(Vec::new())
         }
-        ("entity-alias", None) => opening.outcome.objects.push(text(&body["canonical_id"])),
-        (kind @ ("group" | "group-alias"), None) => {
-            let id =
-                if kind == "group" { id_of(stored).into() } else { text(&body["canonical_id"]) };
+        (Kind::EntityAlias, None) => opening.outcome.objects.push(text(&body["canonical_id"])),
+        (kind @ (Kind::Group | Kind::GroupAlias), None) => {
+            let id = if kind == Kind::Group {
+                id_of(stored).into()
+            } else {
+                text(&body["canonical_id"])
+            };
             let mut held = conclave_identity_api::lifted_with(after, &[&id])?.policies;
             held.extend(texts(&body["policies"]));
             area = grants::area_of(scope, before, &held).await?;
         }
-        (kind, None) if kind.starts_with("oidc-") => area = Some(vec!["identity/oidc/*".into()]),
-        ("configuration" | "header", None) => area = Some(Vec::new()),
+        (
+            Kind::OidcAssignment
+            | Kind::OidcClient
+            | Kind::OidcProvider
+            | Kind::OidcRole
+            | Kind::OidcScope,
+            None,
+        ) => area = Some(vec!["identity/oidc/*".into()]),
+        (Kind::Configuration | Kind::Header, None) => area = Some(Vec::new()),
         _ => {
             if opening.opens == Opens::Identity {
                 opening.outcome.objects.push(value.row.clone());
@@ -135,7 +146,7 @@ pub(super) async fn note_purge(
 ) -> Result<(), Error> {
     let (own, before) = (&stored.found.entry, &mut aside(&scope.kernel.barrier, tx));
     let mut logins = Logins::new();
-    if own.mount.is_empty() && matches!(own.kind.as_str(), "entity" | "group") {
+    if own.mount.is_empty() && matches!(Kind::of(&own.kind), Kind::Entity | Kind::Group) {
         logins = self::logins(&newest(scope, before).await?.unwrap_or_default());
     }
     let Some(guard) = guard(scope, before, stored, &logins).await? else { return Ok(()) };
@@ -185,7 +196,7 @@ type Logins = BTreeMap<String, BTreeMap<String, String>>;
 
 fn logins(all: &[Stored]) -> Logins {
     let mut logins = Logins::new();
-    for alias in all.iter().filter(|it| it.value.kind == "entity-alias").map(body) {
+    for alias in all.iter().filter(|it| Kind::of(&it.value.kind) == Kind::EntityAlias).map(body) {
         let own = logins.entry(text(&alias["canonical_id"])).or_default();
         own.insert(text(&alias["mount_accessor"]), text(&alias["name"]));
     }
@@ -200,15 +211,15 @@ async fn guard(
     logins: &Logins,
 ) -> Result<Option<Guard>, Error> {
     let (found, body) = (&stored.found, &body(stored));
-    match (&found.owner, found.entry.kind.as_str()) {
+    match (&found.owner, Kind::of(&found.entry.kind)) {
         (Some(owner), _) if owner.mount.is_auth() => {
             of_login_object(scope, tx, owner, &found.entry.name, body).await
         }
-        (None, "policy") => of_policy(tx, found, body),
-        (None, "entity") => of_entity(tx, id_of(stored), body, logins),
-        (None, "group") => of_group(tx, id_of(stored), body, logins),
-        (None, "entity-alias") => of_entity_alias(tx, body),
-        (None, "group-alias") => of_group_alias(tx, body),
+        (None, Kind::Policy) => of_policy(tx, found, body),
+        (None, Kind::Entity) => of_entity(tx, id_of(stored), body, logins),
+        (None, Kind::Group) => of_group(tx, id_of(stored), body, logins),
+        (None, Kind::EntityAlias) => of_entity_alias(tx, body),
+        (None, Kind::GroupAlias) => of_group_alias(tx, body),
         _ => Ok(None),
     }
 }

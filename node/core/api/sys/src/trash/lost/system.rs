@@ -16,6 +16,7 @@ use conclave_lost_writes::AreaContext;
 use conclave_mount::Storage;
 use conclave_mount::lost_value::{self, LostValue};
 use conclave_mount::repair::{Fate, LostRow, Remedy, Severity, Which};
+use conclave_routes::trash::Kind;
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -44,7 +45,7 @@ const NEW_CLIENT: &str = "the client has a new ID and secret; replace its old ID
                           provider or key has it in 'allowed_client_ids'";
 
 struct Object {
-    kind: &'static str,
+    kind: Kind<'static>,
     path: String,
     body: Value,
     /// An empty entity or group with its ID, by which other lost objects refer to it.
@@ -69,7 +70,7 @@ pub(super) fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(
     if current.as_ref().is_some_and(|it| it.path != old.path) {
         old.path = format!("identity/{}/id/{}", old.kind, last_segment(lost.path));
     }
-    let mut value = LostValue::settings(old.kind, "", old.body.to_string());
+    let mut value = LostValue::settings(old.kind.name(), "", old.body.to_string());
     value.record = old.record.take().filter(|_| lost.fate == Fate::Absent).map(Bytes::from);
     value.row = lost.path.into();
     if lost.findings().is_empty() && current.is_none() && is_from_login(lost, &old)? {
@@ -91,8 +92,8 @@ pub(super) fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(
 /// Whether it is a new entity with a generated name and no settings, or the alias of one.
 fn is_from_login(lost: &mut LostRow<'_>, object: &Object) -> Result<bool, Error> {
     let row = match object.kind {
-        "entity" => lost.path.to_owned(),
-        "entity-alias" => match lost.decode::<AliasRecord>()? {
+        Kind::Entity => lost.path.to_owned(),
+        Kind::EntityAlias => match lost.decode::<AliasRecord>()? {
             Some(it) if it.custom_metadata.is_empty() => {
                 format!("identity/entities/{}", it.owner_id)
             }
@@ -126,22 +127,22 @@ fn describe(rows: &mut dyn Storage, row: &str, wall: WallTime) -> Result<Option<
             if it.cas_required {
                 body["cas_required"] = true.into();
             }
-            object("policy", policy::PREFIX, body)
+            object(Kind::Policy, policy::PREFIX, body)
         }),
         "password-policies" => rows.load(row)?.map(|it: PasswordPolicyRecord| {
-            object("password-policy", "sys/policies/password/", json!({"policy": it.text}))
+            object(Kind::PasswordPolicy, "sys/policies/password/", json!({"policy": it.text}))
         }),
         "token-roles" => rows.load(row)?.map(|it| {
-            object("token-role", "auth/token/roles/", conclave_token_api::role_settings(&it))
+            object(Kind::TokenRole, "auth/token/roles/", conclave_token_api::role_settings(&it))
         }),
         "entity-aliases" => rows.load(row)?.map(|it: AliasRecord| {
             let mut body = alias(&it);
             body["custom_metadata"] = json!(it.custom_metadata);
-            object("entity-alias", "identity/entity-alias/id/", body)
+            object(Kind::EntityAlias, "identity/entity-alias/id/", body)
         }),
-        "group-aliases" => {
-            rows.load(row)?.map(|it| object("group-alias", "identity/group-alias/id/", alias(&it)))
-        }
+        "group-aliases" => rows
+            .load(row)?
+            .map(|it| object(Kind::GroupAlias, "identity/group-alias/id/", alias(&it))),
         "entities" => rows.load(row)?.map(entity),
         "groups" => rows.load(row)?.map(|it| group(rows, it)).transpose()?,
         _ => None,
@@ -158,7 +159,7 @@ fn entity(entity: EntityRecord) -> Object {
         json!({"name": name, "metadata": metadata, "policies": policies, "disabled": disabled});
     let path = trash_path("entity", &id, &name);
     let empty = EntityRecord { id, name, created_ms, updated_ms: created_ms, ..Default::default() };
-    Object { kind: "entity", path, body, record: Some(empty.encode_to_vec()) }
+    Object { kind: Kind::Entity, path, body, record: Some(empty.encode_to_vec()) }
 }
 
 fn group(rows: &mut dyn Storage, group: GroupRecord) -> Result<Object, Error> {
@@ -173,7 +174,7 @@ fn group(rows: &mut dyn Storage, group: GroupRecord) -> Result<Object, Error> {
     }
     let (path, updated_ms) = (trash_path("group", &id, &name), created_ms);
     let empty = GroupRecord { id, name, external, created_ms, updated_ms, ..Default::default() };
-    Ok(Object { kind: "group", path, body, record: Some(empty.encode_to_vec()) })
+    Ok(Object { kind: Kind::Group, path, body, record: Some(empty.encode_to_vec()) })
 }
 
 /// Returns whether it replaces an object, and warnings.
@@ -182,21 +183,21 @@ pub(super) async fn restore(
     scope: &Scope<'_>,
     stored: &Stored,
 ) -> Result<(bool, Vec<String>), Error> {
-    let Stored { found, value } = stored;
+    let (Stored { found, value }, kind) = (stored, Kind::of(&stored.value.kind));
     let (mut body, mut path) = (parse(&value.data)?, found.path.clone());
     let exists = match declared::exists(cx.tx, &path)? {
         Some(exists) => exists,
-        None => {
-            storage(cx.tx, None).contains(&value.row)? || is_name_taken(cx.tx, &value.kind, &body)?
-        }
+        None => storage(cx.tx, None).contains(&value.row)? || is_name_taken(cx.tx, kind, &body)?,
     };
     if let Some(name) = path.strip_prefix(policy::PREFIX) {
         let current = policy_store::load(cx.tx, name, cx.call.now_ms)?;
         if body["cas_required"] == true || current.as_ref().is_some_and(|it| it.cas_required) {
             body["cas"] = current.map_or(json!(-1), |it| it.version.into());
         }
-    } else if value.kind.ends_with("-alias") && !storage(cx.tx, None).contains(&value.row)? {
-        path = format!("identity/{}", value.kind);
+    } else if matches!(kind, Kind::EntityAlias | Kind::GroupAlias)
+        && !storage(cx.tx, None).contains(&value.row)?
+    {
+        path = format!("identity/{kind}");
     } else if let Some(record) = value.record.as_ref().filter(|_| !exists) {
         // The trash's record has the object as its first field, as does Protobuf's wrapper for bytes.
         rows::write(cx.tx, &restorable::record_row(&found.entry), record)?;
@@ -205,7 +206,7 @@ pub(super) async fn restore(
     let unknown = unknown_clients(cx.tx, &body)?;
     let write = cx.step(Operation::Write, &path, body);
     let mut warnings = cx.run_nested(write, None).await?.warnings;
-    if value.kind == "oidc-client" && !exists {
+    if kind == Kind::OidcClient && !exists {
         warnings.push(NEW_CLIENT.into());
     }
     warnings.extend(unknown);
@@ -235,13 +236,13 @@ fn unknown_clients(tx: &mut Transaction, body: &Value) -> Result<Option<String>,
 }
 
 /// Whether the write would change an identity object that has another ID.
-fn is_name_taken(tx: &mut Transaction, kind: &str, body: &Value) -> Result<bool, Error> {
+fn is_name_taken(tx: &mut Transaction, kind: Kind<'_>, body: &Value) -> Result<bool, Error> {
     let [name, accessor] =
         ["name", "mount_accessor"].map(|it| body[it].as_str().unwrap_or_default());
     Ok(match kind {
-        "entity" => ENTITIES.by_name(tx, name)?.is_some(),
-        "group" => GROUPS.by_name(tx, name)?.is_some(),
-        "entity-alias" => ENTITY_ALIASES.find(tx, &alias_key(accessor, name))?.is_some(),
+        Kind::Entity => ENTITIES.by_name(tx, name)?.is_some(),
+        Kind::Group => GROUPS.by_name(tx, name)?.is_some(),
+        Kind::EntityAlias => ENTITY_ALIASES.find(tx, &alias_key(accessor, name))?.is_some(),
         _ => false,
     })
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use conclave_barrier::{Barrier, NamespaceId, Path, Transaction};
+use conclave_kernel::mounts::{EngineRegistry, MountRecord};
 use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::{Error, rows};
 use prost::Message as _;
@@ -22,11 +23,23 @@ pub fn compare(
     old: &Arc<Barrier>,
     current: Weak<Barrier>,
     shared: u64,
+    engines: &EngineRegistry,
+    report: &mut Report,
+) -> Result<(), Error> {
+    compare_by(old, current, shared, &|mount| engines.facts(mount).stores_secrets, report)
+}
+
+/// Like [`compare`], with a function that selects the mounts whose rows are named as secrets.
+pub(crate) fn compare_by(
+    old: &Arc<Barrier>,
+    current: Weak<Barrier>,
+    shared: u64,
+    stores_secrets: &dyn Fn(&MountRecord) -> bool,
     report: &mut Report,
 ) -> Result<(), Error> {
     let (sides, mut found) = (Sides::new(old, current, shared)?, Found::default());
     for (id, path) in sides.namespaces()? {
-        if let Err(error) = in_namespace(&sides, id, &path, &mut found) {
+        if let Err(error) = in_namespace(&sides, id, &path, stores_secrets, &mut found) {
             report.warn(&format!("the namespace /{path}"), &error.message);
         }
     }
@@ -39,14 +52,19 @@ fn in_namespace(
     sides: &Sides,
     id: NamespaceId,
     path: &str,
+    stores_secrets: &dyn Fn(&MountRecord) -> bool,
     found: &mut Found,
 ) -> Result<(), Error> {
     for (root, mount) in sides.trees(id)? {
-        let core = if root.flat { (TOKENS, "token") } else { (SYSTEM, "system") };
-        let (mount, kind) = mount.as_ref().map_or(core, |it| (&it.path, &it.kind));
+        let (mount, tree) = match &mount {
+            Some(mount) if stores_secrets(mount) => (mount.path.as_str(), Tree::Secrets),
+            Some(mount) => (mount.path.as_str(), Tree::OtherMount),
+            None if root.flat => (TOKENS, Tree::Tokens),
+            None => (SYSTEM, Tree::System),
+        };
         sides.compare(id, &root, &mut |tx, row, revision| {
             if let Some(revision) = revision
-                && let Some(key) = display_key(tx, kind, row)?
+                && let Some(key) = display_key(tx, tree, row)?
             {
                 found.add(LostWrite { namespace: path.into(), mount: mount.into(), key, revision });
             }
@@ -56,19 +74,28 @@ fn in_namespace(
     Ok(())
 }
 
+/// What the rows below one root directory are, which decides how they are named.
+#[derive(Clone, Copy)]
+enum Tree {
+    Tokens,
+    System,
+    Secrets,
+    OtherMount,
+}
+
 /// The name by which an operator knows a row: a secret's path, a token's accessor, or else the
 /// storage key. `None` for a row that only accompanies another.
-fn display_key(tx: &mut Transaction, kind: &str, row: &Path) -> Result<Option<String>, Error> {
+fn display_key(tx: &mut Transaction, tree: Tree, row: &Path) -> Result<Option<String>, Error> {
     let key = shown_path(row);
-    Ok(match (kind, key.split_once('/')) {
-        ("token", _) => {
+    Ok(match (tree, key.split_once('/')) {
+        (Tree::Tokens, _) => {
             rows::read::<TokenRecord>(tx, row)?.map(|token| format!("accessors/{}", token.accessor))
         }
-        ("kv" | "generic", Some(("names" | "secrets", name))) => Some(name.to_owned()),
-        ("kv" | "generic", Some(("objects", _)))
-        | ("system", Some(("namespace-shards", _)))
+        (Tree::Secrets, Some(("names" | "secrets", name))) => Some(name.to_owned()),
+        (Tree::Secrets, Some(("objects", _)))
+        | (Tree::System, Some(("namespace-shards", _)))
         | (_, Some(("trash", _))) => None,
-        ("system", Some(("sync", name)))
+        (Tree::System, Some(("sync", name)))
             if name == "changes" || name.starts_with("namespaces/") =>
         {
             None

@@ -43,8 +43,14 @@ mod layout;
 mod phase;
 mod trash;
 
+mod deprecated;
+#[doc(hidden)]
+pub mod internal;
+
 pub use area::{Area, AreaContext};
-pub use comparison::compare;
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use deprecated::compare;
 pub use discarded::repairs as trash_repairs;
 pub use findings::{is_unacknowledged, mark_restored, withdraw};
 pub use job::repair;

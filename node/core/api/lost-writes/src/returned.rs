@@ -63,7 +63,7 @@ impl Returned {
         let branch = format!("{epoch}-{}", self.lineage);
         let mut report =
             Report { branch: branch.clone(), position: Some(position), ..self.report.clone() };
-        let is_readable = self.fill(&mut report, old, current);
+        let is_readable = self.fill(&mut report, old, current, engines);
         let leading = || self.findings.iter().map(|it| StoredFinding::leading(it, epoch)).collect();
         let findings = if is_readable { Vec::new() } else { leading() };
         deliver(Upload { report: Some(report), findings, ..Upload::default() }.encode_to_vec())?;
@@ -100,8 +100,14 @@ impl Returned {
     }
 
     /// Adds the changed names to the report. Returns whether the old state can be read at all.
-    fn fill(&self, report: &mut Report, old: &Arc<Barrier>, current: &Weak<Barrier>) -> bool {
-        let compared = compare(old, current.clone(), self.shared, report);
+    fn fill(
+        &self,
+        report: &mut Report,
+        old: &Arc<Barrier>,
+        current: &Weak<Barrier>,
+        engines: &EngineRegistry,
+    ) -> bool {
+        let compared = compare(old, current.clone(), self.shared, engines, report);
         // The branch records the gaps, because another node may fill them.
         report.warnings.clone_from(&self.report.warnings);
         if let Some(reason) = self.journal_gap(old) {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use conclave_barrier::ledger::Ledger as _;
 use conclave_barrier::{Barrier, Route};
 use conclave_core::Error;
-use conclave_lost_writes::{FEATURE_LEVEL, Report, Returned, Wait, compare};
+use conclave_lost_writes::internal::compare;
+use conclave_lost_writes::{FEATURE_LEVEL, Report, Returned, Wait};
 use conclave_promotion::Transport;
 use conclave_proto::v1;
 use conclave_proto::v1::epoch_change::Cause;
@@ -125,13 +126,15 @@ impl OldData {
         if is_restored {
             node.report.warn("the state at the promotion", "a backup has been restored since");
         }
+        let engines = self.base.core()?.kernel().engines.clone();
         if is_restored || self.base.core()?.feature_level() < FEATURE_LEVEL {
-            if let Err(error) = compare(old, self.current.clone(), shared, &mut node.report) {
+            if let Err(error) =
+                compare(old, self.current.clone(), shared, &engines, &mut node.report)
+            {
                 node.report.warn("the old data", &error.message);
             }
             return self.report().map(|()| (!is_restored).then(Wait::upgrade));
         }
-        let engines = self.base.core()?.kernel().engines.clone();
         let deliver = &mut |message: Vec<u8>| self.deliver(ROWS_LABEL, &message);
         self.node.upload(old, &self.current, &engines, deliver)
     }

@@ -10,7 +10,9 @@ use serde_json::json;
 use crate::memberships::object;
 use crate::{findings, requests};
 
-/// Disables the entities of those logins, unless they also have other logins.
+/// Blocks the logins that the old cluster attached to the disabled entity `old`, by disabling the
+/// entity that each has here. It only reports a login whose alias is older than the fork, or whose
+/// entity also has other logins.
 pub(crate) async fn block(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,

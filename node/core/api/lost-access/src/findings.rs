@@ -6,13 +6,15 @@ pub(crate) fn repaired(object: &str, consequence: impl Into<String>) -> Finding 
     Finding::access_removed(object, consequence)
 }
 
-/// An applied edit. It has its own kind, so that it does not replace the finding of an earlier edit
-/// that still needs an operator. A partial repair reports both, because only repairs are audited.
+/// Builds the finding for a restriction that the repair has applied. It has its own kind, so that
+/// it does not replace the finding of an earlier edit that still needs an operator. A partial
+/// repair reports both, because only repairs are audited.
 pub(crate) fn restricted(object: &str, consequence: impl Into<String>) -> Finding {
     Finding::new(Severity::Critical, Status::Repaired, "restriction", object, consequence)
 }
 
-/// A change that may have removed access, and is not fully applied.
+/// Builds the critical finding for a change that may have removed access, and that the repair could
+/// not fully apply.
 pub(crate) fn unapplied(object: &str, consequence: impl Into<String>) -> Finding {
     Finding::new(Severity::Critical, Status::NeedsOperator, ACCESS, object, consequence)
 }
@@ -26,7 +28,8 @@ pub(crate) fn not_deleted(object: &str, reason: &str) -> Finding {
         .remedy(Remedy::Delete(object.into()))
 }
 
-/// The row must be declined, so that its value is kept.
+/// Builds the finding for an unapplied change whose remedy is to restore the lost value. The caller
+/// must also decline the row, or that value is not kept.
 pub(crate) fn not_written(object: &str, consequence: impl Into<String>) -> Finding {
     unapplied(object, consequence).remedy(Remedy::restore_lost(object, true))
 }

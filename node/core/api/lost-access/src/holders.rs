@@ -35,7 +35,8 @@ pub(crate) struct Loss {
 }
 
 impl Holder<'_> {
-    /// Whether it can lose `taken` and keep `kept`.
+    /// Whether the policies `taken` can be removed from this holder, leaving `kept`, without any
+    /// token gaining access.
     pub(crate) async fn may_lose(
         self,
         cx: &mut AreaContext<'_>,
@@ -59,7 +60,8 @@ impl Holder<'_> {
 }
 
 impl Loss {
-    /// An entity or group, and the groups above it.
+    /// Collects what is lost with an entity or group: its ID and `policies`, and the IDs and
+    /// policies of all groups that contain it.
     pub(crate) fn of(tx: &mut Transaction, id: &str, policies: &[String]) -> Result<Self, Error> {
         let mut loss = Self { policies: policies.to_vec(), ids: vec![id.into()] };
         let above = membership::above(tx, id)?;
@@ -70,7 +72,8 @@ impl Loss {
         Ok(loss)
     }
 
-    /// Whether the entity `id`, or every member of the group `id`, has no more access in `after`.
+    /// Whether this loss gives no additional access to the entity `id`, or to any member of the
+    /// group `id`. `after` shows the state with the loss applied.
     pub(crate) async fn is_safe(
         &self,
         cx: &mut AreaContext<'_>,
@@ -105,7 +108,7 @@ impl Loss {
     }
 }
 
-/// Whether a group can lose all its members.
+/// Whether all members can be removed from a group without any of them gaining access.
 pub(crate) async fn may_empty(
     cx: &mut AreaContext<'_>,
     group: &GroupRecord,
@@ -154,7 +157,8 @@ fn has_any(policies: &[String], wanted: &BTreeSet<String>) -> bool {
     wanted.contains(DEFAULT_POLICY) || policies.iter().any(|it| wanted.contains(&stored_name(it)))
 }
 
-/// The entity itself, or all members of a group. `None` if logins can add members.
+/// Lists the entities that `id` stands for: itself, or all direct and indirect members of a group.
+/// Returns `None` if an external group is among them, because any login can add members to that.
 fn entities_in(tx: &mut Transaction, id: &str) -> Result<Option<Vec<String>>, Error> {
     let (mut entities, mut open, mut seen) = (Vec::new(), vec![id.to_owned()], BTreeSet::new());
     while let Some(id) = open.pop() {

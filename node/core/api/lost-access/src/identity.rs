@@ -131,7 +131,9 @@ async fn delete_entity(
     Ok(())
 }
 
-/// Whether an entity's logins gain nothing by getting a new entity, which has only external groups.
+/// Whether an entity's aliases can be removed without granting access. Their next login gets a new
+/// entity, which keeps only the external groups, so the other policies and groups must not restrict
+/// anything.
 async fn may_detach(cx: &mut AreaContext<'_>, entity: &EntityRecord) -> Result<bool, Error> {
     if entity.alias_ids.is_empty() || entity.disabled {
         return Ok(entity.alias_ids.is_empty());
@@ -195,7 +197,9 @@ async fn group(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>, id: &str) -> Re
     Ok(())
 }
 
-/// An alias that was renamed or moved no longer leads to its owner either.
+/// Deletes an alias that the old cluster took from its entity or group, unless that could grant
+/// access. Renaming or moving an alias counts too, because its login then no longer leads to that
+/// owner.
 async fn alias(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -261,7 +265,8 @@ fn is_shared(lost: &LostRow<'_>) -> bool {
     matches!(lost.fate, Fate::Unchanged | Fate::Rewritten)
 }
 
-/// Whether the next login would create an equal entity.
+/// Whether an entity has a generated name and no settings, so that the next login would create an
+/// equivalent one.
 fn is_from_login(entity: &EntityRecord) -> bool {
     entity.name.starts_with("entity_")
         && entity.policies.is_empty()

@@ -32,7 +32,8 @@ mod trashed;
 
 use conclave_lost_writes::Area;
 
-/// The hooks for the repair's job.
+/// Returns the repair hooks that apply lost revocations and removals of access, in the order in
+/// which they run.
 pub fn repairs() -> Vec<Area> {
     vec![
         Area::asynchronous("tokens", |cx, lost| Box::pin(tokens::repair(cx, lost))),

@@ -11,7 +11,9 @@ use crate::holders::Loss;
 use crate::requests::scratch;
 use crate::restrictions::Restrictions;
 
-/// Removes one membership for each log entry, so that each proof sees the earlier removals.
+/// Removes an entity or group from the groups that it left in the old cluster, and reports those
+/// that it joined there. Each log entry removes one membership, so that each safety check sees the
+/// earlier removals.
 pub(crate) async fn of_member(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -42,8 +44,9 @@ pub(crate) async fn of_member(
     Ok(())
 }
 
-/// Replacing a large member list leaves the rows of former members unchanged until a sweep. Handles
-/// the next such member, and returns `false` if there is none.
+/// Removes the next member that the old cluster dropped by replacing a group's whole member list,
+/// and returns `false` if none is left. Such members have no lost row of their own, because their
+/// rows change only in a later sweep.
 pub(crate) async fn of_replaced_list(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -69,7 +72,8 @@ pub(crate) async fn of_replaced_list(
     Ok(false)
 }
 
-/// The API path of an entity or group: by name, if a path can hold that.
+/// Returns the API path of an entity or group: by name if that makes a valid path, and otherwise by
+/// ID.
 pub(crate) fn object(kind: &str, id: &str, name: &str) -> String {
     let path = format!("identity/{kind}/name/{name}").to_lowercase();
     if conclave_mount::path::check(&path).is_ok() {
@@ -86,7 +90,8 @@ struct Named {
 }
 
 impl Named {
-    /// `None` if the old cluster has deleted the member.
+    /// Loads the type and name of the member `id`. Returns `None` if the old cluster has deleted
+    /// it.
     fn load(
         cx: &mut AreaContext<'_>,
         lost: &mut LostRow<'_>,
@@ -100,7 +105,8 @@ impl Named {
         })
     }
 
-    /// Returns whether the member has left.
+    /// Removes the member from a group, unless that could lift a restriction, and reports the
+    /// outcome. Returns whether it was removed.
     async fn leave(
         &self,
         cx: &mut AreaContext<'_>,
@@ -132,7 +138,9 @@ impl Named {
         Ok(true)
     }
 
-    /// Joining is never safe: approvals, templates and OIDC assignments refer to groups.
+    /// Reports that only the old cluster added the member to a group. The repair never adds it,
+    /// because approvals, templates and OIDC assignments can grant access through any group. The
+    /// finding is critical if the group also restricts.
     async fn report_addition(
         &self,
         cx: &mut AreaContext<'_>,
@@ -173,7 +181,8 @@ fn old_group(lost: &mut LostRow<'_>, id: &str) -> Result<Option<GroupRecord>, Er
     lost.old.rows().load(&format!("identity/groups/{id}"))
 }
 
-/// Disables an entity ahead of its own row, because it can then leave any group. Returns whether it did.
+/// Disables an entity that the old cluster disabled, before its own row is repaired, because a
+/// disabled entity can safely leave any group. Returns whether it did.
 fn disable_first(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,

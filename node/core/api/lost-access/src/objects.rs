@@ -30,6 +30,7 @@ const ROTATED: [&str; 4] = ["access_key", "expiration", "private_key", "rotation
 const ASSIGNMENTS: &str = "identity/oidc/assignment/";
 const DELETED_BY_BOTH: &str = "The old cluster deleted it too, so it stays in the trash if its mount or namespace is restored.";
 
+/// Repairs a lost row that stores a token role or an object of the OIDC provider.
 pub(crate) async fn of_system(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -43,6 +44,7 @@ pub(crate) async fn of_system(
     repair(cx, lost, &path, &path).await
 }
 
+/// Repairs a mount's lost row if it stores an object that gives access, such as a user or role.
 pub(crate) async fn of_mount(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -78,7 +80,9 @@ pub(crate) async fn of_mount(
     repair(cx, lost, &format!("{}{name}", mount.path), &name).await
 }
 
-/// A row that both clusters lack is not lost, so only the old cluster's trash shows its deletion.
+/// Handles a user or role that both clusters deleted: marks its entry in this cluster's trash, so
+/// that it does not return with its mount or namespace. A row that both clusters lack is not
+/// uploaded, so this hook runs on the old cluster's trash record instead.
 pub(crate) async fn deleted_by_both(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -109,7 +113,8 @@ pub(crate) async fn deleted_by_both(
     Ok(())
 }
 
-/// `name` is `path` without its mount.
+/// Applies the old cluster's deletion of one object, or those of its edits that remove access.
+/// `path` is the object's API path, and `name` is that path without its mount.
 async fn repair(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -189,7 +194,8 @@ fn has_root_credential(cx: &AreaContext<'_>) -> Result<bool, Error> {
     Ok(routes.iter().any(|route| route.pattern.contains("rotate-root")))
 }
 
-/// Only token settings have their values, because another field may contain a password.
+/// Builds the remedy that writes these fields. Only `token_` fields get the old cluster's values.
+/// The others get a placeholder, because they may contain a password.
 fn write_remedy(name: &str, fields: &[String], old: &Value) -> Remedy {
     let value = |field: &String| match &old[field] {
         _ if !field.starts_with("token_") => "VALUE".to_owned(),
@@ -200,6 +206,8 @@ fn write_remedy(name: &str, fields: &[String], old: &Value) -> Remedy {
     Remedy::write(name, BTreeSet::from_iter(fields).into_iter().map(|it| (it, value(it))))
 }
 
+/// Deletes an object that the old cluster deleted, unless that could grant access or not be
+/// reversible, and reports the outcome.
 async fn delete(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -252,8 +260,9 @@ async fn delete(
     Ok(())
 }
 
-/// Writes the changes, if a trial shows that nothing else changes with them. Some routes keep
-/// omitted fields, and others reset them.
+/// Writes the changed fields if a trial shows that no other field changes with them, and returns
+/// whether it did. Some routes keep omitted fields and others reset them, so it tries the changes
+/// alone, and then with all current settings.
 async fn write(
     cx: &mut AreaContext<'_>,
     path: &str,

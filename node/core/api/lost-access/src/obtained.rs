@@ -17,6 +17,8 @@ const NAMES: [&str; 4] = ["username", "role_name", "role", "cert_name"];
 /// More tokens of one user or role share a finding.
 const LISTED_MAX: usize = 50;
 
+/// Reports the credentials that a token obtained here after the fork, although the old cluster had
+/// revoked it.
 pub(crate) async fn with_token(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -38,7 +40,9 @@ pub(crate) async fn with_token(
     Ok(())
 }
 
-/// The row of a secret ID is named after its accessor. No other row has origins.
+/// Reports the credentials that a secret ID obtained here after the fork, if the lost row is its
+/// deletion. Such a row is named after the secret ID's accessor; for any other row, the history
+/// finds nothing.
 pub(crate) async fn with_secret_id(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -55,7 +59,9 @@ pub(crate) async fn with_secret_id(
     Ok(())
 }
 
-/// Follows an auth method that has ended a password or role ID. Only a repaired finding is audited.
+/// Runs after an auth method has invalidated a password or role ID that the old cluster replaced,
+/// and reports the tokens that logins obtained with it here. It also adds a finding with the status
+/// `repaired`, because only those are audited.
 pub(crate) async fn with_replaced_credential(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -71,7 +77,8 @@ pub(crate) async fn with_replaced_credential(
     Ok(())
 }
 
-/// The service tokens of the row's user or role.
+/// Reports the service tokens that the lost row's user or role obtained here by logging in after
+/// the fork.
 pub(crate) async fn by_logins(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -80,7 +87,8 @@ pub(crate) async fn by_logins(
     by_logins_of(cx, lost, &name).await
 }
 
-/// The service tokens of the user or role at `row`, a path in the mount.
+/// Reports the service tokens that a user or role obtained here by logging in after the fork. `row`
+/// is its path in the mount.
 pub(crate) async fn by_logins_of(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,

@@ -37,6 +37,8 @@ pub(crate) async fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> 
     }
 }
 
+/// Deletes a policy that the old cluster deleted. If its rules may restrict other policies, it
+/// stays, and only its grants are removed.
 async fn delete(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -63,6 +65,8 @@ async fn delete(
     Ok(())
 }
 
+/// Handles a policy that did not exist at the fork. It is created here only if it consists of
+/// denials, and reported if it has other restrictions.
 async fn create(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -91,6 +95,8 @@ async fn create(
     Ok(())
 }
 
+/// Applies the parts of the old cluster's edit that provably only remove access, and reports any
+/// restriction that is left out.
 async fn edit(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -139,8 +145,9 @@ async fn edit(
     Ok(())
 }
 
-/// Whether a rule that `merged` added to `own` may override a grant that both clusters have, as a
-/// denial does without the old cluster's exception to it.
+/// Whether the merge may refuse requests that both clusters allowed: a rule that `merged` adds to
+/// `own` may override such a grant. That happens if a denial is applied without the old cluster's
+/// exception to it.
 fn hides_grant(edit: &Edit<'_>, own: &Policy, merged: &Policy) -> bool {
     let outlines = |it: &Policy| BTreeSet::from_iter(it.rules().map(|rule| Outline::of(&rule)));
     let (old, before, after) = (outlines(edit.changed), outlines(own), outlines(merged));
@@ -176,7 +183,8 @@ fn misses_restriction(all: &Restrictions, base: &Policy, old: &Policy, merged: &
     })
 }
 
-/// The policy at the fork. `default` exists without a row.
+/// Loads the policy as it was at the fork, if that is known. For `default`, which exists without a
+/// row, that may be the built-in text.
 fn base(
     cx: &mut AreaContext<'_>,
     lost: &LostRow<'_>,
@@ -190,7 +198,8 @@ fn base(
     policy_store::load(tx, name, 0)
 }
 
-/// Returns whether the policy has this text afterwards.
+/// Replaces the policy's text with `text`, if there is one and the write cannot extend the policy
+/// to more namespaces. Returns whether the policy has that text afterwards.
 async fn write(
     cx: &mut AreaContext<'_>,
     name: &str,

@@ -8,7 +8,8 @@ use conclave_lost_writes::AreaContext;
 use conclave_mount::{Route, RouteTable};
 use serde_json::Value;
 
-/// A transaction for trials, which is never committed. It lacks the hook's own writes.
+/// Opens a transaction for trial requests, which is never committed. It does not see the hook's own
+/// writes.
 pub(crate) fn scratch(cx: &mut AreaContext<'_>) -> Transaction {
     aside(&cx.kernel.barrier, cx.tx)
 }
@@ -49,7 +50,7 @@ pub(crate) async fn delete(cx: &mut AreaContext<'_>, path: &str) -> Result<bool,
     send(cx, Operation::Delete, path, &Value::Null).await
 }
 
-/// The object's settings in `tx`; `null` if it has none.
+/// Reads an object's settings through its route in `tx`. Returns `null` if it does not exist.
 pub(crate) async fn read(
     cx: &mut AreaContext<'_>,
     tx: &mut Transaction,
@@ -60,7 +61,8 @@ pub(crate) async fn read(
     serde_json::from_slice(&data).map_err(|_| Error::internal("an object's settings are not JSON"))
 }
 
-/// The settings that the object would have if the lost row had this value.
+/// Reads the settings that the object at `path` would have if the lost row had this value. Returns
+/// `null` if there is no value.
 pub(crate) async fn read_as(
     cx: &mut AreaContext<'_>,
     path: &str,
@@ -72,7 +74,7 @@ pub(crate) async fn read_as(
     read(cx, tx, path).await
 }
 
-/// The route that writes `name`, which is relative to the repair's mount if it has one.
+/// Finds the route that writes `name`, which is relative to the repair's mount if it has one.
 pub(crate) fn write_route(cx: &AreaContext<'_>, name: &str) -> Option<Route> {
     let Some(mount) = cx.mount else {
         return cx.kernel.routes.find_route(Operation::Write, name).map(|it| it.route);

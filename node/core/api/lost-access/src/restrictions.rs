@@ -22,7 +22,8 @@ pub(crate) struct Restrictions {
 }
 
 impl Restrictions {
-    /// A change of any policy or identity then makes the commit fail.
+    /// Loads the rules of all policies in the namespace. It also makes the repair's commit fail if
+    /// any policy or identity changes meanwhile, because that could invalidate the conclusions.
     pub(crate) async fn load(cx: &mut AreaContext<'_>) -> Result<Self, Error> {
         cx.tx.revision_of(&rows::authority()).map_err(errors::from_barrier)?;
         let (names, mut this) = (policy_store::names(&mut scratch(cx))?, Self::default());
@@ -45,7 +46,8 @@ impl Restrictions {
         }
     }
 
-    /// The policies that may allow more without `rule` than with it.
+    /// Lists the policies that `rule` restricts: a token with one of them may be allowed more
+    /// without the rule than with it.
     pub(crate) fn limited_by(&self, rule: &Outline) -> impl Iterator<Item = &String> {
         let removed = [Rule::from(rule.clone())];
         self.rules.keys().filter(move |name| self.is_uncovered(name, &removed))
@@ -57,7 +59,8 @@ impl Restrictions {
         may_uncover(removed, &self.rules[name], Options { is_administrator, ..Options::default() })
     }
 
-    /// The rules of all other policies, without the grants of administrators.
+    /// Returns the rules of all policies except `name`. Of an administrator's policy, it returns
+    /// only the rules that restrict.
     pub(crate) fn rules_beside(&self, name: &str) -> Vec<&Outline> {
         let others = self.rules.iter().filter(|(other, _)| *other != name);
         others
@@ -70,7 +73,8 @@ impl Restrictions {
             .collect()
     }
 
-    /// The policies whose holders may gain access by losing `taken`.
+    /// Returns the policies that the policies `taken` restrict: a token with one of them may gain
+    /// access by losing `taken`.
     pub(crate) fn uncovered_by(&self, taken: &[String]) -> BTreeSet<String> {
         let mut uncovered = BTreeSet::new();
         for name in taken.iter().map(|name| stored_name(name)) {

@@ -33,8 +33,9 @@ pub(crate) struct Merge {
 }
 
 impl Merge {
-    /// Compares the versions field by field. `route` writes the object, and its request type declares
-    /// how each field restricts.
+    /// Compares the three versions field by field, and selects the old cluster's changes that only
+    /// remove access. `route` writes the object, and its request type declares how each field
+    /// restricts.
     pub(crate) async fn of(
         cx: &mut AreaContext<'_>,
         (holder, route): (Holder<'_>, Option<Route>),
@@ -76,12 +77,13 @@ impl Merge {
         Ok(merge)
     }
 
-    /// Records that the changes could not be written.
+    /// Moves the selected changes to the unproven ones, because they could not be written.
     pub(crate) fn refuse(&mut self) {
         self.unproven.extend(std::mem::take(&mut self.changes).into_iter().map(|(name, _)| name));
     }
 
-    /// Claims the row only if nothing is left to restore.
+    /// Reports the applied and the unproven changes. If the old cluster's version has anything that
+    /// was not applied, it declines the row, so that a later hook keeps it as a lost value.
     pub(crate) fn report(mut self, lost: &mut LostRow<'_>, object: &str) {
         self.unproven.sort_unstable();
         self.unproven.dedup();
@@ -141,6 +143,8 @@ impl Merge {
         }
     }
 
+    /// Merges a list of policies: removes those that the old cluster removed, unless that could
+    /// lift a restriction, and adds those of its new ones that only deny.
     async fn policies(
         &mut self,
         cx: &mut AreaContext<'_>,
@@ -184,7 +188,8 @@ impl Merge {
 }
 
 impl Versions<'_> {
-    /// The current entries that the old cluster kept, those that it took, and the ones it added.
+    /// Compares the versions of a list. Returns the current entries that stay, the current entries
+    /// that the old cluster removed, and the entries that only it added.
     fn entries(&self) -> (Vec<String>, Vec<String>, Vec<String>) {
         let [base, old, current] = [self.base, self.old, self.current].map(entries);
         let added = old.iter().filter(|it| !base.contains(it) && !current.contains(it));
@@ -204,20 +209,21 @@ impl Versions<'_> {
     }
 }
 
-/// The smaller of two CIDR blocks, if they overlap.
+/// Returns the smaller of two CIDR blocks if one contains the other.
 fn shared_network<'a>(one: &'a String, other: &'a String) -> Option<&'a String> {
     let parse = |it: &String| Networks::parse(std::slice::from_ref(it)).ok();
     let (first, second) = parse(one).zip(parse(other))?;
     if second.cover(&first) { Some(one) } else { first.cover(&second).then_some(other) }
 }
 
-/// Whether globs and subdomains count depends on the engine and the role.
+/// Whether the list entry `wide` may match `narrow`, as a glob or a parent domain. That depends on
+/// the engine and the role, so this assumes that both are enabled.
 fn may_include(meaning: Meaning, wide: &str, narrow: &str) -> bool {
     matches_glob(wide, narrow)
         || (meaning == Meaning::ScopeDomains && narrow.ends_with(&format!(".{wide}")))
 }
 
-/// The entries of a list, or of a comma-separated string.
+/// Returns the non-empty entries of a JSON list, or of a comma-separated string.
 pub(crate) fn entries(value: &Value) -> Vec<String> {
     let listed = value.as_array().into_iter().flatten().filter_map(Value::as_str);
     let all = listed.chain(value.as_str().into_iter().flat_map(|it| it.split(',').map(str::trim)));

@@ -90,7 +90,8 @@ fn mount_path(mount: &MountRecord) -> String {
     format!("{table}/{}", mount.path.trim_end_matches('/'))
 }
 
-/// Disabling an auth mount empties its external groups, whose members may have other logins.
+/// Whether an auth mount has an external group that may restrict its members. Disabling the mount
+/// would empty that group, and its members could use their other logins without the restriction.
 async fn has_restricting_group(
     cx: &mut AreaContext<'_>,
     mount: &MountRecord,
@@ -147,8 +148,9 @@ pub(crate) async fn namespaces(
     Ok(())
 }
 
-/// The row's namespaces at the fork, and in the old cluster. The row `namespaces` has them all until
-/// the table is split into shards, and then no longer decodes as a list.
+/// Returns the namespaces that the lost row listed at the fork, and in the old cluster. The row
+/// `namespaces` lists them all until the table is split into shards, and then no longer decodes as
+/// a list. Returns `None` if it was split before the fork.
 fn namespace_lists(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -171,7 +173,8 @@ fn namespace_lists(
     }
 }
 
-/// Sealing here would also stop the namespace's own repair, so an operator decides when.
+/// Reports a namespace that the old cluster sealed, and that is unsealed here. The repair does not
+/// seal it, because that would also stop the repair of its own rows.
 pub(crate) fn sealed_namespace(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -214,7 +217,8 @@ async fn discard_namespace(
     cx.kernel.enter(cx.tx, home).and(outcome)
 }
 
-/// Deletes an object if the trash keeps it. A deletion that bypasses the trash has a warning.
+/// Deletes an object only if the trash will keep it, and returns whether it did. A trial shows
+/// that, because a deletion that bypasses the trash returns a warning.
 pub(crate) async fn discard(cx: &mut AreaContext<'_>, path: &str) -> Result<bool, Error> {
     // Quotas are stored by path, so this would delete those of the namespace that has the path now.
     let table = cx.kernel.namespaces.at(cx.tx)?;

@@ -57,7 +57,8 @@ pub(crate) async fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> 
     Ok(())
 }
 
-/// A tombstone revokes a batch token, an OIDC sign-in or a client certificate.
+/// Handles a token record that only the old cluster has. A tombstone is copied, because it revokes
+/// a batch token, an OIDC sign-in or a client certificate. A live token is only reported as lost.
 fn unknown(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,

@@ -36,8 +36,8 @@ struct TokenRole {
 }
 
 impl Trashed {
-    /// The first deletion of `name`, whose row was `path`, after the fork. The others are of other
-    /// objects.
+    /// Finds the trash entry for the first deletion of the object `name` after the fork; `path` is
+    /// the row that stored it. Later deletions are of other objects that reused the name.
     pub(crate) fn find(
         cx: &mut AreaContext<'_>,
         lost: &LostRow<'_>,
@@ -66,7 +66,7 @@ impl Trashed {
         Ok(None)
     }
 
-    /// Sets the value that a restore brings back.
+    /// Replaces the object's value in the trash, so that a restore brings back this one.
     pub(crate) fn replace(&self, tx: &mut Transaction, value: Bytes) -> Result<(), Error> {
         match &self.format {
             Format::Plain => tx.put(&self.row, value).map_err(errors::from_barrier),
@@ -79,8 +79,8 @@ impl Trashed {
         }
     }
 
-    /// Keeps it from returning with its mount or namespace, like an object that the repair deletes.
-    /// Returns `false` if that was so already.
+    /// Marks the entry so that restoring its mount or namespace does not bring it back, like an
+    /// object that the repair deletes. Returns `false` if it was marked already.
     pub(crate) fn end_access(mut self, tx: &mut Transaction) -> Result<bool, Error> {
         if std::mem::replace(&mut self.entry.ended_access, true) {
             return Ok(false);
@@ -89,7 +89,8 @@ impl Trashed {
     }
 }
 
-/// `None` if the record lacks the row at `path`.
+/// Extracts the value of the row at `path` from a trash record, with the record's format. Returns
+/// `None` if the record lacks that row, or its kind is not one that this module repairs.
 fn open(kind: Kind<'_>, record: Bytes, path: &str) -> Option<(Bytes, Format)> {
     match kind {
         Kind::Role | Kind::User => Some((record, Format::Plain)),

@@ -11,6 +11,8 @@ use crate::findings;
 use crate::requests::scratch;
 use crate::restrictions::policy_path;
 
+/// Reports and logs how to recover if, after the repair, no valid token of the root namespace can
+/// write policies.
 pub(crate) async fn check(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let (kernel, now_ms, mut is_open) = (cx.kernel, cx.now_ms, false);
     let (root, path) = (NamespaceRecord::default(), policy_path("default"));

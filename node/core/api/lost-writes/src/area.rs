@@ -36,32 +36,36 @@ type AsyncHook =
     for<'a> fn(&'a mut AreaContext<'_>, &'a mut LostRow<'_>) -> BoxFuture<'a, Result<(), Error>>;
 
 impl Area {
-    /// The core's rows at and below a path, such as `policies`. Those of secrets sync are below `sync`.
+    /// Registers a hook for the core's rows at and below a path, such as `policies`. The rows of
+    /// secrets sync are below `sync`.
     pub fn new(path: &'static str, hook: BlockingHook) -> Self {
         Self { scope: Scope::Core(path), hook: Hook::Blocking(hook) }
     }
 
-    /// [`Self::new`] for a hook that awaits.
+    /// Like [`Self::new`], for an asynchronous hook.
     pub fn asynchronous(path: &'static str, hook: AsyncHook) -> Self {
         Self { scope: Scope::Core(path), hook: Hook::Asynchronous(hook) }
     }
 
-    /// The rows of every mount that this cluster has, even in the trash, before its engine gets them.
+    /// Registers a hook for the rows of every mount that this cluster has, even in the trash. It
+    /// runs before the mount's engine gets the row.
     pub fn mounted(hook: AsyncHook) -> Self {
         Self { scope: Scope::Mounted, hook: Hook::Asynchronous(hook) }
     }
 
-    /// The rows whose mount or namespace this cluster lacks. No other hook gets them.
+    /// Registers a hook for the rows whose mount or namespace this cluster lacks. No other kind of
+    /// hook gets them.
     pub fn unmounted(hook: AsyncHook) -> Self {
         Self { scope: Scope::Unmounted, hook: Hook::Asynchronous(hook) }
     }
 
-    /// The rows that no other hook has claimed.
+    /// Registers a hook for the rows that no other hook has claimed.
     pub fn fallback(hook: AsyncHook) -> Self {
         Self { scope: Scope::Fallback, hook: Hook::Asynchronous(hook) }
     }
 
-    /// Runs in the root namespace after all rows of an upload, with an empty row.
+    /// Registers a hook that runs once after all rows of an upload, in the root namespace and with
+    /// an empty row.
     pub fn last(hook: AsyncHook) -> Self {
         Self { scope: Scope::Last, hook: Hook::Asynchronous(hook) }
     }
@@ -118,7 +122,7 @@ pub struct AreaContext<'a> {
 }
 
 impl AreaContext<'_> {
-    /// The old cluster's rows of any mount, or of [`MountId::CORE`].
+    /// Opens a read-only view of the old cluster's rows in any mount, or in [`MountId::CORE`].
     ///
     /// # Errors
     /// The namespace is sealed.

@@ -83,8 +83,9 @@ enum Tree {
     OtherMount,
 }
 
-/// The name by which an operator knows a row: a secret's path, a token's accessor, or else the
-/// storage key. `None` for a row that only accompanies another.
+/// Returns the name by which an operator knows a row: a secret's path, a token's accessor, or else
+/// the storage key. Returns `None` for a row that only accompanies another, and is not worth
+/// listing.
 fn display_key(tx: &mut Transaction, tree: Tree, row: &Path) -> Result<Option<String>, Error> {
     let key = shown_path(row);
     Ok(match (tree, key.split_once('/')) {

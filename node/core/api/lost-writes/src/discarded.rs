@@ -12,7 +12,7 @@ use conclave_routes::trash::Kind;
 use crate::area::{Area, AreaContext};
 use crate::layout::id_of;
 
-/// The hook for the old cluster's new trash entries.
+/// Returns the repair hook for the trash entries that only the old cluster has.
 pub fn repairs() -> Vec<Area> {
     vec![Area::new("trash/entries", report)]
 }

@@ -22,7 +22,8 @@ pub fn is_unacknowledged(kernel: &Kernel) -> Result<bool, Error> {
     Ok(tx.view().epoch() > 1 && Summary::load(&mut tx)?.is_alerting)
 }
 
-/// Closes the finding of an object in the namespace of `tx`, if it has one.
+/// Marks an object's finding of this kind as restored, if it has one. The object is in the
+/// namespace of `tx`.
 ///
 /// # Errors
 /// As a write.
@@ -59,7 +60,8 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    /// Reports that were stored without a summary are unacknowledged.
+    /// Loads the summary. An earlier version stored reports without one, and those count as
+    /// unacknowledged.
     pub(crate) fn load(tx: &mut Transaction) -> Result<Self, Error> {
         match rows::read(tx, &cluster(&["summary"]))? {
             Some(summary) => Ok(summary),
@@ -83,7 +85,7 @@ impl Summary {
         Self::change(tx, |summary| Self { is_alerting: true, ..summary })
     }
 
-    /// A path below the current findings.
+    /// Builds a path below the findings of the current generation.
     pub(crate) fn path(self, names: &[&str]) -> Path {
         cluster(&[&["findings", &self.generation.to_string()], names].concat())
     }
@@ -176,12 +178,14 @@ impl StoredFinding {
         }
     }
 
-    /// A finding about the whole cluster, which sorts first.
+    /// Converts a finding about the whole cluster. The report lists it before all others.
     pub(crate) fn leading(finding: &Finding, epoch: u64) -> Self {
         Self { is_leading: true, ..Self::new(finding, epoch, (NamespaceId::ROOT, ""), None) }
     }
 
-    /// Says that the object is in the trash, where its path does not reach it.
+    /// Adds a note that the finding's object is in a deleted mount or namespace, which must be
+    /// restored before the command can work. If another mount has taken the path, the finding gets
+    /// a distinct ID.
     pub(crate) fn inside(mut self, container: Option<&Container>) -> Self {
         let Some(Container { name, replaced }) = container else { return self };
         let advice = if self.command.is_empty() { "" } else { "; restore that before the command" };
@@ -192,7 +196,7 @@ impl StoredFinding {
         self
     }
 
-    /// Whether its job waits until its mount or namespace leaves the trash.
+    /// Whether the finding's repair job cannot run, because its mount or namespace is in the trash.
     fn is_suspended(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<bool, Error> {
         let namespace = NamespaceId(id_of(&self.namespace_id)?);
         Ok(!self.job_mount.is_empty() && trash::suspends(kernel, tx, namespace, &self.job_mount)?)
@@ -206,7 +210,8 @@ impl StoredFinding {
         self.status == Status::NeedsOperator as u32
     }
 
-    /// Closes the finding, unless a longer log has replaced it.
+    /// Marks the finding as resolved, unless the stored one has changed since it was checked, as
+    /// after an upload from a node with a longer log.
     pub(crate) fn resolve(&self, tx: &mut Transaction) -> Result<(), Error> {
         if find(tx, &self.id)?.as_ref() != Some(self) {
             return Ok(());
@@ -232,7 +237,8 @@ impl StoredFinding {
         if find(tx, &self.id)?.is_some() { self.alert(tx) } else { self.store(tx) }
     }
 
-    /// An operator who must act may need a value that only the set-aside data has.
+    /// Raises the alert. If the finding needs an operator, this also marks the old node's set-aside
+    /// data as needed, because only that may have the value.
     fn alert(&self, tx: &mut Transaction) -> Result<(), Error> {
         let is_manual = self.needs_operator() && self.severity != Severity::Info as u32;
         Summary::change(tx, |it| Summary {
@@ -253,13 +259,16 @@ impl StoredFinding {
         rows::write(tx, &summary.path(&[self.rank(), &self.id]), self)
     }
 
+    /// Returns the directory that stores the finding, one of [`RANKS`]. It determines the order in
+    /// the report.
     pub(crate) fn rank(&self) -> &'static str {
         let is_open = self.status < Status::Repaired as u32 || !self.awaited.is_empty();
         let first = if is_open { 1 } else { OPEN_RANKS };
         RANKS[if self.is_leading { 0 } else { first + self.severity.min(2) as usize }]
     }
 
-    /// The last error of the unfinished repair, which may be empty; `None` once it is finished.
+    /// Checks whether the finding's repair is still running. Returns its last error, which may be
+    /// empty, or `None` once it has finished.
     fn progress(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Option<String>, Error> {
         if !self.job_mount.is_empty() {
             let error = kernel.job_error(tx, &self.job_mount, &self.awaited)?;
@@ -271,8 +280,9 @@ impl StoredFinding {
         Ok(exists.then(String::new))
     }
 
-    /// The command for an operator's shell. Its variable overrides the other variables and the
-    /// profile, unless it is empty.
+    /// Returns the command as an operator can paste it into a shell. It sets `CONCLAVE_NAMESPACE`,
+    /// which overrides the other variables and the profile. An empty value would not, so the root
+    /// is named `root`.
     fn pasted(&self) -> String {
         if !self.command.starts_with("conclave ") {
             return self.command.clone();
@@ -307,7 +317,8 @@ impl StoredFinding {
     }
 }
 
-/// The number of repairs that continue in a job. Those in the trash may never be needed.
+/// Counts the repairs that still run as background jobs. Those in a deleted mount or namespace do
+/// not count, because it may never be restored.
 pub(crate) fn count_running(kernel: &Kernel, tx: &mut Transaction) -> Result<u64, Error> {
     let directory = Summary::load(tx)?.path(&[WAITING]);
     let mut count = tx.count(&directory, false).map_err(from_barrier)?;

@@ -82,6 +82,7 @@ struct Outcome {
 }
 
 impl Step<'_> {
+    /// Lists the next queued rows of this phase whose retry time has come.
     fn due(&self, tx: &mut Transaction, now_ms: u64) -> Result<Vec<Queued>, Error> {
         let directory = cluster(&["queue", self.name, &(self.phase as i32).to_string()]);
         let (mut due, mut cursor) = (Vec::new(), None);
@@ -103,7 +104,8 @@ impl Step<'_> {
         }
     }
 
-    /// Rows share an entry if they can. After a failure they run alone, to find the one that fails.
+    /// Repairs the queued rows, several in one log entry where possible. After a failure or
+    /// conflict it repairs the rest one by one, to find and postpone the row that fails.
     async fn run(&self, mut due: &[Queued]) -> Result<(), Error> {
         while !due.is_empty()
             && let Ok(Some(done)) = contain_panic(self.attempt(due)).await
@@ -127,8 +129,9 @@ impl Step<'_> {
         Err(Error::new(ErrorCode::Busy, "other writes keep changing the object"))
     }
 
-    /// Commits the rows up to the first whose owner writes, so that each owner has a whole entry and
-    /// sees earlier repairs. Returns their number, or `None` after a conflict.
+    /// Repairs and commits queued rows up to the first whose hook writes anything, so that each
+    /// hook has a whole log entry and sees the earlier repairs. Returns how many it handled, or
+    /// `None` after a conflict.
     async fn attempt(&self, due: &[Queued]) -> Result<Option<usize>, Error> {
         let kernel = self.kernel;
         let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
@@ -178,6 +181,8 @@ impl Step<'_> {
         rows::read(tx, &queued.part.header(&queued.row_id))
     }
 
+    /// Passes one queued row to its hooks, with its value, base and fate, and collects their
+    /// findings.
     async fn offer(
         &self,
         tx: &mut Transaction,
@@ -247,7 +252,8 @@ impl Step<'_> {
         })
     }
 
-    /// Marks the findings that close when their cause is gone.
+    /// Marks the findings whose remedy can be checked by a read, so that
+    /// [`Recheck`](crate::Recheck) closes them once it has been applied.
     async fn watch(&self, outcome: &mut Outcome, now_ms: u64) {
         let mount = outcome.mount.as_ref().map_or(&[][..], |mount| &mount.id);
         for finding in outcome.findings.iter_mut().filter(|it| it.needs_operator()) {
@@ -257,6 +263,8 @@ impl Step<'_> {
         }
     }
 
+    /// Stores a row's findings and its base for later merges, and removes it from the queue unless
+    /// its hook has more to do.
     fn record(
         &self,
         tx: &mut Transaction,
@@ -286,7 +294,8 @@ impl Step<'_> {
         tx.delete(&queued.entry).map_err(from_barrier)
     }
 
-    /// Reports a row that could not be repaired, and lets the others go first.
+    /// Reports a row that could not be repaired, and schedules its retry, so that it does not hold
+    /// up the others.
     async fn postpone(&self, queued: &Queued, error: &Error) -> Result<(), Error> {
         let kernel = self.kernel;
         update(&kernel.barrier, |tx, now_ms| {

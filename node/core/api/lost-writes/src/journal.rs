@@ -49,7 +49,8 @@ pub fn keep_journal(kernel: &Kernel) -> Result<(), Error> {
     Ok(())
 }
 
-/// The revision of the last promotion, while changes since then are recorded.
+/// Returns the revision of the last promotion if the journal still records changes since then.
+/// Returns `None` if there was no promotion, or the journal has expired.
 pub(crate) fn open_since(view: &dyn LedgerView) -> Result<Option<u64>, Error> {
     Ok(unexpired(view.recovery().map_err(from_ledger)?, view))
 }
@@ -59,7 +60,8 @@ fn unexpired(began: Option<ReadPoint>, view: &dyn LedgerView) -> Option<u64> {
     open.map(|began| began.revision)
 }
 
-/// A warning if a record about the revision `shared` was assumed.
+/// Returns a warning for the report if the journal had to guess whether a row existed at the
+/// revision `shared`.
 pub(crate) fn gap(tx: &mut Transaction, shared: u64) -> Option<String> {
     let reason = match rows::read::<Gap>(tx, &gap_row()) {
         Ok(gap) => gap.filter(|it| shared < it.promoted)?.reason,
@@ -71,7 +73,8 @@ pub(crate) fn gap(tx: &mut Transaction, shared: u64) -> Option<String> {
     ))
 }
 
-/// What this cluster has done to a row since the revision `shared`.
+/// Determines what this cluster has done to a row since the revision `shared`: whether the row
+/// existed then, and has been rewritten or deleted since.
 pub(crate) fn fate(tx: &mut Transaction, row: &Path, shared: u64) -> Result<Fate, Error> {
     if (1..=shared).contains(&tx.revision_of(row).map_err(from_barrier)?) {
         return Ok(Fate::Unchanged);
@@ -83,7 +86,8 @@ pub(crate) fn fate(tx: &mut Transaction, row: &Path, shared: u64) -> Result<Fate
     })
 }
 
-/// A row's value at the revision `shared`, if it is known.
+/// Returns the value that a row had at the revision `shared`, if the row is unchanged or the
+/// journal has kept that value.
 pub(crate) fn value_at(
     tx: &mut Transaction,
     row: &Path,
@@ -127,7 +131,7 @@ struct Version {
 }
 
 impl Record {
-    /// A row's record, with what overflowed.
+    /// Loads a row's record, and merges in the versions that commits stored in overflow rows.
     fn load(tx: &mut Transaction, row: &Path) -> Result<Self, Error> {
         let overflowed = Overflow::versions(tx, row)?;
         let mut record = match rows::read::<Self>(tx, &record_row(row)) {
@@ -174,7 +178,8 @@ struct Overflowed {
 }
 
 impl Overflow {
-    /// Searches all overflow rows of the row's namespace. Most clusters have none.
+    /// Collects a row's versions from all overflow rows of its namespace. That is a full scan, but
+    /// most clusters have no such rows.
     fn versions(tx: &Transaction, row: &Path) -> Result<Vec<Version>, Error> {
         let directory = Path { owner: row.owner, ..local(&[JOURNAL, OVERFLOW]) };
         let (mut versions, mut cursor) = (Vec::new(), None);
@@ -243,6 +248,7 @@ struct Change {
 }
 
 impl Journal {
+    /// Adds the journal's records for the writes of `tx` to the same commit.
     fn extend(&self, barrier: &Arc<Barrier>, tx: &mut Transaction) -> Result<(), Error> {
         let Some(promoted) = self.promoted(&**tx.view()) else { return Ok(()) };
         if !self.has_feature_level(barrier, tx) {
@@ -277,14 +283,15 @@ impl Journal {
         if changes.is_empty() { Ok(()) } else { store(tx, changes) }
     }
 
-    /// As [`open_since`]. If the promotion cannot be read, it returns the view's revision,
-    /// so the journal records more rather than less.
+    /// Like [`open_since`], but cached. If the promotion cannot be read, it returns the view's
+    /// revision, so that the journal records more rather than less.
     fn promoted(&self, view: &dyn LedgerView) -> Option<u64> {
         let began = self.recovery.get(view.epoch(), || view.recovery());
         began.map_or(Some(view.revision()), |began| unexpired(began, view))
     }
 
-    /// The operator also reports level 0 if it cannot read the level, as while the node unseals.
+    /// Whether every member supports the journal. It also checks the stored level, because the
+    /// operator reports 0 when it cannot read the level, as while the node unseals.
     fn has_feature_level(&self, barrier: &Arc<Barrier>, tx: &mut Transaction) -> bool {
         let is_enough = |level: &[u8]| level >= &FEATURE_LEVEL.to_be_bytes()[..];
         self.operator.feature_level() >= FEATURE_LEVEL
@@ -292,7 +299,8 @@ impl Journal {
                 .map_or(true, |stored| stored.is_some_and(|level| is_enough(&level)))
     }
 
-    /// The row's record after a write, if the write changes it.
+    /// Computes a row's journal record after a write or deletion. Returns `None` if the record does
+    /// not change.
     fn record(
         &self,
         before: &mut Transaction,
@@ -327,7 +335,8 @@ impl Journal {
     }
 }
 
-/// Adds the records to the entry. If not even the overflow fits, the ledger refuses the entry.
+/// Writes the records in the commit's own log entry. Those that do not fit go into an overflow row,
+/// without values. If not even that fits, the ledger refuses the entry.
 fn store(tx: &mut Transaction, changes: Vec<Change>) -> Result<(), Error> {
     let compact = |it: &Change| it.record.without_values().encoded_len() + OVERFLOWED_BYTES;
     let reserved = changes.iter().map(compact).sum::<usize>() + RECORD_OVERHEAD_BYTES;
@@ -370,7 +379,7 @@ fn gap_row() -> Path {
     Path { owner: Owner::Cluster, ..local(&[JOURNAL, "gap"]) }
 }
 
-/// The bytes of a [`row_id`].
+/// Returns a row's [`row_id`] as bytes, which take half the space in an overflow row.
 fn short_id(row: &Path) -> Vec<u8> {
     hex::decode(row_id(row)).expect("a row's ID is hexadecimal")
 }

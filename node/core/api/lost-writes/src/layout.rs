@@ -99,13 +99,15 @@ impl Branch {
         Ok(is_uploading || has_children(tx, &cluster(&["queue", name]))?)
     }
 
-    /// Whether a node at `position` has nothing to add.
+    /// Whether a finished upload already has everything that a node whose log ends at `position`
+    /// could send.
     pub(crate) fn covers(&self, position: Position) -> bool {
         let is_whole = self.stage() == Stage::Done && self.gaps.is_empty();
         self.finished.is_some_and(|it| it > position || it == position && is_whole)
     }
 
-    /// Whether a node must wait for another's upload.
+    /// Whether a node must wait, because another one with at least as much log is uploading and has
+    /// not gone silent.
     pub(crate) fn is_busy_for(&self, node_id: u64, position: Position, now_ms: u64) -> bool {
         self.stage() != Stage::Done
             && self.uploader != node_id
@@ -150,7 +152,8 @@ impl Part {
         cluster(&["homes", &self.branch, &hex::encode(self.namespace.0)])
     }
 
-    /// The namespace that stores the rows, if there are any.
+    /// Loads the ID of the namespace that stores these uploaded rows. Returns `None` if none were
+    /// uploaded.
     pub(crate) fn home(&self, tx: &mut Transaction) -> Result<Option<NamespaceId>, Error> {
         let id = rows::read::<Vec<u8>>(tx, &self.home_row())?;
         id.map(|id| id_of(&id).map(NamespaceId)).transpose()
@@ -193,7 +196,7 @@ impl Part {
     }
 }
 
-/// The row of a node's report, or their directory.
+/// Builds the path of a node's report, or of the directory of all reports if `name` is `None`.
 pub(crate) fn reports(name: Option<String>) -> Path {
     Path {
         segments: std::iter::once("lost-writes".to_owned()).chain(name).collect(),
@@ -201,25 +204,25 @@ pub(crate) fn reports(name: Option<String>) -> Path {
     }
 }
 
-/// A cluster-wide path below `repair/`.
+/// Builds a cluster-wide path below `repair/`.
 pub(crate) fn cluster(names: &[&str]) -> Path {
     Path { owner: Owner::Cluster, ..local(&[&["repair"], names].concat()) }
 }
 
-/// A path of the core in the transaction's namespace.
+/// Builds the path of a row of the core in the transaction's namespace.
 pub(crate) fn local(names: &[&str]) -> Path {
     let segments = names.iter().map(|name| (*name).to_owned()).collect();
     Path { segments, ..rows::of_mount(MountId::CORE) }
 }
 
-/// The row or directory at a slash-separated path.
+/// Converts a slash-separated path in a mount to the path of that row or directory.
 pub(crate) fn row_at(mount: MountId, path: &str) -> Path {
     let segments = path.split_terminator('/').map(str::to_owned).collect();
     let is_token = mount == MountId::CORE && path.starts_with("tokens/");
     Path { segments, ..if is_token { rows::tokens() } else { rows::of_mount(mount) } }
 }
 
-/// Identifies a row in its namespace.
+/// Hashes a row's mount and path to an ID that is unique in its namespace.
 pub(crate) fn row_id(row: &Path) -> String {
     hash(&[&row.mount.0, row.segments.join("/").as_bytes()])
 }

@@ -74,7 +74,8 @@ impl OldRows {
         Ok(matches!(self.fate(path)?, Fate::Unchanged | Fate::Rewritten))
     }
 
-    /// The first `limit` children after `after`. Path validation bounds the recursion depth.
+    /// Lists the first `limit` names after `after` that a directory had in the old cluster. It
+    /// recurses to skip directories that were empty there; path validation bounds the depth.
     fn children(
         &mut self,
         path: &str,

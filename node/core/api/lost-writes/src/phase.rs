@@ -50,19 +50,22 @@ impl Phase {
         }
     }
 
-    /// The stage that uploads its rows.
+    /// Returns the stage of the upload that sends this phase's rows. Rows that control access are
+    /// sent first.
     pub(crate) fn stage(self) -> Stage {
         if self <= Self::AuthMethods || self == Self::Tables { Stage::Access } else { Stage::Data }
     }
 
-    /// Whether all rows that its owners read have arrived.
+    /// Whether this phase may run when the upload has reached `stage`. All rows that its hooks read
+    /// must have arrived.
     pub(crate) fn is_ready(self, stage: Stage) -> bool {
         stage == Stage::Done || stage == Stage::Data && self <= Self::AuthMethods
     }
 }
 
 impl Stage {
-    /// Removals of access may use all of a full disk's reserve.
+    /// Returns how much of a full disk's reserve this stage may use. Removals of access may use all
+    /// of it, and data only half.
     pub(crate) fn claim(self) -> Claim {
         if self == Self::Data { Claim::FirstHalf } else { Claim::Unlimited }
     }
@@ -76,8 +79,8 @@ pub(crate) fn is_derived(path: &Path) -> bool {
         || path.mount == MountId::CORE && (DERIVED.contains(&name) || path.flat && name != "tokens")
 }
 
-/// Whether a replaced value of the row is kept as the base of a merge. That is so only for access
-/// settings, because overwriting a secret or key must destroy it.
+/// Whether the row's earlier value is kept as the base of a three-way merge. That is so only for
+/// access settings, because overwriting a secret or key must destroy it.
 pub(crate) fn is_mergeable(row: &Path, is_auth_mount: bool) -> bool {
     let second = row.segments.get(1).map_or("", String::as_str);
     match first_name(row) {
@@ -91,7 +94,7 @@ pub(crate) fn is_mergeable(row: &Path, is_auth_mount: bool) -> bool {
     }
 }
 
-/// A row's path in its mount, or below `sys/` if it has none.
+/// Returns a row's path for reports and hooks: relative to its mount, or to `sys/` if it has none.
 pub(crate) fn shown_path(row: &Path) -> String {
     [if row.mount == SYNC_ID { "sync/" } else { "" }, &row.segments.join("/")].concat()
 }

@@ -50,7 +50,8 @@ pub(crate) struct LostWrite {
 }
 
 impl Report {
-    /// An empty report of a node that had `entries` more log entries than the cluster of `epoch`.
+    /// Creates an empty report for a node with `entries` log entries that the cluster of `epoch`
+    /// lacks.
     #[must_use]
     pub fn new(node: &str, epoch: u64, entries: u64) -> Self {
         Self { node: node.to_owned(), epoch, entries, ..Self::default() }
@@ -96,14 +97,16 @@ impl Report {
         if is_changed { rows::write(tx, &row, &new) } else { Ok(()) }
     }
 
-    /// Whether the cluster has received the node's lost rows, from it or from another.
+    /// Whether the cluster has received the node's lost rows, from this node or from one with at
+    /// least as much log.
     pub(crate) fn is_uploaded(&self, tx: &mut Transaction) -> Result<bool, Error> {
         let Some(position) = self.position else { return Ok(self.entries == 0) };
         let branch = Branch::load(tx, &self.branch)?;
         Ok(branch.is_some_and(|it| it.finished >= Some(position)))
     }
 
-    /// The node's own warnings, and what the upload of its history could not read.
+    /// Returns the node's own warnings, followed by the parts that the upload of its lost rows
+    /// could not read.
     pub(crate) fn all_warnings(&self, tx: &mut Transaction) -> Result<Vec<String>, Error> {
         let branch = self.position.map_or(Ok(None), |_| Branch::load(tx, &self.branch))?;
         Ok([self.warnings.clone(), branch.unwrap_or_default().gaps].concat())

@@ -116,7 +116,8 @@ impl Returned {
         compared.inspect_err(|error| report.warn("the old data", &error.message)).is_ok()
     }
 
-    /// Why the journal may lack changes since the fork.
+    /// Returns the reason why the journal may lack changes since the fork, or `None` if it has them
+    /// all.
     fn journal_gap(&self, old: &Arc<Barrier>) -> Option<&'static str> {
         if self.now_ms >= self.fork_ms.saturating_add(journal::RETENTION_MS) {
             return Some("the promotion was over 90 days ago");
@@ -145,19 +146,20 @@ enum Awaited {
 }
 
 impl Wait {
-    /// Waits until the node restarts, after an operator has mended its old data.
+    /// Creates a wait that lasts until the node restarts, as after an operator has made its old
+    /// data readable.
     #[must_use]
     pub fn restart() -> Self {
         Self(Awaited::Unsealing(Vec::new()))
     }
 
-    /// Waits until every member supports [`FEATURE_LEVEL`].
+    /// Creates a wait that lasts until every member supports [`FEATURE_LEVEL`].
     #[must_use]
     pub fn upgrade() -> Self {
         Self(Awaited::Upgrade)
     }
 
-    /// Whether another attempt can get further.
+    /// Whether the awaited event has happened, so that another upload can get further.
     ///
     /// # Errors
     /// The state cannot be read.
@@ -263,8 +265,9 @@ impl Uploader<'_, '_> {
         Ok(())
     }
 
-    /// The namespace itself, or its nearest ancestor if only the old cluster has it. `None` if this
-    /// cluster has erased it.
+    /// Finds the namespace of this cluster that is to store the lost rows of `id`: itself, or its
+    /// nearest ancestor if only the old cluster created it. Returns `None` if this cluster has
+    /// erased it.
     fn nearest(&self, id: NamespaceId) -> Result<Option<NamespaceId>, Error> {
         if self.sides.keeps(id)? {
             return Ok(Some(id));
@@ -290,7 +293,8 @@ impl Uploader<'_, '_> {
         self.send()
     }
 
-    /// The rows that a shorter log had, and that the old cluster deleted afterwards.
+    /// Finds the rows, by mount, that a node with a shorter log has uploaded, and that this node's
+    /// old state no longer has. They must be uploaded as deletions.
     fn vanished(
         &self,
         part: &Part,
@@ -309,7 +313,9 @@ impl Uploader<'_, '_> {
         Ok(vanished)
     }
 
-    /// Adds a compared row if it is lost. A long search also sends messages, to keep its turn.
+    /// Adds a compared row to the next message if it is lost, and sends the message when it is
+    /// full. A long search without lost rows also sends messages, so that no other node takes the
+    /// upload over.
     fn add(
         &mut self,
         tree: &Tree<'_>,

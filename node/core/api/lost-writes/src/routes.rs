@@ -20,7 +20,7 @@ use crate::journal;
 use crate::layout::{Branch, FEATURE_LEVEL, Stage, cluster, reports};
 use crate::report::{LostWrite, Report};
 
-/// The routes that read, acknowledge and delete the report.
+/// Returns the routes that read, acknowledge and delete the report.
 pub fn routes() -> Vec<Endpoint> {
     vec![
         typed(READ, "List the writes that forced promotions lost.", read).does(SHOWS).sudo(),
@@ -68,7 +68,8 @@ async fn read(cx: &mut Context<'_>, query: ReportRequest) -> Result<Data<api::Re
     })
 }
 
-/// The findings after a cursor, and the next cursor.
+/// Loads up to `limit` findings after the cursor `after`, most urgent first. Also returns the next
+/// cursor if there are more.
 fn page(
     tx: &mut Transaction,
     summary: Summary,
@@ -96,7 +97,8 @@ fn page(
     Ok((found, next))
 }
 
-/// The changed storage keys of all reports.
+/// Merges the changed storage keys of all nodes' reports. Each change appears once, with the nodes
+/// that have it.
 fn writes(reports: &[Report]) -> Vec<Write> {
     let mut merged = BTreeMap::<_, Vec<String>>::new();
     for report in reports {
@@ -113,7 +115,8 @@ fn writes(reports: &[Report]) -> Vec<Write> {
     writes.collect()
 }
 
-/// Why the findings do not cover everything that the returned nodes have.
+/// Lists the reasons why the findings may not cover everything that was lost, such as an unfinished
+/// upload or repair. The report is complete if there are none.
 fn incomplete(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -165,7 +168,8 @@ async fn acknowledge(cx: &mut Context<'_>, body: AcknowledgeRequest) -> Result<D
     Ok(Data::empty())
 }
 
-/// A running repair continues, and what was repaired is not repaired again.
+/// Deletes the reports and findings. A running repair continues, and what was repaired is not
+/// repaired again.
 async fn clear(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
     if cx.kernel.operator.feature_level() >= FEATURE_LEVEL {
         let reported_epoch = cx.tx.view().epoch();

@@ -72,8 +72,8 @@ impl Sides {
         keeps_namespace(&mut self.begin(Side::Current, NamespaceId::ROOT)?, &table, id)
     }
 
-    /// The IDs and paths of the old state's namespaces, parents first. They include those of this
-    /// cluster that the old one moved to its trash after the fork.
+    /// Lists the IDs and paths of the old state's namespaces, parents first. That includes those
+    /// which the old cluster moved to its trash after the fork, if this cluster has them.
     pub(crate) fn namespaces(&self) -> Result<Vec<(NamespaceId, String)>, Error> {
         let mut namespaces = vec![(NamespaceId::ROOT, String::new())];
         let (table, old) = (self.table(Side::Old)?, &mut self.begin(Side::Old, NamespaceId::ROOT)?);
@@ -94,7 +94,8 @@ impl Sides {
         Ok(namespaces)
     }
 
-    /// The root directories of an old namespace, with their mounts.
+    /// Lists the root directories to compare in an old namespace, each with its mount, or `None`
+    /// for the core's own rows.
     pub(crate) fn trees(&self, id: NamespaceId) -> Result<Vec<(Path, Option<MountRecord>)>, Error> {
         let table = self.old_mounts.at(&mut self.begin(Side::Old, id)?)?;
         let mut trees = Vec::from_iter((id == NamespaceId::ROOT).then(|| (rows::tokens(), None)));
@@ -104,8 +105,9 @@ impl Sides {
         Ok(trees)
     }
 
-    /// The mounts that the old cluster moved to its trash after the fork, and that an operator can
-    /// restore here. A namespace that only the old cluster has is kept with its trash.
+    /// Lists the mounts that the old cluster moved to its trash after the fork, and that still
+    /// matter here: this cluster has them, or lacks their whole namespace, which is then kept with
+    /// its trash.
     fn trashed(&self, namespace: NamespaceId) -> Result<Vec<MountRecord>, Error> {
         let (old, mut mounts) = (&mut self.begin(Side::Old, namespace)?, Vec::new());
         for id in disabled::ids(old)? {

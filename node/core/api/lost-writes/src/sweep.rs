@@ -26,6 +26,7 @@ pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error>
     .await
 }
 
+/// Collects one batch of the namespace's rows that no repair needs any more.
 fn obsolete(tx: &mut Transaction) -> Result<Vec<Path>, Error> {
     let has_expired = journal::open_since(&**tx.view())?.is_none();
     let mut directories = Vec::from_iter(has_expired.then(|| local(&[JOURNAL])));

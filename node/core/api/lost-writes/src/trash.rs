@@ -14,8 +14,8 @@ use conclave_mount::repair::{Finding, LostRow, Remedy, Severity, Status};
 use crate::area::AreaContext;
 use crate::layout::Branch;
 
-/// The time of the last promotion before a value was written or kept at `ms`. For the restrictions
-/// that its restore needs, the value counts as deleted then.
+/// Returns the time of the last promotion before `ms`, when a lost value was written or kept. The
+/// check for missing restrictions treats the value as deleted at that time.
 ///
 /// # Errors
 /// As a read.
@@ -39,7 +39,8 @@ pub(crate) fn keeps_namespace(
         || is_marked(tx, &rows::retained_namespace(&id.0))? && trash::has_namespace(tx, table, id)?)
 }
 
-/// A table with only this mount, if it is in the trash. Another mount may have its path.
+/// Builds a mount table with only the mount `id`, so that requests can reach it while it is in the
+/// trash, even if another mount has its path. Returns `None` if it is not in the trash.
 pub(crate) fn table_of(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -55,7 +56,8 @@ pub(crate) fn table_of(
     kernel.mounts.at(scratch).map(Some)
 }
 
-/// The trash's markers are empty. That of a mount or namespace that is kept as a lost value is not.
+/// Whether a retention marker exists, and the trash wrote it. The trash's markers are empty,
+/// whereas that of a mount or namespace that is kept as a lost value holds `true`.
 fn is_marked(tx: &mut Transaction, marker: &Path) -> Result<bool, Error> {
     Ok(rows::read(tx, marker)? == Some(false))
 }
@@ -68,7 +70,8 @@ pub(crate) struct Container {
 }
 
 impl Container {
-    /// `mount` belongs to the namespace of `tx`.
+    /// Finds the deleted mount or namespace that holds a row of `mount`, in the namespace of `tx`.
+    /// Returns `None` if neither is deleted.
     pub(crate) fn of(
         kernel: &Kernel,
         tx: &mut Transaction,
@@ -85,7 +88,8 @@ impl Container {
     }
 }
 
-/// Whether a mount's jobs wait for a restore. `false` if its namespace cannot be read.
+/// Whether a mount or its namespace is in the trash, so that its jobs do not run until a restore.
+/// Returns `false` if its namespace cannot be read.
 pub(crate) fn suspends(
     kernel: &Kernel,
     tx: &mut Transaction,

@@ -49,6 +49,7 @@ struct Table {
 }
 
 impl Issuer {
+    /// Finds the mount that issued a lease, and decides how this cluster can revoke its credential.
     /// Fails while the lease's namespace is sealed.
     pub(super) fn find(
         cx: &mut AreaContext<'_>,
@@ -86,13 +87,15 @@ impl Issuer {
         Ok(issuer)
     }
 
-    /// Whether the lease can be active. Moving or disabling a mount ends its leases.
+    /// Whether this cluster can keep the lease active: its mount is enabled at the same path, and
+    /// may reach the external system. Moving or disabling a mount ends its leases.
     pub(super) fn can_hold(&self, id: &LeaseId, lease: &LeaseRecord) -> bool {
         matches!(self.reach, Reach::Mount | Reach::Uncertain)
             && self.path.as_deref() == id.shown().get(..lease.mount_path_bytes as usize)
     }
 
-    /// The lease's finding. It needs an operator if the credential may be out of reach.
+    /// Builds the lease's finding. It is critical and needs an operator if this cluster may be
+    /// unable to revoke the credential.
     pub(super) fn finding(&self, id: &LeaseId, severity: Severity, text: &str) -> Finding {
         let advice = match self.reach {
             Reach::None if self.is_external => Some(format!(
@@ -111,7 +114,8 @@ impl Issuer {
 }
 
 impl MountCopy {
-    /// Returns the copy's mount ID. **Queue a revocation in the same transaction.**
+    /// Stores the copy as a disabled mount, and returns its ID. **Queue a revocation in the same
+    /// transaction**, because the cleanup erases a copy that has none.
     pub(super) fn store(
         &self,
         cx: &mut AreaContext<'_>,
@@ -126,6 +130,8 @@ impl MountCopy {
     }
 }
 
+/// Decides how a lease's credential can be revoked, by comparing the connection that it needs in
+/// the old cluster with this cluster's.
 fn reach(
     cx: &mut AreaContext<'_>,
     namespace: NamespaceId,
@@ -167,7 +173,8 @@ fn reach(
     Ok(Reach::Copy(Box::new(MountCopy { mount, rows })))
 }
 
-/// The record of a mount that is not in this cluster's table.
+/// Looks up a mount that this cluster's table lacks among the old cluster's enabled and disabled
+/// mounts.
 fn old_record(
     cx: &mut AreaContext<'_>,
     namespace: NamespaceId,

@@ -16,7 +16,7 @@ use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 use crate::{Area, AreaContext};
 use issuer::{Issuer, Reach};
 
-/// The hooks for leases, pending revocations and plugin mounts.
+/// Returns the repair hooks for leases, pending revocations and plugin mounts.
 pub fn repairs() -> Vec<Area> {
     vec![
         Area::new("leases", lease),
@@ -64,7 +64,8 @@ fn pending_revocation(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Resul
     Ok(())
 }
 
-/// Continues a revocation by prefix. One by token or mount follows from that object's own repair.
+/// Continues a revocation by prefix that the old cluster had not finished. A revocation by token or
+/// mount needs nothing here, because the repair of that token or mount repeats it.
 fn bulk_revocation(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     lost.ignore();
     let is_by_prefix = |old: &RevocationRecord| old.token.is_empty() && old.mount.is_empty();
@@ -83,6 +84,8 @@ fn bulk_revocation(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(
     enqueue(cx.tx, name, &RevocationRecord { ordered_ms, forced: false, ..old })
 }
 
+/// Takes over a lease that only the old cluster issued, or revokes its credential if the lease
+/// could not be valid here.
 fn adopt(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -107,8 +110,9 @@ fn adopt(
     revoke(cx, id, lease, cause)
 }
 
-/// A lost renewal is not repeated, because that would extend access. One that shortened the lease
-/// may have shortened the credential's own validity.
+/// Handles a lease that the old cluster renewed. The renewal is not repeated, because that would
+/// extend access. If it was the latest one and shortened the lease, the earlier expiry applies here
+/// too, because the credential itself may expire then.
 fn keep_earlier_expiry(
     cx: &mut AreaContext<'_>,
     id: &LeaseId,

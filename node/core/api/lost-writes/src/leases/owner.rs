@@ -7,7 +7,8 @@ use conclave_mount::repair::{Fate, LostRow};
 
 use crate::AreaContext;
 
-/// Returns `false` if the lease's token or an ancestor has ended in either cluster.
+/// Finds the token that is to own an adopted lease, and updates the lease. Returns `false` if the
+/// lease's token or an ancestor has expired or was revoked in either cluster.
 ///
 /// The lease of a lost token passes to the nearest ancestor that this cluster has. It then expires no
 /// later than the lost tokens would have, and cannot be renewed.

@@ -8,7 +8,8 @@ use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 
 use crate::AreaContext;
 
-/// Gives a plugin mount one finding for all that its plugin stored.
+/// Handles a lost row of a plugin mount. The private data of a lease is copied, because its
+/// revocation needs it. All that the plugin itself stored shares one finding.
 pub(super) fn row(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let Some(mount) = cx.mount.filter(|mount| mount.plugin().is_some()) else { return Ok(()) };
     lost.ignore();
@@ -32,7 +33,8 @@ pub(super) fn row(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<()
     Ok(())
 }
 
-/// Adds a call whose outcome the old cluster had not recorded to this cluster's list of them.
+/// Copies a plugin call whose outcome the old cluster had not recorded into `sys/leases/unknown`,
+/// and reports it, because it may have created a credential.
 pub(super) fn call(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     lost.ignore();
     let Some(call) = lost.decode::<CallRecord>()?.filter(|_| lost.fate == Fate::Absent) else {

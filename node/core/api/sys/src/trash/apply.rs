@@ -14,6 +14,8 @@ use super::report::{NAMED_MAX, Omitted};
 use super::scope::{Found, Scope};
 use super::{index, item, kinds, mount, namespace};
 
+/// Authorizes the restore of one entry to the path `to`, writes it in `tx`, and removes the entry
+/// and its guard. It does not check for missing restrictions.
 pub(super) fn apply(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -42,7 +44,8 @@ pub(super) fn apply(
     index::remove(tx, entry).map(|()| outcome)
 }
 
-/// The groups and entities that a restored entry rejoins, and that were changed in its absence.
+/// Lists the groups and entities that a restored entry rejoins, and that were changed after its
+/// deletion. They may now grant more than the entry had.
 pub(super) fn changed(scope: &Scope<'_>, entry: &Entry, outcome: &Outcome) -> Vec<Omitted> {
     let later = outcome.rejoined.iter().filter(|(_, ms)| *ms > entry.deleted_ms);
     let name = |path: &String| {

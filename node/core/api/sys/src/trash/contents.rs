@@ -48,6 +48,8 @@ pub(super) struct Contents {
 }
 
 impl Contents {
+    /// Restores the container's contents in batches, each in its own commit. A batch that is
+    /// refused is split, until the entries that cannot return are found and skipped.
     pub(super) async fn restore(
         &mut self,
         scope: &Scope<'_>,
@@ -75,7 +77,7 @@ impl Contents {
         Ok(())
     }
 
-    /// Restores them in a transaction that is never committed.
+    /// Restores the container's contents in a transaction that is never committed, for a dry run.
     pub(super) async fn simulate(
         &mut self,
         scope: &Scope<'_>,
@@ -99,8 +101,9 @@ impl Contents {
         .await
     }
 
-    /// Enters their namespace, and returns their IDs. They are newest first, so a mount precedes
-    /// its secrets.
+    /// Makes `tx` enter the namespace of the container's contents, and returns the IDs of the
+    /// entries that the container's deleter removed during the hour before. They are newest first,
+    /// so a mount precedes its secrets.
     async fn find(
         &mut self,
         scope: &Scope<'_>,
@@ -154,7 +157,8 @@ fn is_refusal(error: &Error) -> bool {
     )
 }
 
-/// Returns whether it restored any.
+/// Restores the entries with these IDs, and records them in their container's entry. Returns
+/// whether it restored any.
 fn restore_batch(
     scope: &Scope<'_>,
     tx: &mut Transaction,

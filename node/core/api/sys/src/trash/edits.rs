@@ -20,13 +20,14 @@ use crate::policy_versions::History;
 /// The most bytes of one namespace's policies that are compared. Further edits count as restricting.
 const COMPARED_BYTES_MAX: usize = 8 << 20;
 
-/// The time of the earliest deletion that the entry's restore undoes. An edit before it took effect
-/// while everything was in place.
+/// Returns the time of the earliest deletion that the entry's restore undoes. An earlier edit took
+/// effect while the entry existed, so the restore does not change what it allowed.
 pub(super) fn absent_since_ms(entry: &Entry) -> u64 {
     entry.deleted_ms.saturating_sub(entry.contents_lead_ms)
 }
 
-/// One guard for each policy that has lost rules since the entry or its contents were deleted.
+/// Derives one guard for each policy that has lost rules since the entry or its contents were
+/// deleted.
 pub(super) async fn guards(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -49,7 +50,9 @@ pub(super) async fn guards(
     Ok(guards)
 }
 
-/// What one policy has lost, if that is known.
+/// Collects the rules that one policy had when the entry or its contents were deleted, and no
+/// longer has. Returns `None` if a version is gone or does not parse, or if the compared text,
+/// which `bytes` counts, exceeds its limit.
 fn lifted(
     tx: &mut Transaction,
     name: &str,
@@ -76,7 +79,9 @@ fn lifted(
     Ok(Some(lifted))
 }
 
-/// A rule is kept if its path is now denied, or has the same restrictions with any capabilities.
+/// Returns the rules of `old` that `new` has lost. A rule counts as kept if `new` has one for the
+/// same path that lasts as long, and that denies it or has the same restrictions, whatever its
+/// capabilities.
 pub(super) fn lost_rules(old: &Policy, new: Option<&Policy>) -> Vec<Outline> {
     let mut by_path = BTreeMap::<_, Vec<_>>::new();
     for rule in new.into_iter().flat_map(Policy::rules) {

@@ -16,7 +16,8 @@ use super::opening::PATTERNS_MAX;
 use super::rules::{each_policy, stored_name};
 use super::scope::{EXAMINED_MAX, Found, Scope};
 
-/// Their patterns, or `None` if they are unknown or many. Only `after` has the restore.
+/// Returns the path patterns to which a restored user, entity or group gives access, or `None` if
+/// they are unknown or too many. `before` and `after` show the state without and with the restore.
 pub(super) async fn area(
     scope: &Scope<'_>,
     before: &mut Transaction,
@@ -27,7 +28,8 @@ pub(super) async fn area(
     area_of(scope, before, &held).await
 }
 
-/// [`area`] for someone who has these policies.
+/// Returns the path patterns that the policies `held` grant, or `None` if they are too many. Rules
+/// with a group template count for every holder.
 pub(super) async fn area_of(
     scope: &Scope<'_>,
     before: &mut Transaction,
@@ -49,6 +51,8 @@ pub(super) async fn area_of(
     Ok((area.len() <= PATTERNS_MAX).then(|| Vec::from_iter(area)))
 }
 
+/// Returns the names of the policies that a restored user, entity or group has. Returns `None` if
+/// they are unknown, or for another kind of entry.
 async fn policies(
     scope: &Scope<'_>,
     before: &mut Transaction,
@@ -78,7 +82,8 @@ async fn policies(
     }
 }
 
-/// The policies of an entity, its logins and its tokens. Only those of userpass logins are known.
+/// Collects the policies of an entity, its logins and its tokens. Returns `None` if some are
+/// unknown: only an auth method with passwords stores the policies of each login.
 async fn of_entity(
     scope: &Scope<'_>,
     tx: &mut Transaction,

@@ -42,8 +42,9 @@ pub(super) struct Subject<'a> {
 }
 
 impl Subject<'_> {
-    /// The guards of the scope's namespace and its ancestors that were deleted since an hour before
-    /// the earliest deletion that the restore undoes, and the entries that they need.
+    /// Lists the restrictions that this restore leaves missing, and the trash entries that they
+    /// need. It examines the guards of the scope's namespace and its ancestors, from an hour before
+    /// the earliest deletion that the restore undoes.
     pub(super) async fn missing(&self) -> Result<Vec<Omitted>, Error> {
         let &Self { scope, entry, opening, contents, .. } = self;
         let (kernel, mut missing) = (scope.kernel, opening.changed.clone());
@@ -81,8 +82,9 @@ impl Subject<'_> {
         Ok(missing)
     }
 
-    /// Those of the transaction's namespace, which `is_foreign` if it is above the caller's. It
-    /// removes the groups that it names from `lost`.
+    /// Lists the missing restrictions of one namespace, which `tx` has entered. `is_foreign` means
+    /// that it is above the caller's own, so names are hidden. The groups that it reports are
+    /// removed from `lost`, so that none is listed twice.
     async fn missing_in(
         &self,
         tx: &mut Transaction,
@@ -134,7 +136,9 @@ impl Subject<'_> {
         Ok(missing)
     }
 
-    /// The namespace's guards that are recent enough. `None` if they are too many.
+    /// Loads the namespace's guards that are recent enough to concern this restore. For a lost
+    /// value, these include the guards derived from other lost values. Returns `None` if there are
+    /// too many to examine.
     async fn candidates(
         &self,
         tx: &mut Transaction,
@@ -161,7 +165,9 @@ impl Subject<'_> {
         Ok(Some(guards))
     }
 
-    /// Whether a guard applied where the restore takes effect.
+    /// Whether a guard's restriction could have applied to the paths, logins or identity that this
+    /// restore brings back. `is_own` means that the guard is in the scope's namespace, not an
+    /// ancestor.
     fn may_concern(&self, guard: &Guard, is_own: bool) -> bool {
         if guard.is_edit && !guard.entry.mount.is_empty() {
             // One user or role does not restrict the logins of another.
@@ -188,7 +194,9 @@ impl Subject<'_> {
         }
     }
 
-    /// Selects the guards that restricted someone. `base` leads from their namespace to the scope's.
+    /// Keeps the guards whose restriction limited someone who can use what is restored. `base` is
+    /// the path from the guards' namespace to the scope's, and `returning` are the entries that
+    /// this restore brings back.
     async fn restricting(
         &self,
         tx: &mut Transaction,
@@ -233,8 +241,9 @@ impl Subject<'_> {
         Ok(found)
     }
 
-    /// Whether it is a change of someone's roles that neither accompanied the deletion, nor concerns
-    /// a login or identity that returns.
+    /// Whether a guard records an everyday removal of policies or members, which need not block the
+    /// restore. That is so if it was not made together with the deletion, and the restore brings
+    /// back no login or identity of the guard's namespace.
     fn is_routine(&self, guard: &Guard, base: &str) -> bool {
         let accompanied = guard.entry.has_deleter_of(self.entry)
             && guard.entry.deleted_ms <= self.entry.deleted_ms + LEAD_MS_MAX;
@@ -245,7 +254,8 @@ impl Subject<'_> {
     }
 }
 
-/// The guards that are recent enough to concern an entry, oldest first. `None` if they are too many.
+/// Loads the guards from an hour before the earliest deletion that the entry's restore undoes,
+/// oldest first. Returns `None` if there are too many to examine.
 async fn recent(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -267,7 +277,8 @@ async fn recent(
     Ok((ids.len() < EXAMINED_MAX && bytes <= EXAMINED_BYTES_MAX).then_some(guards))
 }
 
-/// Names the entries that a guard needs, unless their IDs are in `seen`, and then the guard.
+/// Builds the report's rows for one missing guard: first the trash entries that must be restored
+/// before it, except those in `seen`, and then the guard itself.
 fn describe(
     scope: &Scope<'_>,
     viewer: Option<&Scope<'_>>,
@@ -292,6 +303,8 @@ fn describe(
     Ok(all)
 }
 
+/// Explains why a guard's restriction is missing, so that an operator knows whether it can be
+/// restored.
 fn reason(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -323,7 +336,8 @@ fn reason(
     })
 }
 
-/// `viewer` is the scope of the entry's namespace, if the caller may see names there.
+/// Returns an entry's path for the report, or a placeholder if the caller must not see it. `viewer`
+/// is the scope of the entry's namespace, and `None` if the caller may see no names there.
 fn shown_path(
     viewer: Option<&Scope<'_>>,
     tx: &mut Transaction,

@@ -27,6 +27,8 @@ pub(super) struct Holders<'a> {
 }
 
 impl Holders<'_> {
+    /// Whether any entity that has lost the restriction `lifted` can use what is restored. If the
+    /// guard names no entities, anyone may.
     pub(super) async fn benefit(
         &self,
         tx: &mut Transaction,
@@ -41,6 +43,8 @@ impl Holders<'_> {
         Ok(lifted.holders.is_empty())
     }
 
+    /// Whether this entity, or one of its logins, lacks the restriction and can use what is
+    /// restored.
     async fn benefits(
         &self,
         tx: &mut Transaction,
@@ -87,7 +91,8 @@ impl Holders<'_> {
         Ok(false)
     }
 
-    /// Only userpass stores a record for each name that can log in.
+    /// Whether `name` may be able to log in at an auth mount. Only a method with passwords stores
+    /// every user, so at any other the answer is `true`.
     async fn may_log_in(
         &self,
         tx: &mut Transaction,
@@ -99,7 +104,8 @@ impl Holders<'_> {
     }
 }
 
-/// The data of an object in a mount, if it exists.
+/// Reads an object through its engine's ordinary route, without authorization. Returns `None` if it
+/// does not exist.
 pub(super) async fn read(
     scope: &Scope<'_>,
     tx: &mut Transaction,

@@ -39,7 +39,8 @@ pub(super) fn remove(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
     tx.delete(&trash::entry_row(&entry.id)).map_err(errors::from_barrier)
 }
 
-/// The part of an entry that selects its guards. The row that closes logins holds it.
+/// Copies the fields of an entry that determine which guards concern it: its times and its deleter.
+/// The row that closes logins stores this copy, so that `allow-logins` can repeat the check.
 pub(super) fn dating(entry: &Entry) -> Entry {
     let mut kept = Entry::default();
     (kept.deleted_ms, kept.contents_lead_ms) = (entry.deleted_ms, entry.contents_lead_ms);
@@ -47,7 +48,8 @@ pub(super) fn dating(entry: &Entry) -> Entry {
     kept
 }
 
-/// The bound below which all IDs have expired.
+/// Returns the bound that separates expired entries from restorable ones. IDs sort by time, and
+/// every ID below it has expired.
 pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<String, Error> {
     Ok(match trash::retention_ms(tx)? {
         0 => END.into(),
@@ -57,7 +59,8 @@ pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<Strin
     })
 }
 
-/// Keeps a longer retention from reviving the entries that have expired but are not erased yet.
+/// Records up to which time entries have expired under the current retention. Raising the retention
+/// then cannot revive those that are not erased yet.
 pub(super) fn settle_expiry(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
     let time_ms = now_ms.saturating_sub(trash::retention_ms(tx)?).max(expired_ms(tx)?);
     cluster_secrets::put(tx, EXPIRED_RECORD, &time_ms.to_be_bytes())
@@ -68,7 +71,7 @@ fn expired_ms(tx: &mut Transaction) -> Result<u64, Error> {
     Ok(bytes.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_be_bytes))
 }
 
-/// Up to `limit` of the IDs in `range`.
+/// Lists up to `limit` of the IDs in `range`, from the index [`ENTRIES`] or [`GUARDS`].
 pub(super) fn ids(
     tx: &mut Transaction,
     directory: &str,
@@ -98,7 +101,7 @@ pub(super) fn ids(
     Ok(found)
 }
 
-/// The names in a directory below `trash/`.
+/// Lists all names in a directory below `trash/`.
 pub(super) fn children(tx: &mut Transaction, directory: &str) -> Result<Vec<String>, Error> {
     Ok(tx.list(&rows::trash(directory), None, usize::MAX).map_err(errors::from_barrier)?.names)
 }

@@ -12,6 +12,8 @@ use conclave_policy::Capability;
 
 use super::scope::{Owner, Scope, item_of};
 
+/// Authorizes the restore of a secret or key to the path `to` in the same mount, and runs its
+/// engine's hook.
 pub(super) fn restore(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -33,6 +35,7 @@ pub(super) fn restore(
     take(scope.kernel, tx, owner, &request, &item, |cx| owner.hooks.restore(cx, &item, name))
 }
 
+/// Authorizes the purge of a secret or key, and runs its engine's hook in the caller's name.
 pub(super) fn purge(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -65,6 +68,8 @@ pub(super) fn expire(
     take(kernel, tx, &owner, &request, &item, |cx| owner.hooks.expire(cx, &item))
 }
 
+/// Checks that the caller has every permission that the engine requires for this action on the
+/// item.
 pub(super) fn authorize(
     scope: &Scope<'_>,
     owner: &Owner,
@@ -79,7 +84,9 @@ pub(super) fn authorize(
     Ok(())
 }
 
-/// The path to check against the ACL, whose rules may have a user or role in any letter case.
+/// Returns the path to check against the ACL for a path inside a mount. If the engine ignores
+/// letter case, a rule may have a user or role in another case, so this returns the form whose
+/// rule decides.
 pub(super) fn policy_path(
     scope: &Scope<'_>,
     owner: &Owner,

@@ -12,13 +12,15 @@ const OWN: &[restorable::Kind] = &[
     restorable::Kind::of::<quotas::SavedQuotas>(),
 ];
 
-/// `None` for a mount, a namespace, and what an engine deleted.
+/// Finds the hooks that restore and erase an entry of a system route. Returns `None` for a mount, a
+/// namespace, or an object that an engine deleted.
 pub(super) fn of(entry: &Entry) -> Option<&'static restorable::Kind> {
     let all = [OWN, conclave_identity_api::TRASH_KINDS, conclave_token_api::TRASH_KINDS];
     all.into_iter().flatten().find(|kind| entry.mount.is_empty() && kind.name == entry.kind)
 }
 
-/// The path that creates and deletes what the trash has at `path`.
+/// Returns the API path that creates and deletes the object that the trash lists at `path`.
+/// Policies are checked against that path.
 pub(super) fn api_path(kind: Kind<'_>, path: &str) -> String {
     let route = match kind {
         Kind::Namespace => "sys/namespaces/",

@@ -54,7 +54,8 @@ pub(super) async fn allow(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
     Ok(Data::empty().with_warnings(warning))
 }
 
-/// The paths that [`allow`] accepts, except those that the caller's policies hide.
+/// Lists the auth mounts and child namespaces whose logins are closed, except those that the
+/// caller's policies hide.
 pub(super) fn closed_paths(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Vec<String>, Error> {
     let shown = closed(scope, tx)?.into_iter().filter(|one| !scope.hides_path(&one.api_path));
     Ok(shown.map(|one| one.path).collect())
@@ -91,7 +92,8 @@ fn closed(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Vec<Closed>, Error>
     Ok(found)
 }
 
-/// The sorted IDs for which `row` exists.
+/// Lists the IDs of the mounts or namespaces that have a marker, sorted. `row` gives the marker's
+/// path for an ID.
 fn ids(tx: &mut Transaction, row: fn(&[u8]) -> Path) -> Result<Vec<Vec<u8>>, Error> {
     let mut directory = row(&[]);
     directory.segments.pop();

@@ -31,7 +31,8 @@ struct DeletedMount {
     quotas: SavedQuotas,
 }
 
-/// Keeps a mount that is being disabled. Returns `false` if the trash is off or the disk is full.
+/// Puts a mount that is being disabled into the trash. Returns `false` if the trash is off or the
+/// disk is full.
 pub(crate) fn keep(
     cx: &mut Context<'_>,
     mount: &MountRecord,
@@ -63,7 +64,7 @@ pub(super) fn kind_of(mount: &MountRecord) -> Kind<'static> {
     if mount.is_auth() { Kind::Auth } else { Kind::Mount }
 }
 
-/// The record of a mount without quotas.
+/// Encodes the trash's record for a mount that has no quotas. A lost mount is kept in that form.
 pub(super) fn encode(mount: &MountRecord, extras: Extras) -> Bytes {
     DeletedMount { id: mount.id.clone(), extras, ..DeletedMount::default() }.encode_to_vec().into()
 }
@@ -121,7 +122,8 @@ pub(super) fn restore(
     Ok(outcome)
 }
 
-/// Releases the mount's rows and aliases to the cleanup.
+/// Removes the marker that retains a deleted mount, so that the background cleanup erases its rows
+/// and aliases.
 pub(super) fn erase(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
     let mount = record(tx, entry)?;
     if mount.is_auth() {

@@ -24,7 +24,8 @@ struct DeletedNamespace {
     quotas: SavedQuotas,
 }
 
-/// Keeps a namespace that is being deleted, unless the trash is off. Returns warnings.
+/// Puts a namespace that is being deleted into its parent's trash, unless the trash is off. Returns
+/// a warning if the deletion is permanent for another reason.
 pub(crate) fn keep(
     cx: &mut Context<'_>,
     namespace: &NamespaceRecord,
@@ -89,7 +90,8 @@ pub(super) fn restore(
     quotas.restore_below(tx, &[scope.namespace.path.as_str(), &name].concat())
 }
 
-/// Releases the namespace to the cleanup.
+/// Removes the marker that retains a deleted namespace, so that the background cleanup erases its
+/// rows.
 pub(super) fn erase(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
     let DeletedNamespace { id, .. } = restorable::record(tx, entry)?;
     tx.delete(&rows::retained_namespace(&id)).map_err(errors::from_barrier)

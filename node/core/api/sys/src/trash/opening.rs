@@ -60,7 +60,7 @@ pub(super) struct Opening<'a> {
 }
 
 impl<'a> Opening<'a> {
-    /// One that concerns every path.
+    /// Creates an opening that covers every path, which is the safe assumption.
     pub(super) fn new(opens: Opens<'a>, full_path: String) -> Self {
         let (unused, changed, outcome) = Default::default();
         Self {
@@ -74,7 +74,8 @@ impl<'a> Opening<'a> {
         }
     }
 
-    /// `scope` is that of the entry's contents, if it can have any. `tx` must not have the restore.
+    /// Determines what the restore of `found` to the path `to` makes usable. For a mount or
+    /// namespace, `scope` is that of its contents. `tx` must show the state before the restore.
     pub(super) fn of(
         scope: &'a Scope<'_>,
         tx: &mut Transaction,
@@ -144,7 +145,8 @@ impl<'a> Opening<'a> {
         Ok(())
     }
 
-    /// Narrows the area to what a policy grants, and returns the rules that do.
+    /// Limits the area to the paths on which a policy grants something, unless they are too many.
+    /// Returns the granting rules.
     pub(super) fn narrow_to(&mut self, policy: &Policy) -> Vec<Outline> {
         let rules = policy.rules().map(|rule| Outline::of(&rule));
         let rules = Vec::from_iter(rules.filter(|rule| !rule.grants.is_empty()));

@@ -18,7 +18,7 @@ pub(super) struct DeletedPolicy {
     entropy_source: String,
 }
 
-/// Keeps a policy that is being deleted.
+/// Puts a password policy that is being deleted into the trash.
 pub(crate) fn keep(cx: &mut Context<'_>, name: &str) -> Result<Response, Error> {
     let Some(text) = password_policy::text(cx.tx, name)? else { return Ok(Response::empty()) };
     let entropy_source = password_policy::entropy_source(cx.tx, name)?;

@@ -23,7 +23,7 @@ pub(super) struct DeletedPolicy {
     history: History,
 }
 
-/// Keeps a policy that is being deleted, or erases its versions if the trash is off.
+/// Puts a policy that is being deleted into the trash, or erases its versions if the trash is off.
 pub(crate) fn keep(cx: &mut Context<'_>, name: &str) -> Result<Response, Error> {
     let Some(policy) = rows::read(cx.tx, &rows::policy(name))? else {
         return Ok(Response::empty());
@@ -32,12 +32,13 @@ pub(crate) fn keep(cx: &mut Context<'_>, name: &str) -> Result<Response, Error> 
     cx.discard(&[PREFIX, name].concat(), deleted)
 }
 
-/// The name of an entry's policy, if it is one.
+/// Returns the name of the entry's ACL policy, or `None` for another kind of entry.
 pub(super) fn name(entry: &trash::Entry) -> Option<&str> {
     entry.name.strip_prefix(PREFIX).filter(|_| Kind::of(&entry.kind) == Kind::Policy)
 }
 
-/// An entry's policy, if it is one.
+/// Loads and parses the entry's ACL policy. Returns `None` for another kind of entry, or if its
+/// record is missing or does not parse.
 pub(super) fn parsed(tx: &mut Transaction, entry: &trash::Entry) -> Result<Option<Policy>, Error> {
     let Some(name) = name(entry) else { return Ok(None) };
     let deleted = rows::read::<DeletedPolicy>(tx, &restorable::record_row(entry))?;
@@ -49,7 +50,8 @@ impl Restorable for DeletedPolicy {
     const LEVEL: u32 = trash::LEVEL;
     const USES_RESERVE: bool = true;
 
-    /// Even a policy without `deny` restricts, if its rule is the most specific one for a path.
+    /// Records a guard for every deleted policy. Even one without `deny` restricts, if its rule is
+    /// the most specific one for a path.
     fn guard(&self) -> Option<Guard> {
         Some(Guard::default())
     }

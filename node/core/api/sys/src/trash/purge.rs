@@ -86,6 +86,7 @@ pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error>
     Ok(())
 }
 
+/// Returns the IDs of a namespace's oldest expired entries, or none while the cluster is paused.
 async fn expired(kernel: &Kernel, namespace: NamespaceId) -> Result<Vec<String>, Error> {
     let mut tx = kernel.transaction();
     kernel.enter(&mut tx, namespace)?;
@@ -98,6 +99,8 @@ async fn expired(kernel: &Kernel, namespace: NamespaceId) -> Result<Vec<String>,
     index::ids(&mut tx, index::ENTRIES, ""..end.as_str(), Order::OldestFirst, ROUND_ENTRIES)
 }
 
+/// Runs the erase hook of the entry's kind, without authorization. The caller removes the entry
+/// from the index.
 fn erase(kernel: &Kernel, tx: &mut Transaction, entry: &Entry, now_ms: u64) -> Result<(), Error> {
     match kinds::of(entry) {
         Some(kind) => (kind.erase)(tx, entry),

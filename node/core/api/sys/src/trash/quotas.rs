@@ -37,7 +37,8 @@ pub(crate) struct SavedQuotas {
 }
 
 impl SavedQuotas {
-    /// The quotas below `path`, which starts at the root namespace and ends in a slash.
+    /// Copies the quotas at and below `path`, with their paths made relative to it. `path` starts
+    /// at the root namespace and ends in a slash.
     pub(super) fn below(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result<Self, Error> {
         let bare = path.trim_end_matches('/');
         let (mut rates, mut leases) = (RateQuotas::load(tx)?, LeaseCountQuotas::load(tx)?.quotas);
@@ -60,7 +61,9 @@ impl SavedQuotas {
         Self { rates: table.quotas, fallbacks, leases, revision: 0, excluding_children }
     }
 
-    /// Completes a request that deletes a quota. If there was none, a mount in the trash may have it.
+    /// Puts a deleted quota into the trash, and returns the deletion's response. It records the
+    /// deletion even if the quota did not exist, because a mount in the trash may have it, and must
+    /// not bring it back.
     pub(crate) fn discard(self, cx: &mut Context<'_>) -> Result<Response, Error> {
         QuotaChanges::note(cx.kernel, cx.tx, &cx.request.path)?;
         match self.first_path() {

@@ -23,7 +23,8 @@ impl Omitted {
         Self { path: path.into(), kind: kind.into(), reason: reason.into(), frees_tokens: false }
     }
 
-    /// Stands for guards that cannot be named.
+    /// Creates a placeholder for missing restrictions that cannot be identified, as in a sealed
+    /// namespace.
     pub(super) fn unknown(reason: &str) -> Self {
         Self::new("(unknown)", "", reason)
     }

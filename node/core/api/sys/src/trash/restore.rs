@@ -87,8 +87,9 @@ pub(super) async fn restore(
     report.into_response(to)
 }
 
-/// Applies the rule of a restore to a lost value that `tx` has restored, and returns warnings.
-/// `inside` is the scope of a container's contents.
+/// Checks for missing restrictions after `tx` has restored a lost value, as a restore from the
+/// trash does. Fails, or closes logins, unless the caller has agreed to wider access. Returns
+/// warnings. `inside` is the scope of the contents if the value is a mount or namespace.
 pub(super) async fn settle_lost(
     scope: &Scope<'_>,
     inside: Option<&Scope<'_>>,
@@ -135,13 +136,15 @@ impl Report {
         Ok(())
     }
 
-    /// Whether something is missing that neither the caller accepts nor closed logins contain.
+    /// Whether the restore must be refused: a restriction is missing, the caller has not accepted
+    /// that, and closing logins would not keep everyone from gaining access.
     fn is_refused(&self) -> bool {
         !self.is_agreed
             && self.missing.iter().any(|one| one.frees_tokens || self.closed_row.is_none())
     }
 
-    /// Fails unless the restore may proceed.
+    /// Fails if the restore is refused, unless it is a dry run, or if the caller accepts wider
+    /// access without the permission to do so.
     fn decide(&self, scope: &Scope<'_>, to: &str) -> Result<(), Error> {
         if self.is_refused() && !self.is_dry {
             return Err(Error::invalid(format!(
@@ -223,7 +226,8 @@ impl Report {
     }
 }
 
-/// Accepting wider access is a permission of its own, because the restorer may be the one who gains.
+/// Checks that the caller may accept wider access at the path `to`. That is a permission of its
+/// own, because the restorer may be the one who gains.
 fn may_agree(scope: &Scope<'_>, to: &str) -> Result<(), Error> {
     scope.require(Capability::Update, &ALLOW_LOGINS.path(&[to])).map_err(|error| {
         let text = "permission denied: allowing wider access needs update on 'sys/trash/allow-logins/PATH'";
@@ -231,7 +235,8 @@ fn may_agree(scope: &Scope<'_>, to: &str) -> Result<(), Error> {
     })
 }
 
-/// The path to restore to.
+/// Returns the path to restore to: `to` if it is valid and the caller's policies allow that
+/// parameter, or the entry's former path if `to` is omitted.
 pub(super) fn target(scope: &Scope<'_>, found: &Found, to: Option<&str>) -> Result<String, Error> {
     let to = to.map(|to| to.strip_suffix('/').unwrap_or(to)).filter(|to| *to != found.path);
     let Some(to) = to else { return Ok(found.path.clone()) };
@@ -245,7 +250,8 @@ pub(super) fn target(scope: &Scope<'_>, found: &Found, to: Option<&str>) -> Resu
     Ok(to.into())
 }
 
-/// The scope of the contents of a mount or namespace.
+/// Returns the scope in which the contents of a deleted mount or namespace are restored. Returns
+/// `None` for any other entry.
 fn inside<'a>(
     cx: &mut Context<'a>,
     scope: &Scope<'a>,
@@ -258,7 +264,8 @@ fn inside<'a>(
     contents_scope(scope, &mut aside(&cx.kernel.barrier, cx.tx), found, to).map(Some)
 }
 
-/// [`inside`] for an entry that is known to be a mount or namespace.
+/// Returns the scope in which the contents of `found` are restored. It must be a mount or
+/// namespace.
 pub(super) fn contents_scope<'a>(
     scope: &Scope<'a>,
     tx: &mut Transaction,
@@ -276,7 +283,8 @@ pub(super) fn contents_scope<'a>(
     Ok(scope)
 }
 
-/// Ends the leases that the background revocation has not reached, so that none is valid again.
+/// Revokes the leases of a deleted mount or namespace that the background revocation has not
+/// reached yet, so that the restore makes none valid again.
 async fn end_leases(inside: &Scope<'_>) -> Result<(), Error> {
     let (kernel, call, id) = (inside.kernel, inside.call, inside.namespace.id()?);
     if let Some(mount) = &inside.pending_mount {
@@ -293,7 +301,8 @@ fn has_logins(inside: &Scope<'_>) -> bool {
     inside.pending_mount.as_ref().is_none_or(|mount| mount.is_auth())
 }
 
-/// The row that closes a container's logins, if every member honors it.
+/// Returns the row that closes the logins of an auth mount or namespace while it exists. Returns
+/// `None` for a secrets engine, or if a member of the cluster is too old to check that row.
 fn closed_row(inside: &Scope<'_>) -> Option<Path> {
     let is_honored = inside.kernel.operator.feature_level() >= GUARDS_LEVEL;
     (is_honored && has_logins(inside)).then(|| match &inside.pending_mount {
@@ -302,7 +311,8 @@ fn closed_row(inside: &Scope<'_>) -> Option<Path> {
     })
 }
 
-/// Tells the access history what has returned to the request's namespace.
+/// Records the restored objects in the access history of the request's namespace, and a renamed
+/// secret as a copy.
 fn note(
     scope: &Scope<'_>,
     Found { entry, path, owner }: &Found,

@@ -47,7 +47,9 @@ pub(super) struct Rules<'a> {
 }
 
 impl<'a> Rules<'a> {
-    /// Examines the policies of `guards`. Those among `returning` count as existing.
+    /// Determines how the policies and rules that `guards` have removed restricted the paths in
+    /// `area`. It compares them with all stored policies, and with those among the entries
+    /// `returning`, which the restore brings back.
     pub(super) async fn load(
         kernel: &Kernel,
         tx: &mut Transaction,
@@ -77,7 +79,8 @@ impl<'a> Rules<'a> {
         Ok(this)
     }
 
-    /// The most certain restriction among what a guard has lifted.
+    /// Returns the most certain restriction among the policies, rules and memberships whose removal
+    /// a guard records.
     pub(super) fn of(&self, guard: &Guard, lifted: &Lifted) -> Restriction {
         let is_entity = matches!(Kind::of(&guard.entry.kind), Kind::Entity | Kind::EntityAlias);
         let names_a_denial =
@@ -112,7 +115,8 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// Marks the lost policies whose rules override those of this policy.
+    /// Marks each lost policy that has a rule which allowed less than this existing policy, and
+    /// took precedence over it. Also notes whether this policy denies paths by entity or group.
     fn compare(&mut self, name: &str, policy: Policy) {
         for rule in policy.rules().filter(|rule| rule.grant.denies()) {
             let parts = rule.selectors.iter().filter_map(|it| it.split('.').nth(1));
@@ -132,7 +136,9 @@ impl<'a> Rules<'a> {
     }
 }
 
-/// Rules that were edited out get a name that no policy has, so they are compared with the rest.
+/// Returns the name under which the rules of a guard's policy are recorded, or `None` for another
+/// kind of guard. Rules that were edited out get a name that no policy has, so that they are also
+/// compared with the rest of their own policy.
 fn name_of_rules(guard: &Guard) -> Option<String> {
     policy::name(&guard.entry).map(|name| [name, if guard.is_edit { "//" } else { "" }].concat())
 }

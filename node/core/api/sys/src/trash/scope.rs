@@ -64,7 +64,7 @@ pub(super) fn item_of(entry: &Entry) -> Item<'_> {
 }
 
 impl<'a> Scope<'a> {
-    /// The trash of the request's namespace.
+    /// Creates the caller's view of the trash in the request's namespace.
     pub(super) fn of(cx: &mut Context<'a>) -> Result<Self, Error> {
         let (kernel, call) = (cx.kernel, cx.call);
         let mut approved = cx.approvals().to_vec();
@@ -108,7 +108,8 @@ impl<'a> Scope<'a> {
         Ok(Some(Found { entry, path, owner: Some(owner) }))
     }
 
-    /// The IDs of up to `limit` entries at `path`, newest first. Fails if there are none.
+    /// Returns the IDs of up to `limit` restorable entries at `path`, newest first, or only `id` if
+    /// that is set. Fails if there are none.
     pub(super) fn find(
         &self,
         tx: &mut Transaction,
@@ -163,24 +164,27 @@ impl<'a> Scope<'a> {
         self.acl.denies(path) && !self.acl.decide(&self.access(capability, path)).allowed
     }
 
-    /// Whether [`Self::denies`] holds for every capability, so that `path` must not be revealed.
+    /// Whether the caller is denied every capability on `path`, in which case responses must not
+    /// reveal it.
     pub(super) fn hides_path(&self, path: &str) -> bool {
         Capability::ALL.into_iter().all(|capability| self.denies(capability, path))
     }
 
-    /// An API path, or a placeholder if it must not be revealed.
+    /// Returns an API path for a response, or a placeholder if the caller's policies hide it.
     pub(super) fn shown<'p>(&self, path: &'p str) -> &'p str {
         if self.hides_path(path) { HIDDEN } else { path }
     }
 
-    /// The newest entry at the path of a mount, namespace or object of a system route.
+    /// Loads the newest unexpired entry at the path of a mount, namespace or object of a system
+    /// route.
     pub(super) fn latest(&self, tx: &mut Transaction, path: &str) -> Result<Option<Entry>, Error> {
         let ids = index::children(tx, &format!("objects/{path}"))?.into_iter();
         let id = ids.filter(|id| !id.ends_with('/') && *id >= self.first_unexpired).max();
         id.map_or(Ok(None), |id| index::load(tx, &id))
     }
 
-    /// The same caller's view of another namespace.
+    /// Creates the same caller's view of another namespace's trash, with the ACL that its token has
+    /// there.
     pub(super) fn in_namespace(
         &self,
         tx: &mut Transaction,
@@ -198,7 +202,7 @@ impl<'a> Scope<'a> {
         Ok(Self { namespace, acl, ..self.clone() })
     }
 
-    /// Whether the entry's name must not be revealed.
+    /// Whether the caller's policies hide the entry's name, so that responses must not reveal it.
     pub(super) fn hides(&self, Found { entry, owner, path }: &Found) -> bool {
         let Some(Owner { mount, hooks }) = owner else {
             return self.hides_path(&kinds::api_path(Kind::of(&entry.kind), path));
@@ -217,7 +221,8 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// Advice for a path inside a child namespace in which the caller may send this request.
+    /// Returns advice to send the request to a child namespace, if `path` lies inside one. The
+    /// advice reveals that namespace, so the caller must be allowed to send the request there.
     pub(super) fn child_hint(
         &self,
         tx: &mut Transaction,
@@ -231,8 +236,9 @@ impl<'a> Scope<'a> {
         }))
     }
 
-    /// The error for a KV version 2 API path, or a role's name in another letter case. As an alias,
-    /// it would evade rules on `sys/trash/`.
+    /// Builds a helpful error if `path` has the `data/` or `metadata/` of KV version 2, or a role's
+    /// name in the wrong letter case. The trash does not accept such forms, because they would
+    /// evade rules on `sys/trash/`.
     fn api_path_hint(&self, mount: &MountRecord, path: &str) -> Option<Error> {
         let (engine, inside) =
             (self.kernel.engines.of(mount).ok()?, path.strip_prefix(&mount.path)?);
@@ -248,8 +254,9 @@ impl<'a> Scope<'a> {
             .then(|| Error::new(ErrorCode::NotFound, text))
     }
 
-    /// Checks that the caller could make this request itself, whatever its parameters: the trash
-    /// has none that a rule's constraints could be checked against.
+    /// Checks that the caller has `capability` on `path`, as the ordinary request would need.
+    /// Except for a deletion, a rule with parameter constraints does not suffice, because a restore
+    /// has no parameters to check them against.
     pub(super) fn require(&self, capability: Capability, path: &str) -> Result<(), Error> {
         let needs_sudo = path.starts_with("sys/auth/") || path == "sys/remount";
         let access = AccessRequest { needs_sudo, ..self.access(capability, path) };

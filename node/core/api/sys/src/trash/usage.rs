@@ -54,7 +54,8 @@ pub(super) fn can_keep(
     Ok(bytes <= KEPT_BYTES_MAX || namespace.parent()? == NamespaceId::ROOT)
 }
 
-/// Omits those of an earlier tenant with the same name, which are in the root's trash.
+/// Lists the deleted namespaces of the tenant that contains `path`. It omits those of an earlier
+/// tenant with the same name, which are in the root's trash.
 fn deleted_in_tenant<'a>(
     table: &'a NamespaceTable,
     path: &'a str,
@@ -68,7 +69,8 @@ fn tenant_of(path: &str) -> &str {
     path.split_inclusive('/').next().unwrap_or_default()
 }
 
-/// The path of the namespace in which a purge reaches a deleted one.
+/// Returns the path of a deleted namespace's nearest ancestor that is not deleted. A purge in that
+/// ancestor's trash erases it.
 fn live_ancestor<'a>(table: &'a NamespaceTable, deleted: &'a NamespaceRecord) -> &'a str {
     let mut line =
         std::iter::successors(Some(deleted), |one| table.by_id(one.parent().ok()?).map(|it| &**it));

@@ -47,7 +47,8 @@ struct NamespaceList {
     namespaces: Vec<NamespaceRecord>,
 }
 
-/// Copies a row into its parked mount or namespace.
+/// Copies a lost row into the mount or namespace that only the old cluster created, and parks that
+/// first if necessary.
 pub(super) fn keep_row(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let is_parked = match cx.old_mount_record {
         _ if cx.tx.namespace() != cx.namespace => park_namespace(cx, lost, cx.namespace)?,
@@ -75,7 +76,8 @@ pub(super) fn keep_row(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Resu
     .map_err(errors::from_barrier)
 }
 
-/// Reports a password that both clusters store under one path, each in a mount of its own.
+/// Reports a row with a rotated password if this cluster has another mount at the same path with
+/// the same row. Only one of the two passwords may still work.
 fn report_rival_password(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let is_here = lost.value.is_some() && cx.tx.namespace() == cx.namespace;
     let Some(theirs) = cx.old_mount_record.filter(|_| is_here) else { return Ok(()) };
@@ -147,7 +149,8 @@ pub(super) fn keep_mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
     Ok(())
 }
 
-/// Claims a shard whose only changes are new namespaces, which their own rows report.
+/// Marks a lost shard of the namespace table as handled if its only changes are new namespaces.
+/// Those are reported when their own rows are parked.
 pub(super) fn claim_new_namespaces(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -179,7 +182,9 @@ fn tuning(mount: &MountRecord) -> Value {
     })
 }
 
-/// Returns whether the mount is parked. Parking takes a log entry of its own.
+/// Parks a mount that only the old cluster created, and keeps it as a lost value. Returns whether
+/// the mount is parked, now or from before. Parking takes a log entry of its own, so the row is
+/// then queued again.
 fn park_mount(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -215,7 +220,8 @@ fn park_mount(
     Ok(true)
 }
 
-/// The finding of a parked mount. Its command names a path that no mount has.
+/// Builds the finding for a parked mount. If another mount has taken its path, the remedy restores
+/// it to a free one.
 fn missing_mount(cx: &mut AreaContext<'_>, name: &str) -> Result<Finding, Error> {
     let (table, mut to) = (cx.kernel.mounts.at(cx.tx)?, format!("{name}/"));
     while let Some(other) =
@@ -241,7 +247,8 @@ fn missing_mount(cx: &mut AreaContext<'_>, name: &str) -> Result<Finding, Error>
     Ok(lost_value::restorable(name, text, false).remedy(remedy))
 }
 
-/// Like [`park_mount`]. It parks the outermost namespace first.
+/// Parks a namespace that only the old cluster created, and keeps it as a lost value. Returns
+/// whether it is parked. Missing ancestors are parked first, each in a log entry of its own.
 fn park_namespace(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
@@ -298,7 +305,8 @@ fn old_namespace(cx: &AreaContext<'_>, id: NamespaceId) -> Result<Option<Namespa
     Ok(None)
 }
 
-/// Writes the marker that holds off the cleanup, unless the container was parked before.
+/// Writes the marker that keeps the cleanup from erasing a parked mount or namespace. Returns
+/// `false` without writing if it was parked before, because an operator may have purged it since.
 fn begin_parking(tx: &mut Transaction, id: &[u8], marker: &Path) -> Result<bool, Error> {
     let row = rows::trash(&format!("parked/{}", hex::encode(id)));
     if rows::read::<()>(tx, &row)?.is_some() {
@@ -320,7 +328,8 @@ fn keep(
     value.keep(&mut storage(cx.tx, None), name, cx.now_ms)
 }
 
-/// Returns warnings.
+/// Restores a parked mount or namespace to the path `to`, as if it were in the trash. Returns
+/// warnings.
 pub(super) fn restore(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -352,7 +361,8 @@ pub(super) fn restore(
     Ok(warnings)
 }
 
-/// Releases the container's rows to the cleanup.
+/// Purges a parked mount or namespace: removes its marker, so that the background cleanup erases
+/// its rows.
 pub(super) fn erase(tx: &mut Transaction, stored: &Stored) -> Result<(), Error> {
     let entry = &stored.found.entry;
     stage(tx, stored)?;
@@ -364,7 +374,8 @@ pub(super) fn erase(tx: &mut Transaction, stored: &Stored) -> Result<(), Error> 
     tx.delete(&restorable::record_row(entry)).map_err(errors::from_barrier)
 }
 
-/// Puts the record where the trash reads it.
+/// Writes a parked container's record to the row in which the trash keeps records, so that the
+/// trash's own code can restore or erase it.
 pub(super) fn stage(tx: &mut Transaction, Stored { found, value }: &Stored) -> Result<(), Error> {
     let record = value.record.clone().unwrap_or_default();
     tx.put(&restorable::record_row(&found.entry), record).map_err(errors::from_barrier)

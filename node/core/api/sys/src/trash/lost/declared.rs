@@ -99,17 +99,20 @@ static ALL: [Declared; 16] = [
 /// The most objects that one log entry keeps or reports.
 const STEP_OBJECTS_MAX: usize = 32;
 
-/// The rows and directories that [`keep`] takes, each once.
+/// Lists the rows and directories that store the declared objects, each once. [`keep`] is their
+/// repair hook.
 pub(super) fn stored_at() -> impl Iterator<Item = &'static str> {
     std::collections::BTreeSet::from_iter(ALL.iter().flat_map(|it| it.rows).copied()).into_iter()
 }
 
-/// Whether the object at `path` exists. `None` if it is not declared.
+/// Whether the object at the API path `path` exists. Returns `None` if [`ALL`] has no such path.
 pub(super) fn exists(tx: &mut Transaction, path: &str) -> Result<Option<bool>, Error> {
     let found = ALL.iter().find_map(|it| Some((it, path.strip_prefix(it.path)?)));
     found.map(|(declared, name)| declared.has(tx, name)).transpose()
 }
 
+/// Keeps the declared objects in a lost row as lost values. A row with many objects takes several
+/// log entries.
 pub(super) async fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let (row, mut budget) = (lost.path, STEP_OBJECTS_MAX);
     let (directory, name) = row.rsplit_once('/').unwrap_or_default();
@@ -161,7 +164,8 @@ impl Declared {
         })
     }
 
-    /// The sorted names of both clusters' objects.
+    /// Lists the names of the objects that this cluster or the old one has, sorted. A single object
+    /// has the empty name.
     fn names(&self, own: &mut Transaction, old: &mut Transaction) -> Result<Vec<String>, Error> {
         let Table(names) = self.layout else { return Ok(vec![String::new()]) };
         let mut all = [names(own)?, names(old)?].concat();
@@ -170,6 +174,8 @@ impl Declared {
         Ok(all)
     }
 
+    /// Builds scratch transactions in which the objects' rows have the values of the old cluster,
+    /// and of the fork.
     fn states(&self, cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<States, Error> {
         let [mut old, mut base] = [(); 2].map(|()| aside(&cx.kernel.barrier, cx.tx));
         let mut has_base = true;
@@ -186,7 +192,8 @@ impl Declared {
         Ok(States { old, base: has_base.then_some(base) })
     }
 
-    /// Keeps or reports one of the objects that share a row, and returns whether it did.
+    /// Compares one of the objects that share a row. If the old cluster changed it, this keeps it
+    /// as a lost value; if it deleted it, this reports that. Returns whether it did either.
     async fn keep_one(
         &self,
         cx: &mut AreaContext<'_>,
@@ -216,7 +223,8 @@ impl Declared {
         offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms).map(|()| true)
     }
 
-    /// Keeps an object that has its own row.
+    /// Keeps an object that has its own row as a lost value, unless the old cluster deleted it or
+    /// this cluster has the same.
     async fn keep_row(
         &self,
         cx: &mut AreaContext<'_>,
@@ -254,7 +262,8 @@ impl<'a> Reader<'a> {
         Self { pipeline: cx.pipeline, now_ms: cx.now_ms }
     }
 
-    /// The body that writes the object as it is; `null` if there is none.
+    /// Reads an object in `tx`, and converts the response to the body that would write it again.
+    /// Returns `null` if the object does not exist.
     async fn read(&self, of: &Declared, tx: &mut Transaction, name: &str) -> Result<Value, Error> {
         let path = [of.path, name].concat();
         let read = self.pipeline.act(tx, Operation::Read, &path, Bytes::new(), self.now_ms);
@@ -287,7 +296,7 @@ fn lease_quotas(tx: &mut Transaction) -> Result<Vec<String>, Error> {
     Ok(LeaseCountQuotas::load(tx)?.quotas.iter().map(|it| it.name.clone()).collect())
 }
 
-/// The read rounds them down to seconds.
+/// Puts a rate limit's exact intervals into `body`, because the read rounds them down to seconds.
 fn exact_intervals(tx: &mut Transaction, name: &str, body: &mut Value) -> Result<(), Error> {
     for quota in RateQuotas::load(tx)?.quotas.iter().filter(|it| it.name == name) {
         for (field, ms) in [("interval", quota.interval_ms), ("block_interval", quota.block_ms)] {
@@ -299,7 +308,8 @@ fn exact_intervals(tx: &mut Transaction, name: &str, body: &mut Value) -> Result
     Ok(())
 }
 
-/// The read adds the headers that are always allowed.
+/// Removes the CORS headers that are always allowed from `body`, because the read adds them to the
+/// configured ones.
 #[expect(clippy::unnecessary_wraps, reason = "it is an `Adapt`")]
 fn own_headers(_: &mut Transaction, _: &str, body: &mut Value) -> Result<(), Error> {
     if let Some(Value::Array(headers)) = body.get_mut("allowed_headers") {
@@ -314,7 +324,8 @@ fn method_name(_: &mut Transaction, _: &str, body: &mut Value) -> Result<(), Err
     Ok(())
 }
 
-/// The read shows the whole URL, even if the provider uses the default origin.
+/// Puts an OIDC provider's configured issuer into `body`, because the read shows a whole URL even
+/// if the provider uses the default origin.
 fn own_issuer(tx: &mut Transaction, name: &str, body: &mut Value) -> Result<(), Error> {
     // The record has the issuer as its first field, as does Protobuf's wrapper for strings.
     let issuer = rows::read::<String>(tx, &rows::oidc(&["providers", name]))?;

@@ -38,7 +38,8 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     ]
 }
 
-/// The hooks that keep lost values. They must follow the hooks that repair the same rows.
+/// Returns the repair hooks that keep lost values. They must run after the hooks that repair the
+/// same rows.
 pub fn repairs() -> Vec<Area> {
     let mut areas = Vec::from(system::DIRECTORIES.map(|it| Area::new(it, system::keep)));
     let declared = |row| Area::asynchronous(row, |cx, lost| Box::pin(declared::keep(cx, lost)));

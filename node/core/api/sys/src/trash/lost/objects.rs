@@ -22,6 +22,8 @@ use super::stored::{Stored, storage};
 use crate::trash::item;
 use crate::trash::scope::{Owner, Scope, item_of};
 
+/// Keeps a mount's lost row as a lost value, if it stores an object that an ordinary route reads
+/// and writes. It finds that route by reading each candidate path with and without the row.
 pub(super) async fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let (kernel, Some(mount), Some(record)) = (cx.kernel, cx.mount, lost.value.clone()) else {
         return Ok(());
@@ -66,7 +68,8 @@ impl Current {
     }
 }
 
-/// Keeps and reports an object's settings. If they are too large, the row gets the generic finding.
+/// Stores an object's settings as a lost value, and reports that they can be restored. If they are
+/// too large, it does neither, and the row gets the generic finding.
 pub(super) fn offer(
     rows: &mut dyn Storage,
     lost: &mut LostRow<'_>,
@@ -103,7 +106,8 @@ pub(super) fn offer(
     Ok(())
 }
 
-/// The paths that show and write settings, and that end like the row.
+/// Lists the API paths whose object a storage row may hold: those that both read and write
+/// settings, and end in the row's last segment. The row's own path comes first.
 fn candidates(engine: &dyn Engine, mount: &MountRecord, row: &str) -> Vec<String> {
     let (routes, last) = (engine.routes(&mount.options), row.rsplit('/').next().unwrap_or(row));
     let serving = |operation| routes.iter().filter(move |it| it.operations.contains(&operation));
@@ -124,7 +128,8 @@ fn candidates(engine: &dyn Engine, mount: &MountRecord, row: &str) -> Vec<String
     paths
 }
 
-/// The data of the ordinary read, if the engine finds any.
+/// Reads an object through its engine's ordinary route, without authorization. Returns `None` if
+/// the read has no data, or fails for any reason but load.
 pub(super) async fn read(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -139,7 +144,8 @@ pub(super) async fn read(
     }
 }
 
-/// Returns whether it replaces an object, and warnings. `path` is that of the ordinary write.
+/// Restores a lost role, user or configuration of a mount, authorized as the ordinary write to
+/// `path`. Returns whether it replaces an existing object, and warnings.
 pub(super) async fn restore(
     cx: &mut Context<'_>,
     scope: &Scope<'_>,

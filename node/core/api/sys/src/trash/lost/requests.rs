@@ -121,7 +121,8 @@ pub(super) async fn purge(
     Data::new(&Purged { purged: all.len().min(PURGED_MAX) as u64, more: all.len() > PURGED_MAX })
 }
 
-/// Up to `limit` values at the request's path, newest first. Fails if there are none.
+/// Loads up to `limit` of the selected values at the request's path, newest first. Fails if the
+/// caller can see none.
 fn find(
     selection: &Selection,
     cx: &mut Context<'_>,
@@ -146,7 +147,8 @@ fn find(
     if found.is_empty() { Err(not_found()) } else { Ok(found) }
 }
 
-/// The newest value. A deleted version also needs the permission to undelete it.
+/// Loads the newest selected value, to show or restore it. If it is a deleted version of a secret,
+/// the caller also needs the permission to undelete it.
 fn open(selection: &Selection, cx: &mut Context<'_>, scope: &Scope<'_>) -> Result<Stored, Error> {
     let stored = find(selection, cx, scope, 1)?.pop().ok_or_else(not_found)?;
     if let Some(owner) = &stored.found.owner
@@ -157,7 +159,8 @@ fn open(selection: &Selection, cx: &mut Context<'_>, scope: &Scope<'_>) -> Resul
     Ok(stored)
 }
 
-/// The error lists what is needed. It can name the item, which is in the request's path.
+/// Checks the permissions that the engine requires for an action, and lists them in the error. That
+/// reveals no name, because the item is in the request's path.
 fn authorize(
     scope: &Scope<'_>,
     owner: &Owner,
@@ -197,7 +200,8 @@ impl<'a> Secret<'a> {
         format!("{}{}", self.owner.mount.path, self.engine.path(name))
     }
 
-    /// Returns whether it replaces a value for good, and warnings.
+    /// Writes the lost secret to the path `to` through its ordinary route. Returns whether that
+    /// replaces a value which no version keeps, and warnings.
     async fn restore(
         &self,
         cx: &mut Context<'_>,

@@ -37,8 +37,8 @@ const RESTRICTING: [&str; 5] = [
     "identity/group-alias",
 ];
 
-/// Refuses a restore that `cx.tx` has, or closes its logins, if restrictions are missing. Returns
-/// warnings.
+/// Checks for missing restrictions after `cx.tx` has restored a lost value. If there are any, it
+/// fails or closes logins, unless the caller has agreed to wider access. Returns warnings.
 pub(super) async fn check(
     cx: &mut Context<'_>,
     scope: &Scope<'_>,
@@ -68,7 +68,8 @@ pub(super) async fn check(
 
 const DELETER_BYTES: usize = 16;
 
-/// Sets what the trash reads from its own records.
+/// Limits `opening` to what this lost value makes usable. [`Opening::of`] takes that from the
+/// trash's records, which a lost value does not have, so this uses the value's body.
 async fn narrow(
     scope: &Scope<'_>,
     before: &mut Transaction,
@@ -119,7 +120,8 @@ async fn narrow(
     Ok(())
 }
 
-/// The guards of the lost values in the transaction's namespace. `None` if there are too many.
+/// Derives a guard from each lost value of the transaction's namespace that has a restriction which
+/// is missing here. Returns `None` if there are too many values to examine.
 pub(in crate::trash) async fn guards(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -156,7 +158,8 @@ pub(super) async fn note_purge(
     guard.store(tx, &entry)
 }
 
-/// The newest value of each object that can restrict.
+/// Loads the newest lost value of each object that can restrict access: policies, identity objects,
+/// and everything in auth mounts. Returns `None` if there are too many.
 async fn newest(scope: &Scope<'_>, tx: &mut Transaction) -> Result<Option<Vec<Stored>>, Error> {
     let (kernel, table) = (scope.kernel, scope.kernel.mounts.at(tx)?);
     let auth = table.mounts().filter(|it| it.is_auth());
@@ -203,7 +206,8 @@ fn logins(all: &[Stored]) -> Logins {
     logins
 }
 
-/// What a value has that the current object lacks, if that may restrict.
+/// Builds a guard for the rules, policies or memberships that a lost value has and the current
+/// object lacks. Returns `None` if nothing that may restrict is missing.
 async fn guard(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -310,7 +314,8 @@ fn of_group_alias(tx: &mut Transaction, body: &Value) -> Result<Option<Guard>, E
     Ok(Some(guard.needing([conclave_identity_api::trash_path("group", &id, &group.name)])))
 }
 
-/// A missing user, role or configuration allows no login, so it lifts nothing.
+/// Builds the guard of a lost user, role, mapping, CRL or configuration of an auth mount. A user,
+/// role or configuration that is missing altogether needs none, because nobody can log in with it.
 async fn of_login_object(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -336,7 +341,8 @@ async fn of_login_object(
     Ok((!lifted.policies.is_empty()).then(|| guard.lifting(Some(lifted))))
 }
 
-/// An entity with its current and its lost aliases.
+/// Describes an entity with all its logins: the aliases that it has here, and those that are still
+/// lost values.
 fn holder(tx: &mut Transaction, id: &str, lost: &Logins) -> Result<Holder, Error> {
     let mut holder = Holder::default();
     (holder.id, holder.logins) = (id.into(), lost.get(id).cloned().unwrap_or_default());
@@ -364,12 +370,12 @@ fn alias_fields(body: &Value) -> [String; 3] {
     ["canonical_id", "mount_accessor", "name"].map(|field| text(&body[field]))
 }
 
-/// The ID of an entity or group.
+/// Returns the ID of a lost entity or group, which is the last segment of its row.
 fn id_of(stored: &Stored) -> &str {
     stored.value.row.rsplit('/').next().unwrap_or_default()
 }
 
-/// An object's settings; `null` for a secret.
+/// Parses the settings of a lost object. Returns `null` for a secret.
 fn body(Stored { value, .. }: &Stored) -> Value {
     value.route.as_ref().and_then(|_| serde_json::from_slice(&value.data).ok()).unwrap_or_default()
 }
@@ -378,7 +384,7 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// The entries of a list, or of a string with commas.
+/// Returns the entries of a JSON list, or of a comma-separated string.
 fn texts(value: &Value) -> Vec<String> {
     match value {
         Value::Array(all) => all.iter().map(text).collect(),

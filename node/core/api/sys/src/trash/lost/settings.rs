@@ -12,7 +12,8 @@ use conclave_kernel::mounts::MountRecord;
 use conclave_mount::repair::{Fate, LostRow, OldState};
 use conclave_mount::{Entry, ListPage, Request, Storage, StorageError};
 
-/// Returns whether the engine has restored them.
+/// Passes a lost record to the engine, so that it restores the settings and keeps the current
+/// credential. Returns `false` if the engine has no hook for this row.
 pub(super) fn restore(
     cx: &mut Context<'_>,
     mount: &MountRecord,

@@ -24,7 +24,8 @@ pub(super) struct ValueKey {
 }
 
 impl ValueKey {
-    /// The values at `path`, newest first.
+    /// Lists the keys of the lost values at `path`, newest first: those in the path's mount, and
+    /// then those of the core.
     pub(super) fn all(
         kernel: &Kernel,
         tx: &mut Transaction,
@@ -54,7 +55,8 @@ impl ValueKey {
 }
 
 impl Stored {
-    /// The kind of the finding that an engine may have reported about this value alone.
+    /// Returns the kind of the finding that an engine may have reported for this value alone, such
+    /// as for a secret's metadata. Restoring or purging the value must close that finding too.
     pub(super) fn own_finding(&self) -> Option<&str> {
         (self.found.owner.is_some() && self.value.record.is_none())
             .then_some(self.value.kind.as_str())
@@ -81,7 +83,8 @@ pub(in crate::trash) fn erase_at(
     lost_value::erase(&mut storage(tx, owner), name)
 }
 
-/// Whether the caller's policies hide the name, whether or not it has a value.
+/// Whether the caller's policies hide `path`. It does not depend on whether the path has a lost
+/// value, so that an error does not reveal that.
 pub(super) fn is_hidden(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -93,7 +96,8 @@ pub(super) fn is_hidden(
     Ok(scope.hides(&Found { entry, path: path.into(), owner }))
 }
 
-/// The rows of a mount, or of the core.
+/// Opens the storage that holds the lost values of `owner`: its mount's, or the core's for a system
+/// object.
 pub(super) fn storage<'a>(tx: &'a mut Transaction, owner: Option<&Owner>) -> MountStorage<'a> {
     let core = MountRecord { id: MountId::CORE.0.to_vec(), ..MountRecord::default() };
     MountStorage::new(tx, owner.map_or(&core, |it| &it.mount))

@@ -52,6 +52,8 @@ struct Object {
     record: Option<Vec<u8>>,
 }
 
+/// Keeps a lost policy, token role or identity object as a lost value, unless this cluster has the
+/// same settings.
 pub(super) fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let (wall, rows) = (cx.kernel.wall_time(cx.now_ms), &mut storage(cx.tx, None));
     let Some(mut old) = describe(lost.old.rows(), lost.path, wall)? else {
@@ -89,7 +91,9 @@ pub(super) fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(
     offer(&mut storage(cx.tx, None), lost, &old.path, &value, current, cx.now_ms)
 }
 
-/// Whether it is a new entity with a generated name and no settings, or the alias of one.
+/// Whether a login created the object automatically: it is a new entity with a generated name and
+/// no settings, or the alias of one. The next login would create another, so it rarely needs a
+/// restore.
 fn is_from_login(lost: &mut LostRow<'_>, object: &Object) -> Result<bool, Error> {
     let row = match object.kind {
         Kind::Entity => lost.path.to_owned(),
@@ -114,6 +118,8 @@ pub(super) fn parse(json: &[u8]) -> Result<Value, Error> {
     serde_json::from_slice(json).map_err(|_| Error::internal("a lost value is not JSON"))
 }
 
+/// Loads the object that `row` stores, as the path and body of its ordinary write. Returns `None`
+/// if the row is missing or stores no such object.
 fn describe(rows: &mut dyn Storage, row: &str, wall: WallTime) -> Result<Option<Object>, Error> {
     let (directory, name) = row.trim_start_matches("identity/").split_once('/').unwrap_or_default();
     let object =
@@ -177,7 +183,8 @@ fn group(rows: &mut dyn Storage, group: GroupRecord) -> Result<Object, Error> {
     Ok(Object { kind: Kind::Group, path, body, record: Some(empty.encode_to_vec()) })
 }
 
-/// Returns whether it replaces an object, and warnings.
+/// Restores a lost system object through its ordinary write. Returns whether it replaces an
+/// existing object, and warnings.
 pub(super) async fn restore(
     cx: &mut Context<'_>,
     scope: &Scope<'_>,
@@ -213,7 +220,7 @@ pub(super) async fn restore(
     Ok((exists, warnings))
 }
 
-/// The warning for an OIDC provider that allows clients which do not exist.
+/// Builds a warning if `body` is that of an OIDC provider which allows clients that do not exist.
 fn unknown_clients(tx: &mut Transaction, body: &Value) -> Result<Option<String>, Error> {
     let ids = body["allowed_client_ids"].as_array().into_iter().flatten();
     let mut unknown = Vec::new();
@@ -235,7 +242,8 @@ fn unknown_clients(tx: &mut Transaction, body: &Value) -> Result<Option<String>,
     }))
 }
 
-/// Whether the write would change an identity object that has another ID.
+/// Whether an entity, group or entity alias already has the name in `body`. Writing the lost value
+/// would then change that object, even if it has another ID.
 fn is_name_taken(tx: &mut Transaction, kind: Kind<'_>, body: &Value) -> Result<bool, Error> {
     let [name, accessor] =
         ["name", "mount_accessor"].map(|it| body[it].as_str().unwrap_or_default());

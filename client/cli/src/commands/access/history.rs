@@ -1,15 +1,17 @@
 //! `conclave access history` and `conclave access last-use`.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
-use conclave_sdk::Operation;
-use serde_json::Value;
+use conclave_routes::Call;
+use conclave_routes::fields::Integer;
+use conclave_routes::history::{self, Entry, LastUseQuery, Query};
+use serde::Serialize;
+use serde_json::json;
 
-use super::pages::{self, PAGE_ROWS_MAX};
-use crate::commands::review::{items, joined, table_or};
+use super::pages::{self, PAGE_ROWS_MAX, Paged};
+use crate::api::Typed;
+use crate::commands::review::table_or;
 use crate::output::{Format, plain};
-use crate::{Context, Failure, Output, Response};
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct History {
@@ -25,32 +27,39 @@ pub(crate) struct History {
 
 impl History {
     pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (format, since) = (context.format()?, self.since.as_deref());
-        let response = read(context, "history", &self.path, since, self.limit).await?;
-        let columns = [
-            ("Path", "path"),
-            ("Action", "action"),
-            ("Version", "version"),
-            ("Name", "display_name"),
-            ("Entity", "entity_name"),
-            ("Accessor", "accessor"),
-            ("Count", "count"),
-            ("First", "first_time"),
-            ("Last", "last_time"),
-        ];
-        let entries = items(&response.data["entries"]).cloned().map(with_login_name).collect();
-        let text = table("No access was recorded.", &entries, &columns);
-        Ok(show(format, &response, text))
+        let format = context.format()?;
+        let call = |limit, after| {
+            let query = Query { path: self.path.clone(), since: self.since.clone(), limit, after };
+            history::READ.call(&[], &query)
+        };
+        let joined = read(context, self.limit, call).await?;
+        let header =
+            ["Path", "Action", "Version", "Name", "Entity", "Accessor", "Count", "First", "Last"];
+        let text = table("No access was recorded.", header, &joined.data.entries, |it| {
+            [
+                it.path.clone(),
+                name(it.action),
+                number(it.version),
+                it.display_name.clone(),
+                entity_name(it).to_owned(),
+                it.accessor.clone(),
+                number(it.span.count),
+                it.span.first_time.clone(),
+                it.span.last_time.clone(),
+            ]
+        });
+        Ok(show(format, &joined, text))
     }
 }
 
-/// Replaces a generated entity name with that of its user or role.
-fn with_login_name(mut entry: Value) -> Value {
-    let has_login = entry["login_name"].as_str().is_some_and(|name| !name.is_empty());
-    if has_login && plain(&entry["entity_name"]).starts_with("entity_") {
-        entry["entity_name"] = entry["login_name"].take();
+/// Returns the entity's name or, if that is generated, the name of its user or role.
+fn entity_name(entry: &Entry) -> &str {
+    let is_generated = entry.entity_name.starts_with("entity_");
+    if is_generated && !entry.login_name.is_empty() {
+        &entry.login_name
+    } else {
+        &entry.entity_name
     }
-    entry
 }
 
 #[derive(Debug, Args)]
@@ -66,65 +75,73 @@ pub(crate) struct LastUse {
 impl LastUse {
     pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let response = read(context, "last-use", &self.path, None, self.limit).await?;
-        let columns = [("Path", "path"), ("Last use", "last_time")];
-        let text = table("No use was recorded.", &response.data["entries"], &columns);
-        Ok(show(format, &response, text))
+        let call = |limit, after| {
+            let query = LastUseQuery { path: Some(self.path.clone()), limit, after };
+            history::LAST_USE.call(&[], &query)
+        };
+        let joined = read(context, self.limit, call).await?;
+        let text =
+            table("No use was recorded.", ["Path", "Last use"], &joined.data.entries, |it| {
+                [it.path.clone(), it.last_time.clone()]
+            });
+        Ok(show(format, &joined, text))
     }
 }
 
-async fn read(
+/// Reads up to `limit` entries. `call` builds the request for a page size and a cursor.
+async fn read<T: Paged>(
     context: &Context,
-    name: &str,
-    path: &str,
-    since: Option<&str>,
     limit: u64,
-) -> Result<Response, Failure> {
-    let mut query = BTreeMap::from([("path".to_owned(), path.to_owned())]);
-    query.insert("limit".to_owned(), limit.min(PAGE_ROWS_MAX).to_string());
-    query.extend(since.map(|since| ("since".to_owned(), since.to_owned())));
-    let (api, route) = (context.api().await?, format!("sys/access/{name}"));
-    let (api, route) = (&api, &route);
+    call: impl Fn(Option<Integer>, Option<String>) -> Call<T>,
+) -> Result<Typed<T>, Failure> {
+    let api = &context.api().await?;
     let fetch = |after: Option<String>| {
-        let mut query = query.clone();
-        query.extend(after.map(|after| ("after".to_owned(), after)));
-        async move { api.call("reading the access history", Operation::Read, route, &query, None).await }
+        let call = call(Some(Integer(limit.min(PAGE_ROWS_MAX))), after);
+        async move { api.send("reading the access history", &call).await }
     };
     pages::follow(fetch(None).await?, limit, |after| fetch(Some(after))).await
 }
 
-/// A table of `list`. Each column has a title and a field.
-pub(super) fn table(empty: &str, list: &Value, columns: &[(&str, &str)]) -> String {
-    let cell = |value: &Value| match value {
-        Value::Array(_) => joined(value, ", "),
-        _ if value.as_u64() == Some(0) => String::new(),
-        _ => plain(value),
-    };
-    let row = |item: &Value| Vec::from_iter(columns.iter().map(|(_, field)| cell(&item[*field])));
-    let header = Vec::from_iter(columns.iter().map(|(title, _)| *title));
-    table_or(empty, &header, &Vec::from_iter(items(list).map(row)))
+/// Renders a table with the `cells` of each row, or `empty` if there are no rows.
+pub(super) fn table<T, const N: usize>(
+    empty: &str,
+    header: [&str; N],
+    rows: &[T],
+    cells: impl Fn(&T) -> [String; N],
+) -> String {
+    table_or(empty, &header, &Vec::from_iter(rows.iter().map(|row| Vec::from(cells(row)))))
+}
+
+/// Returns the name that a status, type or reason has in the API.
+pub(super) fn name(variant: impl Serialize) -> String {
+    plain(&json!(variant))
+}
+
+/// Formats a version or a count for a table, in which 0 is an empty cell.
+pub(super) fn number(number: u64) -> String {
+    if number == 0 { String::new() } else { number.to_string() }
 }
 
 /// The response as a document, or `text` followed by the time that it covers.
-pub(super) fn show(format: Format, response: &Response, text: String) -> Output {
+pub(super) fn show(format: Format, joined: &Typed<impl Paged>, text: String) -> Output {
     if !format.is_table() {
-        let mut data = response.object().cloned().unwrap_or_default();
-        data.insert("warnings".into(), response.warnings.clone().into());
+        let mut data = pages::document(joined);
+        data.insert("warnings".into(), joined.response.warnings.clone().into());
         return Output::document(format, &data.into());
     }
-    let (window, mut lines) = (&response.data["window"], vec![text]);
-    let times = |span: &Value| format!("{} to {}", plain(&span["from"]), plain(&span["to"]));
-    lines.push(match (window["recording"] == true, window["complete"] == true) {
+    let (window, mut lines) = (joined.data.window().cloned().unwrap_or_default(), vec![text]);
+    let times = format!("{} to {}", window.from, window.to);
+    lines.push(match (window.recording, window.complete) {
         (false, _) => "The history is turned off; see sys/config/access-history.".to_owned(),
-        (true, true) => format!("Covers {}, without gaps.", times(window)),
-        (true, false) => format!("Covers {}. Incomplete: check the audit log.", times(window)),
+        (true, true) => format!("Covers {times}, without gaps."),
+        (true, false) => format!("Covers {times}. Incomplete: check the audit log."),
     });
-    for gap in items(&window["gaps"]) {
-        let cause = format!("{} {}", plain(&gap["node"]), plain(&gap["reason"]));
-        lines.push(format!("Gap from {}: {}", times(gap), cause.trim()));
+    for gap in window.gaps {
+        let cause = format!("{} {}", gap.node, name(gap.reason));
+        lines.push(format!("Gap from {} to {}: {}", gap.from, gap.to, cause.trim()));
     }
-    if response.data["truncated"] == true {
+    if joined.data.is_truncated() {
         lines.push("There are more entries; raise -limit.".to_owned());
     }
-    Output::new(lines.join("\n") + "\n").with_notes(&response.warning_text())
+    Output::new(lines.join("\n") + "\n").with_notes(&joined.response.warning_text())
 }

@@ -4,19 +4,17 @@ use std::io::{IsTerminal, Write, stderr, stdin};
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use conclave_routes::fields::Integer;
+use conclave_routes::leaks::{self, REPORT, REVOKE, Reason, Report};
 use conclave_sdk::{ErrorCode, parse_duration};
-use serde_json::{Value, json};
 
-use super::history::{show, table};
+use super::history::{name, number, show, table};
 use super::pages::{self, PAGE_ROWS_MAX};
+use crate::api::Typed;
 use crate::commands::confirmation::Confirmation;
 use crate::commands::monitor::sleep;
-use crate::commands::review::items;
 use crate::output::Format;
-use crate::{Context, Failure, Output, Response, exit, terminal};
-
-const REPORT: &str = "sys/access/leak/report";
-const REVOKE: &str = "sys/access/leak/revoke";
+use crate::{Context, Failure, Output, exit, terminal};
 
 /// How often a revocation is resumed after the loss of a leader.
 const RETRIES_MAX: usize = 5;
@@ -104,25 +102,25 @@ impl Revoke {
             let report = self.query.report(context, &body).await?;
             let shown = show(Format::Table, &report, sections(&report.data));
             let _ = writeln!(stderr(), "{}{}", shown.text, shown.notes);
-            let action = format!("Revoke the active credentials ({})", report.data["remaining"]);
+            let action = format!("Revoke the active credentials ({})", report.data.remaining);
             Confirmation::default().ask(context, &action)?;
             // A duration would mean a later time in each request.
-            body["since"] = report.data["since"].clone();
+            body.since = Some(report.data.since);
         }
         let (mut total, mut waits) = (0, 0);
         loop {
             let action = "revoking (it is safe to repeat)";
-            let send = async |body: Value| api.write(action, REVOKE, &body).await;
+            let send = async |body: leaks::Leak| api.send(action, &REVOKE.call(&[], &body)).await;
             let response = resume(body.clone(), send).await?;
-            let [revoked, remaining] = counts(&response);
-            let is_pending = items(&response.data["unknown"]).any(|it| it["reason"] == "pending");
+            let Report { revoked, remaining, .. } = response.data;
+            let is_pending = response.data.unknown.iter().any(|it| it.reason == Reason::Pending);
             if is_pending && remaining == 0 && waits < WAITS_MAX {
                 waits += 1;
                 sleep(RETRY_PAUSE).await;
             } else if revoked == 0 || remaining == 0 {
                 let fetch = |after| resume(with_cursor(&body, after), send);
                 let mut response = pages::follow(response, self.query.limit, fetch).await?;
-                response.data["revoked"] = (total + counts(&response)[0]).into();
+                response.data.revoked += total;
                 let (summary, is_done) = summary(&response.data);
                 let code = if is_done { exit::SUCCESS } else { exit::SERVER_ERROR };
                 return Ok(
@@ -130,21 +128,16 @@ impl Revoke {
                 );
             }
             total += revoked;
-            body["since"] = response.data["since"].clone();
+            body.since = Some(response.data.since);
         }
     }
 }
 
-fn counts(response: &Response) -> [u64; 2] {
-    ["revoked", "remaining"].map(|name| response.data[name].as_u64().unwrap_or(0))
-}
-
 /// The last lines of a revocation, and whether every credential is known to have ended.
-fn summary(data: &Value) -> (String, bool) {
-    let [revoked, remaining, pending, irrevocable] =
-        ["revoked", "remaining", "pending", "irrevocable"].map(|it| data[it].as_u64().unwrap_or(0));
+fn summary(report: &Report) -> (String, bool) {
+    let Report { complete, revoked, remaining, pending, irrevocable, .. } = *report;
     // A node of version 0.2.0 cannot tell, and sends no `complete`.
-    let is_done = data["complete"] == true && remaining + pending + irrevocable == 0;
+    let is_done = complete && remaining + pending + irrevocable == 0;
     let mut text =
         format!("\nRevoked: {}. Still active: {remaining}.", revoked.saturating_sub(pending));
     if !is_done {
@@ -156,21 +149,19 @@ fn summary(data: &Value) -> (String, bool) {
     (text, is_done)
 }
 
-fn with_cursor(body: &Value, after: String) -> Value {
-    let mut body = body.clone();
-    body["after"] = after.into();
-    body
+fn with_cursor(body: &leaks::Leak, after: String) -> leaks::Leak {
+    leaks::Leak { after: Some(after), ..body.clone() }
 }
 
 /// Repeats a revocation whose outcome is unknown, which is safe. A relative start time is extended
 /// by the delay, so that it covers the same credentials.
 async fn resume<T>(
-    mut body: Value,
-    mut send: impl AsyncFnMut(Value) -> Result<T, Failure>,
+    mut body: leaks::Leak,
+    mut send: impl AsyncFnMut(leaks::Leak) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     #[expect(clippy::disallowed_methods, reason = "the command runs in real time")]
     let started = Instant::now();
-    let ago = body["since"].as_str().filter(|text| !text.is_empty()).and_then(parse_duration);
+    let ago = body.since.as_deref().filter(|text| !text.is_empty()).and_then(parse_duration);
     for _ in 0..RETRIES_MAX {
         match send(body.clone()).await {
             Err(failure) if failure.code() == Some(ErrorCode::OutcomeUnknown) => {}
@@ -179,38 +170,43 @@ async fn resume<T>(
         let _ = writeln!(stderr(), "Resuming after an interruption; the count may be too low.");
         sleep(RETRY_PAUSE).await;
         if let Some(ago) = ago {
-            body["since"] =
-                format!("{}ms", ago.saturating_add(started.elapsed()).as_millis()).into();
+            body.since = Some(format!("{}ms", ago.saturating_add(started.elapsed()).as_millis()));
         }
     }
     send(body).await
 }
 
 impl Query {
-    async fn report(&self, context: &Context, body: &Value) -> Result<Response, Failure> {
+    async fn report(
+        &self,
+        context: &Context,
+        body: &leaks::Leak,
+    ) -> Result<Typed<Report>, Failure> {
         let api = &context.api().await?;
-        let send = |body: Value| async move { api.write("tracing the leak", REPORT, &body).await };
+        let send = |body: leaks::Leak| async move {
+            api.send("tracing the leak", &REPORT.call(&[], &body)).await
+        };
         pages::follow(send(body.clone()).await?, self.limit, |after| send(with_cursor(body, after)))
             .await
     }
 
-    fn body(&self, context: &Context) -> Result<Value, Failure> {
+    fn body(&self, context: &Context) -> Result<leaks::Leak, Failure> {
         let secret = |text: &Option<String>, prompt: &str| match text.as_deref() {
             Some("-") => terminal::read_secret(prompt).map(Some),
             _ => Ok(text.clone()),
         };
         let token = secret(&self.subject.leaked_token, "Leaked token (will be hidden): ")?;
-        let fields = [
-            ("token", token.map(|text| token_in(&text, context.namespace())).transpose()?),
-            ("secret_id", secret(&self.subject.secret_id, "Leaked secret ID (will be hidden): ")?),
-            ("accessor", self.subject.accessor.clone()),
-            ("secret_id_accessor", self.subject.secret_id_accessor.clone()),
-            ("entity", self.subject.entity.clone()),
-            ("role", self.role.clone()),
-            ("since", self.since.clone()),
-        ];
-        let given = fields.into_iter().filter_map(|(name, value)| Some((name, json!(value?))));
-        Ok(given.chain([("limit", json!(self.limit.min(PAGE_ROWS_MAX)))]).collect())
+        Ok(leaks::Leak {
+            token: token.map(|text| token_in(&text, context.namespace())).transpose()?,
+            secret_id: secret(&self.subject.secret_id, "Leaked secret ID (will be hidden): ")?,
+            accessor: self.subject.accessor.clone(),
+            secret_id_accessor: self.subject.secret_id_accessor.clone(),
+            entity: self.subject.entity.clone(),
+            role: self.role.clone(),
+            since: self.since.clone(),
+            limit: Some(Integer(self.limit.min(PAGE_ROWS_MAX))),
+            after: None,
+        })
     }
 }
 
@@ -234,47 +230,51 @@ fn token_in(text: &str, namespace: &str) -> Result<String, Failure> {
     token.ok_or_else(|| Failure::local("the link has no token".into()))
 }
 
-fn sections(data: &Value) -> String {
-    let section = |title: &str, field: &str, columns: &[(&str, &str)]| {
-        format!("{title}:\n{}", table("None.", &data[field], columns))
-    };
-    let (path, status, last) = (("Path", "path"), ("Status", "status"), ("Last", "last_time"));
-    let (action, created) = (("Action", "action"), ("Created", "created_time"));
-    let secrets = [path, ("Version", "version"), status, ("Keys", "keys"), last];
-    let unknown = items(&data["unknown"]).next().map(|_| {
-        section(
-            "\nThis report is incomplete",
-            "unknown",
-            &[("Reason", "reason"), ("Details", "message")],
-        )
+/// Renders each list of a report as a table with a title.
+fn sections(report: &Report) -> String {
+    let header = ["Path", "Version", "Status", "Keys", "Last"];
+    let secrets = table("None.", header, &report.secrets, |it| {
+        let (keys, last) = (it.keys.join(", "), it.span.last_time.clone());
+        [it.path.clone(), number(it.version), name(it.status), keys, last]
     });
-    [
-        section("Secrets that were read, and their copies", "secrets", &secrets),
-        section(
-            "Credentials",
-            "credentials",
-            &[("Type", "type"), path, status, ("ID", "id"), created],
-        ),
-        section("Other activity", "activity", &[path, action, ("Count", "count"), last]),
-        section("To do by hand", "manual", &[path, action]),
-    ]
-    .join("\n")
-        + &unknown.unwrap_or_default()
+    let header = ["Type", "Path", "Status", "ID", "Created"];
+    let credentials = table("None.", header, &report.credentials, |it| {
+        [name(it.kind), it.path.clone(), name(it.status), it.id.clone(), it.created_time.clone()]
+    });
+    let activity = table("None.", ["Path", "Action", "Count", "Last"], &report.activity, |it| {
+        [it.path.clone(), name(it.action), number(it.span.count), it.span.last_time.clone()]
+    });
+    let manual = table("None.", ["Path", "Action"], &report.manual, |it| {
+        [it.path.clone(), it.action.clone()]
+    });
+    let mut text = format!(
+        "Secrets that were read, and their copies:\n{secrets}\nCredentials:\n{credentials}\n\
+         Other activity:\n{activity}\nTo do by hand:\n{manual}"
+    );
+    if !report.unknown.is_empty() {
+        text += "\nThis report is incomplete:\n";
+        text += &table("None.", ["Reason", "Details"], &report.unknown, |it| {
+            [name(it.reason), it.message.clone()]
+        });
+    }
+    text
 }
 
 #[cfg(test)]
 mod tests {
     use conclave_sdk::{Error, Operation};
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::failure::ApiFailure;
 
     #[test]
     fn a_revocation_succeeds_only_if_it_is_complete_and_nothing_is_left() {
-        assert!(summary(&json!({"complete": true, "revoked": 1})).1);
-        assert!(!summary(&json!({"complete": false})).1);
+        let is_done = |report: Value| summary(&serde_json::from_value(report).unwrap()).1;
+        assert!(is_done(json!({"complete": true, "revoked": 1})));
+        assert!(!is_done(json!({"complete": false})));
         for count in ["remaining", "pending", "irrevocable"] {
-            assert!(!summary(&json!({"complete": true, count: 1})).1);
+            assert!(!is_done(json!({"complete": true, count: 1})));
         }
     }
 
@@ -290,8 +290,8 @@ mod tests {
     #[tokio::test]
     async fn only_an_unknown_outcome_is_resumed_and_keeps_its_start_time() {
         let mut sent = Vec::new();
-        let send = async |body: Value| {
-            sent.extend(body["since"].as_str().and_then(parse_duration));
+        let send = async |body: leaks::Leak| {
+            sent.extend(body.since.as_deref().and_then(parse_duration));
             if sent.len() > 1 {
                 return Err::<(), _>(Failure::Server("denied".into()));
             }
@@ -303,7 +303,8 @@ mod tests {
                 error: Error::OutcomeUnknown { message: String::new() },
             })))
         };
-        assert_eq!(resume(json!({"since": "1h"}), send).await.unwrap_err().to_string(), "denied");
+        let body = leaks::Leak { since: Some("1h".into()), ..leaks::Leak::default() };
+        assert_eq!(resume(body, send).await.unwrap_err().to_string(), "denied");
         assert_eq!(sent.len(), 2);
         assert!(sent[1] >= sent[0] + RETRY_PAUSE);
     }

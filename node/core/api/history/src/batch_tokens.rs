@@ -42,7 +42,7 @@ impl BatchTokens {
         let since_ms = oldest_ms.max(if has_history(&first) { snapshot.first_ms } else { 1 });
         snapshot.expired_ms = 0;
         let mut is_complete =
-            snapshot.window(since_ms, snapshot.head.evicted.credentials_ms).complete;
+            snapshot.window(since_ms, snapshot.head.evicted.credentials_ms).is_complete();
         let (mut tokens, mut memory, mut tx) =
             (BTreeMap::new(), report.part(0)?, kernel.transaction());
         let visit = snapshot.segments.visit(|segment| {

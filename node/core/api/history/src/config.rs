@@ -2,12 +2,11 @@
 
 use conclave_barrier::{MountId, Owner, Path, Transaction};
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Response, rows};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, rows};
 use conclave_mount::fields::{Boolean, DurationMs, Integer};
+use conclave_routes::history::{self, ConfigChange};
 use prost::Message;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
 
 /// The feature level that introduced the history.
 pub(crate) const FEATURE_LEVEL: u32 = 4;
@@ -56,23 +55,12 @@ fn row() -> Path {
     Path { owner: Owner::Cluster, mount: MountId::CORE, segments, flat: false }
 }
 
-pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Data<history::Config>, Error> {
     let Config { enabled, retention_ms, bytes_max, .. } = Config::load(cx.tx)?;
-    let retention = retention_ms / 1000;
-    Response::json(&json!({"enabled": enabled, "retention": retention, "max_bytes": bytes_max}))
+    Data::new(&history::Config { enabled, max_bytes: bytes_max, retention: retention_ms / 1000 })
 }
 
-#[derive(Deserialize, JsonSchema)]
-pub(crate) struct ConfigBody {
-    /// Whether nodes record the history. Defaults to true.
-    enabled: Option<Boolean>,
-    /// How long entries are kept, from 1 hour to 10 years. Defaults to 90 days.
-    retention: Option<DurationMs>,
-    /// The size of each namespace's compacted history, from 64 KiB to 256 MiB. Defaults to 16 MiB.
-    max_bytes: Option<Integer>,
-}
-
-pub(crate) fn write(cx: &mut Context<'_>, body: ConfigBody) -> Result<Response, Error> {
+pub(crate) fn write(cx: &mut Context<'_>, body: ConfigChange) -> Result<Data<()>, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
     let old = Config::load(cx.tx)?;
     let enabled = body.enabled.map_or(old.enabled, |Boolean(enabled)| enabled);
@@ -92,5 +80,5 @@ pub(crate) fn write(cx: &mut Context<'_>, body: ConfigBody) -> Result<Response, 
         return Err(Error::invalid("'max_bytes' must be between 65536 and 268435456"));
     }
     rows::write(cx.tx, &row(), &new)?;
-    Ok(Response::empty())
+    Ok(Data::empty())
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use conclave_barrier::{Owner, Path, Transaction};
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Kernel, rows};
+use conclave_routes::history;
 use prost::Message;
 use serde::Serialize;
 
@@ -158,8 +159,7 @@ pub struct Gap {
     pub namespace: Vec<u8>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, prost::Enumeration)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 #[doc(hidden)]
 pub enum Reason {
@@ -171,6 +171,21 @@ pub enum Reason {
     Sealed = 5,
     Merged = 6,
     Disabled = 7,
+}
+
+impl From<Reason> for history::GapReason {
+    fn from(reason: Reason) -> Self {
+        match reason {
+            Reason::Crash => Self::Crash,
+            Reason::Unreachable => Self::Unreachable,
+            Reason::Overflow => Self::Overflow,
+            Reason::SizeLimit => Self::SizeLimit,
+            Reason::Restore => Self::Restore,
+            Reason::Sealed => Self::Sealed,
+            Reason::Merged => Self::Merged,
+            Reason::Disabled => Self::Disabled,
+        }
+    }
 }
 
 impl Gap {
@@ -213,20 +228,9 @@ fn row(name: &str) -> Path {
 
 /// The time that a response covers, with its gaps.
 #[derive(Debug, Clone, Serialize)]
+#[serde(transparent)]
 pub struct Window {
-    recording: bool,
-    from: String,
-    to: String,
-    pub(crate) complete: bool,
-    gaps: Vec<GapView>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize)]
-struct GapView {
-    from: String,
-    to: String,
-    node: String,
-    reason: Reason,
+    pub(crate) view: history::Window,
 }
 
 impl Window {
@@ -241,32 +245,33 @@ impl Window {
         let from_ms = start_ms.max(since_ms);
         gaps.retain(|gap| gap.to_ms >= from_ms);
         gaps.sort();
-        let view = |gap: Gap| GapView {
+        let view = |gap: Gap| history::Gap {
             from: wall.format(gap.from_ms.max(from_ms)),
             to: wall.format(gap.to_ms),
-            reason: gap.reason(),
+            reason: gap.reason().into(),
             node: gap.node,
         };
-        Self {
+        let view = history::Window {
             recording,
             from: wall.format(from_ms),
             to: wall.format(wall.cluster_ms),
             complete: recording && gaps.is_empty() && (since_ms == 0 || since_ms >= start_ms),
             gaps: gaps.into_iter().map(view).collect(),
-        }
+        };
+        Self { view }
     }
 
     /// Whether nothing is missing from the requested time.
     pub fn is_complete(&self) -> bool {
-        self.complete
+        self.view.complete
     }
 
     /// Adds the gaps of another namespace.
     pub(crate) fn include(&mut self, other: Self) {
-        self.complete &= other.complete;
-        for gap in other.gaps {
-            if !self.gaps.contains(&gap) {
-                self.gaps.push(gap);
+        self.view.complete &= other.view.complete;
+        for gap in other.view.gaps {
+            if !self.view.gaps.contains(&gap) {
+                self.view.gaps.push(gap);
             }
         }
     }

@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 use conclave_barrier::NamespaceId;
 use conclave_budget::{Charge, Page};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::transaction::READ_BATCH;
-use conclave_kernel::{Error, Kernel, Response};
-use conclave_mount::fields::Integer;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use conclave_kernel::{Error, Kernel};
+use conclave_routes::history::{self, LastUse, LastUseQuery};
 
 use crate::config::{FEATURE, FEATURE_LEVEL};
 use crate::coverage::Window;
@@ -157,17 +155,10 @@ fn key(mount_accessor: &str, path: &str) -> Object {
     Object { path: path.to_owned(), mount: mount_accessor.to_owned(), mount_path: String::new() }
 }
 
-#[derive(Deserialize, JsonSchema)]
-pub(crate) struct LastUseQuery {
-    /// An object, a mount, or a prefix that ends in a slash. Defaults to the whole namespace.
-    path: Option<String>,
-    /// The most entries to return, least recently used first. Defaults to 1000.
-    limit: Option<Integer>,
-    /// The `next` value of the previous page.
-    after: Option<String>,
-}
-
-pub(crate) async fn list(cx: &mut Context<'_>, query: LastUseQuery) -> Result<Response, Error> {
+pub(crate) async fn list(
+    cx: &mut Context<'_>,
+    query: LastUseQuery,
+) -> Result<Data<history::Page<LastUse>>, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
     let path = query.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
     let (path, limit) = (query::check_path(cx, path)?, query::limit(query.limit)?);
@@ -175,7 +166,7 @@ pub(crate) async fn list(cx: &mut Context<'_>, query: LastUseQuery) -> Result<Re
     let (kernel, call, namespace) = (cx.kernel, cx.call, cx.tx.namespace());
     let reader = Reader::open(kernel).await?;
     let _slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
-    let mut page: Page = Page::new(after.unwrap_or_default(), limit, Charge::for_report());
+    let mut page = Page::new(after.unwrap_or_default(), limit, Charge::for_report());
     let uses = LastUses::read(reader, namespace, page.memory()).await?;
     let (selection, wall) =
         (Selection::new(kernel, &uses.mounts, path), kernel.wall_time(call.now_ms));
@@ -184,16 +175,14 @@ pub(crate) async fn list(cx: &mut Context<'_>, query: LastUseQuery) -> Result<Re
         let path = uses.mounts.path(object);
         if uses.mounts.of(object).is_some() && selection.contains(&path) {
             // A new use moves an entry to a later page, so paging misses none.
-            let row = || Ok(json!({"path": path, "last_time": wall.format(ms)}));
-            page.add(format!("{ms:016x}{path}"), row)?;
+            let key = format!("{ms:016x}{path}");
+            query::add_row(&mut page, key, || LastUse { last_time: wall.format(ms), path })?;
             hint = None;
         }
         if (index + 1).is_multiple_of(8 * READ_BATCH) {
             yield_now().await;
         }
     }
-    Ok(Response {
-        warnings: Vec::from_iter(hint),
-        ..query::respond(uses.window, &page, page.next())?
-    })
+    let next = page.next().map(String::from);
+    Ok(query::respond(uses.window, query::into_rows(page), next)?.with_warnings(hint))
 }

@@ -44,8 +44,11 @@ mod record;
 #[doc(hidden)]
 pub mod internal;
 
-use conclave_kernel::endpoint::{Endpoint, get, post};
+use conclave_kernel::endpoint::Endpoint;
+use conclave_kernel::internal::typed;
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
+use conclave_routes::history::{LAST_USE, READ, READ_CONFIG, WRITE_CONFIG};
+use conclave_routes::leaks::{REPORT, REVOKE, REVOKE_TOKENS};
 
 pub use batch_tokens::BatchTokens;
 pub use coverage::Window;
@@ -56,29 +59,27 @@ pub use recorder::SyncRead;
 
 /// The routes of the access history.
 pub fn routes() -> Vec<Endpoint> {
-    const CONFIG: &str = "sys/config/access-history";
     const LEAKED: &[&str] = &["token", "secret_id"];
     vec![
-        get("sys/access/history", "Show who read, used or changed a path.", query::history)
+        typed(READ, "Show who read, used or changed a path.", query::history).does(SHOWS),
+        typed(LAST_USE, "Show when secrets, roles and keys were used.", last_uses::list)
             .does(SHOWS),
-        get("sys/access/last-use", "Show when secrets, roles and keys were used.", last_uses::list)
-            .does(SHOWS),
-        post("sys/access/leak/report", "Show what a credential read and created.", leak::report)
+        typed(REPORT, "Show what a credential read and created.", leak::report)
             .does(SHOWS.secret(LEAKED))
             .read_only()
             .sudo(),
-        post("sys/access/leak/revoke", "Revoke a credential and what it created.", leak::revoke)
+        typed(REVOKE, "Revoke a credential and what it created.", leak::revoke)
             .does(DELETES.secret(LEAKED))
             .removes()
             .concurrent()
             .sudo(),
-        post("sys/access/leak/revoke-tokens", "Revoke tokens of an entity.", leak::revoke_tokens)
+        typed(REVOKE_TOKENS, "Revoke tokens of an entity.", leak::revoke_tokens)
             .does(DELETES)
             .removes()
             .concurrent()
             .sudo(),
-        get(CONFIG, "Read the access history's settings.", config::read).does(SHOWS).sudo(),
-        post(CONFIG, "Change the access history's settings.", config::write)
+        typed(READ_CONFIG, "Read the access history's settings.", config::read).does(SHOWS).sudo(),
+        typed(WRITE_CONFIG, "Change the access history's settings.", config::write)
             .does(CHANGES)
             .controls()
             .sudo(),

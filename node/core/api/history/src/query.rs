@@ -8,14 +8,14 @@ use std::sync::Arc;
 use conclave_barrier::{HashPurpose, Transaction};
 use conclave_budget::{Charge, Page};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::login::login_name;
 use conclave_kernel::transaction::{READ_BATCH, read_each};
-use conclave_kernel::wall_time::WallTime;
-use conclave_kernel::{Error, Kernel, Response, identity, namespaces};
+use conclave_kernel::{Error, Kernel, identity, namespaces};
 use conclave_mount::fields::Integer;
 use conclave_mount::{parse_duration, path};
+use conclave_routes::history::{self, Query};
 use prost::Message as _;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{FEATURE, FEATURE_LEVEL};
@@ -34,18 +34,6 @@ const ROW_BYTES: usize = 340;
 /// How long before a query an access may have begun and still be missing from it.
 const IN_FLIGHT_MS: u64 = 1000;
 
-#[derive(Deserialize, JsonSchema)]
-pub(crate) struct HistoryQuery {
-    /// A secret, role, user or key. A mount, or a path that ends in a slash, selects all below it.
-    path: String,
-    /// Omit entries that ended before this time: RFC 3339, a date, or a duration ago such as `24h`.
-    since: Option<String>,
-    /// The most entries to return, newest first. Defaults to 1000.
-    limit: Option<Integer>,
-    /// The `next` value of the previous page.
-    after: Option<String>,
-}
-
 /// The path, action, version and actor of an entry.
 type Key = (String, Action, u64, Arc<Actor>);
 
@@ -59,7 +47,10 @@ struct Cursor {
     after: String,
 }
 
-pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result<Response, Error> {
+pub(crate) async fn history(
+    cx: &mut Context<'_>,
+    query: Query,
+) -> Result<Data<history::Page<history::Entry>>, Error> {
     let (kernel, call, namespace) = (cx.kernel, cx.call, cx.tx.namespace());
     kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
     let (since_ms, limit) = (since_ms(cx, query.since.as_deref())?, limit(query.limit)?);
@@ -74,7 +65,7 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     let mut snapshot = reader.load(namespace, page.memory()).await?;
     let found =
         find(kernel, &mut snapshot, path, |actor| visible(actor, &home, &ancestors)).await?;
-    let warnings = Vec::from_iter(found.is_empty().then(|| hint(&snapshot.mounts, path)).flatten());
+    let warning = found.is_empty().then(|| hint(&snapshot.mounts, path)).flatten();
     for (index, (key, span)) in found.into_iter().enumerate() {
         if span.last_ms >= cursor.since_ms.max(snapshot.expired_ms) {
             let bytes = ROW_BYTES + key.0.len() + key.3.display_name.len();
@@ -91,7 +82,7 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     read_each(&kernel.barrier, &mut tx, &rows, |tx, (key, span)| {
         let hash = || kernel.barrier.keyed_hash(HashPurpose::Fingerprint, name(key).as_bytes());
         let id = is_paged.then(|| hex::encode(&hash()[..12]));
-        let entry = EntryView::new(kernel, tx, id, key, SpanView::new(reader.wall, *span))?;
+        let entry = entry_view(kernel, tx, id, key, span.view(reader.wall))?;
         snapshot.memory.add(2 * (entry.entity_name.len() + entry.login_name.len()))?;
         entries.push(entry);
         Ok(())
@@ -100,7 +91,7 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     let evicted = snapshot.head.evicted;
     let window = snapshot.window(cursor.since_ms, evicted.uses_ms.max(evicted.changes_ms));
     let next = page.next().map(|after| Cursor { after: after.to_owned(), ..cursor });
-    Ok(Response { warnings, ..respond(window, entries, next)? })
+    Ok(respond(window, entries, next)?.with_warnings(warning))
 }
 
 /// Collects and merges the entries that `path` selects. `visible` redacts their actors.
@@ -180,77 +171,61 @@ fn visible(actor: Actor, home: &[u8], ancestors: &[Vec<u8>]) -> Actor {
 }
 
 /// Builds the response for one page of entries.
-pub(crate) fn respond(
+pub(crate) fn respond<T: Serialize>(
     window: Window,
-    entries: impl Serialize,
+    entries: Vec<T>,
     next: Option<impl Serialize>,
-) -> Result<Response, Error> {
-    #[derive(Serialize)]
-    struct View<T> {
-        window: Window,
-        truncated: bool,
-        next: String,
-        entries: T,
-    }
-    Response::json(&View { window, truncated: next.is_some(), next: cursor::encode(next), entries })
+) -> Result<Data<history::Page<T>>, Error> {
+    let (truncated, next) = (next.is_some(), Some(cursor::encode(next)));
+    Data::new(&history::Page { window: window.view, truncated, next, entries })
 }
 
-#[derive(Serialize)]
-struct EntryView {
-    /// Identifies the entry across pages, if there are several.
-    #[serde(skip_serializing_if = "Option::is_none")]
+/// Builds a row and adds it to `page`, unless its key is outside the page. The row counts towards
+/// the page's size limit with the length of its JSON.
+pub(crate) fn add_row<T: Serialize>(
+    page: &mut Page<T>,
+    key: String,
+    row: impl FnOnce() -> T,
+) -> Result<(), Error> {
+    if !page.wants(&key) {
+        return Ok(());
+    }
+    let row = row();
+    let json = serde_json::to_vec(&row);
+    let bytes = json.map_err(|_| Error::internal("a row cannot be written as JSON"))?.len();
+    page.insert(key, row, bytes)
+}
+
+/// Returns the rows of a page in order, and frees the page.
+pub(crate) fn into_rows<T: Clone>(page: Page<T>) -> Vec<T> {
+    page.rows().cloned().collect()
+}
+
+/// Builds an entry of the response, with the current names of its actor's entity.
+fn entry_view(
+    kernel: &Kernel,
+    tx: &mut Transaction,
     id: Option<String>,
-    path: String,
-    action: Action,
-    version: u64,
-    display_name: String,
-    entity_id: String,
-    entity_name: String,
-    login_name: String,
-    accessor: String,
-    #[serde(flatten)]
-    span: SpanView,
-}
-
-impl EntryView {
-    fn new(
-        kernel: &Kernel,
-        tx: &mut Transaction,
-        id: Option<String>,
-        (path, action, version, actor): &Key,
-        span: SpanView,
-    ) -> Result<Self, Error> {
-        let entity = match actor.entity_id.as_str() {
-            "" => None,
-            id => identity::entity(tx, id)?,
-        };
-        let entity = entity.unwrap_or_default();
-        Ok(Self {
-            id,
-            path: path.clone(),
-            action: *action,
-            version: *version,
-            display_name: actor.display_name.clone(),
-            entity_id: actor.entity_id.clone(),
-            login_name: login_name(kernel, tx, &entity)?,
-            entity_name: entity.name,
-            accessor: actor.accessor.clone(),
-            span,
-        })
-    }
-}
-
-#[derive(Serialize)]
-pub(crate) struct SpanView {
-    first_time: String,
-    last_time: String,
-    count: u64,
-}
-
-impl SpanView {
-    pub(crate) fn new(wall: WallTime, Span { first_ms, last_ms, count }: Span) -> Self {
-        Self { first_time: wall.format(first_ms), last_time: wall.format(last_ms), count }
-    }
+    (path, action, version, actor): &Key,
+    span: history::Span,
+) -> Result<history::Entry, Error> {
+    let entity = match actor.entity_id.as_str() {
+        "" => None,
+        id => identity::entity(tx, id)?,
+    };
+    let entity = entity.unwrap_or_default();
+    Ok(history::Entry {
+        id,
+        path: path.clone(),
+        action: (*action).into(),
+        version: *version,
+        display_name: actor.display_name.clone(),
+        entity_id: actor.entity_id.clone(),
+        login_name: login_name(kernel, tx, &entity)?,
+        entity_name: entity.name,
+        accessor: actor.accessor.clone(),
+        span,
+    })
 }
 
 /// The paths that a query selects: the one that was sent, and the object that it names in the API.

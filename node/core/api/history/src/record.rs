@@ -5,9 +5,10 @@ use conclave_barrier::NamespaceId;
 use conclave_kernel::namespaces;
 use conclave_kernel::observer::HashedToken;
 use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::wall_time::WallTime;
+use conclave_routes::{history, leaks};
 use conclave_sync_state::Author;
 use prost::Message;
-use serde::Serialize;
 
 /// A segment is closed at this size, well below that of a log entry.
 pub(crate) const SEGMENT_BYTES: usize = 128 << 10;
@@ -147,10 +148,7 @@ pub struct Object {
     pub mount_path: String,
 }
 
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, prost::Enumeration,
-)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum Action {
     /// A secret's value was returned.
@@ -166,6 +164,18 @@ pub(crate) enum Action {
 impl Action {
     pub(crate) fn is_change(self) -> bool {
         matches!(self, Self::Write | Self::Delete)
+    }
+}
+
+impl From<Action> for history::Action {
+    fn from(action: Action) -> Self {
+        match action {
+            Action::Read => Self::Read,
+            Action::Use => Self::Use,
+            Action::Export => Self::Export,
+            Action::Write => Self::Write,
+            Action::Delete => Self::Delete,
+        }
     }
 }
 
@@ -192,6 +202,12 @@ impl Span {
         }
         self.last_ms = self.last_ms.max(other.last_ms);
         self.count = self.count.saturating_add(other.count);
+    }
+
+    /// Formats the span for a response, in wall time.
+    pub(crate) fn view(self, wall: WallTime) -> history::Span {
+        let Self { first_ms, last_ms, count } = self;
+        history::Span { first_time: wall.format(first_ms), last_time: wall.format(last_ms), count }
     }
 }
 
@@ -321,8 +337,7 @@ impl Credential {
 }
 
 /// The kinds of credentials, in the order of their revocation: first those that can create more.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, prost::Enumeration)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 #[doc(hidden)]
 pub enum Kind {
@@ -339,6 +354,24 @@ pub enum Kind {
     MfaRequest = 9,
     /// A destination or association of secrets sync. It is never stored.
     Sync = 10,
+}
+
+impl From<Kind> for leaks::CredentialKind {
+    fn from(kind: Kind) -> Self {
+        match kind {
+            Kind::Token => Self::Token,
+            Kind::BatchToken => Self::BatchToken,
+            Kind::SecretId => Self::SecretId,
+            Kind::Lease => Self::Lease,
+            Kind::Certificate => Self::Certificate,
+            Kind::SshCertificate => Self::SshCertificate,
+            Kind::RoleId => Self::RoleId,
+            Kind::SignIn => Self::SignIn,
+            Kind::External => Self::External,
+            Kind::MfaRequest => Self::MfaRequest,
+            Kind::Sync => Self::Sync,
+        }
+    }
 }
 
 /// The time of an object's last use or write, which is kept after its entries have expired.

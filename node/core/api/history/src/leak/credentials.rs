@@ -6,7 +6,7 @@ use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::transaction::ATTEMPTS_MAX;
 use conclave_kernel::{Error, ErrorCode, denials, errors, leases, tokens};
 use conclave_mount::trash;
-use serde::Serialize;
+use conclave_routes::leaks::Status;
 use serde_json::json;
 
 use super::scope::{Scope, field};
@@ -29,17 +29,6 @@ pub(super) struct Found {
     pub(super) error: String,
     /// What ends it, if it is a sync.
     pub(super) sync: Option<Box<Removal>>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Status {
-    Active,
-    /// Its lease has ended, but the external system has not confirmed the revocation.
-    Revoking,
-    Irrevocable,
-    /// Revoked, expired or used up.
-    Ended,
 }
 
 /// Looks up whether a credential is still valid, and whether it can be revoked. `compromised` has

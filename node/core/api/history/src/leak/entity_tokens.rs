@@ -5,34 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Response, errors, tokens};
-use conclave_mount::fields::{Boolean, StringList};
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, errors, tokens};
+use conclave_mount::fields::Boolean;
+use conclave_routes::leaks::{Kept, Leak, RevokeTokens, RevokedTokens, Status};
 
-use super::credentials::{Found, Status};
+use super::credentials::Found;
 use super::scope::Scope;
-use super::subject::{LeakBody, Subject};
+use super::subject::Subject;
 use super::trace::{Part, Trace};
 use super::{BATCH_CREDENTIALS, PASSES_MAX, lineage, revoke_batch};
 use crate::journal::yield_now;
 use crate::record::{Credential, Kind};
 use crate::snapshot::Reader;
 
-#[derive(Deserialize, JsonSchema)]
-pub(crate) struct Body {
-    /// The entity's ID, name or login name.
-    entity: String,
-    /// Revoke the tokens that it has or created with any of these policies.
-    policies: Option<StringList>,
-    /// Revoke all of its child tokens.
-    children: Option<Boolean>,
-    /// Revoke the tokens of all of its logins.
-    logins: Option<Boolean>,
-}
-
-pub(crate) async fn revoke_tokens(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(crate) async fn revoke_tokens(
+    cx: &mut Context<'_>,
+    body: RevokeTokens,
+) -> Result<Data<RevokedTokens>, Error> {
     let [children, logins] = [body.children, body.logins].map(|it| it == Some(Boolean(true)));
     let policies = body.policies.unwrap_or_default().0;
     if policies.is_empty() && !children && !logins {
@@ -43,8 +33,9 @@ pub(crate) async fn revoke_tokens(cx: &mut Context<'_>, body: Body) -> Result<Re
     let (kernel, call, mut memory) = (cx.kernel, cx.call, Charge::for_report());
     memory.allow(usize::MAX);
     let _slot = kernel.report_slots.for_revocation(&call.location.namespace.path).await;
-    let mut subject = Subject::new(cx, LeakBody::of_entity(body.entity), &mut memory).await?;
-    let (mut revoked, mut kept, mut complete) = (0, Vec::new(), false);
+    let leak = Leak { entity: Some(body.entity), ..Leak::default() };
+    let mut subject = Subject::new(cx, leak, &mut memory).await?;
+    let (mut revoked, mut kept, mut complete) = (0_usize, Vec::new(), false);
     cx.progress.begin();
     for _ in 0..PASSES_MAX {
         let before = revoked;
@@ -63,9 +54,7 @@ pub(crate) async fn revoke_tokens(cx: &mut Context<'_>, body: Body) -> Result<Re
         }
     }
     let truncated = kept.len() == KEPT_MAX;
-    Response::json(
-        &json!({"revoked": revoked, "kept": kept, "truncated": truncated, "complete": complete}),
-    )
+    Data::new(&RevokedTokens { complete, kept, revoked: revoked as u64, truncated })
 }
 
 struct Selection {
@@ -82,13 +71,12 @@ impl Selection {
         &self,
         trace: &Trace<'_, '_>,
         part: &Part<'_>,
-        kept: &mut Vec<Value>,
+        kept: &mut Vec<Kept>,
     ) -> Result<usize, Error> {
         let (scope, mut selected) = (&part.scope, Vec::new());
         let mut keep = |record: &Credential, selected: bool| {
             let path = scope.path(&record.origin);
-            let row =
-                json!({"type": record.kind(), "path": path, "id": record.id, "selected": selected});
+            let row = Kept { id: record.id.clone(), path, selected, kind: record.kind().into() };
             kept.extend((kept.len() < KEPT_MAX).then_some(row));
         };
         for found in held(trace, &part.credentials) {

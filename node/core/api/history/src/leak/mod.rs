@@ -19,14 +19,16 @@ use std::collections::BTreeMap;
 
 use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, ErrorCode, Response, errors, tokens};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, ErrorCode, errors, tokens};
+use conclave_routes::leaks::{Leak, Report, Status};
 
 use crate::record::{ENTRY_BYTES, digest, weight};
 use crate::snapshot::Reader;
-use credentials::{Found, Status};
+use credentials::Found;
 use report::Outcome;
 use scope::Scope;
-use subject::{LeakBody, Subject};
+use subject::Subject;
 use trace::Trace;
 
 pub(crate) use entity_tokens::revoke_tokens;
@@ -42,7 +44,7 @@ const BATCH_CREDENTIALS: usize = 32;
 /// The size of the collected credentials at which a pass stops searching further namespaces.
 const PASS_BYTES_MAX: usize = 16 << 20;
 
-pub(crate) async fn report(cx: &mut Context<'_>, body: LeakBody) -> Result<Response, Error> {
+pub(crate) async fn report(cx: &mut Context<'_>, body: Leak) -> Result<Data<Report>, Error> {
     let (kernel, call, mut memory) = (cx.kernel, cx.call, Charge::for_report());
     let _slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
     let mut subject = Subject::new(cx, body, &mut memory).await?;
@@ -51,7 +53,7 @@ pub(crate) async fn report(cx: &mut Context<'_>, body: LeakBody) -> Result<Respo
     report::respond(trace, Outcome::default()).await
 }
 
-pub(crate) async fn revoke(cx: &mut Context<'_>, body: LeakBody) -> Result<Response, Error> {
+pub(crate) async fn revoke(cx: &mut Context<'_>, body: Leak) -> Result<Data<Report>, Error> {
     let (kernel, call, mut memory) = (cx.kernel, cx.call, Charge::for_report());
     // The rest of the time is for the final report.
     let deadline = kernel.ports.clock.monotonic() + call.request.time_limit / 4;

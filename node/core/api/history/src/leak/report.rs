@@ -7,25 +7,24 @@ use std::ops::Range;
 use std::time::Duration;
 
 use conclave_budget::{Charge, Page};
+use conclave_kernel::internal::Data;
 use conclave_kernel::pause::Pause;
-use conclave_kernel::{Error, Response, namespaces, tokens};
+use conclave_kernel::{Error, namespaces, tokens};
 use conclave_mount::effects::CredentialKind;
-use serde::Serialize;
+use conclave_routes::leaks::{self, Activity, Reason, Secret, Status, Task};
 
-use super::credentials::{self, Found, Status};
+use super::credentials::{self, Found};
 use super::scope::Scope;
 use super::search::Leaked;
 use super::secrets::{self, Reads};
 use super::subject::{Cursor, Subject};
 use super::trace::{Part, Trace};
-use super::unknown::{Forced, Unknown, UnknownView};
+use super::unknown::{self, Forced};
 use crate::copies::Copies;
-use crate::coverage::Window;
 use crate::declared;
 use crate::journal::yield_now;
-use crate::query::{SpanView, cursor};
+use crate::query::{add_row, cursor, into_rows};
 use crate::record::{Action, Credential, ENTRY_BYTES, Kind, Span, digest};
-use secret_rows::SecretView;
 
 /// How long a report searches all tokens for those of unknown origin.
 const TOKEN_SEARCH_MAX: Duration = Duration::from_secs(5);
@@ -40,7 +39,10 @@ pub(super) struct Outcome {
 
 /// Runs the trace, and builds a response with one page of each list. The counts and the window
 /// always cover the whole leak.
-pub(super) async fn respond(mut trace: Trace<'_, '_>, outcome: Outcome) -> Result<Response, Error> {
+pub(super) async fn respond(
+    mut trace: Trace<'_, '_>,
+    outcome: Outcome,
+) -> Result<Data<leaks::Report>, Error> {
     let (since_ms, mut report) = (trace.subject.since_ms, Report::run(&mut trace, &outcome).await?);
     while trace.rewind() {
         drop(report);
@@ -48,68 +50,57 @@ pub(super) async fn respond(mut trace: Trace<'_, '_>, outcome: Outcome) -> Resul
     }
     report.add_matches(&mut trace).await?;
     if trace.has_certificate_logins_elsewhere().await? {
-        trace.unknown.insert(Unknown::CertificateLogins);
+        trace.unknown.insert(Reason::CertificateLogins);
     }
     if report.pending > 0 {
         let is_paused = Pause::at(&trace.kernel.transaction())?.is_paused();
-        trace.unknown.insert(if is_paused { Unknown::Paused } else { Unknown::Pending });
+        trace.unknown.insert(if is_paused { Reason::Paused } else { Reason::Pending });
     }
     if let Some(window) = &mut trace.window {
-        window.complete &= !trace.unknown.contains(&Unknown::NamespacePurged);
+        window.view.complete &= !trace.unknown.contains(&Reason::NamespacePurged);
     }
-    let lists = [&report.secrets, &report.credentials, &report.activity, &report.manual];
-    let after = lists.map(|list| list.next().map(String::from));
+    let Report { secrets, credentials, activity, manual, secrets_changed, .. } = report;
+    let after = [secrets.next(), credentials.next(), activity.next(), manual.next()];
+    let after = after.map(|key| key.map(String::from));
     let truncated = after.iter().any(Option::is_some);
-    let next = Cursor { since_ms, secrets_changed: report.secrets_changed, after };
-    let view = View {
+    let next = Cursor { since_ms, secrets_changed, after };
+    let view = leaks::Report {
         since: trace.reader.wall.format(since_ms),
-        window: trace.window,
+        window: trace.window.map(|window| window.view),
         complete: trace.unknown.is_empty(),
-        unknown: trace.unknown.iter().map(|reason| reason.view()).collect(),
+        unknown: trace.unknown.iter().copied().map(unknown::explain).collect(),
         truncated,
-        next: cursor::encode(truncated.then_some(next)),
-        revoked: outcome.revoked,
-        report,
+        next: Some(cursor::encode(truncated.then_some(next))),
+        revoked: outcome.revoked as u64,
+        remaining: report.remaining,
+        pending: report.pending,
+        irrevocable: report.irrevocable,
+        secrets_changed,
+        secrets: into_rows(secrets),
+        credentials: into_rows(credentials),
+        activity: into_rows(activity),
+        manual: into_rows(manual),
     };
     let skipped = "child namespaces that are sealed or closed to you were not searched";
-    let warnings = Vec::from_iter(
-        trace.unknown.contains(&Unknown::NamespaceSkipped).then(|| skipped.to_owned()),
-    );
-    Ok(Response { warnings, ..Response::json(&view)? })
+    let warning = trace.unknown.contains(&Reason::NamespaceSkipped).then(|| skipped.to_owned());
+    Ok(Data::new(&view)?.with_warnings(warning))
 }
 
-#[derive(Serialize)]
-struct View {
-    since: String,
-    window: Option<Window>,
-    complete: bool,
-    unknown: Vec<UnknownView>,
-    truncated: bool,
-    next: String,
-    revoked: usize,
-    #[serde(flatten)]
-    report: Report,
-}
-
-#[derive(Serialize)]
+/// The counts and pages of a report, while the trace fills them.
 struct Report {
-    #[serde(skip)]
     is_first_page: bool,
-    #[serde(skip)]
     leaked: Leaked,
     /// The rows of secrets with changed keys, in which the search may yet find a value.
-    #[serde(skip)]
-    unsettled: BTreeMap<String, SecretView>,
-    #[serde(skip)]
+    unsettled: BTreeMap<String, Secret>,
     memory: Charge,
-    remaining: usize,
-    pending: usize,
-    irrevocable: usize,
-    secrets_changed: usize,
-    secrets: Page,
-    credentials: Page,
-    activity: Page,
-    manual: Page,
+    remaining: u64,
+    pending: u64,
+    irrevocable: u64,
+    secrets_changed: u64,
+    secrets: Page<Secret>,
+    credentials: Page<leaks::Credential>,
+    activity: Page<Activity>,
+    manual: Page<Task>,
 }
 
 /// The kind of finding that a row reports. A namespace's manual tasks are sorted in this order.
@@ -136,10 +127,6 @@ const END: &str = "~";
 impl Report {
     fn new(subject: &Subject, memory: &Charge) -> Result<Self, Error> {
         let cursor = subject.cursor.as_ref();
-        let page = |list: usize| {
-            let after = cursor.map_or("", |it| it.after[list].as_deref().unwrap_or(END));
-            memory.part(0).map(|memory| Page::new(after.to_owned(), subject.limit, memory))
-        };
         Ok(Self {
             is_first_page: cursor.is_none(),
             leaked: Leaked::new(memory.part(0)?),
@@ -149,10 +136,10 @@ impl Report {
             pending: 0,
             irrevocable: 0,
             secrets_changed: cursor.map_or(0, |it| it.secrets_changed),
-            secrets: page(0)?,
-            credentials: page(1)?,
-            activity: page(2)?,
-            manual: page(3)?,
+            secrets: page(subject, 0, memory)?,
+            credentials: page(subject, 1, memory)?,
+            activity: page(subject, 2, memory)?,
+            manual: page(subject, 3, memory)?,
         })
     }
 
@@ -172,20 +159,20 @@ impl Report {
                 found.error = match found.status {
                     Status::Revoking => credentials::lease_error(&part.scope, &found.record.id)?,
                     Status::Ended if forced.covers(&found.record) => {
-                        trace.unknown.insert(Unknown::Forced);
+                        trace.unknown.insert(Reason::Forced);
                         "it may have been removed by force, and remain in its external system"
                             .into()
                     }
                     Status::Ended
                         if credentials::is_discarded_lease(&part.scope, &found.record)? =>
                     {
-                        trace.unknown.insert(Unknown::DiscardedWrites);
+                        trace.unknown.insert(Reason::DiscardedWrites);
                         "a restore discarded it, so it may remain in its external system".into()
                     }
                     _ => outcome.failures.get(&found.record.id).cloned().unwrap_or_default(),
                 };
-                trace.unknown.extend(found.record.is_authority.then_some(Unknown::Authority));
-                trace.unknown.extend(found.sync.is_some().then_some(Unknown::ChangedSync));
+                trace.unknown.extend(found.record.is_authority.then_some(Reason::Authority));
+                trace.unknown.extend(found.sync.is_some().then_some(Reason::ChangedSync));
                 report.add_credential(&part.scope, found)?;
                 yield_now().await;
             }
@@ -270,7 +257,7 @@ impl Report {
         let (mut secrets, mut others) =
             (BTreeMap::<_, Reads>::new(), BTreeMap::<_, (Span, bool)>::new());
         for (access, span) in accesses {
-            trace.unknown.extend(Unknown::after(&scope, &access));
+            trace.unknown.extend(unknown::caused_by(&scope, &access));
             let path = scope.path(&access.object);
             memory.add(ENTRY_BYTES + path.len())?;
             if access.action() != Action::Read {
@@ -284,32 +271,38 @@ impl Report {
             secrets.entry(name).or_default().add(access, span);
         }
         if !secrets.is_empty() {
-            trace.unknown.extend(has_lost_copies.then_some(Unknown::CopiesEvicted));
+            trace.unknown.extend(has_lost_copies.then_some(Reason::CopiesEvicted));
             let copies = Copies::load(&history, &mut memory).await?;
             self.add_secrets(trace, &scope, secrets, &copies, &own, untraced.end).await?;
         }
         for (key, (span, secret)) in others {
             let (by_entity, (path, action)) = (own.contains(&key), key);
-            let span = SpanView::new(scope.wall, span);
+            let span = span.view(scope.wall);
             // The password of a removed or disabled person opens nothing.
             if let Some(name) = declared::person_at(&path[scope.prefix.len()..])
                 && (!by_entity || trace.subject.enabled_entity.is_some())
             {
-                trace.unknown.insert(Unknown::ChangedAccess);
+                trace.unknown.insert(Reason::ChangedAccess);
                 let task = format!(
                     "The leak set the password or second factor of {name}. Run `conclave people \
                      invite -reset {name}`, then `conclave access leak revoke -entity={name}`."
                 );
                 self.by_hand(Section::Login.key(&scope.prefix, &[&path]), &path, &task)?;
             }
-            self.add_activity(&scope, ActivityView { path, action, by_entity, secret, span })?;
+            let view = Activity { path, action: action.into(), by_entity, secret, span };
+            self.add_activity(&scope, action, view)?;
             yield_now().await;
         }
         Ok(())
     }
 
-    fn add_activity(&mut self, scope: &Scope<'_>, view: ActivityView) -> Result<(), Error> {
-        let (path, action) = (view.path.clone(), view.action);
+    fn add_activity(
+        &mut self,
+        scope: &Scope<'_>,
+        action: Action,
+        view: Activity,
+    ) -> Result<(), Error> {
+        let path = view.path.clone();
         let task = match action {
             Action::Export if path == declared::SNAPSHOT => {
                 Some("A backup was downloaded: rotate every secret if its unseal keys leaked too.")
@@ -327,7 +320,7 @@ impl Report {
         if let Some(task) = task {
             self.by_hand(key.clone(), &path, task)?;
         }
-        self.activity.add(key, || Ok(view))
+        add_row(&mut self.activity, key, || view)
     }
 
     fn add_credential(&mut self, scope: &Scope<'_>, found: Found) -> Result<(), Error> {
@@ -339,27 +332,32 @@ impl Report {
         if let Some(action) = action {
             self.by_hand(key.clone(), &path, &action)?;
         }
-        self.remaining += usize::from(status == Status::Active);
-        self.pending += usize::from(status == Status::Revoking);
-        self.irrevocable += usize::from(status == Status::Irrevocable);
+        self.remaining += u64::from(status == Status::Active);
+        self.pending += u64::from(status == Status::Revoking);
+        self.irrevocable += u64::from(status == Status::Irrevocable);
         // A credential that ends moves to a later page, so paging misses none.
-        self.credentials.add(format!("{}{key}", u8::from(status == Status::Ended)), || {
-            Ok(CredentialView {
-                kind: record.kind(),
-                id: record.id,
-                path,
-                leaked: is_leaked,
-                orphan: record.is_orphan,
-                created_time: scope.wall.format(record.created_ms),
-                status,
-                error,
-            })
+        let key = format!("{}{key}", u8::from(status == Status::Ended));
+        add_row(&mut self.credentials, key, || leaks::Credential {
+            kind: record.kind().into(),
+            id: record.id,
+            path,
+            leaked: is_leaked,
+            orphan: record.is_orphan,
+            created_time: scope.wall.format(record.created_ms),
+            status,
+            error,
         })
     }
 
     fn by_hand(&mut self, key: String, path: &str, action: &str) -> Result<(), Error> {
-        self.manual.add(key, || Ok(Task { path: path.to_owned(), action: action.to_owned() }))
+        add_row(&mut self.manual, key, || Task { path: path.to_owned(), action: action.to_owned() })
     }
+}
+
+/// Creates the empty page of one list, which starts at the list's position in the request's cursor.
+fn page<T>(subject: &Subject, list: usize, memory: &Charge) -> Result<Page<T>, Error> {
+    let after = subject.cursor.as_ref().map_or("", |it| it.after[list].as_deref().unwrap_or(END));
+    Ok(Page::new(after.to_owned(), subject.limit, memory.part(0)?))
 }
 
 /// What an operator must do about a credential.
@@ -400,36 +398,4 @@ fn task(scope: &Scope<'_>, record: &Credential, status: Status, error: &str) -> 
         }
         _ => return None,
     })
-}
-
-#[derive(Serialize)]
-struct CredentialView {
-    #[serde(rename = "type")]
-    kind: Kind,
-    id: String,
-    path: String,
-    leaked: bool,
-    orphan: bool,
-    created_time: String,
-    status: Status,
-    error: String,
-}
-
-#[derive(Serialize)]
-struct ActivityView {
-    path: String,
-    action: Action,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    by_entity: bool,
-    /// In an entity's report, whether it is a write to a KV secret that still exists.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    secret: bool,
-    #[serde(flatten)]
-    span: SpanView,
-}
-
-#[derive(Serialize)]
-struct Task {
-    path: String,
-    action: String,
 }

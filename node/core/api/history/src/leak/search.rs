@@ -20,10 +20,10 @@ use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::{Error, ErrorCode, Kernel, Operation, transaction, trash};
 use conclave_mount::Request;
 use conclave_mount::stored_secrets::StoredVersion;
+use conclave_routes::leaks::{Exposure, Reason};
 use zeroize::Zeroizing;
 
-use super::secrets::{Exposure, Reads};
-use super::unknown::Unknown;
+use super::secrets::Reads;
 use crate::declared;
 use crate::fingerprint::{self, Format, Remains};
 use crate::journal::yield_now;
@@ -115,7 +115,7 @@ pub(super) struct Search<'a, F> {
     pub(super) kernel: &'a Kernel,
     pub(super) call: &'a Call<'a>,
     pub(super) leaked: &'a mut Leaked,
-    pub(super) unknown: &'a mut BTreeSet<Unknown>,
+    pub(super) unknown: &'a mut BTreeSet<Reason>,
     pub(super) report: F,
 }
 
@@ -152,10 +152,10 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         self.walk(namespaces, &mut first).await?;
         let leaked = &mut *self.leaked;
         let limits = [
-            Unknown::SecretsSkipped,
-            Unknown::PluginSkipped,
-            Unknown::NamespaceSkipped,
-            Unknown::SearchUnfinished,
+            Reason::SecretsSkipped,
+            Reason::PluginSkipped,
+            Reason::NamespaceSkipped,
+            Reason::SearchUnfinished,
         ];
         if limits.iter().any(|it| self.unknown.contains(it)) {
             leaked.fingerprints.retain(|(_, index)| !leaked.sources[*index].is_wrapped);
@@ -218,12 +218,12 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         let engine = kernel.engines.of(mount).ok();
         let Some(mut versions) = engine.and_then(|it| it.stored_secrets(self.call.now_ms)) else {
             let is_opaque = mount.plugin().is_some() && !mount.path.starts_with("auth/");
-            self.unknown.extend(is_opaque.then_some(Unknown::PluginSkipped));
+            self.unknown.extend(is_opaque.then_some(Reason::PluginSkipped));
             return Ok(());
         };
         loop {
             if kernel.ports.clock.monotonic() > pass.deadline {
-                self.unknown.insert(Unknown::SearchUnfinished);
+                self.unknown.insert(Reason::SearchUnfinished);
                 return Ok(());
             }
             yield_now().await;
@@ -235,7 +235,7 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
             version.is_deleted |= is_deleted;
             let route = declared::reader_of(kernel, mount, &version.name);
             if !route.is_some_and(|(path, _)| may_read(&format!("{}{path}", mount.path))) {
-                self.unknown.insert(Unknown::SecretsSkipped);
+                self.unknown.insert(Reason::SecretsSkipped);
             } else if let Some(recovered) = &mut pass.recovered {
                 self.recover(&version.data, recovered)?;
             } else {
@@ -264,7 +264,7 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
                 if leaked.source(hash, "").is_some() && all.fingerprints.insert(hash) {
                     for needle in text::needles(&fingerprint::unquoted(json)) {
                         if all.bytes > RECOVERED_BYTES_MAX {
-                            self.unknown.insert(Unknown::SearchUnfinished);
+                            self.unknown.insert(Reason::SearchUnfinished);
                             break;
                         }
                         all.bytes += ENTRY_BYTES + needle.len();
@@ -286,7 +286,7 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
             Ok(response) => response.data.unwrap_or_default(),
             Err(Error { code, .. }) => {
                 self.unknown
-                    .extend((code != ErrorCode::NotFound).then_some(Unknown::SecretsSkipped));
+                    .extend((code != ErrorCode::NotFound).then_some(Reason::SecretsSkipped));
                 Bytes::new()
             }
         }

@@ -1,7 +1,7 @@
 //! Compares the secrets that were read, and their copies, with their current values.
 
 use conclave_kernel::Error;
-use serde::Serialize;
+use conclave_routes::leaks::Exposure;
 
 use super::scope::Scope;
 use crate::declared;
@@ -70,16 +70,6 @@ pub(super) struct Values {
     is_old: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Exposure {
-    Unchanged,
-    PartlyChanged,
-    Changed,
-    Deleted,
-    Unknown,
-}
-
 impl Values {
     /// `reads` are those under any of the secret's names.
     pub(super) fn new(reads: &[&Reads], origins_ms: u64) -> Self {
@@ -132,19 +122,5 @@ impl Values {
         Ok(data.map(|data| {
             fingerprint::compare(barrier, format, &data, &Needles::default(), was_read)
         }))
-    }
-}
-
-impl Exposure {
-    /// What an operator must do. `was_read` is false for a copy.
-    pub(super) fn task(self, was_read: bool) -> Option<&'static str> {
-        match self {
-            Self::Unchanged | Self::Unknown => Some("Rotate the secret."),
-            Self::PartlyChanged => Some("Rotate the unchanged keys if they are secret."),
-            Self::Deleted if was_read => {
-                Some("Rotate the value if it is still in use: the secret was deleted or moved.")
-            }
-            Self::Deleted | Self::Changed => None,
-        }
     }
 }

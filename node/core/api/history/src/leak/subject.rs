@@ -7,8 +7,7 @@ use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::transaction::READ_BATCH;
 use conclave_kernel::{Error, Kernel, identity, login, namespaces, tokens};
-use conclave_mount::fields::Integer;
-use schemars::JsonSchema;
+use conclave_routes::leaks::Leak;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -20,29 +19,6 @@ use crate::query::{self, cursor};
 use crate::record::{Actor, Credential, Kind, Object, Segment, digest, weight};
 use crate::recorder::{object, secret_id_digest};
 
-#[derive(Default, Deserialize, JsonSchema)]
-pub(crate) struct LeakBody {
-    /// The leaked token.
-    token: Option<String>,
-    /// The accessor of the leaked token.
-    accessor: Option<String>,
-    /// The leaked AppRole secret ID.
-    secret_id: Option<String>,
-    /// The accessor of the leaked secret ID.
-    secret_id_accessor: Option<String>,
-    /// The ID, name or login name of the compromised entity.
-    entity: Option<String>,
-    /// The role of a secret ID that is not in the history, such as `auth/approle/role/ci`.
-    role: Option<String>,
-    /// When the leak began: RFC 3339, a date, or a duration ago such as `24h`. Defaults to the start
-    /// of the history.
-    since: Option<String>,
-    /// The most entries of each list in the response. It does not limit the revocation.
-    limit: Option<Integer>,
-    /// The `next` value of the previous page.
-    after: Option<String>,
-}
-
 /// Where a report continues.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Cursor {
@@ -50,7 +26,7 @@ pub(super) struct Cursor {
     pub(super) since_ms: u64,
     /// The number of changed secrets. The first page counts them, so that later pages compare only
     /// their own secrets.
-    pub(super) secrets_changed: usize,
+    pub(super) secrets_changed: u64,
     /// The last key of each list; `None` if the list has ended.
     pub(super) after: [Option<String>; 4],
 }
@@ -85,12 +61,12 @@ impl Subject {
     /// Validates the request, and finds the subject in the current state.
     pub(super) async fn new(
         cx: &mut Context<'_>,
-        body: LeakBody,
+        body: Leak,
         memory: &mut Charge,
     ) -> Result<Self, Error> {
         let (kernel, namespace) = (cx.kernel, cx.tx.namespace());
         kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
-        let (field, text) = body.selector()?;
+        let (field, text) = selector(&body)?;
         let role = given(&body.role).map(|role| role.trim_matches('/').to_owned());
         if role.is_some() && !field.starts_with("secret_id") {
             return Err(Error::invalid("'role' applies only to a secret ID"));
@@ -272,27 +248,22 @@ impl Subject {
     }
 }
 
-impl LeakBody {
-    pub(super) fn of_entity(entity: String) -> Self {
-        Self { entity: Some(entity), ..Self::default() }
-    }
-
-    fn selector(&self) -> Result<(&'static str, &str), Error> {
-        let fields = [
-            ("token", &self.token),
-            ("accessor", &self.accessor),
-            ("secret_id", &self.secret_id),
-            ("secret_id_accessor", &self.secret_id_accessor),
-            ("entity", &self.entity),
-        ];
-        let mut sent = fields.into_iter().filter_map(|(name, value)| Some((name, given(value)?)));
-        sent.next().filter(|_| sent.next().is_none()).ok_or_else(|| {
-            Error::invalid(
-                "specify exactly one of 'token', 'accessor', 'secret_id', 'secret_id_accessor' and \
-                 'entity'",
-            )
-        })
-    }
+/// Returns the name and value of the one field that identifies the subject.
+fn selector(body: &Leak) -> Result<(&'static str, &str), Error> {
+    let fields = [
+        ("token", &body.token),
+        ("accessor", &body.accessor),
+        ("secret_id", &body.secret_id),
+        ("secret_id_accessor", &body.secret_id_accessor),
+        ("entity", &body.entity),
+    ];
+    let mut sent = fields.into_iter().filter_map(|(name, value)| Some((name, given(value)?)));
+    sent.next().filter(|_| sent.next().is_none()).ok_or_else(|| {
+        Error::invalid(
+            "specify exactly one of 'token', 'accessor', 'secret_id', 'secret_id_accessor' and \
+             'entity'",
+        )
+    })
 }
 
 /// Refuses a token of a descendant namespace with an error that names the namespace. It does so

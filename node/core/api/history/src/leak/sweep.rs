@@ -6,8 +6,9 @@ use conclave_barrier::{NamespaceId, Transaction};
 use conclave_budget::Charge;
 use conclave_kernel::transaction::{self, READ_BATCH, has_children};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors};
+use conclave_routes::leaks::Status;
 
-use super::credentials::{self, Status};
+use super::credentials;
 use super::scope::Scope;
 use crate::journal::yield_now;
 use crate::origins::{self, Origin, Walk};

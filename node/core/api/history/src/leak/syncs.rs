@@ -3,9 +3,10 @@
 use conclave_barrier::Transaction;
 use conclave_budget::Charge;
 use conclave_kernel::Error;
+use conclave_routes::leaks::Status;
 use conclave_sync_state::{Author, Deletion, DestinationId, Source, store};
 
-use super::credentials::{Found, Status};
+use super::credentials::Found;
 use super::scope::Scope;
 use crate::journal::yield_now;
 use crate::record::{Credential, Kind, Object, weight};

@@ -14,13 +14,13 @@ use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::transaction::READ_BATCH;
 use conclave_kernel::{Error, Kernel, rows, trash};
 use conclave_mount::effects::CredentialKind;
+use conclave_routes::leaks::{Reason, Status};
 use conclave_sync_state::Author;
 
-use super::credentials::{self, Found, Status};
+use super::credentials::{self, Found};
 use super::scope::Scope;
 use super::subject::Subject;
 use super::syncs;
-use super::unknown::Unknown;
 use crate::coverage::Window;
 use crate::journal::{self, PURGED, Segments, yield_now};
 use crate::record::{
@@ -38,7 +38,7 @@ pub(super) type Sources = BTreeMap<Vec<u8>, u64>;
 pub(super) struct Trace<'a, 'b> {
     /// The combined window of the namespaces that were searched so far.
     pub(super) window: Option<Window>,
-    pub(super) unknown: BTreeSet<Unknown>,
+    pub(super) unknown: BTreeSet<Reason>,
     pub(super) subject: &'b mut Subject,
     pub(super) reader: &'b Reader<'a>,
     pub(super) memory: Charge,
@@ -90,7 +90,7 @@ impl<'a, 'b> Trace<'a, 'b> {
                 ids.insert(namespace.id.clone());
                 namespaces.push(namespace.clone());
             } else {
-                unknown.insert(Unknown::NamespacePurged);
+                unknown.insert(Reason::NamespacePurged);
             }
         }
         let entities = subject.entity_ids.iter().map(|id| origins::entity_key(&subject.home, id));
@@ -117,8 +117,8 @@ impl<'a, 'b> Trace<'a, 'b> {
             yield_now().await;
             match &mut self.window {
                 Some(window) if !self.call.is_granted_in(self.kernel, &namespace) => {
-                    window.complete = false;
-                    self.unknown.insert(Unknown::NamespaceSkipped);
+                    window.view.complete = false;
+                    self.unknown.insert(Reason::NamespaceSkipped);
                 }
                 _ => return self.search(&namespace).await.map(Some),
             }
@@ -202,10 +202,10 @@ impl<'a, 'b> Trace<'a, 'b> {
         let purged_ms: Option<u64> = rows::read(&mut scope.begin()?, &journal::path(&[PURGED]))?;
         let epoch_ms = kernel.transaction().view().epoch_began_ms().map_err(from_ledger)?;
         let reasons = [
-            (!window.complete).then_some(Unknown::HistoryGap),
-            (!untraced.is_empty()).then_some(Unknown::Origin),
-            (epoch_ms >= needed_ms.max(1)).then_some(Unknown::DiscardedWrites),
-            (purged_ms >= Some(needed_ms)).then_some(Unknown::NamespacePurged),
+            (!window.is_complete()).then_some(Reason::HistoryGap),
+            (!untraced.is_empty()).then_some(Reason::Origin),
+            (epoch_ms >= needed_ms.max(1)).then_some(Reason::DiscardedWrites),
+            (purged_ms >= Some(needed_ms)).then_some(Reason::NamespacePurged),
         ];
         self.unknown.extend(reasons.into_iter().flatten());
         match &mut self.window {

@@ -6,120 +6,92 @@ use conclave_budget::Charge;
 use conclave_kernel::Error;
 use conclave_kernel::expiration::is_below;
 use conclave_mount::effects::CredentialKind;
-use serde::Serialize;
+use conclave_routes::leaks::{Reason, Unknown};
 
 use super::scope::Scope;
 use crate::declared;
 use crate::journal::Segments;
 use crate::record::{Access, Action, Credential, Entry, Kind, weight};
 
-/// A reason for which a report is not complete.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Unknown {
-    HistoryGap,
-    #[serde(rename = "unknown_origin")]
-    Origin,
-    DiscardedWrites,
-    NamespaceSkipped,
-    NamespacePurged,
-    CopiesEvicted,
-    SecretsSkipped,
-    PluginSkipped,
-    SearchUnfinished,
-    Authority,
-    CertificateLogins,
-    ChangedAccess,
-    ChangedSync,
-    Forced,
-    Pending,
-    Paused,
-}
-
-#[derive(Serialize)]
-pub(super) struct UnknownView {
-    reason: Unknown,
-    message: &'static str,
-}
-
-impl Unknown {
-    /// What an access by the leak makes untraceable.
-    pub(super) fn after(scope: &Scope<'_>, access: &Access) -> Option<Self> {
-        let path = [access.object.mount_path.as_str(), &access.object.path].concat();
-        let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
-        match access.action() {
-            Action::Write | Action::Delete if is_in(&["identity/", "sys/policies/acl/"]) => {
-                Some(Self::ChangedAccess)
-            }
-            Action::Write if is_in(&["auth/"]) => Some(Self::ChangedAccess),
-            Action::Write if is_in(&["sys/sync/"]) => Some(Self::ChangedSync),
-            Action::Export => declared::routes(scope.kernel, scope.mounts.of(&access.object)?)
-                .any(|(_, effects)| effects.issues == Some(CredentialKind::Certificate))
-                .then_some(Self::Authority),
-            _ => None,
+/// Returns the reason for which this access by the leak makes the report incomplete, if it does. A
+/// changed policy or an exported CA key, for example, gives access that the history cannot trace.
+pub(super) fn caused_by(scope: &Scope<'_>, access: &Access) -> Option<Reason> {
+    let path = [access.object.mount_path.as_str(), &access.object.path].concat();
+    let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
+    match access.action() {
+        Action::Write | Action::Delete if is_in(&["identity/", "sys/policies/acl/"]) => {
+            Some(Reason::ChangedAccess)
         }
+        Action::Write if is_in(&["auth/"]) => Some(Reason::ChangedAccess),
+        Action::Write if is_in(&["sys/sync/"]) => Some(Reason::ChangedSync),
+        Action::Export => declared::routes(scope.kernel, scope.mounts.of(&access.object)?)
+            .any(|(_, effects)| effects.issues == Some(CredentialKind::Certificate))
+            .then_some(Reason::Authority),
+        _ => None,
     }
+}
 
-    pub(super) fn view(self) -> UnknownView {
-        let message = match self {
-            Self::HistoryGap => {
-                "The history does not cover the whole time. Search the audit log for reads, changes \
-                 and credentials that are not stored. A batch token from a login may still work: \
-                 disable its entity, and then revoke the entity's credentials, which includes those \
-                 of its other logins."
-            }
-            Self::Origin => {
-                "The leak's start is unknown, or may predate an import or upgrade. Credentials from \
-                 before one are of unknown origin, and wrapped reads and copies are missing. If an \
-                 upgrade is under way, revoke again after it."
-            }
-            Self::DiscardedWrites => {
-                "A restore, recovery or promotion may have discarded leases and certificates of the \
-                 leak. Their external accounts and the certificates still work, and may be missing \
-                 here. Find them in the restore's output, the report of lost writes or the audit log. \
-                 If you cannot obtain such a certificate to revoke it, replace its issuer."
-            }
-            Self::NamespaceSkipped => {
-                "Child namespaces that are sealed or in which your policies do not allow this \
-                 request were not searched."
-            }
-            Self::NamespacePurged => "A child namespace was purged with its history.",
-            Self::CopiesEvicted => {
-                "The history's size limit has removed the records of copied secrets."
-            }
-            Self::SecretsSkipped => {
-                "Secrets that you may not read were not searched, and neither their values nor \
-                 those of shared links were searched for."
-            }
-            Self::PluginSkipped => {
-                "A secrets plugin cannot be searched. If it stores users' data, check it for \
-                 copies of the values that were read."
-            }
-            Self::SearchUnfinished => {
-                "The search for the values that were read ran out of time or memory. Raise the \
-                 listener's max_request_duration, or choose a later start time."
-            }
-            Self::Authority => {
-                "The leak obtained a CA's certificate or key. What that CA signed cannot be traced."
-            }
-            Self::ChangedAccess => {
-                "The leak changed a password, policy, identity or auth method, and may have access \
-                 through it."
-            }
-            Self::ChangedSync => {
-                "The leak changed secrets sync, which delivers new values without a token. Review \
-                 the destinations, blocks and GitHub Apps, and rotate secrets only afterwards."
-            }
-            Self::CertificateLogins => {
-                "A certificate may have logged in outside this namespace. Such a token has its \
-                 serial_number as metadata."
-            }
-            Self::Forced => "A lease may have been removed by force.",
-            Self::Pending => "An external system has not confirmed a revocation.",
-            Self::Paused => "The cluster is paused, so leases are not revoked until it resumes.",
-        };
-        UnknownView { reason: self, message }
-    }
+/// Builds the report's row for a reason, with a message that tells an operator what to do.
+pub(super) fn explain(reason: Reason) -> Unknown {
+    let message = match reason {
+        Reason::HistoryGap => {
+            "The history does not cover the whole time. Search the audit log for reads, changes \
+             and credentials that are not stored. A batch token from a login may still work: \
+             disable its entity, and then revoke the entity's credentials, which includes those \
+             of its other logins."
+        }
+        Reason::Origin => {
+            "The leak's start is unknown, or may predate an import or upgrade. Credentials from \
+             before one are of unknown origin, and wrapped reads and copies are missing. If an \
+             upgrade is under way, revoke again after it."
+        }
+        Reason::DiscardedWrites => {
+            "A restore, recovery or promotion may have discarded leases and certificates of the \
+             leak. Their external accounts and the certificates still work, and may be missing \
+             here. Find them in the restore's output, the report of lost writes or the audit log. \
+             If you cannot obtain such a certificate to revoke it, replace its issuer."
+        }
+        Reason::NamespaceSkipped => {
+            "Child namespaces that are sealed or in which your policies do not allow this \
+             request were not searched."
+        }
+        Reason::NamespacePurged => "A child namespace was purged with its history.",
+        Reason::CopiesEvicted => {
+            "The history's size limit has removed the records of copied secrets."
+        }
+        Reason::SecretsSkipped => {
+            "Secrets that you may not read were not searched, and neither their values nor \
+             those of shared links were searched for."
+        }
+        Reason::PluginSkipped => {
+            "A secrets plugin cannot be searched. If it stores users' data, check it for \
+             copies of the values that were read."
+        }
+        Reason::SearchUnfinished => {
+            "The search for the values that were read ran out of time or memory. Raise the \
+             listener's max_request_duration, or choose a later start time."
+        }
+        Reason::Authority => {
+            "The leak obtained a CA's certificate or key. What that CA signed cannot be traced."
+        }
+        Reason::ChangedAccess => {
+            "The leak changed a password, policy, identity or auth method, and may have access \
+             through it."
+        }
+        Reason::ChangedSync => {
+            "The leak changed secrets sync, which delivers new values without a token. Review \
+             the destinations, blocks and GitHub Apps, and rotate secrets only afterwards."
+        }
+        Reason::CertificateLogins => {
+            "A certificate may have logged in outside this namespace. Such a token has its \
+             serial_number as metadata."
+        }
+        Reason::Forced => "A lease may have been removed by force.",
+        Reason::Pending => "An external system has not confirmed a revocation.",
+        Reason::Paused => "The cluster is paused, so leases are not revoked until it resumes.",
+        Reason::Other => "",
+    };
+    Unknown { reason, message: message.into() }
 }
 
 /// When leases were last removed without their external system's confirmation.

@@ -10,13 +10,15 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::errors::{contain_panic, from_barrier};
+use conclave_kernel::internal::data_of;
 use conclave_kernel::mounts::{MountRecord, MountTable};
 use conclave_kernel::pipeline::Pipeline;
 use conclave_kernel::trash::entry_row;
-use conclave_kernel::{Error, ErrorCode, Operation, tokens};
+use conclave_kernel::{Error, ErrorCode, Operation, Response, tokens};
 use conclave_mount::format_time;
 use conclave_mount::repair::{Leaked, Remedy, VersionChange};
-use serde_json::{Value, json};
+use conclave_routes::leaks::{self, Leak, Report};
+use serde_json::Value;
 
 use crate::findings::StoredFinding;
 use crate::layout::id_of;
@@ -137,14 +139,17 @@ impl Check<'_> {
             }
             // Like the finding's count, this covers only its own namespace.
             Goal::LeakRevoked(leaked, since) => {
-                let body = match leaked {
-                    Leaked::Token(it) => json!({"accessor": it, "since": since}),
-                    Leaked::SecretId(it) => json!({"secret_id_accessor": it, "since": since}),
+                let mut leak = Leak { since: Some(since.clone()), ..Leak::default() };
+                match leaked {
+                    Leaked::Token(it) => leak.accessor = Some(it.clone()),
+                    Leaked::SecretId(it) => leak.secret_id_accessor = Some(it.clone()),
                     _ => return Ok(false),
-                };
-                let body = body.to_string().into();
-                let report = self.send(Operation::Write, LEAK_REPORT, body).await?;
-                ["remaining", "pending", "irrevocable"].iter().all(|it| report[it] == 0)
+                }
+                let call = leaks::REPORT.call(&[], &leak);
+                let body = call.parameters.to_string().into();
+                let report: Report =
+                    data_of(&self.send(Operation::Write, &call.path, body).await?)?;
+                report.remaining + report.pending + report.irrevocable == 0
             }
             Goal::Purged(id) => self.tx.revision_of(&entry_row(id)).map_err(from_barrier)? == 0,
         })
@@ -163,21 +168,22 @@ impl Check<'_> {
             Err(Error { code: ErrorCode::NotFound | ErrorCode::InvalidRequest, .. }) => {
                 Ok(Value::Null)
             }
-            outcome => outcome,
+            outcome => {
+                let data = outcome?.data.map_or(Ok(Value::Null), |it| serde_json::from_slice(&it));
+                data.map_err(|_| Error::internal("a response is not JSON"))
+            }
         }
     }
 
-    /// Returns the response's data.
+    /// Runs a request in the check's transaction, without authorization.
     async fn send(
         &mut self,
         operation: Operation,
         path: &str,
         body: Bytes,
-    ) -> Result<Value, Error> {
+    ) -> Result<Response, Error> {
         let (table, tx) = (Some(self.table), &mut self.tx);
-        let response = self.pipeline.act_on(table, tx, operation, path, body, self.now_ms).await?;
-        let data = response.data.map_or(Ok(Value::Null), |data| serde_json::from_slice(&data));
-        data.map_err(|_| Error::internal("a response is not JSON"))
+        self.pipeline.act_on(table, tx, operation, path, body, self.now_ms).await
     }
 }
 
@@ -211,5 +217,4 @@ fn has_value(shown: &Value, wanted: &str) -> bool {
     }
 }
 
-const LEAK_REPORT: &str = "sys/access/leak/report";
 const SECONDS_CHARS: usize = "2000-01-01T00:00:00".len();

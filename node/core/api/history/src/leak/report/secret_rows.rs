@@ -4,62 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_budget::Page;
 use conclave_kernel::Error;
-use serde::Serialize;
+use conclave_routes::leaks::{Exposure, Reason, Secret, Task};
 
-use super::{Report, Section, Task};
+use super::{Report, Section};
 use crate::copies::{Copies, Name};
 use crate::declared;
 use crate::journal::yield_now;
 use crate::leak::scope::Scope;
 use crate::leak::search::{Match, Search};
-use crate::leak::secrets::{self, Exposure, Reads, Values};
+use crate::leak::secrets::{self, Reads, Values};
 use crate::leak::trace::Trace;
-use crate::leak::unknown::Unknown;
-use crate::query::SpanView;
+use crate::query::add_row;
 use crate::record::{Action, ENTRY_BYTES, Object};
-
-#[derive(Serialize)]
-pub(super) struct SecretView {
-    path: String,
-    /// The newest version that was read or, of a changed copy, that has a leaked value.
-    version: u64,
-    status: Exposure,
-    /// The keys that still have a value that was read.
-    keys: Vec<String>,
-    /// The name under which it was read, if that is another.
-    read_as: String,
-    /// Whether the subject is an entity, and used one of its own tokens.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    by_entity: bool,
-    #[serde(flatten)]
-    span: SpanView,
-}
-
-impl SecretView {
-    fn add_to(self, secrets: &mut Page, manual: &mut Page, key: String) -> Result<(), Error> {
-        let action = match (self.status, self.read_as.is_empty(), self.version) {
-            (Exposure::Changed, false, version @ 1..) => {
-                Some(format!("Destroy version {version}, and any older one with the leaked value."))
-            }
-            (status, was_read, _) => status.task(was_read).map(String::from),
-        };
-        if let Some(action) = action {
-            manual.add(key.clone(), || Ok(Task { path: self.path.clone(), action }))?;
-        }
-        secrets.add(key, || Ok(self))
-    }
-
-    /// Adds what the search has found in the same secret.
-    fn include(&mut self, found: Self) {
-        if !found.keys.is_empty() {
-            self.status = found.status;
-            let new = Vec::from_iter(found.keys.into_iter().filter(|key| !self.keys.contains(key)));
-            self.keys.extend(new);
-        } else if !self.read_as.is_empty() && self.keys.is_empty() {
-            self.version = self.version.max(found.version);
-        }
-    }
-}
 
 impl Report {
     /// Adds each secret that was read, under all of its names.
@@ -73,7 +29,7 @@ impl Report {
         origins_ms: u64,
     ) -> Result<(), Error> {
         let may_read = trace.may_read(scope)?;
-        trace.unknown.extend(may_read.is_none().then_some(Unknown::SecretsSkipped));
+        trace.unknown.extend(may_read.is_none().then_some(Reason::SecretsSkipped));
         let is_readable = |secret: &Object| {
             may_read.as_ref().is_some_and(|it| secrets::is_readable(scope, secret, it))
         };
@@ -85,7 +41,7 @@ impl Report {
                 self.leaked.add(&scope.prefix, scope.path(&reads.object), reads)?;
                 readable.push(reads);
             } else {
-                trace.unknown.insert(Unknown::SecretsSkipped);
+                trace.unknown.insert(Reason::SecretsSkipped);
             }
             yield_now().await;
         }
@@ -114,10 +70,10 @@ impl Report {
                 let read_as = if reads.is_some() { String::new() } else { scope.path(&first) };
                 let by_entity = own.contains(&(path.clone(), Action::Read));
                 let (version, span) = reads.map_or((0, span), |it| (it.version, it.span));
-                let span = SpanView::new(scope.wall, span);
+                let span = span.view(scope.wall);
                 self.add_secret(
                     key,
-                    SecretView { path, version, status, keys, read_as, by_entity, span },
+                    Secret { path, version, status, keys, read_as, by_entity, span },
                 )?;
                 yield_now().await;
             }
@@ -125,9 +81,9 @@ impl Report {
         Ok(())
     }
 
-    fn add_secret(&mut self, key: String, view: SecretView) -> Result<(), Error> {
+    fn add_secret(&mut self, key: String, view: Secret) -> Result<(), Error> {
         if !matches!(view.status, Exposure::Changed | Exposure::PartlyChanged) {
-            return view.add_to(&mut self.secrets, &mut self.manual, key);
+            return add_with_task(view, &mut self.secrets, &mut self.manual, key);
         }
         let texts = view.keys.iter().chain([&key, &view.path, &view.read_as]);
         self.memory.add(texts.map(|it| ENTRY_BYTES + it.len()).sum())?;
@@ -143,10 +99,10 @@ impl Report {
         let action =
             "Rotate what the link or wrapping token held. If it is not listed, ask its sender.";
         self.by_hand(key.clone(), &path, action)?;
-        let (status, span) = (Exposure::Unknown, SpanView::new(scope.wall, reads.span));
+        let (status, span) = (Exposure::Unknown, reads.span.view(scope.wall));
         let (version, keys, read_as, by_entity) = Default::default();
-        self.secrets
-            .add(key, || Ok(SecretView { path, version, status, keys, read_as, by_entity, span }))
+        let view = Secret { path, version, status, keys, read_as, by_entity, span };
+        add_row(&mut self.secrets, key, || view)
     }
 
     /// Adds the secrets that have a leaked value, although the leak has not read it there.
@@ -157,12 +113,12 @@ impl Report {
             // An earlier row for the secret covers only the values from its own namespace.
             let suffix = if source.prefix == prefix { "" } else { "\t" };
             let key = Section::Secret.key(prefix, &[&path, &mount.accessor]) + suffix;
-            let (read_as, span) = (source.path.clone(), SpanView::new(wall, source.span));
-            let found = SecretView { path, version, status, keys, read_as, by_entity: false, span };
+            let (read_as, span) = (source.path.clone(), source.span.view(wall));
+            let found = Secret { path, version, status, keys, read_as, by_entity: false, span };
             let Some(earlier) = unsettled.get_mut(&key) else {
-                return found.add_to(secrets, manual, key);
+                return add_with_task(found, secrets, manual, key);
             };
-            earlier.include(found);
+            merge(earlier, found);
             Ok(())
         };
         Search { kernel, call, leaked, unknown: &mut trace.unknown, report }
@@ -170,10 +126,50 @@ impl Report {
             .await?;
         for (key, view) in std::mem::take(unsettled) {
             self.secrets_changed +=
-                usize::from(self.is_first_page && view.status == Exposure::Changed);
-            view.add_to(secrets, manual, key)?;
+                u64::from(self.is_first_page && view.status == Exposure::Changed);
+            add_with_task(view, secrets, manual, key)?;
             yield_now().await;
         }
         Ok(())
+    }
+}
+
+/// Adds a secret's row to `secrets`, and to `manual` what an operator must do about it.
+fn add_with_task(
+    view: Secret,
+    secrets: &mut Page<Secret>,
+    manual: &mut Page<Task>,
+    key: String,
+) -> Result<(), Error> {
+    if let Some(action) = task(&view) {
+        add_row(manual, key.clone(), || Task { path: view.path.clone(), action })?;
+    }
+    add_row(secrets, key, || view)
+}
+
+/// Returns what an operator must do about a secret, if anything.
+fn task(view: &Secret) -> Option<String> {
+    let is_copy = !view.read_as.is_empty();
+    Some(match view.status {
+        Exposure::Unchanged | Exposure::Unknown => "Rotate the secret.".into(),
+        Exposure::PartlyChanged => "Rotate the unchanged keys if they are secret.".into(),
+        Exposure::Changed if is_copy && view.version > 0 => {
+            format!("Destroy version {}, and any older one with the leaked value.", view.version)
+        }
+        Exposure::Deleted if !is_copy => {
+            "Rotate the value if it is still in use: the secret was deleted or moved.".into()
+        }
+        Exposure::Deleted | Exposure::Changed => return None,
+    })
+}
+
+/// Merges what the search has `found` in a secret into the row that the secret already has.
+fn merge(row: &mut Secret, found: Secret) {
+    if !found.keys.is_empty() {
+        row.status = found.status;
+        let new = Vec::from_iter(found.keys.into_iter().filter(|key| !row.keys.contains(key)));
+        row.keys.extend(new);
+    } else if !row.read_as.is_empty() && row.keys.is_empty() {
+        row.version = row.version.max(found.version);
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use conclave_kernel::Error;
 use conclave_kernel::mounts::{MountRecord, MountTable};
+use conclave_kernel::{Error, Kernel};
+use conclave_mount::internal::{Claim, SyncSource};
 use conclave_policy::{Capability, weight};
 use conclave_sync_state::{BLOCK_MARK, Blocks, Source, store};
 use serde_json::{Value, json};
@@ -60,7 +61,7 @@ async fn secret_at(
         return Ok(None);
     };
     let Ok(engine) = reader.kernel.engines.of(mount) else { return Ok(None) };
-    if mount.kind == "kv" && engine.serves_versioned_secrets(&mount.options) {
+    if engine.facts().stores_secrets && engine.serves_versioned_secrets(&mount.options) {
         let Some(secret) = name.strip_prefix("data/") else { return Ok(None) };
         let metadata = reader.get(mount, &format!("metadata/{secret}"), &[]).await?;
         if !metadata["custom_metadata"][BLOCK_MARK].is_null() {
@@ -91,12 +92,18 @@ impl Copied {
         Ok(Self(sources))
     }
 
-    /// `path` is a KV secret's name, or the path that manages a role.
-    pub(crate) fn contains(&self, mount: &MountRecord, path: &str) -> bool {
-        let name = match path.strip_prefix("static-role").filter(|_| mount.kind != "kv") {
-            Some(rest) => format!("static-cred{rest}"),
-            None => path.to_owned(),
+    /// Whether an object has a copy. `path` is a KV secret's name, or the path that manages a role,
+    /// whereas the source of a role's copy is the path of its credential.
+    pub(crate) fn contains(&self, kernel: &Kernel, mount: &MountRecord, path: &str) -> bool {
+        let coverage = kernel.engines.of(mount).ok().and_then(|engine| engine.coverage());
+        // An engine from outside the workspace declares nothing, but may have the usual routes.
+        let name = match coverage.map_or(Claim::Hook(SyncSource::STATIC_ROLES), |it| it.sync) {
+            Claim::Hook(SyncSource::StaticRoles { roles, credentials }) => {
+                path.strip_prefix(roles).map(|role| [credentials, role].concat())
+            }
+            _ => None,
         };
+        let name = name.unwrap_or_else(|| path.to_owned());
         self.0.contains(&Source { mount: mount.id.clone(), name })
     }
 }

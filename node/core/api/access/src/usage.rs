@@ -130,7 +130,7 @@ impl Usage {
             }
         }
         for mount in mounts.mounts() {
-            if mount.kind != "kv" || mount.upgrading {
+            if !kernel.engines.facts(mount).stores_secrets || mount.upgrading {
                 continue;
             }
             let has_versions = kernel.engines.of(mount)?.serves_versioned_secrets(&mount.options);

@@ -123,8 +123,9 @@ impl Compaction<'_> {
         for id in disabled::ids(tx)? {
             mounts.extend(disabled::load(tx, &id)?);
         }
-        mounts.retain(declared::is_kv);
-        Ok(mounts.iter().map(|it| (it.accessor.clone(), declared::is_unversioned(it))).collect())
+        let kernel = self.kernel;
+        let kv = mounts.iter().filter(|it| declared::stores_secrets(kernel, it));
+        Ok(kv.map(|it| (it.accessor.clone(), declared::is_unversioned(kernel, it))).collect())
     }
 
     /// Deletes the segments that are not current.

@@ -30,12 +30,14 @@ pub(crate) fn person_at(path: &str) -> Option<&str> {
     path.strip_prefix("sys/people/")?.strip_suffix("/sign-in")
 }
 
-pub(crate) fn is_kv(mount: &MountRecord) -> bool {
-    mount.kind == "kv"
+/// Whether users store their own secrets in the mount, with the API of KV.
+pub(crate) fn stores_secrets(kernel: &Kernel, mount: &MountRecord) -> bool {
+    kernel.engines.facts(mount).stores_secrets
 }
 
-pub(crate) fn is_unversioned(mount: &MountRecord) -> bool {
-    is_kv(mount) && !has_version_2(mount)
+/// Whether the mount stores secrets without versions, as KV version 1 does.
+pub(crate) fn is_unversioned(kernel: &Kernel, mount: &MountRecord) -> bool {
+    !has_version_2(mount) && stores_secrets(kernel, mount)
 }
 
 fn has_version_2(mount: &MountRecord) -> bool {

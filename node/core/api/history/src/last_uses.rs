@@ -69,7 +69,7 @@ impl LastUses {
         namespace: NamespaceId,
         report: &Charge,
     ) -> Result<Self, Error> {
-        let mut snapshot = reader.load(namespace, report).await?;
+        let (kernel, mut snapshot) = (reader.kernel, reader.load(namespace, report).await?);
         let mut memory = report.part(0)?;
         let mut times = BTreeMap::<Object, u64>::new();
         let mut writes = BTreeMap::<Object, Span>::new();
@@ -85,7 +85,7 @@ impl LastUses {
                 recent.chain(older).filter(|it| !crate::declared::is_wrapped_data(it.0))
             {
                 let (mount, key) = (snapshot.mounts.of(object), key(&object.mount, &object.path));
-                if is_unversioned || mount.is_some_and(|mount| declared::is_unversioned(mount)) {
+                if is_unversioned || mount.is_some_and(|it| declared::is_unversioned(kernel, it)) {
                     charged_entry(&mut unversioned_writes, key.clone(), &mut memory)?.merge(span);
                 }
                 charged_entry(&mut writes, key, &mut memory)?.merge(span);

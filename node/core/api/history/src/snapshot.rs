@@ -18,7 +18,7 @@ use crate::record::{Object, weight};
 
 /// Reads the history. Opening it first commits the pending records of every reachable node.
 pub(crate) struct Reader<'a> {
-    kernel: &'a Kernel,
+    pub(crate) kernel: &'a Kernel,
     flushed: Vec<String>,
     pub(crate) wall: WallTime,
 }

@@ -132,7 +132,9 @@ struct Preview<'c, 'k> {
 impl Preview<'_, '_> {
     async fn run(&mut self, target: &Target) -> Result<Vec<Consequence>, Error> {
         let found = match target {
-            Target::Mount { mount, path, .. } if mount.kind == "kv" => {
+            Target::Mount { mount, path, .. }
+                if self.cx.kernel.engines.facts(mount).stores_secrets =>
+            {
                 [self.of_secret(mount, path).await?, None]
             }
             _ if self.operation == Operation::Delete && self.pattern == "sys/mounts/*path" => {

@@ -63,13 +63,14 @@ pub async fn expiries(
 }
 
 impl Expiries {
-    pub(super) fn add(&mut self, name: &str, time: &str, detail: &str) {
+    /// Counts a finding in the group of its day and folder. A CA gets a group of its own.
+    pub(super) fn add(&mut self, name: &str, time: &str, detail: &str, is_authority: bool) {
         let day = day_of(time);
         if day > self.last_day.as_str() {
             return;
         }
         let key = match name.rsplit_once('/') {
-            Some((folder, _)) if !detail.starts_with("CA ") => format!("{day} {folder}"),
+            Some((folder, _)) if !is_authority => format!("{day} {folder}"),
             _ => format!("{day} {name} {detail}"),
         };
         let [name, detail, day] = [name, detail, day].map(String::from);

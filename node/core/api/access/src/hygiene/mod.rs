@@ -58,7 +58,7 @@ struct Report {
     expiring_within_ms: u64,
     /// Of the current namespace; `None` if they are not needed or not recorded.
     uses: Option<LastUses>,
-    /// Gets every finding, if the report is for a notification.
+    /// Gets every finding about an expiry, if the report is for a notification.
     expiries: Option<expiries::Expiries>,
     /// Of the current namespace. A copy is in use, however long ago it was sent.
     copied: Copied,
@@ -87,8 +87,8 @@ impl Report {
         held: BTreeSet<String>,
     ) -> Result<(), Error> {
         let table = reader.kernel.mounts.at(&mut reader.tx)?;
-        let needs_writes =
-            self.page.wants(OLD_SECRET) && table.listed().any(mounts::needs_write_times);
+        let needs_writes = self.page.wants(OLD_SECRET)
+            && table.listed().any(|it| mounts::needs_write_times(reader.kernel, it));
         let needs_history =
             needs_writes || self.page.wants(UNREAD_SECRET) || self.page.wants(UNUSED_ROLE);
         if needs_history || self.page.wants(OLD_SECRET) {
@@ -155,14 +155,26 @@ impl Report {
         time: Option<String>,
         detail: &str,
     ) -> Result<(), Error> {
-        if let Some((expiries, time)) = self.expiries.as_mut().zip(time.as_ref()) {
-            expiries.add(name, time, detail);
-        }
         self.page.add(
             kind,
             &[name],
             || json!({"kind": kind, "name": name, "time": time, "detail": detail}),
         )
+    }
+
+    /// Adds a finding about something that expires at `time`, and counts it for a notification.
+    fn add_expiry(
+        &mut self,
+        kind: &str,
+        name: &str,
+        time: String,
+        detail: &str,
+        is_authority: bool,
+    ) -> Result<(), Error> {
+        if let Some(expiries) = &mut self.expiries {
+            expiries.add(name, &time, detail, is_authority);
+        }
+        self.add(kind, name, Some(time), detail)
     }
 
     fn warn(&mut self, warning: String) {

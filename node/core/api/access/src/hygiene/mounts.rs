@@ -2,7 +2,8 @@
 
 use conclave_history::LastUses;
 use conclave_kernel::mounts::{MountRecord, MountStorage};
-use conclave_kernel::{Error, Operation, errors, rows};
+use conclave_kernel::{Error, Kernel, Operation, errors, rows};
+use conclave_mount::internal::Logins;
 use conclave_mount::parse_duration;
 use conclave_policy::weight;
 use serde_json::{Value, json};
@@ -20,14 +21,19 @@ impl Report {
         reader: &mut Reader<'_>,
         mount: &MountRecord,
     ) -> Result<(), Error> {
+        let facts = reader.kernel.engines.facts(mount);
         if mount.upgrading {
             self.warn(format!("{} is being upgraded and was not checked", mount.path));
-        } else if mount.kind == "kv" {
+        } else if facts.stores_secrets {
             self.check_secrets(reader, mount).await?;
         } else if !mount.is_built_in() {
             self.check_roles(reader, mount).await?;
-            self.check_secret_ids(reader, mount).await?;
-            self.check_certificates(reader, mount).await?;
+            if facts.logins == Logins::SecretIds {
+                self.check_secret_ids(reader, mount).await?;
+            }
+            if facts.lists_certificates {
+                self.check_certificates(reader, mount).await?;
+            }
         }
         Ok(())
     }
@@ -62,7 +68,7 @@ impl Report {
                     self.uses.as_ref().and_then(|it| it.last_write(&mount.accessor, &name));
                 self.check_age(reader, mount, &name, &Value::Null, written_ms)?;
             }
-            self.check_use(UNREAD_SECRET, mount, &name, created_ms)?;
+            self.check_use(reader.kernel, UNREAD_SECRET, mount, &name, created_ms)?;
         }
         Ok(())
     }
@@ -151,7 +157,7 @@ impl Report {
                         reader.charge(weight::of_strings(&[&path]))?;
                         open.push(path);
                     }
-                    false => self.check_use(UNUSED_ROLE, mount, &path, None)?,
+                    false => self.check_use(reader.kernel, UNUSED_ROLE, mount, &path, None)?,
                 }
             }
         }
@@ -165,14 +171,15 @@ impl Report {
     ) -> Result<(), Error> {
         let page =
             reader.tx.list(&rows::token_roles(), None, usize::MAX).map_err(errors::from_barrier)?;
-        page.names
-            .iter()
-            .try_for_each(|name| self.check_use(UNUSED_ROLE, mount, &format!("roles/{name}"), None))
+        page.names.iter().try_for_each(|name| {
+            self.check_use(reader.kernel, UNUSED_ROLE, mount, &format!("roles/{name}"), None)
+        })
     }
 
     /// Without `created_ms`, an object that was never used is as old as its first recorded write.
     fn check_use(
         &mut self,
+        kernel: &Kernel,
         kind: &str,
         mount: &MountRecord,
         path: &str,
@@ -182,7 +189,8 @@ impl Report {
         let used_ms = uses.get(&mount.accessor, path);
         let idle_since_ms =
             used_ms.max(created_ms).or_else(|| uses.first_write(&mount.accessor, path));
-        if idle_since_ms.is_some_and(|ms| ms >= self.cutoff_ms) || self.copied.contains(mount, path)
+        if idle_since_ms.is_some_and(|ms| ms >= self.cutoff_ms)
+            || self.copied.contains(kernel, mount, path)
         {
             return Ok(());
         }
@@ -198,7 +206,7 @@ impl Report {
         reader: &mut Reader<'_>,
         mount: &MountRecord,
     ) -> Result<(), Error> {
-        if !self.page.wants(EXPIRING_SECRET_ID) || mount.kind != "approle" {
+        if !self.page.wants(EXPIRING_SECRET_ID) {
             return Ok(());
         }
         let mut roles = Keys::of(reader, mount, Operation::List, "role/");
@@ -212,7 +220,8 @@ impl Report {
                 if let Some(end_ms) = self.imminent_end_ms(&found) {
                     let name = format!("{}{path}/{accessor}", mount.path);
                     let detail = format!("{role} cannot log in with it after that");
-                    self.add(EXPIRING_SECRET_ID, &name, Some(self.wall.format(end_ms)), &detail)?;
+                    let time = self.wall.format(end_ms);
+                    self.add_expiry(EXPIRING_SECRET_ID, &name, time, &detail, false)?;
                 }
             }
         }
@@ -234,7 +243,7 @@ impl Report {
         reader: &mut Reader<'_>,
         mount: &MountRecord,
     ) -> Result<(), Error> {
-        if !self.page.wants(EXPIRING_CERTIFICATE) || mount.kind != "pki" {
+        if !self.page.wants(EXPIRING_CERTIFICATE) {
             return Ok(());
         }
         let (within, mut after) =
@@ -254,14 +263,17 @@ impl Report {
                     if subject.is_empty() { text(&certificate["dns_names"][0]) } else { subject };
                 let has_expired = time_ms(&certificate["not_after"])
                     .is_some_and(|ms| ms < self.wall.of(self.wall.cluster_ms));
-                let kind = if certificate["is_ca"] == true { "CA " } else { "" };
+                let is_authority = certificate["is_ca"] == true;
+                let kind = if is_authority { "CA " } else { "" };
                 let detail =
                     [kind, subject, if has_expired { " has expired" } else { "" }].concat();
-                self.add(
+                let name = format!("{}cert/{serial}", mount.path);
+                self.add_expiry(
                     EXPIRING_CERTIFICATE,
-                    &format!("{}cert/{serial}", mount.path),
-                    Some(not_after.into()),
+                    &name,
+                    not_after.into(),
                     &detail,
+                    is_authority,
                 )?;
             }
             after = text(&page["next"]).into();
@@ -273,9 +285,9 @@ impl Report {
 }
 
 /// Whether the ages of a mount's secrets come from the access history.
-pub(super) fn needs_write_times(mount: &MountRecord) -> bool {
+pub(super) fn needs_write_times(kernel: &Kernel, mount: &MountRecord) -> bool {
     let is_unversioned = mount.options.get("version").is_none_or(|version| version != "2");
-    mount.kind == "kv" && is_unversioned && max_age_ms(mount).is_some()
+    kernel.engines.facts(mount).stores_secrets && is_unversioned && max_age_ms(mount).is_some()
 }
 
 fn max_age_ms(mount: &MountRecord) -> Option<u64> {

@@ -241,7 +241,7 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
             } else {
                 if version.name != secret.name {
                     secret = Secret { name: version.name.clone(), ..Secret::default() };
-                    if !is_deleted && !declared::is_unversioned(mount) {
+                    if !is_deleted && !declared::is_unversioned(kernel, mount) {
                         secret.metadata = self.metadata(tx, mount, &version.name).await;
                     }
                 }

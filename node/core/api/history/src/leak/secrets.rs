@@ -57,7 +57,10 @@ pub(super) fn is_readable(
 pub(super) async fn is_write(scope: &Scope<'_>, access: &Access) -> bool {
     yield_now().await;
     access.action() == Action::Write
-        && scope.mounts.of(&access.object).is_some_and(|mount| declared::is_kv(mount))
+        && scope
+            .mounts
+            .of(&access.object)
+            .is_some_and(|it| declared::stores_secrets(scope.kernel, it))
         && Values::new(&[], 0).find_in(scope, &access.object, &[]).await.0 != Exposure::Deleted
 }
 

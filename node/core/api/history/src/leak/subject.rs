@@ -7,6 +7,7 @@ use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::transaction::READ_BATCH;
 use conclave_kernel::{Error, Kernel, identity, login, namespaces, tokens};
+use conclave_mount::internal::Logins;
 use conclave_routes::leaks::Leak;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -236,7 +237,8 @@ impl Subject {
         body: Value,
     ) -> Result<Option<Credential>, Error> {
         let found = scope.mounts.split(role).filter(|(mount, role)| {
-            mount.kind == "approle" && conclave_mount::pattern::matches("role/:name", role)
+            scope.kernel.engines.facts(mount).logins == Logins::SecretIds
+                && conclave_mount::pattern::matches("role/:name", role)
         });
         let (mount, role) = found.ok_or_else(|| {
             Error::invalid("'role' must be the path of an AppRole, such as auth/approle/role/ci")

@@ -7,7 +7,7 @@ mod wrapping;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use conclave_barrier::{Barrier, NamespaceId, Transaction};
+use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::observer::{HashedToken, Observed};
 use conclave_kernel::system_route::is_system_path;
@@ -85,19 +85,14 @@ struct Count {
 }
 
 impl Count {
-    fn add_to(self, buffer: &Buffer, barrier: &Barrier, (hash, token): HashedToken<'_>) {
-        self.add_as(buffer, barrier, hash, || Actor::new(hash, token));
+    fn add_to(self, buffer: &Buffer, kernel: &Kernel, (hash, token): HashedToken<'_>) {
+        self.add_as(buffer, kernel, hash, || Actor::new(hash, token));
     }
 
-    fn add_as(
-        self,
-        buffer: &Buffer,
-        barrier: &Barrier,
-        hash: &[u8],
-        actor: impl FnOnce() -> Actor,
-    ) {
+    fn add_as(self, buffer: &Buffer, kernel: &Kernel, hash: &[u8], actor: impl FnOnce() -> Actor) {
         let Self { object: (mount, path), action, secret, namespace, now_ms } = self;
-        let is_unversioned_write = action == Action::Write && declared::is_unversioned(&mount);
+        let is_unversioned_write =
+            action == Action::Write && declared::is_unversioned(kernel, &mount);
         // Writes before and after a mount's upgrade are different entries.
         let checksum = match &secret {
             // Two versions may have the same values.
@@ -107,7 +102,7 @@ impl Count {
         };
         let key = Key { token: number(hash), checksum, mount: number(&mount.id), path, action };
         buffer.count(namespace, key, now_ms, actor, |key| {
-            let read = secret.map(|(format, data)| fingerprint::of(barrier, format, &data));
+            let read = secret.map(|(format, data)| fingerprint::of(&kernel.barrier, format, &data));
             let (version, fingerprints) = read.unwrap_or_default();
             let (object, action, source) =
                 (object(&mount, &key.path), action as i32, String::new());
@@ -260,9 +255,9 @@ impl Recorder<'_> {
         if matches!(action, Action::Read | Action::Export) && self.may_be_wrapped() {
             self.count_for_holder(&count);
         }
-        let (buffer, barrier) = (self.sink.buffer.clone(), self.sink.kernel.barrier.clone());
+        let Sink { buffer, kernel, .. } = self.sink.clone();
         let (hash, token) = (*hash, token.clone());
-        self.seen.defer(move || count.add_to(&buffer, &barrier, (&hash, &token)));
+        self.seen.defer(move || count.add_to(&buffer, &kernel, (&hash, &token)));
     }
 
     /// Adds the credentials to the request's log entry if it has one, and otherwise to the buffer.

@@ -50,7 +50,7 @@ impl SyncRead<'_> {
         let Self { namespace, mount, path, version, values, now_ms, .. } = self;
         let count = |name: String, action, secret| {
             let count = Count { object: (mount.clone(), name), action, secret, namespace, now_ms };
-            count.add_as(&sink.buffer, &kernel.barrier, &actor.digest, || actor.clone());
+            count.add_as(&sink.buffer, kernel, &actor.digest, || actor.clone());
         };
         let (route, effects) = declared::of_request(kernel, &mount, Operation::Read, path);
         let secret = Some((Format::Plain(version), values));

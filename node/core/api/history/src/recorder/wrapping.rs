@@ -112,10 +112,10 @@ impl Recorder<'_> {
     pub(super) fn count_for_holder(&self, count: &Count) {
         let (Sink { buffer, kernel, .. }, count) = (self.sink.clone(), count.clone());
         if let Some(holder) = self.holder() {
-            count.clone().add_as(&buffer, &kernel.barrier, &holder.digest, || holder.clone());
+            count.clone().add_as(&buffer, &kernel, &holder.digest, || holder.clone());
         }
         self.seen.if_wrapped(move |token, _| {
-            count.clone().add_to(&buffer, &kernel.barrier, token);
+            count.clone().add_to(&buffer, &kernel, token);
             Ok(())
         });
     }

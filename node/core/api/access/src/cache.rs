@@ -18,7 +18,8 @@ impl<K: Ord, V: Clone> Cache<K, V> {
         Ok(Self { entries: BTreeMap::new(), memory: reader.memory.part(0)? })
     }
 
-    /// A miss makes room, before the caller computes the value.
+    /// Returns a copy of the cached value. On a miss, it clears a full cache, so that the memory is
+    /// free before the caller computes the value.
     pub(crate) fn get(&mut self, key: &K) -> Result<Option<V>, Error> {
         let found = self.entries.get(key).cloned();
         if found.is_none() && self.memory.bytes() > BYTES_MAX {
@@ -28,7 +29,8 @@ impl<K: Ord, V: Clone> Cache<K, V> {
         Ok(found)
     }
 
-    /// Keeps a copy of `value`, which takes `bytes` together with its key.
+    /// Caches a copy of `value`, and returns it. `bytes` is the heap memory of the key and the
+    /// value.
     pub(crate) fn insert(&mut self, key: K, value: V, bytes: usize) -> Result<V, Error> {
         self.memory.add(2 * size_of::<(K, V)>() + bytes)?;
         self.entries.insert(key, value.clone());

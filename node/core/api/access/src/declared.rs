@@ -38,7 +38,7 @@ impl Declared {
         Self { route, operation, effects, is_unknown: declared.is_none() }
     }
 
-    /// The name of its object, with parameters.
+    /// Returns the pattern of the object on which the route acts, such as `role/:name`.
     pub(crate) fn object(&self) -> &'static str {
         self.effects.object.unwrap_or(self.route.pattern)
     }
@@ -52,14 +52,16 @@ impl Declared {
         self.effects.issues == Some(kind)
     }
 
-    /// The capabilities of which a request needs one.
+    /// Returns the capabilities that can allow a request to this route: that of its operation, and
+    /// `create` if it may create its object.
     pub(crate) fn capabilities(&self) -> impl Iterator<Item = Capability> + use<> {
         let creates = self.route.creates && self.operation == Operation::Write;
         std::iter::once(Capability::of(self.operation, true))
             .chain(creates.then_some(Capability::Create))
     }
 
-    /// Its pattern, with a policy's wildcards for the parameters that `template` lacks.
+    /// Returns the route's pattern, with a policy's wildcard (`+` or `*`) in place of each
+    /// parameter that `template` does not have.
     pub(crate) fn with_wildcards(&self, template: &str) -> String {
         let segment = |part: &'static str| match part.chars().next() {
             _ if template.split('/').any(|known| known == part) => part,

@@ -28,7 +28,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Loads the members of the groups that pass on one of `policies`.
+    /// Loads all groups, and the members of those that have or inherit one of `policies`.
     pub(crate) async fn load(
         reader: &mut Reader<'_>,
         policies: &BTreeSet<String>,
@@ -61,7 +61,8 @@ impl Directory {
         Ok(())
     }
 
-    /// A member of the group that has no other policy but `default`.
+    /// Builds the subject for a group: a member whose only policies are those of the group, its
+    /// ancestors and `default`.
     pub(crate) fn group(&self, index: usize) -> Subject {
         let group = &self.groups.records[index];
         let policies = [&group.policies[..], &[DEFAULT_POLICY.to_owned()]].concat();
@@ -69,7 +70,8 @@ impl Directory {
         self.with_groups(subject, vec![index])
     }
 
-    /// A token of the entity that has only `default` itself. `None` if the entity is disabled.
+    /// Builds the subject for an entity: a token of it whose only own policy is `default`. Returns
+    /// `None` if the entity is disabled.
     pub(crate) fn entity(&self, entity: EntityRecord) -> Option<Subject> {
         let mut subject = Subject::new(
             Kind::Entity,
@@ -83,7 +85,8 @@ impl Directory {
         self.with_entity(subject, entity)
     }
 
-    /// `None` if the token's entity is disabled or deleted.
+    /// Builds the subject for a token, with its entity's policies and groups. Returns `None` if the
+    /// entity is disabled or deleted.
     pub(crate) fn token(
         &self,
         reader: &mut Reader<'_>,
@@ -103,7 +106,8 @@ impl Directory {
         })
     }
 
-    /// A login with the role, as the entity that its alias leads to. `None` if that is disabled.
+    /// Adds to a role the policies and groups of the entity that its logins have, if there is one.
+    /// Returns `None` if that entity is disabled.
     pub(crate) fn role(
         &self,
         reader: &mut Reader<'_>,
@@ -116,7 +120,7 @@ impl Directory {
         Ok(role)
     }
 
-    /// Applies [`Self::role`] to each.
+    /// Applies [`Self::role`] to each role, and omits those whose entity is disabled.
     pub(crate) async fn roles(
         &self,
         reader: &mut Reader<'_>,
@@ -130,7 +134,8 @@ impl Directory {
         Ok(usable)
     }
 
-    /// The roles that [`Self::roles`] omits, each with its disabled entity.
+    /// Returns the roles that [`Self::roles`] omits, each with the policies of its disabled entity.
+    /// Enabling or deleting that entity would make them usable.
     pub(crate) async fn disabled_roles(
         &self,
         reader: &mut Reader<'_>,
@@ -152,8 +157,9 @@ impl Directory {
         Ok(found)
     }
 
-    /// A member of each internal group and a holder of each policy, with the object's path as ID.
-    /// Joining a group, or giving a role a policy, is then evaluated like using a role.
+    /// Builds a synthetic role for each internal group and each of `policies`, with the object's
+    /// path as its ID. Joining a group, or giving a role a policy, can then be evaluated like using
+    /// a role.
     pub(crate) async fn stand_ins(
         &self,
         reader: &mut Reader<'_>,
@@ -230,7 +236,8 @@ impl<'d> Holders<'d> {
         }
     }
 
-    /// Includes the batch tokens that the history has, if the page lists tokens.
+    /// Adds the batch tokens from the access history to the scan, if the page lists tokens. It
+    /// warns if the history may lack some.
     pub(crate) async fn add_batch_tokens(
         &mut self,
         reader: &mut Reader<'_>,
@@ -280,7 +287,8 @@ impl<'d> Holders<'d> {
         Ok(None)
     }
 
-    /// Rejects most entities before a subject is built for them.
+    /// Whether an entity might have one of the policies. This cheap test rejects most entities
+    /// before a subject is built for them.
     fn may_hold(&self, entity: &EntityRecord) -> bool {
         self.policies.contains(DEFAULT_POLICY)
             || self.directory.memberships.contains_key(&entity.id)

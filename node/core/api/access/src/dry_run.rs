@@ -77,7 +77,7 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     page.into_response("subjects", summary)
 }
 
-/// The effects of a write that its text does not show.
+/// Returns warnings about the effects of writing the policy that its text does not show.
 fn caveats(reader: &mut Reader<'_>, name: &str) -> Result<Vec<String>, Error> {
     let Some(old) = policy_store::load(&mut reader.tx, name, reader.now_ms)? else {
         return Ok(Vec::new());
@@ -95,7 +95,8 @@ fn caveats(reader: &mut Reader<'_>, name: &str) -> Result<Vec<String>, Error> {
     Ok(caveats.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect())
 }
 
-/// The reach of the rules of `policy` whose path has other rules in `other`.
+/// Finds the rules of `policy` that `other` lacks or has in another form. Returns the pattern of
+/// the paths that each can affect, by its position.
 fn rules_not_in(policy: Option<&Policy>, other: Option<&Policy>) -> BTreeMap<Position, String> {
     fn by_path(policy: Option<&Policy>) -> BTreeMap<String, Vec<RuleView<'_>>> {
         let mut rules: BTreeMap<String, Vec<_>> = BTreeMap::new();
@@ -207,7 +208,8 @@ impl Comparison {
         Ok(found.changes.into_values().collect())
     }
 
-    /// The patterns of the changed rules, and of all rules, as they are rendered for one caller.
+    /// Returns the patterns of the changed rules, and those of all rules, with their templates
+    /// rendered for one caller.
     fn patterns(&self, before: &Acl, after: &Acl) -> (BTreeSet<String>, BTreeSet<String>) {
         let (mut changed, mut all) =
             (&withheld(before) ^ &withheld(after), &withheld(before) | &withheld(after));
@@ -224,7 +226,8 @@ impl Comparison {
     }
 }
 
-/// A pattern, followed by its overlaps with up to `rounds` of the others at a time.
+/// Splits a changed rule's pattern into the parts that other rules may decide. Returns the pattern
+/// itself, followed by its overlaps with up to `rounds` of the others at a time.
 async fn subdivide(
     reader: &mut Reader<'_>,
     own: String,
@@ -263,7 +266,8 @@ struct Differences {
 }
 
 impl Differences {
-    /// Compares the ACLs on `path`, which is an example of `part`.
+    /// Compares the two ACLs on `path`, which is an example of the pattern `part`, and records a
+    /// change if they differ.
     fn check(&mut self, acls: [&Acl; 2], part: &str, path: &str, capability: Capability) {
         let [old, new] =
             acls.map(|acl| probe::on_example(acl, path, capability).map(|one| one.constraints));

@@ -20,7 +20,8 @@ pub struct EndedCredentials {
 }
 
 impl EndedCredentials {
-    /// Reads this node's state, without a quorum. It blocks.
+    /// Counts the credentials with a use limit in all namespaces. It reads this node's state
+    /// without a quorum, and blocks the thread.
     pub fn count(kernel: &Kernel) -> Self {
         let (mut this, mut tx) = (Self::default(), kernel.transaction());
         let now_ms = tx.view().stamped_ms().max(kernel.wall_ms());
@@ -34,7 +35,8 @@ impl EndedCredentials {
         this
     }
 
-    /// What ends and must be issued again; `None` if nothing does.
+    /// Returns a warning that lists the credentials which a promotion ends, or `None` if it ends
+    /// none.
     pub fn warning(&self) -> Option<String> {
         let kinds = [
             (SECRET_IDS, "secret IDs with a use limit"),

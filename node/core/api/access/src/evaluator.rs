@@ -85,7 +85,8 @@ impl Evaluator {
         Ok(evaluator)
     }
 
-    /// The evaluator after a policy write. `parsed` must match `text`.
+    /// Returns a copy of the evaluator in which the policy `name` has the given text. `parsed` must
+    /// match `text`.
     pub(crate) fn with_draft(
         &self,
         reader: &mut Reader<'_>,
@@ -140,8 +141,10 @@ impl Evaluator {
         Ok(())
     }
 
-    /// Declares that only `paths` are evaluated for callers that are granted nothing in `elsewhere`.
-    /// Those whose identity values do not occur in the paths then share an ACL.
+    /// Lets more callers share a compiled ACL. The caller of this function promises to evaluate
+    /// only `paths` for subjects whose policies grant nothing in `elsewhere`. For those, an
+    /// identity value that does not occur in `paths` cannot affect a decision, so it is left out of
+    /// the cache key.
     pub(crate) async fn focus(
         &mut self,
         reader: &mut Reader<'_>,
@@ -205,8 +208,9 @@ impl Evaluator {
         namespace.below(&self.home.path).unwrap_or_default()
     }
 
-    /// The callers that a subject stands for, those without assumptions first. Templates are solved
-    /// for `paths`. Without paths, membership is assumed in each group that a template names.
+    /// Expands a subject into the callers to evaluate, those without assumed identity values first.
+    /// A group or role gets one for each set of values with which a template would match one of
+    /// `paths`. Without paths, membership is assumed in each group that a template names.
     pub(crate) fn callers(
         &self,
         subject: &Subject,
@@ -251,7 +255,8 @@ impl Evaluator {
         Ok(callers)
     }
 
-    /// A caller's ACL in `namespace`, which is that of the policies or a descendant.
+    /// Compiles a caller's ACL in `namespace`, or returns it from the cache. `namespace` is that of
+    /// the policies or a descendant.
     pub(crate) fn acl(
         &mut self,
         reader: &mut Reader<'_>,
@@ -309,7 +314,8 @@ impl Evaluator {
         Arc::new(Acl::compile(&policies.collect::<Vec<_>>(), view, now_ms).for_namespace(base))
     }
 
-    /// The token's creators may belong to other entities and namespaces, so the kernel compiles it.
+    /// Compiles the ACL of a token that inherits restrictions from its creators. They may belong to
+    /// other entities and namespaces, so the kernel does the work.
     fn compile_inheriting(
         &self,
         reader: &mut Reader<'_>,
@@ -350,7 +356,7 @@ impl Evaluator {
     }
 }
 
-/// An ACL, and those whose restrictions it inherits.
+/// Iterates over an ACL and the ACLs of the token's creators, whose restrictions it inherits.
 pub(crate) fn layers(acl: &Acl) -> impl Iterator<Item = &Acl> {
     std::iter::once(acl).chain(acl.ancestors().iter().map(conclave_policy::Ancestor::acl))
 }
@@ -360,8 +366,8 @@ pub(crate) fn withheld(acl: &Acl) -> BTreeSet<String> {
     layers(acl).flat_map(Acl::withheld_prefixes).map(|prefix| [prefix, "*"].concat()).collect()
 }
 
-/// An identity with the assumed values, and placeholders for the rest. Groups and a role's entity keep
-/// their real values.
+/// Builds the identity with which templates are rendered for a group or role: it has the assumed
+/// values, and placeholders for the rest. Groups and a role's entity keep their real values.
 fn assume(
     groups: &Groups,
     subject: &Subject,

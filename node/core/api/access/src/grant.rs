@@ -47,7 +47,8 @@ impl Grant {
         }
     }
 
-    /// No access to a part of what other rules grant.
+    /// Builds the entry for a pattern on which the subject has no access, because `rule` denies a
+    /// part of what other rules grant.
     pub(crate) fn denial(path: String, rule: Option<&MergedRule>) -> Self {
         let sources = rule.map(|rule| rule.sources.clone()).unwrap_or_default();
         Self {
@@ -60,7 +61,8 @@ impl Grant {
         }
     }
 
-    /// Adds the step in which `next` provides the credentials of `role`.
+    /// Extends this grant to a two-step escalation, in which `next` then provides the credentials
+    /// of `role`. The conditions of both steps apply.
     pub(crate) fn followed_by(mut self, next: &Self, role: String) -> Self {
         if self.conditions != next.conditions {
             self.conditions.extend_from_slice(&next.conditions);
@@ -72,14 +74,16 @@ impl Grant {
         self.conditions.is_empty()
     }
 
-    /// Its policies, if it is a denial or has conditions.
+    /// Returns the policies that restrict this grant: those that deny, or all of them if it has
+    /// conditions.
     pub(crate) fn restricting_policies(&self) -> impl Iterator<Item = &str> {
         let restricts =
             |it: &&Source| it.capabilities.contains(Capability::Deny) || !self.is_unconditional();
         self.sources.iter().filter(restricts).map(|source| &*source.policy)
     }
 
-    /// Fewer approvals come first, because they need other people, and then fewer conditions.
+    /// Whether this grant is easier to use than `other`. It compares the required approvals first,
+    /// because they need other people, and then the number of conditions.
     pub(crate) fn is_less_restricted_than(&self, other: &Self) -> bool {
         let rank = |grant: &Self| {
             let all = grant.conditions.iter();
@@ -92,13 +96,14 @@ impl Grant {
         rank(self) < rank(other)
     }
 
-    /// Replaces `best` if it is less restricted. Returns whether no grant can be better.
+    /// Stores this grant in `best`, unless that is no more restricted. Returns whether `best` is
+    /// now unconditional, so that the search can stop.
     pub(crate) fn settles(self, best: &mut Option<Self>) -> bool {
         best.take_if(|best| self.is_less_restricted_than(best));
         best.get_or_insert(self).is_unconditional()
     }
 
-    /// Inserts it, unless the grant that has this key is no more restricted.
+    /// Stores this grant under `key`, unless the one that is stored there is no more restricted.
     pub(crate) fn keep_if_best<K: Ord>(
         self,
         grants: &mut BTreeMap<K, Self>,
@@ -122,7 +127,8 @@ impl Grant {
             + weight::of_values(&self.conditions)
     }
 
-    /// Adds it to `grants`, merged with one that differs only in its capabilities.
+    /// Adds this grant to `grants`. If one of them differs only in its capabilities, it merges the
+    /// two.
     pub(crate) fn add_to(self, grants: &mut Vec<Self>, memory: &mut Charge) -> Result<(), Error> {
         let is_alike = |other: &&mut Self| {
             (&other.path, &other.rule, &other.conditions)

@@ -59,7 +59,7 @@ impl Groups {
         self.walk(direct, |_| true).into_iter().flat_map(|(group, _)| &self.records[group].policies)
     }
 
-    /// These groups and their ancestors, as templates see them.
+    /// Returns these groups and their ancestors, in the form that policy templates read.
     pub(crate) fn views(&self, direct: &[usize]) -> Vec<GroupView> {
         let view = |(group, _): (usize, _)| {
             let GroupRecord { id, name, metadata, .. } = self.records[group].clone();
@@ -68,7 +68,8 @@ impl Groups {
         self.walk(direct, |_| true).into_iter().map(view).collect()
     }
 
-    /// The names on a shortest chain from one of these groups to a group with the policy.
+    /// Explains how a member of the `direct` groups gets a policy: returns the names on a shortest
+    /// chain from one of them to a group that has it.
     pub(crate) fn chain(&self, direct: &[usize], policy: &str) -> Vec<&str> {
         let walk = self.walk(direct, |_| true);
         let has_policy =
@@ -81,12 +82,13 @@ impl Groups {
         names
     }
 
-    /// These groups and their ancestors, if only those that pass `exists` remained.
+    /// Returns these groups and their ancestors, as if the groups that fail `exists` were deleted.
     pub(crate) fn reachable(&self, direct: &[usize], exists: impl Fn(usize) -> bool) -> Vec<usize> {
         self.walk(direct, exists).into_iter().map(|(group, _)| group).collect()
     }
 
-    /// A breadth-first walk upwards. Each step has its group, and the step that led to it.
+    /// Visits these groups and their ancestors, breadth first. Returns each group with the position
+    /// in the result of the group through which it was reached.
     fn walk(
         &self,
         direct: &[usize],

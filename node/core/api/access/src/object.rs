@@ -14,8 +14,9 @@ use crate::page::Page;
 use crate::probe::{OPERATIONS, Probe};
 use crate::reader::{Keys, Reader};
 
-/// The requests with these capabilities to `path` and to the other paths of its object. If no route
-/// serves any, those to `path` are returned. The reader must be in the path's namespace.
+/// Returns the requests to evaluate for `path`: one for each capability, on `path` and on every
+/// other path that reaches the same object. Requests that no route serves are left out, unless that
+/// would leave none. The reader must be in the path's namespace.
 pub(crate) async fn probes(
     reader: &mut Reader<'_>,
     mounts: &MountTable,
@@ -72,7 +73,7 @@ impl<'m> Object<'m> {
         Self { base, routes, paths, secrets, includes_settings: false }
     }
 
-    /// Adds the object that the probe's route declares.
+    /// Adds the name of the object that the probe's route declares as its target.
     fn add_target(&mut self, probe: &Probe, page: &mut Page) {
         let Some(it) = self.routes.iter().find(|it| probe.is_served_by(it)) else { return };
         if it.is_unknown {
@@ -86,7 +87,9 @@ impl<'m> Object<'m> {
         if is_for_secrets(it) { &mut self.secrets } else { &mut self.paths }.insert(name);
     }
 
-    /// Takes `path` as the name of a versioned secret or folder, unless it is only an API path.
+    /// Interprets `path` as the name of a KV version 2 secret or folder, such as `secret/app` for
+    /// `secret/data/app`. If `path` is also an API path, it does so only if that secret or folder
+    /// exists.
     async fn add_secret(
         &mut self,
         reader: &mut Reader<'_>,
@@ -121,7 +124,8 @@ impl<'m> Object<'m> {
         Ok(())
     }
 
-    /// A CA's issuers and keys are selected by ID, by name or as `default`.
+    /// Adds the other paths of a PKI issuer or key, which a request can select by ID, by name or as
+    /// `default`.
     async fn add_references(
         &mut self,
         reader: &mut Reader<'_>,
@@ -146,7 +150,8 @@ impl<'m> Object<'m> {
         Ok(())
     }
 
-    /// An identity object is selected by ID, by name or in a request's body.
+    /// Adds the other paths of an entity or group, which a request can select by ID, by name or in
+    /// its body.
     fn add_identity_names(&mut self, reader: &mut Reader<'_>) -> Result<(), Error> {
         let (path, tx) = (self.paths.first().cloned().unwrap_or_default(), &mut reader.tx);
         let ["identity", kind, by @ ("id" | "name"), key] = Vec::from_iter(path.splitn(4, '/'))[..]
@@ -201,8 +206,8 @@ impl<'m> Object<'m> {
         }
     }
 
-    /// The form of a write that takes the object's name from its body, as `restore` does for
-    /// `restore/:name`.
+    /// Finds the variant of a write route that takes the object's name from its body, as `restore`
+    /// does for `restore/:name`.
     fn without_name(&self, it: &Declared) -> Option<&Declared> {
         let (start, _) = it.route.pattern.split_once("/:")?;
         let writes = |it: &Declared| it.effects.action == Action::Write;

@@ -73,7 +73,7 @@ impl Page {
         self.rows.add([kind, &key.join("\t")].join("\t"), row)
     }
 
-    /// The response with the rows in `field`, beside the fields of `summary`.
+    /// Builds the response, with the rows in `field` beside the fields of `summary`.
     pub(crate) fn into_response(
         self,
         field: &str,
@@ -95,7 +95,8 @@ impl Page {
     }
 }
 
-/// The values that a request's `field` selects from `all`. An empty field selects all.
+/// Validates a list in the request's `field` against `all`, and returns the selected values. An
+/// empty list selects all.
 pub(crate) fn select(
     field: &str,
     given: Option<StringList>,

@@ -39,8 +39,8 @@ impl Area {
     }
 }
 
-/// Paths that match the pattern and as few others as possible. `*` is tried at several depths,
-/// because rules with `+` tell them apart.
+/// Builds example paths that match the pattern and as few other patterns as possible. `*` is tried
+/// at several depths, because rules with `+` tell them apart.
 pub(crate) fn examples(pattern: &str, depth_max: usize) -> Vec<String> {
     let segments = pattern.split('/').map(|part| if part == "+" { OTHER_NAME } else { part });
     let path = segments.collect::<Vec<_>>().join("/");

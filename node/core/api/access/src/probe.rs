@@ -44,7 +44,8 @@ impl Probe {
         Ok(Self { path, capability, needs_sudo, pattern: None, target, ignores_case })
     }
 
-    /// A probe for the paths of a pattern that no rule singles out.
+    /// Creates a probe for a pattern with wildcards. Its example path represents all paths of the
+    /// pattern that no rule treats specially.
     pub(crate) fn for_pattern(
         kernel: &Kernel,
         mounts: &MountTable,
@@ -55,18 +56,20 @@ impl Probe {
         Ok(Self { pattern: Some(pattern.into()), ..probe })
     }
 
-    /// The paths that it stands for.
+    /// Returns the pattern that the probe represents, or its path if it has none.
     pub(crate) fn pattern(&self) -> &str {
         self.pattern.as_deref().unwrap_or(self.path.as_str())
     }
 
-    /// The other paths of its pattern that the ACL's rules single out.
+    /// Returns further example paths of the probe's pattern: one for each rule of the ACL that
+    /// grants something on only a part of it.
     pub(crate) fn special_cases(&self, acl: &Acl, base: &str) -> Vec<String> {
         let Some(pattern) = &self.pattern else { return Vec::new() };
         examples(layers(acl), base, pattern).split_off(1)
     }
 
-    /// The probe for one of its [`Self::special_cases`], if the same route serves that.
+    /// Creates the probe for one of the [`Self::special_cases`]. Returns `None` if another route
+    /// serves that path.
     pub(crate) fn narrowed(
         &self,
         kernel: &Kernel,
@@ -122,8 +125,8 @@ impl Probe {
     }
 }
 
-/// An example of `pattern`, and then one of its overlap with each rule. `base` is the path of its
-/// namespace from that of the rules.
+/// Builds example paths: first one of `pattern`, and then one of its overlap with each granting
+/// rule. `base` is the path of the pattern's namespace, relative to that of the rules.
 pub(crate) fn examples<'a>(
     acls: impl Iterator<Item = &'a Acl>,
     base: &str,
@@ -148,7 +151,8 @@ pub(crate) fn on_example<'a>(
     acl.permission(&AccessRequest::new(&request_path(path, capability)?, capability), &[])
 }
 
-/// The path as a request has it: only that of a LIST or SCAN ends in a slash.
+/// Returns the path in the form that a request with this capability has: only that of a LIST or
+/// SCAN ends in a slash. Returns `None` for a folder with any other capability.
 pub(crate) fn request_path(path: &str, capability: Capability) -> Option<Cow<'_, str>> {
     match (capability.lists(), path.ends_with('/')) {
         (true, false) => Some([path, "/"].concat().into()),

@@ -97,7 +97,8 @@ impl<'k> Reader<'k> {
         self.charge(weight::of_strings(&names)).map(|()| names)
     }
 
-    /// The data of a GET to a mount; `null` if there is none.
+    /// Sends a GET to a mount without authorization, and returns its data, or `null` if there is
+    /// none.
     pub(crate) async fn get(
         &mut self,
         mount: &MountRecord,
@@ -109,7 +110,7 @@ impl<'k> Reader<'k> {
         Ok(self.send(mount, &request).await?.0)
     }
 
-    /// The data of a POST that only reads; `null` if there is none.
+    /// Like [`Self::get`], for a POST that only reads.
     pub(crate) async fn look_up(
         &mut self,
         mount: &MountRecord,
@@ -121,7 +122,7 @@ impl<'k> Reader<'k> {
         Ok(self.send(mount, &request).await?.0)
     }
 
-    /// The data of a short LIST; `null` if it is empty.
+    /// Like [`Self::get`], for a LIST that fits on one page. [`Keys`] reads longer ones.
     pub(crate) async fn list(&mut self, mount: &MountRecord, path: &str) -> Result<Value, Error> {
         Ok(self.send(mount, &self.request(mount, Operation::List, path)).await?.0)
     }
@@ -133,7 +134,8 @@ impl<'k> Reader<'k> {
         Request { operation, ..Request::internal(path, self.now_ms, Arc::new(view)) }
     }
 
-    /// Returns the response's data, and whether its list continues.
+    /// Runs a request that only reads in a mount. Returns the response's data, or `null` if the
+    /// path is not found, and whether its list continues.
     async fn send(
         &mut self,
         mount: &MountRecord,
@@ -216,7 +218,7 @@ impl<'m> Keys<'m> {
     }
 }
 
-/// The items of a JSON list, or of a comma-separated string.
+/// Returns the strings of a JSON list, or the parts of a comma-separated string.
 pub(crate) fn strings(value: &Value) -> Vec<String> {
     match value {
         Value::Array(items) => items.iter().filter_map(Value::as_str).map(String::from).collect(),

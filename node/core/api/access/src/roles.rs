@@ -90,7 +90,8 @@ pub(crate) async fn warn_of_unknown(
     Ok(())
 }
 
-/// All roles of the reader's namespace. `draft` names a policy that counts as existing.
+/// Loads the token roles and the roles of all auth methods in the reader's namespace. `draft` names
+/// a policy that counts as existing.
 pub(crate) async fn load(
     reader: &mut Reader<'_>,
     draft: Option<&str>,
@@ -105,7 +106,7 @@ pub(crate) async fn load(
     Ok(roles)
 }
 
-/// Whether a mount has a route.
+/// Whether a mount has a route for this operation and path.
 pub(crate) fn serves(
     reader: &Reader<'_>,
     mount: &MountRecord,
@@ -169,7 +170,8 @@ async fn of_mount(reader: &mut Reader<'_>, mount: &MountRecord) -> Result<Vec<Su
     Ok(roles)
 }
 
-/// The CAs that a certificate role trusts. One that holds a client's certificate trusts only that.
+/// Parses the CAs that a certificate role trusts. Returns none if the role holds a client's
+/// certificate, because it then trusts only that.
 fn authorities(pem: &str) -> Vec<Certificate> {
     let all = Certificate::all_from_pem(pem).unwrap_or_default();
     // A version 1 root has no extensions.
@@ -177,7 +179,8 @@ fn authorities(pem: &str) -> Vec<Certificate> {
     if all.iter().all(is_authority) { all } else { Vec::new() }
 }
 
-/// The policies of a mapping, and of the groups to which it adds its user.
+/// Returns the policies of an LDAP or GitHub mapping, and those of the groups to which it adds its
+/// user.
 async fn mapped_policies(
     reader: &mut Reader<'_>,
     mount: &MountRecord,

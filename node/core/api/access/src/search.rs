@@ -78,7 +78,8 @@ impl Search<'_> {
         }
     }
 
-    /// Whether one of these roles, which have no access, might help another subject to get it.
+    /// Registers those of `roles` that have no access themselves, but could be a step in another
+    /// subject's escalation. Returns whether there are any.
     async fn add_intermediaries(
         &mut self,
         reader: &mut Reader<'_>,
@@ -105,7 +106,8 @@ impl Search<'_> {
         Ok(!kept.is_empty())
     }
 
-    /// The accessors of the mounts at which one of `roles` could log in as an entity with access.
+    /// Returns the accessors of the auth mounts at which one of `roles` could log in as an entity
+    /// that has access.
     async fn mounts_with_access(
         &mut self,
         reader: &mut Reader<'_>,
@@ -141,8 +143,9 @@ impl Search<'_> {
         Ok(self.assess(reader, &mut subject, memory).await?.is_some())
     }
 
-    /// A subject's access and, if that is partial or conditional, its ways to get more. `None` if it
-    /// has neither. A result that is not cached is charged to `memory`.
+    /// Evaluates a subject's access and, if that is partial or conditional, the ways in which it
+    /// could get more. Returns `None` if it has neither. A result that is not cached is charged to
+    /// `memory`.
     pub(crate) async fn assess(
         &mut self,
         reader: &mut Reader<'_>,
@@ -232,7 +235,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Adds the deletions after which one of the caller's policies would grant more than `before`.
+    /// Finds the policies, groups and entity that the caller could delete in order to get more
+    /// access than `before`, and adds those deletions to `found`.
     async fn add_deletions(
         &mut self,
         reader: &mut Reader<'_>,
@@ -267,7 +271,8 @@ impl Search<'_> {
     }
 }
 
-/// The policies whose rules decide a request. If a template denies it, that can be any of them.
+/// Returns the policies whose rules decide a request. If a template that cannot be rendered denies
+/// it, no rule does, and this returns all of the caller's policies.
 fn deciding(acl: &Acl, path: &str, capability: Capability, caller: &Caller) -> BTreeSet<String> {
     let rules = layers(acl).filter_map(|acl| acl.deciding_rule(path, capability));
     let sources = rules.flat_map(|rule| {

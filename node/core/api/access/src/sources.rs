@@ -28,7 +28,8 @@ pub struct PolicySource {
     pub is_mapping: bool,
 }
 
-/// All roles of the transaction's namespace, and the entities whose tokens have one of `policies`.
+/// Lists how a token can get one of `policies` other than from its identity: all roles of the
+/// transaction's namespace, and the entities whose tokens already have one.
 ///
 /// # Errors
 /// The state cannot be read, or the roles exceed the memory of a report.

@@ -87,13 +87,15 @@ impl Subject {
         }
     }
 
-    /// Whether it stands for callers whose identities are unknown.
+    /// Whether the subject is a group or role, and so represents many callers whose identities are
+    /// unknown.
     pub(crate) fn is_collective(&self) -> bool {
         !matches!(self.kind, Kind::Entity | Kind::Token | Kind::BatchToken)
     }
 
-    /// Whether every caller that it stands for has the same value for this selector. A login
-    /// replaces the metadata of its own alias.
+    /// Whether a template's selector has the same value for every caller that the subject
+    /// represents. That is not so for the metadata of a role's own alias, which each login
+    /// replaces.
     pub(crate) fn knows(&self, selector: &str) -> bool {
         let of_login = self.role.as_ref().and_then(|role| {
             let rest = selector.strip_prefix("identity.entity.aliases.")?;
@@ -108,22 +110,24 @@ impl Subject {
         record.is_some_and(|record| !record.allowed_entity_aliases.is_empty())
     }
 
-    /// The accessor of its mount, if it is a role whose logins can have any alias.
+    /// Returns the accessor of the subject's auth mount, if it is a role whose logins can have any
+    /// alias there, and so any entity.
     pub(crate) fn any_alias_of(&self) -> Option<&str> {
         self.role.as_ref().filter(|role| role.has_any_alias).map(|role| role.accessor.as_str())
     }
 
-    /// The entity that all logins with this role have.
+    /// Returns the ID of the entity that all logins with this role have, if there is one.
     pub(crate) fn owner_id(&self) -> Option<&str> {
         Some(&self.role.as_ref()?.alias.as_ref()?.owner_id)
     }
 
-    /// The CAs whose certificates log in with it.
+    /// Returns the CAs that a certificate role trusts, and none for other subjects.
     pub(crate) fn authorities(&self) -> &[Certificate] {
         self.role.as_ref().map_or(&[], |role| &role.authorities)
     }
 
-    /// A role as it is before its first login.
+    /// Returns this role without the policies and groups of its entity, as it is before its first
+    /// login or after the entity is deleted.
     pub(crate) fn without_entity(&self) -> Self {
         let own = self.role.as_ref().map_or(0, |role| role.policy_count);
         let policies = self.direct_policies[..own].to_vec();
@@ -131,7 +135,8 @@ impl Subject {
         Self { known: self.known.clone(), ..role }
     }
 
-    /// Loads its entity's whole identity, which costs several reads.
+    /// Loads the aliases, groups and group policies of the subject's entity, once. That costs
+    /// several reads, so it is done only when they are needed.
     pub(crate) fn resolve(&mut self, tx: &mut Transaction) -> Result<(), Error> {
         if !std::mem::replace(&mut self.is_resolved, true)
             && let Some(entity) = &mut self.entity
@@ -143,7 +148,8 @@ impl Subject {
         Ok(())
     }
 
-    /// The login names that identify an entity whose own name is generated.
+    /// Loads the login names of an entity whose own name is generated, so that a reader can
+    /// recognize it.
     pub(crate) fn aliases(&self, tx: &mut Transaction) -> Result<Vec<String>, Error> {
         let mut names = Vec::new();
         for id in &self.alias_ids {
@@ -164,7 +170,8 @@ impl Subject {
     }
 }
 
-/// The policies that an identity or login with these names gets. It never gets `root`.
+/// Normalizes the policy names of an identity or role as a login does: it trims them, converts them
+/// to lower case and removes `root`.
 pub(crate) fn assignable(mut names: Vec<String>) -> Vec<String> {
     names.iter_mut().for_each(|name| *name = name.trim().to_lowercase());
     names.retain(|name| name != conclave_policy::ROOT_POLICY);

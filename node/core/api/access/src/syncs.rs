@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use crate::probe::Probe;
 use crate::reader::Reader;
 
-/// One row for each association that sends what these probes read.
+/// Returns a row for each sync association that sends a destination the secret which one of these
+/// probes reads.
 pub(crate) async fn receivers(
     reader: &mut Reader<'_>,
     mounts: &MountTable,
@@ -49,7 +50,8 @@ pub(crate) async fn receivers(
     Ok(rows)
 }
 
-/// The source that a read of `path` returns, unless its metadata blocks it.
+/// Translates an API path to the sync source that a read of it returns. Returns `None` if there is
+/// none, or the secret's metadata blocks syncing.
 async fn secret_at(
     reader: &mut Reader<'_>,
     mounts: &MountTable,

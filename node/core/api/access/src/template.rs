@@ -9,7 +9,8 @@ use conclave_policy::{IdentityView, RuleView};
 /// Assumed identity values, by selector.
 pub(crate) type Assumed = BTreeMap<String, String>;
 
-/// The values that would make `template` match `path`. It is a guess that the evaluator checks.
+/// Guesses the identity values with which the templated path `template` would match `path`. The
+/// evaluator checks the guess.
 pub(crate) fn solve(template: &str, path: &str) -> Option<Assumed> {
     let mut pieces = template.trim_end_matches('*').split("{{");
     let (mut shape, mut selectors) = (pieces.next()?.to_owned(), Vec::new());
@@ -40,12 +41,14 @@ pub(crate) fn solve(template: &str, path: &str) -> Option<Assumed> {
     Some(selectors.into_iter().zip(values).collect())
 }
 
-/// A value that shows in a rendered path which selector it stands for.
+/// Returns a placeholder for an unknown identity value, such as `<identity.entity.name>`, which
+/// shows its selector in a rendered path.
 pub(crate) fn placeholder(selector: &str) -> String {
     format!("<{}>", selector.replace(['/', '*', '+'], "_"))
 }
 
-/// The field that an entity's or alias's selector reads, created if necessary.
+/// Returns the field of `view` that an entity's or alias's selector reads, and creates it if
+/// necessary.
 pub(crate) fn field<'v>(view: &'v mut IdentityView, selector: &str) -> Option<&'v mut String> {
     let selector = selector.strip_prefix("identity.entity.")?;
     match selector.split_once('.').unwrap_or((selector, "")) {
@@ -79,8 +82,9 @@ pub(crate) fn needs_resolving(selector: &str) -> bool {
     selector.starts_with("identity.entity.aliases.") || group_of(selector).is_some()
 }
 
-/// Whether a template certainly renders with this value, and then matches no part of `paths`, which
-/// are in lower case. This holds unless the template [`may_overflow`].
+/// Whether an identity value is certain not to affect a decision about `paths`, which are in lower
+/// case: every template renders with it, and then matches none of them. This holds unless the
+/// template [`may_overflow`].
 pub(crate) fn cannot_match(value: &str, paths: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
     value.len() <= PLAIN_BYTES_MAX
@@ -90,7 +94,8 @@ pub(crate) fn cannot_match(value: &str, paths: &str) -> bool {
         && !paths.contains(&value.to_ascii_lowercase())
 }
 
-/// Whether short values could make the rule's path too long. Case folding may lengthen it too.
+/// Whether the rule's rendered path could exceed the length limit even with short identity values.
+/// The estimate allows for case folding, which may lengthen the path.
 pub(crate) fn may_overflow(rule: &RuleView<'_>) -> bool {
     2 * rule.path.len() + rule.selectors.len() * PLAIN_BYTES_MAX > PATH_BYTES_MAX
 }

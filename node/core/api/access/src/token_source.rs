@@ -11,13 +11,14 @@ use crate::declared::Declared;
 use crate::directory::is_live;
 use crate::reader::Reader;
 
-/// The pattern of the users or roles of an auth method, such as `users/:username`.
+/// Returns the path pattern of an auth method's users or roles, such as `users/:username`.
 pub(crate) fn pattern(kernel: &Kernel, mount: &MountRecord) -> Option<&'static str> {
     let routes = Declared::of_mount(kernel, mount);
     routes.iter().filter(|it| it.effects.action == Action::Login).find_map(|it| it.effects.object)
 }
 
-/// Fills a [`pattern`] from a token's metadata.
+/// Returns the path of the user or role that issued a token, by filling a [`pattern`] from the
+/// token's metadata.
 pub(crate) fn path(pattern: &str, metadata: &BTreeMap<String, String>) -> Option<String> {
     let parts = pattern.split('/').map(|part| match part.strip_prefix([':', '*']) {
         Some(key) => metadata.get(key).map(String::as_str),

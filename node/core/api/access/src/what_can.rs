@@ -174,7 +174,8 @@ fn find(
     }
 }
 
-/// The patterns of the ACL's rules, and the parts of them in which something else restricts access.
+/// Returns the patterns to list for an ACL: those of its rules, and their overlaps with inherited
+/// restrictions and with templates that could not be rendered.
 async fn patterns(reader: &mut Reader<'_>, acl: &Acl) -> Result<BTreeSet<String>, Error> {
     let mut restrictions = crate::evaluator::withheld(acl);
     for ancestor in acl.ancestors() {
@@ -193,7 +194,8 @@ async fn patterns(reader: &mut Reader<'_>, acl: &Acl) -> Result<BTreeSet<String>
     Ok(patterns)
 }
 
-/// What the ACL allows on a pattern's paths, where no other pattern takes precedence.
+/// Evaluates what the ACL allows on those paths of a pattern where no other pattern takes
+/// precedence. Returns a denial if it allows nothing.
 fn grants(
     acl: &Acl,
     pattern: &str,

@@ -82,7 +82,8 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     page.into_response("subjects", summary)
 }
 
-/// The path's namespace and then its ancestors, as far as the caller may send this request there.
+/// Returns the namespaces whose subjects the response may list: the path's namespace and then those
+/// of its ancestors in which the caller may send this request.
 fn visible_namespaces(
     cx: &mut Context<'_>,
     table: &NamespaceTable,
@@ -149,7 +150,8 @@ impl Query {
         paths.map(|path| [base, path].concat()).collect()
     }
 
-    /// The certificate roles that lead to access so far, with their paths from `home`.
+    /// Returns the certificate roles that lead to access in the namespace that was searched last,
+    /// with their paths relative to `home`. A CA in `home` may issue certificates for them.
     fn certificate_roles(&self, home: &NamespaceRecord) -> Vec<Subject> {
         let Some(admin) = self.admin_paths.first() else { return Vec::new() };
         let base = admin.namespace.below(&home.path).unwrap_or_default();

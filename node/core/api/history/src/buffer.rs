@@ -70,7 +70,8 @@ struct Records {
 }
 
 impl Buffer {
-    /// Counts an access. `describe` runs only for a new key, and without the lock.
+    /// Counts an access in the pending entry for `key`. If there is none yet, `describe` builds it.
+    /// That runs without the lock, because it may have to hash a secret's values.
     pub(crate) fn count(
         &self,
         namespace: NamespaceId,

@@ -246,7 +246,8 @@ impl Class {
 }
 
 impl Table {
-    /// Adds a segment. `number` is that of its journal row, if rows may be kept.
+    /// Merges a segment's records into the table. `number` is that of its journal row, if the
+    /// compaction may keep rows unchanged.
     fn add(&mut self, mut segment: Segment, number: Option<u64>) {
         let credentials = std::mem::take(&mut segment.credentials);
         let is_full = credentials.len() >= KEPT_CREDENTIALS_MIN && segment == Segment::default();
@@ -341,7 +342,8 @@ impl Table {
     }
 }
 
-/// Packs the newest last uses and last writes that fit, and returns their cutoffs.
+/// Packs the newest last uses and last writes that fit in `bytes_max`. Returns, for each of the
+/// two, the time up to which records were removed.
 fn pack_last(last: [BTreeMap<Object, u64>; 2], bytes_max: u64, packer: &mut Packer) -> [u64; 2] {
     let record = |(object, last_ms)| LastUse { object, last_ms };
     let last = last.map(|times| Vec::from_iter(times.into_iter().map(record)));

@@ -36,12 +36,14 @@ impl Copies {
         visit.await.map(|()| copies)
     }
 
-    /// A name with those that it came from and those that came from it.
+    /// Returns `name`, the names from which it was copied and those to which it was copied,
+    /// directly or indirectly.
     pub(crate) fn lineage(&self, name: &Name) -> BTreeSet<Name> {
         &reach(name, &[&self.sources]) | &reach(name, &[&self.targets])
     }
 
-    /// A name with all that may share its values, including other copies of its sources.
+    /// Returns `name` and all names that may share its values. Unlike [`Self::lineage`], that
+    /// includes the other copies of its sources.
     pub(crate) fn related(&self, name: &Name) -> BTreeSet<Name> {
         reach(name, &[&self.sources, &self.targets])
     }

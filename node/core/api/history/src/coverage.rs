@@ -53,7 +53,8 @@ impl Runs {
         Ok(rows::read(tx, &row("runs"))?.unwrap_or_default())
     }
 
-    /// Notes the time if the cluster has begun to store origins.
+    /// Stores `now_ms` as the time since which origins are recorded, if the feature level allows
+    /// them and no such time is stored yet.
     pub(crate) fn with_origins(
         mut self,
         kernel: &Kernel,
@@ -67,7 +68,8 @@ impl Runs {
         Ok(self)
     }
 
-    /// Registers a batch. Returns false if it was committed before.
+    /// Updates the node's run with a batch, and stores a gap if a restore or a crash preceded it.
+    /// Returns false if the batch was committed before.
     pub(crate) fn accept(
         mut self,
         tx: &mut Transaction,
@@ -266,7 +268,7 @@ impl Window {
         self.view.complete
     }
 
-    /// Adds the gaps of another namespace.
+    /// Merges another namespace's window into this one, which is then complete only if both were.
     pub(crate) fn include(&mut self, other: Self) {
         self.view.complete &= other.view.complete;
         for gap in other.view.gaps {

@@ -20,12 +20,14 @@ pub(crate) const WRAP: &str = "sys/wrapping/wrap";
 
 pub(crate) const ACCEPT_INVITATION: &str = "sys/invitation/accept";
 
-/// Whether the object stands for the data that was sent to [`WRAP`].
+/// Whether the object is the placeholder under which the history records data that was sent to
+/// [`WRAP`].
 pub(crate) fn is_wrapped_data(object: &Object) -> bool {
     WRAP.strip_prefix(&object.mount_path) == Some(&object.path)
 }
 
-/// The person whose password and second factor `path` stands for.
+/// Returns the person's name if `path` is the one under which the history records changes to a
+/// person's password or second factor.
 pub(crate) fn person_at(path: &str) -> Option<&str> {
     path.strip_prefix("sys/people/")?.strip_suffix("/sign-in")
 }
@@ -44,7 +46,8 @@ fn has_version_2(mount: &MountRecord) -> bool {
     mount.options.get("version").is_some_and(|version| version == "2")
 }
 
-/// The declared routes of a mount, in the order in which they are matched.
+/// Returns the routes of a mount that declare their effects, in the order in which they are
+/// matched.
 pub(crate) fn routes<'a>(
     kernel: &'a Kernel,
     mount: &'a MountRecord,
@@ -62,7 +65,8 @@ pub(crate) fn routes<'a>(
     })
 }
 
-/// The pattern and declaration for a request to a mount, or else the most cautious ones.
+/// Finds the route that serves a request to a mount, and returns its pattern and declared effects.
+/// Without such a route, it returns the most cautious effects for the operation.
 pub(crate) fn of_request(
     kernel: &Kernel,
     mount: &MountRecord,
@@ -75,7 +79,8 @@ pub(crate) fn of_request(
     found.map_or(("", Effects::unknown(operation)), |(route, effects)| (route.pattern, *effects))
 }
 
-/// The path in the mount whose GET returns a secret, with that route's declaration.
+/// Returns the path in the mount whose GET returns a secret's value, such as `data/NAME`, with the
+/// declared effects of that route.
 pub(crate) fn reader_of(
     kernel: &Kernel,
     mount: &MountRecord,
@@ -86,7 +91,8 @@ pub(crate) fn reader_of(
         .find_map(|(route, it)| Some((it.path_to(route.pattern, secret)?.into_owned(), *it)))
 }
 
-/// The objects that the routes of `path` reach. `path` and the results include the mount's path.
+/// Translates an API path to the objects under which the history records its requests, such as
+/// `secret/data/app` to `secret/app`. `path` and the results include the mount's path.
 pub(crate) fn objects_at(kernel: &Kernel, mount: &MountRecord, path: &str) -> Vec<String> {
     let object = |route: &Route, effects: &Effects, path: &str| {
         pattern::matches(route.pattern, path)
@@ -98,7 +104,8 @@ pub(crate) fn objects_at(kernel: &Kernel, mount: &MountRecord, path: &str) -> Ve
     of_engine.map(|name| format!("{}{name}", mount.path)).chain(of_system).collect()
 }
 
-/// The mount of a system path, and the path within it.
+/// Splits a system path into its built-in mount (`sys/`, `identity/` or `auth/token/`) and the path
+/// within it.
 pub(crate) fn built_in(path: &str) -> (&'static Arc<MountRecord>, &str) {
     static MOUNTS: LazyLock<[Arc<MountRecord>; 3]> = LazyLock::new(|| {
         ["sys/", "identity/", "auth/token/"].map(|path| Arc::new(BuiltIn::at(path).record()))

@@ -74,8 +74,9 @@ pub(crate) struct Remains {
     pub(crate) has_parts: bool,
 }
 
-/// Finds the values of a response that `was_read` accepts, given their fingerprint and JSON text.
-/// A value also counts if one of its words is accepted, or a needle that it contains.
+/// Finds the keys of a response whose values have leaked. `was_read` decides that from a value's
+/// fingerprint and JSON text. A value also counts if `was_read` accepts one of its words, or one of
+/// the `needles` within it.
 pub(crate) fn compare(
     barrier: &Barrier,
     format: Format,
@@ -146,7 +147,8 @@ pub fn parse(format: Format, data: &[u8]) -> serde_json::Result<(u64, Fields<'_>
     }
 }
 
-/// Visits the scalars of a JSON value with their keys. A string that holds an object counts as one.
+/// Visits each scalar in a JSON value, with the keys that lead to it. A string that contains a JSON
+/// object is treated as that object.
 fn leaves(json: &str, keys: &mut Vec<String>, visit: &mut dyn FnMut(&[String], &str)) {
     let text;
     let members: Fields<'_> = match json.as_bytes() {
@@ -172,7 +174,8 @@ fn leaves(json: &str, keys: &mut Vec<String>, visit: &mut dyn FnMut(&[String], &
     }
 }
 
-/// Visits a scalar's trimmed text, and each password within it, as JSON strings.
+/// Visits the texts for which a scalar gets a fingerprint, as JSON strings: its trimmed text, and
+/// each password embedded in it, as in a connection URL.
 fn forms(json: &str, visit: &mut dyn FnMut(&str)) {
     let inner = json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let is_plain = |text: &str| memchr::memchr3(b'\\', b'@', b'=', text.as_bytes()).is_none();
@@ -193,7 +196,8 @@ pub(crate) fn unquoted(json: &str) -> Zeroizing<String> {
     Zeroizing::new(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
 }
 
-/// A JSON value without its choice of escaping, spacing and key order.
+/// Normalizes the escaping, spacing and key order of a JSON value, so that equal values have the
+/// same fingerprint.
 fn canonical(json: &str) -> Zeroizing<String> {
     let may_vary = json.starts_with(['{', '[']) || json.contains('\\');
     let parsed = may_vary.then(|| serde_json::from_str::<Value>(json).ok()).flatten();
@@ -204,7 +208,8 @@ fn canonical(json: &str) -> Zeroizing<String> {
     Zeroizing::new(sorted.unwrap_or_else(|| json.to_owned()))
 }
 
-/// It is never inlined, so that the caller can wipe its stack frame.
+/// Computes the 32-bit keyed hash of a value. It is never inlined, so that the caller can wipe its
+/// stack frame.
 #[inline(never)]
 fn fingerprint(barrier: &Barrier, json: &str) -> u32 {
     let [a, b, c, d, ..] = barrier.keyed_hash(HashPurpose::Fingerprint, json.as_bytes());

@@ -329,7 +329,8 @@ impl Outbox {
 }
 
 impl Schedule {
-    /// Takes the namespaces that have grown, and returns whether a visit to all namespaces is due.
+    /// Removes and returns the namespaces that have new rows to compact, and returns whether the
+    /// periodic visit to all namespaces is due.
     fn take(&mut self, now: Duration) -> (BTreeSet<NamespaceId>, bool) {
         let is_due = now >= *self.visited.get_or_insert(now) + VISIT_INTERVAL;
         if is_due {

@@ -116,12 +116,12 @@ impl Head {
         (0..self.base_rows).map(row).collect()
     }
 
-    /// The rows of the base and the journal.
+    /// Returns the paths of the current base and journal rows.
     pub fn rows(&self) -> Vec<Path> {
         self.base().into_iter().chain(self.numbers().map(journal_row)).collect()
     }
 
-    /// The numbers of the current journal rows.
+    /// Returns the numbers of the current journal rows, including those that a compaction kept.
     pub(crate) fn numbers(&self) -> impl Iterator<Item = u64> {
         self.kept.iter().copied().chain(self.journal_start..self.journal_end)
     }
@@ -138,7 +138,7 @@ pub fn path(segments: &[&str]) -> Path {
     Path { owner: Owner::Namespace, mount: mounts::HISTORY_ID, segments, flat: false }
 }
 
-/// Adds records to a request's own log entry.
+/// Writes records to a new inbox row, so that they are committed in the request's own log entry.
 pub(crate) fn add_to_inbox(
     kernel: &Kernel,
     tx: &mut Transaction,

@@ -45,7 +45,8 @@ pub(crate) fn are_stored(kernel: &Kernel) -> bool {
     kernel.operator.feature_level() >= FEATURE_LEVEL
 }
 
-/// The name in a row's path for the [key](Credential::key) of a credential or entity.
+/// Hashes the [key](Credential::key) of a credential or entity to the name that it has in the paths
+/// of rows.
 pub(crate) fn name(kernel: &Kernel, key: &[u8]) -> String {
     rows::encode(&kernel.barrier.keyed_hash(HashPurpose::Fingerprint, key)[..16])
 }
@@ -54,7 +55,8 @@ pub(crate) fn directory(source: &str) -> Path {
     journal::path(&[ORIGINS, source])
 }
 
-/// Stores a credential below each of its sources. `creator` is the token that requested it.
+/// Stores a credential's origin below each of its sources, so that a leak of any of them finds it.
+/// `creator` is the token that requested it.
 pub(crate) fn store(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -102,7 +104,7 @@ pub fn entity_key(namespace: &[u8], id: &str) -> Vec<u8> {
     [b"entity ", namespace, id.as_bytes()].concat()
 }
 
-/// One page of the names of the sources that have rows in the transaction's namespace.
+/// Lists one page of the sources that have rows in the transaction's namespace, by their [`name`].
 pub(crate) fn sources(
     tx: &Transaction,
     after: Option<&ScanCursor>,
@@ -113,7 +115,7 @@ pub(crate) fn sources(
     Ok((names.iter().map(|name| name.trim_end_matches('/').to_owned()).collect(), next))
 }
 
-/// One page of a source's rows.
+/// Reads one page of the origins below a source, and returns the cursor of the next page.
 pub(crate) fn page(
     tx: &Transaction,
     source: &str,

@@ -242,7 +242,8 @@ impl Selection {
         Self(Vec::from_iter(all))
     }
 
-    /// The paths from or to which a selected secret was copied.
+    /// Returns the paths from or to which a selected secret was copied or moved, so that its
+    /// history includes its other names.
     fn other_names(&self, mounts: &Mounts, copies: &Copies) -> BTreeSet<String> {
         let mut all = BTreeSet::new();
         for (mount, name) in self.0.iter().filter_map(|path| mounts.split(path)) {

@@ -87,12 +87,12 @@ impl Actor {
     }
 }
 
-/// The approximate memory of a decoded record in a map or list, which may be half empty.
+/// Estimates the memory of a decoded record in a map or list, which may be half empty.
 pub(crate) fn weight<T: Message>(record: &T) -> usize {
     2 * size_of::<T>() + record.encoded_len() + ENTRY_BYTES
 }
 
-/// Shortens the keyed hash of a token or secret ID.
+/// Shortens the keyed hash of a token or secret ID to the bytes by which the history identifies it.
 pub(crate) fn digest(hash: &[u8; 32]) -> Vec<u8> {
     hash[..DIGEST_BYTES].to_vec()
 }
@@ -294,7 +294,8 @@ impl Credential {
         }
     }
 
-    /// Rebuilds what is known of a batch token's record.
+    /// Rebuilds a batch token's record from the history, so that its validity can be checked. Batch
+    /// tokens are not stored, and the result lacks their metadata and restrictions.
     pub(crate) fn batch_token(&self, namespace: NamespaceId) -> TokenRecord {
         TokenRecord {
             kind: tokens::Kind::Batch as i32,
@@ -310,13 +311,14 @@ impl Credential {
         }
     }
 
-    /// Sets the creator, if there is one.
+    /// Records `creator` as the token that requested this credential. `None` changes nothing.
     pub(crate) fn by(self, creator: Option<HashedToken<'_>>) -> Self {
         let creator = creator.map(|(hash, token)| Box::new(Actor::new(hash, token)));
         Self { creator: creator.or(self.creator), ..self }
     }
 
-    /// What identifies it as the source of other credentials.
+    /// Returns the key by which other credentials refer to this one as their source: a token's
+    /// digest, or the ID of any other kind.
     pub(crate) fn key(&self) -> &[u8] {
         match self.kind() {
             Kind::Token | Kind::BatchToken => &self.digest,
@@ -324,13 +326,14 @@ impl Credential {
         }
     }
 
-    /// The key of the credential with which it was obtained.
+    /// Returns the [key](Self::key) of the credential with which this one was obtained: the one
+    /// that a login presented, or else the token that requested it.
     pub(crate) fn source(&self) -> Option<&[u8]> {
         let creator = self.creator.as_ref().map(|creator| creator.digest.as_slice());
         self.presented.as_deref().map(Self::key).or(creator)
     }
 
-    /// When its source obtained it.
+    /// Returns when its source got it, which is later than its creation if it was unwrapped.
     pub(crate) fn latest_ms(&self) -> u64 {
         self.created_ms.max(self.obtained_ms)
     }

@@ -7,14 +7,16 @@ use zeroize::Zeroizing;
 /// Bounds the cost of a comparison at each position of a text.
 const VALUE_BYTES_MAX: usize = 4096;
 
-/// Whether a value is unlikely to occur in unrelated text, as `postgres` and `10.0.0.1` do.
+/// Whether a value is specific enough to search for within other text. Short names and addresses,
+/// such as `postgres` and `10.0.0.1`, also occur in unrelated text.
 fn is_distinctive(value: &str) -> bool {
     let is_name = value.bytes().all(|it| it.is_ascii_lowercase() || b".-_/".contains(&it));
     let bytes_min = if is_name { 16 } else { 8 };
     (bytes_min..=VALUE_BYTES_MAX).contains(&value.len()) && value.parse::<IpAddr>().is_err()
 }
 
-/// The distinctive words of a text. A word may contain punctuation, or end at it.
+/// Splits a text into the words that could be a secret value. A password may contain punctuation or
+/// end at it, so this returns each word both whole and split at punctuation.
 pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     let all = text.split(|it: char| it.is_whitespace() || "\"'`".contains(it)).flat_map(|word| {
         let parts = word.split(|it| "=,;&?:@/()<>".contains(it)).map(|it| it.trim_end_matches('.'));
@@ -25,7 +27,8 @@ pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     all.filter(move |word| word.len() < text.len() && is_distinctive(word))
 }
 
-/// What to search for after `value` was read: itself, and those of its words that look generated.
+/// Returns the strings to search for after `value` has leaked: the value itself, and those of its
+/// words that look randomly generated.
 pub(crate) fn needles(value: &str) -> impl Iterator<Item = &str> {
     let looks_generated = |word: &&str| {
         let classes = [u8::is_ascii_digit, u8::is_ascii_lowercase, u8::is_ascii_uppercase];
@@ -54,7 +57,8 @@ impl Needles {
         Self(all)
     }
 
-    /// The fingerprint for the first needle in `text`.
+    /// Searches `text` for the needles. Returns the fingerprint of the leaked value from which the
+    /// first match was taken.
     pub(crate) fn find_in(&self, text: &str) -> Option<u32> {
         (0..text.len()).find_map(|start| {
             let rest = &text.as_bytes()[start..];

@@ -46,7 +46,8 @@ impl Consequence {
         Self { kind, message, names: Vec::new() }
     }
 
-    /// The message ends with the first names.
+    /// Builds a warning from `text` and up to `NAMES_MAX` of the names. Returns `None` if there are
+    /// no names.
     fn naming(kind: &'static str, text: &str, names: Vec<String>) -> Option<Self> {
         let (shown, others) = names.split_at(names.len().min(NAMES_MAX));
         let more = (!others.is_empty()).then(|| format!(" and {} more", others.len()));
@@ -103,7 +104,8 @@ async fn find(cx: &mut Context<'_>, body: Body) -> Result<Vec<Consequence>, Erro
     Preview { cx, reader, namespace, operation, path, pattern, data }.run(&target).await
 }
 
-/// Its names are the path's first segment within its namespace, and that namespace.
+/// Builds the warning for a path at which no secrets engine is mounted. Its `names` are the path's
+/// first segment within its namespace, and that namespace. Returns `None` for a system path.
 fn no_engine(cx: &mut Context<'_>, path: &str) -> Result<Option<Consequence>, Error> {
     let namespaces = cx.kernel.namespaces.at(cx.tx)?;
     let (namespace, rest) = cx.call.location.follow(&namespaces, path);
@@ -148,7 +150,8 @@ impl Preview<'_, '_> {
         Ok(found.into_iter().flatten().collect())
     }
 
-    /// Reads the object, if its route declares that this reveals no secret and issues nothing.
+    /// Warns if the object that the request would delete does not exist. To find out, it reads the
+    /// object, but only if the route declares that a read reveals no secret and issues nothing.
     async fn missing_object(&mut self) -> Option<Consequence> {
         let read = self.step(Operation::Read, &self.path, Value::Null);
         let effects = *self.cx.check(&read).ok()?.1.effects(Operation::Read)?;

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use super::{Consequence, Preview};
 
 impl Preview<'_, '_> {
-    /// `path` is relative to the mount.
+    /// Warns if a request to a KV mount would remove keys, or names a secret or version that does
+    /// not exist. `path` is relative to the mount.
     pub(super) async fn of_secret(
         &mut self,
         mount: &MountRecord,
@@ -87,7 +88,8 @@ impl Preview<'_, '_> {
     }
 }
 
-/// `requested` is a list, one number, or a text with commas.
+/// Warns of the requested versions that are destroyed or do not exist. `requested` is a list, one
+/// number, or a string with commas.
 fn missing_versions(path: &str, metadata: &Value, requested: &Value) -> Option<Consequence> {
     let text = requested.to_string();
     let numbers = text.split(['[', ']', '"', ',', ' ']).filter_map(|it| it.parse::<u64>().ok());
@@ -107,7 +109,8 @@ struct Secret<'a> {
 }
 
 impl Secret<'_> {
-    /// Its path in the mount. Only version 2 has a `kind` such as `data`.
+    /// Returns the secret's API path in the mount. `kind`, such as `data`, applies only to KV
+    /// version 2.
     fn path(&self, kind: &str) -> String {
         if self.has_versions { format!("{kind}/{}", self.name) } else { self.name.to_owned() }
     }

@@ -13,7 +13,8 @@ use crate::roles::TOKEN_ROLES;
 use crate::token_source;
 
 impl Preview<'_, '_> {
-    /// The tokens of the user or role that the request deletes.
+    /// Warns of the tokens that stay valid after the request deletes the user or role that issued
+    /// them.
     pub(super) async fn outliving_tokens(
         &mut self,
         target: &Target,
@@ -70,8 +71,8 @@ impl Preview<'_, '_> {
         Ok(Some(named.unwrap_or_else(|| Consequence::new(OUTLIVING, text))))
     }
 
-    /// The real end of the token that the request creates, renews or looks up, if that is earlier
-    /// than its TTL says.
+    /// Warns if the token that the request creates, renews or looks up has an ancestor that expires
+    /// first. The token then ends earlier than its TTL says.
     pub(super) fn end_with_parent(&mut self) -> Result<Option<Consequence>, Error> {
         let token = if self.pattern.starts_with(CREATE) { self.created()? } else { self.named()? };
         let Some(token) = token else { return Ok(None) };
@@ -94,7 +95,8 @@ impl Preview<'_, '_> {
         }))
     }
 
-    /// The parent and expiry of the token that the request would create, unless it is an orphan.
+    /// Predicts the parent and expiry of the token that the request would create. Returns `None`
+    /// for an orphan.
     fn created(&mut self) -> Result<Option<TokenRecord>, Error> {
         let role = match self.path.strip_prefix("auth/token/create/") {
             Some(name) => tokens::load_role(&mut self.reader.tx, name)?,
@@ -120,7 +122,8 @@ impl Preview<'_, '_> {
         Ok(Some(TokenRecord { parent, expires_ms, ..TokenRecord::default() }))
     }
 
-    /// The valid token that the request looks up, or as it would be after the request renews it.
+    /// Loads the token that the request looks up or renews, with the expiry that a renewal would
+    /// give it. Returns `None` for other requests, and for an invalid token.
     fn named(&mut self) -> Result<Option<TokenRecord>, Error> {
         let renewal = self.pattern.strip_prefix("auth/token/renew");
         let Some(by) = renewal.or(self.pattern.strip_prefix("auth/token/lookup")) else {
@@ -146,7 +149,7 @@ impl Preview<'_, '_> {
         Ok(Some(token))
     }
 
-    /// A duration in the request's body, or 0.
+    /// Parses a duration field of the request's body. Returns 0 if it is missing or invalid.
     fn ms(&self, field: &str) -> u64 {
         DurationMs::deserialize(&self.data[field]).map_or(0, |DurationMs(ms)| ms)
     }

@@ -52,7 +52,8 @@ pub(crate) struct Actor<'a> {
 pub(super) type Match<'a> = (&'a Control, String);
 
 impl AdminPaths {
-    /// The reader must be in `namespace`. `roles` are those that may trust its CAs.
+    /// Collects the routes of a namespace with which a subject could obtain access. The reader must
+    /// be in `namespace`. `roles` are those that may trust its CAs.
     pub(crate) async fn load(
         reader: &mut Reader<'_>,
         namespace: Arc<NamespaceRecord>,
@@ -79,7 +80,8 @@ impl AdminPaths {
         self.controls.iter().map(|control| control.pattern.as_str())
     }
 
-    /// Adds the namespace's roles, as leading nowhere yet.
+    /// Registers the namespace's roles as not leading to access, until [`Self::mark_roles`] says
+    /// that they do.
     pub(crate) fn add_roles(&mut self, roles: &[Arc<Subject>]) {
         self.idle.extend(roles.iter().map(|role| (key(&role.id), role.clone())));
     }
@@ -95,14 +97,16 @@ impl AdminPaths {
         self.leading.iter().flat_map(Roles::values).map(|role| &**role)
     }
 
-    /// Whether Conclave might provide the credentials for a login with this role.
+    /// Whether a request to Conclave might return the credentials for a login with this role, such
+    /// as a secret ID or a certificate.
     pub(crate) fn admits_to(&self, role: &Subject) -> bool {
         let admits =
             |it: &Control| matches!(&it.names, Names::Roles(at) if role.id.starts_with(at));
         !role.authorities().is_empty() || self.controls.iter().any(admits)
     }
 
-    /// Adds the methods that the actor may use here, except what [`super::Deletions`] finds.
+    /// Finds the ways in which the actor could escalate in this namespace, and adds them to
+    /// `found`. [`super::Deletions`] finds the deletions of the actor's own restrictions.
     pub(crate) async fn find(
         &self,
         reader: &mut Reader<'_>,
@@ -154,7 +158,8 @@ impl AdminPaths {
         self.controls.iter().filter_map(within).collect()
     }
 
-    /// The grant with which the actor obtains the credentials of another role that leads to access.
+    /// Returns the least restricted grant with which the actor could obtain the credentials of
+    /// another role that leads to access.
     async fn assume(
         &self,
         reader: &mut Reader<'_>,
@@ -179,7 +184,8 @@ impl AdminPaths {
         Ok(best)
     }
 
-    /// Adds the `writes` that give access to a role whose credentials `login` provides.
+    /// Finds two-step escalations: the actor changes a role's policy or entity with one of
+    /// `writes`, and then obtains that role's credentials with `login`.
     async fn prepare_role(
         &self,
         reader: &mut Reader<'_>,
@@ -206,7 +212,8 @@ impl AdminPaths {
         Ok(())
     }
 
-    /// The grant with which the actor writes a policy or the entity of `owner`.
+    /// Returns the least restricted grant with which the actor could rewrite one of the policies of
+    /// `owner`, or its entity.
     pub(super) async fn write_own(
         &self,
         reader: &mut Reader<'_>,
@@ -232,7 +239,8 @@ impl AdminPaths {
         self.best(reader, actor, control, paths.collect()).await
     }
 
-    /// The least restricted grant that allows the control's request on one of `paths`.
+    /// Evaluates the control's request on each of `paths`, and returns the least restricted grant
+    /// that allows it.
     pub(super) async fn best(
         &self,
         reader: &mut Reader<'_>,
@@ -278,7 +286,8 @@ fn key(path: &str) -> (String, String) {
     (path.to_lowercase(), path.to_owned())
 }
 
-/// Those of `roles` whose credentials a match may provide, each with the paths to try.
+/// Returns the roles whose credentials the actor might obtain through a matching rule, each with
+/// example paths to check against the actor's policies.
 pub(super) fn candidates<'a, 'r: 'a>(
     roles: &'r Roles,
     actor: Actor<'a>,
@@ -311,8 +320,9 @@ pub(super) fn candidates<'a, 'r: 'a>(
     }
 }
 
-/// The policies that apply to `owner`. For a token role, they include examples of those that it
-/// would allow, and that match `pattern`.
+/// Returns the names of the policies that apply to `owner`, and that a rule for the names in
+/// `pattern` might let the actor rewrite. For a token role, they include example names that the
+/// role would allow.
 async fn policy_names(
     reader: &mut Reader<'_>,
     owner: &Subject,

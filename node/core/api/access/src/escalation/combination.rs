@@ -19,8 +19,9 @@ use crate::subject::Subject;
 type FirstStep = Arc<(Method, Grant)>;
 
 impl AdminPaths {
-    /// Keeps the ACL of a role without access, if it may change a policy or an identity, or use
-    /// another role. Returns whether it did.
+    /// Stores the ACL of a role that has no access itself, if it may change a policy or an
+    /// identity, or use another role. Such a role can be one step of a longer escalation. Returns
+    /// whether the ACL was stored.
     pub(crate) async fn add_intermediary(
         &mut self,
         reader: &mut Reader<'_>,
@@ -46,7 +47,8 @@ impl AdminPaths {
         Ok(is_useful)
     }
 
-    /// Adds the first step of an escalation that combines the subject and the roles it can reach.
+    /// Searches for an escalation that combines the subject's permissions with those of the roles
+    /// whose credentials it can obtain, and adds its first step to `found`.
     pub(super) async fn combine(
         &self,
         reader: &mut Reader<'_>,
@@ -107,7 +109,9 @@ impl AdminPaths {
         Ok(())
     }
 
-    /// The subject's first request, if one of `writes` gives `owner` access.
+    /// Checks whether one of `writes` could give `owner` access. If so, returns the first request
+    /// that the subject would send: the write itself, or the one that obtains a role on the way.
+    /// `to_owner` is the request that leads to `owner`, unless that is the subject.
     async fn prepare(
         &self,
         reader: &mut Reader<'_>,

@@ -79,7 +79,8 @@ impl Control {
         controls
     }
 
-    /// The restores that bring back logins or policies. One by ID also needs these paths.
+    /// Returns the routes that restore auth methods, identities or policies from the trash. A
+    /// restore by ID needs no entry of its own, because it also requires access to these paths.
     pub(super) fn of_trash(kernel: &Kernel) -> Vec<Self> {
         let restores = Declared::of_system(kernel).into_iter().filter(|it| {
             it.route.pattern == "sys/trash/restore/*path" && it.operation == Operation::Write
@@ -128,13 +129,15 @@ impl Control {
         controls
     }
 
-    /// The part of its paths on which `rule`, whose pattern is `text`, might allow it.
+    /// Returns the pattern of the control's paths on which `rule` might allow its request, or
+    /// `None` if there are none. `text` is the rule's pattern.
     pub(super) fn within(&self, rule: &MergedRule, text: &str) -> Option<String> {
         let allows = self.declared.capabilities().any(|it| rule.grant.capabilities.contains(it));
         allows.then(|| intersect(text, &self.pattern))?
     }
 
-    /// The path for the object with this name, if the route does not take that from its body.
+    /// Returns the control's path for the object `name`. A route that takes the name from its body
+    /// has the same path for all objects.
     pub(super) fn path_to(&self, name: &str) -> String {
         let parts = self.pattern.rsplit_once(['+', '*']);
         parts.map_or_else(|| self.pattern.clone(), |(before, after)| [before, name, after].concat())

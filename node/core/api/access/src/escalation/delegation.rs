@@ -14,7 +14,8 @@ use crate::reader::Reader;
 use crate::subject::Subject;
 
 impl AdminPaths {
-    /// Whether `constraints` keep a write from giving its role or user anything that leads to access.
+    /// Whether the parameter `constraints` on a write to a role or user make it harmless, because
+    /// no policy that they let the actor assign leads to access.
     pub(super) async fn is_confined(
         &self,
         reader: &mut Reader<'_>,
@@ -60,7 +61,7 @@ impl AdminPaths {
         Ok(true)
     }
 
-    /// Whether a policy might allow a request that [`edits`].
+    /// Whether a policy might allow writing or deleting policies or identities.
     fn may_edit(&self, policy: &str) -> bool {
         let mut rules = self.rules.get(policy).into_iter().flatten().map(|it| &it.rule.outline);
         rules.any(|rule| {
@@ -71,12 +72,14 @@ impl AdminPaths {
     }
 }
 
-/// Whether it writes or deletes policies or identities, which changes what an allowed name is worth.
+/// Whether a control writes or deletes policies or identities. An actor who may use it can change
+/// what an allowed policy grants, so a list of allowed policies does not confine that actor.
 fn edits(control: &Control) -> bool {
     matches!(control.names, Names::Own(_)) && control.declared.operation != Operation::Patch
 }
 
-/// The roles whose path may match. All that follows the first `*` is ignored.
+/// Returns the roles whose path may match `glob`. It ignores all that follows the first `*`, so it
+/// may return too many.
 fn matching<'r>(roles: &'r Roles, glob: &str) -> Vec<&'r Subject> {
     let start = glob.split('*').next().unwrap_or_default().to_lowercase();
     let matches =
@@ -85,7 +88,9 @@ fn matching<'r>(roles: &'r Roles, glob: &str) -> Vec<&'r Subject> {
     following.take_while(|((path, _), _)| matches(path)).map(|(_, role)| &**role).collect()
 }
 
-/// The globs of the policies that a constraint lets a role get. `None` if it confines nothing.
+/// Returns the globs of the policies that an `allowed_parameters` constraint lets a write assign to
+/// a role. Returns `None` if the constraint allows any policy, or another field that could give
+/// access.
 fn allowed_policies<'a>(
     control: &Control,
     probe: &Probe,

@@ -32,7 +32,8 @@ enum Target {
 }
 
 impl<'a> Deletions<'a> {
-    /// `None` if the actor may delete nothing. `home` is the subject's own namespace.
+    /// Finds which of the subject's own policies, groups and entity the actor may delete. Returns
+    /// `None` if there are none. `home` is the subject's own namespace.
     pub(crate) async fn find(
         reader: &mut Reader<'_>,
         home: &AdminPaths,
@@ -57,7 +58,8 @@ impl<'a> Deletions<'a> {
         Ok((!this.allowed.is_empty()).then_some(this))
     }
 
-    /// The caller after all deletions that leave it the policy `kept`.
+    /// Returns the subject and the caller as they would be after all allowed deletions, except
+    /// those that would remove the policy `kept`.
     pub(crate) fn keeping(&self, kept: &str) -> (Subject, Caller) {
         let deleted = self.sparing(kept);
         let mut subject = match deleted.contains(&Target::Entity) {
@@ -74,7 +76,8 @@ impl<'a> Deletions<'a> {
         (subject, Caller { policies: policies.into(), ..self.caller.clone() })
     }
 
-    /// Adds the deletions that leave the policy `kept`, and take away one of `restricting`.
+    /// Adds to `found` each allowed deletion that removes one of the `restricting` policies from
+    /// the subject, but not the policy `kept`.
     pub(crate) async fn report(
         &self,
         reader: &mut Reader<'_>,
@@ -102,7 +105,7 @@ impl<'a> Deletions<'a> {
         Ok(())
     }
 
-    /// The allowed deletions, without those that the subject needs in order to have `policy`.
+    /// Returns the allowed deletions, except those that would remove `policy` from the subject.
     fn sparing(&self, policy: &str) -> BTreeSet<&Target> {
         let Self { subject, groups, .. } = self;
         let is_direct = subject.direct_policies.iter().any(|name| name == policy);
@@ -118,7 +121,8 @@ impl<'a> Deletions<'a> {
         self.allowed.keys().filter(|target| !is_needed(target)).collect()
     }
 
-    /// The subject's objects that `method` deletes, each with its `key`.
+    /// Returns the subject's policies, groups or entity that `method` could delete, each with the
+    /// name or ID that `key` selects for the request's path.
     fn targets(&self, method: Method, key: Key) -> Result<Vec<(Target, String)>, Error> {
         let (subject, mut targets) = (self.subject, Vec::new());
         match (method, &subject.entity, subject.role.as_ref().and_then(|it| it.alias.as_ref())) {

@@ -16,7 +16,7 @@ use crate::declared::Declared;
 use crate::reader::{Keys, Reader, strings};
 use crate::subject::Subject;
 
-/// The routes that issue a certificate below a CA of one of `roles`.
+/// Returns the routes that issue certificates which one of `roles` would accept for a login.
 pub(super) async fn controls(
     reader: &mut Reader<'_>,
     mounts: &MountTable,
@@ -80,7 +80,8 @@ struct Chains {
 }
 
 impl Chains {
-    /// Adds a mount's certificates, and returns the indexes of those whose key it has.
+    /// Loads a mount's CA certificates, and returns the indexes of those whose private key the
+    /// mount has.
     async fn load(
         &mut self,
         reader: &mut Reader<'_>,
@@ -100,7 +101,8 @@ impl Chains {
         Ok(own)
     }
 
-    /// These certificates, and those that signed them directly or indirectly.
+    /// Returns the certificates with the indexes in `open`, and those that signed them directly or
+    /// indirectly.
     async fn above(
         &self,
         reader: &mut Reader<'_>,

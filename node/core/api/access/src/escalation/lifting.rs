@@ -26,7 +26,8 @@ pub(super) struct Rule {
 }
 
 impl AdminPaths {
-    /// Keeps the evaluator's rules. `area` has the paths that control access.
+    /// Stores the rules of the evaluator's policies for [`Self::obstacles`]. `area` has the paths
+    /// that control access.
     pub(crate) async fn add_rules(
         &mut self,
         reader: &mut Reader<'_>,
@@ -47,7 +48,8 @@ impl AdminPaths {
         Ok(())
     }
 
-    /// Those of a subject's policies that may limit what another of them grants.
+    /// Returns those of a subject's policies that may limit what another of them grants, so that
+    /// deleting them could widen its access.
     pub(super) async fn obstacles(
         &self,
         reader: &mut Reader<'_>,
@@ -73,8 +75,9 @@ impl AdminPaths {
         Ok(found)
     }
 
-    /// The grant with which the actor deletes something that restricts `owner`. If the owner
-    /// `is_actor`, [`super::Deletions`] evaluates the restrictions on the reviewed paths exactly.
+    /// Returns the grant with which the actor could delete a policy, group or entity that restricts
+    /// `owner`. If the owner `is_actor`, only restrictions on paths that control access count,
+    /// because [`super::Deletions`] evaluates those on the reviewed paths exactly.
     pub(super) async fn lift(
         &self,
         reader: &mut Reader<'_>,
@@ -117,7 +120,8 @@ impl AdminPaths {
     }
 }
 
-/// The groups through which `owner` has one of `policies`.
+/// Returns the groups through which `owner` has one of `policies`, including the nested groups on
+/// the way.
 fn groups_with(
     tx: &mut Transaction,
     owner: &Subject,

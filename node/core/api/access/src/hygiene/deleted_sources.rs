@@ -24,7 +24,8 @@ pub(super) struct DeletedSources {
 type Method = (Arc<MountRecord>, &'static str);
 
 impl DeletedSources {
-    /// The path of the user or role that issued a token of any namespace, if it is deleted.
+    /// Returns the path of the user or role that issued a token, if that was deleted and the token
+    /// is still usable. The token may be of any namespace.
     pub(super) async fn of(
         &mut self,
         reader: &mut Reader<'_>,

@@ -32,8 +32,8 @@ pub(super) struct Expiries {
     groups: BTreeMap<String, Expiry>,
 }
 
-/// What expires in a namespace until the end of the day that is `notice_ms` ahead, earliest first.
-/// It runs as a background report, **without authorization**.
+/// Lists what expires in a namespace until the end of the day that is `notice_ms` ahead, earliest
+/// first. It runs as a background report, **without authorization**.
 ///
 /// # Errors
 /// The namespace or one of its mounts cannot be read.

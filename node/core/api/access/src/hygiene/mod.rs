@@ -80,7 +80,8 @@ impl Report {
         })
     }
 
-    /// Checks all but the tokens of the reader's namespace. `held` has the policies of its tokens.
+    /// Runs all checks on the reader's namespace, except those of tokens. `held` has the policies
+    /// of its tokens, which therefore count as used.
     async fn check_namespace(
         &mut self,
         reader: &mut Reader<'_>,

@@ -73,8 +73,9 @@ impl Report {
         Ok(())
     }
 
-    /// The latest time at which a value can have been written, if it stems from KV version 1. The
-    /// upgrade stores it as a first version without an author, and with the upgrade's time.
+    /// Returns the latest time at which a secret can have been written, if its value stems from KV
+    /// version 1. Its metadata does not tell, because the upgrade stores such a value as a first
+    /// version without an author, and with the upgrade's time.
     fn written_before_upgrade(
         &self,
         mount: &MountRecord,
@@ -87,7 +88,8 @@ impl Report {
         Some(uses.last_write(&mount.accessor, name).unwrap_or(uses.writes_since_ms()))
     }
 
-    /// A version 1 secret may store no time, so this warns if the history is too short for the limit.
+    /// Warns if the access history is off, or shorter than the mount's `max_age`. A KV version 1
+    /// secret may store no time, so its age is then unknown.
     fn warn_of_unknown_ages(&mut self, mount: &MountRecord) {
         let Some(max_ms) = max_age_ms(mount).filter(|_| self.page.wants(OLD_SECRET)) else {
             return;
@@ -176,7 +178,9 @@ impl Report {
         })
     }
 
-    /// Without `created_ms`, an object that was never used is as old as its first recorded write.
+    /// Adds a finding if a secret or role was not used since the cutoff, and has no synced copy. An
+    /// object that was never used counts from `created_ms` or, without that, from its first
+    /// recorded write.
     fn check_use(
         &mut self,
         kernel: &Kernel,
@@ -228,8 +232,9 @@ impl Report {
         Ok(())
     }
 
-    /// A secret ID's expiry, in its last day or the last quarter of its life. A new one of 30 days
-    /// is no finding, nor is one for a single login.
+    /// Returns a secret ID's expiry if that is near: within a day or the last quarter of its
+    /// lifetime, and within the requested period. A new secret ID of 30 days is thus no finding,
+    /// nor is one for a single login.
     fn imminent_end_ms(&self, secret_id: &Value) -> Option<u64> {
         let ttl_s = secret_id["secret_id_ttl"].as_u64().filter(|ttl_s| *ttl_s > 0)?;
         let end_ms = time_ms(&secret_id["expiration_time"])?;
@@ -294,7 +299,7 @@ fn max_age_ms(mount: &MountRecord) -> Option<u64> {
     parse_duration(mount.options.get(MAX_AGE)?).filter(|ms| *ms > 0)
 }
 
-/// When a secret's current version was written; `None` if it is deleted or destroyed.
+/// Returns when a secret's current version was written, or `None` if it is deleted or destroyed.
 fn written_ms(metadata: &Value, now_ms: u64) -> Option<u64> {
     let version = &metadata["versions"][metadata["current_version"].to_string()];
     let ms = |key: &str| time_ms(&version[key]);

@@ -97,8 +97,8 @@ fn batch_status(
     })
 }
 
-/// Whether the role still has this role ID, and needs nothing else for a login. One in the trash
-/// cannot be read, so it counts.
+/// Whether a leaked role ID is enough to log in: the role still has it, and requires no secret ID.
+/// A role in the trash cannot be read and may be restored, so for one this returns true.
 async fn role_id_logs_in(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -117,9 +117,10 @@ async fn role_id_logs_in(
     Ok(field(scope.call(tx, mount, &role.path, None).await?, "bind_secret_id") == false)
 }
 
-/// The digest under which a certificate's logins are still to be denied. A role may trust its
-/// issuer without reading the CRL. A CA's serial number may be the intruder's choice, so denying it
-/// could lock out someone else.
+/// Returns the digest to add to the deny list in order to block logins with a certificate, or
+/// `None` if it is listed or must not be. The CRL is not enough, because a role may trust the
+/// issuer without reading it. A CA is never listed: the intruder may have chosen its serial number,
+/// so denying that could lock out someone else.
 fn missing_denial(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -153,7 +154,8 @@ pub(super) fn is_discarded_lease(scope: &Scope<'_>, record: &Credential) -> Resu
         && tokens::discarded::contains(&mut scope.begin()?, record.created_ms)?)
 }
 
-/// Why the last attempt to revoke a lease at its external system failed; empty if none did.
+/// Returns the error of the last attempt to revoke a lease at its external system, or an empty
+/// string if none failed.
 pub(super) fn lease_error(scope: &Scope<'_>, id: &str) -> Result<String, Error> {
     let Some(id) = LeaseId::named(scope.namespace, id) else {
         return Ok(String::new());

@@ -65,8 +65,9 @@ struct Selection {
 }
 
 impl Selection {
-    /// Returns how many tokens it revoked. `kept` gets the selected ones that it could not revoke,
-    /// and the other credentials that work without the entity.
+    /// Revokes the selected tokens of one namespace, and returns their number. It adds to `kept`
+    /// the selected tokens that it could not revoke, and the other credentials that work without
+    /// the entity.
     async fn apply(
         &self,
         trace: &Trace<'_, '_>,
@@ -129,7 +130,8 @@ impl Selection {
     }
 }
 
-/// The valid credentials that the entity has or created, directly or through other tokens.
+/// Returns the valid credentials that the entity has or created, directly or through other tokens.
+/// Wrapping tokens are left out.
 fn held<'a>(trace: &Trace<'_, '_>, all: &'a [Found]) -> Vec<&'a Found> {
     let (mut rest, mut held, mut by_creator) =
         (Vec::new(), Vec::new(), BTreeMap::<_, Vec<_>>::new());

@@ -148,7 +148,7 @@ async fn revoke_batch(
     Ok(revoked)
 }
 
-/// The digests of the caller's token and its ancestors.
+/// Returns the digests of the caller's token and its ancestors, which a revocation must spare.
 fn lineage(cx: &Context<'_>) -> Result<Vec<Vec<u8>>, Error> {
     let (caller, tx) = (cx.caller()?, &mut cx.kernel.transaction());
     let (mut own, mut parent) = (vec![digest(&caller.hash)], caller.record.parent.clone());

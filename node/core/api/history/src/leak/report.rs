@@ -189,7 +189,8 @@ impl Report {
         Ok(report)
     }
 
-    /// Names the mounts whose secret IDs or certificates from before `end_ms` have no origin.
+    /// Adds a manual task for each mount that issues secret IDs or certificates. Those from before
+    /// `end_ms` have no recorded origin, so the leak may have created them.
     fn add_untraced_mounts(&mut self, scope: &Scope<'_>, end_ms: u64) -> Result<(), Error> {
         for mount in scope.mounts.all() {
             let issued =
@@ -209,7 +210,9 @@ impl Report {
         Ok(())
     }
 
-    /// Names the orphans of unknown origin. `untraced` has each namespace's prefix and time by ID.
+    /// Adds a manual task for each orphan token that was created while origins were not recorded,
+    /// because the leak may have created it. `untraced` maps each namespace's ID to its path prefix
+    /// and that time range.
     async fn add_untraced_tokens(
         &mut self,
         trace: &Trace<'_, '_>,
@@ -360,7 +363,7 @@ fn page<T>(subject: &Subject, list: usize, memory: &Charge) -> Result<Page<T>, E
     Ok(Page::new(after.to_owned(), subject.limit, memory.part(0)?))
 }
 
-/// What an operator must do about a credential.
+/// Returns what an operator must do about a credential, or `None` if a revocation is enough.
 fn task(scope: &Scope<'_>, record: &Credential, status: Status, error: &str) -> Option<String> {
     let (id, expiry) = (&record.id, || scope.wall.format(record.expires_ms));
     Some(match (status, record.kind()) {

@@ -74,7 +74,7 @@ impl Scope<'_> {
     }
 }
 
-/// A field of a response's data; `null` if it has none.
+/// Returns one field of an engine's response data, or `null` if it is missing.
 pub(super) fn field(data: Option<Bytes>, name: &str) -> Value {
     let data: Value = serde_json::from_slice(&data.unwrap_or_default()).unwrap_or_default();
     data[name].clone()

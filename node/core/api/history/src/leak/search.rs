@@ -72,7 +72,8 @@ impl Leaked {
         Ok(())
     }
 
-    /// The keys of `data` that have a leaked value, and the source of the first.
+    /// Finds the keys of `data` that have a leaked value. Also returns the secret in which the
+    /// first of those values was read.
     fn find(
         &self,
         kernel: &Kernel,
@@ -91,7 +92,8 @@ impl Leaked {
         (remains, first)
     }
 
-    /// A secret in which a value was read, if possible in the namespace `prefix`.
+    /// Returns a secret in which the leak read the value with this fingerprint. It prefers one in
+    /// the namespace `prefix`.
     fn source(&self, fingerprint: u32, prefix: &str) -> Option<&Source> {
         let all = self.fingerprints.range((fingerprint, 0)..=(fingerprint, usize::MAX));
         let mut all = all.map(|(_, index)| &self.sources[*index]);
@@ -252,7 +254,9 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         }
     }
 
-    /// Collects the leaked values that a version has.
+    /// Collects the plaintext of the leaked values that a secret's version contains. The history
+    /// has only their fingerprints, but the second pass needs the text to find them within other
+    /// values.
     fn recover(&mut self, data: &[u8], all: &mut Recovered) -> Result<(), Error> {
         let (leaked, before) = (&*self.leaked, all.bytes);
         fingerprint::compare(
@@ -277,7 +281,8 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         self.leaked.memory.add(all.bytes - before)
     }
 
-    /// The metadata of a versioned secret; empty for one in the trash.
+    /// Reads the metadata of a versioned secret, whose custom fields may contain a leaked value.
+    /// The result is empty if the secret is in the trash or cannot be read.
     async fn metadata(&mut self, tx: &mut Transaction, mount: &MountRecord, name: &str) -> Bytes {
         let view = Arc::new(mount.view(&self.kernel.settings));
         let request = Request::internal(&format!("metadata/{name}"), self.call.now_ms, view);

@@ -31,7 +31,7 @@ impl Reads {
     }
 }
 
-/// The sorted fingerprints of some reads.
+/// Returns the fingerprints of all values in these reads, sorted for a binary search.
 pub(super) fn fingerprints<'a>(reads: impl Iterator<Item = &'a Reads>) -> Vec<u32> {
     let mut all = Vec::from_iter(reads.flat_map(|it| &it.fingerprints).copied());
     all.sort_unstable();
@@ -74,14 +74,16 @@ pub(super) struct Values {
 }
 
 impl Values {
-    /// `reads` are those under any of the secret's names.
+    /// Collects the values that were read from one secret. `reads` are the reads under any of its
+    /// names, and those before `origins_ms` may have an older version's fingerprints.
     pub(super) fn new(reads: &[&Reads], origins_ms: u64) -> Self {
         let is_old = reads.iter().any(|it| it.span.first_ms < origins_ms);
         let fingerprints = fingerprints(reads.iter().copied());
         Self { fingerprints, is_partial: reads.iter().any(|it| it.is_partial), is_old }
     }
 
-    /// A secret's status, with the keys that still have one of these values or of `others`.
+    /// Compares a secret's current values with those that were read. Returns its status, and the
+    /// keys that still have one of these values or one whose fingerprint is in `others`.
     pub(super) async fn find_in(
         &self,
         scope: &Scope<'_>,
@@ -103,7 +105,8 @@ impl Values {
         }
     }
 
-    /// `None` if the secret no longer exists.
+    /// Reads the secret, and finds its keys that have a leaked value. Returns `None` if the secret
+    /// no longer exists.
     async fn compare(
         &self,
         scope: &Scope<'_>,

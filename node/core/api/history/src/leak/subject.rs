@@ -189,7 +189,8 @@ impl Subject {
         )))
     }
 
-    /// Adds the records of the subject, and the mentions of it, to `found`.
+    /// Searches one segment for the subject. It adds to `found` each record of the leaked
+    /// credential, and a partial record wherever that appears only as the caller of a request.
     fn search(&mut self, segment: Segment, found: &mut Vec<Credential>) {
         let mut actors = Vec::from_iter(segment.activities.into_iter().map(|it| it.actor));
         for mut credential in segment.credentials {

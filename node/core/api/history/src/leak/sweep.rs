@@ -33,7 +33,8 @@ pub(crate) struct Sweep {
 }
 
 impl Sweep {
-    /// Returns whether the next round should continue.
+    /// Deletes unneeded origins in batches, until a batch has few of them or the round's limit is
+    /// reached. Returns whether the leader's next round should continue the sweep.
     pub(crate) async fn run(
         &mut self,
         kernel: &Kernel,

@@ -18,8 +18,8 @@ pub(super) struct Removal {
     source: Option<Source>,
 }
 
-/// The destinations and associations whose authors are compromised, and all associations of those
-/// destinations.
+/// Finds the sync destinations and associations that a compromised token configured, and all
+/// associations of such destinations. The report lists them as credentials.
 pub(super) async fn find(
     scope: &Scope<'_>,
     is_compromised: impl Fn(&Author) -> bool,
@@ -56,8 +56,8 @@ pub(super) async fn find(
 }
 
 impl Removal {
-    /// A destination is deleted without another request to it: its address may be the intruder's,
-    /// and if it is not, its copies are in use.
+    /// Removes the association, or begins to delete the destination. The destination gets no
+    /// further request: its address may be the intruder's, and if it is not, its copies are in use.
     pub(super) fn apply(&self, tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
         let Some(mut destination) = store::destination(tx, &self.destination)? else {
             return Ok(());

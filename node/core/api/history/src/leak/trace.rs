@@ -126,7 +126,8 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(None)
     }
 
-    /// Tells which paths the caller may read in the namespace of the latest part.
+    /// Returns a function that tests whether the caller may read a path in the namespace that was
+    /// searched last, or `None` if the caller has no access to that namespace.
     pub(super) fn may_read(
         &self,
         scope: &Scope<'_>,
@@ -136,7 +137,8 @@ impl<'a, 'b> Trace<'a, 'b> {
         namespace.map(|it| self.call.may_read_in(self.kernel, it, &mut scope.begin()?)).transpose()
     }
 
-    /// Starts again if that could find more, and returns whether it did.
+    /// Restarts the search if a child namespace revealed a certificate, which may have logged in to
+    /// a namespace that was already searched. Returns whether it restarted.
     pub(super) fn rewind(&mut self) -> bool {
         if self.is_outdated {
             (self.done, self.window) = (0, None);
@@ -285,7 +287,8 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(all)
     }
 
-    /// Returns the history's credentials: those of a compromised entity, and the others by source.
+    /// Reads the credentials in a namespace's history. Returns those that a compromised entity has
+    /// or created, and the others grouped by the key of the credential that obtained them.
     async fn recorded(
         &self,
         scope: &Scope<'_>,
@@ -339,7 +342,8 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(accesses)
     }
 
-    /// The paths that a compromised entity accessed with its own tokens.
+    /// Returns the paths and actions for which a compromised entity used its own tokens, as opposed
+    /// to credentials that it obtained.
     pub(super) async fn of_entity(
         &self,
         scope: &Scope<'_>,
@@ -418,7 +422,7 @@ impl<'a, 'b> Trace<'a, 'b> {
             || actor.authors.iter().any(|author| self.has_authored(author))
     }
 
-    /// Whether a sync's author was compromised when it made its request.
+    /// Whether the token or entity that configured a sync was already compromised at that time.
     fn has_authored(&self, Author { token, entity_id, time_ms, .. }: &Author) -> bool {
         let of_token = token.get(..DIGEST_BYTES).and_then(|digest| self.sources.get(digest));
         let of_entity = self.subject.entity_ids.get(entity_id).map(|_| &self.subject.since_ms);
@@ -430,7 +434,8 @@ impl<'a, 'b> Trace<'a, 'b> {
     }
 }
 
-/// The time from which a compromised credential's acts count; `None` if it obtains no others.
+/// Returns the time from which the requests of a compromised credential are attributed to the leak,
+/// or `None` if this kind of credential cannot obtain others.
 fn source_ms(record: &Credential, since_ms: u64) -> Option<u64> {
     match record.kind() {
         // What it holds has leaked with it, however old that is.
@@ -441,8 +446,8 @@ fn source_ms(record: &Credential, since_ms: u64) -> Option<u64> {
     }
 }
 
-/// Whether a credential is compromised with a source whose acts count from `since_ms`. A lease
-/// always is, because it ends with its token.
+/// Whether a credential is compromised, given that the one which obtained it has been since
+/// `since_ms`. A lease always is, because it ends with its token.
 fn counts(record: &Credential, since_ms: u64) -> bool {
     record.latest_ms() >= since_ms || record.kind() == Kind::Lease
 }

@@ -103,7 +103,8 @@ pub(super) struct Forced {
 }
 
 impl Forced {
-    /// Moves on to the next namespace.
+    /// Collects the forced lease revocations from a namespace's history. Those by prefix replace
+    /// the previous namespace's, because a prefix is local to its namespace.
     pub(super) async fn add(
         &mut self,
         history: &Segments,

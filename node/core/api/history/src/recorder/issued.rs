@@ -38,7 +38,8 @@ impl Recorder<'_> {
         Ok(all)
     }
 
-    /// Whether every member knows the credential's kind.
+    /// Whether every cluster member can decode this kind of credential. Newer kinds are not
+    /// recorded until the feature level allows it.
     fn is_known(&self, credential: &Credential) -> bool {
         credential.kind() <= Kind::SshCertificate || origins::are_stored(&self.sink.kernel)
     }
@@ -99,7 +100,9 @@ impl Recorder<'_> {
         }))
     }
 
-    /// Returns the new token, once for each of its sources, or the MFA request that stands for it.
+    /// Returns the records of the token that the response creates: one for each credential that the
+    /// login presented, or a single one if there was none. If the login awaits its second factor,
+    /// the records describe the MFA request instead.
     fn tokens(&self, tx: &mut Transaction) -> Result<Vec<Credential>, Error> {
         let (kernel, auth) = (&self.sink.kernel, Fields::parse(self.seen.response.auth.as_deref()));
         let pending = auth.mfa_requirement.and_then(|it| self.mfa_request(&it.mfa_request_id));
@@ -194,7 +197,8 @@ impl Recorder<'_> {
         }
     }
 
-    /// Logins are counted by entity, because each login has a different token.
+    /// Returns a function that records a use of a path in `mount` by this login. The use is
+    /// attributed to the entity, because each login has a different token.
     fn login_counter(&self, mount: &Arc<MountRecord>, token: &TokenRecord) -> impl Fn(String) {
         let entity = Arc::new(TokenRecord {
             display_name: token.display_name.clone(),
@@ -213,7 +217,8 @@ impl Recorder<'_> {
     }
 }
 
-/// The name of a token's alias at its mount, which for AppRole is the role ID.
+/// Looks up the name of the alias that the token's entity has at `mount`. For AppRole, that is the
+/// role ID.
 fn alias(
     tx: &mut Transaction,
     mount: &MountRecord,
@@ -251,7 +256,8 @@ pub(crate) fn secret_id_digest(barrier: &Barrier, secret_id: &str) -> Vec<u8> {
     denials::digest(barrier, secret_id.trim())
 }
 
-/// Ignores letter case, as the name of an alias does.
+/// Computes the digest that identifies a role ID in the role's mount. It ignores letter case, as
+/// the name of an alias does.
 pub(crate) fn role_id_digest(barrier: &Barrier, role: &Object, role_id: &str) -> Vec<u8> {
     denials::digest(barrier, &format!("{} {}", role.mount, role_id.to_lowercase()))
 }
@@ -260,13 +266,14 @@ fn role_id(barrier: &Barrier, role: Object, role_id: &str, now_ms: u64) -> Crede
     of_digest(Kind::RoleId, role_id_digest(barrier, &role, role_id), role, now_ms)
 }
 
-/// The record of a credential that has no accessor.
+/// Builds the record of a credential that has no accessor. Its ID is the start of its digest.
 fn of_digest(kind: Kind, digest: Vec<u8>, origin: Object, now_ms: u64) -> Credential {
     let credential = Credential::new(kind, &hex::encode(&digest[..8]), origin, now_ms);
     Credential { digest, ..credential }
 }
 
-/// Parses a certificate that its handler has not described.
+/// Parses a certificate from a response whose handler did not report its details. The result keeps
+/// the PEM unless the mount stores it, because a revocation needs it.
 fn describe(pem: String, is_stored: bool) -> Option<Detail> {
     let parsed = Certificate::from_pem(&pem).ok()?;
     Some(Detail::Certificate {
@@ -277,7 +284,8 @@ fn describe(pem: String, is_stored: bool) -> Option<Detail> {
     })
 }
 
-/// Completes a certificate's record, because not every response has these fields.
+/// Copies the serial number, expiry, CA flag and PEM from `detail` to a certificate's record,
+/// because not every response has them as fields.
 fn certificate(mut record: Credential, detail: Option<&Detail>) -> Credential {
     if let Some(Detail::Certificate { serial, not_after_s, is_authority, pem }) = detail {
         record.id.clone_from(serial);

@@ -149,7 +149,8 @@ impl Recorder<'_> {
         Ok(!tx.is_empty())
     }
 
-    /// What the history calls the route's action, unless it leaves such requests out.
+    /// Maps the route's declared action to the one that the history records. Returns `None` for
+    /// requests that it does not record, such as reads of settings.
     fn action(&self) -> Option<Action> {
         let &Observed { request, response, caller, path, .. } = self.seen;
         Some(match self.effects.action_at(path) {
@@ -211,7 +212,9 @@ impl Recorder<'_> {
         Ok(())
     }
 
-    /// Whether the response has text in a secret field, as when a key is generated for export.
+    /// Whether a field that the route declares as secret has a non-empty string in the response. A
+    /// write that returns one, such as the generation of an exportable key, also counts as an
+    /// export.
     fn returns_secret(&self) -> bool {
         let data = self.seen.response.data.as_deref().unwrap_or_default();
         self.effects.issues.is_none()
@@ -227,7 +230,8 @@ impl Recorder<'_> {
         self.seen.caller.unwrap_or_else(|| (&[0; 32], &*ANONYMOUS))
     }
 
-    /// Finds the mount of an object. A system route can name an object of any mount.
+    /// Returns the mount of the object `name`, and the object's name within it. That is usually the
+    /// request's mount, but a system route can name an object of any mount.
     fn locate(&self, tx: &mut Transaction, name: &str) -> Result<Located, Error> {
         let kernel = &self.sink.kernel;
         if let Some(mount) = self.seen.mount {
@@ -286,7 +290,8 @@ impl Recorder<'_> {
         Ok(())
     }
 
-    /// Records each copy as a write that names its source.
+    /// Records each secret that the request copied, as a write that names its source, so that a
+    /// leak report can follow a value to its copies.
     fn store_copies(&self, tx: &mut Transaction) -> Result<(), Error> {
         let mut entries = Vec::new();
         for detail in self.seen.details {

@@ -36,7 +36,7 @@ pub struct SyncRead<'a> {
 }
 
 impl SyncRead<'_> {
-    /// Records it as a read by the destination, unless the history is off.
+    /// Records the value as a read by the destination, unless the history is off.
     ///
     /// # Errors
     /// The history's settings cannot be read.

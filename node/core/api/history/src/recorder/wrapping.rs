@@ -54,7 +54,8 @@ fn obtained((hash, token): HashedToken<'_>, obtained_ms: u64) -> Credential {
     Credential { obtained_ms, ..Credential::of_token(hash, token) }
 }
 
-/// An invitation wraps names and IDs, but no secret.
+/// Whether wrapped data is an invitation. An invitation has only names and IDs, so wrapping it is
+/// not recorded as a read of a secret.
 fn is_invitation(data: &[u8]) -> bool {
     serde_json::from_slice::<BTreeMap<&str, IgnoredAny>>(data)
         .is_ok_and(|it| it.contains_key("may_enroll") && it.contains_key("mount_accessor"))
@@ -66,8 +67,9 @@ struct Acceptance {
 }
 
 impl Recorder<'_> {
-    /// Counts what the token of a link does: a shared one reads its data, and an invitation sets a
-    /// password.
+    /// Records the accesses of a link's token. Creating a shared link counts as a read of its data
+    /// by the wrapping token, and accepting an invitation counts as a write of the person's
+    /// password by the invitation's token.
     pub(super) fn count_for_link(&self, tx: &mut Transaction) -> Result<(), Error> {
         let (seen, barrier) = (self.seen, &self.sink.kernel.barrier);
         match (seen.path, &seen.response.data, seen.details) {
@@ -100,15 +102,17 @@ impl Recorder<'_> {
         Ok(())
     }
 
-    /// Whether a wrapping token may get the response. A plugin can wrap one unasked.
+    /// Whether the response may be stored in a wrapping token. That includes every response of an
+    /// undeclared route, because a plugin can wrap one that the client did not ask to wrap.
     pub(super) fn may_be_wrapped(&self) -> bool {
         let seen = self.seen;
         (seen.request.wrap.is_some() || seen.holder.is_some() || seen.effects.is_none())
             && origins::are_stored(&self.sink.kernel)
     }
 
-    /// Counts a read for the wrapping token too. No query shows it unless that token has leaked, so
-    /// it need not wait for the commit.
+    /// Records a read also for the wrapping token that holds the response, so that a leak of that
+    /// token lists the secret. No other query shows this record, so it need not wait for the
+    /// commit.
     pub(super) fn count_for_holder(&self, count: &Count) {
         let (Sink { buffer, kernel, .. }, count) = (self.sink.clone(), count.clone());
         if let Some(holder) = self.holder() {
@@ -120,8 +124,9 @@ impl Recorder<'_> {
         });
     }
 
-    /// Records a credential for the token that will wrap it. For an approved request, whose
-    /// wrapping token exists already, it returns that record.
+    /// Records a credential as obtained by the wrapping token that will hold it, once that token is
+    /// created. An approved request already has its wrapping token, so for one this returns the
+    /// record, which the caller must store.
     pub(super) fn store_for_holder(&self, credential: &Credential) -> Option<Credential> {
         let held = Credential { presented: None, ..credential.clone() };
         let approved =

@@ -18,7 +18,8 @@ use crate::query::add_row;
 use crate::record::{Action, ENTRY_BYTES, Object};
 
 impl Report {
-    /// Adds each secret that was read, under all of its names.
+    /// Adds a row for each secret that the leak read in one namespace, and for each path to or from
+    /// which that secret was copied or moved.
     pub(super) async fn add_secrets(
         &mut self,
         trace: &mut Trace<'_, '_>,
@@ -91,7 +92,8 @@ impl Report {
         Ok(())
     }
 
-    /// Adds the data of shared links, which has a row even if no secret has its values.
+    /// Adds a row and a manual task for the data that the leak read from shared links or wrapping
+    /// tokens. The row appears even if no stored secret has those values.
     fn add_wrapped(&mut self, scope: &Scope<'_>, reads: &Reads) -> Result<(), Error> {
         let path = scope.path(&reads.object);
         let key = Section::Secret.key(&scope.prefix, &[&path]);
@@ -105,7 +107,8 @@ impl Report {
         add_row(&mut self.secrets, key, || view)
     }
 
-    /// Adds the secrets that have a leaked value, although the leak has not read it there.
+    /// Adds a row for each secret that the leaked credential never read, but that contains a value
+    /// which it read elsewhere.
     pub(super) async fn add_matches(&mut self, trace: &mut Trace<'_, '_>) -> Result<(), Error> {
         let Self { leaked, unsettled, secrets, manual, .. } = self;
         let (kernel, call, wall) = (trace.kernel, trace.call, trace.reader.wall);

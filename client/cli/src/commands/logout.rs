@@ -6,6 +6,7 @@ use clap::Args;
 use conclave_sdk::Reason;
 use serde_json::json;
 
+use super::people::is_last_administrator;
 use crate::terminal::warn;
 use crate::{Api, Context, Failure, Output};
 
@@ -61,8 +62,5 @@ impl Logout {
 async fn is_irreplaceable(api: &Api) -> Result<bool, Failure> {
     let token = api.read("auth/token/lookup-self", &BTreeMap::new()).await?.unwrap_or_default();
     let is_root = token.data["policies"].as_array().is_some_and(|all| all.contains(&json!("root")));
-    let query = [("last_administrator".into(), "true".into())].into();
-    // Other servers lack the route.
-    let account = api.read("sys/account", &query).await.ok().flatten().unwrap_or_default();
-    Ok(is_root || account.data["last_administrator"] == true)
+    Ok(is_last_administrator(api).await || is_root)
 }

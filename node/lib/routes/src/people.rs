@@ -1,1 +1,351 @@
 //! People, invitations and accounts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::fields::{Boolean, DurationMs, StringList};
+use crate::{Method, Route, leaks};
+
+pub const LIST: Route<(), People> = Route::new(Method::List, "sys/people");
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct People {
+    /// The people's names. Someone whose name is already taken is listed under their ID.
+    pub keys: Vec<String>,
+    pub key_info: BTreeMap<String, Summary>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Summary {
+    pub name: String,
+    /// The entity's ID, or without an entity a name such as `userpass:ben`.
+    pub id: String,
+    pub status: Status,
+    pub administrator: bool,
+    pub roles: BTreeSet<String>,
+    pub logins: Vec<Login>,
+    pub second_factor: bool,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    Active,
+    Invited,
+    InvitationExpired,
+    NoLogin,
+    Disabled,
+    Removed,
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// A name at an auth method.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Login {
+    /// The method's path, without `auth/`.
+    pub path: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub name: String,
+}
+
+pub const READ: Route<(), Person> = Route::new(Method::Get, "sys/people/:name");
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Person {
+    #[serde(flatten)]
+    pub summary: Summary,
+    pub sessions: usize,
+    pub policies: Vec<String>,
+    pub paths: Vec<Grant>,
+    /// False if a login through another system can add policies.
+    pub complete: bool,
+}
+
+/// The capabilities on one path pattern.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Grant {
+    pub path: String,
+    pub capabilities: Vec<String>,
+}
+
+pub const INVITE: Route<InviteRequest, Invited> =
+    Route::new(Method::Post, "sys/people/:name/invite");
+
+/// [`INVITE`] for a client that sends the TTL as the user typed it, for the server to validate.
+pub const INVITE_WITH_TTL_TEXT: Route<InviteRequest<String>, Invited> =
+    Route::new(INVITE.method, INVITE.pattern);
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct InviteRequest<Ttl = DurationMs> {
+    /// Roles to give, such as `admin`, `shop/dev:write`, `group:NAME` or `policy:NAME`.
+    pub roles: Option<StringList>,
+    /// How long the invitation is valid. Defaults to 72 hours.
+    pub ttl: Option<Ttl>,
+    /// Invite an existing person again. Their password, second factor and sessions end.
+    pub reset: Option<Boolean>,
+    /// Proceed even if the last administrator resets themselves, or a role lifts a restriction or
+    /// takes access away.
+    pub force: Option<Boolean>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Invited {
+    pub name: String,
+    pub token: String,
+    pub expire_time: String,
+    pub roles: BTreeSet<String>,
+}
+
+pub const CHANGE_ROLES: Route<RolesRequest, Roles> =
+    Route::new(Method::Post, "sys/people/:name/roles");
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RolesRequest {
+    /// Roles to give, such as `admin`, `shop/dev:write`, `group:NAME` or `policy:NAME`.
+    pub add: Option<StringList>,
+    /// Roles to take away.
+    pub remove: Option<StringList>,
+    /// Proceed even if no administrator remains, or a role lifts a restriction or takes access away.
+    pub force: Option<Boolean>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Roles {
+    pub name: String,
+    pub roles: BTreeSet<String>,
+}
+
+pub const REMOVE: Route<RemoveRequest, Removal> =
+    Route::new(Method::Post, "sys/people/:name/remove");
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RemoveRequest {
+    /// Only report what the removal would do.
+    pub dry_run: Option<Boolean>,
+    /// Proceed even if no administrator remains.
+    pub force: Option<Boolean>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Removal {
+    pub name: String,
+    pub id: String,
+    /// False in a dry run.
+    pub removed: bool,
+    pub last_administrator: bool,
+    pub sessions: usize,
+    pub logins: Vec<Login>,
+    pub roles: BTreeSet<String>,
+    /// Whether they have logins through other systems, which fail until [`UNBLOCK`].
+    pub blocked: bool,
+    /// The people whose open invitations they made. Those invitations are revoked.
+    pub invitations: Vec<String>,
+    /// The path patterns on which they could read secrets.
+    pub readable: Vec<String>,
+    #[serde(flatten)]
+    pub exposure: Exposure,
+}
+
+/// What the person's leak report adds to a [`Removal`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Exposure {
+    /// The secrets whose current values they may know.
+    pub rotate: Vec<Rotation>,
+    /// The credentials that they made, and that stay valid.
+    pub credentials: Vec<leaks::Credential>,
+    /// The number of their share links that the removal revokes.
+    pub share_links: usize,
+    /// Whether `unknown` is empty.
+    pub complete: bool,
+    pub unknown: Vec<Unknown>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Rotation {
+    #[serde(flatten)]
+    pub secret: KnownSecret,
+    /// Sentences that say how the person may know it.
+    #[serde(default)]
+    pub reasons: Vec<String>,
+}
+
+/// The JSON has no tag, so a client parses both variants as [`Self::Read`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum KnownSecret {
+    Read(leaks::Secret),
+    /// The history has no fingerprints of written values, so the status is unknown and there are no
+    /// keys.
+    Written {
+        path: String,
+        status: leaks::Exposure,
+        keys: Vec<String>,
+        last_time: String,
+    },
+}
+
+/// One cause of an incomplete [`Exposure`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Unknown {
+    pub reason: Reason,
+    pub message: String,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reason {
+    /// The leak report failed, or was denied.
+    #[default]
+    NoReport,
+    /// The leak report has more than one page.
+    Truncated,
+    /// The leak report is itself incomplete.
+    #[serde(untagged)]
+    Report(leaks::Reason),
+}
+
+pub const UNBLOCK: Route<(), ()> = Route::new(Method::Post, "sys/people/:name/unblock");
+
+pub const LOOK_UP_INVITATION: Route<LookupRequest, Invitation> =
+    Route::new(Method::Post, "sys/invitation/lookup");
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct LookupRequest {
+    /// The invitation's token.
+    pub token: String,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Invitation {
+    pub name: String,
+    pub expire_time: String,
+    pub password_min_length: usize,
+    pub second_factor_required: bool,
+    pub totp: Totp,
+}
+
+pub const ACCEPT_INVITATION: Route<AcceptRequest, Accepted> =
+    Route::new(Method::Post, "sys/invitation/accept");
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct AcceptRequest {
+    /// The invitation's token.
+    pub token: String,
+    /// The new password.
+    pub password: String,
+    /// The TOTP secret that the lookup returned, to set up a second factor.
+    pub totp_secret: Option<String>,
+    /// The current code of that secret.
+    pub totp_code: Option<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Accepted {
+    pub name: String,
+    pub username: String,
+    pub login_path: String,
+    /// Empty unless the request has set up a second factor.
+    pub mfa_method_id: String,
+}
+
+pub const ACCOUNT: Route<AccountRequest, Account> = Route::new(Method::Get, "sys/account");
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct AccountRequest {
+    /// Also determine whether revoking this token would leave no administrator.
+    pub last_administrator: Option<Boolean>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Account {
+    pub name: String,
+    /// Empty if the token has no entity.
+    pub id: String,
+    pub namespace: String,
+    /// False for an application.
+    pub person: bool,
+    pub login: Option<Login>,
+    pub administrator: bool,
+    pub roles: BTreeSet<String>,
+    pub policies: Vec<String>,
+    pub paths: Vec<Grant>,
+    /// `None` if the token never expires.
+    pub expire_time: Option<String>,
+    /// Whether the token is from a login with a password that Conclave stores.
+    pub has_password: bool,
+    pub password_min_length: usize,
+    pub second_factor: bool,
+    pub second_factor_required: bool,
+    /// Present only if it was requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_administrator: Option<bool>,
+}
+
+pub const CHANGE_PASSWORD: Route<PasswordRequest, ()> =
+    Route::new(Method::Post, "sys/account/password");
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct PasswordRequest {
+    /// The current password.
+    pub current_password: String,
+    /// The new password.
+    pub password: String,
+}
+
+pub const GENERATE_SECOND_FACTOR: Route<(), Totp> =
+    Route::new(Method::Post, "sys/account/second-factor/generate");
+
+/// A new TOTP key, which is not stored yet. It is useless without its secret, so every field is
+/// required.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Totp {
+    pub secret: String,
+    /// The `otpauth://` URL.
+    pub url: String,
+    /// The URL as a QR code: a PNG image in base64.
+    pub barcode: String,
+}
+
+pub const ENABLE_SECOND_FACTOR: Route<EnableRequest, ()> =
+    Route::new(Method::Post, "sys/account/second-factor/enable");
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct EnableRequest {
+    /// The current password.
+    pub current_password: String,
+    /// A code of the second factor to replace, if there is one.
+    pub current_code: Option<String>,
+    /// The generated TOTP secret.
+    pub totp_secret: String,
+    /// The current code of that secret.
+    pub totp_code: String,
+}
+
+pub const DISABLE_SECOND_FACTOR: Route<DisableRequest, ()> =
+    Route::new(Method::Post, "sys/account/second-factor/disable");
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct DisableRequest {
+    /// The current password.
+    pub current_password: String,
+    /// A code of the second factor.
+    pub current_code: String,
+}

@@ -1,1 +1,243 @@
-//! Projects.
+//! Projects, and the search for a secret's keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::fields::{Boolean, Integer, StringList};
+use crate::{Method, Route};
+
+pub const LIST: Route<(), Projects> = Route::new(Method::List, "sys/projects");
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Projects {
+    pub keys: Vec<String>,
+    pub key_info: BTreeMap<String, Project>,
+}
+
+pub const READ: Route<(), Project> = Route::new(Method::Get, "sys/projects/:project");
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Project {
+    pub name: String,
+    pub environments: Vec<String>,
+    pub roles: Vec<String>,
+    pub can_manage: bool,
+    /// Only [`READ`] returns them, and only to a caller who manages the project.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub members: Option<Vec<Member>>,
+    /// Present whenever `members` is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub applications: Option<Vec<Application>>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    pub name: String,
+    pub id: String,
+    pub kind: MemberKind,
+    pub roles: Vec<String>,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberKind {
+    Group,
+    Person,
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Application {
+    pub name: String,
+    pub roles: Vec<String>,
+}
+
+pub const CREATE: Route<CreateRequest, Created> = Route::new(Method::Post, READ.pattern);
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CreateRequest {
+    /// The environments to add. A new project defaults to dev, staging and prod.
+    pub environments: Option<StringList>,
+    /// Continue although groups, login roles or tokens already name the new policies.
+    pub adopt: Option<Boolean>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Created {
+    pub name: String,
+    /// False if the project already existed.
+    pub created: bool,
+    pub environments: Vec<String>,
+    /// The new environments whose secrets already existed.
+    pub kept: Vec<String>,
+}
+
+pub const DELETE: Route<(), Deleted> = Route::new(Method::Delete, READ.pattern);
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Deleted {
+    pub name: String,
+    /// The environments, whose secrets remain.
+    pub kept: Vec<String>,
+    /// The applications that were deleted.
+    pub applications: Vec<String>,
+}
+
+pub const GRANT: Route<RoleRequest, Assignment> =
+    Route::new(Method::Post, "sys/projects/:project/grant");
+
+pub const REVOKE: Route<RoleRequest, Assignment> =
+    Route::new(Method::Post, "sys/projects/:project/revoke");
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RoleRequest {
+    /// A person's name, login name or ID.
+    pub person: Option<String>,
+    /// An application's name. Its first grant creates it.
+    pub application: Option<String>,
+    /// A role such as `shop/dev:write`. In a revocation, the project's name means all roles.
+    pub role: String,
+}
+
+/// The roles that one person or application has in the project after a change.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Assignment {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub person: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
+    pub roles: Vec<String>,
+    /// Present after a grant to an application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role_id: Option<String>,
+    /// Present after a grant to an application that had no secret ID.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_id: Option<String>,
+    /// Present after a revocation from an application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revoked_tokens: Option<u64>,
+}
+
+pub const KEYS: Route<(), Keys> = Route::new(Method::Get, "sys/projects/:project/keys");
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Keys {
+    pub environments: Vec<Environment>,
+}
+
+/// With [`Access::None`], only the name is known.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Environment {
+    pub name: String,
+    pub access: Access,
+    pub keys: Option<Vec<String>>,
+    /// 0 if the secret does not exist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// Whether the latest version is deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deleted: Option<bool>,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Access {
+    #[default]
+    None,
+    Read,
+    Write,
+    #[serde(other)]
+    Unknown,
+}
+
+pub const PROMOTE: Route<PromoteRequest, Promotion> =
+    Route::new(Method::Post, "sys/projects/:project/promote");
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PromoteRequest {
+    /// The environment to copy from.
+    pub from: String,
+    /// The environment to copy to.
+    pub to: String,
+    /// The keys to copy.
+    pub keys: BTreeSet<String>,
+    /// Only return the changes and the current versions.
+    pub dry_run: Option<Boolean>,
+    /// The `from_version` of the dry run.
+    pub from_version: Option<Integer>,
+    /// The `to_version` of the dry run.
+    pub to_version: Option<Integer>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Promotion {
+    pub changes: Vec<KeyChange>,
+    pub from_version: u64,
+    /// The target's version before the write.
+    pub to_version: u64,
+    pub written: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeyChange {
+    pub key: String,
+    pub change: Change,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    Added,
+    Changed,
+    Unchanged,
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+pub const SEARCH_KEYS: Route<SearchRequest, SearchPage> =
+    Route::new(Method::Post, "sys/search/keys");
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SearchRequest {
+    /// A KV engine, or a folder or secret in one, such as `secret/shop/`.
+    pub path: String,
+    /// Any part of a key's name. Letter case is ignored.
+    pub query: String,
+    /// The `next` value of the previous page.
+    pub after: Option<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SearchPage {
+    pub matches: Vec<Match>,
+    /// The number of this page's secrets that the caller may read.
+    pub searched: usize,
+    /// Empty on the last page.
+    pub next: String,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Match {
+    pub path: String,
+    pub keys: Vec<String>,
+    /// Whether the secret has more matching keys.
+    pub truncated: bool,
+}

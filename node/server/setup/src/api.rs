@@ -2,12 +2,13 @@
 
 use std::fs;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use conclave_mount::{Network as _, TlsOptions};
 use conclave_network::{AddressRule, Outbound};
 use conclave_runtime::config::{Address, ApiAddr, NodeConfig};
 use conclave_runtime::{system, tickets, tls};
 use http::{Method, Request, StatusCode};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -87,4 +88,10 @@ impl Api {
             (status, None) => bail!("{address} responded with {status}"),
         }
     }
+}
+
+/// Parses the `data` of a typed route's response.
+pub(crate) fn data_of<T: DeserializeOwned>(response: &Value) -> anyhow::Result<T> {
+    // The cause could quote a value, which may be a secret.
+    T::deserialize(&response["data"]).map_err(|_| anyhow!("the response has an unexpected form"))
 }

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use conclave_mount::Operation;
+use conclave_routes::fields::{DurationMs, StringList};
+use conclave_routes::people::{self, InviteRequest};
 use conclave_runtime::Plugins;
 use conclave_runtime::commands::check_owner;
 use conclave_runtime::config::{InitialRequest, NodeConfig};
@@ -12,6 +14,7 @@ use conclave_runtime::tickets::Grant;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+use crate::api::data_of;
 use crate::invitation::{Invitation, parse_name};
 use crate::join_code::JoinCode;
 use crate::layout::Layout;
@@ -85,7 +88,7 @@ impl Plan {
             outcome = Box::pin(node.first_start(self.shares, self.threshold, &requests)) => outcome,
         };
         let (shares, response) = node.close().await.and(outcome)?;
-        let invitation = Invitation::new(config, &response["data"])?;
+        let invitation = Invitation::new(config, data_of(&response)?)?;
         let join_code = JoinCode::issue(layout, config, Grant::JoinSettings)?;
         deliver(&Created { shares, threshold: self.threshold, invitation, join_code })
             .context("cannot show the shares")?;
@@ -101,13 +104,16 @@ impl Plan {
             base: PathBuf::new(),
         };
         let store = json!({"type": "kv", "options": {"version": "2"}, "description": "Secrets"});
-        let mut invitation = json!({"roles": ["admin"]});
-        if let Some(seconds) = self.invitation_ttl {
-            invitation["ttl"] = seconds.into();
-        }
+        let invitation = InviteRequest {
+            roles: Some(StringList(vec!["admin".into()])),
+            ttl: self.invitation_ttl.map(|seconds| DurationMs(seconds.saturating_mul(1000))),
+            reset: None,
+            force: None,
+        };
+        let invitation = people::INVITE.call(&[&self.admin], &invitation);
         [
             request("secrets", "sys/mounts/secret", store),
-            request("invitation", &format!("sys/people/{}/invite", self.admin), invitation),
+            request("invitation", &invitation.path, invitation.parameters),
         ]
     }
 }

@@ -1,9 +1,9 @@
 //! An administrator's invitation.
 
 use anyhow::{Context, ensure};
+use conclave_routes::people::Invited;
 use conclave_runtime::config::NodeConfig;
 use conclave_runtime::tls::{self, CertificateInfo, PublicTls};
-use serde_json::Value;
 
 pub(crate) struct Invitation {
     pub(crate) name: String,
@@ -12,14 +12,18 @@ pub(crate) struct Invitation {
 }
 
 impl Invitation {
-    /// Builds the link from the `data` of the invitation's response.
-    pub(crate) fn new(config: &NodeConfig, data: &Value) -> anyhow::Result<Self> {
-        let field = |name: &str| data[name].as_str().context("the invitation is incomplete");
-        let mut link = format!("{}/ui/#/invitation?token={}", config.api_addr, field("token")?);
+    /// Builds the link from the invitation's response.
+    pub(crate) fn new(config: &NodeConfig, invited: Invited) -> anyhow::Result<Self> {
+        let Invited { name, token, expire_time, .. } = invited;
+        ensure!(
+            ![&name, &token, &expire_time].iter().any(|it| it.is_empty()),
+            "the invitation is incomplete"
+        );
+        let mut link = format!("{}/ui/#/invitation?token={token}", config.api_addr);
         if let Some(ca) = private_ca(config)? {
             link = format!("{link}&ca={}", ca.fingerprint);
         }
-        Ok(Self { name: field("name")?.into(), link, expire_time: field("expire_time")?.into() })
+        Ok(Self { name, link, expire_time })
     }
 }
 

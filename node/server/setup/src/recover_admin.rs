@@ -9,6 +9,8 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use conclave_routes::fields::{Boolean, StringList};
+use conclave_routes::people::{self, InviteRequest, Invited, Person, Status};
 use conclave_runtime::commands::key_output;
 use conclave_runtime::config::NodeConfig;
 use conclave_runtime::system;
@@ -17,7 +19,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use crate::account::Account;
-use crate::api::Api;
+use crate::api::{Api, data_of};
 use crate::invitation::{Invitation, parse_name};
 use crate::layout::{DirectoryFlag, Layout};
 use crate::terminal::{HiddenInput, read_line};
@@ -58,7 +60,7 @@ impl RecoverAdmin {
         });
         let revoked = api.post("auth/token/revoke-self", &json!({}));
         revoked.context("the temporary root token, which was never shown, is not revoked")?;
-        let Invitation { name, link, expire_time } = Invitation::new(&config, &invited?)?;
+        let Invitation { name, link, expire_time } = Invitation::new(&config, invited?)?;
         eprintln!(
             "{name} is an administrator. Open this link, or pass it in quotes to `conclave login`.\n\
              It works once, until {expire_time}."
@@ -87,11 +89,18 @@ fn generate_root(api: &Api, config: &NodeConfig) -> anyhow::Result<Zeroizing<Str
     decode().map(Zeroizing::new).context("the shares yielded no token; try again")
 }
 
-fn invite(api: &Api, name: &str) -> anyhow::Result<Value> {
-    let person = || api.get(&format!("sys/people/{name}"));
-    let exists = person()?.is_some_and(|person| person["data"]["status"] != "removed");
-    let body = json!({"roles": ["admin"], "reset": exists, "force": true});
-    let mut response = api.post(&format!("sys/people/{name}/invite"), &body)?;
+fn invite(api: &Api, name: &str) -> anyhow::Result<Invited> {
+    let person =
+        || api.get(&people::READ.path(&[name]))?.as_ref().map(data_of::<Person>).transpose();
+    let exists = person()?.is_some_and(|person| person.summary.status != Status::Removed);
+    let request = InviteRequest {
+        roles: Some(StringList(vec!["admin".into()])),
+        ttl: None,
+        reset: Some(Boolean(exists)),
+        force: Some(Boolean(true)),
+    };
+    let call = people::INVITE.call(&[name], &request);
+    let response = api.post(&call.path, &call.parameters)?;
     for warning in response["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         eprintln!("warning: {warning}");
     }
@@ -99,10 +108,10 @@ fn invite(api: &Api, name: &str) -> anyhow::Result<Value> {
         eprintln!("The earlier password, second factor and sessions of {name} no longer work.");
     }
     ensure!(
-        person()?.is_some_and(|person| person["data"]["administrator"] == true),
+        person()?.is_some_and(|person| person.summary.administrator),
         "the policies of {name} do not allow administration; was `administrator` edited?"
     );
-    Ok(response["data"].take())
+    data_of(&response)
 }
 
 fn read_shares(required: usize) -> anyhow::Result<Vec<Zeroizing<Vec<u8>>>> {

@@ -309,7 +309,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "topology",
         ],
     ),
-    ("conclave-setup", &["memory", "mount", "network", "runtime"]),
+    ("conclave-setup", &["routes", "memory", "mount", "network", "runtime"]),
     (
         "conclave-server",
         &[

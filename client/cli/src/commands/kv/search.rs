@@ -1,7 +1,8 @@
 //! `conclave kv search`.
 
 use clap::Args;
-use serde_json::{Value, json};
+use conclave_routes::projects::{self, Match, SearchRequest};
+use serde_json::json;
 
 use super::location::Location;
 use crate::{Context, Failure, Output, output};
@@ -20,14 +21,15 @@ impl Search {
         context.refuse_wrapping()?;
         let (format, api) = (context.format()?, context.api().await?);
         let path = self.location.directory(&api).await?.display_path();
-        let (action, mut body) =
-            (format!("searching {path}"), json!({"path": path, "query": self.text}));
+        let action = format!("searching {path}");
+        let mut request =
+            SearchRequest { path: path.clone(), query: self.text.clone(), after: None };
         let (mut matches, mut searched) = (Vec::new(), 0);
-        while body["after"] != "" {
-            let page = api.write(&action, "sys/search/keys", &body).await?.data;
-            matches.extend(page["matches"].as_array().cloned().unwrap_or_default());
-            searched += page["searched"].as_u64().unwrap_or_default();
-            body["after"] = page["next"].as_str().unwrap_or_default().into();
+        while request.after.as_deref() != Some("") {
+            let page = api.send(&action, &projects::SEARCH_KEYS.call(&[], &request)).await?.data;
+            matches.extend(page.matches);
+            searched += page.searched;
+            request.after = Some(page.next);
         }
         let output = match matches.is_empty() {
             _ if !format.is_table() => return Ok(Output::document(format, &json!(matches))),
@@ -41,8 +43,7 @@ impl Search {
     }
 }
 
-fn row(found: &Value) -> Vec<String> {
-    let keys = found["keys"].as_array().into_iter().flatten().map(output::plain);
-    let more = (found["truncated"] == true).then(|| "...".to_owned());
-    vec![output::plain(&found["path"]), Vec::from_iter(keys.chain(more)).join(", ")]
+fn row(found: &Match) -> Vec<String> {
+    let keys = found.keys.iter().map(String::as_str).chain(found.truncated.then_some("..."));
+    vec![found.path.clone(), Vec::from_iter(keys).join(", ")]
 }

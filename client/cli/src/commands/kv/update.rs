@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_routes::projects;
 use conclave_sdk::ErrorCode;
 use serde_json::{Map, Value, json};
 
@@ -51,11 +52,12 @@ impl Update {
     async fn unknown_environment(&self) -> Option<String> {
         let path = self.target.display_path();
         let (project, name) = path.strip_prefix("secret/")?.split_once('/')?;
-        let found = self.api.list("sys/projects").await.ok()??;
-        let known = &found.data["key_info"][project]["environments"];
+        let found = self.api.find(&projects::LIST.call(&[], &())).await.ok()??;
+        let known = &found.data.key_info.get(project)?.environments;
         let advice = "`conclave project add-environment` adds one";
-        (!known.as_array()?.contains(&name.into()))
-            .then(|| format!("{project} has no environment {name:?}, only {known}; {advice}"))
+        (!known.iter().any(|it| it == name)).then(|| {
+            format!("{project} has no environment {name:?}, only {}; {advice}", json!(known))
+        })
     }
 
     /// Fails if the token is known to have only read access, before the user types anything.

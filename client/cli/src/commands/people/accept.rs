@@ -1,5 +1,6 @@
 //! Accepts an invitation for `conclave login LINK`.
 
+use conclave_routes::people::{self, AcceptRequest, LookupRequest};
 use conclave_sdk::ErrorCode;
 use serde_json::json;
 
@@ -17,27 +18,33 @@ pub(crate) struct Accepted {
 
 /// Sets the password and second factor, and logs in with them.
 pub(crate) async fn accept(context: &Context, token: &str) -> Result<Accepted, Failure> {
-    let (api, lookup) = (context.tokenless_api().await?, json!({"token": token}));
-    let look_up = || api.write("opening the invitation", "sys/invitation/lookup", &lookup);
+    let api = context.tokenless_api().await?;
+    let lookup = people::LOOK_UP_INVITATION.call(&[], &LookupRequest { token: token.into() });
+    let look_up = || api.send("opening the invitation", &lookup);
     let invitation = look_up().await?.data;
-    let (totp, is_required) = (&invitation["totp"], invitation["second_factor_required"] == true);
+    let (totp, is_required) = (&invitation.totp, invitation.second_factor_required);
     let is_interactive = prompts::is_interactive(context);
     if is_interactive {
         prompts::print(&format!(
             "You are invited to {} as {}.\n",
             context.node_address()?,
-            text(&invitation["name"])
+            text(&invitation.name)
         ));
     }
     let (accepted, password, code) = loop {
-        let (password, mut code) = (prompts::new_password(context, &invitation)?, String::new());
+        let password = prompts::new_password(context, invitation.password_min_length)?;
+        let mut code = String::new();
         if is_required || is_interactive {
             code = prompts::new_code(context, totp, !is_required)?;
         }
-        let secret = (is_required || !code.is_empty()).then_some(&totp["secret"]);
-        let body =
-            json!({"token": token, "password": password, "totp_secret": secret, "totp_code": code});
-        match api.write("accepting the invitation", "sys/invitation/accept", &body).await {
+        let request = AcceptRequest {
+            token: token.into(),
+            password: password.clone(),
+            totp_secret: (is_required || !code.is_empty()).then(|| totp.secret.clone()),
+            totp_code: Some(code.clone()),
+        };
+        let call = people::ACCEPT_INVITATION.call(&[], &request);
+        match api.send("accepting the invitation", &call).await {
             // Starting over would show another key than the one that is now in the app.
             Err(failure) if is_interactive && failure.code() == Some(ErrorCode::InvalidRequest) => {
                 look_up().await?;
@@ -47,7 +54,7 @@ pub(crate) async fn accept(context: &Context, token: &str) -> Result<Accepted, F
         }
     };
     let [path, username, method] =
-        ["login_path", "username", "mfa_method_id"].map(|it| text(&accepted[it]));
+        [accepted.login_path, accepted.username, accepted.mfa_method_id].map(|it| text(&it));
     let api = api.with_pass_codes(Vec::from_iter(
         (!method.is_empty()).then(|| format!("{method}:{code}")),
     ))?;

@@ -1,12 +1,14 @@
 //! `conclave whoami` and `conclave account`.
 
 use clap::Subcommand;
-use conclave_sdk::Operation;
-use serde_json::json;
+use conclave_routes::people::{
+    self, AccountRequest, DisableRequest, EnableRequest, PasswordRequest,
+};
 
 use super::prompts;
-use super::view::{self, text};
-use crate::{Api, Context, Failure, Output, Response};
+use super::view;
+use crate::api::Typed;
+use crate::{Api, Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Account {
@@ -24,57 +26,51 @@ impl Account {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, api) = (context.format()?, context.api().await?);
         let account = read(&api).await?.data;
-        if account["has_password"] != true {
+        if !account.has_password {
             return Err(Failure::local(
                 "you did not sign in with a password that Conclave stores".into(),
             ));
         }
-        let mut body =
-            json!({"current_password": context.prompt("Current password (will be hidden): ")?});
-        let (route, done) = match self {
+        let current_password = context.prompt("Current password (will be hidden): ")?;
+        let ask_code = || {
+            let prompt = "Code of your current second factor (will be hidden): ";
+            account.second_factor.then(|| context.prompt(prompt)).transpose()
+        };
+        let (call, done) = match self {
             Self::Password => {
-                body["password"] = prompts::new_password(context, &account)?.into();
-                ("password", "Changed your password")
+                let password = prompts::new_password(context, account.password_min_length)?;
+                let request = PasswordRequest { current_password, password };
+                (people::CHANGE_PASSWORD.call(&[], &request), "Changed your password")
             }
             Self::SecondFactor { disable: true } => {
-                body["current_code"] = "".into();
-                ("second-factor/disable", "Turned off your second factor")
+                let current_code = ask_code()?.unwrap_or_default();
+                let request = DisableRequest { current_password, current_code };
+                (people::DISABLE_SECOND_FACTOR.call(&[], &request), "Turned off your second factor")
             }
             Self::SecondFactor { disable: false } => {
-                let path = "sys/account/second-factor/generate";
-                let totp = api.write("generating a key", path, &json!({})).await?.data;
-                body["totp_code"] = prompts::new_code(context, &totp, false)?.into();
-                body["totp_secret"] = totp["secret"].clone();
-                ("second-factor/enable", "Signing in now needs a code from the app")
+                let generate = people::GENERATE_SECOND_FACTOR.call(&[], &());
+                let totp = api.send("generating a key", &generate).await?.data;
+                let request = EnableRequest {
+                    current_password,
+                    totp_code: prompts::new_code(context, &totp, false)?,
+                    totp_secret: totp.secret,
+                    current_code: ask_code()?,
+                };
+                let done = "Signing in now needs a code from the app";
+                (people::ENABLE_SECOND_FACTOR.call(&[], &request), done)
             }
         };
-        if account["second_factor"] == true && !matches!(self, Self::Password) {
-            body["current_code"] =
-                context.prompt("Code of your current second factor (will be hidden): ")?.into();
-        }
-        api.write("changing your account", &format!("sys/account/{route}"), &body).await?;
+        api.send("changing your account", &call).await?;
         Ok(Output::success(format, done))
     }
 }
 
 pub(crate) async fn whoami(context: &Context) -> Result<Output, Failure> {
     let (format, server) = (context.format()?, context.node_address()?);
-    view::show(format, &read(&context.api().await?).await?, |data| {
-        let expiry =
-            data["expire_time"].as_str().map_or("never".into(), |time| format!("{time:.19}Z"));
-        let profile = context.profile_name().unwrap_or_default().into();
-        view::with_access(
-            data,
-            [
-                ("Server", server),
-                ("Namespace", text(&data["namespace"])),
-                ("Profile", profile),
-                ("Expires", expiry),
-            ],
-        )
-    })
+    let profile = context.profile_name().unwrap_or_default().into();
+    read(&context.api().await?).await?.show(format, |data| view::account(data, server, profile))
 }
 
-async fn read(api: &Api) -> Result<Response, Failure> {
-    api.call("reading your account", Operation::Read, "sys/account", &[].into(), None).await
+async fn read(api: &Api) -> Result<Typed<people::Account>, Failure> {
+    api.send("reading your account", &people::ACCOUNT.call(&[], &AccountRequest::default())).await
 }

@@ -1,7 +1,8 @@
 //! `conclave people invite`.
 
 use clap::Args;
-use serde_json::json;
+use conclave_routes::fields::{Boolean, StringList};
+use conclave_routes::people::{self, InviteRequest};
 use url::form_urlencoded::Serializer;
 
 use super::Name;
@@ -35,24 +36,31 @@ impl Invite {
         if !address.starts_with("http://") {
             ca = context.api().await?.client.tls_status().await?.ca_fingerprint;
         }
-        let body =
-            json!({"roles": self.role, "ttl": self.ttl, "reset": self.reset, "force": self.force});
-        let mut response = self.person.send(context, "inviting", "invite", body).await?;
+        let request = InviteRequest {
+            roles: Some(StringList(self.role.clone())),
+            ttl: Some(self.ttl.clone()),
+            reset: Some(Boolean(self.reset)),
+            force: Some(Boolean(self.force)),
+        };
+        let mut invited =
+            self.person.send(context, "inviting", people::INVITE_WITH_TTL_TEXT, &request).await?;
         let [token, name, expiry] =
-            ["token", "name", "expire_time"].map(|it| text(&response.data[it]));
+            [&invited.data.token, &invited.data.name, &invited.data.expire_time].map(|it| text(it));
         let namespace = context.namespace().trim_matches('/').into();
         let pairs = [("token", token), ("ca", ca.unwrap_or_default()), ("namespace", namespace)];
         let query = Serializer::new(String::new())
             .extend_pairs(pairs.iter().filter(|it| !it.1.is_empty()))
             .finish();
         let link = format!("{address}/ui/#/invitation?{query}");
-        response.data["link"] = link.as_str().into();
+        if let Some(document) = invited.response.data.as_object_mut() {
+            document.insert("link".into(), link.as_str().into());
+        }
         let note = format!(
             "Send this link to {name} privately. It works once, until {expiry:.19}Z,\nin a browser or \
              with `conclave login 'LINK'`. Roles: {}\n",
-            view::names(&response.data["roles"])
+            view::names(&invited.data.roles)
         );
-        Ok(view::show(format, &response, |_| link + "\n")?.with_notes(if format.is_table() {
+        Ok(invited.show(format, |_| link + "\n")?.with_notes(if format.is_table() {
             &note
         } else {
             ""

@@ -8,12 +8,16 @@ mod remove;
 mod view;
 
 use clap::{Args, Subcommand};
-use conclave_sdk::Operation;
-use serde_json::{Value, json};
+use conclave_routes::Route;
+use conclave_routes::fields::{Boolean, StringList};
+use conclave_routes::people::{self, AccountRequest, RolesRequest};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use super::confirmation::Confirmation;
-use crate::output::plain;
-use crate::{Context, Failure, Output, Response};
+use crate::api::Typed;
+use crate::{Api, Context, Failure, Output, Response};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum People {
@@ -72,29 +76,30 @@ impl People {
         match self {
             Self::Invite(invite) => invite.run(context).await,
             Self::List => {
-                let empty = || Response {
-                    data: json!({"keys": [], "key_info": {}}),
-                    ..Response::default()
+                let found = context.api().await?.find(&people::LIST.call(&[], &())).await?;
+                let empty = || {
+                    let data = people::People::default();
+                    Typed { response: Response { data: json!(data), ..Response::default() }, data }
                 };
-                let response = context.api().await?.list("sys/people").await?;
-                view::show(format, &response.unwrap_or_else(empty), view::people)
+                found.unwrap_or_else(empty).show(format, view::people)
             }
             Self::Show(person) => {
-                let (api, path) = (context.api().await?, person.path()?);
-                let response = api
-                    .call("reading the person", Operation::Read, &path, &[].into(), None)
-                    .await?;
-                view::show(format, &response, view::person)
+                let (api, call) =
+                    (context.api().await?, people::READ.call(&[person.checked()?], &()));
+                api.send("reading the person", &call).await?.show(format, view::person)
             }
             Self::Grant { roles, force } => {
-                roles.send(context, json!({"add": roles.roles, "force": force})).await
+                let (add, force) = (Some(StringList(roles.roles.clone())), Some(Boolean(*force)));
+                roles.send(context, &RolesRequest { add, remove: None, force }).await
             }
             Self::Revoke { roles, force } => {
-                roles.send(context, json!({"remove": roles.roles, "force": force})).await
+                let (remove, force) =
+                    (Some(StringList(roles.roles.clone())), Some(Boolean(*force)));
+                roles.send(context, &RolesRequest { add: None, remove, force }).await
             }
             Self::Remove(remove) => remove.run(context).await,
             Self::Unblock(person) => {
-                person.send(context, "unblocking", "unblock", json!({})).await?;
+                person.send(context, "unblocking", people::UNBLOCK, &()).await?;
                 Ok(Output::success(format, &format!("Unblocked {}", person.name)))
             }
         }
@@ -102,34 +107,43 @@ impl People {
 }
 
 impl Name {
-    fn path(&self) -> Result<String, Failure> {
+    /// Returns the trimmed name, or fails if it cannot be one segment of a path.
+    fn checked(&self) -> Result<&str, Failure> {
         let name = self.name.trim();
         if name.is_empty() || name.contains('/') || name.ends_with('.') {
             return Err(Failure::local(format!("{name:?} is not a person's name or ID")));
         }
-        Ok(format!("sys/people/{name}"))
+        Ok(name)
     }
 
-    async fn send(
+    async fn send<Request: Serialize, Shown: DeserializeOwned + Default>(
         &self,
         context: &Context,
         action: &str,
-        route: &str,
-        body: Value,
-    ) -> Result<Response, Failure> {
-        let (action, path) =
-            (format!("{action} {}", self.name), format!("{}/{route}", self.path()?));
-        context.api().await?.write(&action, &path, &body).await
+        route: Route<Request, Shown>,
+        request: &Request,
+    ) -> Result<Typed<Shown>, Failure> {
+        let call = route.call(&[self.checked()?], request);
+        context.api().await?.send(&format!("{action} {}", self.name), &call).await
     }
 }
 
 impl Roles {
-    async fn send(&self, context: &Context, body: Value) -> Result<Output, Failure> {
-        let response = self.person.send(context, "changing the roles of", "roles", body).await?;
-        view::show(context.format()?, &response, |data| {
-            format!("Success! Roles of {}: {}\n", plain(&data["name"]), view::names(&data["roles"]))
+    async fn send(&self, context: &Context, request: &RolesRequest) -> Result<Output, Failure> {
+        let changed =
+            self.person.send(context, "changing the roles of", people::CHANGE_ROLES, request);
+        changed.await?.show(context.format()?, |data| {
+            format!("Success! Roles of {}: {}\n", data.name, view::names(&data.roles))
         })
     }
+}
+
+/// Whether revoking the caller's token would leave no administrator. Errors count as "no", because
+/// other servers lack the route.
+pub(super) async fn is_last_administrator(api: &Api) -> bool {
+    let request = AccountRequest { last_administrator: Some(Boolean(true)) };
+    let account = api.find(&people::ACCOUNT.call(&[], &request)).await.ok().flatten();
+    account.is_some_and(|account| account.data.last_administrator == Some(true))
 }
 
 /// Warns, and on a terminal asks, if revoking the caller's token would leave no administrator.
@@ -137,10 +151,7 @@ pub(super) async fn confirm_own_revocation(
     context: &Context,
     confirmation: &Confirmation,
 ) -> Result<(), Failure> {
-    let query = [("last_administrator".into(), "true".into())].into();
-    // Other servers lack the route.
-    let account = context.plain_api().await?.read("sys/account", &query).await.ok().flatten();
-    if account.is_none_or(|account| account.data["last_administrator"] != true) {
+    if !is_last_administrator(&context.plain_api().await?).await {
         return Ok(());
     }
     crate::terminal::warn(&format!(

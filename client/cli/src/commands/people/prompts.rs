@@ -2,8 +2,8 @@
 
 use std::io::{IsTerminal, Write, stderr, stdin};
 
+use conclave_routes::people::Totp;
 use qrcodegen::{QrCode, QrCodeEcc};
-use serde_json::Value;
 
 use super::view::text;
 use crate::{Context, Failure, terminal};
@@ -16,9 +16,8 @@ pub(super) fn print(message: &str) {
     let _ = write!(stderr(), "{message}");
 }
 
-/// On a terminal, asks until a long enough password is typed twice. `rules` has its minimum length.
-pub(super) fn new_password(context: &Context, rules: &Value) -> Result<String, Failure> {
-    let minimum = &rules["password_min_length"];
+/// On a terminal, asks until a long enough password is typed twice.
+pub(super) fn new_password(context: &Context, minimum: usize) -> Result<String, Failure> {
     loop {
         let password = context
             .prompt(&format!("New password (at least {minimum} characters, will be hidden): "))?;
@@ -26,7 +25,7 @@ pub(super) fn new_password(context: &Context, rules: &Value) -> Result<String, F
             return Err(Failure::local("no password was entered; nothing was changed".into()));
         } else if !stdin().is_terminal() {
             return Ok(password);
-        } else if u64::try_from(password.chars().count()).ok() < minimum.as_u64() {
+        } else if password.chars().count() < minimum {
             terminal::warn("the password is too short");
         } else if context.prompt("Repeat the password: ")? == password {
             return Ok(password);
@@ -37,13 +36,13 @@ pub(super) fn new_password(context: &Context, rules: &Value) -> Result<String, F
 }
 
 /// Shows a generated TOTP secret, and asks for its code.
-pub(super) fn new_code(context: &Context, totp: &Value, may_skip: bool) -> Result<String, Failure> {
+pub(super) fn new_code(context: &Context, totp: &Totp, may_skip: bool) -> Result<String, Failure> {
     if stderr().is_terminal()
-        && let Ok(code) = QrCode::encode_text(&text(&totp["url"]), QrCodeEcc::Low)
+        && let Ok(code) = QrCode::encode_text(&text(&totp.url), QrCodeEcc::Low)
     {
         print(&draw(&code));
     }
-    print(&format!("Add this key to your authenticator app: {}\n", text(&totp["secret"])));
+    print(&format!("Add this key to your authenticator app: {}\n", text(&totp.secret)));
     let hint = if may_skip { "Enter for no second factor" } else { "will be hidden" };
     let code = context.prompt(&format!("Code from the app ({hint}): "))?.replace(' ', "");
     if code.is_empty() && !may_skip && !stdin().is_terminal() {

@@ -1,85 +1,87 @@
 //! The tables of people and accounts.
 
-use serde_json::Value;
+use conclave_routes::people::{Account, Grant, Login, People, Person, Status};
+use serde_json::json;
 
-use crate::commands::review::{items, joined, table_or};
+use crate::commands::review::table_or;
 use crate::output::{columns, plain};
-use crate::{Failure, Format, Output, Response};
 
-/// The response as a document, or as `table` renders its data.
-pub(super) fn show(
-    format: Format,
-    response: &Response,
-    table: impl FnOnce(&Value) -> String,
-) -> Result<Output, Failure> {
-    if format.is_table() {
-        return Ok(Output::new(table(&response.data)).with_notes(&response.warning_text()));
-    }
-    response.show(format, None)
-}
-
-pub(super) fn people(data: &Value) -> String {
-    let all = || items(&data["keys"]).map(|key| &data["key_info"][plain(key)]);
+pub(super) fn people(data: &People) -> String {
+    let all = || data.keys.iter().filter_map(|key| data.key_info.get(key));
     let rows = all().map(|person| {
-        let mut name = text(&person["name"]);
-        if all().filter(|other| other["name"] == person["name"]).count() > 1 {
-            name = format!("{name} ({})", text(&person["id"]));
+        let mut name = text(&person.name);
+        if all().filter(|other| other.name == person.name).count() > 1 {
+            name = format!("{name} ({})", text(&person.id));
         }
-        vec![name, status(person), names(&person["roles"]), logins(person)]
+        vec![name, status(person.status), names(&person.roles), logins(&person.logins)]
     });
     let empty = "Nobody is here yet; run `conclave people invite NAME`.";
     table_or(empty, &["Name", "Status", "Roles", "Logins"], &Vec::from_iter(rows))
 }
 
-pub(super) fn person(data: &Value) -> String {
-    let own = [
-        ("Status", status(data)),
-        ("Logins", logins(data)),
-        ("Sessions", plain(&data["sessions"])),
-        ("ID", text(&data["id"])),
+pub(super) fn person(person: &Person) -> String {
+    let summary = &person.summary;
+    let rows = [
+        ("Name", text(&summary.name)),
+        ("Status", status(summary.status)),
+        ("Logins", logins(&summary.logins)),
+        ("Sessions", person.sessions.to_string()),
+        ("ID", text(&summary.id)),
+        ("Second factor", flag(summary.second_factor)),
+        ("Administrator", flag(summary.administrator)),
+        ("Roles", names(&summary.roles)),
+        ("Policies", names(&person.policies)),
     ];
-    with_access(data, own)
+    let is_partial = !person.complete && person.sessions == 0;
+    let empty = if is_partial { "Their access is unknown until they sign in." } else { NO_ACCESS };
+    with_paths(rows, &person.paths, empty)
 }
 
-/// A name, the non-empty `details`, and the roles and paths.
-pub(super) fn with_access(data: &Value, details: [(&str, String); 4]) -> String {
-    let flag = |field: &str| if data[field] == true { "yes" } else { "no" }.to_owned();
-    let access = [
-        (
-            "Second factor",
-            if data["person"] == false { String::new() } else { flag("second_factor") },
-        ),
-        ("Administrator", flag("administrator")),
-        ("Roles", names(&data["roles"])),
-        ("Policies", names(&data["policies"])),
+pub(super) fn account(account: &Account, server: String, profile: String) -> String {
+    let expiry = account.expire_time.as_ref().map_or("never".into(), |time| format!("{time:.19}Z"));
+    let rows = [
+        ("Name", text(&account.name)),
+        ("Server", server),
+        ("Namespace", text(&account.namespace)),
+        ("Profile", profile),
+        ("Expires", expiry),
+        ("Second factor", if account.person { flag(account.second_factor) } else { String::new() }),
+        ("Administrator", flag(account.administrator)),
+        ("Roles", names(&account.roles)),
+        ("Policies", names(&account.policies)),
     ];
-    let rows = [("Name", text(&data["name"]))].into_iter().chain(details).chain(access);
-    let rows =
-        rows.filter(|(_, value)| !value.is_empty()).map(|(key, value)| vec![key.into(), value]);
-    let paths = items(&data["paths"]).map(|it| vec![text(&it["path"]), names(&it["capabilities"])]);
-    let is_partial = data["complete"] == false && data["sessions"] == 0;
-    let empty = if is_partial {
-        "Their access is unknown until they sign in."
-    } else {
-        "No access to any secret."
-    };
-    let paths = table_or(empty, &["Path", "Capabilities"], &Vec::from_iter(paths));
-    format!("{}\n{paths}", columns(&Vec::from_iter(rows)))
+    with_paths(rows, &account.paths, NO_ACCESS)
 }
 
-pub(super) fn names(list: &Value) -> String {
-    Some(joined(list, ", ")).filter(|text| !text.is_empty()).unwrap_or_else(|| "none".into())
+/// Formats the `rows` that have a value, and then a table of `paths`, or `empty` if there are none.
+fn with_paths(rows: [(&str, String); 9], paths: &[Grant], empty: &str) -> String {
+    let rows = rows.into_iter().filter(|(_, value)| !value.is_empty());
+    let rows = Vec::from_iter(rows.map(|(key, value)| vec![key.into(), value]));
+    let paths =
+        Vec::from_iter(paths.iter().map(|it| vec![text(&it.path), names(&it.capabilities)]));
+    format!("{}\n{}", columns(&rows), table_or(empty, &["Path", "Capabilities"], &paths))
 }
 
-pub(super) fn logins(person: &Value) -> String {
-    names(&items(&person["logins"]).map(|it| text(&it["path"]) + &text(&it["name"])).collect())
+pub(super) fn names<'a>(list: impl IntoIterator<Item = &'a String>) -> String {
+    let joined = Vec::from_iter(list.into_iter().map(String::as_str)).join(", ");
+    if joined.is_empty() { "none".into() } else { joined }
 }
 
-/// A string without control characters, because identity providers let users choose their names.
-pub(super) fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().replace(char::is_control, "?")
+pub(super) fn logins(logins: &[Login]) -> String {
+    names(&Vec::from_iter(logins.iter().map(|it| text(&it.path) + &text(&it.name))))
 }
 
-fn status(person: &Value) -> String {
-    text(&person["status"]).replace('_', " ")
+/// Replaces control characters, because identity providers let users choose their names.
+pub(super) fn text(value: &str) -> String {
+    value.replace(char::is_control, "?")
 }
+
+fn status(status: Status) -> String {
+    plain(&json!(status)).replace('_', " ")
+}
+
+fn flag(is_set: bool) -> String {
+    if is_set { "yes" } else { "no" }.into()
+}
+
+const NO_ACCESS: &str = "No access to any secret.";

@@ -4,23 +4,25 @@ use std::collections::BTreeSet;
 use std::io::{Write, stderr};
 
 use clap::Args;
-use serde_json::{Value, json};
+use conclave_routes::fields::{Boolean, Integer};
+use conclave_routes::projects::{self, Access, Change, KeyChange, Keys, PromoteRequest, Promotion};
+use serde_json::json;
 
-use super::{Name, items, report};
+use super::Name;
 use crate::commands::confirmation::Confirmation;
 use crate::{Api, Context, Failure, Output, output};
 
 /// A row for each key, and a column for each environment.
-pub(super) fn table(data: &Value) -> String {
+pub(super) fn table(data: &Keys) -> String {
     let (mut header, mut columns) = (vec!["Key"], Vec::new());
-    for environment in items(&data["environments"]) {
-        let keys: BTreeSet<_> = items(&environment["keys"]).filter_map(Value::as_str).collect();
-        let absent = match environment["access"] == "none" {
+    for environment in &data.environments {
+        let keys: BTreeSet<_> = environment.keys.iter().flatten().map(String::as_str).collect();
+        let absent = match environment.access == Access::None {
             true => "no access",
-            false if environment["deleted"] == true => "DELETED",
+            false if environment.deleted == Some(true) => "DELETED",
             false => "MISSING",
         };
-        header.push(environment["name"].as_str().unwrap_or_default());
+        header.push(&environment.name);
         columns.push((keys, absent));
     }
     let all: BTreeSet<&str> = columns.iter().flat_map(|(keys, _)| keys).copied().collect();
@@ -64,33 +66,33 @@ pub(crate) struct Promote {
 impl Promote {
     pub(super) async fn run(&self, api: &Api, context: &Context) -> Result<Output, Failure> {
         let Self { from, to, keys, .. } = self;
-        let (format, route) = (context.format()?, self.name.route("/promote")?);
-        let action = format!("promoting from {from} to {to}");
-        let mut body = json!({
-            "from": from, "to": to, "keys": keys, "dry_run": true,
-            "from_version": self.from_version, "to_version": self.to_version,
-        });
-        let preview = api.write(&action, &route, &body).await?;
-        if self.dry_run || items(&preview.data["changes"]).all(|it| it["change"] == "unchanged") {
-            return report(format, &preview, |data| {
-                self.preview(data) + "\nNothing was written.\n"
-            });
+        let (format, action) = (context.format()?, format!("promoting from {from} to {to}"));
+        let mut request = PromoteRequest {
+            from: from.clone(),
+            to: to.clone(),
+            keys: keys.iter().cloned().collect(),
+            dry_run: Some(Boolean(true)),
+            from_version: self.from_version.map(Integer),
+            to_version: self.to_version.map(Integer),
+        };
+        let preview = api.send(&action, &self.name.call(projects::PROMOTE, &request)?).await?;
+        if self.dry_run || preview.data.changes.iter().all(|it| it.change == Change::Unchanged) {
+            return preview.show(format, |data| self.preview(data) + "\nNothing was written.\n");
         }
         let _ = writeln!(stderr(), "{}", self.preview(&preview.data));
         self.confirmation.ask(context, &format!("Write these keys to {to}"))?;
-        body["dry_run"] = false.into();
-        for field in ["from_version", "to_version"] {
-            body[field] = preview.data[field].clone();
-        }
-        let response = api.write(&action, &route, &body).await?;
-        report(format, &response, |_| format!("Success! Promoted {} to {to}.\n", keys.join(", ")))
+        request.dry_run = Some(Boolean(false));
+        request.from_version = Some(Integer(preview.data.from_version));
+        request.to_version = Some(Integer(preview.data.to_version));
+        let promoted = api.send(&action, &self.name.call(projects::PROMOTE, &request)?).await?;
+        promoted.show(format, |_| format!("Success! Promoted {} to {to}.\n", keys.join(", ")))
     }
 
-    fn preview(&self, data: &Value) -> String {
-        let row = |it: &Value| vec![output::plain(&it["key"]), output::plain(&it["change"])];
-        let rows: Vec<_> = items(&data["changes"]).map(row).collect();
+    fn preview(&self, data: &Promotion) -> String {
+        let row = |it: &KeyChange| vec![it.key.clone(), output::plain(&json!(it.change))];
+        let rows: Vec<_> = data.changes.iter().map(row).collect();
         let (Self { from, to, .. }, table) = (self, output::table(&["Key", "Change"], &rows));
-        let (source, target) = (&data["from_version"], &data["to_version"]);
+        let (source, target) = (data.from_version, data.to_version);
         format!("From {from} (version {source}) to {to} (version {target}):\n\n{table}")
     }
 }

@@ -1,11 +1,12 @@
 //! `conclave project create`, `add-environment` and `delete`.
 
 use clap::Args;
-use serde_json::{Value, json};
+use conclave_routes::fields::{Boolean, StringList};
+use conclave_routes::projects::{self, CreateRequest};
 
-use super::{Name, environments, items, joined, report};
+use super::{Name, environments};
 use crate::commands::confirmation::Confirmation;
-use crate::{Api, Context, Failure, Format, Output, output, terminal};
+use crate::{Api, Context, Failure, Format, Output, terminal};
 
 #[derive(Debug, Args)]
 pub(crate) struct Create {
@@ -44,62 +45,67 @@ pub(crate) struct Delete {
 
 impl Create {
     pub(super) async fn run(&self, api: &Api, format: Format) -> Result<Output, Failure> {
-        let names = self.environments.as_ref();
-        let body = names.map_or_else(|| json!({}), |names| json!({"environments": names}));
-        self.target.write(api, format, body).await
+        let names = self.environments.as_ref().map(|it| it.split(',').map(String::from).collect());
+        self.target.write(api, format, names).await
     }
 }
 
 impl AddEnvironment {
     pub(super) async fn run(&self, api: &Api, format: Format) -> Result<Output, Failure> {
         // A misspelled name must not create another project.
-        self.target.name.read(api, "").await?;
-        self.target.write(api, format, json!({"environments": [self.environment]})).await
+        self.target.name.read(api, projects::READ).await?;
+        self.target.write(api, format, Some(vec![self.environment.clone()])).await
     }
 }
 
 impl Target {
-    async fn write(&self, api: &Api, format: Format, mut body: Value) -> Result<Output, Failure> {
-        let (name, route) = (&self.name.project, self.name.route("")?);
-        body["adopt"] = self.adopt.into();
-        report(
-            format,
-            &api.write(&format!("writing project {name}"), &route, &body).await?,
-            |data| {
-                let heading = match data["created"] == true {
-                    true => format!("Success! Created project {name}."),
-                    false => format!("Project {name} has these environments."),
-                };
-                let kept = match joined(&data["kept"]).as_str() {
-                    "" => String::new(),
-                    names => format!(" Kept the existing secrets of {names}."),
-                };
-                format!("{heading}{kept}\n\n{}", environments(data))
-            },
-        )
+    async fn write(
+        &self,
+        api: &Api,
+        format: Format,
+        names: Option<Vec<String>>,
+    ) -> Result<Output, Failure> {
+        let request =
+            CreateRequest { environments: names.map(StringList), adopt: Some(Boolean(self.adopt)) };
+        let (name, call) = (&self.name.project, self.name.call(projects::CREATE, &request)?);
+        api.send(&format!("writing project {name}"), &call).await?.show(format, |data| {
+            let heading = match data.created {
+                true => format!("Success! Created project {name}."),
+                false => format!("Project {name} has these environments."),
+            };
+            let kept = match data.kept.join(", ").as_str() {
+                "" => String::new(),
+                names => format!(" Kept the existing secrets of {names}."),
+            };
+            format!("{heading}{kept}\n\n{}", environments(&data.name, &data.environments))
+        })
     }
 }
 
 impl Delete {
     pub(super) async fn run(&self, api: &Api, context: &Context) -> Result<Output, Failure> {
-        let (name, project) = (&self.name.project, self.name.read(api, "").await?.data);
-        let losses = [("members", "their roles"), ("applications", "their credentials and tokens")];
-        for (field, loss) in losses {
-            let names = Vec::from_iter(items(&project[field]).map(|it| output::plain(&it["name"])));
+        let (name, project) = (&self.name.project, self.name.read(api, projects::READ).await?.data);
+        let members = Vec::from_iter(project.members.into_iter().flatten().map(|it| it.name));
+        let applications =
+            Vec::from_iter(project.applications.into_iter().flatten().map(|it| it.name));
+        let losses = [
+            ("members", members, "their roles"),
+            ("applications", applications, "their credentials and tokens"),
+        ];
+        for (subjects, names, loss) in losses {
             if !names.is_empty() {
-                terminal::warn(&format!("these {field} lose {loss}: {}", names.join(", ")));
+                terminal::warn(&format!("these {subjects} lose {loss}: {}", names.join(", ")));
             }
         }
         self.confirmation.ask(context, &format!("Delete project {name}, but keep its secrets"))?;
-        let response =
-            api.delete(&format!("deleting project {name}"), &self.name.route("")?).await?;
-        report(context.format()?, &response, |data| {
-            let command =
-                |it| format!("  conclave kv metadata delete secret/{name}/{}\n", output::plain(it));
+        let call = self.name.call(projects::DELETE, &())?;
+        let deleted = api.send(&format!("deleting project {name}"), &call).await?;
+        deleted.show(context.format()?, |data| {
+            let command = |it| format!("  conclave kv metadata delete secret/{name}/{it}\n");
             format!(
                 "Success! Deleted project {name}.\nIts secrets are kept, and a new project of this \
                  name gets them. To delete them:\n{}",
-                items(&data["kept"]).map(command).collect::<String>()
+                data.kept.iter().map(command).collect::<String>()
             )
         })
     }

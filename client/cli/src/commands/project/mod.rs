@@ -4,13 +4,15 @@ mod keys;
 mod lifecycle;
 mod roles;
 
-use std::collections::BTreeMap;
-
 use clap::{Args, Subcommand};
-use conclave_sdk::Operation;
-use serde_json::Value;
+use conclave_routes::{Call, Route, projects};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
-use crate::{Api, Context, Failure, Format, Output, Response, output};
+use super::review::table_or;
+use crate::api::Typed;
+use crate::{Api, Context, Failure, Format, Output, output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Project {
@@ -51,8 +53,8 @@ impl Project {
             Self::Create(create) => create.run(api, format).await,
             Self::AddEnvironment(add) => add.run(api, format).await,
             Self::List => list(api, format).await,
-            Self::Show(name) => report(format, &name.read(api, "").await?, details),
-            Self::Keys(name) => report(format, &name.read(api, "/keys").await?, keys::table),
+            Self::Show(name) => name.read(api, projects::READ).await?.show(format, details),
+            Self::Keys(name) => name.read(api, projects::KEYS).await?.show(format, keys::table),
             Self::Promote(promote) => promote.run(api, context).await,
             Self::Grant(assignment) => assignment.grant(api, context).await,
             Self::Revoke(assignment) => assignment.revoke(api, format).await,
@@ -69,75 +71,53 @@ pub(crate) struct Name {
 }
 
 impl Name {
-    /// The project's API path, followed by `suffix`.
-    fn route(&self, suffix: &str) -> Result<String, Failure> {
+    /// Builds a request to one of the project's routes. Fails if the name cannot be part of a path.
+    fn call<Request: Serialize, Shown>(
+        &self,
+        route: Route<Request, Shown>,
+        request: &Request,
+    ) -> Result<Call<Shown>, Failure> {
         let name = &self.project;
         if name.is_empty() || name.contains(['/', ':']) {
             return Err(Failure::local(format!("{name:?} is not a project's name, such as shop")));
         }
-        Ok(format!("sys/projects/{name}{suffix}"))
+        Ok(route.call(&[name], request))
     }
 
-    async fn read(&self, api: &Api, suffix: &str) -> Result<Response, Failure> {
-        let action = format!("reading project {}", self.project);
-        api.call(&action, Operation::Read, &self.route(suffix)?, &BTreeMap::new(), None).await
+    async fn read<Shown: DeserializeOwned + Default>(
+        &self,
+        api: &Api,
+        route: Route<(), Shown>,
+    ) -> Result<Typed<Shown>, Failure> {
+        api.send(&format!("reading project {}", self.project), &self.call(route, &())?).await
     }
 }
 
 async fn list(api: &Api, format: Format) -> Result<Output, Failure> {
-    let query = BTreeMap::new();
-    let response = api.call("listing projects", Operation::List, "sys/projects/", &query, None);
-    report(format, &response.await?, |data| {
-        let projects = data["key_info"].as_object().into_iter().flatten();
-        let rows: Vec<_> =
-            projects.map(|(name, it)| vec![name.clone(), joined(&it["environments"])]).collect();
-        match rows.is_empty() {
-            true => "You have no projects.\n".into(),
-            false => output::table(&["Project", "Environments"], &rows),
-        }
+    api.send("listing projects", &projects::LIST.call(&[], &())).await?.show(format, |data| {
+        let rows =
+            data.key_info.iter().map(|(name, it)| vec![name.clone(), it.environments.join(", ")]);
+        table_or("You have no projects.", &["Project", "Environments"], &Vec::from_iter(rows))
     })
 }
 
-fn details(project: &Value) -> String {
-    let row = |it: &Value| {
-        let kind = it["kind"].as_str().unwrap_or("application");
-        vec![output::plain(&it["name"]), kind.into(), joined(&it["roles"])]
+fn details(project: &projects::Project) -> String {
+    let row =
+        |name: &str, kind: String, roles: &[String]| vec![name.into(), kind, roles.join(", ")];
+    let members = project.members.iter().flatten();
+    let members = members.map(|it| row(&it.name, output::plain(&json!(it.kind)), &it.roles));
+    let applications = project.applications.iter().flatten();
+    let applications = applications.map(|it| row(&it.name, "application".into(), &it.roles));
+    let empty = match project.can_manage {
+        true => "No members yet. Add one with `conclave project grant`.",
+        false => "Only the project's admins see its members.",
     };
-    let rows: Vec<_> =
-        items(&project["members"]).chain(items(&project["applications"])).map(row).collect();
-    let members = match rows.is_empty() {
-        _ if project["can_manage"] != true => "Only the project's admins see its members.\n".into(),
-        true => "No members yet. Add one with `conclave project grant`.\n".into(),
-        false => output::table(&["Member", "Kind", "Roles"], &rows),
-    };
-    format!("{}\n{members}", environments(project))
+    let rows = Vec::from_iter(members.chain(applications));
+    let members = table_or(empty, &["Member", "Kind", "Roles"], &rows);
+    format!("{}\n{members}", environments(&project.name, &project.environments))
 }
 
-fn environments(project: &Value) -> String {
-    let row = |name: &Value| {
-        let [project, name] = [&project["name"], name].map(output::plain);
-        vec![name.clone(), format!("secret/{project}/{name}")]
-    };
-    let rows: Vec<_> = items(&project["environments"]).map(row).collect();
-    output::table(&["Environment", "Secret"], &rows)
-}
-
-/// Prints `text` in the table format, and the whole response in the others.
-fn report(
-    format: Format,
-    response: &Response,
-    text: impl FnOnce(&Value) -> String,
-) -> Result<Output, Failure> {
-    match format.is_table() {
-        true => Ok(Output::new(text(&response.data)).with_notes(&response.warning_text())),
-        false => response.show(format, None),
-    }
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn joined(list: &Value) -> String {
-    Vec::from_iter(items(list).map(output::plain)).join(", ")
+fn environments(project: &str, names: &[String]) -> String {
+    let rows = names.iter().map(|name| vec![name.clone(), format!("secret/{project}/{name}")]);
+    output::table(&["Environment", "Secret"], &Vec::from_iter(rows))
 }

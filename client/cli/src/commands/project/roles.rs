@@ -1,10 +1,12 @@
 //! `conclave project grant` and `revoke`.
 
 use clap::Args;
-use serde_json::{Value, json};
+use conclave_routes::Route;
+use conclave_routes::projects::{self, RoleRequest};
 
-use super::{Name, joined, report};
-use crate::{Api, Context, Failure, Format, Output, Response, output};
+use super::Name;
+use crate::api::Typed;
+use crate::{Api, Context, Failure, Format, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Assignment {
@@ -29,10 +31,10 @@ impl Assignment {
             )));
         }
         let address = context.serving_addresses().await.join(",");
-        let response = self.send(api, "granting", "/grant").await?;
-        let has_secret = response.data["secret_id"].is_string();
-        let output = report(context.format()?, &response, |data| {
-            let heading = format!("Success! {} has {}.\n", self.name, joined(&data["roles"]));
+        let granted = self.send(api, "granting", projects::GRANT).await?;
+        let has_secret = granted.data.secret_id.is_some();
+        let output = granted.show(context.format()?, |data| {
+            let heading = format!("Success! {} has {}.\n", self.name, data.roles.join(", "));
             if has_secret { heading + &self.instructions(context, &address, data) } else { heading }
         })?;
         Ok(match has_secret {
@@ -43,25 +45,37 @@ impl Assignment {
 
     pub(super) async fn revoke(&self, api: &Api, format: Format) -> Result<Output, Failure> {
         let Self { role, name, .. } = self;
-        report(format, &self.send(api, "revoking", "/revoke").await?, |data| {
-            let tokens = data["revoked_tokens"].as_u64();
-            let tokens = tokens.map(|count| format!(", and {count} of its tokens"));
+        self.send(api, "revoking", projects::REVOKE).await?.show(format, |data| {
+            let tokens = data.revoked_tokens.map(|count| format!(", and {count} of its tokens"));
             let scope = if role.contains(':') { "" } else { "all roles in " };
             format!("Success! Revoked {scope}{role} from {name}{}.\n", tokens.unwrap_or_default())
         })
     }
 
-    async fn send(&self, api: &Api, verb: &str, suffix: &str) -> Result<Response, Failure> {
+    async fn send(
+        &self,
+        api: &Api,
+        verb: &str,
+        route: Route<RoleRequest, projects::Assignment>,
+    ) -> Result<Typed<projects::Assignment>, Failure> {
         let project = self.role.split(['/', ':']).next().unwrap_or_default().to_owned();
-        let kind = if self.application { "application" } else { "person" };
-        let body = json!({kind: self.name, "role": self.role});
-        api.write(&format!("{verb} {}", self.role), &Name { project }.route(suffix)?, &body).await
+        let request = RoleRequest {
+            person: (!self.application).then(|| self.name.clone()),
+            application: self.application.then(|| self.name.clone()),
+            role: self.role.clone(),
+        };
+        api.send(&format!("{verb} {}", self.role), &Name { project }.call(route, &request)?).await
     }
 
     /// The variables and commands of a CI job.
-    fn instructions(&self, context: &Context, address: &str, data: &Value) -> String {
+    fn instructions(
+        &self,
+        context: &Context,
+        address: &str,
+        data: &projects::Assignment,
+    ) -> String {
         let [role_id, secret_id] =
-            ["role_id", "secret_id"].map(|field| output::plain(&data[field]));
+            [&data.role_id, &data.secret_id].map(|it| it.as_deref().unwrap_or_default());
         let namespace = match context.namespace() {
             "" => String::new(),
             namespace => format!("  CONCLAVE_NAMESPACE={namespace}\n"),

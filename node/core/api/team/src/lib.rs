@@ -11,8 +11,17 @@ mod rights;
 mod role;
 
 use conclave_kernel::endpoint::Endpoint;
+use conclave_mount::fields::nullable;
+use serde::Deserialize;
 
 /// The routes of people and projects.
 pub fn routes() -> Vec<Endpoint> {
     people::routes().into_iter().chain(projects::routes()).chain([search::route()]).collect()
+}
+
+/// The response to a LIST or SCAN.
+#[derive(Default, Deserialize)]
+struct Keys {
+    #[serde(default, deserialize_with = "nullable")]
+    keys: Vec<String>,
 }

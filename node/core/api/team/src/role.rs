@@ -12,7 +12,6 @@ use std::fmt;
 use std::str::FromStr;
 
 use conclave_kernel::Error;
-use serde::{Serialize, Serializer};
 
 /// What a person or an application may do.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -122,10 +121,9 @@ impl fmt::Display for Role {
     }
 }
 
-impl Serialize for Role {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
+/// Formats each role as users write it, such as `shop/dev:write`.
+pub(crate) fn names<'a>(roles: impl IntoIterator<Item = &'a Role>) -> Vec<String> {
+    roles.into_iter().map(Role::to_string).collect()
 }
 
 /// Validates the name of a project, an environment or an application, as `kind` specifies.

@@ -8,38 +8,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use conclave_barrier::Transaction;
-use conclave_kernel::endpoint::{Context, Endpoint, post};
+use conclave_kernel::endpoint::{Context, Endpoint};
+use conclave_kernel::internal::{Data, typed};
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::tokens::stateless;
-use conclave_kernel::{Error, ErrorCode, Kernel, Operation, Response, errors, transaction};
+use conclave_kernel::{Error, ErrorCode, Kernel, Operation, errors, transaction};
 use conclave_mount::effects::SHOWS;
 use conclave_mount::{MountView, Page, Request};
 use conclave_policy::Capability;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use conclave_routes::projects::{self, Match, SearchPage, SearchRequest};
 use serde_json::value::RawValue;
 
+use crate::Keys;
 use crate::rights::Rights;
 
 pub(crate) fn route() -> Endpoint {
-    post("sys/search/keys", "Find the KV secrets that have a key.", serve)
+    typed(projects::SEARCH_KEYS, "Find the KV secrets that have a key.", serve)
         .does(SHOWS)
         .read_only()
         .composite()
 }
 
-#[derive(Deserialize, JsonSchema)]
-struct Body {
-    /// A KV engine, or a folder or secret in one, such as `secret/shop/`.
-    path: String,
-    /// Any part of a key's name. Letter case is ignored.
-    query: String,
-    /// The `next` value of the previous page.
-    after: Option<String>,
-}
-
-async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+async fn serve(cx: &mut Context<'_>, body: SearchRequest) -> Result<Data<SearchPage>, Error> {
     let (kernel, mut search) = (cx.kernel, Search::new(cx, &body)?);
     let after = body.after.filter(|text| !text.is_empty()).map(|text| {
         stateless::decrypt(&kernel.barrier, &search.cursor_kind(), &text)
@@ -51,7 +41,7 @@ async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
         let (kind, last) = (search.cursor_kind(), last.into_bytes().into());
         next.push_str(&stateless::encrypt(&kernel.barrier, &kernel.ports, &kind, last)?);
     }
-    Response::json(&json!({"matches": search.matches, "searched": search.searched, "next": next}))
+    Data::new(&SearchPage { matches: search.matches, searched: search.searched, next })
 }
 
 /// One page of a search.
@@ -71,16 +61,8 @@ struct Search<'a> {
     bytes: usize,
 }
 
-#[derive(Serialize)]
-struct Match {
-    path: String,
-    keys: Vec<String>,
-    /// Whether the secret has more matching keys.
-    truncated: bool,
-}
-
 impl<'a> Search<'a> {
-    fn new(cx: &mut Context<'a>, body: &Body) -> Result<Self, Error> {
+    fn new(cx: &mut Context<'a>, body: &SearchRequest) -> Result<Self, Error> {
         if body.query.is_empty() || body.query.len() > QUERY_BYTES_MAX {
             return Err(Error::invalid(format!("'query' must have 1 to {QUERY_BYTES_MAX} bytes")));
         }
@@ -92,8 +74,7 @@ impl<'a> Search<'a> {
         if !rights.acl.shows_mount(mount.map_or(&path, |mount| &mount.path)) {
             return Err(errors::permission_denied());
         }
-        let is_kv =
-            |mount: &MountRecord| kernel.engines.of(mount).is_ok_and(|it| it.kind() == "kv");
+        let is_kv = |mount: &MountRecord| kernel.engines.facts(mount).stores_secrets;
         let mount = mount.filter(|mount| is_kv(mount) && !mount.upgrading).cloned();
         let mount = mount.ok_or_else(|| {
             Error::invalid("'path' must start with an available KV engine of this namespace")
@@ -123,10 +104,6 @@ impl<'a> Search<'a> {
 
     /// Returns the last name that it examined, if more may follow.
     async fn run(&mut self, mut after: Option<String>) -> Result<Option<String>, Error> {
-        #[derive(Deserialize)]
-        struct Names {
-            keys: Vec<String>,
-        }
         if after.is_none()
             && let Some(name) = self.folder.strip_suffix('/').map(String::from)
         {
@@ -137,7 +114,7 @@ impl<'a> Search<'a> {
             let page = Page { after: after.take(), limit: Some(SCAN_NAMES) };
             let scan = self.send(Operation::Scan, &path, page).await?;
             let Some(data) = scan.data else { return Ok(None) };
-            let Names { keys } = serde_json::from_slice(&data)
+            let Keys { keys } = serde_json::from_slice(&data)
                 .map_err(|_| Error::internal("a scan returned no names"))?;
             for name in keys {
                 self.examine(&format!("{}{name}", self.folder)).await?;

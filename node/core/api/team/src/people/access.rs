@@ -2,27 +2,22 @@
 
 use conclave_kernel::policy_store::DEFAULT_POLICY;
 use conclave_policy::{AccessRequest, Acl, Capability, overlap};
-use serde::Serialize;
+use conclave_routes::people::Grant;
 
 use crate::role::Role;
 
-#[derive(Serialize)]
-pub(super) struct Grant {
-    pub(super) path: String,
-    pub(super) capabilities: Vec<&'static str>,
-}
-
 /// The ACL's rules, except the built-in paths that `default` gives to every token.
 pub(super) fn grants(acl: &Acl) -> Vec<Grant> {
+    let capabilities = |path: &str| acl.capabilities(path).into_iter().map(String::from).collect();
     let mut grants = Vec::from_iter(
-        acl.is_root().then(|| Grant { path: "*".into(), capabilities: acl.capabilities("") }),
+        acl.is_root().then(|| Grant { path: "*".into(), capabilities: capabilities("") }),
     );
     for rule in acl.rules() {
         let path = rule.pattern.text();
         let is_common = BUILT_IN.iter().any(|prefix| path.starts_with(prefix))
             && rule.sources.iter().all(|source| &*source.policy == DEFAULT_POLICY);
         if !is_common {
-            grants.push(Grant { capabilities: acl.capabilities(&path), path });
+            grants.push(Grant { capabilities: capabilities(&path), path });
         }
     }
     grants.sort_by(|one, other| one.path.cmp(&other.path));

@@ -1,28 +1,26 @@
 //! `sys/account`: the caller's own name, access, password and second factor.
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::tokens::TokenRecord;
-use conclave_kernel::{Error, Response, authorization, errors};
+use conclave_kernel::{Error, authorization, errors};
 use conclave_mfa::Enrollment;
 use conclave_mount::effects::Detail;
 use conclave_mount::fields::Boolean;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use conclave_routes::people::{
+    self, Account, AccountRequest, DisableRequest, EnableRequest, PasswordRequest, Status, Totp,
+};
 
 use super::access;
 use super::directory::Directory;
 use super::password::{LENGTH_MIN, User};
-use super::person::{Login, Person, Status};
-
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Query {
-    /// Also determine whether revoking this token would leave no administrator.
-    last_administrator: Option<Boolean>,
-}
+use super::person::{Login, Person};
 
 /// Describes the token in its own namespace.
-pub(super) async fn read(cx: &mut Context<'_>, query: Query) -> Result<Response, Error> {
+pub(super) async fn read(
+    cx: &mut Context<'_>,
+    query: AccountRequest,
+) -> Result<Data<Account>, Error> {
     let (kernel, now_ms, token) = (cx.kernel, cx.call.now_ms, &*cx.caller()?.record);
     let home = kernel.namespaces.at(cx.tx)?.by_id(token.namespace()?).cloned().unwrap_or_default();
     let directory = Directory::open_in(kernel, token.namespace()?, now_ms).await?;
@@ -35,22 +33,25 @@ pub(super) async fn read(cx: &mut Context<'_>, query: Query) -> Result<Response,
             Some(Enrollment::load(kernel, &mut directory.begin()?, &login.mount, identity)?);
     }
     let application = token.metadata.get("role_name").unwrap_or(&token.display_name);
-    let mut view = json!({
-        "name": if is_person { person.name() } else { application.as_str() },
-        "id": person.entity.id,
-        "namespace": home.path,
-        "person": is_person,
-        "login": person.logins.iter().find(|login| login.is_mount_of(token)).map(Login::view),
-        "administrator": access::administers(&acl),
-        "roles": person.roles(),
-        "policies": identity.map_or(token.policies.as_slice().into(), |it| it.with(&token.policies)),
-        "paths": access::grants(&acl),
-        "expire_time": (token.expires_ms > 0).then(|| kernel.wall_time(now_ms).format(token.expires_ms)),
-        "has_password": enrollment.is_some(),
-        "password_min_length": LENGTH_MIN,
-        "second_factor": enrollment.as_ref().map_or(person.has_second_factor, Enrollment::has_key),
-        "second_factor_required": enrollment.as_ref().is_some_and(Enrollment::is_mandatory),
-    });
+    let policies = identity.map_or(token.policies.as_slice().into(), |it| it.with(&token.policies));
+    let mut view = Account {
+        name: if is_person { person.name() } else { application.as_str() }.into(),
+        id: person.entity.id.clone(),
+        namespace: home.path.clone(),
+        person: is_person,
+        login: person.logins.iter().find(|login| login.is_mount_of(token)).map(Login::view),
+        administrator: access::administers(&acl),
+        roles: person.roles(),
+        policies: policies.to_vec(),
+        paths: access::grants(&acl),
+        expire_time: (token.expires_ms > 0)
+            .then(|| kernel.wall_time(now_ms).format(token.expires_ms)),
+        has_password: enrollment.is_some(),
+        password_min_length: LENGTH_MIN,
+        second_factor: enrollment.as_ref().map_or(person.has_second_factor, Enrollment::has_key),
+        second_factor_required: enrollment.as_ref().is_some_and(Enrollment::is_mandatory),
+        last_administrator: None,
+    };
     if query.last_administrator == Some(Boolean(true)) {
         // A parent token or a parent namespace remains, and a login can be repeated.
         let is_replaceable = !home.is_root()
@@ -62,73 +63,51 @@ pub(super) async fn read(cx: &mut Context<'_>, query: Query) -> Result<Response,
             && !is_replaceable
             && !directory.has_administrator("").await?
             && directory.tokens(is_other_root).await?.is_empty();
-        view["last_administrator"] = is_last.into();
+        view.last_administrator = Some(is_last);
     }
-    Response::json(&view)
-}
-
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct PasswordBody {
-    /// The current password.
-    current_password: String,
-    /// The new password.
-    password: String,
+    Data::new(&view)
 }
 
 pub(super) async fn change_password(
     cx: &mut Context<'_>,
-    body: PasswordBody,
-) -> Result<Response, Error> {
+    body: PasswordRequest,
+) -> Result<Data<()>, Error> {
     let user = own_user(cx).await?;
     if cx.hides(&format!("{}users/{}/password", user.mount.path, user.name)) {
         return Err(errors::permission_denied());
     }
     user.verify(cx, &body.current_password).await?;
-    user.set_password(cx, &body.password).await.map(|()| Response::empty())
+    user.set_password(cx, &body.password).await.map(|()| Data::empty())
 }
 
-pub(super) async fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn generate(cx: &mut Context<'_>) -> Result<Data<Totp>, Error> {
     let (user, enrollment) = own_enrollment(cx).await?;
-    Response::json(&enrollment.generate(&user.name))
+    Data::new(&generate_totp(&enrollment, &user)?)
 }
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct EnableBody {
-    /// The current password.
-    current_password: String,
-    /// A code of the second factor to replace, if there is one.
-    current_code: Option<String>,
-    /// The generated TOTP secret.
-    totp_secret: String,
-    /// The current code of that secret.
-    totp_code: String,
+/// Generates a TOTP key for the user, without storing it.
+pub(super) fn generate_totp(enrollment: &Enrollment<'_>, user: &User) -> Result<Totp, Error> {
+    serde_json::from_value(enrollment.generate(&user.name))
+        .map_err(|_| Error::internal("a generated TOTP key is incomplete"))
 }
 
-pub(super) async fn enable(cx: &mut Context<'_>, body: EnableBody) -> Result<Response, Error> {
+pub(super) async fn enable(cx: &mut Context<'_>, body: EnableRequest) -> Result<Data<()>, Error> {
     let (user, enrollment) = own_enrollment(cx).await?;
     user.verify(cx, &body.current_password).await?;
     if enrollment.has_key() {
         enrollment.verify(cx.tx, &body.current_code.unwrap_or_default(), cx.call.now_ms).await?;
     }
-    enrollment.enable(cx.tx, &body.totp_secret, &body.totp_code).map(|()| Response::empty())
+    enrollment.enable(cx.tx, &body.totp_secret, &body.totp_code).map(|()| Data::empty())
 }
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct DisableBody {
-    /// The current password.
-    current_password: String,
-    /// A code of the second factor.
-    current_code: String,
-}
-
-pub(super) async fn disable(cx: &mut Context<'_>, body: DisableBody) -> Result<Response, Error> {
+pub(super) async fn disable(cx: &mut Context<'_>, body: DisableRequest) -> Result<Data<()>, Error> {
     let (user, enrollment) = own_enrollment(cx).await?;
     if !enrollment.has_key() {
         return Err(Error::invalid("you have no second factor"));
     }
     user.verify(cx, &body.current_password).await?;
     enrollment.verify(cx.tx, &body.current_code, cx.call.now_ms).await?;
-    enrollment.disable(cx.tx).map(|()| Response::empty())
+    enrollment.disable(cx.tx).map(|()| Data::empty())
 }
 
 async fn own_enrollment<'a>(cx: &mut Context<'a>) -> Result<(User, Enrollment<'a>), Error> {
@@ -154,7 +133,7 @@ async fn own_user(cx: &mut Context<'_>) -> Result<User, Error> {
 
 /// Tells the access history whose password or second factor the request sets.
 pub(super) fn note_sign_in(cx: &Context<'_>, name: &str) {
-    cx.call.note(Detail::Object(format!("sys/people/{name}/sign-in")));
+    cx.call.note(Detail::Object(people::READ.path(&[name]) + "/sign-in"));
 }
 
 fn password_login<'a>(person: &'a Person, token: &TokenRecord) -> Option<&'a Login> {

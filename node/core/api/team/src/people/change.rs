@@ -297,7 +297,7 @@ impl Change {
             }
             let mut user = json!({"policies": &before - &self.detach});
             // LDAP replaces the whole mapping.
-            if let Some(groups) = login.user.as_ref().and_then(|user| user.get("groups")) {
+            if let Some(groups) = login.user.as_ref().and_then(|user| user.groups.as_ref()) {
                 user["groups"] = groups.clone();
             }
             steps::write(cx, &login.user_path(), user).await?;

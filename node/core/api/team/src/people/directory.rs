@@ -12,14 +12,16 @@ use conclave_kernel::mounts::{MountRecord, MountTable};
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::transaction::{READ_BATCH, read_each};
 use conclave_kernel::{Error, ErrorCode, Kernel, Operation};
+use conclave_mount::internal::Logins;
 use conclave_mount::{Request, login_name};
 use conclave_policy::{Acl, ROOT_POLICY};
-use serde_json::Value;
+use conclave_routes::people::Status;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::access;
-use super::person::{
-    INVITATION, INVITED_BY, Login, Membership, Person, REMOVED, Status, USERPASS, id_prefix,
-};
+use super::person::{INVITATION, INVITED_BY, Login, Membership, Person, REMOVED, id_prefix};
+use crate::Keys;
 
 /// Each lookup reads the newest state, so it sees the request's earlier steps.
 pub(super) struct Directory<'a> {
@@ -33,6 +35,13 @@ pub(super) struct Directory<'a> {
 
 /// Valid service tokens by hash.
 pub(super) type Sessions = BTreeMap<[u8; 32], TokenRecord>;
+
+/// The fields of an auth method's `config` that matter here.
+#[derive(Default, Deserialize)]
+struct Config {
+    oidc_client_id: Option<String>,
+    case_sensitive_names: Option<bool>,
+}
 
 impl<'a> Directory<'a> {
     pub(super) async fn open(cx: &mut Context<'a>) -> Result<Self, Error> {
@@ -50,11 +59,15 @@ impl<'a> Directory<'a> {
         let auth = Vec::from_iter(auth.filter_map(|mount| table.get(&mount.path).cloned()));
         let mut directory = Self { kernel, namespace, now_ms, table, mounts: Vec::new() };
         for mount in auth {
-            let is_for_people = if mount.kind == "jwt" {
-                let config = directory.read(&mount, "config", None).await?.unwrap_or_default();
-                config["oidc_client_id"].as_str().is_some_and(|id| !id.is_empty())
-            } else {
-                METHODS.contains(&mount.type_name())
+            let is_for_people = match directory.method(&mount) {
+                Logins::Passwords | Logins::Directory | Logins::Accounts => true,
+                Logins::AccountsIfOidcClient => {
+                    directory.config(&mount).await?.oidc_client_id.is_some_and(|id| !id.is_empty())
+                }
+                Logins::SecretIds => false,
+                Logins::Workloads => {
+                    mount.plugin().is_some_and(|(name, _)| PLUGINS_FOR_PEOPLE.contains(&name))
+                }
             };
             directory.mounts.extend(is_for_people.then_some(mount));
         }
@@ -152,11 +165,10 @@ impl<'a> Directory<'a> {
             }
         }
         for mount in &self.mounts {
-            let mut after = Some(String::new()).filter(|_| has_users(mount));
+            let mut after = Some(String::new()).filter(|_| has_users(self.method(mount)));
             while after.is_some() {
-                let page = self.read(mount, "users/", after).await?.unwrap_or_default();
-                let mut names: Vec<String> =
-                    serde_json::from_value(page["keys"].clone()).unwrap_or_default();
+                let Keys { keys: mut names } =
+                    self.read(mount, "users/", after).await?.unwrap_or_default();
                 let mut without_entity = Vec::new();
                 read_each(barrier, &mut self.begin()?, &names, |tx, name| {
                     let alias = ENTITY_ALIASES.named(tx, &mount.accessor, name)?;
@@ -282,30 +294,39 @@ impl<'a> Directory<'a> {
     }
 
     async fn login(&self, mount: &Arc<MountRecord>, name: &str) -> Result<Login, Error> {
-        let name = match mount.kind.as_str() {
-            USERPASS => name.to_ascii_lowercase(),
-            "ldap" => match self.read(mount, "config", None).await? {
-                Some(config) if config["case_sensitive_names"] == true => name.into(),
+        let method = self.method(mount);
+        let name = match method {
+            Logins::Passwords => name.to_ascii_lowercase(),
+            Logins::Directory => match self.config(mount).await?.case_sensitive_names {
+                Some(true) => name.into(),
                 _ => login_name::fold_case(name),
             },
             // The alias is the role ID, which can be a credential.
-            "approle" => String::new(),
-            _ => name.into(),
+            Logins::SecretIds => String::new(),
+            Logins::Workloads | Logins::Accounts | Logins::AccountsIfOidcClient => name.into(),
         };
         let mut user = None;
-        if has_users(mount) && !name.contains('/') {
+        if has_users(method) && !name.contains('/') {
             user = self.read(mount, &format!("users/{name}"), None).await?;
         }
-        Ok(Login { mount: mount.clone(), name, user })
+        Ok(Login { mount: mount.clone(), method, name, user })
+    }
+
+    fn method(&self, mount: &MountRecord) -> Logins {
+        self.kernel.engines.facts(mount).logins
+    }
+
+    async fn config(&self, mount: &MountRecord) -> Result<Config, Error> {
+        Ok(self.read(mount, "config", None).await?.unwrap_or_default())
     }
 
     /// Reads a path, or with `after` lists a page of it. `None` if it is missing or malformed.
-    async fn read(
+    async fn read<T: DeserializeOwned>(
         &self,
         mount: &MountRecord,
         path: &str,
         after: Option<String>,
-    ) -> Result<Option<Value>, Error> {
+    ) -> Result<Option<T>, Error> {
         let mut request =
             Request::internal(path, self.now_ms, Arc::new(mount.view(&self.kernel.settings)));
         request.operation = if after.is_some() { Operation::List } else { Operation::Read };
@@ -318,8 +339,11 @@ impl<'a> Directory<'a> {
     }
 }
 
-fn has_users(mount: &MountRecord) -> bool {
-    [USERPASS, "ldap"].contains(&mount.kind.as_str())
+fn has_users(method: Logins) -> bool {
+    matches!(method, Logins::Passwords | Logins::Directory)
 }
 
-const METHODS: [&str; 7] = [USERPASS, "ldap", "oidc", "github", "okta", "radius", "kerberos"];
+/// The external plugins with which people sign in. A plugin declares no facts, so only its name is
+/// known.
+const PLUGINS_FOR_PEOPLE: [&str; 7] =
+    ["userpass", "ldap", "oidc", "github", "okta", "radius", "kerberos"];

@@ -4,158 +4,152 @@ use std::collections::BTreeMap;
 
 use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
-use serde_json::{Value, json};
+use conclave_mount::fields::Integer;
+use conclave_routes::leaks::{self, Credential, CredentialKind, Leak, Report, Status};
+use conclave_routes::people::{Exposure, Grant, KnownSecret, Reason, Rotation, Unknown};
+use serde_json::json;
 
-use super::access::Grant;
 use super::person::{INVITATION, Person};
 use super::steps;
 
-/// The patterns on which secrets could be read.
+/// Returns the patterns of the grants that allow reading secrets.
 pub(super) fn readable(mut grants: Vec<Grant>) -> Vec<String> {
     grants.retain(|Grant { path, capabilities }| {
-        capabilities.contains(&"read")
+        capabilities.iter().any(|it| it == "read")
             && !WITHOUT_SECRETS.iter().any(|prefix| path.starts_with(prefix))
     });
     grants.into_iter().map(|grant| grant.path).collect()
 }
 
-/// Adds the findings of a leak report to `view`, and ends the share links among them unless it is
-/// a dry run. A report that fails only makes the findings incomplete.
+/// Runs a leak report for the person, and returns what they still know or can use. It also revokes
+/// their share links if `is_removed`, which is false in a dry run.
+///
+/// A report that fails only marks the result as incomplete, so that it cannot block a removal.
 pub(super) async fn report(
     cx: &mut Context<'_>,
     person: &Person,
     invited: &[Person],
-    view: &mut Value,
-) {
-    let (mut report, mut unknown) = (Value::Null, Vec::new());
-    let mut note =
-        |reason: &str, message: &str| unknown.push(json!({"reason": reason, "message": message}));
+    is_removed: bool,
+) -> Exposure {
+    let (mut report, mut unknown) = (Report::default(), Vec::new());
+    let mut note = |reason, message| unknown.push(Unknown { reason, message });
     if !person.entity.id.is_empty()
         && let Err(error) = read_report(cx, &person.entity.id, &mut report).await
     {
-        note("no_report", &format!("The history was not searched: {}.", error.message));
+        note(Reason::NoReport, format!("The history was not searched: {}.", error.message));
     }
-    let rows = |list: &str| report[list].as_array().into_iter().flatten();
-    for row in rows("unknown") {
-        let [reason, message] =
-            ["reason", "message"].map(|field| row[field].as_str().unwrap_or_default());
-        note(reason, &message.replace("The leak", "The person"));
+    for row in &report.unknown {
+        note(Reason::Report(row.reason), row.message.replace("The leak", "The person"));
     }
-    if report["truncated"] == true {
-        note("truncated", "The lists may continue in the leak report for this person.");
+    if report.truncated {
+        note(
+            Reason::Truncated,
+            "The lists may continue in the leak report for this person.".into(),
+        );
     }
-    let is_invitation = |row: &Value| {
-        invited
-            .iter()
-            .filter_map(|it| it.entity.metadata.get(INVITATION))
-            .any(|id| row["id"] == *id)
+    let is_invitation = |row: &Credential| {
+        invited.iter().any(|it| it.entity.metadata.get(INVITATION) == Some(&row.id))
     };
-    let is_removed = view["removed"] == true;
-    let kept =
-        rows("credentials").filter(|row| outlives(person, row, is_removed) && !is_invitation(row));
-    let kept = Vec::from_iter(kept.cloned());
-    end_share_links(cx, kept, view).await;
-    view["rotate"] = to_rotate(&report);
-    view["complete"] = unknown.is_empty().into();
-    view["unknown"] = unknown.into();
+    let (rotate, mut kept) = (to_rotate(&report), report.credentials);
+    kept.retain(|row| outlives(person, row, is_removed) && !is_invitation(row));
+    let (credentials, share_links) = end_share_links(cx, kept, is_removed).await;
+    Exposure { rotate, credentials, share_links, complete: unknown.is_empty(), unknown }
 }
 
-/// Reads the first page of the leak report, and the share links of the other pages.
-async fn read_report(cx: &mut Context<'_>, entity: &str, report: &mut Value) -> Result<(), Error> {
-    let mut body = json!({"entity": entity, "limit": ROWS_MAX});
-    let mut page = steps::write(cx, REPORT, body.clone()).await?;
-    *report = page.clone();
+/// Fills `report` with the first page of the entity's leak report, and adds the share links of the
+/// other pages. If a later page fails, `report` keeps what was read before.
+async fn read_report(cx: &mut Context<'_>, entity: &str, report: &mut Report) -> Result<(), Error> {
+    let mut leak =
+        Leak { entity: Some(entity.into()), limit: Some(Integer(ROWS_MAX)), ..Leak::default() };
     // Ended credentials come last.
-    let continues = |page: &Value| {
-        let last = page["credentials"].as_array().and_then(|rows| rows.last());
-        page["truncated"] == true && last.is_some_and(|row| row["status"] != "ended")
+    let cursor = |page: &Report| {
+        let has_valid = page.credentials.last().is_some_and(|row| row.status != Status::Ended);
+        page.next.clone().filter(|_| page.truncated && has_valid)
     };
-    while continues(&page) {
-        body["after"] = page["next"].take();
-        page = steps::write(cx, REPORT, body.clone()).await?;
-        let rows = page["credentials"].as_array().into_iter().flatten();
-        if let Some(all) = report["credentials"].as_array_mut() {
-            all.extend(rows.filter(|row| link_namespace(row).is_some()).cloned());
-        }
+    *report = steps::send_typed(cx, leaks::REPORT.call(&[], &leak)).await?;
+    leak.after = cursor(report);
+    while leak.after.is_some() {
+        let page = steps::send_typed(cx, leaks::REPORT.call(&[], &leak)).await?;
+        leak.after = cursor(&page);
+        let links = page.credentials.into_iter().filter(|row| link_namespace(row).is_some());
+        report.credentials.extend(links);
     }
     Ok(())
 }
 
-/// The namespace of a credential that is a share link.
-fn link_namespace(row: &Value) -> Option<&str> {
-    row["path"].as_str()?.strip_suffix("sys/wrapping/wrap")
+/// Returns the namespace of a share link, or `None` if the credential is something else.
+fn link_namespace(row: &Credential) -> Option<&str> {
+    row.path.strip_suffix("sys/wrapping/wrap")
 }
 
-/// A link that cannot be revoked stays among the credentials, with its `error`.
-async fn end_share_links(cx: &mut Context<'_>, credentials: Vec<Value>, view: &mut Value) {
-    let (mut kept, mut ended) = (Vec::new(), 0_usize);
-    for mut row in credentials {
+/// Revokes the share links among `credentials`, or in a dry run only counts them. Returns the other
+/// credentials and that count. A link that cannot be revoked is returned too, with its `error`.
+async fn end_share_links(
+    cx: &mut Context<'_>,
+    credentials: Vec<Credential>,
+    is_removed: bool,
+) -> (Vec<Credential>, usize) {
+    let (mut kept, mut ended) = (Vec::new(), 0);
+    for row in credentials {
         let Some(path) = link_namespace(&row).map(|it| format!("{it}auth/token/revoke-accessor"))
         else {
             kept.push(row);
             continue;
         };
-        if view["removed"] == true
-            && let Err(error) = steps::write(cx, &path, json!({"accessor": row["id"]})).await
+        if is_removed && let Err(error) = steps::write(cx, &path, json!({"accessor": row.id})).await
         {
-            row["error"] = error.message.into();
-            kept.push(row);
+            kept.push(Credential { error: error.message, ..row });
         } else {
             ended += 1;
         }
     }
-    view["credentials"] = kept.into();
-    view["share_links"] = ended.into();
+    (kept, ended)
 }
 
-/// The secrets whose current values the person may know, each with its `reasons`.
-fn to_rotate(report: &Value) -> Value {
-    let rows = |list: &str| report[list].as_array().into_iter().flatten();
-    let agent = |row: &Value| {
-        if row["by_entity"] == true { "they" } else { "a credential that they obtained" }
-    };
+/// Lists the secrets whose current values the person may know, because they wrote or read them.
+fn to_rotate(report: &Report) -> Vec<Rotation> {
+    let agent = |by_entity| if by_entity { "they" } else { "a credential that they obtained" };
     let mut found = BTreeMap::new();
-    let mut add = |row: Value, reason: String| {
-        let (_, reasons) = found.entry(row["path"].to_string()).or_insert((row, Vec::new()));
-        reasons.push(reason);
+    let mut add = |path: &str, secret, reason| {
+        let row = found.entry(path.to_owned()).or_insert(Rotation { secret, reasons: Vec::new() });
+        row.reasons.push(reason);
     };
     // The history has no fingerprints of written values, so a write covers every key.
-    for row in rows("activity").filter(|row| row["secret"] == true) {
-        let secret = json!({"path": row["path"], "status": "unknown", "keys": [], "last_time": row["last_time"]});
-        add(secret, format!("{} wrote it", agent(row)));
+    for row in report.activity.iter().filter(|row| row.secret) {
+        let secret = KnownSecret::Written {
+            path: row.path.clone(),
+            status: leaks::Exposure::Unknown,
+            keys: Vec::new(),
+            last_time: row.span.last_time.clone(),
+        };
+        add(&row.path, secret, format!("{} wrote it", agent(row.by_entity)));
     }
-    for row in rows("secrets").filter(|row| row["status"] != "changed") {
-        let keys = row["keys"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let keys = Vec::from_iter(keys).join(", ");
-        let reason = match row["read_as"].as_str().unwrap_or_default() {
-            "" => format!("{} read it", agent(row)),
+    for row in report.secrets.iter().filter(|row| row.status != leaks::Exposure::Changed) {
+        let keys = row.keys.join(", ");
+        let reason = match row.read_as.as_str() {
+            "" => format!("{} read it", agent(row.by_entity)),
             source if !keys.is_empty() => format!("it has a value from {source} in {keys}"),
             source => format!("it may hold a value that was read from {source}"),
         };
-        add(row.clone(), reason);
+        add(&row.path, KnownSecret::Read(row.clone()), reason);
     }
-    let with_reasons = found.into_values().map(|(mut row, reasons)| {
-        row["reasons"] = reasons.into();
-        row
-    });
-    with_reasons.collect()
+    found.into_values().collect()
 }
 
-/// Whether a credential of the report works without the person's sessions.
-fn outlives(person: &Person, row: &Value, is_removed: bool) -> bool {
-    let path = row["path"].as_str().unwrap_or_default();
-    let is_login = person.logins.iter().any(|login| path.starts_with(&login.mount.path));
-    row["status"] != "ended"
-        && match row["type"].as_str() {
-            Some("token" | "batch_token") => {
-                row["orphan"] == true && row["leaked"] == false && !is_login
+/// Whether a credential of the report stays valid once the person's sessions are revoked. Leases
+/// end with their sessions, so one counts only if it is still there after the removal.
+fn outlives(person: &Person, row: &Credential, is_removed: bool) -> bool {
+    let is_login = person.logins.iter().any(|login| row.path.starts_with(&login.mount.path));
+    row.status != Status::Ended
+        && match row.kind {
+            CredentialKind::Token | CredentialKind::BatchToken => {
+                row.orphan && !row.leaked && !is_login
             }
-            Some("mfa_request") => false,
-            Some("lease") => is_removed,
+            CredentialKind::MfaRequest => false,
+            CredentialKind::Lease => is_removed,
             _ => true,
         }
 }
 
-const REPORT: &str = "sys/access/leak/report";
-const ROWS_MAX: usize = 1000;
+const ROWS_MAX: u64 = 1000;
 const WITHOUT_SECRETS: [&str; 4] = ["sys/", "auth/", "identity/", "secret/metadata/"];

@@ -8,16 +8,18 @@
 use conclave_barrier::{HashPurpose, NamespaceId};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, ENTITIES, ENTITY_ALIASES, EntityRecord};
+use conclave_kernel::internal::Data;
 use conclave_kernel::transaction::aside;
 use conclave_kernel::wrapping::WrappingToken;
-use conclave_kernel::{Error, ErrorCode, Kernel, Response, policy_store, rows};
+use conclave_kernel::{Error, ErrorCode, Kernel, policy_store, rows};
 use conclave_mfa::Enrollment;
-use schemars::JsonSchema;
+use conclave_mount::internal::Logins;
+use conclave_routes::people::{self, AcceptRequest, Accepted, LookupRequest};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
+use super::account;
 use super::password::{LENGTH_MIN, User};
-use super::person::{INVITATION, INVITED_BY, USERPASS};
+use super::person::{INVITATION, INVITED_BY};
 
 /// What an invitation wraps. The access history recognizes it by `may_enroll` and `mount_accessor`.
 #[derive(Serialize, Deserialize)]
@@ -40,37 +42,25 @@ pub(super) fn interim_password(kernel: &Kernel, token: &str) -> String {
     rows::encode(&kernel.barrier.keyed_hash(HashPurpose::Token, input.as_bytes()))
 }
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct LookupBody {
-    /// The invitation's token.
-    token: String,
-}
-
-pub(super) async fn lookup(cx: &mut Context<'_>, body: LookupBody) -> Result<Response, Error> {
+pub(super) async fn lookup(
+    cx: &mut Context<'_>,
+    body: LookupRequest,
+) -> Result<Data<people::Invitation>, Error> {
     let Invitation { token, user, enrollment, .. } = Invitation::verify(cx, &body.token).await?;
-    Response::json(&json!({
-        "name": user.name,
-        "expire_time": cx.kernel.wall_time(cx.call.now_ms).format(token.record.expires_ms),
-        "password_min_length": LENGTH_MIN,
-        "second_factor_required": enrollment.is_enforced() && !enrollment.has_key(),
-        "totp": enrollment.generate(&user.name),
-    }))
-}
-
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct AcceptBody {
-    /// The invitation's token.
-    token: String,
-    /// The new password.
-    password: String,
-    /// The TOTP secret that the lookup returned, to set up a second factor.
-    totp_secret: Option<String>,
-    /// The current code of that secret.
-    totp_code: Option<String>,
+    Data::new(&people::Invitation {
+        expire_time: cx.kernel.wall_time(cx.call.now_ms).format(token.record.expires_ms),
+        password_min_length: LENGTH_MIN,
+        second_factor_required: enrollment.is_enforced() && !enrollment.has_key(),
+        totp: account::generate_totp(&enrollment, &user)?,
+        name: user.name,
+    })
 }
 
 /// One log entry does everything, so a rejected password or code leaves the invitation unused.
-pub(super) async fn accept(cx: &mut Context<'_>, body: AcceptBody) -> Result<Response, Error> {
+pub(super) async fn accept(
+    cx: &mut Context<'_>,
+    body: AcceptRequest,
+) -> Result<Data<Accepted>, Error> {
     let Invitation { token, user, entity, enrollment } =
         Invitation::verify(cx, &body.token).await?;
     user.set_password(cx, &body.password).await?;
@@ -89,17 +79,17 @@ pub(super) async fn accept(cx: &mut Context<'_>, body: AcceptBody) -> Result<Res
         (false, _) => {}
     }
     token.open(cx.kernel, cx.tx).await?;
-    super::account::note_sign_in(cx, &entity.name);
+    account::note_sign_in(cx, &entity.name);
     let mut accepted = EntityRecord { updated_ms: cx.call.now_ms, ..entity.clone() };
     accepted.metadata.retain(|key, _| key != INVITATION && key != INVITED_BY);
     ENTITIES.replace(cx.tx, &entity, &accepted)?;
     policy_store::invalidate_acls(cx.tx)?;
-    Response::json(&json!({
-        "name": user.name,
-        "username": user.name,
-        "login_path": format!("{}login/{}", user.mount.path, user.name),
-        "mfa_method_id": if enrolls { enrollment.method_id() } else { "" },
-    }))
+    Data::new(&Accepted {
+        login_path: format!("{}login/{}", user.mount.path, user.name),
+        mfa_method_id: if enrolls { enrollment.method_id() } else { "" }.into(),
+        name: user.name.clone(),
+        username: user.name,
+    })
 }
 
 struct Invitation<'a> {
@@ -125,7 +115,8 @@ impl<'a> Invitation<'a> {
         let table = kernel.mounts.at(cx.tx)?;
         let mount =
             table.by_accessor(&contents.mount_accessor).and_then(|(path, _)| table.get(path));
-        let mount = mount.filter(|mount| mount.kind == USERPASS).ok_or_else(not_valid)?.clone();
+        let mount = mount.filter(|mount| kernel.engines.facts(mount).logins == Logins::Passwords);
+        let mount = mount.ok_or_else(not_valid)?.clone();
         let alias = ENTITY_ALIASES.named(cx.tx, &mount.accessor, &contents.username)?;
         let id = alias.ok_or_else(not_valid)?.owner_id;
         let entity = ENTITIES.load(cx.tx, &id)?.ok_or_else(not_valid)?;

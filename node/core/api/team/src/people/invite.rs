@@ -5,38 +5,30 @@ use std::sync::Arc;
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, ENTITIES, ENTITY_ALIASES};
+use conclave_kernel::internal::Data;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::request::{Wrap, WrapFormat};
-use conclave_kernel::{Error, Operation, Request, Response, authorization};
+use conclave_kernel::{Error, Operation, Request, authorization};
 use conclave_mfa::Enrollment;
-use conclave_mount::fields::{Boolean, DurationMs, StringList};
+use conclave_mount::fields::Boolean;
+use conclave_mount::internal::Logins;
 use conclave_mount::names;
 use conclave_policy::{AccessRequest, Capability};
-use schemars::JsonSchema;
+use conclave_routes::people::{InviteRequest, Invited, Status};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::change::Change;
 use super::directory::Directory;
 use super::invitation::{self, Contents, ENROLL_PATH};
-use super::person::{INVITATION, INVITED_BY, Login, Person, Status, USERPASS};
+use super::person::{INVITATION, INVITED_BY, Login, Person};
 use super::revocation::Revocation;
 use super::steps;
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Body {
-    /// Roles to give, such as `admin`, `shop/dev:write`, `group:NAME` or `policy:NAME`.
-    roles: Option<StringList>,
-    /// How long the invitation is valid. Defaults to 72 hours.
-    ttl: Option<DurationMs>,
-    /// Invite an existing person again. Their password, second factor and sessions end.
-    reset: Option<Boolean>,
-    /// Proceed even if the last administrator resets themselves, or a role lifts a restriction or
-    /// takes access away.
-    force: Option<Boolean>,
-}
-
-pub(super) async fn invite(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(super) async fn invite(
+    cx: &mut Context<'_>,
+    body: InviteRequest,
+) -> Result<Data<Invited>, Error> {
     let ttl_ms = body.ttl.map(|ttl| ttl.0).filter(|ms| *ms > 0).unwrap_or(TTL_MS_DEFAULT);
     let (directory, _lock) = steps::begin(cx).await?;
     let [resets, is_forced] = [body.reset, body.force].map(|it| it == Some(Boolean(true)));
@@ -87,13 +79,13 @@ pub(super) async fn invite(cx: &mut Context<'_>, body: Body) -> Result<Response,
     metadata.insert(INVITED_BY.into(), cx.caller()?.record.entity_id.clone());
     steps::update_entity(cx, &person, json!({"metadata": metadata})).await?;
     let now_ms = cx.call.now_ms;
-    let view = json!({
-        "name": person.name(),
-        "token": wrapped.token,
-        "expire_time": cx.kernel.wall_time(now_ms).format(now_ms + wrapped.ttl * 1000),
-        "roles": directory.get(&id).await?.roles(),
-    });
-    Ok(Response { warnings, ..Response::json(&view)? })
+    let view = Invited {
+        name: person.name().into(),
+        token: wrapped.token,
+        expire_time: cx.kernel.wall_time(now_ms).format(now_ms + wrapped.ttl * 1000),
+        roles: directory.get(&id).await?.roles(),
+    };
+    Ok(Data::new(&view)?.with_warnings(warnings))
 }
 
 /// The person to invite, who is empty if they are new.
@@ -172,12 +164,12 @@ async fn userpass(
     directory: &Directory<'_>,
 ) -> Result<Arc<MountRecord>, Error> {
     if cx.kernel.mounts.at(&mut directory.begin()?)?.get(MOUNT).is_none() {
-        let body = json!({"type": USERPASS, "config": {"listing_visibility": "unauth"}});
+        let body = json!({"type": "userpass", "config": {"listing_visibility": "unauth"}});
         steps::write(cx, "sys/auth/userpass", body).await?;
     }
     let mount = cx.kernel.mounts.at(&mut directory.begin()?)?.get(MOUNT).cloned();
     mount
-        .filter(|mount| mount.kind == USERPASS)
+        .filter(|mount| cx.kernel.engines.facts(mount).logins == Logins::Passwords)
         .ok_or_else(|| Error::invalid(format!("{MOUNT} is another type of auth method; move it")))
 }
 

@@ -8,8 +8,11 @@ use conclave_kernel::Error;
 use conclave_kernel::identity::{EntityRecord, GroupRecord, membership};
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord};
 use conclave_kernel::tokens::TokenRecord;
-use serde::Serialize;
-use serde_json::{Value, json};
+use conclave_mount::fields::nullable;
+use conclave_mount::internal::Logins;
+use conclave_routes::people::{self, Status};
+use serde::Deserialize;
+use serde_json::Value;
 
 use crate::role::Role;
 
@@ -26,26 +29,29 @@ pub(super) struct Person {
 /// A name at an auth mount.
 pub(super) struct Login {
     pub(super) mount: Arc<MountRecord>,
+    /// Who logs in at the mount, as its engine declares.
+    pub(super) method: Logins,
     pub(super) name: String,
     /// The settings at [`Self::user_path`], if the mount stores any.
-    pub(super) user: Option<Value>,
+    pub(super) user: Option<UserSettings>,
+}
+
+/// The fields of an auth method's `users/NAME` that matter here.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct UserSettings {
+    /// Userpass and LDAP both show and accept the user's own policies under this name.
+    #[serde(deserialize_with = "nullable")]
+    policies: Vec<String>,
+    token_type: Option<String>,
+    pub(super) alias_metadata: Value,
+    pub(super) groups: Option<Value>,
 }
 
 pub(super) struct Membership {
     pub(super) group: GroupRecord,
     /// The policies of the group and of the groups that contain it.
     pub(super) policies: Vec<String>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Status {
-    Active,
-    Invited,
-    InvitationExpired,
-    NoLogin,
-    Disabled,
-    Removed,
 }
 
 impl Person {
@@ -109,7 +115,7 @@ impl Person {
         self.own_policies().chain(of_groups).collect()
     }
 
-    pub(super) fn login_views(&self) -> Vec<Value> {
+    pub(super) fn login_views(&self) -> Vec<people::Login> {
         self.logins.iter().filter(|login| login.exists()).map(Login::view).collect()
     }
 }
@@ -125,7 +131,7 @@ impl Membership {
 
 impl Login {
     pub(super) fn has_password(&self) -> bool {
-        self.mount.kind == USERPASS
+        self.method == Logins::Passwords
     }
 
     /// Whether the account exists. One in another system is assumed to.
@@ -136,17 +142,16 @@ impl Login {
     /// Judged by the user's and the mount's settings.
     pub(super) fn may_issue_batch_tokens(&self) -> bool {
         self.mount.token_type.ends_with("batch")
-            || self.user.as_ref().is_some_and(|user| user["token_type"] == "batch")
+            || self.user.as_ref().is_some_and(|user| user.token_type.as_deref() == Some("batch"))
     }
 
     pub(super) fn user_path(&self) -> String {
         format!("{}users/{}", self.mount.path, self.name)
     }
 
-    /// The user's own policies. Userpass and LDAP both show and accept them as `policies`.
+    /// Returns the policies in the user's settings, in lower case.
     pub(super) fn policies(&self) -> Vec<String> {
-        let names = self.user.iter().filter_map(|user| user["policies"].as_array()).flatten();
-        names.filter_map(Value::as_str).map(str::to_lowercase).collect()
+        self.user.iter().flat_map(|user| &user.policies).map(|it| it.to_lowercase()).collect()
     }
 
     /// Whether the token came from this user's login, whichever entity that had at the time.
@@ -160,9 +165,12 @@ impl Login {
         !token.parent.is_empty() && token.parent == self.mount.token_parent
     }
 
-    pub(super) fn view(&self) -> Value {
-        let path = self.mount.path.strip_prefix(AUTH_PREFIX);
-        json!({"path": path, "type": self.mount.type_name(), "name": self.name})
+    pub(super) fn view(&self) -> people::Login {
+        people::Login {
+            path: self.mount.path.strip_prefix(AUTH_PREFIX).unwrap_or_default().into(),
+            kind: self.mount.type_name().into(),
+            name: self.name.clone(),
+        }
     }
 }
 
@@ -176,8 +184,6 @@ pub(super) fn role_of(group: &GroupRecord) -> String {
 pub(super) fn id_prefix(mount: &MountRecord) -> String {
     mount.path.strip_prefix(AUTH_PREFIX).unwrap_or_default().replace('/', ":")
 }
-
-pub(super) const USERPASS: &str = "userpass";
 
 /// Entity metadata: the accessor of the invitation that has not been accepted yet.
 pub(super) const INVITATION: &str = "conclave_invitation";

@@ -5,25 +5,20 @@
 //! user who returns from the trash. The other steps clean up, and the last one frees the name.
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Operation, Response};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, Operation};
 use conclave_mount::fields::Boolean;
-use schemars::JsonSchema;
-use serde::Deserialize;
+use conclave_routes::people::{Exposure, Removal, RemoveRequest, Status};
 use serde_json::{Value, json};
 
 use super::directory::Directory;
-use super::person::{INVITATION, INVITED_BY, Login, Person, REMOVED, Status};
+use super::person::{INVITATION, INVITED_BY, Login, Person, REMOVED};
 use super::{exposure, show, steps};
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Body {
-    /// Only report what the removal would do.
-    dry_run: Option<Boolean>,
-    /// Proceed even if no administrator remains.
-    force: Option<Boolean>,
-}
-
-pub(super) async fn remove(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(super) async fn remove(
+    cx: &mut Context<'_>,
+    body: RemoveRequest,
+) -> Result<Data<Removal>, Error> {
     let [is_dry_run, is_forced] = [body.dry_run, body.force].map(|it| it == Some(Boolean(true)));
     let (directory, lock) = steps::begin(cx).await?;
     let person = directory.get(cx.name()).await?;
@@ -33,27 +28,28 @@ pub(super) async fn remove(cx: &mut Context<'_>, body: Body) -> Result<Response,
     }
     let (sessions, invited) =
         (directory.sessions(&person).await?, directory.invited_by(&person).await?);
-    let mut view = json!({
-        "name": person.name(),
-        "id": person.id(),
-        "removed": !is_dry_run,
-        "last_administrator": is_last,
-        "sessions": sessions.len(),
-        "logins": person.login_views(),
-        "roles": person.roles(),
-        "blocked": !person.logins.iter().all(Login::has_password),
-        "invitations": Vec::from_iter(invited.iter().map(Person::name)),
-        "readable": exposure::readable(show::grants(&directory, &person, &sessions)?),
-    });
+    let mut view = Removal {
+        name: person.name().into(),
+        id: person.id(),
+        removed: !is_dry_run,
+        last_administrator: is_last,
+        sessions: sessions.len(),
+        logins: person.login_views(),
+        roles: person.roles(),
+        blocked: !person.logins.iter().all(Login::has_password),
+        invitations: invited.iter().map(|it| it.name().into()).collect(),
+        readable: exposure::readable(show::grants(&directory, &person, &sessions)?),
+        exposure: Exposure::default(),
+    };
     let mut warnings =
         Vec::from_iter(person.is_gone().then(|| format!("{} was already removed", person.name())));
     if is_dry_run {
         drop(lock);
-        exposure::report(cx, &person, &invited, &mut view).await;
+        view.exposure = exposure::report(cx, &person, &invited, view.removed).await;
     } else if person.has_entity_id(&cx.caller()?.record.entity_id) {
         // Callers who remove themselves can send nothing once they are disabled.
         end_logins(cx, &directory, &person, &invited).await?;
-        exposure::report(cx, &person, &invited, &mut view).await;
+        view.exposure = exposure::report(cx, &person, &invited, view.removed).await;
         disable(cx, &person, &retired_name(&person)).await?;
         warnings.push(
             "you have no access now, but stay listed until someone repeats the removal".into(),
@@ -70,13 +66,13 @@ pub(super) async fn remove(cx: &mut Context<'_>, body: Body) -> Result<Response,
             ..error
         })?;
         drop(lock);
-        exposure::report(cx, &person, &invited, &mut view).await;
+        view.exposure = exposure::report(cx, &person, &invited, view.removed).await;
     }
-    Ok(Response { warnings, ..Response::json(&view)? })
+    Ok(Data::new(&view)?.with_warnings(warnings))
 }
 
 /// Deletes a removed person's entity, so that their next login creates a new one.
-pub(super) async fn unblock(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn unblock(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
     let (directory, _lock) = steps::begin(cx).await?;
     let name = cx.name().to_owned();
     // Someone else may have the name by now.
@@ -96,7 +92,7 @@ pub(super) async fn unblock(cx: &mut Context<'_>) -> Result<Response, Error> {
         return Err(Error::invalid(format!("{} was not removed", person.name())));
     }
     let path = format!("identity/entity/id/{}", person.entity.id);
-    steps::send(cx, Operation::Delete, &path, Value::Null).await.map(|_| Response::empty())
+    steps::send(cx, Operation::Delete, &path, Value::Null).await.map(|_| Data::empty())
 }
 
 async fn disable(cx: &mut Context<'_>, person: &Person, name: &str) -> Result<(), Error> {

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::{Error, ErrorCode};
+use conclave_mount::fields::{Boolean, StringList};
 use conclave_policy::Capability;
+use conclave_routes::leaks::{Kept, REVOKE_TOKENS, RevokeTokens};
 use serde_json::json;
 
 use super::directory::Directory;
@@ -107,27 +109,32 @@ impl Revocation {
         cx: &mut Context<'_>,
         person: &Person,
     ) -> Result<Option<String>, Error> {
-        if !Rights::of(cx)?.may(Capability::Update, ROUTE) {
-            return Ok(Some(format!("revoking them needs access to {ROUTE}")));
+        let request = RevokeTokens {
+            entity: person.entity.id.clone(),
+            policies: Some(StringList(self.policies.iter().cloned().collect())),
+            children: Some(Boolean(self.children)),
+            logins: Some(Boolean(self.logins)),
+        };
+        let call = REVOKE_TOKENS.call(&[], &request);
+        if !Rights::of(cx)?.may(Capability::Update, &call.path) {
+            return Ok(Some(format!("revoking them needs access to {}", call.path)));
         }
-        let Self { policies, children, logins, .. } = &*self;
-        let body = json!({"entity": person.entity.id, "policies": policies, "children": children, "logins": logins});
-        let outcome = match steps::write(cx, ROUTE, body).await {
+        let outcome = match steps::send_typed(cx, call).await {
             Ok(outcome) => outcome,
             Err(error) => return Ok(Some(error.message)),
         };
-        self.revoked += outcome["revoked"].as_u64().unwrap_or_default();
+        self.revoked += outcome.revoked;
         let made = format!("{} obtained these credentials, which stay valid", person.name());
         for (is_selected, heading) in [(true, NOT_REVOKED), (false, made.as_str())] {
-            let rows = outcome["kept"].as_array().into_iter().flatten().filter(|row| {
-                row["selected"] == is_selected && row["id"].as_str() != self.own_session.as_deref()
+            let rows = outcome.kept.iter().filter(|row| {
+                row.selected == is_selected && Some(&row.id) != self.own_session.as_ref()
             });
-            let named = Vec::from_iter(rows.map(|row| {
-                ["type", "path", "id"].map(|it| row[it].as_str().unwrap_or_default()).join(" ")
+            let named = Vec::from_iter(rows.map(|Kept { kind, path, id, .. }| {
+                format!("{} {path} {id}", json!(kind).as_str().unwrap_or_default())
             }));
             self.name(heading, &named);
         }
-        Ok((outcome["complete"] != true).then(|| "the access history is incomplete".into()))
+        Ok((!outcome.complete).then(|| "the access history is incomplete".into()))
     }
 
     fn name(&mut self, heading: &str, all: &[String]) {
@@ -138,6 +145,5 @@ impl Revocation {
     }
 }
 
-const ROUTE: &str = "sys/access/leak/revoke-tokens";
 const NOT_REVOKED: &str = "these keep their access until an administrator revokes them";
 const NAMED_MAX: usize = 10;

@@ -2,30 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Boolean, StringList};
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use conclave_kernel::internal::Data;
+use conclave_mount::fields::Boolean;
+use conclave_routes::people::{Roles, RolesRequest, Status};
+use conclave_routes::projects::{Member, MemberKind};
 
 use super::change::Change;
 use super::directory::Directory;
-use super::person::Status;
 use super::steps;
-use crate::role::Role;
+use crate::role::{self, Role};
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Body {
-    /// Roles to give, such as `admin`, `shop/dev:write`, `group:NAME` or `policy:NAME`.
-    add: Option<StringList>,
-    /// Roles to take away.
-    remove: Option<StringList>,
-    /// Proceed even if no administrator remains, or a role lifts a restriction or takes access away.
-    force: Option<Boolean>,
-}
-
-pub(super) async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(super) async fn write(cx: &mut Context<'_>, body: RolesRequest) -> Result<Data<Roles>, Error> {
     let (add, remove) = (body.add.unwrap_or_default().0, body.remove.unwrap_or_default().0);
     if add.is_empty() && remove.is_empty() {
         return Err(Error::invalid("specify the roles to 'add' or 'remove'"));
@@ -47,7 +36,7 @@ pub(super) async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     let person = steps::with_entity(cx, &directory, person).await?;
     let warnings = change.apply(cx, &directory, &person).await?;
     let roles = directory.get(&person.id()).await?.roles();
-    Ok(Response { warnings, ..Response::json(&json!({"name": person.name(), "roles": roles}))? })
+    Ok(Data::new(&Roles { name: person.name().into(), roles })?.with_warnings(warnings))
 }
 
 /// Changes roles for a project, and returns warnings. The caller must hold the lock `roles`.
@@ -59,7 +48,7 @@ pub(crate) async fn assign(
 ) -> Result<Vec<String>, Error> {
     let directory = Directory::open(cx).await?;
     let person = directory.by_id(entity_id).await?.ok_or_else(Error::not_found)?;
-    let [add, remove] = [add, remove].map(|it| Vec::from_iter(it.iter().map(Role::to_string)));
+    let [add, remove] = [add, remove].map(role::names);
     let mut change = Change::plan(cx, &directory, &person, &add, &remove)?;
     change.compare(&directory, &person, false).await?;
     change.apply(cx, &directory, &person).await
@@ -69,14 +58,14 @@ pub(crate) async fn assign(
 pub(crate) async fn holders(
     cx: &mut Context<'_>,
     roles: &BTreeSet<Role>,
-) -> Result<Vec<(String, String, Vec<Role>)>, Error> {
+) -> Result<Vec<Member>, Error> {
     let (directory, mut holders) = (Directory::open(cx).await?, Vec::new());
     let visit = directory.visit(|person| {
         let policies = person.policies();
-        let held =
-            Vec::from_iter(roles.iter().filter(|it| policies.contains(&it.policy())).cloned());
-        if !held.is_empty() && !person.entity.disabled {
-            holders.push((person.id(), person.name().to_owned(), held));
+        let roles = role::names(roles.iter().filter(|it| policies.contains(&it.policy())));
+        if !roles.is_empty() && !person.entity.disabled {
+            let (name, id) = (person.name().into(), person.id());
+            holders.push(Member { name, id, kind: MemberKind::Person, roles });
         }
         Ok(())
     });

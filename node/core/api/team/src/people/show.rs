@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::policy_store::DEFAULT_POLICY;
 use conclave_kernel::{Error, Response};
-use serde_json::{Value, json};
+use conclave_routes::people::{self, Grant, People, Summary};
 
-use super::access::{self, Grant};
+use super::access;
 use super::directory::{Directory, Sessions};
 use super::person::{Login, Person};
 
-pub(super) async fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn list(cx: &mut Context<'_>) -> Result<Data<People>, Error> {
     let (directory, page) = (Directory::open(cx).await?, &cx.request.page);
     let limit = page.names(PAGE_PEOPLE_MAX);
     let (mut people, mut names, mut has_more) = (BTreeMap::new(), BTreeSet::new(), false);
@@ -35,24 +36,25 @@ pub(super) async fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     if people.is_empty() {
         return Err(Error::not_found());
     }
-    let view = json!({"keys": Vec::from_iter(people.keys()), "key_info": people});
-    Ok(Response { has_more, ..Response::json(&view)? })
+    let view = People { keys: people.keys().cloned().collect(), key_info: people };
+    Ok(Data::new(&view)?.with(Response { has_more, ..Response::empty() }))
 }
 
-pub(super) async fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn read(cx: &mut Context<'_>) -> Result<Data<people::Person>, Error> {
     let directory = Directory::open(cx).await?;
     let person = directory.get(cx.name()).await?;
     let sessions = directory.sessions(&person).await?;
-    let mut view = summary(&directory, &person)?;
-    view["sessions"] = sessions.len().into();
-    view["policies"] = json!(policies(&person, &sessions));
-    view["paths"] = json!(grants(&directory, &person, &sessions)?);
     let is_partial = !person.entity.disabled && !person.logins.iter().all(Login::has_password);
-    view["complete"] = (!is_partial).into();
+    let view = people::Person {
+        summary: summary(&directory, &person)?,
+        sessions: sessions.len(),
+        policies: Vec::from_iter(policies(&person, &sessions)),
+        paths: grants(&directory, &person, &sessions)?,
+        complete: !is_partial,
+    };
     let warning =
         "a login through another system can add policies; only those of current sessions are shown";
-    let warnings = Vec::from_iter(is_partial.then(|| warning.into()));
-    Ok(Response { warnings, ..Response::json(&view)? })
+    Ok(Data::new(&view)?.with_warnings(is_partial.then(|| warning.into())))
 }
 
 /// What any of a person's logins and sessions may do. Each is evaluated separately, because the
@@ -62,7 +64,7 @@ pub(super) fn grants(
     person: &Person,
     sessions: &Sessions,
 ) -> Result<Vec<Grant>, Error> {
-    let mut paths = BTreeMap::<String, BTreeSet<_>>::new();
+    let mut paths = BTreeMap::<String, BTreeSet<String>>::new();
     for policies in policy_sets(person, sessions) {
         for grant in access::grants(&*directory.acl(&policies, &person.entity.id)?) {
             paths.entry(grant.path).or_default().extend(grant.capabilities);
@@ -95,16 +97,16 @@ fn policies(person: &Person, sessions: &Sessions) -> BTreeSet<String> {
     person.policies().into_iter().chain(of_sessions).collect()
 }
 
-fn summary(directory: &Directory<'_>, person: &Person) -> Result<Value, Error> {
-    Ok(json!({
-        "name": person.name(),
-        "id": person.id(),
-        "status": person.status(),
-        "administrator": directory.is_administrator(person)?,
-        "roles": person.roles(),
-        "logins": person.login_views(),
-        "second_factor": person.has_second_factor,
-    }))
+fn summary(directory: &Directory<'_>, person: &Person) -> Result<Summary, Error> {
+    Ok(Summary {
+        name: person.name().into(),
+        id: person.id(),
+        status: person.status(),
+        administrator: directory.is_administrator(person)?,
+        roles: person.roles(),
+        logins: person.login_views(),
+        second_factor: person.has_second_factor,
+    })
 }
 
 const PAGE_PEOPLE_MAX: usize = 2000;

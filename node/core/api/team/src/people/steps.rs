@@ -3,6 +3,8 @@
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::GroupRecord;
 use conclave_kernel::{Error, ErrorCode, Operation, tokens};
+use conclave_routes::{Call, people};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::directory::{Directory, Sessions};
@@ -12,7 +14,7 @@ use super::person::{INVITATION, Person};
 pub(super) async fn begin<'a>(
     cx: &mut Context<'a>,
 ) -> Result<(Directory<'a>, impl Send + use<'a>), Error> {
-    match cx.send(Operation::Read, &format!("sys/people/{}", cx.name()), Value::Null).await {
+    match cx.send_typed(people::READ.call(&[cx.name()], &())).await {
         Ok(_) | Err(Error { code: ErrorCode::NotFound, .. }) => {}
         Err(error) => return Err(error),
     }
@@ -27,12 +29,25 @@ pub(super) async fn send(
     path: &str,
     body: Value,
 ) -> Result<Value, Error> {
-    cx.send(operation, path, body).await.map_err(|error| match error.code {
+    cx.send(operation, path, body).await.map_err(|error| with_path(error, path))
+}
+
+/// Like [`send`], for a typed route.
+pub(super) async fn send_typed<T: DeserializeOwned + Default>(
+    cx: &mut Context<'_>,
+    call: Call<T>,
+) -> Result<T, Error> {
+    let path = call.path.clone();
+    cx.send_typed(call).await.map_err(|error| with_path(error, &path))
+}
+
+fn with_path(error: Error, path: &str) -> Error {
+    match error.code {
         ErrorCode::PermissionDenied => {
             Error { message: format!("{} (at {path})", error.message), ..error }
         }
         _ => error,
-    })
+    }
 }
 
 pub(super) async fn write(cx: &mut Context<'_>, path: &str, body: Value) -> Result<Value, Error> {
@@ -61,7 +76,7 @@ pub(super) async fn with_entity(
     let alias = json!({
         "name": login.name,
         "mount_accessor": login.mount.accessor,
-        "custom_metadata": login.user.as_ref().map(|user| &user["alias_metadata"]),
+        "custom_metadata": login.user.as_ref().map(|user| &user.alias_metadata),
     });
     write(cx, "identity/entity-alias", alias).await?;
     directory.by_login(&login.mount, &login.name).await?.ok_or_else(Error::not_found)

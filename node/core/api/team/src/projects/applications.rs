@@ -3,22 +3,51 @@
 use std::sync::Arc;
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Operation, Response};
+use conclave_kernel::{Error, Operation};
 use conclave_mount::Request;
+use conclave_mount::fields::nullable;
+use conclave_routes::projects::{Application, Assignment};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::project::{Project, newest};
-use super::{found, strings};
-use crate::role::Role;
+use super::{found, read, send};
+use crate::Keys;
+use crate::role::{self, Role};
 
 pub(super) const MOUNT: &str = "auth/approle/";
 pub(super) const REVOKE_ROLE: &str = "sys/leases/revoke-role/";
 
-pub(super) async fn list(cx: &mut Context<'_>, project: &Project) -> Result<Vec<Value>, Error> {
+/// The fields of an AppRole that projects use.
+#[derive(Default, Deserialize)]
+struct Settings {
+    #[serde(default, deserialize_with = "nullable")]
+    token_policies: Vec<String>,
+    token_type: Option<String>,
+}
+
+/// The response of an AppRole's `role-id` or `secret-id`.
+#[derive(Default, Deserialize)]
+struct Credential {
+    role_id: Option<String>,
+    secret_id: Option<String>,
+}
+
+/// The response of [`REVOKE_ROLE`].
+#[derive(Default, Deserialize)]
+struct Revoked {
+    revoked: u64,
+}
+
+pub(super) async fn list(
+    cx: &mut Context<'_>,
+    project: &Project,
+) -> Result<Vec<Application>, Error> {
     let mut rows = Vec::new();
     for name in names(cx, project).await? {
         if let Some(settings) = read(cx, &path(project, &name)).await? {
-            rows.push(json!({"name": name, "roles": project.roles_in(&policies(&settings))}));
+            let roles = role::names(&project.roles_in(&policies(&settings)));
+            rows.push(Application { name, roles });
         }
     }
     Ok(rows)
@@ -33,11 +62,11 @@ pub(super) async fn names(cx: &mut Context<'_>, project: &Project) -> Result<Vec
     let (mut request, prefix) =
         (Request { operation: Operation::List, ..request }, project.prefix());
     while let Some(page) = found(kernel.read_mount(&mut tx, &mount, &request).await)? {
-        let data: Value = serde_json::from_slice(&page.data.unwrap_or_default())
+        let Keys { keys } = serde_json::from_slice(&page.data.unwrap_or_default())
             .map_err(|_| Error::internal("the list of AppRoles is not JSON"))?;
-        for key in strings(&data["keys"]) {
+        for key in keys {
             names.extend(key.to_lowercase().strip_prefix(&prefix).map(String::from));
-            request.page.after = Some(key.into());
+            request.page.after = Some(key);
         }
         if !page.has_more {
             break;
@@ -52,9 +81,9 @@ pub(super) async fn grant(
     project: &Project,
     name: &str,
     role: &Role,
-) -> Result<Response, Error> {
+) -> Result<(Assignment, Vec<String>), Error> {
     let path = path(project, name);
-    let settings = read(cx, &path).await?;
+    let settings: Option<Settings> = read(cx, &path).await?;
     let (mut policies, mut body) = match &settings {
         Some(settings) => (policies(settings), json!({})),
         None => (Vec::new(), json!({"token_type": "service", "token_ttl": TOKEN_TTL})),
@@ -66,16 +95,17 @@ pub(super) async fn grant(
         cx.send(Operation::Write, &path, body).await?;
         warnings.extend(settings.map(|_| format!("{name} gets {role} at its next login")));
     }
-    let mut view = cx.send(Operation::Read, &format!("{path}/role-id"), Value::Null).await?;
-    view["application"] = name.into();
-    view["roles"] = json!(project.roles_in(&policies));
+    let Credential { role_id, .. } =
+        send(cx, Operation::Read, &format!("{path}/role-id"), Value::Null).await?;
+    let (application, roles) = (Some(name.into()), role::names(&project.roles_in(&policies)));
+    let mut view = Assignment { application, roles, role_id, ..Assignment::default() };
     let secret_ids = format!("{path}/secret-id");
-    let issued = found(cx.send(Operation::List, &secret_ids, Value::Null).await)?;
-    if issued.is_none_or(|issued| issued["keys"][0].is_null()) {
-        let mut new = cx.send(Operation::Write, &secret_ids, json!({})).await?;
-        view["secret_id"] = new["secret_id"].take();
+    let issued: Option<Keys> = found(send(cx, Operation::List, &secret_ids, Value::Null).await)?;
+    if issued.is_none_or(|issued| issued.keys.is_empty()) {
+        let new: Credential = send(cx, Operation::Write, &secret_ids, json!({})).await?;
+        view.secret_id = new.secret_id;
     }
-    Ok(Response { warnings, ..Response::json(&view)? })
+    Ok((view, warnings))
 }
 
 /// Revokes `role`, or else all roles, and then the tokens that have them. An application without
@@ -85,11 +115,11 @@ pub(super) async fn revoke(
     project: &Project,
     name: &str,
     role: Option<&Role>,
-) -> Result<Response, Error> {
+) -> Result<(Assignment, Vec<String>), Error> {
     let (path, policy) = (path(project, name), role.map(Role::policy));
-    let settings = read(cx, &path).await?.unwrap_or_default();
-    let mut left = policies(&settings);
-    let is_held = policy.as_ref().map_or(!settings.is_null(), |policy| left.contains(policy));
+    let settings: Option<Settings> = read(cx, &path).await?;
+    let mut left = settings.as_ref().map(policies).unwrap_or_default();
+    let is_held = policy.as_ref().map_or(settings.is_some(), |policy| left.contains(policy));
     left.retain(|held| policy.as_ref().is_some_and(|policy| policy != held));
     if is_held && left.is_empty() {
         cx.send(Operation::Delete, &path, Value::Null).await?;
@@ -98,33 +128,33 @@ pub(super) async fn revoke(
     }
     // Also if the role is not held, because an earlier attempt may have stopped here.
     let filter = if left.is_empty() { json!({}) } else { json!({"policy": policy}) };
-    let tokens = cx.send(Operation::Write, &format!("{REVOKE_ROLE}{path}"), filter).await?;
-    if !is_held && tokens["revoked"] == 0 {
-        return Err(Error::invalid(match role.filter(|_| !settings.is_null()) {
+    let Revoked { revoked } =
+        send(cx, Operation::Write, &format!("{REVOKE_ROLE}{path}"), filter).await?;
+    if !is_held && revoked == 0 {
+        return Err(Error::invalid(match role.filter(|_| settings.is_some()) {
             Some(role) => format!("{name} does not have {role}"),
             None => format!("{} has no application named '{name}'", project.name),
         }));
     }
     let table = cx.kernel.mounts.at(cx.tx)?;
-    let has_batch_tokens = settings["token_type"] == "batch"
+    let has_batch_tokens = settings.is_some_and(|it| it.token_type.as_deref() == Some("batch"))
         || table.get(MOUNT).is_some_and(|mount| mount.token_type.ends_with("batch"));
     let warning = || format!("any batch tokens of {name} stay valid until they expire");
-    let roles = project.roles_in(&left);
-    let view = json!({"application": name, "roles": roles, "revoked_tokens": tokens["revoked"]});
-    let warnings = Vec::from_iter(has_batch_tokens.then(warning));
-    Ok(Response { warnings, ..Response::json(&view)? })
+    let view = Assignment {
+        application: Some(name.into()),
+        roles: role::names(&project.roles_in(&left)),
+        revoked_tokens: Some(revoked),
+        ..Assignment::default()
+    };
+    Ok((view, Vec::from_iter(has_batch_tokens.then(warning))))
 }
 
 fn path(project: &Project, name: &str) -> String {
     format!("{MOUNT}role/{}{name}", project.prefix())
 }
 
-async fn read(cx: &mut Context<'_>, path: &str) -> Result<Option<Value>, Error> {
-    found(cx.send(Operation::Read, path, Value::Null).await)
-}
-
-fn policies(settings: &Value) -> Vec<String> {
-    strings(&settings["token_policies"]).map(str::to_lowercase).collect()
+fn policies(settings: &Settings) -> Vec<String> {
+    settings.token_policies.iter().map(|policy| policy.to_lowercase()).collect()
 }
 
 const TOKEN_TTL: &str = "1h";

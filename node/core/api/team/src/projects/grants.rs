@@ -1,44 +1,41 @@
 //! Grants and revokes the roles of a project.
 
+use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Response};
-use schemars::JsonSchema;
-use serde::Deserialize;
+use conclave_kernel::internal::Data;
+use conclave_routes::projects::{Assignment, RoleRequest};
 
 use super::project::{Project, lock_name};
 use super::{applications, denied, members};
 use crate::rights::Rights;
 use crate::role::{Role, check_name};
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Body {
-    /// A person's name, login name or ID.
-    person: Option<String>,
-    /// An application's name. Its first grant creates it.
-    application: Option<String>,
-    /// A role such as `shop/dev:write`. In a revocation, the project's name means all roles.
-    role: String,
-}
-
-pub(super) async fn grant(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(super) async fn grant(
+    cx: &mut Context<'_>,
+    body: RoleRequest,
+) -> Result<Data<Assignment>, Error> {
     let _lock = cx.lock(&lock_name(cx)).await?;
     let (project, role) = resolve(cx, &body)?;
     let role = role
         .ok_or_else(|| Error::invalid(format!("specify a role, such as {}:read", project.name)))?;
-    match (body.person, body.application) {
+    let (view, warnings) = match (body.person, body.application) {
         (Some(name), None) => members::grant(cx, &project, &name, &role).await,
         (None, Some(name)) => {
             check_name("application", &name)?;
             applications::grant(cx, &project, &name, &role).await
         }
         _ => Err(Error::invalid(ONE_SUBJECT)),
-    }
+    }?;
+    Ok(Data::new(&view)?.with_warnings(warnings))
 }
 
-pub(super) async fn revoke(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(super) async fn revoke(
+    cx: &mut Context<'_>,
+    body: RoleRequest,
+) -> Result<Data<Assignment>, Error> {
     let _lock = cx.lock(&lock_name(cx)).await?;
     let (project, role) = resolve(cx, &body)?;
-    match (body.person, body.application) {
+    let (view, warnings) = match (body.person, body.application) {
         (Some(name), None) => members::revoke(cx, &project, &name, role.as_ref()).await,
         (None, Some(name)) => {
             // An application that was created directly may have any name that AppRole allows.
@@ -46,10 +43,11 @@ pub(super) async fn revoke(cx: &mut Context<'_>, body: Body) -> Result<Response,
             applications::revoke(cx, &project, &name.to_lowercase(), role.as_ref()).await
         }
         _ => Err(Error::invalid(ONE_SUBJECT)),
-    }
+    }?;
+    Ok(Data::new(&view)?.with_warnings(warnings))
 }
 
-fn resolve(cx: &mut Context<'_>, body: &Body) -> Result<(Project, Option<Role>), Error> {
+fn resolve(cx: &mut Context<'_>, body: &RoleRequest) -> Result<(Project, Option<Role>), Error> {
     let rights = Rights::of(cx)?;
     let project = Project::visible(cx, &rights)?;
     if !project.is_managed_by(&rights) {

@@ -3,36 +3,39 @@
 use std::collections::BTreeMap;
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, ErrorCode, Operation, Response};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, ErrorCode, Operation};
 use conclave_policy::Capability;
+use conclave_routes::projects::{Access, Environment, Keys};
 use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use super::project::Project;
 use crate::rights::Rights;
 
 /// Lists the keys of each environment, or `null` where the caller may not read them.
-pub(super) async fn table(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn table(cx: &mut Context<'_>) -> Result<Data<Keys>, Error> {
     let rights = Rights::of(cx)?;
     let (project, mut columns) = (Project::visible(cx, &rights)?, Vec::new());
     for name in project.environments() {
         // `subkeys` comes first, because it is no read of the values in the access history.
         let paths = ["subkeys", "data"].map(|kind| project.path(kind, name));
-        let mut column = json!({"name": name, "access": "none", "keys": null});
+        let mut column =
+            Environment { name: name.into(), access: Access::None, ..Environment::default() };
         if let Some(path) = paths.iter().find(|path| rights.may(Capability::Read, path))
             && !rights.is_barred_from(&paths[1])
         {
             let secret = Secret::read(cx, path).await?;
             let writes = rights.may(Capability::Update, &paths[1]);
-            column["access"] = if writes { "write" } else { "read" }.into();
-            column["version"] = secret.metadata.version.into();
-            column["deleted"] = secret.is_deleted().into();
-            column["keys"] = secret.data.unwrap_or_default().into_keys().collect();
+            column.access = if writes { Access::Write } else { Access::Read };
+            column.version = Some(secret.metadata.version);
+            column.deleted = Some(secret.is_deleted());
+            column.keys = Some(secret.data.unwrap_or_default().into_keys().collect());
         }
         columns.push(column);
     }
-    Response::json(&json!({"environments": columns}))
+    Data::new(&Keys { environments: columns })
 }
 
 /// The current version of an environment. Values stay raw JSON, so that numbers keep their digits.

@@ -1,28 +1,27 @@
 //! Creates, extends and deletes a project.
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Operation, Response};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, Operation};
 use conclave_mount::fields::{Boolean, StringList};
+use conclave_mount::internal::Logins;
 use conclave_policy::Capability;
-use schemars::JsonSchema;
+use conclave_routes::projects::{CreateRequest, Created, Deleted};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::project::{ENVIRONMENTS_MAX, Project, group_path, lock_name, newest, policy_path};
-use super::{applications, denied, found, policies};
+use super::project::{
+    ENVIRONMENTS_MAX, Group, Project, group_path, lock_name, newest, policy_path,
+};
+use super::{applications, denied, found, policies, read, send};
 use crate::rights::Rights;
 use crate::role::{Level, Role, check_name};
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Body {
-    /// The environments to add. A new project defaults to dev, staging and prod.
-    environments: Option<StringList>,
-    /// Continue although groups, login roles or tokens already name the new policies.
-    adopt: Option<Boolean>,
-}
-
 /// Creates what is missing. Existing secrets and members stay as they are.
-pub(super) async fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(super) async fn create(
+    cx: &mut Context<'_>,
+    body: CreateRequest,
+) -> Result<Data<Created>, Error> {
     check_administrator(cx, Capability::Update)?;
     let _lock = cx.lock(&lock_name(cx)).await?;
     let before = Project::requested(cx)?;
@@ -39,7 +38,7 @@ pub(super) async fn create(cx: &mut Context<'_>, body: Body) -> Result<Response,
             continue;
         }
         if found(cx.send(Operation::Read, &path, Value::Null).await)?.is_some() {
-            kept.push(environment);
+            kept.push(environment.into());
         } else {
             let empty = json!({"data": {}, "options": {"cas": 0}});
             cx.send(Operation::Write, &project.path("data", environment), empty).await?;
@@ -56,16 +55,12 @@ pub(super) async fn create(cx: &mut Context<'_>, body: Body) -> Result<Response,
     for role in &project.roles {
         warnings.extend(write_role(cx, &before, &project, role).await?);
     }
-    let view = json!({
-        "name": project.name,
-        "created": before.roles.is_empty(),
-        "environments": project.environments(),
-        "kept": kept,
-    });
-    Ok(Response { warnings, ..Response::json(&view)? })
+    let environments = project.environment_names();
+    let view = Created { name: project.name, created: before.roles.is_empty(), environments, kept };
+    Ok(Data::new(&view)?.with_warnings(warnings))
 }
 
-pub(super) async fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn delete(cx: &mut Context<'_>) -> Result<Data<Deleted>, Error> {
     let rights = check_administrator(cx, Capability::Delete)?;
     let _lock = cx.lock(&lock_name(cx)).await?;
     let project = Project::visible(cx, &rights)?;
@@ -75,7 +70,7 @@ pub(super) async fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     cx.send(Operation::Delete, &group_path(&admin), Value::Null).await?;
     let (names, mut warnings) = (applications::names(cx, &project).await?, Vec::new());
     for name in &names {
-        warnings.extend(applications::revoke(cx, &project, name, None).await?.warnings);
+        warnings.extend(applications::revoke(cx, &project, name, None).await?.1);
     }
     for role in project.roles.iter().filter(|role| **role != admin) {
         cx.send(Operation::Delete, &group_path(role), Value::Null).await?;
@@ -91,8 +86,9 @@ pub(super) async fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
             warnings.push(format!("cannot check what still names the policies: {}", error.message))
         }
     }
-    let view = json!({"name": project.name, "kept": project.environments(), "applications": names});
-    Ok(Response { warnings, ..Response::json(&view)? })
+    let view =
+        Deleted { kept: project.environment_names(), name: project.name, applications: names };
+    Ok(Data::new(&view)?.with_warnings(warnings))
 }
 
 /// Fails before any step if the caller cannot change policies.
@@ -146,16 +142,24 @@ async fn check_unused(cx: &mut Context<'_>, roles: &[&Role]) -> Result<(), Error
 
 /// Describes the first subjects that name the policy of one of `roles`.
 async fn holders(cx: &mut Context<'_>, roles: &[&Role]) -> Result<Vec<String>, Error> {
+    #[derive(Default, Deserialize)]
+    struct Page {
+        subjects: Vec<Subject>,
+        next: String,
+    }
+    #[derive(Deserialize)]
+    struct Subject {
+        kind: String,
+        id: String,
+        name: String,
+    }
     let policies: Vec<_> = roles.iter().map(|role| role.policy()).collect();
     let body = json!({"policies": policies, "limit": HOLDERS_SHOWN});
-    let page = cx.send(Operation::Write, "sys/access/policy-holders", body).await?;
-    let describe = |subject: &Value| {
-        let text = |field: &str| subject[field].as_str().unwrap_or_default();
-        let kind = text("kind");
-        format!("{kind} {}", text(if kind == "token" { "id" } else { "name" }))
-    };
-    let more = (page["next"] != "").then(|| "and more".into());
-    Ok(page["subjects"].as_array().into_iter().flatten().map(describe).chain(more).collect())
+    let page: Page = send(cx, Operation::Write, "sys/access/policy-holders", body).await?;
+    let describe =
+        |Subject { kind, id, name }| format!("{kind} {}", if kind == "token" { id } else { name });
+    let more = (!page.next.is_empty()).then(|| "and more".into());
+    Ok(page.subjects.into_iter().map(describe).chain(more).collect())
 }
 
 async fn enable_engines(cx: &mut Context<'_>) -> Result<(), Error> {
@@ -167,7 +171,7 @@ async fn enable_engines(cx: &mut Context<'_>) -> Result<(), Error> {
             "projects need KV version 2 at secret/; see `conclave kv enable-versioning`",
         ));
     }
-    if logins.is_some_and(|mount| mount.kind != "approle") {
+    if logins.is_some_and(|mount| cx.kernel.engines.facts(mount).logins != Logins::SecretIds) {
         return Err(Error::invalid("projects need AppRole at auth/approle/; move what is there"));
     }
     if secrets.is_none() {
@@ -188,9 +192,14 @@ async fn write_role(
     project: &Project,
     role: &Role,
 ) -> Result<Option<String>, Error> {
+    #[derive(Default, Deserialize)]
+    struct Policy {
+        policy: Option<String>,
+        version: Option<u64>,
+    }
     let (path, text, mut warning) = (policy_path(role), policies::text(project, role), None);
-    let stored = found(cx.send(Operation::Read, &path, Value::Null).await)?.unwrap_or_default();
-    match stored["policy"].as_str() {
+    let stored: Policy = read(cx, &path).await?.unwrap_or_default();
+    match stored.policy.as_deref() {
         Some(old) if old == text => {}
         Some(old) if !policies::is_generated(project, role, old) => {
             warning = (text != policies::text(before, role)).then(|| {
@@ -199,14 +208,13 @@ async fn write_role(
             });
         }
         Some(_) => {
-            let body = json!({"policy": text, "cas": stored["version"]});
+            let body = json!({"policy": text, "cas": stored.version});
             cx.send(Operation::Patch, &path, body).await?;
         }
         None => drop(cx.send(Operation::Write, &path, json!({"policy": text, "cas": -1})).await?),
     }
     let path = group_path(role);
-    let group = found(cx.send(Operation::Read, &path, Value::Null).await)?.unwrap_or_default();
-    let mut names: Vec<_> = super::strings(&group["policies"]).map(String::from).collect();
+    let Group { policies: mut names, .. } = read(cx, &path).await?.unwrap_or_default();
     if !names.contains(&role.policy()) {
         names.push(role.policy());
         cx.send(Operation::Write, &path, json!({"policies": names})).await?;

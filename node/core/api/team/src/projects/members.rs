@@ -5,47 +5,50 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUPS, membership};
-use conclave_kernel::mounts::MountTable;
+use conclave_kernel::mounts::{MountRecord, MountTable};
 use conclave_kernel::transaction::read_each;
-use conclave_kernel::{Error, Operation, Response};
-use serde_json::{Value, json};
+use conclave_kernel::{Error, Kernel};
+use conclave_mount::internal::Logins;
+use conclave_routes::projects::{Assignment, Member, MemberKind};
 
-use super::project::{Project, group_path, newest};
-use super::{applications, found, strings};
+use super::project::{Group, Project, group_path, newest};
+use super::{applications, read};
 use crate::people;
-use crate::role::{Level, Role};
+use crate::role::{self, Level, Role};
 
 /// The people and subgroups of the project's groups, and the people who have its policies in
 /// another way, sorted by name.
-pub(super) async fn list(cx: &mut Context<'_>, project: &Project) -> Result<Vec<Value>, Error> {
-    let mut roles: BTreeMap<(&str, String), Vec<&Role>> = BTreeMap::new();
+pub(super) async fn list(cx: &mut Context<'_>, project: &Project) -> Result<Vec<Member>, Error> {
+    let mut roles: BTreeMap<(MemberKind, String), Vec<String>> = BTreeMap::new();
     for role in &project.roles {
-        let group = found(cx.send(Operation::Read, &group_path(role), Value::Null).await)?;
-        let group = group.unwrap_or_default();
-        for (kind, field) in [("person", "member_entity_ids"), ("group", "member_group_ids")] {
-            for id in strings(&group[field]) {
-                roles.entry((kind, id.into())).or_default().push(role);
-            }
+        let group: Group = read(cx, &group_path(role)).await?.unwrap_or_default();
+        let people = group.member_entity_ids.into_iter().map(|id| (MemberKind::Person, id));
+        let groups = group.member_group_ids.into_iter().map(|id| (MemberKind::Group, id));
+        for member in people.chain(groups) {
+            roles.entry(member).or_default().push(role.to_string());
         }
     }
     let (mut tx, roles, mut rows) = (newest(cx)?, Vec::from_iter(roles), Vec::new());
-    let mounts = cx.kernel.mounts.at(&mut tx)?;
-    read_each(&cx.kernel.barrier, &mut tx, &roles, |tx, ((kind, id), roles)| {
+    let (kernel, mounts) = (cx.kernel, cx.kernel.mounts.at(&mut tx)?);
+    read_each(&kernel.barrier, &mut tx, &roles, |tx, ((kind, id), roles)| {
         let name = match ENTITIES.load(tx, id)? {
-            Some(entity) => Some(display_name(tx, &mounts, entity)?),
+            Some(entity) => Some(display_name(kernel, tx, &mounts, entity)?),
             None => GROUPS.load(tx, id)?.map(|group| group.name),
         };
-        rows.extend(name.map(|name| json!({"name": name, "id": id, "kind": kind, "roles": roles})));
+        rows.extend(name.map(|name| Member {
+            name,
+            id: id.clone(),
+            kind: *kind,
+            roles: roles.clone(),
+        }));
         Ok(())
     })
     .await?;
     let holders = people::holders(cx, &project.roles).await?;
-    let ids = BTreeSet::from_iter(holders.iter().map(|(id, ..)| id.as_str()));
-    rows.retain(|row| !ids.contains(row["id"].as_str().unwrap_or_default()));
-    for (id, name, roles) in &holders {
-        rows.push(json!({"name": name, "id": id, "kind": "person", "roles": roles}));
-    }
-    rows.sort_by(|one, other| one["name"].as_str().cmp(&other["name"].as_str()));
+    let ids = BTreeSet::from_iter(holders.iter().map(|holder| &holder.id));
+    rows.retain(|row| !ids.contains(&row.id));
+    rows.extend(holders);
+    rows.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(rows)
 }
 
@@ -54,15 +57,15 @@ pub(super) async fn grant(
     project: &Project,
     name: &str,
     role: &Role,
-) -> Result<Response, Error> {
+) -> Result<(Assignment, Vec<String>), Error> {
     let _lock = cx.lock("roles").await?;
     let person = find(cx, name)?;
     if person.disabled {
         return Err(Error::invalid(format!("{name} is disabled or was removed")));
     }
     let warnings = people::assign(cx, &person.id, std::slice::from_ref(role), &[]).await?;
-    let view = json!({"person": name, "roles": roles_of(cx, project, &person)?});
-    Ok(Response { warnings, ..Response::json(&view)? })
+    let roles = roles_of(cx, project, &person)?;
+    Ok((Assignment { person: Some(name.into()), roles, ..Assignment::default() }, warnings))
 }
 
 /// Revokes `role`, or else all roles in the project.
@@ -71,17 +74,17 @@ pub(super) async fn revoke(
     project: &Project,
     name: &str,
     role: Option<&Role>,
-) -> Result<Response, Error> {
+) -> Result<(Assignment, Vec<String>), Error> {
     let _lock = cx.lock("roles").await?;
     let (person, admin) = (find(cx, name)?, project.role(None, Level::Admin));
     let mounts = cx.kernel.mounts.at(cx.tx)?;
-    let name = display_name(cx.tx, &mounts, person.clone())?;
+    let name = display_name(cx.kernel, cx.tx, &mounts, person.clone())?;
     let groups = membership::direct(&mut newest(cx)?, &person.id)?;
     let mut revoked = project.roles_in(&Vec::from_iter(groups.into_iter().map(|it| it.name)));
     revoked.retain(|held| role.is_none_or(|role| role == held));
     let mut warnings = people::assign(cx, &person.id, &[], &revoked).await?;
     let roles = roles_of(cx, project, &person)?;
-    let left = Vec::from_iter(roles.iter().map(Role::to_string)).join(", ");
+    let left = roles.join(", ");
     warnings.extend((!left.is_empty()).then(|| format!("{name} still has {left}")));
     if revoked.is_empty() {
         let wanted = role.map_or_else(|| format!("a role in {}", project.name), Role::to_string);
@@ -94,7 +97,7 @@ pub(super) async fn revoke(
              revoke each application and grant it again"
         ));
     }
-    Ok(Response { warnings, ..Response::json(&json!({"person": name, "roles": roles}))? })
+    Ok((Assignment { person: Some(name), roles, ..Assignment::default() }, warnings))
 }
 
 /// Finds a person by name, by ID, or by a login name that nobody else has.
@@ -117,17 +120,26 @@ fn find(cx: &Context<'_>, name: &str) -> Result<EntityRecord, Error> {
 
 /// Prefers a login name to a generated one. The login name of an AppRole is a credential.
 fn display_name(
+    kernel: &Kernel,
     tx: &mut Transaction,
     mounts: &MountTable,
     person: EntityRecord,
 ) -> Result<String, Error> {
     if let Some(id) = person.alias_ids.first().filter(|_| person.name.starts_with("entity_"))
         && let Some(alias) = ENTITY_ALIASES.load(tx, id)?
-        && mounts.by_accessor(&alias.accessor).is_some_and(|(_, kind)| kind != "approle")
+        && let Some((path, _)) = mounts.by_accessor(&alias.accessor)
+        && mounts.get(path).is_none_or(|mount| !has_secret_aliases(kernel, mount))
     {
         return Ok(alias.name);
     }
     Ok(person.name)
+}
+
+/// Whether the mount names its aliases after role IDs, which can be credentials.
+fn has_secret_aliases(kernel: &Kernel, mount: &MountRecord) -> bool {
+    // A plugin declares no facts, so only its name is known.
+    kernel.engines.facts(mount).logins == Logins::SecretIds
+        || mount.plugin().is_some_and(|(name, _)| name == "approle")
 }
 
 /// Includes the roles that the person has through other groups.
@@ -135,7 +147,7 @@ fn roles_of(
     cx: &Context<'_>,
     project: &Project,
     person: &EntityRecord,
-) -> Result<Vec<Role>, Error> {
+) -> Result<Vec<String>, Error> {
     let identity = identity::resolve(&mut newest(cx)?, &person.id)?;
-    Ok(identity.map(|it| project.roles_in(&it.policies)).unwrap_or_default())
+    Ok(identity.map(|it| role::names(&project.roles_in(&it.policies))).unwrap_or_default())
 }

@@ -23,29 +23,48 @@ mod members;
 mod policies;
 mod project;
 
-use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
-use conclave_kernel::{Error, ErrorCode};
+use conclave_kernel::endpoint::{Context, Endpoint};
+use conclave_kernel::internal::{data_of, typed};
+use conclave_kernel::{Error, ErrorCode, Operation};
 use conclave_mount::effects::{ROUTINE, SHOWS};
+use conclave_routes::projects;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
-    let project = "sys/projects/:project";
     let routes = [
-        list("sys/projects", "List the caller's projects.", views::list).does(SHOWS),
-        get(project, "Read a project's environments and members.", views::show).does(SHOWS),
-        post(project, "Create a project, or add environments.", lifecycle::create).does(ROUTINE),
-        delete(project, "Delete a project. Its secrets stay.", lifecycle::delete).does(ROUTINE),
-        post("sys/projects/:project/grant", "Grant a role.", grants::grant)
-            .does(ROUTINE.secret(&["role_id", "secret_id"])),
-        post("sys/projects/:project/revoke", "Revoke roles.", grants::revoke)
-            .does(ROUTINE)
-            .removes(),
-        get("sys/projects/:project/keys", "List the keys of each environment.", keys::table)
+        typed(projects::LIST, "List the caller's projects.", views::list).does(SHOWS),
+        typed(projects::READ, "Read a project's environments and members.", views::show)
             .does(SHOWS),
-        post("sys/projects/:project/promote", "Copy keys to another environment.", promote::serve)
+        typed(projects::CREATE, "Create a project, or add environments.", lifecycle::create)
             .does(ROUTINE),
+        typed(projects::DELETE, "Delete a project. Its secrets stay.", lifecycle::delete)
+            .does(ROUTINE),
+        typed(projects::GRANT, "Grant a role.", grants::grant)
+            .does(ROUTINE.secret(&["role_id", "secret_id"])),
+        typed(projects::REVOKE, "Revoke roles.", grants::revoke).does(ROUTINE).removes(),
+        typed(projects::KEYS, "List the keys of each environment.", keys::table).does(SHOWS),
+        typed(projects::PROMOTE, "Copy keys to another environment.", promote::serve).does(ROUTINE),
     ];
     routes.map(Endpoint::composite).into()
+}
+
+/// Sends a request with the caller's token, and parses the fields of the response that `T` has.
+async fn send<T: DeserializeOwned + Default>(
+    cx: &mut Context<'_>,
+    operation: Operation,
+    path: &str,
+    body: Value,
+) -> Result<T, Error> {
+    data_of(&cx.send_request(cx.step(operation, path, body)).await?)
+}
+
+/// Reads `path` with the caller's token. Returns `None` if nothing is there.
+async fn read<T: DeserializeOwned + Default>(
+    cx: &mut Context<'_>,
+    path: &str,
+) -> Result<Option<T>, Error> {
+    found(send(cx, Operation::Read, path, Value::Null).await)
 }
 
 /// Maps a 404 to `None`.
@@ -54,10 +73,6 @@ fn found<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
         Err(error) if error.code == ErrorCode::NotFound => Ok(None),
         result => result.map(Some),
     }
-}
-
-fn strings(list: &Value) -> impl Iterator<Item = &str> {
-    list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
 fn denied(reason: &str) -> Error {

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, ErrorCode, policy_store};
+use conclave_mount::fields::nullable;
 use conclave_policy::Capability;
+use serde::Deserialize;
 
 use crate::rights::Rights;
 use crate::role::{Level, Role, check_name};
@@ -78,6 +80,11 @@ impl Project {
         names
     }
 
+    /// Returns [`Self::environments`] as owned strings, for a response.
+    pub(super) fn environment_names(&self) -> Vec<String> {
+        self.environments().into_iter().map(String::from).collect()
+    }
+
     pub(super) fn check_environment(&self, name: &str) -> Result<(), Error> {
         let known = self.environments();
         if known.contains(&name) {
@@ -114,6 +121,18 @@ impl Project {
     pub(super) fn prefix(&self) -> String {
         format!("project.{}.", self.name)
     }
+}
+
+/// The fields of the response at [`group_path`] that projects use.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Group {
+    #[serde(deserialize_with = "nullable")]
+    pub(super) policies: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub(super) member_entity_ids: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub(super) member_group_ids: Vec<String>,
 }
 
 pub(super) fn group_path(role: &Role) -> String {

@@ -3,14 +3,15 @@
 //! A preview returns the versions of both. The promotion requires them, so it writes exactly the
 //! values that were previewed, over exactly the version that was.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, ErrorCode, Operation, Request, Response};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, ErrorCode, Operation, Request};
 use conclave_mount::fields::{Boolean, Integer};
 use conclave_policy::Capability;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use conclave_routes::projects::{Change, KeyChange, PromoteRequest, Promotion};
+use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -19,24 +20,11 @@ use super::keys::Secret;
 use super::project::Project;
 use crate::rights::Rights;
 
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct Body {
-    /// The environment to copy from.
-    from: String,
-    /// The environment to copy to.
-    to: String,
-    /// The keys to copy.
-    keys: BTreeSet<String>,
-    /// Only return the changes and the current versions.
-    dry_run: Option<Boolean>,
-    /// The `from_version` of the dry run.
-    from_version: Option<Integer>,
-    /// The `to_version` of the dry run.
-    to_version: Option<Integer>,
-}
-
-pub(super) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let (Body { from, to, .. }, [from_path, to_path]) = (&body, paths(cx, &body)?);
+pub(super) async fn serve(
+    cx: &mut Context<'_>,
+    body: PromoteRequest,
+) -> Result<Data<Promotion>, Error> {
+    let (PromoteRequest { from, to, .. }, [from_path, to_path]) = (&body, paths(cx, &body)?);
     let source = Secret::read(cx, &from_path).await?;
     let target = Secret::read(cx, &to_path).await?;
     let (from_version, to_version) = (source.metadata.version, target.metadata.version);
@@ -66,28 +54,26 @@ pub(super) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
             Error::invalid(format!("{from} has no key '{key:.120}'"))
         })?;
         let change = match data.get(key) {
-            None => "added",
-            Some(old) if is_same(old, &value) => "unchanged",
-            Some(_) => "changed",
+            None => Change::Added,
+            Some(old) if is_same(old, &value) => Change::Unchanged,
+            Some(_) => Change::Changed,
         };
-        changes.push(json!({"key": key, "change": change}));
+        changes.push(KeyChange { key: key.clone(), change });
         data.insert(key.clone(), value);
     }
-    let writes = !is_dry_run && changes.iter().any(|it| it["change"] != "unchanged");
+    let writes = !is_dry_run && changes.iter().any(|it| it.change != Change::Unchanged);
     if writes {
         let written = write(cx, &to_path, data, to_version).await;
         written.map_err(|it| if it.code == ErrorCode::CasMismatch { outdated(to) } else { it })?;
     }
-    Response::json(&json!({
-        "changes": changes,
-        "from_version": from_version,
-        "to_version": to_version,
-        "written": writes,
-    }))
+    Data::new(&Promotion { changes, from_version, to_version, written: writes })
 }
 
 /// The paths of the source and the target. A preview fails if its promotion would be denied.
-fn paths(cx: &mut Context<'_>, Body { from, to, keys, .. }: &Body) -> Result<[String; 2], Error> {
+fn paths(
+    cx: &mut Context<'_>,
+    PromoteRequest { from, to, keys, .. }: &PromoteRequest,
+) -> Result<[String; 2], Error> {
     let rights = Rights::of(cx)?;
     let project = Project::visible(cx, &rights)?;
     project.check_environment(from).and(project.check_environment(to))?;

@@ -1,37 +1,43 @@
 //! Lists and shows projects.
 
+use std::collections::BTreeMap;
+
+use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Response};
-use serde_json::{Map, Value, json};
+use conclave_kernel::internal::Data;
+use conclave_routes::projects::{self, Projects};
 
 use super::project::Project;
 use super::{applications, members};
 use crate::rights::Rights;
+use crate::role;
 
-pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn list(cx: &mut Context<'_>) -> Result<Data<Projects>, Error> {
     let rights = Rights::of(cx)?;
     let visible = Project::all(cx)?.into_iter().filter(|(_, project)| project.is_visible(&rights));
-    let info: Map<_, _> = visible.map(|(name, it)| (name, summary(&it, &rights))).collect();
-    Response::json(&json!({"keys": Vec::from_iter(info.keys()), "key_info": info}))
+    let key_info = BTreeMap::from_iter(visible.map(|(name, it)| (name, summary(&it, &rights))));
+    Data::new(&Projects { keys: key_info.keys().cloned().collect(), key_info })
 }
 
 /// Only those who manage the project see its members and applications.
-pub(super) async fn show(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn show(cx: &mut Context<'_>) -> Result<Data<projects::Project>, Error> {
     let rights = Rights::of(cx)?;
     let project = Project::visible(cx, &rights)?;
     let mut view = summary(&project, &rights);
-    if project.is_managed_by(&rights) {
-        view["members"] = members::list(cx, &project).await?.into();
-        view["applications"] = applications::list(cx, &project).await?.into();
+    if view.can_manage {
+        view.members = Some(members::list(cx, &project).await?);
+        view.applications = Some(applications::list(cx, &project).await?);
     }
-    Response::json(&view)
+    Data::new(&view)
 }
 
-fn summary(project: &Project, rights: &Rights) -> Value {
-    json!({
-        "name": project.name,
-        "environments": project.environments(),
-        "roles": project.roles,
-        "can_manage": project.is_managed_by(rights),
-    })
+fn summary(project: &Project, rights: &Rights) -> projects::Project {
+    projects::Project {
+        name: project.name.clone(),
+        environments: project.environment_names(),
+        roles: role::names(&project.roles),
+        can_manage: project.is_managed_by(rights),
+        members: None,
+        applications: None,
+    }
 }

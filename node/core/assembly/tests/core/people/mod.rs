@@ -12,6 +12,7 @@ use conclave_core::history::Flush;
 use conclave_core::testing::{Bench, parsed_or_null};
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Error, Operation};
+use conclave_mount::internal::{Facts, Logins};
 use conclave_mount::testing::Inline;
 use conclave_mount::{Class, Engine, Login, MountOptions, Request, Response, Route, Storage};
 use conclave_otp::{Algorithm, Totp, decode_key};
@@ -167,6 +168,10 @@ impl Engine for SingleSignOn {
 
     fn class(&self) -> Class {
         Class::Auth
+    }
+
+    fn facts(&self) -> Facts {
+        Facts::of_logins(Logins::Accounts)
     }
 
     fn routes(&self, _: &MountOptions) -> &'static [Route] {

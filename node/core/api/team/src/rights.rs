@@ -22,12 +22,13 @@ impl Rights {
         self.decide(capability, path).allowed
     }
 
-    /// Whether a deny or a condition keeps the caller from reading `path`.
+    /// Whether a deny rule or an unmet condition prevents the caller from reading `path`. It is
+    /// false for a path that their policies merely do not mention.
     pub(crate) fn is_barred_from(&self, path: &str) -> bool {
         self.acl.denies(path) && !self.may(Capability::Read, path)
     }
 
-    /// The decision on a request without parameters, wrapping or approvals.
+    /// Evaluates the caller's ACL for a request that has no parameters, wrapping or approvals.
     pub(crate) fn decide(&self, capability: Capability, path: &str) -> Decision<'_> {
         let request = AccessRequest::new(path, capability);
         self.acl.decide(&AccessRequest { usage: Some(&self.usage), ..request })

@@ -34,7 +34,8 @@ pub(crate) enum Level {
 }
 
 impl Role {
-    /// The role of the group with this name.
+    /// Parses the name of a role's group, or of a project role's policy. Returns `None` for other
+    /// names.
     pub(crate) fn from_group(name: &str) -> Option<Self> {
         if name == ADMINISTRATORS {
             return Some(Self::Administrator);
@@ -61,7 +62,7 @@ impl Role {
         }
     }
 
-    /// The error for a project's role whose policy was deleted, or taken from its group.
+    /// Builds the error for a project role whose policy was deleted, or removed from its group.
     pub(crate) fn missing_policy(&self) -> Error {
         let policy = self.policy();
         Error::invalid(format!(

@@ -98,11 +98,14 @@ impl<'a> Search<'a> {
         })
     }
 
+    /// Returns the context with which a cursor is encrypted, so that it is valid only for this
+    /// mount and folder.
     fn cursor_kind(&self) -> Vec<u8> {
         format!("key search\0{}\0{}", self.mount.accessor, self.folder).into_bytes()
     }
 
-    /// Returns the last name that it examined, if more may follow.
+    /// Searches one page of secrets, starting after the name `after`. Returns the last name that it
+    /// examined if a limit ended the page, and `None` if the search is finished.
     async fn run(&mut self, mut after: Option<String>) -> Result<Option<String>, Error> {
         if after.is_none()
             && let Some(name) = self.folder.strip_suffix('/').map(String::from)
@@ -172,8 +175,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether the caller may read the secret's keys, and could find its name: in a listing, or in
-    /// a rule of their own.
+    /// Whether the secret may appear in the results. The caller must be allowed to read its keys,
+    /// and must already be able to learn its name: from the request's path, a listing or a rule of
+    /// their own.
     fn is_visible(&self, name: &str) -> bool {
         let full =
             |kind: &str, name: &str| format!("{}{}", self.mount.path, self.route(kind, name));
@@ -205,7 +209,8 @@ impl<'a> Search<'a> {
         if self.has_versions { format!("{kind}/{name}") } else { name.into() }
     }
 
-    /// Reads the mount after other requests have had their turn. A 404 is a response without data.
+    /// Sends a request directly to the mount, without authorization, and maps a 404 to an empty
+    /// response. It yields first, so that a long search does not delay other requests.
     async fn send(
         &mut self,
         operation: Operation,

@@ -6,7 +6,8 @@ use conclave_routes::people::Grant;
 
 use crate::role::Role;
 
-/// The ACL's rules, except the built-in paths that `default` gives to every token.
+/// Lists the ACL's path patterns with their capabilities. It omits the built-in paths that the
+/// `default` policy gives to every token.
 pub(super) fn grants(acl: &Acl) -> Vec<Grant> {
     let capabilities = |path: &str| acl.capabilities(path).into_iter().map(String::from).collect();
     let mut grants = Vec::from_iter(

@@ -16,7 +16,8 @@ use super::directory::Directory;
 use super::password::{LENGTH_MIN, User};
 use super::person::{Login, Person};
 
-/// Describes the token in its own namespace.
+/// Describes the caller: their name, roles and access. It looks them up in the namespace of their
+/// token, which may differ from that of the request.
 pub(super) async fn read(
     cx: &mut Context<'_>,
     query: AccountRequest,
@@ -131,7 +132,8 @@ async fn own_user(cx: &mut Context<'_>) -> Result<User, Error> {
     Ok(User { mount: login.mount.clone(), name: login.name.clone() })
 }
 
-/// Tells the access history whose password or second factor the request sets.
+/// Records in the access history that the request sets the password or second factor of the person
+/// `name`.
 pub(super) fn note_sign_in(cx: &Context<'_>, name: &str) {
     cx.call.note(Detail::Object(people::READ.path(&[name]) + "/sign-in"));
 }

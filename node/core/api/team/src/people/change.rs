@@ -28,7 +28,8 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// Checks every role before anything is written.
+    /// Resolves the roles to add and remove into groups and policies. It validates all of them and
+    /// writes nothing, so that an invalid role cannot leave a partial change.
     pub(super) fn plan(
         cx: &Context<'_>,
         directory: &Directory<'_>,
@@ -117,7 +118,8 @@ impl Change {
         Ok(())
     }
 
-    /// Refuses new roles that lift a restriction or take access away. If forced, it warns instead.
+    /// Compares the person's access with and without the new roles. Fails if a role would lift a
+    /// restriction or take access away; with `is_forced`, it records a warning instead.
     pub(super) async fn compare(
         &mut self,
         directory: &Directory<'_>,
@@ -152,7 +154,8 @@ impl Change {
         groups.chain(self.attach.iter().map(|it| Policies::from([it.clone()]))).collect()
     }
 
-    /// The policies that a login with its `own` ones keeps.
+    /// Returns the existing policies that one login still has after the change. `own` has the
+    /// login's own policies, to which those of the entity and its groups are added.
     fn kept(&self, person: &Person, mut own: Vec<String>) -> Policies {
         own.extend(person.entity.policies.iter().map(|policy| policy.to_lowercase()));
         own.retain(|policy| !self.detach.contains(policy));
@@ -173,7 +176,9 @@ impl Change {
         self.join.iter().map(|membership| &membership.group)
     }
 
-    /// The most specific rule decides, so a project's role would restrict an administrator.
+    /// Prevents a person from having both `admin` and a project role: it refuses to add the project
+    /// role, or removes the existing ones. The most specific rule decides, so a project role would
+    /// restrict an administrator.
     fn separate_administrators(&mut self, person: &Person) -> Result<(), Error> {
         let is_of_project = |group: &GroupRecord| {
             Role::from_group(&group.name).is_some_and(|role| role.project().is_some())
@@ -199,7 +204,7 @@ impl Change {
         self.leave.iter().any(|left| left.id == group.id)
     }
 
-    /// Whether the person is an administrator afterwards.
+    /// Whether the person will be an administrator once the change is applied.
     pub(super) fn leaves_administrator(
         &self,
         directory: &Directory<'_>,
@@ -209,7 +214,8 @@ impl Change {
             || access::administers(&*directory.acl(&self.policies_after(person), "")?))
     }
 
-    /// Sends the steps, and returns warnings. The person must have an entity.
+    /// Applies the change with the caller's token, and revokes the tokens that would keep a removed
+    /// role. Returns warnings. The person must have an entity.
     pub(super) async fn apply(
         self,
         cx: &mut Context<'_>,
@@ -306,7 +312,8 @@ impl Change {
     }
 }
 
-/// The group of a role. That of the administrators has no ID if it is still to be created.
+/// Finds the group whose members have `role`. If the role is `admin` and its group does not exist
+/// yet, it returns a record with an empty ID.
 fn find_group(directory: &Directory<'_>, role: &str) -> Result<GroupRecord, Error> {
     let name = match role.strip_prefix("group:") {
         Some(name) => name.to_owned(),
@@ -335,7 +342,7 @@ fn is_administrators(group: &GroupRecord) -> bool {
         && (group.id.is_empty() || group.policies.contains(&role.policy()))
 }
 
-/// Creates what is missing of the administrators' policy and group.
+/// Creates the administrators' policy and group, unless they exist.
 async fn create_administrators(
     cx: &mut Context<'_>,
     directory: &Directory<'_>,

@@ -36,8 +36,9 @@ impl Finding {
     }
 }
 
-/// Describes the first finding of each kind. `logins` has the policies that each of the person's
-/// logins keeps, and `roles` those of each new role.
+/// Compares the person's access before and after they get new roles, and describes the first
+/// finding of each kind. `logins` has the policies that each of the person's logins keeps, and
+/// `roles` has the policies of each new role.
 pub(super) async fn compare(
     directory: &Directory<'_>,
     person: &Person,
@@ -96,7 +97,8 @@ fn identity_of(directory: &Directory<'_>, person: &Person) -> Result<IdentityVie
     Ok(found.map_or_else(|| IdentityView { id, name, ..IdentityView::default() }, |it| it.view))
 }
 
-/// A path for each overlap of a new rule with any rule; `None` if there are too many.
+/// Returns example paths for each overlap between a rule of `new` and a rule of `all`, on which the
+/// ACLs are then compared. Returns `None` if there are too many.
 async fn paths(new: &Acl, all: &Acl) -> Option<BTreeSet<String>> {
     let (others, mut paths) =
         (Vec::from_iter(all.rules().iter().map(Rule::of_merged)), BTreeSet::new());
@@ -153,8 +155,8 @@ fn overridden(role: &Acl, after: &Acl, request: &AccessRequest<'_>) -> Option<(F
     ))
 }
 
-/// How much it matters that `rule` takes a capability away; `None` if nothing is lost. A project's
-/// rules leave out operations that do not exist, such as a write to `subkeys/`.
+/// Classifies the loss of `capability` on `path` that `rule` causes. Returns `None` if the loss has
+/// no effect: a project's rules omit operations that do not exist, such as a write to `subkeys/`.
 fn loss(rule: &MergedRule, path: &str, capability: Capability) -> Option<Finding> {
     let is_of_project = rule.sources.iter().all(|it| Role::from_group(&it.policy).is_some());
     // Few rules name these, so their loss is only a warning.

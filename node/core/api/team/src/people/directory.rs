@@ -79,7 +79,8 @@ impl<'a> Directory<'a> {
         self.kernel.enter(&mut tx, self.namespace).map(|()| tx)
     }
 
-    /// Like [`Self::find`], but an unknown name is an error.
+    /// Finds a person as [`Self::find`] does, or a removed person by their former name. Fails if
+    /// nobody has the name.
     pub(super) async fn get(&self, name: &str) -> Result<Person, Error> {
         let mut found = self.find(name).await?;
         if found.is_none() {
@@ -121,7 +122,7 @@ impl<'a> Directory<'a> {
         Ok(found.pop())
     }
 
-    /// Loads an entity, even that of an application.
+    /// Loads the entity with this ID as a [`Person`], even if it belongs to an application.
     pub(super) async fn by_id(&self, id: &str) -> Result<Option<Person>, Error> {
         let Some(entity) = identity::entity(&mut self.begin()?, id)? else { return Ok(None) };
         self.of_entity(entity).await.map(Some)
@@ -145,7 +146,8 @@ impl<'a> Directory<'a> {
             || (person.logins.is_empty() && person.has_chosen_name())
     }
 
-    /// Visits every person once.
+    /// Calls `visit` once for each person: first those with an entity, then the users who have none
+    /// yet.
     pub(super) async fn visit(
         &self,
         mut visit: impl FnMut(Person) -> Result<(), Error> + Send,
@@ -197,7 +199,8 @@ impl<'a> Directory<'a> {
         visit.await.map(|()| found)
     }
 
-    /// The people whose open invitations `inviter` has made, and could accept in their place.
+    /// Returns the people who have a valid invitation from `inviter`. The inviter has seen those
+    /// links, and so could use them to sign in as these people.
     pub(super) async fn invited_by(&self, inviter: &Person) -> Result<Vec<Person>, Error> {
         self.select(|person| {
             let maker = person.entity.metadata.get(INVITED_BY);
@@ -206,7 +209,8 @@ impl<'a> Directory<'a> {
         .await
     }
 
-    /// The tokens of a person's logins, and their children.
+    /// Returns the valid service tokens that come from the person's logins, including their child
+    /// tokens.
     pub(super) async fn sessions(&self, person: &Person) -> Result<Sessions, Error> {
         self.tokens(|token| {
             person.has_entity_id(&token.entity_id)
@@ -234,7 +238,8 @@ impl<'a> Directory<'a> {
         Ok(found)
     }
 
-    /// Compiles the policies. An entity, unless its ID is empty, adds its own and fills templates.
+    /// Compiles the policies into an ACL. If `entity_id` is not empty, the policies of that entity
+    /// and its groups are added, and templates are filled from it.
     pub(super) fn acl(
         &self,
         policies: &BTreeSet<String>,
@@ -248,7 +253,7 @@ impl<'a> Directory<'a> {
         Ok(!person.entity.disabled && access::administers(&*self.acl(&person.policies(), "")?))
     }
 
-    /// Whether an administrator with another ID than `except` can sign in.
+    /// Whether any administrator can sign in, apart from the person whose ID is `except`.
     pub(super) async fn has_administrator(&self, except: &str) -> Result<bool, Error> {
         let mut is_found = false;
         self.visit(|person| {
@@ -320,7 +325,8 @@ impl<'a> Directory<'a> {
         Ok(self.read(mount, "config", None).await?.unwrap_or_default())
     }
 
-    /// Reads a path, or with `after` lists a page of it. `None` if it is missing or malformed.
+    /// Reads a path directly from an auth mount, or lists one page of it if `after` is given.
+    /// Returns `None` if nothing is there, the mount rejects the path, or the data is not a `T`.
     async fn read<T: DeserializeOwned>(
         &self,
         mount: &MountRecord,

@@ -36,7 +36,8 @@ pub(super) struct Contents {
     pub(super) inviter_policies: Vec<String>,
 }
 
-/// The password of a user whose invitation is `token`. No token's own hash has this input.
+/// Derives the password that a user has until they accept the invitation `token`. The prefix makes
+/// it differ from the hash under which the token itself is stored.
 pub(super) fn interim_password(kernel: &Kernel, token: &str) -> String {
     let input = format!("invitation.{token}");
     rows::encode(&kernel.barrier.keyed_hash(HashPurpose::Token, input.as_bytes()))
@@ -56,7 +57,8 @@ pub(super) async fn lookup(
     })
 }
 
-/// One log entry does everything, so a rejected password or code leaves the invitation unused.
+/// Sets the password and any second factor, and uses up the invitation. All of this is one
+/// transaction, so a rejected password or code leaves the invitation valid.
 pub(super) async fn accept(
     cx: &mut Context<'_>,
     body: AcceptRequest,

@@ -88,7 +88,8 @@ pub(super) async fn invite(
     Ok(Data::new(&view)?.with_warnings(warnings))
 }
 
-/// The person to invite, who is empty if they are new.
+/// Finds the person to invite, or returns an empty [`Person`] if the name is free. Fails if their
+/// status does not allow the invitation or the reset.
 async fn select(directory: &Directory<'_>, name: &str, resets: bool) -> Result<Person, Error> {
     let found =
         if resets { Some(directory.get(name).await?) } else { directory.find(name).await? };
@@ -116,7 +117,8 @@ fn password_login(person: &Person) -> Result<&Login, Error> {
     })
 }
 
-/// Creates what is missing of the mount, the entity and its alias. Returns the entity's ID.
+/// Creates the userpass mount, the person's entity and its alias, skipping those that exist.
+/// Returns the entity's ID.
 async fn create(
     cx: &mut Context<'_>,
     directory: &Directory<'_>,
@@ -173,6 +175,8 @@ async fn userpass(
         .ok_or_else(|| Error::invalid(format!("{MOUNT} is another type of auth method; move it")))
 }
 
+/// Whether the caller may create a second factor for any entity. Only then may the invited person
+/// set up one that is required.
 fn may_enroll(cx: &mut Context<'_>) -> Result<bool, Error> {
     let usage = authorization::usage(cx.kernel, cx.call.request, &cx.caller()?.record, cx.tx)?;
     let access = AccessRequest {
@@ -203,7 +207,8 @@ struct Wrapped {
     ttl: u64,
 }
 
-/// Returns the invitation's token, and a warning if its TTL was capped.
+/// Creates the wrapping token that serves as the invitation. Returns it with any warning that its
+/// TTL was capped.
 async fn wrap(
     cx: &mut Context<'_>,
     entity_id: &str,
@@ -224,8 +229,9 @@ async fn wrap(
     Ok((wrapped.map_err(|_| Error::internal("an invitation was not wrapped"))?, response.warnings))
 }
 
-/// Ends what a lost device may hold. A second factor stays enforced, so that a login which awaits
-/// its code cannot be completed.
+/// Deletes the person's TOTP keys, and revokes their sessions and any earlier invitation, because a
+/// lost device may hold these. MFA stays enforced, so that a login which is waiting for its code
+/// cannot be completed.
 async fn end_credentials(
     cx: &mut Context<'_>,
     directory: &Directory<'_>,

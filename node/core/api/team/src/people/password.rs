@@ -30,7 +30,8 @@ impl User {
         }
     }
 
-    /// Requires the password. A wrong one counts towards the user's lockout, as it does in a login.
+    /// Fails unless `password` is the user's current one. A wrong password counts towards the
+    /// user's lockout, as it does in a login.
     pub(super) async fn verify(&self, cx: &mut Context<'_>, password: &str) -> Result<(), Error> {
         let lockout = LoginName::new(cx.kernel, &self.mount, &self.name);
         if let Some(lockout) = &lockout

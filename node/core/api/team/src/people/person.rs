@@ -55,7 +55,8 @@ pub(super) struct Membership {
 }
 
 impl Person {
-    /// The entity's name, or the login's if that was generated.
+    /// Returns the name to show: the one from before a removal, or else the entity's. A login name
+    /// takes the place of a generated entity name.
     pub(super) fn name(&self) -> &str {
         match (self.entity.metadata.get(REMOVED), self.logins.first()) {
             (Some(name), _) => name,
@@ -68,7 +69,7 @@ impl Person {
         !self.entity.name.is_empty() && !self.entity.name.starts_with("entity_")
     }
 
-    /// The entity's ID, or without an entity a name such as `userpass:ben`.
+    /// Returns the entity's ID. A user who has no entity yet gets an ID such as `userpass:ben`.
     pub(super) fn id(&self) -> String {
         match self.logins.first() {
             Some(login) if self.entity.id.is_empty() => id_prefix(&login.mount) + &login.name,
@@ -92,7 +93,8 @@ impl Person {
         }
     }
 
-    /// Whether a removal has left neither a login to block nor a role.
+    /// Whether the person was removed, and has neither a role nor a login that must stay blocked.
+    /// Such a person is no longer listed.
     pub(super) fn is_gone(&self) -> bool {
         self.status() == Status::Removed
             && !self.logins.iter().any(Login::exists)
@@ -104,7 +106,8 @@ impl Person {
         groups.chain(self.own_policies().map(|policy| format!("policy:{policy}"))).collect()
     }
 
-    /// The policies of the entity and its users.
+    /// Returns the policies that are attached directly to the entity or to its users, not through a
+    /// group.
     pub(super) fn own_policies(&self) -> impl Iterator<Item = String> {
         let of_entity = self.entity.policies.iter().map(|policy| policy.to_lowercase());
         of_entity.chain(self.logins.iter().flat_map(Login::policies))
@@ -134,12 +137,14 @@ impl Login {
         self.method == Logins::Passwords
     }
 
-    /// Whether the account exists. One in another system is assumed to.
+    /// Whether the user's account exists. An account in another system cannot be checked, so it is
+    /// assumed to exist.
     pub(super) fn exists(&self) -> bool {
         self.user.is_some() || !self.has_password()
     }
 
-    /// Judged by the user's and the mount's settings.
+    /// Whether the token type of the user or of the mount lets this login issue batch tokens, which
+    /// are not stored and so do not appear among the sessions.
     pub(super) fn may_issue_batch_tokens(&self) -> bool {
         self.mount.token_type.ends_with("batch")
             || self.user.as_ref().is_some_and(|user| user.token_type.as_deref() == Some("batch"))
@@ -154,7 +159,8 @@ impl Login {
         self.user.iter().flat_map(|user| &user.policies).map(|it| it.to_lowercase()).collect()
     }
 
-    /// Whether the token came from this user's login, whichever entity that had at the time.
+    /// Whether the token comes from a password login of this user. It compares the user name,
+    /// because the user may have belonged to another entity when the token was issued.
     pub(super) fn issued(&self, token: &TokenRecord) -> bool {
         self.has_password()
             && self.is_mount_of(token)
@@ -174,13 +180,14 @@ impl Login {
     }
 }
 
-/// The role of a group's members, as users write it.
+/// Formats membership of a group as a role: `shop:read` for a role's group, and otherwise
+/// `group:NAME`.
 pub(super) fn role_of(group: &GroupRecord) -> String {
     Role::from_group(&group.name)
         .map_or_else(|| format!("group:{}", group.name), |role| role.to_string())
 }
 
-/// The start of the IDs of a mount's users who have no entity.
+/// Returns the prefix, such as `userpass:`, of the IDs of a mount's users who have no entity.
 pub(super) fn id_prefix(mount: &MountRecord) -> String {
     mount.path.strip_prefix(AUTH_PREFIX).unwrap_or_default().replace('/', ":")
 }

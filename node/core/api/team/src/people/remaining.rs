@@ -10,8 +10,9 @@ use super::directory::Directory;
 use super::show;
 use crate::role::Role;
 
-/// One warning for each policy that still gives access. It leaves out the `added` policies, and the
-/// roles for environments that no `taken` role covered.
+/// Warns of each policy through which the person can still read an environment of a project in
+/// which they lost the `taken` roles. Access that is clearly intended is not reported: that of the
+/// `added` policies, and that of roles for environments which no `taken` role covered.
 pub(super) async fn warnings(
     directory: &Directory<'_>,
     entity_id: &str,
@@ -51,7 +52,8 @@ pub(super) async fn warnings(
     Ok(warnings.collect())
 }
 
-/// Each `PROJECT/ENVIRONMENT` of the roles' projects, and whether one of the roles covers it.
+/// Lists the environments of the roles' projects as `PROJECT/ENVIRONMENT`. Each maps to whether one
+/// of `roles` covers it.
 fn environments(
     directory: &Directory<'_>,
     roles: &[Role],

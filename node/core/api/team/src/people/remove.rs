@@ -118,7 +118,8 @@ async fn clean_up(
     steps::update_entity(cx, person, json!({"name": retired_name(person)})).await
 }
 
-/// Revoking the sessions also ends their leases.
+/// Revokes the person's sessions and the invitations to or from them, and deletes their users in
+/// the auth methods. Revoking a session also revokes its leases.
 async fn end_logins(
     cx: &mut Context<'_>,
     directory: &Directory<'_>,

@@ -17,7 +17,7 @@ use crate::rights::Rights;
 
 #[derive(Default)]
 pub(super) struct Revocation {
-    /// Ends the tokens that the person has or created with any of these.
+    /// Selects the tokens that the person has or created with any of these policies.
     policies: BTreeSet<String>,
     children: bool,
     logins: bool,
@@ -32,12 +32,15 @@ impl Revocation {
         Self { children: true, logins: true, ..Self::default() }
     }
 
-    /// An administrator can give a child token any policy, so a demotion ends all of those.
+    /// Selects the person's tokens that have any of `policies`. A demotion also selects all of
+    /// their child tokens, because an administrator can give a child token any policy.
     pub(super) fn of_policies(policies: BTreeSet<String>, is_demotion: bool) -> Self {
         Self { policies, children: is_demotion, ..Self::default() }
     }
 
-    /// Safe to repeat. What the caller may not revoke becomes a warning.
+    /// Revokes the selected tokens, except the caller's own session. Tokens that the caller may not
+    /// revoke are named in a warning, but a reset fails if it cannot revoke a session. It is safe
+    /// to call again.
     pub(super) async fn run(
         &mut self,
         cx: &mut Context<'_>,
@@ -71,7 +74,8 @@ impl Revocation {
         Ok(())
     }
 
-    /// Ends the caller's own session if that is due. Returns the warnings.
+    /// Revokes the caller's own session if [`Self::run`] selected it, except in a reset. Returns
+    /// all warnings.
     pub(super) async fn finish(mut self, cx: &mut Context<'_>, person: &Person) -> Vec<String> {
         // Callers who reset themselves keep the session that can make another link.
         if self.logins {
@@ -103,7 +107,8 @@ impl Revocation {
         by_kind || token.policies.iter().any(|policy| self.policies.contains(policy))
     }
 
-    /// Only the access history knows batch and orphan tokens. Returns why some may be missing.
+    /// Revokes the selected batch and orphan tokens, which only the access history can trace to the
+    /// person. Returns the reason if some of them may have been missed.
     async fn end_others(
         &mut self,
         cx: &mut Context<'_>,

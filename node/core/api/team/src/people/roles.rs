@@ -39,7 +39,8 @@ pub(super) async fn write(cx: &mut Context<'_>, body: RolesRequest) -> Result<Da
     Ok(Data::new(&Roles { name: person.name().into(), roles })?.with_warnings(warnings))
 }
 
-/// Changes roles for a project, and returns warnings. The caller must hold the lock `roles`.
+/// Adds and removes project roles of an entity, and returns warnings. The caller must hold the lock
+/// `roles`.
 pub(crate) async fn assign(
     cx: &mut Context<'_>,
     entity_id: &str,
@@ -54,7 +55,8 @@ pub(crate) async fn assign(
     change.apply(cx, &directory, &person).await
 }
 
-/// The ID, name and roles of each person who has the policy of any of `roles`, by whatever route.
+/// Lists the people who have the policy of any of `roles`, whether directly, through a group or
+/// through a user's settings. Disabled people are omitted.
 pub(crate) async fn holders(
     cx: &mut Context<'_>,
     roles: &BTreeSet<Role>,

@@ -57,8 +57,8 @@ pub(super) async fn read(cx: &mut Context<'_>) -> Result<Data<people::Person>, E
     Ok(Data::new(&view)?.with_warnings(is_partial.then(|| warning.into())))
 }
 
-/// What any of a person's logins and sessions may do. Each is evaluated separately, because the
-/// rules of one do not restrict another.
+/// Lists the paths that a person can access through any of their logins and sessions. Each login
+/// and session is evaluated separately, because the rules of one do not restrict another.
 pub(super) fn grants(
     directory: &Directory<'_>,
     person: &Person,
@@ -79,7 +79,9 @@ pub(super) fn grants(
     Ok(merged.collect())
 }
 
-/// The policies of each login and session, without those of the entity and its groups.
+/// Returns one set of policies for each of a person's logins and sessions, or none if the person is
+/// disabled. The sets omit the policies of the entity and its groups, which [`Directory::acl`]
+/// adds.
 pub(super) fn policy_sets(person: &Person, sessions: &Sessions) -> BTreeSet<BTreeSet<String>> {
     if person.entity.disabled {
         return BTreeSet::new();

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use super::directory::{Directory, Sessions};
 use super::person::{INVITATION, Person};
 
-/// Checks that the caller may read the person in the path, and locks out other changes of roles.
+/// Starts a change to the person in the request's path. It checks that the caller may read that
+/// person, and returns the directory with a lock that makes other changes of roles wait.
 pub(super) async fn begin<'a>(
     cx: &mut Context<'a>,
 ) -> Result<(Directory<'a>, impl Send + use<'a>), Error> {
@@ -22,7 +23,8 @@ pub(super) async fn begin<'a>(
     Ok((Directory::open(cx).await?, lock))
 }
 
-/// Sends a step. A denial names its path, which differs from the one that the caller requested.
+/// Sends a request with the caller's token. If it is denied, the error names its path, because that
+/// is not the path that the caller requested.
 pub(super) async fn send(
     cx: &mut Context<'_>,
     operation: Operation,
@@ -54,7 +56,8 @@ pub(super) async fn write(cx: &mut Context<'_>, path: &str, body: Value) -> Resu
     send(cx, Operation::Write, path, body).await
 }
 
-/// Not through `identity/entity/id/`, which Vault's `default` policy makes read-only for oneself.
+/// Writes `fields` to the person's entity. It uses `identity/entity`, because Vault's `default`
+/// policy makes a caller's own `identity/entity/id/ID` read-only.
 pub(super) async fn update_entity(
     cx: &mut Context<'_>,
     person: &Person,
@@ -64,7 +67,8 @@ pub(super) async fn update_entity(
     write(cx, "identity/entity", fields).await.map(drop)
 }
 
-/// Gives a user who has never signed in the entity that their first login would create.
+/// Returns the person with an entity. For a user who has never signed in, it creates the entity
+/// that their first login would create.
 pub(super) async fn with_entity(
     cx: &mut Context<'_>,
     directory: &Directory<'_>,
@@ -96,8 +100,8 @@ pub(super) async fn leave(
     send(cx, Operation::Patch, &format!("identity/group/name/{}", group.name), body).await.map(drop)
 }
 
-/// Revokes the sessions, except the caller's token and its ancestors, which later steps need.
-/// Returns the accessor of the oldest ancestor that it spared.
+/// Revokes the sessions, except the caller's token and its ancestors, because later requests need
+/// that token. Returns the accessor of the oldest session that it skipped for this reason, if any.
 pub(super) async fn end_sessions(
     cx: &mut Context<'_>,
     mut sessions: Sessions,

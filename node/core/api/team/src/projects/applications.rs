@@ -53,7 +53,8 @@ pub(super) async fn list(
     Ok(rows)
 }
 
-/// The applications' names in lower case. **The caller must manage the project.**
+/// Lists the names of the project's applications, in lower case. It reads the AppRole mount without
+/// authorization, so **the caller must manage the project.**
 pub(super) async fn names(cx: &mut Context<'_>, project: &Project) -> Result<Vec<String>, Error> {
     let (kernel, mut tx, mut names) = (cx.kernel, newest(cx)?, Vec::new());
     let Some(mount) = kernel.mounts.at(&mut tx)?.get(MOUNT).cloned() else { return Ok(names) };
@@ -108,8 +109,8 @@ pub(super) async fn grant(
     Ok((view, warnings))
 }
 
-/// Revokes `role`, or else all roles, and then the tokens that have them. An application without
-/// roles is deleted.
+/// Revokes `role` from an application, or all of its roles if it is `None`, and then the tokens
+/// that have them. An application that has no role left is deleted.
 pub(super) async fn revoke(
     cx: &mut Context<'_>,
     project: &Project,

@@ -17,7 +17,8 @@ use super::{applications, denied, found, policies, read, send};
 use crate::rights::Rights;
 use crate::role::{Level, Role, check_name};
 
-/// Creates what is missing. Existing secrets and members stay as they are.
+/// Creates a project or adds environments to it, by writing the secrets, policies and groups that
+/// are missing. Existing secrets and members stay as they are.
 pub(super) async fn create(
     cx: &mut Context<'_>,
     body: CreateRequest,
@@ -91,7 +92,8 @@ pub(super) async fn delete(cx: &mut Context<'_>) -> Result<Data<Deleted>, Error>
     Ok(Data::new(&view)?.with_warnings(warnings))
 }
 
-/// Fails before any step if the caller cannot change policies.
+/// Fails unless the caller may change the project's policies, so that a request is not denied
+/// halfway. Returns the caller's rights.
 fn check_administrator(cx: &mut Context<'_>, capability: Capability) -> Result<Rights, Error> {
     let (rights, admin) = (Rights::of(cx)?, Project::requested(cx)?.role(None, Level::Admin));
     match rights.may(capability, &policy_path(&admin)) {
@@ -120,7 +122,8 @@ fn extended(before: &Project, requested: Option<StringList>) -> Result<Project, 
     Ok(project)
 }
 
-/// Policies apply by name, so whatever still names an earlier project's would get the new one.
+/// Fails if a role's group already exists, or if anything already names a role's policy. Policies
+/// apply by name, so whatever remains of a deleted project would gain access to the new one.
 async fn check_unused(cx: &mut Context<'_>, roles: &[&Role]) -> Result<(), Error> {
     let mut left = holders(cx, roles).await?;
     for role in roles {
@@ -140,7 +143,8 @@ async fn check_unused(cx: &mut Context<'_>, roles: &[&Role]) -> Result<(), Error
     )))
 }
 
-/// Describes the first subjects that name the policy of one of `roles`.
+/// Describes the first [`HOLDERS_SHOWN`] entities, groups, login roles and tokens that name the
+/// policy of one of `roles`, for use in a message.
 async fn holders(cx: &mut Context<'_>, roles: &[&Role]) -> Result<Vec<String>, Error> {
     #[derive(Default, Deserialize)]
     struct Page {

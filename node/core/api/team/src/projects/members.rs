@@ -16,8 +16,8 @@ use super::{applications, read};
 use crate::people;
 use crate::role::{self, Level, Role};
 
-/// The people and subgroups of the project's groups, and the people who have its policies in
-/// another way, sorted by name.
+/// Lists the project's members, sorted by name: the people and subgroups in its roles' groups, and
+/// the people who have its policies in another way.
 pub(super) async fn list(cx: &mut Context<'_>, project: &Project) -> Result<Vec<Member>, Error> {
     let mut roles: BTreeMap<(MemberKind, String), Vec<String>> = BTreeMap::new();
     for role in &project.roles {
@@ -68,7 +68,8 @@ pub(super) async fn grant(
     Ok((Assignment { person: Some(name.into()), roles, ..Assignment::default() }, warnings))
 }
 
-/// Revokes `role`, or else all roles in the project.
+/// Revokes `role` from a person, or all of their roles in the project if it is `None`. Returns
+/// their remaining roles, and warnings.
 pub(super) async fn revoke(
     cx: &mut Context<'_>,
     project: &Project,
@@ -118,7 +119,8 @@ fn find(cx: &Context<'_>, name: &str) -> Result<EntityRecord, Error> {
     })
 }
 
-/// Prefers a login name to a generated one. The login name of an AppRole is a credential.
+/// Returns the name to show for an entity. A generated name is replaced by the first login name,
+/// unless that is an AppRole's role ID, which is a credential.
 fn display_name(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -142,7 +144,7 @@ fn has_secret_aliases(kernel: &Kernel, mount: &MountRecord) -> bool {
         || mount.plugin().is_some_and(|(name, _)| name == "approle")
 }
 
-/// Includes the roles that the person has through other groups.
+/// Returns the person's roles in the project, including those that they have through other groups.
 fn roles_of(
     cx: &Context<'_>,
     project: &Project,

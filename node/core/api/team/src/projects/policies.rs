@@ -14,7 +14,8 @@ pub(super) fn text(project: &Project, role: &Role) -> String {
     }
 }
 
-/// Whether `stored` is the unedited text for the environments in its first line.
+/// Whether the stored policy is exactly what [`text`] generates for the environments that its first
+/// line names. If so, nobody has edited it, and it is safe to overwrite.
 pub(super) fn is_generated(project: &Project, role: &Role, stored: &str) -> bool {
     let heading = stored.lines().next().and_then(|line| line.split_once(", for "));
     heading.is_some_and(|(_, names)| {
@@ -70,9 +71,9 @@ fn secret_rules(level: Level) -> &'static [(&'static str, &'static [&'static str
     }
 }
 
-/// The rules with which an admin manages members and applications. They do not allow `role_id`,
-/// which selects the entity of a login, metadata, which policy templates read, or batch tokens,
-/// which cannot be revoked with their role.
+/// Builds the rules with which a project's admin manages its members and applications. They do not
+/// allow setting `role_id`, which selects the entity of a login; metadata, which policy templates
+/// read; or batch tokens, which cannot be revoked with their role.
 fn delegation(prefix: &str) -> String {
     format!(
         r#"

@@ -20,7 +20,7 @@ pub(super) struct Project {
 }
 
 impl Project {
-    /// The namespace's projects by name.
+    /// Loads all projects of the namespace, keyed by name.
     pub(super) fn all(cx: &Context<'_>) -> Result<BTreeMap<String, Self>, Error> {
         let mut all = BTreeMap::new();
         for policy in policy_store::names(&mut newest(cx)?)? {
@@ -33,13 +33,15 @@ impl Project {
         Ok(all)
     }
 
-    /// The project in the request's path, which need not exist.
+    /// Loads the project that the request's path names. If it does not exist, the result has no
+    /// roles.
     pub(super) fn requested(cx: &Context<'_>) -> Result<Self, Error> {
         check_name("project", cx.name())?;
         Ok(Self::all(cx)?.remove(cx.name()).unwrap_or_else(|| Self::new(cx.name())))
     }
 
-    /// The project in the request's path. A missing and a hidden one get the same error.
+    /// Loads the project that the request's path names. Fails with the same error whether it does
+    /// not exist or the caller has no access, so that its existence is not revealed.
     pub(super) fn visible(cx: &Context<'_>, rights: &Rights) -> Result<Self, Error> {
         Some(Self::requested(cx)?).filter(|project| project.is_visible(rights)).ok_or_else(|| {
             let name = cx.name();
@@ -62,7 +64,8 @@ impl Project {
         rights.may(Capability::Patch, &group_path(&self.role(None, Level::Admin)))
     }
 
-    /// In the order in which a change usually passes through them.
+    /// Returns the names of the environments in the order of a typical deployment: development
+    /// first, and production last.
     pub(super) fn environments(&self) -> Vec<&str> {
         let names = self.roles.iter().filter_map(|role| match role {
             Role::Project { environment, .. } => environment.as_deref(),
@@ -99,7 +102,7 @@ impl Project {
         Role::Project { project: self.name.clone(), environment, level }
     }
 
-    /// Whether the role belongs to it, but has no policy.
+    /// Whether `role` should exist in this project, but its policy has been deleted.
     pub(super) fn lacks_policy_of(&self, role: &Role) -> bool {
         let Role::Project { project, environment, .. } = role else { return false };
         *project == self.name
@@ -107,17 +110,18 @@ impl Project {
             && environment.as_deref().is_none_or(|name| self.environments().contains(&name))
     }
 
-    /// Its roles among these policies.
+    /// Returns the project's roles whose policies are in `policies`.
     pub(super) fn roles_in(&self, policies: &[String]) -> Vec<Role> {
         self.roles.iter().filter(|role| policies.contains(&role.policy())).cloned().collect()
     }
 
-    /// An API path of an environment's secret. `kind` is `data`, for example.
+    /// Builds an API path of an environment's secret. `kind` is the KV prefix, such as `data` or
+    /// `metadata`.
     pub(super) fn path(&self, kind: &str, environment: &str) -> String {
         format!("secret/{kind}/{}/{environment}", self.name)
     }
 
-    /// The start of the names of its policies, groups and applications.
+    /// Returns the prefix that the names of the project's policies, groups and AppRoles share.
     pub(super) fn prefix(&self) -> String {
         format!("project.{}.", self.name)
     }
@@ -143,12 +147,13 @@ pub(super) fn policy_path(role: &Role) -> String {
     format!("sys/policies/acl/{}", role.policy())
 }
 
-/// The name of the lock that orders the changes to the requested project.
+/// Returns the name of the lock that serializes changes to the requested project.
 pub(super) fn lock_name(cx: &Context<'_>) -> String {
     format!("projects/{}", cx.name())
 }
 
-/// A view that includes the request's steps so far, and what happened while it awaited a lock.
+/// Opens a transaction on the latest state. Unlike the request's own transaction, it includes what
+/// the request's steps have written, and what others wrote while it waited for a lock.
 pub(super) fn newest(cx: &Context<'_>) -> Result<Transaction, Error> {
     let mut tx = cx.kernel.transaction();
     cx.kernel.enter(&mut tx, cx.tx.namespace()).map(|()| tx)

@@ -69,7 +69,8 @@ pub(super) async fn serve(
     Data::new(&Promotion { changes, from_version, to_version, written: writes })
 }
 
-/// The paths of the source and the target. A preview fails if its promotion would be denied.
+/// Validates the request, and returns the data paths of the source and the target. It checks the
+/// caller's access to both, so that a dry run fails if the promotion would be denied.
 fn paths(
     cx: &mut Context<'_>,
     PromoteRequest { from, to, keys, .. }: &PromoteRequest,
@@ -105,7 +106,8 @@ async fn write(
     cx.send_request(step).await.map(drop)
 }
 
-/// Clients escape strings differently.
+/// Whether two JSON values are equal. Strings are decoded before they are compared, because clients
+/// escape them differently.
 fn is_same(one: &RawValue, other: &RawValue) -> bool {
     let text = |value: &RawValue| serde_json::from_str::<String>(value.get()).ok();
     one.get() == other.get() || text(one).is_some_and(|one| text(other) == Some(one))

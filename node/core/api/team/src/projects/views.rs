@@ -19,7 +19,7 @@ pub(super) fn list(cx: &mut Context<'_>) -> Result<Data<Projects>, Error> {
     Data::new(&Projects { keys: key_info.keys().cloned().collect(), key_info })
 }
 
-/// Only those who manage the project see its members and applications.
+/// Describes a project. Its members and applications are included only for a caller who manages it.
 pub(super) async fn show(cx: &mut Context<'_>) -> Result<Data<projects::Project>, Error> {
     let rights = Rights::of(cx)?;
     let project = Project::visible(cx, &rights)?;

@@ -17,6 +17,7 @@
 pub mod history;
 pub mod leaks;
 pub mod lost_writes;
+pub mod notifications;
 pub mod people;
 pub mod projects;
 pub mod status;

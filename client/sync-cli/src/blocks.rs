@@ -2,7 +2,7 @@
 
 use clap::Args;
 use conclave_conventions::output::Output;
-use serde_json::json;
+use conclave_routes::sync::{self, BlockRequest};
 
 use crate::client::{Approval, Client, Error, Session};
 use crate::report;
@@ -22,26 +22,27 @@ pub struct Block {
 impl Block {
     pub(crate) async fn run<S: Session>(&self, client: &Client<'_, S>) -> Result<Output, S::Error> {
         let (path, action) = (&self.path, format!("blocking {}", self.path));
-        let preview = json!({"path": path, "dry_run": true});
-        let preview = client.write(&action, "blocks/set", &preview).await?;
-        if preview["exists"] == false && !self.allow_missing {
+        let call =
+            |dry_run| sync::SET_BLOCK.call(&[], &BlockRequest { path: path.clone(), dry_run });
+        let preview = client.send(&action, call(true)).await?;
+        if preview.data.exists == Some(false) && !self.allow_missing {
             let advice = "check the path, or add -allow-missing to block it in advance";
             return Err(Error::Server(format!("{path} does not exist; {advice}")).into());
         }
-        let plan = format!("Plan: {} to delete.\n", preview["removes"]);
+        let plan = format!("Plan: {} to delete.\n", preview.data.removes);
         if self.approval.dry_run {
-            return Ok(client.output(&preview, plan));
+            return Ok(client.output(&preview.document, plan));
         }
         client.confirm(&self.approval, &plan, &format!("Block {path} and delete its copies"))?;
-        let result = client.write(&action, "blocks/set", &json!({"path": path})).await?;
-        let text = match result["removes"] == 0 {
+        let result = client.send(&action, call(false)).await?;
+        let text = match result.data.removes == 0 {
             true => format!("Success! Blocked {path}\n"),
             false => format!(
                 "Blocked {path}\nIts copies are being deleted; `conclave sync status -wait` shows \
                  the result.\n"
             ),
         };
-        Ok(client.output(&result, text))
+        Ok(client.output(&result.document, text))
     }
 }
 
@@ -55,18 +56,20 @@ pub struct Unblock {
 impl Unblock {
     pub(crate) async fn run<S: Session>(&self, client: &Client<'_, S>) -> Result<Output, S::Error> {
         let path = &self.path;
-        client
-            .write(&format!("unblocking {path}"), "blocks/remove", &json!({"path": path}))
-            .await?;
+        let request = BlockRequest { path: path.clone(), dry_run: false };
+        client.send(&format!("unblocking {path}"), sync::REMOVE_BLOCK.call(&[], &request)).await?;
         Ok(Output::success(client.format, &format!("Unblocked {path}")))
     }
 }
 
 pub(crate) async fn list<S: Session>(client: &Client<'_, S>) -> Result<Output, S::Error> {
-    let response = client.read("blocks").await?;
-    let text = match report::list(&response["blocks"]) {
-        [] => "This namespace has set no blocks.".into(),
-        blocks => report::table(&["Path", "Created", "By"], blocks),
+    let response = client.read(sync::BLOCKS).await?;
+    let row = |block: &sync::Block| {
+        [block.path.clone(), report::time(block.created_at.as_deref()), block.created_by.clone()]
     };
-    Ok(client.output(&response, format!("{}\n", text.trim_end())))
+    let text = match response.data.blocks.as_slice() {
+        [] => "This namespace has set no blocks.".into(),
+        blocks => report::table(["Path", "Created", "By"], blocks.iter().map(row)),
+    };
+    Ok(client.output(&response.document, format!("{}\n", text.trim_end())))
 }

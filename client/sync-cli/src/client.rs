@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Write, stderr};
 
 use clap::Args;
-use conclave_conventions::output::{Format, Output};
+use conclave_conventions::output::{Format, Output, plain};
+use conclave_routes::sync::{self, Items, ItemsQuery, Page, PlanItem, PlanRequest};
+use conclave_routes::{Call, Method, Route};
 use conclave_sdk::Operation;
+use serde::Deserialize as _;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::report::{escaped, list};
+use crate::report::escaped;
 
 /// The cluster and the user, as the CLI reaches them.
 pub trait Session {
@@ -73,6 +77,13 @@ pub(crate) struct Approval {
     yes: bool,
 }
 
+/// The data of a response.
+pub(crate) struct Typed<T> {
+    pub(crate) data: T,
+    /// What the server sent. `-format=json` prints this, so that it has a newer server's fields too.
+    pub(crate) document: Value,
+}
+
 /// Sends requests to paths below `sys/sync/`.
 pub(crate) struct Client<'a, S> {
     session: &'a S,
@@ -86,38 +97,40 @@ impl<'a, S: Session> Client<'a, S> {
         Self { session, format, warnings: RefCell::default() }
     }
 
-    pub(crate) async fn read(&self, path: &str) -> Result<Value, S::Error> {
-        self.send(&format!("reading sys/sync/{path}"), Operation::Read, path, None, None).await
-    }
-
-    pub(crate) async fn write(
+    pub(crate) async fn read<T: DeserializeOwned + Default>(
         &self,
-        action: &str,
-        path: &str,
-        body: &Value,
-    ) -> Result<Value, S::Error> {
-        self.send(action, Operation::Write, path, None, Some(body)).await
+        route: Route<(), T>,
+    ) -> Result<Typed<T>, S::Error> {
+        self.send(&format!("reading {}", route.pattern), route.call(&[], &())).await
     }
 
     /// Returns the response's data, and prints its warnings.
-    pub(crate) async fn send(
+    pub(crate) async fn send<T: DeserializeOwned + Default>(
         &self,
         action: &str,
-        operation: Operation,
-        path: &str,
-        parameter: Option<(&str, &str)>,
-        body: Option<&Value>,
-    ) -> Result<Value, S::Error> {
-        let query =
-            parameter.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
-        let request = Request { action, operation, path: format!("sys/sync/{path}"), query, body };
+        call: Call<T>,
+    ) -> Result<Typed<T>, S::Error> {
+        let no_fields = json!({});
+        let (query, body) = match call.method {
+            Method::Get | Method::List => (call.query(), None),
+            // A proxy may drop the body of a DELETE.
+            Method::Delete => {
+                let fields = call.parameters.as_object().into_iter().flatten();
+                (fields.map(|(name, value)| (name.clone(), plain(value))).collect(), None)
+            }
+            Method::Post | Method::Patch => (BTreeMap::new(), call.body().or(Some(&no_fields))),
+        };
+        let (operation, path) = (Operation::of(call.method), call.path.clone());
+        let request = Request { action, operation, path, query, body };
         let reply = Box::pin(self.session.send(request)).await?;
         for warning in reply.warnings {
             if self.warnings.borrow_mut().insert(warning.clone()) {
                 tell(&format!("warning: {}", escaped(&warning)));
             }
         }
-        Ok(reply.data)
+        let data = Option::<T>::deserialize(&reply.data)
+            .map_err(|_| Error::Server("the response has an unexpected form".into()))?;
+        Ok(Typed { data: data.unwrap_or_default(), document: reply.data })
     }
 
     pub(crate) fn has_warned(&self) -> bool {
@@ -125,46 +138,47 @@ impl<'a, S: Session> Client<'a, S> {
     }
 
     /// All pages of a destination's items, as one response.
-    pub(crate) async fn items(&self, destination: &str) -> Result<Value, S::Error> {
+    pub(crate) async fn items(&self, destination: &str) -> Result<Items, S::Error> {
         let action = format!("reading the items of {destination}");
-        let path = format!("destinations/{destination}/items");
-        let (mut items, mut after) = (Vec::new(), None::<String>);
+        let (mut items, mut query) = (Vec::new(), ItemsQuery::default());
         loop {
-            let parameter = after.as_deref().map(|after| ("after", after));
-            let mut page = self.send(&action, Operation::Read, &path, parameter, None).await?;
-            items.extend_from_slice(list(&page["items"]));
-            after = next(&page);
-            if after.is_none() {
-                let (counts, held) = (page["counts"].take(), page["held"].take());
-                return Ok(json!({"counts": counts, "held": held, "items": items}));
+            let call = sync::ITEMS.call(&segments(destination), &query);
+            let page = self.send(&action, call).await?.data;
+            items.extend(page.items);
+            query.after = page.next.unwrap_or_default();
+            if query.after.is_empty() {
+                return Ok(Items { counts: page.counts, held: page.held, items, next: None });
             }
         }
     }
 
-    /// The `items` of all pages of a POST.
-    pub(crate) async fn pages(
+    /// The items of all pages. `call` builds the request for the page after a cursor.
+    pub(crate) async fn pages<T: DeserializeOwned + Default>(
         &self,
         action: &str,
-        path: &str,
-        mut body: Value,
-    ) -> Result<Vec<Value>, S::Error> {
-        let mut items = Vec::new();
+        call: impl Fn(Option<String>) -> Call<Page<T>>,
+    ) -> Result<Vec<T>, S::Error> {
+        let (mut items, mut after) = (Vec::new(), None);
         loop {
-            let page = self.write(action, path, &body).await?;
-            items.extend_from_slice(list(&page["items"]));
-            let Some(after) = next(&page) else { return Ok(items) };
-            body["after"] = after.into();
+            let page = self.send(action, call(after)).await?.data;
+            items.extend(page.items);
+            after = page.next.filter(|next| !next.is_empty());
+            if after.is_none() {
+                return Ok(items);
+            }
         }
     }
 
-    /// What the destination would do after the change in `body`.
+    /// What the destination would do after the change in `request`.
     pub(crate) async fn plan(
         &self,
         destination: &str,
-        body: Value,
-    ) -> Result<Vec<Value>, S::Error> {
-        let path = format!("destinations/{destination}/plan");
-        self.pages(&format!("planning for {destination}"), &path, body).await
+        request: &PlanRequest,
+    ) -> Result<Vec<PlanItem>, S::Error> {
+        let call = |after| {
+            sync::PLAN.call(&segments(destination), &PlanRequest { after, ..request.clone() })
+        };
+        self.pages(&format!("planning for {destination}"), call).await
     }
 
     /// Prints the plan on standard error, and fails if the user declines `action`.
@@ -192,6 +206,7 @@ pub(crate) fn tell(text: &str) {
     let _ = writeln!(stderr(), "{text}");
 }
 
-fn next(page: &Value) -> Option<String> {
-    page["next"].as_str().filter(|next| !next.is_empty()).map(str::to_owned)
+/// Splits `TYPE/NAME` into the parameters of a destination's routes.
+pub(crate) fn segments(destination: &str) -> [&str; 2] {
+    destination.split_once('/').unwrap_or((destination, "")).into()
 }

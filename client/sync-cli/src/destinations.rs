@@ -2,13 +2,16 @@
 
 use clap::Args;
 use conclave_conventions::output::Output;
-use conclave_sdk::Operation;
+use conclave_routes::fields::Boolean;
+use conclave_routes::sync::{
+    self, DeleteRequest, Item, PlanAction, PlanItem, PlanRequest, Settings, Status,
+};
 use conclave_workstation::values;
 use serde_json::{Value, json};
 
-use crate::client::{Approval, Client, Error, Session};
-use crate::report::{self, count, list, text};
-use crate::wait::{Progress, Wait};
+use crate::client::{Approval, Client, Error, Session, segments};
+use crate::report::{self, count, escaped};
+use crate::wait::{Outcome, Progress, Wait};
 
 #[derive(Debug, Args)]
 pub struct Destination {
@@ -30,7 +33,8 @@ impl Destination {
         &self,
         client: &Client<'_, S>,
     ) -> Result<Output, S::Error> {
-        Ok(plan_only(client, &client.plan(&self.resolve(client).await?, json!({})).await?))
+        let name = self.resolve(client).await?;
+        Ok(plan_only(client, &client.plan(&name, &PlanRequest::default()).await?))
     }
 
     pub(crate) async fn reconcile<S: Session>(
@@ -38,8 +42,8 @@ impl Destination {
         client: &Client<'_, S>,
     ) -> Result<Output, S::Error> {
         let name = self.resolve(client).await?;
-        let path = format!("destinations/{name}/reconcile");
-        client.write(&format!("reconciling {name}"), &path, &json!({})).await?;
+        let call = sync::RECONCILE.call(&segments(&name), &());
+        client.send(&format!("reconciling {name}"), call).await?;
         let text = format!(
             "Requested a drift check of {name}. `conclave sync plan {name}` shows what still differs.\n"
         );
@@ -48,9 +52,14 @@ impl Destination {
 }
 
 /// The output of a dry run. It fails if an item would.
-pub(crate) fn plan_only<S: Session>(client: &Client<'_, S>, plan: &[Value]) -> Output {
+pub(crate) fn plan_only<S: Session>(client: &Client<'_, S>, plan: &[PlanItem]) -> Output {
     let output = client.output(&json!({"items": plan}), report::plan(plan));
-    report::failing(output, count(plan, "action", "error") > 0)
+    report::failing(output, plan.iter().any(|item| item.action == PlanAction::Error))
+}
+
+/// Makes an entry of a plan that leaves the item as it is.
+pub(crate) fn unchanged(item: &Item) -> PlanItem {
+    PlanItem { id: item.id.clone(), action: PlanAction::None, ..PlanItem::default() }
 }
 
 /// The `TYPE/NAME` of a destination, whose type may be omitted.
@@ -61,9 +70,9 @@ pub(crate) async fn resolve<S: Session>(
     if name.contains('/') {
         return Ok(qualified(name)?.to_owned());
     }
-    let status = client.read("status").await?;
-    let found = list(&status["destinations"]).iter().filter(|one| one["name"] == name);
-    let found = Vec::from_iter(found.map(|one| format!("{}/{name}", text(&one["type"]))));
+    let summary = client.read(sync::SUMMARY).await?.data;
+    let found = summary.destinations.iter().filter(|one| one.name == name);
+    let found = Vec::from_iter(found.map(|one| format!("{}/{name}", escaped(&one.kind))));
     let error = match &found[..] {
         [one] => return Ok(one.clone()),
         [] => {
@@ -104,15 +113,18 @@ impl Connect {
     pub(crate) async fn run<S: Session>(&self, client: &Client<'_, S>) -> Result<Output, S::Error> {
         let name = qualified(&self.destination)?;
         let settings = values::parse(&self.settings, std::io::stdin());
-        let body = Value::Object(settings.map_err(|error| Error::Local(error.to_string()))?);
-        let path = format!("destinations/{name}");
-        let saved = client.write(&format!("saving destination {name}"), &path, &body).await?;
+        let mut call = sync::WRITE_DESTINATION.call(&segments(name), &Settings::new());
+        // `Route::call` would leave out a `null`, which empties a setting.
+        call.parameters = Value::Object(settings.map_err(|error| Error::Local(error.to_string()))?);
+        let saved = client.send(&format!("saving destination {name}"), call).await?;
         // A failed connection check is a warning.
         let text = match client.has_warned() {
             true => format!("Saved destination {name}, with warnings.\n"),
-            false => format!("Success! Saved destination {name}: {}\n", text(&saved["address"])),
+            false => {
+                format!("Success! Saved destination {name}: {}\n", escaped(&saved.data.address))
+            }
         };
-        Ok(client.output(&saved, text))
+        Ok(client.output(&saved.document, text))
     }
 }
 
@@ -135,38 +147,46 @@ pub struct Disconnect {
 impl Disconnect {
     pub(crate) async fn run<S: Session>(&self, client: &Client<'_, S>) -> Result<Output, S::Error> {
         let name = self.destination.resolve(client).await?;
-        let path = format!("destinations/{name}");
-        let items = client.items(&name).await?;
-        let (parameter, question) = match (self.purge, self.keep) {
-            (true, _) => (Some(("purge", "true")), format!("Delete {name} and its copies")),
-            (_, true) => {
-                (Some(("force_delete", "true")), format!("Delete {name}, but not its copies"))
-            }
-            _ if list(&items["items"]).is_empty() => (None, format!("Delete {name}")),
+        let items = client.items(&name).await?.items;
+        let question = match (self.purge, self.keep) {
+            (true, _) => format!("Delete {name} and its copies"),
+            (_, true) => format!("Delete {name}, but not its copies"),
+            _ if items.is_empty() => format!("Delete {name}"),
             _ => {
                 let advice = "use -purge to delete their copies, or -keep to leave them";
                 return Err(Error::Server(format!("{name} still has items; {advice}")).into());
             }
         };
+        let flag = |is_set: bool| is_set.then_some(Boolean(true));
+        let (purge, force_delete) = (flag(self.purge), flag(self.keep));
         let plan = match self.purge {
-            true => client.plan(&name, json!({"remove": true})).await?,
-            false => Vec::from_iter(list(&items["items"]).iter().map(
-                |item| json!({"action": "none", "name": item["name"], "region": item["region"]}),
-            )),
+            true => {
+                client.plan(&name, &PlanRequest { remove: purge, ..Default::default() }).await?
+            }
+            false => items.iter().map(unchanged).collect(),
         };
-        if self.approval.dry_run {
+        if self.approval.dry_run && self.purge {
             return Ok(plan_only(client, &plan));
+        } else if self.approval.dry_run {
+            let entry = |it: &PlanItem| json!({"action": it.action, "name": it.id.name, "region": it.id.region});
+            let document = json!({"items": Vec::from_iter(plan.iter().map(entry))});
+            return Ok(client.output(&document, report::plan(&plan)));
         }
         client.confirm(&self.approval, &report::plan(&plan), &question)?;
-        let action = format!("deleting destination {name}");
-        client.send(&action, Operation::Delete, &path, parameter, None).await?;
+        let request = DeleteRequest { purge, force_delete, wait: None };
+        let call = sync::DELETE_DESTINATION.call(&segments(&name), &request);
+        client.send(&format!("deleting destination {name}"), call).await?;
         let poll = async || match client.items(&name).await {
-            Err(error) if S::is_not_found(&error) => Ok((Progress::Done, json!({"items": []}))),
+            Err(error) if S::is_not_found(&error) => {
+                let document = json!({"items": []});
+                Ok((Progress::Done, Outcome { held: None, items: Vec::new(), document }))
+            }
             Err(error) => Err(error),
             Ok(left) => {
-                let items = list(&left["items"]);
-                let is_stuck = !items.is_empty() && count(items, "status", "failed") == items.len();
-                Ok((Progress::of(!is_stuck, is_stuck, &left), left))
+                let (document, held, items) = (report::document(&left), left.held, left.items);
+                let is_stuck = !items.is_empty() && count(&items, Status::Failed) == items.len();
+                let progress = Progress::of(!is_stuck, is_stuck, held.is_some());
+                Ok((progress, Outcome { held, items, document }))
             }
         };
         let (progress, result) = self.wait.until(poll).await?;

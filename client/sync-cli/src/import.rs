@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use conclave_conventions::output::Output;
-use serde_json::{Value, json};
+use conclave_routes::sync::{
+    self, Granularity, ImportAction, ImportItem, ImportRequest, PlanItem, SetRequest, SourceRequest,
+};
+use serde_json::json;
 
-use crate::client::{Approval, Client, Session, tell};
-use crate::destinations::Destination;
-use crate::report::{self, count};
+use crate::client::{Approval, Client, Session, segments, tell};
+use crate::destinations::{Destination, unchanged};
+use crate::report::{self, label};
 use crate::sources::{adopt, associate, normalize};
 use crate::wait::Wait;
 
@@ -39,7 +42,7 @@ impl Import {
         let name = self.destination.resolve(client).await?;
         let plan = self.request(client, &name, true).await?;
         let preview = self.summary(&plan, "Plan", "to import");
-        if self.approval.dry_run || count(&plan, "action", "create") == 0 {
+        if self.approval.dry_run || count(&plan, ImportAction::Create) == 0 {
             return Ok(self.output(client, &plan, preview));
         }
         let adoption = if self.adopt { ", and manage them from here" } else { "" };
@@ -54,9 +57,9 @@ impl Import {
         tell(&summary);
         let expected = manage(client, &name, &items).await?;
         let (progress, mut result) = self.wait.for_plan(client, &name, &expected).await?;
-        let text = report::items(report::list(&result["items"]));
-        result["imported"] = items.clone().into();
-        let output = self.judge(client.output(&result, text), &items);
+        let text = report::items(&result.items);
+        result.document["imported"] = json!(items);
+        let output = self.judge(client.output(&result.document, text), &items);
         Ok(progress.conclude(output, &result, &name))
     }
 
@@ -65,38 +68,51 @@ impl Import {
         client: &Client<'_, S>,
         destination: &str,
         dry_run: bool,
-    ) -> Result<Vec<Value>, S::Error> {
-        let mut body = json!({"path": normalize(self.path.trim()) + "/", "dry_run": dry_run});
-        body["for_adoption"] = self.adopt.into();
-        for (field, value) in [("prefix", &self.prefix), ("region", &self.region)] {
-            if let Some(value) = value {
-                body[field] = value.as_str().into();
-            }
-        }
-        let path = format!("destinations/{destination}/import");
-        client.pages(&format!("importing from {destination}"), &path, body).await
+    ) -> Result<Vec<ImportItem>, S::Error> {
+        let call = |after: Option<String>| {
+            let request = ImportRequest {
+                path: normalize(self.path.trim()) + "/",
+                prefix: self.prefix.clone().unwrap_or_default(),
+                region: self.region.clone().unwrap_or_default(),
+                dry_run,
+                for_adoption: self.adopt,
+                after: after.unwrap_or_default(),
+                limit: 0,
+            };
+            sync::IMPORT.call(&segments(destination), &request)
+        };
+        client.pages(&format!("importing from {destination}"), call).await
     }
 
-    fn summary(&self, items: &[Value], heading: &str, created: &str) -> String {
-        let table = report::table(&["Action", "Name", "Path", "Error"], items);
+    fn summary(&self, items: &[ImportItem], heading: &str, created: &str) -> String {
+        let rows = items.iter().map(|ImportItem { name, path, action, error, .. }| {
+            [label(action), name.clone(), path.clone(), error.clone().unwrap_or_default()]
+        });
+        let table = report::table(["Action", "Name", "Path", "Error"], rows);
         let adoption = if self.adopt && heading == "Plan" { " and adopt" } else { "" };
         let [new, existing, own, errors] =
-            ["create", "exists", "skip", "error"].map(|action| count(items, "action", action));
+            [ImportAction::Create, ImportAction::Exists, ImportAction::Skip, ImportAction::Error]
+                .map(|action| count(items, action));
         format!(
             "{table}{heading}: {new} {created}{adoption}, {existing} already in the folder, {own} \
              written by a sync, {errors} with errors.\n"
         )
     }
 
-    fn output<S: Session>(&self, client: &Client<'_, S>, items: &[Value], text: String) -> Output {
+    fn output<S: Session>(
+        &self,
+        client: &Client<'_, S>,
+        items: &[ImportItem],
+        text: String,
+    ) -> Output {
         self.judge(client.output(&json!({"items": items}), text), items)
     }
 
     /// Fails if a secret is not imported, or was to be adopted and is not.
-    fn judge(&self, output: Output, items: &[Value]) -> Output {
-        let is_left = self.adopt && count(items, "action", "exists") > 0;
+    fn judge(&self, output: Output, items: &[ImportItem]) -> Output {
+        let is_left = self.adopt && count(items, ImportAction::Exists) > 0;
         let output = output.with_notes(if is_left { NOT_ADOPTED } else { "" });
-        report::failing(output, is_left || count(items, "action", "error") > 0)
+        report::failing(output, is_left || count(items, ImportAction::Error) > 0)
     }
 }
 
@@ -104,23 +120,30 @@ impl Import {
 async fn manage<S: Session>(
     client: &Client<'_, S>,
     destination: &str,
-    items: &[Value],
-) -> Result<Vec<Value>, S::Error> {
-    let created = items.iter().filter(|item| item["action"] == "create");
+    items: &[ImportItem],
+) -> Result<Vec<PlanItem>, S::Error> {
+    let created = items.iter().filter(|item| item.action == ImportAction::Create);
     for item in created.clone() {
         // Text was imported as the one key of its secret.
-        let granularity = if item["is_object"] == true { "secret-path" } else { "secret-key" };
-        // The template is the name as a string constant, so no part of it is run.
-        let template = format!("{{{{ {} }}}}", item["name"]);
-        let body = json!({"path": item["path"], "granularity": granularity, "secret_name_template": template});
-        associate(client, destination, &body).await?;
+        let granularity =
+            if item.is_object { Granularity::SecretPath } else { Granularity::SecretKey };
+        let request = SetRequest {
+            source: SourceRequest { path: item.path.clone(), ..SourceRequest::default() },
+            granularity: label(&granularity),
+            // The template is the name as a string constant, so no part of it is run.
+            secret_name_template: format!("{{{{ {} }}}}", json!(item.name)),
+        };
+        associate(client, destination, &request).await?;
     }
+    let names = BTreeSet::from_iter(created.map(|item| &item.name));
     // The server refuses a name that no source yields, which proves that each maps back.
-    adopt(client, destination, created.clone()).await?;
-    let names = BTreeSet::from_iter(created.map(|item| item["name"].as_str()));
-    let mut expected = report::list(&client.items(destination).await?["items"]).to_vec();
-    expected.retain(|item| names.contains(&item["name"].as_str()));
-    Ok(expected)
+    adopt(client, destination, names.iter().copied()).await?;
+    let all = client.items(destination).await?.items;
+    Ok(all.iter().filter(|item| names.contains(&item.id.name)).map(unchanged).collect())
+}
+
+fn count(items: &[ImportItem], action: ImportAction) -> usize {
+    items.iter().filter(|item| item.action == action).count()
 }
 
 const NOT_ADOPTED: &str = "error: the secrets that are already in the folder are not adopted, because \

@@ -2,15 +2,24 @@
 
 use conclave_conventions::exit;
 use conclave_conventions::output::{self, Output};
-use serde_json::Value;
+use conclave_routes::sync::{Item, ItemId, Items, PlanAction, PlanItem, Status};
+use serde::Serialize;
+use serde_json::{Value, json};
 
 /// A plan's changes and errors, and a line that counts them.
-pub(crate) fn plan(items: &[Value]) -> String {
-    let changes = items.iter().filter(|item| item["action"] != "none");
-    let table = table(&["Action", "Name", "Region", "Source", "Version", "Note", "Error"], changes);
-    let [create, update, delete, same, errors] =
-        ["create", "update", "delete", "none", "error"].map(|it| count(items, "action", it));
-    let adopt = match count(items, "action", "adopt") {
+pub(crate) fn plan(items: &[PlanItem]) -> String {
+    let changes = items.iter().filter(|item| item.action != PlanAction::None);
+    let rows = changes.map(|PlanItem { id, version, action, error, note }| {
+        let (name, region, note) = (id.name.clone(), id.region.clone(), note.clone());
+        let version = versions(*version, 0);
+        [label(action), name, region, source(id), version, note.unwrap_or_default(), error.clone()]
+    });
+    let table = table(["Action", "Name", "Region", "Source", "Version", "Note", "Error"], rows);
+    let count = |action| items.iter().filter(|item| item.action == action).count();
+    let [create, update, delete] =
+        [PlanAction::Create, PlanAction::Update, PlanAction::Delete].map(count);
+    let [same, errors] = [PlanAction::None, PlanAction::Error].map(count);
+    let adopt = match count(PlanAction::Adopt) {
         0 => String::new(),
         count => format!(" {count} to adopt and overwrite,"),
     };
@@ -21,54 +30,66 @@ pub(crate) fn plan(items: &[Value]) -> String {
 }
 
 /// The items, and a line that counts them.
-pub(crate) fn items(items: &[Value]) -> String {
-    let columns = ["Name", "Region", "Source", "Version", "Status", "Updated", "Error"];
-    let counts = ["synced", "pending", "removing", "skipped", "failed"]
-        .map(|status| format!("{} {status}", count(items, "status", status)));
-    format!("{}Items: {}.\n", table(&columns, items), counts.join(", "))
+pub(crate) fn items(items: &[Item]) -> String {
+    let rows =
+        items.iter().map(|Item { id, version, synced_version, status, updated_at, error }| {
+            let (name, region) = (id.name.clone(), id.region.clone());
+            let (version, updated) =
+                (versions(*version, *synced_version), time(updated_at.as_deref()));
+            [name, region, source(id), version, label(status), updated, error.clone()]
+        });
+    let table = table(["Name", "Region", "Source", "Version", "Status", "Updated", "Error"], rows);
+    let counts =
+        [Status::Synced, Status::Pending, Status::Removing, Status::Skipped, Status::Failed]
+            .map(|status| format!("{} {}", count(items, status), label(&status)));
+    format!("{table}Items: {}.\n", counts.join(", "))
 }
 
 /// A table and an empty line; nothing without rows. Columns without any value are left out.
-pub(crate) fn table<'a>(columns: &[&str], rows: impl IntoIterator<Item = &'a Value>) -> String {
+pub(crate) fn table<const N: usize>(
+    titles: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
     let rows = Vec::from_iter(rows);
-    let is_used = |column: &&str| rows.iter().any(|row| !cell(row, column).is_empty());
-    let columns = Vec::from_iter(columns.iter().copied().filter(is_used));
-    let cells = rows.iter().map(|row| columns.iter().map(|column| cell(row, column)).collect());
-    match rows.is_empty() {
-        true => String::new(),
-        false => output::table(&columns, &Vec::from_iter(cells)) + "\n",
+    if rows.is_empty() {
+        return String::new();
+    }
+    let used = Vec::from_iter((0..N).filter(|&at| rows.iter().any(|row| !row[at].is_empty())));
+    let cells = rows.iter().map(|row| used.iter().map(|&at| escaped(&row[at])).collect());
+    output::table(&Vec::from_iter(used.iter().map(|&at| titles[at])), &Vec::from_iter(cells)) + "\n"
+}
+
+fn source(id: &ItemId) -> String {
+    match id.key.as_deref().unwrap_or_default() {
+        "" => id.source.clone(),
+        key => format!("{}#{key}", id.source),
     }
 }
 
-fn cell(row: &Value, column: &str) -> String {
-    let field = |name: &str| text(&row[name]);
-    let number = |name: &str| Some(field(name)).filter(|it| it != "0").unwrap_or_default();
-    let time = |name: &str| match field(name) {
-        time if time.is_empty() => time,
-        time => format!("{time:.19}Z"),
-    };
-    match column {
-        "Source" if !field("key").is_empty() => format!("{}#{}", field("source"), field("key")),
-        "Version" => match (number("version"), number("synced_version")) {
-            (wanted, synced) if synced.is_empty() || synced == wanted => wanted,
-            (wanted, synced) if wanted.is_empty() => synced,
-            (wanted, synced) => format!("{synced} -> {wanted}"),
-        },
-        "Updated" => time("updated_at"),
-        "Created" => time("created_at"),
-        "By" => field("created_by"),
-        "Destination" => format!("{}/{}", field("type"), field("name")),
-        "Synced" | "Pending" | "Removing" | "Failed" => text(&row["counts"][column.to_lowercase()]),
-        _ => field(&column.to_lowercase()),
+/// Formats the source's version, after the synced one if that differs. 0 stands for none.
+fn versions(wanted: u64, synced: u64) -> String {
+    match (wanted, synced) {
+        (0, 0) => String::new(),
+        (only, 0) | (0, only) => only.to_string(),
+        _ if wanted == synced => wanted.to_string(),
+        _ => format!("{synced} -> {wanted}"),
     }
+}
+
+/// Formats a time without its fraction of a second.
+pub(crate) fn time(time: Option<&str>) -> String {
+    time.map(|time| format!("{time:.19}Z")).unwrap_or_default()
+}
+
+/// Returns the name of a status or an action in the API.
+pub(crate) fn label(variant: &impl Serialize) -> String {
+    output::plain(&json!(variant))
 }
 
 /// Explains why the cluster sends nothing; empty if it does send.
-pub(crate) fn held_note(response: &Value) -> String {
-    match text(&response["held"]) {
-        reason if reason.is_empty() => reason,
-        reason => format!("warning: syncs are on hold, so nothing is sent: {reason}\n"),
-    }
+pub(crate) fn held_note(held: Option<&str>) -> String {
+    let note = |reason| format!("warning: syncs are on hold, so nothing is sent: {reason}\n");
+    held.map(escaped).map(note).unwrap_or_default()
 }
 
 /// Sets the exit code of a server error if `has_failed`.
@@ -76,17 +97,13 @@ pub(crate) fn failing(output: Output, has_failed: bool) -> Output {
     output.with_code(if has_failed { exit::SERVER_ERROR } else { exit::SUCCESS })
 }
 
-pub(crate) fn count(items: &[Value], field: &str, value: &str) -> usize {
-    items.iter().filter(|item| item[field] == value).count()
+pub(crate) fn count(items: &[Item], status: Status) -> usize {
+    items.iter().filter(|item| item.status == status).count()
 }
 
-pub(crate) fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// A value on one line; empty for `null`.
-pub(crate) fn text(value: &Value) -> String {
-    if value.is_null() { String::new() } else { escaped(&output::plain(value)) }
+/// Builds the document that `-format=json` prints for all pages of a destination's items.
+pub(crate) fn document(all: &Items) -> Value {
+    json!({"counts": all.counts, "held": all.held, "items": all.items})
 }
 
 /// Escapes control characters, also line breaks, which could imitate another row.

@@ -4,11 +4,15 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use conclave_conventions::output::Output;
-use serde_json::{Value, json};
+use conclave_routes::fields::{Boolean, StringList};
+use conclave_routes::sync::{
+    self, ADOPTION_ADVICE, AdoptRequest, Item, PlanAction, PlanItem, PlanRequest, SetRequest,
+    SourceRequest, Status,
+};
 
-use crate::client::{Approval, Client, Error, Session};
+use crate::client::{Approval, Client, Error, Session, segments};
 use crate::destinations::{Destination, plan_only};
-use crate::report;
+use crate::report::{self, escaped};
 use crate::wait::{Progress, Wait, is_write};
 
 #[derive(Debug, Args)]
@@ -29,18 +33,16 @@ pub struct Add {
 impl Add {
     pub(crate) async fn run<S: Session>(&self, client: &Client<'_, S>) -> Result<Output, S::Error> {
         let (change, source) = (&self.change, self.change.source.path());
-        let (name, mut body) = (change.destination.resolve(client).await?, change.source.body());
-        let options =
-            [("granularity", &self.granularity), ("secret_name_template", &self.template)];
-        for (field, value) in options {
-            if let Some(value) = value {
-                body[field] = value.as_str().into();
-            }
-        }
-        let mut plan = client.plan(&name, body.clone()).await?;
+        let name = change.destination.resolve(client).await?;
+        let association = SetRequest {
+            source: change.source.request(),
+            granularity: self.granularity.clone().unwrap_or_default(),
+            secret_name_template: self.template.clone().unwrap_or_default(),
+        };
+        let request = PlanRequest { change: association, ..PlanRequest::default() };
+        let mut plan = client.plan(&name, &request).await?;
         let before = client.items(&name).await?;
-        if self.adopt && !before["held"].is_null() {
-            let reason = report::text(&before["held"]);
+        if let Some(reason) = before.held.as_deref().filter(|_| self.adopt).map(escaped) {
             return Err(Error::Server(format!("cannot find what to adopt: {reason}")).into());
         }
         if self.adopt {
@@ -54,19 +56,20 @@ impl Add {
             &report::plan(&plan),
             &format!("Sync {source} to {name}"),
         )?;
-        associate(client, &name, &body).await?;
-        adopt(client, &name, plan.iter().filter(|item| item["action"] == "adopt")).await?;
+        associate(client, &name, &request.change).await?;
+        let adopted = plan.iter().filter(|item| item.action == PlanAction::Adopt);
+        adopt(client, &name, adopted.map(|item| &item.id.name)).await?;
         let (progress, result) = change.wait.for_plan(client, &name, &plan).await?;
         // A copy that has drifted counts as synced until the next drift check.
         if progress == Progress::Done
-            && rewrites_synced(&plan, &before)
-            && client.plan(&name, body).await?.iter().any(is_write)
+            && rewrites_synced(&plan, &before.items)
+            && client.plan(&name, &request).await?.iter().any(is_write)
         {
             let advice = format!("run `conclave sync reconcile {name}`");
             let message = format!("{source} is added, but some copies have drifted; {advice}");
             return Err(Error::Server(message).into());
         }
-        let success = match report::count(report::list(&result["items"]), "status", "synced") {
+        let success = match report::count(&result.items, Status::Synced) {
             0 => format!("Added {source} to {name}. It has nothing to sync at present."),
             _ => format!("Synced {source} to {name}."),
         };
@@ -74,11 +77,11 @@ impl Add {
     }
 }
 
-/// Whether the plan writes a name that already counts as synced in the response `before`.
-fn rewrites_synced(plan: &[Value], before: &Value) -> bool {
-    let synced = report::list(&before["items"]).iter().filter(|item| item["status"] == "synced");
-    let synced = BTreeSet::from_iter(synced.map(|item| item["name"].as_str()));
-    plan.iter().any(|item| is_write(item) && synced.contains(&item["name"].as_str()))
+/// Whether the plan writes a name that already counts as synced in `before`.
+fn rewrites_synced(plan: &[PlanItem], before: &[Item]) -> bool {
+    let synced = before.iter().filter(|item| item.status == Status::Synced);
+    let synced = BTreeSet::from_iter(synced.map(|item| &item.id.name));
+    plan.iter().any(|item| is_write(item) && synced.contains(&item.id.name))
 }
 
 #[derive(Debug, Args)]
@@ -90,16 +93,17 @@ pub struct Remove {
 impl Remove {
     pub(crate) async fn run<S: Session>(&self, client: &Client<'_, S>) -> Result<Output, S::Error> {
         let (change, source) = (&self.change, self.change.source.path());
-        let (name, mut body) = (change.destination.resolve(client).await?, change.source.body());
-        body["remove"] = true.into();
-        let plan = client.plan(&name, body).await?;
+        let name = change.destination.resolve(client).await?;
+        let mut request = PlanRequest { remove: Some(Boolean(true)), ..PlanRequest::default() };
+        request.change.source = change.source.request();
+        let plan = client.plan(&name, &request).await?;
         if change.approval.dry_run {
             return Ok(plan_only(client, &plan));
         }
         let question = format!("Remove {source} from {name}, and delete its copies");
         client.confirm(&change.approval, &report::plan(&plan), &question)?;
-        let path = format!("destinations/{name}/associations/remove");
-        client.write(&format!("removing {source}"), &path, &change.source.body()).await?;
+        let call = sync::REMOVE_ASSOCIATION.call(&segments(&name), &request.change.source);
+        client.send(&format!("removing {source}"), call).await?;
         change.wait.carry_out(client, &name, &plan, &format!("Removed {source} from {name}.")).await
     }
 }
@@ -131,10 +135,12 @@ struct Source {
 }
 
 impl Source {
-    fn body(&self) -> Value {
-        match &self.project {
-            Some(project) => json!({"project": project, "environment": self.environment}),
-            None => json!({"path": self.path()}),
+    fn request(&self) -> SourceRequest {
+        match self.project.clone().zip(self.environment.clone()) {
+            Some((project, environment)) => {
+                SourceRequest { project, environment, ..Default::default() }
+            }
+            None => SourceRequest { path: self.path(), ..Default::default() },
         }
     }
 
@@ -163,9 +169,10 @@ pub struct Adopt {
 impl Adopt {
     pub(crate) async fn run<S: Session>(&self, client: &Client<'_, S>) -> Result<Output, S::Error> {
         let name = self.destination.resolve(client).await?;
-        let mut plan = client.plan(&name, json!({})).await?;
-        plan.retain(|item| self.names.iter().any(|it| item["name"] == **it));
-        if let Some(unknown) = self.names.iter().find(|it| report::count(&plan, "name", it) == 0) {
+        let mut plan = client.plan(&name, &PlanRequest::default()).await?;
+        plan.retain(|item| self.names.contains(&item.id.name));
+        let is_unknown = |name: &&String| plan.iter().all(|item| item.id.name != **name);
+        if let Some(unknown) = self.names.iter().find(is_unknown) {
             let advice = "add its source first, or see `conclave sync status`";
             return Err(Error::Server(format!("{name} has no item {unknown:?}; {advice}")).into());
         }
@@ -175,40 +182,37 @@ impl Adopt {
         }
         let question = format!("Overwrite these secrets at {name}");
         client.confirm(&self.approval, &report::plan(&plan), &question)?;
-        adopt(client, &name, plan.iter()).await?;
+        adopt(client, &name, plan.iter().map(|item| &item.id.name)).await?;
         self.wait.carry_out(client, &name, &plan, &format!("{name} owns these secrets now.")).await
     }
 }
 
 /// Turns the errors about another owner's secret into adoptions. Only their advice identifies them.
-fn mark_adoptions(plan: &mut [Value]) {
-    for item in plan {
-        if report::text(&item["error"]).ends_with("`conclave sync adopt`") {
-            (item["action"], item["error"]) = ("adopt".into(), "".into());
-        }
+fn mark_adoptions(plan: &mut [PlanItem]) {
+    for item in plan.iter_mut().filter(|item| item.error.ends_with(ADOPTION_ADVICE)) {
+        (item.action, item.error) = (PlanAction::Adopt, String::new());
     }
 }
 
 pub(crate) async fn associate<S: Session>(
     client: &Client<'_, S>,
     destination: &str,
-    body: &Value,
-) -> Result<Value, S::Error> {
-    let path = format!("destinations/{destination}/associations/set");
-    client.write(&format!("adding a source to {destination}"), &path, body).await
+    request: &SetRequest,
+) -> Result<(), S::Error> {
+    let call = sync::SET_ASSOCIATION.call(&segments(destination), request);
+    client.send(&format!("adding a source to {destination}"), call).await.map(drop)
 }
 
-/// Adopts the names of these items, in all regions.
+/// Adopts these names, in all regions.
 pub(crate) async fn adopt<S: Session>(
     client: &Client<'_, S>,
     destination: &str,
-    items: impl Iterator<Item = &Value>,
+    names: impl Iterator<Item = &String>,
 ) -> Result<(), S::Error> {
     let action = format!("adopting secrets of {destination}");
-    let path = format!("destinations/{destination}/adopt");
-    let names = BTreeSet::from_iter(items.filter_map(|item| item["name"].as_str()));
-    for names in Vec::from_iter(names).chunks(ADOPTED_NAMES_MAX) {
-        client.write(&action, &path, &json!({"names": names})).await?;
+    for names in Vec::from_iter(BTreeSet::from_iter(names.cloned())).chunks(ADOPTED_NAMES_MAX) {
+        let request = AdoptRequest { names: StringList(names.to_vec()) };
+        client.send(&action, sync::ADOPT.call(&segments(destination), &request)).await?;
     }
     Ok(())
 }

@@ -2,11 +2,12 @@
 
 use clap::Args;
 use conclave_conventions::output::Output;
+use conclave_routes::sync::{self, Counts, DestinationSummary};
 use serde_json::Value;
 
-use crate::client::{Client, Session};
+use crate::client::{Client, Session, Typed};
 use crate::destinations::resolve;
-use crate::report::{self, list};
+use crate::report;
 use crate::wait::{Progress, Wait};
 
 #[derive(Debug, Args)]
@@ -22,6 +23,15 @@ pub struct Status {
     destination: Option<String>,
 }
 
+/// The state of one destination, or of all.
+struct View {
+    /// The counts of each destination.
+    counts: Vec<Counts>,
+    held: Option<String>,
+    text: String,
+    document: Value,
+}
+
 impl Status {
     pub(crate) async fn run<S: Session>(&self, client: &Client<'_, S>) -> Result<Output, S::Error> {
         let destination = match &self.destination {
@@ -29,32 +39,61 @@ impl Status {
             None => None,
         };
         let poll = async || {
-            let response = match &destination {
-                Some(destination) => client.items(destination).await?,
-                None => client.read("status").await?,
+            let view = match &destination {
+                Some(destination) => View::of_one(client, destination).await?,
+                None => View::of_all(client).await?,
             };
-            let is_pending = has(&response, "pending") || has(&response, "removing");
-            let progress = Progress::of(is_pending, has(&response, "failed"), &response);
-            Ok::<_, S::Error>((progress, response))
+            let is_pending = view.counts.iter().any(|it| it.pending > 0 || it.removing > 0);
+            let progress = Progress::of(is_pending, view.has_failed(), view.held.is_some());
+            Ok::<_, S::Error>((progress, view))
         };
-        let (progress, response) =
+        let (progress, view) =
             if self.wait { self.limit.until(poll).await? } else { poll().await? };
-        let text = match (&destination, list(&response["destinations"])) {
-            (Some(_), _) => report::items(list(&response["items"])),
-            (None, []) => "No destinations. Create one with `conclave sync connect`.\n".into(),
-            (None, all) => report::table(&COLUMNS, all).trim_end().to_owned() + "\n",
-        };
         let is_overdue = self.wait && matches!(progress, Progress::Pending | Progress::Held);
-        let output = client.output(&response, text).with_notes(&report::held_note(&response));
-        let output = output.with_notes(if is_overdue { OVERDUE } else { "" });
-        Ok(report::failing(output, is_overdue || has(&response, "failed")))
+        let has_failed = is_overdue || view.has_failed();
+        let output = client.output(&view.document, view.text);
+        let output = output.with_notes(&report::held_note(view.held.as_deref()));
+        Ok(report::failing(output.with_notes(if is_overdue { OVERDUE } else { "" }), has_failed))
     }
 }
 
-/// Whether the destination, or one of all, has an item with this status.
-fn has(response: &Value, status: &str) -> bool {
-    let mut all = list(&response["destinations"]).iter().chain([response]);
-    all.any(|one| one["counts"][status].as_u64().is_some_and(|count| count > 0))
+impl View {
+    async fn of_one<S: Session>(
+        client: &Client<'_, S>,
+        destination: &str,
+    ) -> Result<Self, S::Error> {
+        let all = client.items(destination).await?;
+        let (text, document) = (report::items(&all.items), report::document(&all));
+        Ok(Self { counts: vec![all.counts], held: all.held, text, document })
+    }
+
+    async fn of_all<S: Session>(client: &Client<'_, S>) -> Result<Self, S::Error> {
+        let Typed { data, document } = client.read(sync::SUMMARY).await?;
+        let text = match data.destinations.as_slice() {
+            [] => "No destinations. Create one with `conclave sync connect`.\n".into(),
+            all => report::table(COLUMNS, all.iter().map(row)).trim_end().to_owned() + "\n",
+        };
+        let counts = data.destinations.iter().map(|one| one.counts).collect();
+        Ok(Self { counts, held: data.held, text, document })
+    }
+
+    fn has_failed(&self) -> bool {
+        self.counts.iter().any(|counts| counts.failed > 0)
+    }
+}
+
+fn row(
+    DestinationSummary { kind, name, address, counts, error, .. }: &DestinationSummary,
+) -> [String; 7] {
+    [
+        format!("{kind}/{name}"),
+        address.clone(),
+        counts.synced.to_string(),
+        counts.pending.to_string(),
+        counts.removing.to_string(),
+        counts.failed.to_string(),
+        error.clone().unwrap_or_default(),
+    ]
 }
 
 const COLUMNS: [&str; 7] =

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use clap::Args;
 use conclave_conventions::output::Output;
+use conclave_routes::sync::{Item, PlanAction, PlanItem, Status};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::client::{Client, Session};
-use crate::report::{self, count, list, text};
+use crate::report::{self, count};
 
 #[derive(Debug, Args)]
 pub(crate) struct Wait {
@@ -29,13 +30,22 @@ pub(crate) enum Progress {
     Held,
 }
 
+/// The state of a change after one poll.
+pub(crate) struct Outcome {
+    /// Why the cluster sends nothing.
+    pub(crate) held: Option<String>,
+    pub(crate) items: Vec<Item>,
+    /// What `-format=json` prints.
+    pub(crate) document: Value,
+}
+
 impl Wait {
     /// Calls `poll` until there is a result or the time is up, and returns its last response.
     #[expect(clippy::disallowed_methods, reason = "the CLI runs on the real clock")]
-    pub(crate) async fn until<E>(
+    pub(crate) async fn until<T, E>(
         &self,
-        poll: impl AsyncFn() -> Result<(Progress, Value), E>,
-    ) -> Result<(Progress, Value), E> {
+        poll: impl AsyncFn() -> Result<(Progress, T), E>,
+    ) -> Result<(Progress, T), E> {
         let start = Instant::now();
         loop {
             let (progress, response) = poll().await?;
@@ -57,7 +67,7 @@ impl Wait {
         &self,
         client: &Client<'_, S>,
         destination: &str,
-        plan: &[Value],
+        plan: &[PlanItem],
         success: &str,
     ) -> Result<Output, S::Error> {
         let (progress, result) = self.for_plan(client, destination, plan).await?;
@@ -69,24 +79,25 @@ impl Wait {
         &self,
         client: &Client<'_, S>,
         destination: &str,
-        plan: &[Value],
-    ) -> Result<(Progress, Value), S::Error> {
+        plan: &[PlanItem],
+    ) -> Result<(Progress, Outcome), S::Error> {
         let poll = async || {
             let all = client.items(destination).await?;
-            let items = outcomes(plan, list(&all["items"]));
-            let has = |status| count(&items, "status", status) > 0;
-            let progress = Progress::of(has("pending") || has("removing"), has("failed"), &all);
-            Ok::<_, S::Error>((progress, json!({"held": all["held"], "items": items})))
+            let (items, documents): (Vec<_>, Vec<_>) = outcomes(plan, &all.items).unzip();
+            let has = |status| count(&items, status) > 0;
+            let is_pending = has(Status::Pending) || has(Status::Removing);
+            let progress = Progress::of(is_pending, has(Status::Failed), all.held.is_some());
+            let document = json!({"held": all.held, "items": documents});
+            Ok::<_, S::Error>((progress, Outcome { held: all.held, items, document }))
         };
         self.until(poll).await
     }
 }
 
 impl Progress {
-    /// `response` says whether syncs are held.
-    pub(crate) fn of(is_pending: bool, has_failed: bool, response: &Value) -> Self {
+    pub(crate) fn of(is_pending: bool, has_failed: bool, is_held: bool) -> Self {
         match (is_pending, has_failed) {
-            (true, _) if !text(&response["held"]).is_empty() => Self::Held,
+            (true, _) if is_held => Self::Held,
             (true, _) => Self::Pending,
             (false, true) => Self::Failed,
             (false, false) => Self::Done,
@@ -98,20 +109,20 @@ impl Progress {
         self,
         client: &Client<'_, S>,
         destination: &str,
-        mut result: Value,
+        mut result: Outcome,
         success: &str,
     ) -> Output {
         let text = match self {
             Self::Done => format!("Success! {success}\n"),
-            _ => report::items(list(&result["items"])),
+            _ => report::items(&result.items),
         };
-        result["success"] = (self == Self::Done).into();
-        self.conclude(client.output(&result, text), &result, destination)
+        result.document["success"] = (self == Self::Done).into();
+        self.conclude(client.output(&result.document, text), &result, destination)
     }
 
     /// Adds the exit code and the explanation to the output of a change.
-    pub(crate) fn conclude(self, output: Output, response: &Value, destination: &str) -> Output {
-        let output = output.with_notes(&report::held_note(response));
+    pub(crate) fn conclude(self, output: Output, result: &Outcome, destination: &str) -> Output {
+        let output = output.with_notes(&report::held_note(result.held.as_deref()));
         let problem = match self {
             Self::Done => return output,
             Self::Failed => "some items have failed",
@@ -124,30 +135,29 @@ impl Progress {
     }
 }
 
-/// The current item for each entry of the plan. A deletion that has happened has none.
-fn outcomes(plan: &[Value], items: &[Value]) -> Vec<Value> {
-    // Several sources can claim one name, and a source with an error has no name.
-    let id = |item: &Value| ["name", "region", "source", "key"].map(|field| text(&item[field]));
-    let items = BTreeMap::from_iter(items.iter().map(|item| (id(item), item)));
-    let outcome = |planned: &Value| {
-        let found = items.get(&id(planned)).copied();
-        let mut item = found.unwrap_or(planned).clone();
-        match (found, planned["action"].as_str()) {
-            (None, _) if is_write(planned) => item["status"] = "pending".into(),
-            (None, _) => return None,
-            (Some(_), Some("delete")) if item["status"] != "failed" => {
-                item["status"] = "removing".into();
-            }
-            (Some(_), _) => {}
+/// The current item for each entry of the plan, and its document. A deletion that has happened has
+/// none. A write that the server does not list yet is pending, and its document is the plan's entry.
+fn outcomes(plan: &[PlanItem], items: &[Item]) -> impl Iterator<Item = (Item, Value)> {
+    let items = BTreeMap::from_iter(items.iter().map(|item| (&item.id, item)));
+    plan.iter().filter_map(move |planned| {
+        let Some(mut item) = items.get(&planned.id).copied().cloned() else {
+            let PlanItem { id, version, error, .. } = planned.clone();
+            let item = Item { id, version, error, status: Status::Pending, ..Item::default() };
+            let mut document = json!(planned);
+            document["status"] = json!(item.status);
+            return is_write(planned).then_some((item, document));
+        };
+        if planned.action == PlanAction::Delete && item.status != Status::Failed {
+            item.status = Status::Removing;
         }
-        Some(item)
-    };
-    plan.iter().filter_map(outcome).collect()
+        let document = json!(item);
+        Some((item, document))
+    })
 }
 
 /// Whether an entry of a plan writes its name.
-pub(crate) fn is_write(planned: &Value) -> bool {
-    matches!(planned["action"].as_str(), Some("create" | "update" | "adopt"))
+pub(crate) fn is_write(planned: &PlanItem) -> bool {
+    matches!(planned.action, PlanAction::Create | PlanAction::Update | PlanAction::Adopt)
 }
 
 fn duration(text: &str) -> Result<Duration, &'static str> {

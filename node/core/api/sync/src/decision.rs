@@ -4,6 +4,7 @@
 //! a name with such a request is *in doubt* for a while, and is checked again afterwards.
 
 use conclave_destinations::{Owner, Seen};
+use conclave_routes::sync::ADOPTION_ADVICE;
 use conclave_sync_state::Item;
 
 use crate::setup::CALL_TIME_MAX;
@@ -95,10 +96,14 @@ pub(crate) fn is_finished(item: &Item) -> bool {
     is_settled(item, &[]) && item.doubt_until_ms == 0
 }
 
-const NO_OWNER: &str = "a secret with this name exists at the destination, and this sync did not \
-                        create it; choose another name, or take it over with `conclave sync adopt`";
-const OTHER_OWNER: &str = "another sync owns the secret with this name; choose another name, or \
-                           take it over with `conclave sync adopt`";
+/// Builds the error for an [`Action::Refuse`]: its cause, and the two ways to resolve it.
+pub(crate) fn conflict_error(cause: &str) -> String {
+    format!("{cause}; choose another name, or take it over with {ADOPTION_ADVICE}")
+}
+
+const NO_OWNER: &str =
+    "a secret with this name exists at the destination, and this sync did not create it";
+const OTHER_OWNER: &str = "another sync owns the secret with this name";
 
 /// How long a request can take to arrive, from the moment at which it is found to be open.
 const DOUBT_MS: u64 = CALL_TIME_MAX.as_secs() * 1000 + 10_000;

@@ -274,7 +274,7 @@ impl Attempt {
             }
             Action::Refuse(conflict) => {
                 (self.item.is_confirmed, self.item.is_claimed) = (false, false);
-                let mut failure = Failure::other(conflict);
+                let mut failure = Failure::other(decision::conflict_error(conflict));
                 failure.status = 409;
                 self.failure = Some(failure);
             }

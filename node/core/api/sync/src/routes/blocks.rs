@@ -1,48 +1,36 @@
 //! The routes that mark a secret, mount or namespace never to leave the cluster.
 
 use conclave_barrier::NamespaceId;
+use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::namespaces::NamespaceTable;
-use conclave_kernel::{Error, Response};
 use conclave_provider::require;
+use conclave_routes::sync::{self, BlockRequest, Blocked};
 use conclave_sync_state::{Block, BlockList, Blocks, Source, store};
 use prost::Message;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
 
 use super::source::Located;
 use super::{associations, author, time};
 use crate::setup::newest;
 
-/// What to block.
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct BlockRequest {
-    /// A secret, a folder or mount with a trailing slash, a child namespace, or `/` for this one.
-    path: String,
-    /// Report the result, and change nothing.
-    #[serde(default)]
-    dry_run: bool,
-}
-
-pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn list(cx: &mut Context<'_>) -> Result<Data<sync::Blocks>, Error> {
     let (mounts, table) = (cx.kernel.mounts.at(cx.tx)?, cx.kernel.namespaces.at(cx.tx)?);
     let list = BlockList::load(cx.tx)?;
-    let view = |block: &Block| {
-        let (by, at) = (&block.author.display_name, time(cx, block.author.time_ms));
-        json!({"path": path_of(block, &mounts, &table), "created_by": by, "created_at": at})
+    let view = |block: &Block| sync::Block {
+        path: path_of(block, &mounts, &table),
+        created_by: block.author.display_name.clone(),
+        created_at: time(cx, block.author.time_ms),
     };
-    let mut response =
-        Response::json(&json!({"blocks": Vec::from_iter(list.blocks.iter().map(view))}))?;
+    let blocks = list.blocks.iter().map(view).collect();
     let is_total = Blocks::load(cx.kernel, cx.tx)?.covers(&Source::default());
-    if is_total && !list.blocks.iter().any(|block| block.path == "/") {
-        response.warnings.push("a parent namespace has blocked this whole namespace".into());
-    }
-    Ok(response)
+    let warning = (is_total && !list.blocks.iter().any(|block| block.path == "/"))
+        .then(|| "a parent namespace has blocked this whole namespace".to_owned());
+    Ok(Data::new(&sync::Blocks { blocks })?.with_warnings(warning))
 }
 
-pub(super) async fn set(cx: &mut Context<'_>, body: BlockRequest) -> Result<Response, Error> {
+pub(super) async fn set(cx: &mut Context<'_>, body: BlockRequest) -> Result<Data<Blocked>, Error> {
     let (block, mut list) = (find(cx, &body.path)?, BlockList::load(cx.tx)?);
     let (path, removes) = (block.path.clone(), copies(cx, &block)?);
     let (mut warnings, mut exists) = (Vec::new(), true);
@@ -65,11 +53,10 @@ pub(super) async fn set(cx: &mut Context<'_>, body: BlockRequest) -> Result<Resp
     if removes > 0 {
         warnings.extend(associations::held(cx)?);
     }
-    let data = json!({"path": path, "exists": exists, "removes": removes});
-    Ok(Response { warnings, ..Response::json(&data)? })
+    Ok(Data::new(&Blocked { path, exists: Some(exists), removes })?.with_warnings(warnings))
 }
 
-pub(super) fn remove(cx: &mut Context<'_>, body: BlockRequest) -> Result<Response, Error> {
+pub(super) fn remove(cx: &mut Context<'_>, body: BlockRequest) -> Result<Data<()>, Error> {
     let (mounts, table) = (cx.kernel.mounts.at(cx.tx)?, cx.kernel.namespaces.at(cx.tx)?);
     let mut list = BlockList::load(cx.tx)?;
     let found = find(cx, &body.path).ok();
@@ -83,7 +70,7 @@ pub(super) fn remove(cx: &mut Context<'_>, body: BlockRequest) -> Result<Respons
     if !body.dry_run {
         list.store(cx.tx)?;
     }
-    Ok(Response::empty())
+    Ok(Data::empty())
 }
 
 /// The block for a path. It holds IDs, so it follows a mount that is moved.

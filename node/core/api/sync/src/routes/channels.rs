@@ -2,79 +2,69 @@
 
 use conclave_barrier::NamespaceId;
 use conclave_destinations::{Platform, Webhook, WebhookRequest};
-use conclave_kernel::endpoint::{self, Context, Endpoint, get, post};
-use conclave_kernel::{Error, ErrorCode, Response};
+use conclave_kernel::endpoint::{Context, Endpoint};
+use conclave_kernel::internal::{Data, typed};
+use conclave_kernel::{Error, ErrorCode};
 use conclave_mount::effects::{CHANGES, DELETES, ROUTINE, SHOWS};
-use conclave_mount::fields::{DurationMs, StringList};
 use conclave_mount::format_time;
 use conclave_policy::{AccessRequest, Capability};
 use conclave_provider::{Setting, decode, require};
+use conclave_routes::notifications::{self as api, ChannelRequest, Format, TestMessage};
+use conclave_routes::sync::Keys;
 use conclave_sync_state::notifications::{
     Announced, Channel, Delivery, Notice, Position, WatchedPath,
 };
 use prost::Message;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::source::Located;
 use super::{associations, author, check_name, key_list, parameters, time};
 use crate::notifications::{Kind, Sender, covers, expiry_notice_ms, make_message};
 use crate::setup;
 
-/// The settings to change.
-#[derive(Deserialize, JsonSchema)]
-struct ChannelRequest {
-    /// `signed` for Standard Webhooks, which needs `signing_secret`, or `slack`. Defaults to `signed`.
-    format: Option<String>,
-    /// What to report: secret, approval, expiry, rotation, revocation, backup or sync.
-    events: Option<StringList>,
-    /// The secrets whose changes are reported, as for `kv get`. A folder has a trailing slash.
-    paths: Option<StringList>,
-    /// How long before an expiry it is reported. Defaults to `30d`.
-    expiry_notice: Option<DurationMs>,
-}
-
 pub(super) fn routes() -> Vec<Endpoint> {
-    const CHANNEL: &str = "sys/notifications/channels/:name";
     vec![
-        endpoint::list("sys/notifications/channels", "List the notification channels.", list)
-            .does(SHOWS),
-        get(CHANNEL, "Read a notification channel.", read).does(SHOWS),
-        post(CHANNEL, "Create or update a notification channel.", write)
+        typed(api::LIST, "List the notification channels.", list).does(SHOWS),
+        typed(api::READ, "Read a notification channel.", read).does(SHOWS),
+        typed(api::WRITE, "Create or update a notification channel.", write)
             .creates(|tx, name| Ok(Channel::load(tx, name)?.is_some()))
             .bodies::<WebhookRequest, ChannelRequest>()
             .does(CHANGES.secret(&["url", "signing_secret"]))
             .stores_settings(),
-        endpoint::delete(CHANNEL, "Delete a notification channel.", delete).does(DELETES),
-        post("sys/notifications/channels/:name/test", "Send a test message now.", test)
-            .does(ROUTINE.on(CHANNEL))
+        typed(api::DELETE, "Delete a notification channel.", delete).does(DELETES),
+        typed(api::TEST, "Send a test message now.", test)
+            .does(ROUTINE.on(api::READ.pattern))
             .cluster_action(),
     ]
 }
 
-fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
-    key_list(&Channel::names(cx.tx)?)
+fn list(cx: &mut Context<'_>) -> Result<Data<Keys>, Error> {
+    key_list(Channel::names(cx.tx)?)
 }
 
-fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+fn read(cx: &mut Context<'_>) -> Result<Data<api::Channel>, Error> {
     let (name, channel) = (cx.name(), requested(cx)?);
     let (webhook, delivery) = (decode::<Webhook>(&channel.receiver)?, Delivery::load(cx.tx, name)?);
     let (address, held) = (webhook.address(), setup::hold(cx.kernel, cx.tx)?);
     let notice_ms = expiry_notice_ms(&channel);
-    Response::json(&json!({
-        "name": name, "address": address.split(' ').next(), "ca_cert": webhook.ca_cert,
-        "format": if channel.is_slack { "slack" } else { "signed" }, "events": channel.kinds,
-        "paths": Vec::from_iter(channel.paths.iter().map(|it| &it.path)),
-        "expiry_notice": Kind::Expiry.is_in(&channel).then_some(notice_ms / 1000),
-        "updated_by": channel.author.display_name, "updated_at": time(cx, channel.author.time_ms),
-        "last_delivery": time(cx, delivery.delivered_ms), "held": held,
-        "pending_since": delivery.pending.map(|message| format_time(message.wall_ms)),
-        "error": Some(delivery.error).filter(|error| !error.is_empty()),
-    }))
+    Data::new(&api::Channel {
+        name: name.to_owned(),
+        address: address.split(' ').next().map(str::to_owned),
+        ca_cert: webhook.ca_cert.clone(),
+        format: if channel.is_slack { Format::Slack } else { Format::Signed },
+        expiry_notice: Kind::Expiry.is_in(&channel).then_some(notice_ms / 1000),
+        events: channel.kinds,
+        paths: channel.paths.into_iter().map(|watched| watched.path).collect(),
+        updated_by: channel.author.display_name,
+        updated_at: time(cx, channel.author.time_ms),
+        last_delivery: time(cx, delivery.delivered_ms),
+        held: held.map(str::to_owned),
+        pending_since: delivery.pending.map(|message| format_time(message.wall_ms)),
+        error: Some(delivery.error).filter(|error| !error.is_empty()),
+    })
 }
 
-async fn write(cx: &mut Context<'_>, body: ChannelRequest) -> Result<Response, Error> {
+async fn write(cx: &mut Context<'_>, body: ChannelRequest) -> Result<Data<api::Channel>, Error> {
     let (name, author) = (cx.name(), author(cx)?);
     check_name(name)?;
     let old = Channel::load(cx.tx, name)?;
@@ -113,7 +103,7 @@ async fn write(cx: &mut Context<'_>, body: ChannelRequest) -> Result<Response, E
     }
     channel.store(cx.tx, name)?;
     carry_over(cx, &old, &channel)?;
-    Ok(Response { warnings, ..read(cx)? })
+    Ok(read(cx)?.with_warnings(warnings))
 }
 
 /// The webhook's settings after the request.
@@ -231,15 +221,15 @@ fn carry_over(cx: &mut Context<'_>, old: &Channel, new: &Channel) -> Result<(), 
     announced.store(cx.tx, name)
 }
 
-fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+fn delete(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
     let name = cx.name();
     if Channel::load(cx.tx, name)?.is_some() {
         Channel::remove(cx.tx, name)?;
     }
-    Ok(Response::empty())
+    Ok(Data::empty())
 }
 
-async fn test(cx: &mut Context<'_>) -> Result<Response, Error> {
+async fn test(cx: &mut Context<'_>) -> Result<Data<TestMessage>, Error> {
     let (name, channel) = (cx.name(), requested(cx)?);
     if let Some(reason) = associations::held(cx)?.pop() {
         return Err(Error::invalid(reason));
@@ -250,7 +240,7 @@ async fn test(cx: &mut Context<'_>) -> Result<Response, Error> {
         make_message(cx.kernel, vec![Notice { kind, state, detail, ..Notice::default() }]);
     let outcome = sender.send(cx.kernel, &message).await;
     outcome.map_err(|it| Error::invalid(format!("the message was not delivered: {it}")))?;
-    Response::json(&json!({"delivered": true, "id": message.id}))
+    Data::new(&TestMessage { delivered: true, id: message.id })
 }
 
 fn requested(cx: &mut Context<'_>) -> Result<Channel, Error> {

@@ -6,14 +6,14 @@ use std::time::Duration;
 use conclave_barrier::Transaction;
 use conclave_destinations::{Options, Platform};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Data;
 use conclave_kernel::transaction::update;
-use conclave_kernel::{Error, Operation, Response};
+use conclave_kernel::{Error, Operation};
 use conclave_mount::fields::Boolean;
 use conclave_provider::{Setting, decode, require};
+use conclave_routes::sync::{self, DeleteRequest, DestinationList, DestinationNames, Keys};
 use conclave_sync_state::{Association, Deletion, Destination, DestinationId, store};
 use prost::Message;
-use schemars::JsonSchema;
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{associations, author, check_name, key_list, requested, requested_id, source, time};
@@ -21,44 +21,44 @@ use crate::lane::{DRIFT_INTERVAL_S, without_value};
 use crate::naming::Naming;
 use crate::setup::{self, Setup};
 
-/// What becomes of the copies.
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct DeleteRequest {
-    /// Remove the associations, and delete their copies at the destination.
-    purge: Option<Boolean>,
-    /// Remove the associations, and leave their copies at the destination.
-    force_delete: Option<Boolean>,
-    /// Wait up to ten seconds for the deletion to finish. Defaults to true.
-    wait: Option<Boolean>,
-}
-
 pub(super) fn exists(tx: &mut Transaction, kind: &str, name: &str) -> Result<bool, Error> {
     Ok(store::destination(tx, &DestinationId { kind: kind.into(), name: name.into() })?.is_some())
 }
 
-pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let mut names = BTreeMap::<_, Vec<_>>::new();
-    for Destination { id, .. } in store::destinations(cx.tx)? {
-        names.entry(id.kind).or_default().push(id.name);
-    }
-    if cx.route.pattern.ends_with(":type") {
-        return key_list(&names.remove(&requested_id(cx)?.kind).unwrap_or_default());
-    }
-    if names.is_empty() {
+pub(super) fn list(cx: &mut Context<'_>) -> Result<Data<DestinationList>, Error> {
+    let by_type = names_by_type(cx.tx)?;
+    if by_type.is_empty() {
         return Err(Error::not_found());
     }
-    let (mut info, total) = (json!(names), names.values().map(Vec::len).sum::<usize>());
-    info["total_destinations"] = total.into();
-    let keys = Vec::from_iter(names.keys());
-    Response::json(&json!({"keys": keys, "key_info": info, "total_destinations": total}))
+    let total_destinations = by_type.values().map(Vec::len).sum();
+    Data::new(&DestinationList {
+        keys: by_type.keys().cloned().collect(),
+        key_info: DestinationNames { by_type, total_destinations },
+        total_destinations,
+    })
 }
 
-pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn list_of_type(cx: &mut Context<'_>) -> Result<Data<Keys>, Error> {
+    key_list(names_by_type(cx.tx)?.remove(&requested_id(cx)?.kind).unwrap_or_default())
+}
+
+fn names_by_type(tx: &mut Transaction) -> Result<BTreeMap<String, Vec<String>>, Error> {
+    let mut names = BTreeMap::<_, Vec<_>>::new();
+    for Destination { id, .. } in store::destinations(tx)? {
+        names.entry(id.kind).or_default().push(id.name);
+    }
+    Ok(names)
+}
+
+pub(super) fn read(cx: &mut Context<'_>) -> Result<Data<sync::Destination>, Error> {
     let setup = requested(cx)?;
     view(cx, &setup)
 }
 
-pub(super) async fn write<P>(cx: &mut Context<'_>, input: P::Input) -> Result<Response, Error>
+pub(super) async fn write<P>(
+    cx: &mut Context<'_>,
+    input: P::Input,
+) -> Result<Data<sync::Destination>, Error>
 where
     P: Platform + Setting + Message + Default,
 {
@@ -97,7 +97,7 @@ async fn accept(
     cx: &mut Context<'_>,
     old: &Destination,
     new: Destination,
-) -> Result<Response, Error> {
+) -> Result<Data<sync::Destination>, Error> {
     let bytes = new.settings.len() + new.options.len();
     require!(bytes <= SETTINGS_BYTES_MAX, "the settings exceed {SETTINGS_BYTES_MAX} bytes");
     require!(new.regions.len() <= REGIONS_MAX, "'regions' has at most {REGIONS_MAX} entries");
@@ -120,15 +120,14 @@ async fn accept(
     source::check_all_readable(cx, associations).await?;
     store::put_destination(cx.tx, &setup.destination)?;
 
-    let mut response = view(cx, &setup)?;
-    response.warnings = associations::held(cx)?;
-    if response.warnings.is_empty() {
-        response.warnings.extend(try_connection(cx, &setup, &example).await);
+    let mut warnings = associations::held(cx)?;
+    if warnings.is_empty() {
+        warnings = try_connection(cx, &setup, &example).await;
     }
     if is_moved && has_items {
-        response.warnings.push(format!("the copies at {} stay there; delete them", old.address));
+        warnings.push(format!("the copies at {} stay there; delete them", old.address));
     }
-    Ok(response)
+    Ok(view(cx, &setup)?.with_warnings(warnings))
 }
 
 /// Looks up a name in each region. Returns a warning for each failure.
@@ -149,7 +148,7 @@ async fn try_connection(cx: &Context<'_>, setup: &Setup, example: &str) -> Vec<S
     futures::future::join_all(attempts).await.into_iter().flatten().collect()
 }
 
-pub(super) async fn delete(cx: &mut Context<'_>, query: DeleteRequest) -> Result<Response, Error> {
+pub(super) async fn delete(cx: &mut Context<'_>, query: DeleteRequest) -> Result<Data<()>, Error> {
     let (kernel, namespace, id) = (cx.kernel, cx.tx.namespace(), requested_id(cx)?);
     let is_set = |flag: Option<Boolean>| flag.is_some_and(|flag| flag.0);
     let (purges, abandons) = (is_set(query.purge), is_set(query.force_delete));
@@ -182,10 +181,10 @@ pub(super) async fn delete(cx: &mut Context<'_>, query: DeleteRequest) -> Result
         is_gone = store::destination(&mut setup::newest(kernel, namespace)?, &id)?.is_none();
     }
     warnings.push(format!("the deletion has not finished; see `conclave sync status {id}`"));
-    Ok(Response { warnings: if is_gone { Vec::new() } else { warnings }, ..Response::empty() })
+    Ok(Data::empty().with_warnings(if is_gone { Vec::new() } else { warnings }))
 }
 
-fn view(cx: &Context<'_>, setup: &Setup) -> Result<Response, Error> {
+fn view(cx: &Context<'_>, setup: &Setup) -> Result<Data<sync::Destination>, Error> {
     let destination = &setup.destination;
     let (mut details, mut options) = (setup.shown.clone(), json!(setup.options));
     for field in setup.platform.secret_fields().iter().filter(|_| setup.platform.has_secret()) {
@@ -195,13 +194,16 @@ fn view(cx: &Context<'_>, setup: &Setup) -> Result<Response, Error> {
     // granularity, and send a default template back with another granularity.
     options["granularity_level"] = setup.options.granularity.as_str().into();
     options["drift_interval"] = setup.options.drift_interval.or(DRIFT_INTERVAL_S).into();
-    let regions = Vec::from_iter(destination.regions.iter().filter(|region| !region.is_empty()));
-    Response::json(&json!({
-        "type": destination.id.kind, "name": destination.id.name, "address": destination.address,
-        "regions": regions, "connection_details": details, "options": options,
-        "identity_subject": setup::identity_subject(&setup.namespace, setup.id()),
-        "purge_initiated_at": time(cx, destination.deletion_ms),
-    }))
+    Data::new(&sync::Destination {
+        kind: destination.id.kind.clone(),
+        name: destination.id.name.clone(),
+        address: destination.address.clone(),
+        regions: destination.regions.iter().filter(|region| !region.is_empty()).cloned().collect(),
+        connection_details: details,
+        options,
+        identity_subject: setup::identity_subject(&setup.namespace, setup.id()),
+        purge_initiated_at: time(cx, destination.deletion_ms),
+    })
 }
 
 const DESTINATIONS_MAX: usize = 1000;

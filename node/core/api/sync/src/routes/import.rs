@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use conclave_destinations::{Error as Failure, Owner, Seen, Store, Value};
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Operation, Request, Response};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, Operation, Request};
 use conclave_provider::require;
+use conclave_routes::sync::{ImportAction, ImportItem, ImportRequest, Page};
 use conclave_sync_state::store;
 use futures::{StreamExt, TryStreamExt, stream};
-use schemars::JsonSchema;
-use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
@@ -18,26 +18,6 @@ use super::{reader, requested_in_use, unreachable};
 use crate::lane::{is_outage, without_value};
 use crate::reader::{Reader, is_kv, is_versioned, read_path};
 use crate::setup;
-
-/// What to import, and where to store it.
-#[derive(Default, Deserialize, JsonSchema)]
-#[serde(default)]
-pub(super) struct ImportRequest {
-    /// The KV folder for the secrets, such as `secret/imported/`.
-    path: String,
-    /// Import only the names that begin with this.
-    prefix: String,
-    /// The region to read. Defaults to the destination's first.
-    region: String,
-    /// Report what would be imported, and write nothing.
-    dry_run: bool,
-    /// Refuse each secret that an adoption would change: by its type, or by its value in another region.
-    for_adoption: bool,
-    /// The `next` of the previous page.
-    after: String,
-    /// The most secrets to handle. Defaults to 100.
-    limit: usize,
-}
 
 struct Import<'a> {
     reader: Reader<'a>,
@@ -48,7 +28,10 @@ struct Import<'a> {
     folder: Located,
 }
 
-pub(super) async fn import(cx: &mut Context<'_>, body: ImportRequest) -> Result<Response, Error> {
+pub(super) async fn import(
+    cx: &mut Context<'_>,
+    body: ImportRequest,
+) -> Result<Data<Page<ImportItem>>, Error> {
     let setup = requested_in_use(cx)?;
     if let Some(reason) = setup::hold(cx.kernel, cx.tx)? {
         return Err(Error::invalid(format!("no destination is contacted at present: {reason}")));
@@ -89,15 +72,18 @@ pub(super) async fn import(cx: &mut Context<'_>, body: ImportRequest) -> Result<
             Ok(Some(value)) => {
                 import.create(cx, &secret, &value, body.dry_run).await.map_err(|it| it.message)
             }
-            Ok(None) => Ok("skip"),
+            Ok(None) => Ok(ImportAction::Skip),
             Err(message) => Err(message),
         };
-        items.push(json!({
-            "name": name, "path": format!("{}{secret}", import.folder.mount.path), "is_object": is_object,
-            "action": outcome.as_ref().unwrap_or(&"error"), "error": outcome.as_ref().err(),
-        }));
+        items.push(ImportItem {
+            name: name.clone(),
+            path: format!("{}{secret}", import.folder.mount.path),
+            is_object,
+            action: *outcome.as_ref().unwrap_or(&ImportAction::Error),
+            error: outcome.err(),
+        });
     }
-    Response::json(&json!({"items": items, "next": next}))
+    Data::new(&Page { items, next })
 }
 
 impl Import<'_> {
@@ -144,7 +130,7 @@ impl Import<'_> {
         secret: &str,
         value: &Value,
         is_dry_run: bool,
-    ) -> Result<&'static str, Error> {
+    ) -> Result<ImportAction, Error> {
         let mount = &self.folder.mount;
         let data = match object(value) {
             Some(_) => value.text.to_string(),
@@ -162,13 +148,13 @@ impl Import<'_> {
         let may_know =
             may_write.is_ok() || cx.check(&cx.step(Operation::Read, &path, json!(null))).is_ok();
         if may_know && self.reader.read(mount, secret).await?.is_some() {
-            return Ok("exists");
+            return Ok(ImportAction::Exists);
         }
         may_write?;
         if !is_dry_run {
             cx.send_request(step).await?;
         }
-        Ok("create")
+        Ok(ImportAction::Create)
     }
 }
 

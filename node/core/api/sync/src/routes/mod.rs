@@ -12,25 +12,20 @@ mod status;
 mod report;
 mod source;
 
-use conclave_destinations::OptionsRequest;
-use conclave_kernel::endpoint::{Context, Endpoint, delete, get, list, patch, post};
-use conclave_kernel::{Error, ErrorCode, Response};
+use conclave_destinations::{GitHubAppRequest, OptionsRequest};
+use conclave_kernel::endpoint::{Context, Endpoint};
+use conclave_kernel::internal::{Data, typed};
+use conclave_kernel::{Error, ErrorCode};
 use conclave_mount::effects::{ALL, CHANGES, DELETES, Effects, READS, ROUTINE, SHOWS};
 use conclave_provider::Setting;
+use conclave_routes::Route;
+use conclave_routes::sync::{self, Keys, Settings};
 use conclave_sync_state::{Author, Deletion, DestinationId, FEATURE_LEVEL};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::reader::Reader;
 use crate::setup::{KINDS, Setup};
-
-const DESTINATION: &str = "sys/sync/destinations/:type/:name";
-
-macro_rules! below {
-    ($rest:literal) => {
-        concat!("sys/sync/destinations/:type/:name/", $rest)
-    };
-}
 
 macro_rules! writers {
     ($($kind:literal => $settings:ty,)*) => {
@@ -39,10 +34,12 @@ macro_rules! writers {
             let effects = CHANGES.secret(ALL);
             let all = [$({
                 const PATH: &str = concat!("sys/sync/destinations/", $kind, "/:name");
+                let [write, patch] = [sync::WRITE_DESTINATION, sync::PATCH_DESTINATION]
+                    .map(|route| with_settings::<<$settings as Setting>::Input, _>(&route, PATH));
                 [
-                    post(PATH, "Create or update a destination.", destinations::write::<$settings>)
+                    typed(write, "Create or update a destination.", destinations::write::<$settings>)
                         .creates(|tx, name| destinations::exists(tx, $kind, name)),
-                    patch(PATH, "Update a destination.", destinations::write::<$settings>),
+                    typed(patch, "Update a destination.", destinations::write::<$settings>),
                 ]
                 .map(|it| it.bodies::<<$settings as Setting>::Input, OptionsRequest>())
             }),*];
@@ -54,7 +51,7 @@ conclave_destinations::each_platform!(writers);
 
 /// The routes of secrets sync and of notifications.
 pub fn routes() -> Vec<Endpoint> {
-    [writers(), of_destinations(), of_namespace(), channels::routes()]
+    [writers(), of_destinations(), of_namespace(), of_settings(), channels::routes()]
         .into_iter()
         .flatten()
         .collect()
@@ -62,39 +59,35 @@ pub fn routes() -> Vec<Endpoint> {
 
 fn of_destinations() -> Vec<Endpoint> {
     const fn on(effects: Effects) -> Effects {
-        effects.on(DESTINATION)
+        effects.on(sync::READ_DESTINATION.pattern)
     }
     vec![
-        list("sys/sync/destinations", "List the destinations.", destinations::list).does(SHOWS),
-        list("sys/sync/destinations/:type", "List the destinations of a type.", destinations::list)
+        typed(sync::LIST_DESTINATIONS, "List the destinations.", destinations::list).does(SHOWS),
+        typed(sync::LIST_OF_TYPE, "List the destinations of a type.", destinations::list_of_type)
             .does(SHOWS),
-        get(DESTINATION, "Read a destination.", destinations::read)
+        typed(sync::READ_DESTINATION, "Read a destination.", destinations::read)
             .does(SHOWS.user_data(&["custom_tags"])),
-        delete(DESTINATION, "Delete a destination.", destinations::delete)
+        typed(sync::DELETE_DESTINATION, "Delete a destination.", destinations::delete)
             .does(DELETES)
             .cluster_action(),
-        get(below!("associations"), "List what is synced to a destination.", associations::read)
+        typed(sync::READ_ASSOCIATIONS, "List what is synced to a destination.", associations::read)
             .does(on(SHOWS).user_data(&["associated_secrets"])),
-        post(below!("associations/set"), "Sync a source to a destination.", associations::set)
+        typed(sync::SET_ASSOCIATION, "Sync a source to a destination.", associations::set)
             .does(on(CHANGES).user_data(&["associated_secrets"])),
-        post(below!("associations/remove"), "Delete a source's copies.", associations::remove)
+        typed(sync::REMOVE_ASSOCIATION, "Delete a source's copies.", associations::remove)
             .does(on(CHANGES).user_data(&["associated_secrets"]))
             .removes(),
-        get(below!("items"), "Show the state of each name at a destination.", status::items)
+        typed(sync::ITEMS, "Show the state of each name at a destination.", status::items)
             .does(on(SHOWS)),
-        post(below!("plan"), "Show what a sync would change.", plan::plan)
+        typed(sync::PLAN, "Show what a sync would change.", plan::plan)
             .does(on(SHOWS))
             .cluster_action(),
-        post(below!("reconcile"), "Repair drift and retry now.", associations::reconcile)
+        typed(sync::RECONCILE, "Repair drift and retry now.", associations::reconcile)
             .does(on(ROUTINE)),
-        post(
-            below!("adopt"),
-            "Take over secrets that exist at a destination.",
-            associations::adopt,
-        )
-        .does(on(CHANGES))
-        .sudo(),
-        post(below!("import"), "Copy a destination's secrets into KV.", import::import)
+        typed(sync::ADOPT, "Take over secrets that exist at a destination.", associations::adopt)
+            .does(on(CHANGES))
+            .sudo(),
+        typed(sync::IMPORT, "Copy a destination's secrets into KV.", import::import)
             .does(on(READS))
             .cluster_action()
             .sudo(),
@@ -102,49 +95,53 @@ fn of_destinations() -> Vec<Endpoint> {
 }
 
 fn of_namespace() -> Vec<Endpoint> {
-    const CONFIG: &str = "sys/sync/config";
-    const APP: &str = "sys/sync/github-apps/:name";
-    const BLOCKS: &str = "sys/sync/blocks";
     const OF_SECRET: &str = "List the destinations of a secret.";
-    let write_app = CHANGES.secret(&["private_key"]);
     let of_secret = SHOWS.user_data(&["associated_destinations"]);
     vec![
-        get("sys/sync/status", "Summarize all destinations.", status::summary).does(SHOWS),
-        list("sys/sync/associations", "Count the associations.", status::count).does(SHOWS),
-        get("sys/sync/associations/destinations", OF_SECRET, status::of_query).does(of_secret),
-        get("sys/sync/associations/*path", OF_SECRET, status::of_path).does(of_secret),
-        get(BLOCKS, "List what must never leave the cluster.", blocks::list).does(SHOWS),
-        post("sys/sync/blocks/set", "Forbid every sync of a path.", blocks::set)
-            .does(CHANGES.on(BLOCKS))
+        typed(sync::SUMMARY, "Summarize all destinations.", status::summary).does(SHOWS),
+        typed(sync::COUNT_ASSOCIATIONS, "Count the associations.", status::count).does(SHOWS),
+        typed(sync::DESTINATIONS_OF_SOURCE, OF_SECRET, status::of_query).does(of_secret),
+        typed(sync::DESTINATIONS_OF_PATH, OF_SECRET, status::of_path).does(of_secret),
+        typed(sync::BLOCKS, "List what must never leave the cluster.", blocks::list).does(SHOWS),
+        typed(sync::SET_BLOCK, "Forbid every sync of a path.", blocks::set)
+            .does(CHANGES.on(sync::BLOCKS.pattern))
             .controls()
             .sudo(),
-        post("sys/sync/blocks/remove", "Allow the sync of a path again.", blocks::remove)
-            .does(CHANGES.on(BLOCKS))
+        typed(sync::REMOVE_BLOCK, "Allow the sync of a path again.", blocks::remove)
+            .does(CHANGES.on(sync::BLOCKS.pattern))
             .controls()
             .sudo(),
-        get(CONFIG, "Read the settings of secrets sync.", settings::read).does(SHOWS),
-        post(CONFIG, "Change the settings of secrets sync.", settings::write)
-            .does(CHANGES)
-            .controls(),
-        patch(CONFIG, "Change the settings of secrets sync.", settings::write)
-            .does(CHANGES)
-            .controls(),
-        delete(CONFIG, "Restore the default settings of secrets sync.", settings::reset)
-            .does(DELETES),
-        list("sys/sync/github-apps", "List the GitHub Apps.", settings::list_apps).does(SHOWS),
-        get(APP, "Read a GitHub App.", settings::read_app).does(SHOWS),
-        post(APP, "Register or update a GitHub App.", settings::write_app).does(write_app),
-        patch(APP, "Update a GitHub App.", settings::write_app).does(write_app),
-        delete(APP, "Delete a GitHub App.", settings::delete_app).does(DELETES),
-        get("sys/activation-flags", "List the active features.", settings::flags).does(SHOWS),
-        post(
-            "sys/activation-flags/secrets-sync/activate",
-            "Sync is always active.",
-            settings::flags,
-        )
-        .does(SHOWS)
-        .read_only(),
     ]
+}
+
+fn of_settings() -> Vec<Endpoint> {
+    const CHANGE: &str = "Change the settings of secrets sync.";
+    let [write_app, patch_app] = [sync::WRITE_APP, sync::PATCH_APP]
+        .map(|route| with_settings::<GitHubAppRequest, _>(&route, route.pattern));
+    let changes_app = CHANGES.secret(&["private_key"]);
+    vec![
+        typed(sync::READ_CONFIG, "Read the settings of secrets sync.", settings::read).does(SHOWS),
+        typed(sync::WRITE_CONFIG, CHANGE, settings::write).does(CHANGES).controls(),
+        typed(sync::PATCH_CONFIG, CHANGE, settings::write).does(CHANGES).controls(),
+        typed(sync::RESET_CONFIG, "Restore the default settings of secrets sync.", settings::reset)
+            .does(DELETES),
+        typed(sync::LIST_APPS, "List the GitHub Apps.", settings::list_apps).does(SHOWS),
+        typed(sync::READ_APP, "Read a GitHub App.", settings::read_app).does(SHOWS),
+        typed(write_app, "Register or update a GitHub App.", settings::write_app).does(changes_app),
+        typed(patch_app, "Update a GitHub App.", settings::write_app).does(changes_app),
+        typed(sync::DELETE_APP, "Delete a GitHub App.", settings::delete_app).does(DELETES),
+        typed(sync::FLAGS, "List the active features.", settings::flags).does(SHOWS),
+        typed(sync::ACTIVATE, "Sync is always active.", settings::flags).does(SHOWS).read_only(),
+    ]
+}
+
+/// Returns `route` at `pattern`, with `Input` as its request type. Clients send settings as a map,
+/// because the types of those settings are in `conclave-destinations`.
+fn with_settings<Input, Shown>(
+    route: &Route<Settings, Shown>,
+    pattern: &'static str,
+) -> Route<Input, Shown> {
+    Route::new(route.method, pattern)
 }
 
 /// The type and name in a path below `sys/sync/destinations/`. The name may be empty.
@@ -212,8 +209,8 @@ fn unreachable(failure: &conclave_destinations::Error) -> Error {
     Error::invalid(format!("a request to the destination failed: {cause}"))
 }
 
-fn key_list(keys: &[String]) -> Result<Response, Error> {
-    if keys.is_empty() { Err(Error::not_found()) } else { Response::json(&json!({"keys": keys})) }
+fn key_list(keys: Vec<String>) -> Result<Data<Keys>, Error> {
+    if keys.is_empty() { Err(Error::not_found()) } else { Data::new(&Keys { keys }) }
 }
 
 const NAME_BYTES_MAX: usize = 128;

@@ -5,39 +5,26 @@ use std::sync::Arc;
 
 use conclave_destinations::{Error as Failure, Seen, Store, Value};
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Kernel, Response};
-use conclave_mount::fields::{Boolean, Integer};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, Kernel};
+use conclave_routes::sync::{Page, PlanAction, PlanItem, PlanRequest, Status};
 use conclave_sync_state::Origin;
 use futures::{StreamExt, TryStreamExt, stream};
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
 
-use super::associations::{self, SetRequest};
-use super::report::{self, Line, Report, Status};
-use super::{reader, requested};
+use super::report::{self, Line, Report};
+use super::{associations, reader, requested, source};
 use crate::decision::{self, Action};
 use crate::lane::{is_outage, without_value};
 use crate::reader::Reader;
 use crate::setup;
 
-/// A change to plan. Without a source, the plan is that of the present associations.
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct PlanRequest {
-    #[serde(flatten)]
-    change: SetRequest,
-    /// Plan to remove the source, instead of setting it. Without a source, plan a purge.
-    remove: Option<Boolean>,
-    /// The `next` of the previous page.
-    after: Option<String>,
-    /// The most items to return. Defaults to 200.
-    limit: Option<Integer>,
-}
-
-pub(super) async fn plan(cx: &mut Context<'_>, body: PlanRequest) -> Result<Response, Error> {
+pub(super) async fn plan(
+    cx: &mut Context<'_>,
+    body: PlanRequest,
+) -> Result<Data<Page<PlanItem>>, Error> {
     let setup = requested(cx)?;
     let (mut all, mut changed) = (report::in_use(cx, &setup)?, None);
-    match (body.change.source.path(cx)?, body.remove.is_some_and(|remove| remove.0)) {
+    match (source::path_in(cx, &body.change.source)?, body.remove.is_some_and(|remove| remove.0)) {
         (None, false) => {}
         (None, true) => all.clear(),
         (Some(path), true) => {
@@ -45,7 +32,7 @@ pub(super) async fn plan(cx: &mut Context<'_>, body: PlanRequest) -> Result<Resp
             all.retain(|it| it.source != *source);
         }
         (Some(_), false) => {
-            let new = body.change.check(cx, &setup).await?;
+            let new = associations::check(cx, &setup, &body.change).await?;
             all.retain(|it| it.source != new.source);
             changed = Some(new.source.clone());
             all.push(new);
@@ -73,16 +60,9 @@ pub(super) async fn plan(cx: &mut Context<'_>, body: PlanRequest) -> Result<Resp
     let seen = seen.chain(std::iter::repeat_with(|| (Ok(Seen::Unknown), None)));
     let items = page.iter().zip(seen).map(|(line, (seen, note))| {
         let (action, error) = plan.action(line, seen);
-        json!({
-            "name": line.item.name, "region": line.region, "source": line.source,
-            "key": line.origin.key, "version": line.version, "action": action, "error": error,
-            "note": note,
-        })
+        PlanItem { id: line.id(), version: line.version, action, error, note }
     });
-    Ok(Response {
-        warnings,
-        ..Response::json(&json!({"items": Vec::from_iter(items), "next": next}))?
-    })
+    Ok(Data::new(&Page { items: items.collect(), next })?.with_warnings(warnings))
 }
 
 /// What the platform shows for one name, and how a write or an adoption would change its type.
@@ -140,24 +120,26 @@ impl<'a> Plan<'a> {
     }
 
     /// The action for one line, and its error.
-    fn action(&self, line: &Line, seen: Result<Seen, Failure>) -> (&'static str, String) {
+    fn action(&self, line: &Line, seen: Result<Seen, Failure>) -> (PlanAction, String) {
         let seen = match seen {
             _ if line.is_local && line.status == Status::Failed => {
-                return ("error", line.error.clone());
+                return (PlanAction::Error, line.error.clone());
             }
-            _ if line.is_local => return ("none", line.error.clone()),
-            Err(failure) => return ("error", without_value(&failure.message, None)),
+            _ if line.is_local => return (PlanAction::None, line.error.clone()),
+            Err(failure) => return (PlanAction::Error, without_value(&failure.message, None)),
             Ok(seen) => seen,
         };
         let digest = self.wanted(line).map_or(&[][..], |(digest, _)| digest);
         let is_new =
             matches!(seen, Seen::Absent) || matches!(seen, Seen::Unknown) && !line.item.is_claimed;
         let action = match decision::decide(&line.item, digest, &seen, self.reader.now_ms) {
-            Action::None => "none",
-            Action::Write if is_new => "create",
-            Action::Write => "update",
-            Action::Delete => "delete",
-            Action::Refuse(conflict) => return ("error", conflict.to_owned()),
+            Action::None => PlanAction::None,
+            Action::Write if is_new => PlanAction::Create,
+            Action::Write => PlanAction::Update,
+            Action::Delete => PlanAction::Delete,
+            Action::Refuse(conflict) => {
+                return (PlanAction::Error, decision::conflict_error(conflict));
+            }
         };
         (action, String::new())
     }

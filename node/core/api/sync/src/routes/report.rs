@@ -9,8 +9,8 @@ use std::sync::Arc;
 use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::MountTable;
+use conclave_routes::sync::{ItemId, Status};
 use conclave_sync_state::{Association, Deletion, Destination, Item, Origin, Source, store};
-use serde::Serialize;
 
 use crate::decision;
 use crate::inventory::Inventory;
@@ -37,17 +37,6 @@ pub(super) struct Line {
     pub(super) item: Item,
     /// Whether the status follows from the sources alone, whatever the platform does.
     pub(super) is_local: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Status {
-    /// The source must have no copy: it is blocked or deleted.
-    Skipped,
-    Synced,
-    Removing,
-    Pending,
-    Failed,
 }
 
 impl Report {
@@ -193,6 +182,15 @@ impl Report {
 }
 
 impl Line {
+    pub(super) fn id(&self) -> ItemId {
+        ItemId {
+            name: self.item.name.clone(),
+            region: self.region.clone(),
+            source: self.source.clone(),
+            key: self.origin.key.clone(),
+        }
+    }
+
     /// Its position in a report.
     pub(super) fn cursor(&self) -> String {
         let key = self.origin.key.as_deref().unwrap_or_default();

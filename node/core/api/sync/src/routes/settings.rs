@@ -3,64 +3,61 @@
 use conclave_barrier::Path;
 use conclave_destinations::{GitHubApp, GitHubAppRequest};
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Operation, Response, rows};
+use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, Operation, rows};
 use conclave_provider::{Setting, require};
+use conclave_routes::sync::{App, Config, ConfigRequest, Flags, Keys};
 use conclave_sync_state::store;
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
 
 use super::{author, check_name, key_list};
 use crate::setup::Setup;
 
-/// The settings to change.
-#[derive(Deserialize, JsonSchema)]
-pub(super) struct ConfigRequest {
-    /// Send nothing to any destination. Changes wait, and arrive once this is unset.
-    disabled: Option<bool>,
-    /// The most changes that wait for one destination. Beyond that, all its sources are read again.
-    queue_capacity: Option<u64>,
-}
-
-pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn read(cx: &mut Context<'_>) -> Result<Data<Config>, Error> {
     let config = store::config(cx.tx)?;
     let capacity = if config.queue_capacity == 0 { QUEUE_CAPACITY } else { config.queue_capacity };
-    Response::json(&json!({"disabled": config.disabled, "queue_capacity": capacity}))
+    Data::new(&Config { disabled: config.disabled, queue_capacity: capacity })
 }
 
-pub(super) fn write(cx: &mut Context<'_>, body: ConfigRequest) -> Result<Response, Error> {
+pub(super) fn write(cx: &mut Context<'_>, body: ConfigRequest) -> Result<Data<Config>, Error> {
+    update(cx, &body)?;
+    read(cx)
+}
+
+pub(super) fn reset(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
+    update(cx, &ConfigRequest { disabled: Some(false), queue_capacity: Some(0) })?;
+    Ok(Data::empty())
+}
+
+fn update(cx: &mut Context<'_>, body: &ConfigRequest) -> Result<(), Error> {
     author(cx)?;
     let mut config = store::config(cx.tx)?;
     config.disabled = body.disabled.unwrap_or(config.disabled);
     config.queue_capacity = body.queue_capacity.unwrap_or(config.queue_capacity);
-    store::put_config(cx.tx, &config)?;
-    read(cx)
-}
-
-pub(super) fn reset(cx: &mut Context<'_>) -> Result<Response, Error> {
-    write(cx, ConfigRequest { disabled: Some(false), queue_capacity: Some(0) })?;
-    Ok(Response::empty())
+    store::put_config(cx.tx, &config)
 }
 
 /// Vault's clients activate the feature before they use it.
-pub(super) fn flags(_: &mut Context<'_>) -> Result<Response, Error> {
-    Response::json(&json!({"activated": ["secrets-sync"], "unactivated": []}))
+pub(super) fn flags(_: &mut Context<'_>) -> Result<Data<Flags>, Error> {
+    Data::new(&Flags { activated: vec!["secrets-sync".into()], unactivated: Vec::new() })
 }
 
-pub(super) fn list_apps(cx: &mut Context<'_>) -> Result<Response, Error> {
-    key_list(&store::names(cx.tx, &store::path(&["github-apps"]))?)
+pub(super) fn list_apps(cx: &mut Context<'_>) -> Result<Data<Keys>, Error> {
+    key_list(store::names(cx.tx, &store::path(&["github-apps"]))?)
 }
 
-pub(super) fn read_app(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn read_app(cx: &mut Context<'_>) -> Result<Data<App>, Error> {
     let row = row(cx);
     let app: GitHubApp = rows::read(cx.tx, &row)?.ok_or_else(Error::not_found)?;
-    Response::json(&json!({
-        "name": cx.name(), "app_id": app.app_id, "api_url": app.api_url,
-        "fingerprint": app.fingerprint()?, "private_key": "*****",
-    }))
+    Data::new(&App {
+        name: cx.name().to_owned(),
+        app_id: app.app_id,
+        api_url: app.api_url.clone(),
+        fingerprint: app.fingerprint()?,
+        private_key: "*****".into(),
+    })
 }
 
-pub(super) fn write_app(cx: &mut Context<'_>, body: GitHubAppRequest) -> Result<Response, Error> {
+pub(super) fn write_app(cx: &mut Context<'_>, body: GitHubAppRequest) -> Result<Data<App>, Error> {
     author(cx)?;
     check_name(cx.name())?;
     let (row, is_patch) = (row(cx), cx.request.operation == Operation::Patch);
@@ -78,13 +75,13 @@ pub(super) fn write_app(cx: &mut Context<'_>, body: GitHubAppRequest) -> Result<
     read_app(cx)
 }
 
-pub(super) fn delete_app(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn delete_app(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
     for destination in store::destinations(cx.tx)? {
         let setup = Setup::new(cx.kernel, cx.tx, destination)?;
         require!(setup.shown["app_name"] != cx.name(), "destination {} uses this App", setup.id());
     }
     let row = row(cx);
-    store::put(cx.tx, &row, None::<&GitHubApp>).map(|()| Response::empty())
+    store::put(cx.tx, &row, None::<&GitHubApp>).map(|()| Data::empty())
 }
 
 fn row(cx: &Context<'_>) -> Path {

@@ -10,30 +10,11 @@ use conclave_kernel::routing::Target;
 use conclave_kernel::{Error, ErrorCode, Operation};
 use conclave_policy::{AccessRequest, Acl, Capability};
 use conclave_provider::require;
+use conclave_routes::sync::SourceRequest;
 use conclave_sync_state::{Association, Source};
-use schemars::JsonSchema;
-use serde::Deserialize;
 
 use crate::reader::{self, is_kv, is_versioned, read_path};
 use crate::setup::newest;
-
-/// A source, in one of four forms.
-#[derive(Default, Deserialize, JsonSchema)]
-#[serde(default)]
-pub(super) struct SourceRequest {
-    /// A KV secret as for `kv get`, a folder with a trailing slash, or a static role's credential.
-    path: String,
-    /// The mount of `secret_name` or `static_role`.
-    mount: String,
-    /// A KV secret in `mount`, or a folder with a trailing slash.
-    secret_name: String,
-    /// A static role in `mount`.
-    static_role: String,
-    /// The project of `environment`.
-    project: String,
-    /// An environment of `project`.
-    environment: String,
-}
 
 /// A source with its mount.
 pub(super) struct Located {
@@ -41,31 +22,35 @@ pub(super) struct Located {
     pub(super) source: Source,
 }
 
-impl SourceRequest {
-    /// The source as one path; `None` if the request names none.
-    pub(super) fn path(&self, cx: &mut Context<'_>) -> Result<Option<String>, Error> {
-        let Self { path, mount, secret_name, static_role, project, environment } = self;
-        let given = [path, mount, secret_name, static_role, project, environment];
-        let mount = mount.trim_matches('/');
-        Ok(Some(match given.map(|field| !field.is_empty()) {
-            [false, false, false, false, false, false] => return Ok(None),
-            [true, false, false, false, false, false] => path.trim_start_matches('/').to_owned(),
-            [false, true, true, false, false, false] => {
-                format!("{mount}/{}", secret_name.trim_start_matches('/'))
-            }
-            [false, true, false, true, false, false] => {
-                let mounts = cx.kernel.mounts.at(cx.tx)?;
-                let found = mounts.get(&format!("{mount}/")).and_then(|it| role_route(cx, it));
-                format!("{mount}/{}{static_role}", found.unwrap_or(ROLE_ROUTES[0]))
-            }
-            [false, false, false, false, true, true] => format!("secret/{project}/{environment}"),
-            _ => return Err(Error::invalid(FORMS)),
-        }))
-    }
+/// The source as one path; `None` if the request names none.
+pub(super) fn path_in(
+    cx: &mut Context<'_>,
+    request: &SourceRequest,
+) -> Result<Option<String>, Error> {
+    let SourceRequest { path, mount, secret_name, static_role, project, environment } = request;
+    let given = [path, mount, secret_name, static_role, project, environment];
+    let mount = mount.trim_matches('/');
+    Ok(Some(match given.map(|field| !field.is_empty()) {
+        [false, false, false, false, false, false] => return Ok(None),
+        [true, false, false, false, false, false] => path.trim_start_matches('/').to_owned(),
+        [false, true, true, false, false, false] => {
+            format!("{mount}/{}", secret_name.trim_start_matches('/'))
+        }
+        [false, true, false, true, false, false] => {
+            let mounts = cx.kernel.mounts.at(cx.tx)?;
+            let found = mounts.get(&format!("{mount}/")).and_then(|it| role_route(cx, it));
+            format!("{mount}/{}{static_role}", found.unwrap_or(ROLE_ROUTES[0]))
+        }
+        [false, false, false, false, true, true] => format!("secret/{project}/{environment}"),
+        _ => return Err(Error::invalid(FORMS)),
+    }))
+}
 
-    pub(super) fn required_path(&self, cx: &mut Context<'_>) -> Result<String, Error> {
-        self.path(cx)?.ok_or_else(|| Error::invalid(FORMS))
-    }
+pub(super) fn required_path(
+    cx: &mut Context<'_>,
+    request: &SourceRequest,
+) -> Result<String, Error> {
+    path_in(cx, request)?.ok_or_else(|| Error::invalid(FORMS))
 }
 
 impl Located {

@@ -2,33 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::{Error, Response};
+use conclave_kernel::internal::Data;
 use conclave_provider::require;
+use conclave_routes::sync::{
+    AssociationList, Counts, DestinationSummary, Item, Items, ItemsQuery, SecretDestination,
+    SecretDestinations, SourceRequest, Status, Summary, Totals, VaultStatus,
+};
 use conclave_sync_state::{Deletion, store};
-use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::report::{self, Line, Report, Status};
-use super::source::{Located, SourceRequest};
+use super::report::{self, Line, Report};
+use super::source::{self, Located};
 use super::{requested, time};
 use crate::setup::{self, Setup};
 
-/// A page of items.
-#[derive(Default, Deserialize, JsonSchema)]
-#[serde(default)]
-pub(super) struct ItemsQuery {
-    /// Return only the items that are synced, pending, failed, removing or skipped.
-    status: String,
-    /// The `next` of the previous page.
-    after: String,
-    /// The most items to return. Defaults to 1,000.
-    limit: usize,
-}
-
-pub(super) async fn items(cx: &mut Context<'_>, query: ItemsQuery) -> Result<Response, Error> {
-    let status = STATUSES.into_iter().find(|status| json!(status) == query.status.as_str());
+pub(super) async fn items(cx: &mut Context<'_>, query: ItemsQuery) -> Result<Data<Items>, Error> {
+    let status = serde_json::from_value::<Status>(query.status.as_str().into()).ok();
+    let status = status.filter(|status| *status != Status::Unknown);
     require!(
         status.is_some() || query.status.is_empty(),
         "'status' must be synced, pending, failed, removing or skipped"
@@ -38,62 +29,67 @@ pub(super) async fn items(cx: &mut Context<'_>, query: ItemsQuery) -> Result<Res
     let lines = report.lines.iter().filter(|line| status.is_none_or(|it| it == line.status));
     let limit = if query.limit == 0 { ITEMS } else { query.limit.min(ITEMS_MAX) };
     let (page, next) = report::page(lines, &query.after, limit);
-    let view = |line: &&Line| {
+    let view = |line: &&Line| Item {
+        id: line.id(),
+        version: line.version,
         // A new version may leave this value as it was.
-        let synced = if line.status == Status::Synced { line.version } else { line.item.version };
-        json!({
-            "name": line.item.name, "region": line.region, "source": line.source,
-            "key": line.origin.key, "version": line.version, "synced_version": synced,
-            "status": line.status, "updated_at": time(cx, line.item.updated_ms), "error": line.error,
-        })
+        synced_version: if line.status == Status::Synced {
+            line.version
+        } else {
+            line.item.version
+        },
+        status: line.status,
+        updated_at: time(cx, line.item.updated_ms),
+        error: line.error.clone(),
     };
     let items = Vec::from_iter(page.iter().map(view));
-    let held = setup::hold(cx.kernel, cx.tx)?;
-    Response::json(&json!({"counts": counts(&report), "held": held, "items": items, "next": next}))
+    let held = setup::hold(cx.kernel, cx.tx)?.map(str::to_owned);
+    Data::new(&Items { counts: counts(&report), held, items, next })
 }
 
-pub(super) async fn summary(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn summary(cx: &mut Context<'_>) -> Result<Data<Summary>, Error> {
     let mut destinations = Vec::new();
     for destination in store::destinations(cx.tx)? {
         let setup = Setup::new(cx.kernel, cx.tx, destination)?;
-        let (report, destination) = (Report::of(cx, &setup).await?, &setup.destination);
+        let (report, destination) = (Report::of(cx, &setup).await?, setup.destination);
         let failed = report.lines.iter().find(|line| line.status == Status::Failed);
-        destinations.push(json!({
-            "type": destination.id.kind, "name": destination.id.name, "address": destination.address,
-            "counts": counts(&report), "error": failed.map(|line| &line.error),
-            "deleting": destination.deletion() != Deletion::None,
-        }));
+        destinations.push(DestinationSummary {
+            deleting: destination.deletion() != Deletion::None,
+            kind: destination.id.kind,
+            name: destination.id.name,
+            address: destination.address,
+            counts: counts(&report),
+            error: failed.map(|line| line.error.clone()),
+        });
     }
-    Response::json(&json!({"destinations": destinations, "held": setup::hold(cx.kernel, cx.tx)?}))
+    Data::new(&Summary { destinations, held: setup::hold(cx.kernel, cx.tx)?.map(str::to_owned) })
 }
 
-pub(super) fn count(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn count(cx: &mut Context<'_>) -> Result<Data<AssociationList>, Error> {
     let (mut total, mut sources) = (0, BTreeSet::new());
     for destination in store::destinations(cx.tx)? {
         total += destination.associations;
         sources
             .extend(store::associations(cx.tx, &destination.id)?.into_iter().map(|it| it.source));
     }
-    let info = json!({"total_associations": total, "total_secrets": sources.len()});
-    let keys = ["total_associations", "total_secrets"];
-    Response::json(&json!({
-        "keys": keys, "key_info": info, "total_associations": total, "total_secrets": sources.len(),
-    }))
+    let totals = Totals { total_associations: total, total_secrets: sources.len() };
+    let keys = vec!["total_associations".into(), "total_secrets".into()];
+    Data::new(&AssociationList { keys, key_info: totals, totals })
 }
 
 pub(super) async fn of_query(
     cx: &mut Context<'_>,
     query: SourceRequest,
-) -> Result<Response, Error> {
-    let path = query.required_path(cx)?;
+) -> Result<Data<SecretDestinations>, Error> {
+    let path = source::required_path(cx, &query)?;
     of_secret(cx, &path).await
 }
 
-pub(super) async fn of_path(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) async fn of_path(cx: &mut Context<'_>) -> Result<Data<SecretDestinations>, Error> {
     of_secret(cx, cx.name()).await
 }
 
-async fn of_secret(cx: &mut Context<'_>, path: &str) -> Result<Response, Error> {
+async fn of_secret(cx: &mut Context<'_>, path: &str) -> Result<Data<SecretDestinations>, Error> {
     let (secret, mut found) = (Located::find(cx, path)?.source, BTreeMap::new());
     for destination in store::destinations(cx.tx)? {
         let setup = Setup::new(cx.kernel, cx.tx, destination)?;
@@ -102,33 +98,39 @@ async fn of_secret(cx: &mut Context<'_>, path: &str) -> Result<Response, Error> 
             let report = Report::with(cx, &setup, associations).await?;
             let lines = report.lines.iter().filter(|line| secret.covers(&line.origin.secret));
             let worst = lines.max_by_key(|line| line.status);
-            let state = json!({
-                "type": setup.id().kind, "name": setup.id().name,
-                "sync_status": vault_status(worst.map_or(Status::Skipped, |line| line.status)),
-                "updated_at": worst.and_then(|line| time(cx, line.item.updated_ms)),
-            });
+            let state = SecretDestination {
+                kind: setup.id().kind.clone(),
+                name: setup.id().name.clone(),
+                sync_status: vault_status(worst.map_or(Status::Skipped, |line| line.status)),
+                updated_at: worst.and_then(|line| time(cx, line.item.updated_ms)),
+            };
             found.insert(setup.id().to_string(), state);
         }
     }
-    Response::json(&json!({"associated_destinations": found}))
+    Data::new(&SecretDestinations { associated_destinations: found })
 }
 
 /// The nearest status that Vault's clients know.
-pub(super) fn vault_status(status: Status) -> &'static str {
+pub(super) fn vault_status(status: Status) -> VaultStatus {
     match status {
-        Status::Skipped => "UNSYNCED",
-        Status::Synced => "SYNCED",
-        Status::Pending | Status::Removing => "PENDING",
-        Status::Failed => "EXTERNAL_SERVICE_ERROR",
+        Status::Skipped => VaultStatus::Unsynced,
+        Status::Synced => VaultStatus::Synced,
+        Status::Pending | Status::Removing => VaultStatus::Pending,
+        Status::Failed => VaultStatus::ExternalServiceError,
+        Status::Unknown => VaultStatus::Unknown,
     }
 }
 
-fn counts(report: &Report) -> Value {
+fn counts(report: &Report) -> Counts {
     let count = |status| report.lines.iter().filter(|line| line.status == status).count();
-    json!(BTreeMap::from(STATUSES.map(|status| (status, count(status)))))
+    Counts {
+        synced: count(Status::Synced),
+        pending: count(Status::Pending),
+        failed: count(Status::Failed),
+        removing: count(Status::Removing),
+        skipped: count(Status::Skipped),
+    }
 }
 
-const STATUSES: [Status; 5] =
-    [Status::Synced, Status::Pending, Status::Failed, Status::Removing, Status::Skipped];
 const ITEMS: usize = 1000;
 const ITEMS_MAX: usize = 10_000;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use conclave_destinations::{Granularity, Value};
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::{Error, ErrorCode, Kernel, Operation};
+use conclave_mount::internal::{Claim, SyncSource};
 use conclave_mount::{Page, Request};
 use conclave_sync_state::{Association, BLOCK_MARK, Origin, Source};
 use serde::Deserialize;
@@ -199,7 +200,9 @@ impl Reader<'_> {
             return Ok(Some(Secret { version: metadata.version, fields, is_marked }));
         }
         let mut fields: BTreeMap<String, _> = parse(&data)?;
-        fields.retain(|name, _| is_kv(mount) || !SCHEDULE_FIELDS.contains(&name.as_str()));
+        if !stores_secrets(self.kernel, mount) {
+            fields.retain(|name, _| !SCHEDULE_FIELDS.contains(&name.as_str()));
+        }
         Ok(Some(Secret { version: 0, fields, is_marked: false }))
     }
 
@@ -267,8 +270,26 @@ pub(crate) fn read_path(kernel: &Kernel, mount: &MountRecord, name: &str) -> Str
     [if is_versioned(kernel, mount) { "data/" } else { "" }, name].concat()
 }
 
-pub(crate) fn is_kv(mount: &MountRecord) -> bool {
-    mount.kind == "kv"
+/// Whether a sync copies the secrets that the mount stores, as it does for KV.
+pub(crate) fn stores_secrets(kernel: &Kernel, mount: &MountRecord) -> bool {
+    let coverage = kernel.engines.of(mount).ok().and_then(|engine| engine.coverage());
+    coverage.is_some_and(|it| it.sync == Claim::Hook(SyncSource::Secrets))
+}
+
+/// Returns the start of the path at which the mount returns a static role's credential, or `None` if
+/// a sync cannot copy any from it.
+pub(crate) fn credential_route(kernel: &Kernel, mount: &MountRecord) -> Option<&'static str> {
+    let engine = kernel.engines.of(mount).ok()?;
+    match engine.coverage().map(|coverage| coverage.sync) {
+        Some(Claim::Hook(SyncSource::StaticRoles { credentials, .. })) => Some(credentials),
+        Some(_) => None,
+        // An embedder's engine that was written for an earlier release declares nothing.
+        None => {
+            let routes = engine.routes(&mount.options);
+            let is_served = |start: &&str| routes.iter().any(|it| it.pattern.starts_with(start));
+            VAULT_CREDENTIAL_ROUTES.into_iter().find(is_served)
+        }
+    }
 }
 
 pub(crate) fn is_versioned(kernel: &Kernel, mount: &MountRecord) -> bool {
@@ -286,6 +307,9 @@ fn unexpected() -> Error {
 
 pub(crate) const BLOCKED: &str = "it is marked never to leave the cluster";
 pub(crate) const NO_MOUNT: &str = "its mount is disabled";
+
+/// The paths at which Vault's engines return the credentials of static roles, the usual one first.
+pub(crate) const VAULT_CREDENTIAL_ROUTES: [&str; 2] = ["static-creds/", "static-cred/"];
 
 /// The fields of a static role's response that are no part of its current credential.
 const SCHEDULE_FIELDS: [&str; 7] = [

@@ -160,7 +160,7 @@ impl Lane {
             let Some(mount) = mounts.get(&event.mount_path) else { continue };
             let name = event.path[event.mount_path.len()..].to_owned();
             let secret = Source { mount: mount.id.clone(), name };
-            if !reader::is_kv(mount) {
+            if !reader::stores_secrets(kernel, mount) {
                 // A rotation names the role, and not the path of its credential.
                 let sources = self.inventory.associations().map(|it| &it.source);
                 secrets.extend(sources.filter(|it| it.mount == mount.id).cloned());

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use conclave_barrier::NamespaceId;
 use conclave_kernel::Kernel;
 use conclave_kernel::events::{self, WatchEvent};
+use conclave_mount::internal::{Claim, SyncSource};
 use conclave_sync_state::notifications::{Position, WatchedPath};
 
 use super::message::{Draft, Kind};
@@ -49,7 +50,8 @@ impl Cursor {
             for event in page.commits.iter().flat_map(|(_, events)| events) {
                 let (revision, index) = (event.revision, event.index as u64);
                 let at = Position { revision, index, ..self.position };
-                let path = watched_path(paths, event, at).filter(|_| !is_before(at, self.position));
+                let path = watched_path(kernel, paths, event, at)
+                    .filter(|_| !is_before(at, self.position));
                 let Some(path) = path else { continue };
                 if draft.is_full() {
                     self.position = at;
@@ -100,13 +102,34 @@ pub(crate) fn covers(watched: &str, changed: &str) -> bool {
     watched == changed || contains(watched, changed) || contains(changed, watched)
 }
 
-/// The path under which the channel watches an event. A rotation also has that of its credential.
-fn watched_path(paths: &[WatchedPath], event: &WatchEvent, at: Position) -> Option<String> {
-    let role = event.path[event.mount_path.len()..].strip_prefix("static-role");
-    let role = role.filter(|_| event.operation() == "rotate");
-    let credential = role.map(|rest| format!("{}static-cred{rest}", event.mount_path));
-    let mut names = std::iter::once(event.path.clone()).chain(credential);
-    names.find(|name| paths.iter().any(|it| covers(&it.path, name) && !is_before(at, it.since)))
+/// Returns the path under which the channel watches an event, if it does. The rotation of a static
+/// role is also reported under the path of its credential.
+fn watched_path(
+    kernel: &Kernel,
+    paths: &[WatchedPath],
+    event: &WatchEvent,
+    at: Position,
+) -> Option<String> {
+    let mut names = vec![event.path.clone()];
+    if event.operation() == "rotate" {
+        names.extend(credential_paths(kernel, event));
+    }
+    let is_watched =
+        |name: &String| paths.iter().any(|it| covers(&it.path, name) && !is_before(at, it.since));
+    names.into_iter().find(is_watched)
+}
+
+/// Returns the paths that may read the credential of the role which an event names. It tries the
+/// routes of every engine, because the event's mount may have been moved or disabled since.
+fn credential_paths(kernel: &Kernel, event: &WatchEvent) -> Vec<String> {
+    let name = &event.path[event.mount_path.len()..];
+    let paths = kernel.engines.all().filter_map(|engine| match engine.coverage()?.sync {
+        Claim::Hook(SyncSource::StaticRoles { roles, credentials }) => {
+            Some([event.mount_path.as_str(), credentials, name.strip_prefix(roles)?].concat())
+        }
+        _ => None,
+    });
+    paths.collect()
 }
 
 fn is_before(one: Position, other: Position) -> bool {

@@ -18,7 +18,7 @@ use super::source::{self, Located};
 use super::status::vault_status;
 use super::{author, reader, requested, requested_in_use, time};
 use crate::naming::Naming;
-use crate::reader::{BLOCKED, is_kv};
+use crate::reader::{BLOCKED, stores_secrets};
 use crate::setup::{self, Setup};
 
 pub(super) async fn read(cx: &mut Context<'_>) -> Result<Data<Associations>, Error> {
@@ -109,7 +109,8 @@ pub(super) async fn check(
     require!(!setup.blocks.covers(&source), "{path} cannot be synced: {BLOCKED}");
     if !source.is_folder() {
         let Some(secret) = reader(cx, setup).read(&mount, &source.name).await? else {
-            let hint = if is_kv(&mount) { "; a folder needs a trailing slash" } else { "" };
+            let has_folders = stores_secrets(cx.kernel, &mount);
+            let hint = if has_folders { "; a folder needs a trailing slash" } else { "" };
             return Err(Error::invalid(format!("{path} does not exist{hint}")));
         };
         require!(!secret.is_marked, "{path} cannot be synced: {BLOCKED}");
@@ -192,7 +193,7 @@ fn source_view(
     let (Association { source, author, .. }, naming) =
         (association, Naming::new(setup, association)?);
     let kind = match report.mounts.by_id(&source.mount) {
-        Some(mount) if !is_kv(mount) => SourceKind::StaticRole,
+        Some(mount) if !stores_secrets(cx.kernel, mount) => SourceKind::StaticRole,
         _ if source.is_folder() => SourceKind::Folder,
         _ => SourceKind::Secret,
     };

@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use super::source::Located;
 use super::{reader, requested_in_use, unreachable};
 use crate::lane::{is_outage, without_value};
-use crate::reader::{Reader, is_kv, is_versioned, read_path};
+use crate::reader::{Reader, is_versioned, read_path, stores_secrets};
 use crate::setup;
 
 struct Import<'a> {
@@ -38,7 +38,7 @@ pub(super) async fn import(
     }
     require!(!body.path.is_empty(), "'path' is required");
     let folder = Located::find(cx, &format!("{}/", body.path.trim_matches('/')))?;
-    require!(is_kv(&folder.mount), "'path' must be in a KV mount");
+    require!(stores_secrets(cx.kernel, &folder.mount), "'path' must be in a KV mount");
     let regions = &setup.destination.regions;
     let region = regions.iter().find(|it| body.region.is_empty() || **it == body.region);
     let region =

@@ -13,7 +13,9 @@ use conclave_provider::require;
 use conclave_routes::sync::SourceRequest;
 use conclave_sync_state::{Association, Source};
 
-use crate::reader::{self, is_kv, is_versioned, read_path};
+use crate::reader::{
+    self, VAULT_CREDENTIAL_ROUTES, credential_route, is_versioned, read_path, stores_secrets,
+};
 use crate::setup::newest;
 
 /// A source with its mount.
@@ -38,8 +40,9 @@ pub(super) fn path_in(
         }
         [false, true, false, true, false, false] => {
             let mounts = cx.kernel.mounts.at(cx.tx)?;
-            let found = mounts.get(&format!("{mount}/")).and_then(|it| role_route(cx, it));
-            format!("{mount}/{}{static_role}", found.unwrap_or(ROLE_ROUTES[0]))
+            let found =
+                mounts.get(&format!("{mount}/")).and_then(|it| credential_route(cx.kernel, it));
+            format!("{mount}/{}{static_role}", found.unwrap_or(VAULT_CREDENTIAL_ROUTES[0]))
         }
         [false, false, false, false, true, true] => format!("secret/{project}/{environment}"),
         _ => return Err(Error::invalid(FORMS)),
@@ -73,10 +76,10 @@ impl Located {
 
     /// Checks that a sync can read this kind of source.
     pub(super) fn check_kind(&self, cx: &Context<'_>) -> Result<(), Error> {
-        let is_role =
-            role_route(cx, &self.mount).is_some_and(|it| self.source.name.starts_with(it));
+        let is_role = credential_route(cx.kernel, &self.mount)
+            .is_some_and(|it| self.source.name.starts_with(it));
         require!(
-            is_kv(&self.mount) || is_role && !self.source.is_folder(),
+            stores_secrets(cx.kernel, &self.mount) || is_role && !self.source.is_folder(),
             "{} is neither in a KV mount nor the credential of a static role",
             self.path()
         );
@@ -86,7 +89,7 @@ impl Located {
     /// Refuses a folder without its slash, and returns a warning for a KV path that has no secret.
     pub(super) async fn check_form(&self, cx: &mut Context<'_>) -> Result<Option<String>, Error> {
         let path = self.path();
-        if !is_kv(&self.mount) || self.source.name.is_empty() {
+        if !stores_secrets(cx.kernel, &self.mount) || self.source.name.is_empty() {
             return Ok(None);
         }
         let is_secret = self.responds(cx, Operation::Read).await?;
@@ -104,10 +107,10 @@ impl Located {
     /// Whether it is a whole mount, or has a secret or a static role at present.
     pub(super) async fn exists(&self, cx: &mut Context<'_>) -> Result<bool, Error> {
         let name = self.source.name.as_str();
-        match (self.source.is_folder(), is_kv(&self.mount)) {
+        match (self.source.is_folder(), stores_secrets(cx.kernel, &self.mount)) {
             _ if name.is_empty() => Ok(true),
             (true, true) => self.responds(cx, Operation::List).await,
-            (true, false) => Ok(role_route(cx, &self.mount) == Some(name)),
+            (true, false) => Ok(credential_route(cx.kernel, &self.mount) == Some(name)),
             (false, _) => self.responds(cx, Operation::Read).await,
         }
     }
@@ -193,13 +196,5 @@ pub(super) async fn check_all_readable(
     Ok(())
 }
 
-/// The start of the path at which a built-in engine returns the credential of a static role.
-fn role_route(cx: &Context<'_>, mount: &MountRecord) -> Option<&'static str> {
-    let engine = cx.kernel.engines.of(mount).ok().filter(|_| mount.plugin().is_none())?;
-    let routes = engine.routes(&mount.options);
-    ROLE_ROUTES.into_iter().find(|start| routes.iter().any(|it| it.pattern.starts_with(start)))
-}
-
-const ROLE_ROUTES: [&str; 2] = ["static-creds/", "static-cred/"];
 const FORMS: &str = "specify either 'path', 'mount' and 'secret_name', 'mount' and 'static_role', \
                      or 'project' and 'environment'";

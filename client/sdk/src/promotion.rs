@@ -2,7 +2,13 @@
 
 use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::{LogicalRequest, Operation};
-use serde_json::{Value, json};
+use conclave_routes::fields::Boolean;
+use conclave_routes::status::{
+    PREVIEW_PROMOTION, PROMOTE, PromoteRequest, Promotion, PromotionQuery,
+};
+use conclave_routes::{Call, Method};
+use serde::Deserialize as _;
+use serde_json::Value;
 
 use crate::cluster::Route;
 use crate::error::Error;
@@ -23,7 +29,16 @@ impl Operator {
         address: &str,
         region: Option<&str>,
     ) -> Result<Value, Error> {
-        self.call_promotion(address, None, region).await
+        let query = PromotionQuery { region: region.map(str::to_owned) };
+        let document = self.call_promotion(address, PREVIEW_PROMOTION.call(&[], &query)).await?;
+        let status = Promotion::deserialize(&document).map_err(|_| Error::Answer {
+            message: "the response has an unexpected form".to_owned(),
+        })?;
+        if region.is_some() && status.possible && status.region.is_none() {
+            let message = "this node's version cannot limit a promotion to a region".to_owned();
+            return Err(Error::Config { message });
+        }
+        Ok(document)
     }
 
     /// Submits a key share in hex or base64. The share that reaches the threshold makes the
@@ -39,46 +54,38 @@ impl Operator {
         share: &str,
         region: Option<&str>,
     ) -> Result<Value, Error> {
-        let mut body = json!({"key": share});
-        if let Some(region) = region {
+        if region.is_some() {
             // An older node would ignore the field.
-            self.promotion_status_in(address, Some(region)).await?;
-            body["region"] = region.into();
+            self.promotion_status_in(address, region).await?;
         }
-        self.call_promotion(address, Some(body), None).await
+        let (key, region) = (Some(share.to_owned()), region.map(str::to_owned));
+        let call = PROMOTE.call(&[], &PromoteRequest { key, region, reset: None });
+        self.call_promotion(address, call).await
     }
 
     /// Discards the shares submitted so far.
     pub async fn reset_promotion(&self, address: &str) -> Result<Value, Error> {
-        self.call_promotion(address, Some(json!({"reset": true})), None).await
+        let request = PromoteRequest { reset: Some(Boolean(true)), ..PromoteRequest::default() };
+        self.call_promotion(address, PROMOTE.call(&[], &request)).await
     }
 
-    async fn call_promotion(
-        &self,
-        address: &str,
-        body: Option<Value>,
-        region: Option<&str>,
-    ) -> Result<Value, Error> {
-        let (operation, replay) = match body {
-            Some(_) => (Operation::Write, Replay::Once),
-            None => (Operation::Read, Replay::Free),
+    /// Sends a request to the node at `address`, and returns the data of its response.
+    async fn call_promotion(&self, address: &str, call: Call<Promotion>) -> Result<Value, Error> {
+        let (operation, replay) = match call.method {
+            Method::Get => (Operation::Read, Replay::Free),
+            _ => (Operation::Write, Replay::Once),
         };
         let message = LogicalRequest {
             operation: operation.into(),
-            path: "sys/storage/raft/region/promote".to_owned(),
-            body: body.map(|body| body.to_string().into()).unwrap_or_default(),
-            query: region.map(|region| ("region".into(), region.into())).into_iter().collect(),
+            body: call.body().map(|body| body.to_string().into()).unwrap_or_default(),
+            query: call.query().into_iter().collect(),
+            path: call.path,
             ..LogicalRequest::default()
         };
         let reply = self.client.call(Route::Node(address.parse()?), replay, |channel| {
             let request = self.client.request(message.clone());
             async move { LogicalClient::new(channel).call(request).await }
         });
-        let status: Value = crate::kv::parse(&reply.await?.data)?;
-        if region.is_some() && status["possible"] == true && status["region"].is_null() {
-            let message = "this node's version cannot limit a promotion to a region".to_owned();
-            return Err(Error::Config { message });
-        }
-        Ok(status)
+        crate::kv::parse(&reply.await?.data)
     }
 }

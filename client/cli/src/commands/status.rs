@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
+use conclave_routes::Route;
+use conclave_routes::status::{HEALTH, Health, LEADER, Leader, SEAL_STATUS};
 use conclave_sdk::{Error, ErrorCode, NodeStatus, Paused};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::monitor::sleep;
 use super::operator::last_view::warn_if_out_of_sync;
+use crate::api::Typed;
 use crate::{Context, Failure, Format, Output, Style, exit, output, response};
 
 #[derive(Debug, Args)]
@@ -16,6 +20,15 @@ pub(crate) struct Status {
     /// Print only this field, such as `sealed`
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
+}
+
+/// What the status shows besides a [`NodeStatus`]. It is missing if a proxy does not pass it on.
+#[derive(Default)]
+pub(crate) struct Details {
+    health: Health,
+    storage_type: String,
+    /// Only the styles of Vault and OpenBao read it.
+    leader: Option<Leader>,
 }
 
 impl Status {
@@ -38,53 +51,57 @@ impl Status {
             )),
             other => Failure::local(Failure::from(other).to_string()),
         })?;
-        let health = read(context, "sys/health", &[("tiebreakercode", "200")]).await;
-        let mut health = Box::pin(complete(context, &mut status, health.unwrap_or_default())).await;
+        let health = read(context, HEALTH, &[("tiebreakercode", "200")]).await;
+        let mut details =
+            Box::pin(complete(context, &mut status, health.unwrap_or_default())).await;
         let mut code = exit_code(&status);
         if !status.sealed && Box::pin(is_replaced(context)).await {
-            (status.reason, health["ready"], code) = (REPLACED.into(), false.into(), EXIT_REPLACED);
+            (status.reason, code) = (REPLACED.into(), EXIT_REPLACED);
+            details.health.ready = Some(false);
         }
         let paused = paused.as_ref();
         let Some(field) = &self.field else {
             let notes = tls_warnings(context).await.unwrap_or_default();
             let shown =
-                render_with(&status, paused, &health, format).with_notes(&notes).with_code(code);
+                render_with(&status, paused, &details, format).with_notes(&notes).with_code(code);
             return Ok(if format.is_table() && code != EXIT_REPLACED {
                 warn_if_out_of_sync(context, shown).await
             } else {
                 shown
             });
         };
-        let mut document = document(&status, paused, &health);
+        let mut document = document(&status, paused, &details);
         document["paused"] = paused.is_some().into();
         let shown = response::one_field(format, document.get(field).cloned(), field)?;
         Ok(shown.with_code(code))
     }
 }
 
-/// Adapts `status` to the style, and returns `health` with the fields that the typed status lacks.
-pub(crate) async fn complete(context: &Context, status: &mut NodeStatus, health: Value) -> Value {
+/// Adapts `status` to the style, and reads the details that neither it nor `health` has.
+pub(crate) async fn complete(
+    context: &Context,
+    status: &mut NodeStatus,
+    mut health: Health,
+) -> Details {
     status.version = context.style.version_of_node(std::mem::take(&mut status.version));
     // A leader that has lost its quorum keeps its Raft role, but is not active.
-    if is_leader(status) && !status.sealed && health["standby"] == true {
+    if is_leader(status) && !status.sealed && health.standby {
         status.leader_id = 0;
         status.leader_api_addr.clear();
         status.leader_cluster_addr.clear();
     }
-    let mut fields = health.as_object().cloned().unwrap_or_default();
-    let seal = read(context, "sys/seal-status", &[]).await.unwrap_or_default();
-    fields.insert("storage_type".into(), seal["storage_type"].clone());
+    let storage_type = read(context, SEAL_STATUS, &[]).await.unwrap_or_default().storage_type;
+    let mut leader = None;
     if context.style != Style::Conclave {
-        let leader = read(context, "sys/leader", &[]).await.unwrap_or_default();
-        fields.insert("active_time".into(), leader["active_time"].clone());
-        fields.entry("removed_from_cluster").or_insert(false.into());
+        leader = Some(read(context, LEADER, &[]).await.unwrap_or_default());
+        health.removed_from_cluster.get_or_insert(false);
         // Scripts expect `grep sealed` to find one line.
-        fields.remove("causes");
+        health.causes = None;
         if !status.leader_cluster_addr.is_empty() {
             status.leader_cluster_addr.insert_str(0, "https://");
         }
     }
-    fields.into()
+    Details { health, storage_type, leader }
 }
 
 /// Whether the node refuses this user's commands, because they have seen a newer epoch.
@@ -92,7 +109,7 @@ async fn is_replaced(context: &Context) -> bool {
     let refusal = async {
         context.seen_epoch().export()?;
         let api = context.plain_api().await.ok()?.with_client(context.http_client().await.ok()?);
-        api.read("sys/seal-status", &BTreeMap::new()).await.err()?.code()
+        api.read(SEAL_STATUS.pattern, &BTreeMap::new()).await.err()?.code()
     };
     tokio::select! {
         code = refusal => code == Some(ErrorCode::Quarantined),
@@ -101,11 +118,15 @@ async fn is_replaced(context: &Context) -> bool {
 }
 
 /// The body of a status endpoint. The status is shown without it if a proxy does not pass it on.
-async fn read(context: &Context, path: &str, query: &[(&str, &str)]) -> Option<Value> {
+async fn read<T: DeserializeOwned + Default>(
+    context: &Context,
+    route: Route<(), T>,
+    query: &[(&str, &str)],
+) -> Option<T> {
     let read = async {
         let api = context.plain_api().await.ok()?.with_client(context.status_client().await.ok()?);
         let query = query.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-        Some(api.read(path, &query).await.ok()??.data)
+        Some(Typed::<T>::new(api.read(route.pattern, &query).await.ok()??).ok()?.data)
     };
     tokio::select! {
         health = read => health,
@@ -127,13 +148,13 @@ async fn tls_warnings(context: &Context) -> Option<String> {
 pub(crate) fn render_with(
     status: &NodeStatus,
     paused: Option<&Paused>,
-    health: &Value,
+    details: &Details,
     format: Format,
 ) -> Output {
     let shown = if format.is_table() {
-        Output::new(output::table(&["Key", "Value"], &rows(status, paused, health)))
+        Output::new(output::table(&["Key", "Value"], &rows(status, paused, details)))
     } else {
-        Output::document(format, &document(status, paused, health))
+        Output::document(format, &document(status, paused, details))
     };
     shown.with_code(exit_code(status))
 }
@@ -142,7 +163,7 @@ fn exit_code(status: &NodeStatus) -> exit::Code {
     if status.sealed { EXIT_SEALED } else { exit::SUCCESS }
 }
 
-fn rows(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Vec<Vec<String>> {
+fn rows(status: &NodeStatus, paused: Option<&Paused>, details: &Details) -> Vec<Vec<String>> {
     let or_na = |text: &str| if text.is_empty() { "n/a".to_owned() } else { text.to_owned() };
     let mut rows = vec![
         ("Seal Type", or_na(&status.seal_type)),
@@ -163,18 +184,20 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Vec<Vec
     }
     rows.extend([
         ("Version", or_na(&status.version)),
-        ("Storage Type", storage_type(health).to_owned()),
+        ("Storage Type", storage_type(details).to_owned()),
         ("Cluster Name", or_na(&status.cluster_name)),
         ("Cluster ID", or_na(&status.cluster_id)),
     ]);
-    let removed = health["removed_from_cluster"].as_bool().filter(|_| storage_type(health) == RAFT);
+    let health = &details.health;
+    let removed = health.removed_from_cluster.filter(|_| storage_type(details) == RAFT);
     rows.extend(removed.map(|removed| ("Removed From Cluster", removed.to_string())));
-    rows.push(("HA Enabled", (storage_type(health) == RAFT).to_string()));
-    if storage_type(health) == RAFT {
-        rows.extend(raft_rows(status, health["active_time"].as_str()));
+    rows.push(("HA Enabled", (storage_type(details) == RAFT).to_string()));
+    if storage_type(details) == RAFT {
+        let active_time = details.leader.as_ref().and_then(|leader| leader.active_time.as_deref());
+        rows.extend(raft_rows(status, active_time));
     }
-    rows.extend(health["ready"].as_bool().map(|ready| ("Ready", ready.to_string())));
-    if health["writes_refused"] == true {
+    rows.extend(health.ready.map(|ready| ("Ready", ready.to_string())));
+    if health.writes_refused == Some(true) {
         rows.push(("Writes Refused", "true".to_owned()));
     }
     if !status.reason.is_empty() {
@@ -203,8 +226,8 @@ fn raft_rows(status: &NodeStatus, active_time: Option<&str>) -> Vec<(&'static st
     rows
 }
 
-fn storage_type(health: &Value) -> &str {
-    health["storage_type"].as_str().unwrap_or(RAFT)
+fn storage_type(details: &Details) -> &str {
+    if details.storage_type.is_empty() { RAFT } else { &details.storage_type }
 }
 
 fn mode(status: &NodeStatus) -> &'static str {
@@ -219,7 +242,7 @@ fn is_leader(status: &NodeStatus) -> bool {
     status.leader_id != 0 && status.leader_id == status.node_id
 }
 
-fn document(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Value {
+fn document(status: &NodeStatus, paused: Option<&Paused>, details: &Details) -> Value {
     let mut document = json!({
         "type": status.seal_type,
         "initialized": status.initialized,
@@ -232,10 +255,10 @@ fn document(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Val
         "build_date": "",
         "migration": status.seal_migration,
         "recovery_seal": !matches!(status.seal_type.as_str(), "" | "shamir"),
-        "storage_type": storage_type(health),
+        "storage_type": storage_type(details),
         "cluster_name": status.cluster_name,
         "cluster_id": status.cluster_id,
-        "ha_enabled": storage_type(health) == RAFT,
+        "ha_enabled": storage_type(details) == RAFT,
         "is_self": is_leader(status),
         "leader_address": status.leader_api_addr,
         "leader_cluster_address": status.leader_cluster_addr,
@@ -247,9 +270,17 @@ fn document(status: &NodeStatus, paused: Option<&Paused>, health: &Value) -> Val
         "raft_applied_index": status.applied_index,
         "member_addresses": status.member_api_addrs,
     });
-    for field in ["ready", "writes_refused", "causes", "active_time", "removed_from_cluster"] {
-        if let Some(value) = health.get(field) {
-            document[field] = value.clone();
+    let Details { health, leader, .. } = details;
+    let optional = [
+        ("ready", health.ready.map(Value::from)),
+        ("writes_refused", health.writes_refused.map(Value::from)),
+        ("causes", health.causes.clone().map(Value::from)),
+        ("active_time", leader.as_ref().map(|leader| json!(leader.active_time))),
+        ("removed_from_cluster", health.removed_from_cluster.map(Value::from)),
+    ];
+    for (field, value) in optional {
+        if let Some(value) = value {
+            document[field] = value;
         }
     }
     if !status.reason.is_empty() {
@@ -276,7 +307,7 @@ mod tests {
     use crate::testing::golden;
 
     fn render(status: &NodeStatus, format: Format) -> Output {
-        render_with(status, None, &Value::Null, format)
+        render_with(status, None, &Details::default(), format)
     }
 
     fn status(sealed: bool) -> NodeStatus {

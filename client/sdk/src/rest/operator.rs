@@ -7,17 +7,20 @@ use std::task::{Context, Poll, ready};
 use conclave_proto::v1::operator_server::Operator;
 use conclave_proto::v1::restore_snapshot_part::Part;
 use conclave_proto::v1::{self, MemberStatus, NodeStatusResponse, SnapshotBytes};
+use conclave_routes::status::{
+    Peer, RAFT_CONFIGURATION, RaftConfiguration, SEAL_STATUS, SealStatus,
+};
 use flate2::write::GzDecoder;
 use http::Method;
 use http_body_util::{BodyDataStream, BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
-use serde_json::{Value, json};
+use serde_json::json;
 use tonic::body::Body;
 use tonic::codegen::tokio_stream::{Stream, StreamExt};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-use super::reply::{number, text, texts, value};
+use super::reply::{number, text, texts, typed, value};
 use super::secrets::Reply;
 use super::{Call, Rest};
 use crate::connect::describe;
@@ -87,14 +90,13 @@ impl Operator for Rest {
     }
 
     async fn members(&self, request: Request<v1::MembersRequest>) -> Reply<v1::MembersResponse> {
-        let call = Call::new(Method::GET, "sys/storage/raft/configuration", request.into_parts().0);
-        let data = value(&self.json(call).await?.data);
-        let config = &data["config"];
+        let call = Call::new(Method::GET, RAFT_CONFIGURATION.pattern, request.into_parts().0);
+        let RaftConfiguration { config } = typed(&self.json(call).await?.data)?;
         Ok(Response::new(v1::MembersResponse {
-            members: config["servers"].as_array().into_iter().flatten().map(member).collect(),
-            index: number(&config["index"]),
-            epoch: number(&config["epoch"]),
-            backup_key: text(&config["backup_key"]),
+            members: config.servers.into_iter().map(member).collect(),
+            index: config.index,
+            epoch: config.epoch,
+            backup_key: config.backup_key,
         }))
     }
 
@@ -152,33 +154,36 @@ impl Operator for Rest {
 }
 
 impl Rest {
+    pub(super) async fn seal_status(&self, metadata: MetadataMap) -> Result<SealStatus, Status> {
+        let call = Call::new(Method::GET, SEAL_STATUS.pattern, metadata).without_namespace();
+        typed(&self.json(call).await?.data)
+    }
+
     async fn node_status(&self, metadata: MetadataMap) -> Reply<NodeStatusResponse> {
-        let call = Call::new(Method::GET, "sys/seal-status", metadata).without_namespace();
-        let seal = value(&self.json(call).await?.data);
-        let node = &seal["node"];
-        let count = |name: &str| u32::try_from(number(&seal[name])).unwrap_or_default();
+        let seal = self.seal_status(metadata).await?;
+        let node = seal.node.unwrap_or_default();
         Ok(Response::new(NodeStatusResponse {
-            initialized: seal["initialized"] == true,
-            sealed: seal["sealed"] != false,
-            threshold: count("t"),
-            shares: count("n"),
-            progress: count("progress"),
-            nonce: text(&seal["nonce"]),
-            seal_type: text(&seal["type"]),
-            seal_migration: seal["migration"] == true,
-            cluster_name: text(&seal["cluster_name"]),
-            cluster_id: text(&seal["cluster_id"]),
-            reason: text(&seal["reason"]),
-            version: text(node.get("version").unwrap_or(&seal["version"])),
-            node_id: number(&node["node_id"]),
-            node_name: text(&node["node_name"]),
-            leader_id: number(&node["leader_id"]),
-            leader_api_addr: text(&node["leader_api_addr"]),
-            leader_cluster_addr: text(&node["leader_cluster_addr"]),
-            term: number(&node["term"]),
-            committed_index: number(&node["committed_index"]),
-            applied_index: number(&node["applied_index"]),
-            member_api_addrs: texts(&node["member_api_addrs"]),
+            initialized: seal.initialized,
+            sealed: seal.sealed.unwrap_or(true),
+            threshold: seal.threshold,
+            shares: seal.shares,
+            progress: seal.progress,
+            nonce: seal.nonce,
+            seal_type: seal.kind,
+            seal_migration: seal.migration,
+            cluster_name: seal.cluster_name,
+            cluster_id: seal.cluster_id,
+            reason: seal.reason,
+            version: node.version.unwrap_or(seal.version),
+            node_id: node.node_id,
+            node_name: node.node_name,
+            leader_id: node.leader_id,
+            leader_api_addr: node.leader_api_addr,
+            leader_cluster_addr: node.leader_cluster_addr,
+            term: node.term,
+            committed_index: node.committed_index,
+            applied_index: node.applied_index,
+            member_api_addrs: node.member_api_addrs,
         }))
     }
 
@@ -190,20 +195,20 @@ impl Rest {
     }
 }
 
-fn member(server: &Value) -> MemberStatus {
-    let health = &server["health"];
+fn member(peer: Peer) -> MemberStatus {
+    let (reachable, health) = (peer.health.is_some(), peer.health.unwrap_or_default());
     MemberStatus {
-        node_id: number(&server["raft_id"]),
-        name: text(&server["node_id"]),
-        cluster_addr: text(&server["address"]),
-        api_addr: text(&server["api_addr"]),
-        leader: server["leader"] == true,
-        voter: server["voter"] == true,
-        reachable: health.is_object(),
-        sealed: health["sealed"] == true,
-        applied_index: number(&health["applied_index"]),
-        state_hash: hex::decode(text(&health["state_hash"])).unwrap_or_default().into(),
-        unfit: health["unfit"] == true,
+        node_id: peer.raft_id,
+        name: peer.node_id,
+        cluster_addr: peer.address,
+        api_addr: peer.api_addr,
+        leader: peer.leader,
+        voter: peer.voter,
+        reachable,
+        sealed: health.sealed,
+        applied_index: health.applied_index,
+        state_hash: hex::decode(health.state_hash).unwrap_or_default().into(),
+        unfit: health.unfit,
     }
 }
 

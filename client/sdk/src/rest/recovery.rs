@@ -10,7 +10,7 @@ use tonic::body::Body;
 use tonic::codegen::tokio_stream::StreamExt;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-use super::reply::{number, text, texts, value};
+use super::reply::{number, texts, value};
 use super::secrets::Reply;
 use super::{Call, Rest};
 
@@ -58,12 +58,11 @@ impl Recovery for Rest {
         &self,
         request: Request<v1::PauseStatusRequest>,
     ) -> Reply<v1::PauseStatusResponse> {
-        let call = Call::new(Method::GET, "sys/seal-status", request.into_parts().0);
-        let status = value(&self.json(call.without_namespace()).await?.data);
+        let pause = self.seal_status(request.into_parts().0).await?.pause;
         Ok(Response::new(v1::PauseStatusResponse {
-            paused: status["paused"] == true,
-            cause: text(&status["pause_cause"]),
-            since: text(&status["paused_since"]),
+            paused: pause.paused,
+            cause: pause.pause_cause,
+            since: pause.paused_since,
         }))
     }
 }

@@ -2,6 +2,7 @@
 //! available in every node state.
 
 use bytes::Bytes;
+use conclave_routes::status::{self, Health, Leader, SealStatus};
 use serde::Serialize;
 
 use crate::core::{Pause, format_time};
@@ -41,35 +42,41 @@ pub(crate) fn health_json(
         sealed: status.sealed,
         standby: !is_leader(status),
         performance_standby: false,
-        replication_performance_mode: "disabled",
-        replication_dr_mode: "disabled",
+        replication_performance_mode: "disabled".into(),
+        replication_dr_mode: "disabled".into(),
         server_time_utc: dispatcher.ports.clock.wall_ms() / 1000,
         version: status.api_version(dispatcher.reports_enterprise),
-        conclave_version: status.own_version(),
-        cluster_name: &status.cluster_name,
-        cluster_id: &status.cluster_id,
-        removed_from_cluster: status.removed,
+        conclave_version: status.own_version().into(),
+        cluster_name: status.cluster_name.clone(),
+        cluster_id: status.cluster_id.clone(),
+        removed_from_cluster: status.removed.then_some(true),
         tiebreaker: dispatcher.service.is_tiebreaker(),
-        readiness,
-        reason: &status.reason,
-        paused: Paused::of(dispatcher.service.pause()),
+        ready: Some(readiness.ready),
+        writes_refused: Some(readiness.writes_refused),
+        causes: Some(readiness.causes.clone()),
+        state_age_ms: readiness.state_age_ms,
+        reason: status.reason.clone(),
+        pause: pause_fields(dispatcher.service.pause()),
     })
 }
 
 /// The body of `sys/leader`. A leader without a quorum is not named, because it cannot serve.
 pub(crate) fn leader_json(status: &NodeStatus, dispatcher: &Dispatcher) -> Result<Bytes, ApiError> {
     let is_redacted = dispatcher.restrictions.redact_addresses;
+    let last_view = dispatcher.service.last_view().filter(|_| !is_redacted);
+    let active_time = if status.leads_since.is_empty() { ZERO_TIME } else { &status.leads_since };
+    let if_quorum = |address: &str| if status.has_quorum { address.into() } else { String::new() };
     to_json(&Leader {
         ha_enabled: dispatcher.service.storage_type() == "raft",
         is_self: is_leader(status),
-        active_time: if status.leads_since.is_empty() { ZERO_TIME } else { &status.leads_since },
-        leader_address: if status.has_quorum { &status.leader_api_addr } else { "" },
-        leader_cluster_address: if status.has_quorum { &status.leader_cluster_addr } else { "" },
+        active_time: Some(active_time.into()),
+        leader_address: if_quorum(&status.leader_api_addr),
+        leader_cluster_address: if_quorum(&status.leader_cluster_addr),
         performance_standby: false,
         performance_standby_last_remote_wal: 0,
         raft_committed_index: status.committed_index,
         raft_applied_index: status.applied_index,
-        last_view: dispatcher.service.last_view().filter(|_| !is_redacted),
+        last_view: last_view.and_then(|members| serde_json::from_value(members).ok()),
     })
 }
 
@@ -83,25 +90,31 @@ pub(crate) fn seal_status_json(
     status: &NodeStatus,
     dispatcher: &Dispatcher,
 ) -> Result<Bytes, ApiError> {
-    to_json(&SealStatus {
-        kind: &status.seal_type,
+    to_json(&seal_status(status, dispatcher))
+}
+
+/// The seal status, without the fields that only the SDK gets.
+pub(crate) fn seal_status(status: &NodeStatus, dispatcher: &Dispatcher) -> SealStatus {
+    SealStatus {
+        kind: status.seal_type.clone(),
         initialized: status.initialized,
-        sealed: status.sealed,
-        threshold: status.threshold,
-        shares: status.shares,
-        progress: status.progress,
-        nonce: &status.nonce,
+        sealed: Some(status.sealed),
+        threshold: status.threshold.into(),
+        shares: status.shares.into(),
+        progress: status.progress.into(),
+        nonce: status.nonce.clone(),
         version: status.api_version(dispatcher.reports_enterprise),
-        conclave_version: status.own_version(),
-        build_date: "",
+        conclave_version: status.own_version().into(),
+        build_date: String::new(),
         migration: status.seal_migration,
-        cluster_name: &status.cluster_name,
-        cluster_id: &status.cluster_id,
+        cluster_name: status.cluster_name.clone(),
+        cluster_id: status.cluster_id.clone(),
         recovery_seal: is_auto_unseal(status),
-        storage_type: dispatcher.service.storage_type(),
-        reason: &status.reason,
-        paused: Paused::of(dispatcher.service.pause()),
-    })
+        storage_type: dispatcher.service.storage_type().into(),
+        reason: status.reason.clone(),
+        pause: pause_fields(dispatcher.service.pause()),
+        node: None,
+    }
 }
 
 /// Whether the node uses auto-unseal, so that the shares are those of a recovery key.
@@ -127,88 +140,17 @@ pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, ApiError> {
     Ok(out.into())
 }
 
-/// The fields that a status has only while the cluster is paused.
-#[derive(Serialize)]
-pub(crate) struct Paused {
-    paused: bool,
-    pub(crate) pause_cause: &'static str,
-    pub(crate) paused_since: String,
-}
-
-impl Paused {
-    pub(crate) fn of(pause: Pause) -> Option<Self> {
-        let paused_since = format_time(pause.paused_since_ms()?);
-        Some(Self { paused: true, pause_cause: pause.cause()?, paused_since })
-    }
+/// The fields that a status has while the cluster is paused. They are empty otherwise.
+pub(crate) fn pause_fields(pause: Pause) -> status::Pause {
+    let fields = |(cause, since_ms): (&str, u64)| status::Pause {
+        paused: true,
+        pause_cause: cause.into(),
+        paused_since: format_time(since_ms),
+    };
+    pause.cause().zip(pause.paused_since_ms()).map(fields).unwrap_or_default()
 }
 
 #[derive(Serialize)]
 struct Initialized {
     initialized: bool,
-}
-
-#[derive(Serialize)]
-struct Health<'a> {
-    initialized: bool,
-    sealed: bool,
-    standby: bool,
-    performance_standby: bool,
-    replication_performance_mode: &'static str,
-    replication_dr_mode: &'static str,
-    server_time_utc: u64,
-    version: String,
-    conclave_version: &'static str,
-    cluster_name: &'a str,
-    cluster_id: &'a str,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    removed_from_cluster: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    tiebreaker: bool,
-    #[serde(flatten)]
-    readiness: &'a Readiness,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    reason: &'a str,
-    #[serde(flatten)]
-    paused: Option<Paused>,
-}
-
-#[derive(Serialize)]
-struct SealStatus<'a> {
-    #[serde(rename = "type")]
-    kind: &'a str,
-    initialized: bool,
-    sealed: bool,
-    #[serde(rename = "t")]
-    threshold: u8,
-    #[serde(rename = "n")]
-    shares: u8,
-    progress: u8,
-    nonce: &'a str,
-    version: String,
-    conclave_version: &'static str,
-    build_date: &'static str,
-    migration: bool,
-    cluster_name: &'a str,
-    cluster_id: &'a str,
-    recovery_seal: bool,
-    storage_type: &'static str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    reason: &'a str,
-    #[serde(flatten)]
-    paused: Option<Paused>,
-}
-
-#[derive(Serialize)]
-struct Leader<'a> {
-    ha_enabled: bool,
-    is_self: bool,
-    active_time: &'a str,
-    leader_address: &'a str,
-    leader_cluster_address: &'a str,
-    performance_standby: bool,
-    performance_standby_last_remote_wal: u64,
-    raft_committed_index: u64,
-    raft_applied_index: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_view: Option<serde_json::Value>,
 }

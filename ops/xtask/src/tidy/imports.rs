@@ -273,13 +273,14 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("conclave-metrics", &[]),
-    ("conclave-gateway", &["kernel", "metrics", "mount", "proto"]),
+    ("conclave-gateway", &["routes", "kernel", "metrics", "mount", "proto"]),
     ("conclave-workers", &["core", "gateway", "mount"]),
     ("conclave-process", &["config", "json-log", "mount", "system"]),
     ("conclave-dev", &["config", "process", "proto", "system", "tls"]),
     (
         "conclave-runtime",
         &[
+            "routes",
             "dev",
             "process",
             "metrics",

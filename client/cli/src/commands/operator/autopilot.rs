@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
+use conclave_routes::status::{AUTOPILOT_STATE, ClusterState, Server};
+use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::api::Api;
+use crate::api::{Api, Typed};
 use crate::{Context, Failure, Output, Style, output};
 
 #[derive(Debug, Subcommand)]
@@ -52,15 +54,17 @@ impl Autopilot {
             Self::SetConfig(settings) => return settings.run(context).await,
         };
         let response = context.api().await?.read(path, &BTreeMap::new()).await?;
-        let data = response.ok_or_else(|| Failure::no_value(path))?.data;
+        let response = response.ok_or_else(|| Failure::no_value(path))?;
+        let data = &response.data;
         Ok(match (self, format.is_table()) {
             (Self::State, true) if own_style => {
-                Output::new(state_table(&data)).with_notes(&reasons(&data))
+                let state = Typed::<ClusterState>::new(response)?.data;
+                Output::new(state_table(&state)).with_notes(&reasons(&state))
             }
-            (Self::State, true) => Output::new(state_outline(&data)),
-            (Self::State, false) if !own_style => Output::document(format, &with_go_names(&data)),
-            (_, true) => Output::new(output::table(&["Key", "Value"], &rows(&data, SETTINGS))),
-            (_, false) => Output::document(format, &data),
+            (Self::State, true) => Output::new(state_outline(data)),
+            (Self::State, false) if !own_style => Output::document(format, &with_go_names(data)),
+            (_, true) => Output::new(output::table(&["Key", "Value"], &rows(data, SETTINGS))),
+            (_, false) => Output::document(format, data),
         })
     }
 }
@@ -87,13 +91,14 @@ impl SetConfig {
     }
 }
 
-pub(super) async fn read_state(api: &Api) -> Result<Value, Failure> {
-    Ok(api.read(STATE, &BTreeMap::new()).await?.ok_or_else(|| Failure::no_value(STATE))?.data)
+pub(super) async fn read_state(api: &Api) -> Result<ClusterState, Failure> {
+    let state = api.find(&AUTOPILOT_STATE.call(&[], &())).await?;
+    Ok(state.ok_or_else(|| Failure::no_value(STATE))?.data)
 }
 
 /// The lag in time of a member, region or zone.
-pub(super) fn lag(entry: &Value) -> String {
-    match entry["lag_ms"].as_u64() {
+pub(super) fn lag(lag_ms: Option<u64>) -> String {
+    match lag_ms {
         None => "-".to_owned(),
         Some(ms @ ..10_000) => format!("{ms}ms"),
         Some(ms) => format!("{}s", ms / 1000),
@@ -101,43 +106,58 @@ pub(super) fn lag(entry: &Value) -> String {
 }
 
 /// A region or zone, for a table.
-pub(super) fn label(name: &Value) -> String {
-    name.as_str().filter(|name| !name.is_empty()).unwrap_or("-").to_owned()
+pub(super) fn label(name: Option<&str>) -> String {
+    name.filter(|name| !name.is_empty()).unwrap_or("-").to_owned()
 }
 
-/// A list of members, separated by commas.
-pub(super) fn names(list: &Value) -> String {
-    Vec::from_iter(list.as_array().into_iter().flatten().map(output::plain)).join(", ")
+/// Formats a field for a table. One that is not known is `<nil>`, as in all tables.
+pub(super) fn cell(field: &impl Serialize) -> String {
+    output::plain(&json!(field))
 }
 
 /// One line for each member that reports a problem.
-pub(super) fn reasons(state: &Value) -> String {
-    let line = |server: &Value| {
-        format!("{}: {}\n", output::plain(&server["name"]), output::plain(&server["reason"]))
-    };
-    servers(state).filter(|server| !causes(server).is_empty()).map(line).collect()
+pub(super) fn reasons(state: &ClusterState) -> String {
+    let line = |server: &Server| format!("{}: {}\n", server.name, cell(&server.reason));
+    state.servers.values().filter(|server| !causes(server).is_empty()).map(line).collect()
 }
 
 /// The causes of a member's problems, without those that only restate its role.
-pub(super) fn causes(server: &Value) -> Vec<&str> {
-    let names = server["causes"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    names.filter(|name| server["role"] != *name).collect()
+pub(super) fn causes(server: &Server) -> Vec<&str> {
+    let role = cell(&server.role);
+    server.causes.iter().flatten().filter(|name| **name != role).map(String::as_str).collect()
 }
 
-fn state_table(state: &Value) -> String {
-    let mut fields = vec!["name", "role", "healthy", "sealed", "last_contact", "lag", "version"];
-    if servers(state).any(|server| server["missing_plugins"].as_u64() > Some(0)) {
-        fields.push("missing_plugins");
-    }
-    let titles: Vec<_> = fields.iter().map(|field| capitalize(field, " ")).collect();
-    let row =
-        |server: &Value| Vec::from_iter(fields.iter().map(|field| output::plain(&server[field])));
-    let servers: Vec<_> = servers(state).map(row).collect();
-    let table = output::table(&Vec::from_iter(titles.iter().map(String::as_str)), &servers);
-    format!("{}\n{table}", output::columns(&rows(state, SUMMARY)))
+fn state_table(state: &ClusterState) -> String {
+    let lacks_plugins = state.servers.values().any(|server| server.missing_plugins > 0);
+    let mut titles = vec!["Name", "Role", "Healthy", "Sealed", "Last Contact", "Lag", "Version"];
+    titles.extend(lacks_plugins.then_some("Missing Plugins"));
+    let row = |server: &Server| {
+        let mut row = vec![
+            server.name.clone(),
+            cell(&server.role),
+            server.healthy.to_string(),
+            cell(&server.sealed),
+            server.last_contact.clone(),
+            cell(&server.lag),
+            server.version.clone(),
+        ];
+        row.extend(lacks_plugins.then(|| server.missing_plugins.to_string()));
+        row
+    };
+    let summary = [
+        ("Healthy", state.healthy.to_string()),
+        ("Failure Tolerance", state.failure_tolerance.to_string()),
+        ("Leader", state.leader.clone()),
+    ];
+    let summary = output::columns(&summary.map(|(key, value)| vec![key.to_owned(), value]));
+    format!(
+        "{summary}\n{}",
+        output::table(&titles, &Vec::from_iter(state.servers.values().map(row)))
+    )
 }
 
-/// Vault's layout, which scripts search for `Healthy:` and `Failure Tolerance:`.
+/// Vault's layout, which scripts search for `Healthy:` and `Failure Tolerance:`. It shows only Vault's
+/// fields, and their values as they are, because Vault has node types that [`Server`] lacks.
 fn state_outline(state: &Value) -> String {
     let lines = |object, fields, indent: &str, width: usize| {
         let line = |row: Vec<String>| format!("{indent}{:width$}{}", row[0].clone() + ":", row[1]);
@@ -196,7 +216,7 @@ fn capitalize(name: &str, separator: &str) -> String {
     name.split('_').map(word).collect::<Vec<_>>().join(separator)
 }
 
-const STATE: &str = "sys/storage/raft/autopilot/state";
+const STATE: &str = AUTOPILOT_STATE.pattern;
 const CONFIGURATION: &str = "sys/storage/raft/autopilot/configuration";
 const SUMMARY: &[&str] = &["healthy", "failure_tolerance", "leader"];
 const SERVER: &[&str] = &[

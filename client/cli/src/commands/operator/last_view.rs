@@ -1,9 +1,9 @@
 //! What the status commands show without a quorum: one node's last view of the members.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use conclave_routes::status::{KnownMember, LEADER};
+use serde_json::json;
 
 use super::autopilot::label;
 use crate::commands::monitor::sleep;
@@ -41,39 +41,39 @@ pub(super) async fn read(context: &Context, format: Format) -> Option<Output> {
     Some(output.with_code(exit::SERVER_ERROR))
 }
 
-async fn fetch(context: &Context) -> Option<Vec<Value>> {
+async fn fetch(context: &Context) -> Option<Vec<KnownMember>> {
     let api = context.plain_api().await.ok()?.with_client(context.http_client().await.ok()?);
-    let leader = api.read("sys/leader", &BTreeMap::new()).await.ok()??;
-    leader.data["last_view"].as_array().cloned()
+    api.find(&LEADER.call(&[], &())).await.ok()??.data.last_view
 }
 
-fn table(members: &[Value]) -> String {
-    let row = |member: &Value| {
+fn table(members: &[KnownMember]) -> String {
+    let row = |member: &KnownMember| {
         vec![
-            member["node_id"].to_string(),
-            output::plain(&member["name"]),
-            if member["voter"] == true { "voter" } else { "non-voter" }.to_owned(),
-            if member["reachable"] == true { "reachable" } else { "no answer" }.to_owned(),
-            output::plain(&member["api_addr"]),
-            label(&member["region"]),
+            member.node_id.to_string(),
+            member.name.clone(),
+            if member.voter { "voter" } else { "non-voter" }.to_owned(),
+            if member.reachable { "reachable" } else { "no answer" }.to_owned(),
+            member.api_addr.clone(),
+            label(Some(&member.region)),
         ]
     };
     let header = ["ID", "Name", "Role", "Health", "API Address", "Region"];
     format!(
         "{}\nThis is the last view of {}, and may be out of date.\n\n{}",
         diagnosis(members),
-        own(members, "name").unwrap_or("this node"),
+        own(members).map_or("this node", |member| &member.name),
         output::table(&header, &Vec::from_iter(members.iter().map(row))),
     )
 }
 
 /// The node has none in the first moments of an outage, or if its version is older.
-fn diagnosis(members: &[Value]) -> &str {
-    own(members, "diagnosis").unwrap_or("This node is not in sync with a leader.")
+fn diagnosis(members: &[KnownMember]) -> &str {
+    let diagnosis = own(members).and_then(|member| member.diagnosis.as_deref());
+    diagnosis.unwrap_or("This node is not in sync with a leader.")
 }
 
-fn own<'a>(members: &'a [Value], field: &str) -> Option<&'a str> {
-    members.iter().find(|member| member["is_self"] == true)?[field].as_str()
+fn own(members: &[KnownMember]) -> Option<&KnownMember> {
+    members.iter().find(|member| member.is_self)
 }
 
 /// The first node may be down although another has served the command.

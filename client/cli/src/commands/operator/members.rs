@@ -1,6 +1,7 @@
 //! `conclave operator members`.
 
 use clap::{Args, Subcommand};
+use conclave_routes::status::{ClusterState, Role, Server};
 use conclave_sdk::{ErrorCode, MemberStatus, Membership};
 use serde_json::{Value, json};
 
@@ -69,11 +70,12 @@ impl List {
 }
 
 /// `state` is autopilot's, which has the members' labels, lag, exact roles and health reports.
-fn render(membership: &Membership, state: &Value, format: Format) -> Output {
+fn render(membership: &Membership, state: &ClusterState, format: Format) -> Output {
     match format {
         Format::Table => Output::new(table(membership, state)).with_notes(&reasons(state)),
         format => {
-            let members = membership.members.iter().map(|member| document(member, state));
+            let members = membership.members.iter();
+            let members = members.map(|member| document(member, state.servers.get(&member.name)));
             let document = json!({
                 "epoch": membership.epoch,
                 "index": membership.index,
@@ -85,29 +87,34 @@ fn render(membership: &Membership, state: &Value, format: Format) -> Output {
     }
 }
 
-fn table(membership: &Membership, state: &Value) -> String {
+fn table(membership: &Membership, state: &ClusterState) -> String {
     let mut header =
         vec!["ID", "Name", "Role", "Health", "Applied", "State", "API Address", "Cluster Address"];
-    let mut rows: Vec<_> = membership.members.iter().map(|member| row(member, state)).collect();
-    let has_any = |field: &str| state[field].as_object().is_some_and(|groups| !groups.is_empty());
-    if has_any("regions") || has_any("redundancy_zones") {
+    let has_labels = !state.regions.is_empty() || !state.redundancy_zones.is_empty();
+    if has_labels {
         header.extend(["Region", "Zone", "Lag"]);
-        for (row, member) in rows.iter_mut().zip(&membership.members) {
-            let server = &state["servers"][&member.name];
-            row.extend([label(&server["region"]), label(&server["zone"]), lag(server)]);
+    }
+    let (mut rows, unknown) = (Vec::new(), Server::default());
+    for member in &membership.members {
+        let server = state.servers.get(&member.name);
+        let mut row = row(member, server);
+        if has_labels {
+            let Server { region, zone, lag_ms, .. } = server.unwrap_or(&unknown);
+            row.extend([label(region.as_deref()), label(zone.as_deref()), lag(*lag_ms)]);
         }
+        rows.push(row);
     }
     let members = output::table(&header, &rows);
     format!("{members}\nEpoch {}, backup key {}\n", membership.epoch, membership.backup_key)
 }
 
-fn row(member: &MemberStatus, state: &Value) -> Vec<String> {
+fn row(member: &MemberStatus, server: Option<&Server>) -> Vec<String> {
     let if_reachable = |text: String| if member.reachable { text } else { "-".to_owned() };
     vec![
         member.node_id.to_string(),
         member.name.clone(),
-        role(member, state).to_owned(),
-        health(member, state),
+        role(member, server).to_owned(),
+        health(member, server),
         if_reachable(member.applied_index.to_string()),
         if_reachable(short_hash(member)),
         member.api_addr.clone(),
@@ -115,30 +122,29 @@ fn row(member: &MemberStatus, state: &Value) -> Vec<String> {
     ]
 }
 
-fn role(member: &MemberStatus, state: &Value) -> &'static str {
-    match state["servers"][&member.name]["role"].as_str() {
+fn role(member: &MemberStatus, server: Option<&Server>) -> &'static str {
+    match server.and_then(|server| server.role) {
         _ if member.leader => "leader",
-        Some("tiebreaker") => "tiebreaker",
+        Some(Role::Tiebreaker) => "tiebreaker",
         _ if member.voter => "voter",
-        Some("standby") => "standby",
-        Some("replica") => "replica",
-        Some("learner") => "learner",
+        Some(Role::Standby) => "standby",
+        Some(Role::Replica) => "replica",
+        Some(Role::Learner) => "learner",
         _ => "non-voter",
     }
 }
 
-fn health(member: &MemberStatus, state: &Value) -> String {
-    let server = &state["servers"][&member.name];
-    match (causes(server).join(", "), raft_health(member, state)) {
+fn health(member: &MemberStatus, server: Option<&Server>) -> String {
+    match (server.map(causes).unwrap_or_default().join(", "), raft_health(member, server)) {
         (causes, _) if !causes.is_empty() => causes.replace('_', " "),
-        (_, "good") if server["healthy"] == false => "unhealthy".to_owned(),
+        (_, "good") if server.is_some_and(|server| !server.healthy) => "unhealthy".to_owned(),
         (_, health) => health.to_owned(),
     }
 }
 
 /// What is known without a report: of an older member, or to a token that cannot read `state`.
-fn raft_health(member: &MemberStatus, state: &Value) -> &'static str {
-    let sealed = member.sealed && role(member, state) != "tiebreaker";
+fn raft_health(member: &MemberStatus, server: Option<&Server>) -> &'static str {
+    let sealed = member.sealed && role(member, server) != "tiebreaker";
     match (member.reachable, sealed, member.unfit) {
         (false, _, _) => "no answer",
         (true, true, true) => "sealed, disk",
@@ -154,14 +160,15 @@ fn short_hash(member: &MemberStatus) -> String {
     hex::encode(bytes)
 }
 
-fn document(member: &MemberStatus, state: &Value) -> Value {
-    let server = &state["servers"][&member.name];
+fn document(member: &MemberStatus, server: Option<&Server>) -> Value {
+    let unknown = Server::default();
+    let report = server.unwrap_or(&unknown);
     json!({
         "node_id": member.node_id,
         "name": member.name,
         "api_addr": member.api_addr,
         "cluster_addr": member.cluster_addr,
-        "role": role(member, state),
+        "role": role(member, server),
         "leader": member.leader,
         "voter": member.voter,
         "reachable": member.reachable,
@@ -169,13 +176,13 @@ fn document(member: &MemberStatus, state: &Value) -> Value {
         "unfit": member.unfit,
         "applied_index": member.applied_index,
         "state_hash": hex::encode(&member.state_hash),
-        "region": server["region"],
-        "zone": server["zone"],
-        "lag_ms": server["lag_ms"],
-        "ready": server["ready"],
-        "writes_refused": server["writes_refused"],
-        "causes": server["causes"],
-        "reason": server["reason"],
+        "region": report.region,
+        "zone": report.zone,
+        "lag_ms": report.lag_ms,
+        "ready": report.ready,
+        "writes_refused": report.writes_refused,
+        "causes": report.causes,
+        "reason": report.reason,
     })
 }
 
@@ -208,6 +215,7 @@ mod tests {
             "n3": {"role": "learner"},
             "n5": {"role": "replica", "ready": false, "causes": ["receiving_snapshot", "sealed"]},
         }});
+        let state: ClusterState = serde_json::from_value(state).unwrap();
         let backup_key = "cd".repeat(32);
         let membership = Membership { members, index: 7, epoch: 2, backup_key };
         golden("output/members.txt", &render(&membership, &state, Format::Table).text);

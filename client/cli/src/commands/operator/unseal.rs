@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use conclave_routes::status::Health;
 use conclave_sdk::Operation;
-use serde_json::Value;
 
 use crate::commands::status;
 use crate::{Context, Failure, Output};
@@ -43,7 +43,7 @@ impl Unseal {
         };
         let mut status = status
             .map_err(|error| context.failure("unsealing", Operation::Write, "sys/unseal", error))?;
-        let details = Box::pin(status::complete(context, &mut status, Value::Null)).await;
+        let details = Box::pin(status::complete(context, &mut status, Health::default())).await;
         // Progress is a success, even if the node needs more shares.
         Ok(Output::new(status::render_with(&status, None, &details, format).text))
     }

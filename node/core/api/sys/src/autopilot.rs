@@ -2,10 +2,12 @@
 
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::{Context, Endpoint, get, list, post};
+use conclave_kernel::internal::{Data, typed};
 use conclave_kernel::{Error, Response, rows};
 use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_mount::fields::{Boolean, DurationMs, Integer};
 use conclave_mount::format_duration;
+use conclave_routes::status::{AUTOPILOT_STATE, ClusterState};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -13,8 +15,7 @@ use serde_json::json;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        get("sys/storage/raft/autopilot/state", "Read member health and failure tolerance.", state)
-            .does(SHOWS),
+        typed(AUTOPILOT_STATE, "Read member health and failure tolerance.", state).does(SHOWS),
         get(CONFIGURATION, "Read the autopilot configuration.", read).does(SHOWS),
         post(CONFIGURATION, "Configure autopilot.", write).does(CHANGES).controls(),
         list("sys/storage/raft/snapshot-auto/config", "List the backup schedules.", list_backups)
@@ -55,8 +56,9 @@ pub struct AutopilotConfig {
     pub disable_upgrade_migration: bool,
 }
 
-async fn state(cx: &mut Context<'_>) -> Result<Response, Error> {
-    Response::json(&cx.kernel.operator.autopilot_state().await?)
+async fn state(cx: &mut Context<'_>) -> Result<Data<ClusterState>, Error> {
+    let state = serde_json::from_value(cx.kernel.operator.autopilot_state().await?);
+    Data::new(&state.map_err(|_| Error::internal("autopilot's state has an unexpected form"))?)
 }
 
 fn read(cx: &mut Context<'_>) -> Result<Response, Error> {

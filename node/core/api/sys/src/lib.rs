@@ -122,12 +122,7 @@ fn cluster_routes() -> Vec<Endpoint> {
             .removes()
             .cluster_action()
             .sudo(),
-        get(
-            "sys/storage/raft/configuration",
-            "List the cluster's members.",
-            raft_configuration::read,
-        )
-        .does(SHOWS),
+        raft_configuration::route(),
         post("sys/storage/raft/remove-peer", "Remove a member permanently.", members::remove)
             .does(CHANGES)
             .removes()

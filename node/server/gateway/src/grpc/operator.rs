@@ -10,6 +10,7 @@ use conclave_proto::v1::{
     RestoreSnapshotResponse, SaveSnapshotRequest, SealRequest, SealResponse, SnapshotBytes,
     StepDownRequest, StepDownResponse, UnsealRequest,
 };
+use conclave_routes::status::{Peer, RAFT_CONFIGURATION, RaftConfiguration};
 use futures::stream::BoxStream;
 use serde::Deserialize;
 use tonic::{Request, Response, Status, Streaming, async_trait};
@@ -129,10 +130,10 @@ impl Operator for Handlers {
         request: Request<MembersRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
         let (context, MembersRequest {}) = split(request)?;
-        let path = "sys/storage/raft/configuration".to_owned();
+        let path = RAFT_CONFIGURATION.path(&[]);
         let reply = self.call(context, CoreCall::new(Operation::Read, path)).await?;
-        let Configuration { config } = reply.parse()?;
-        let members = config.servers.into_iter().map(Server::into_message).collect();
+        let RaftConfiguration { config } = reply.parse()?;
+        let members = config.servers.into_iter().map(member_status).collect();
         Ok(Response::new(MembersResponse {
             members,
             index: config.index,
@@ -221,55 +222,21 @@ fn status_message(status: NodeStatus) -> NodeStatusResponse {
     }
 }
 
-#[derive(Deserialize)]
-struct Configuration {
-    config: Servers,
-}
-
-#[derive(Deserialize)]
-struct Servers {
-    index: u64,
-    epoch: u64,
-    backup_key: String,
-    servers: Vec<Server>,
-}
-
-#[derive(Deserialize)]
-struct Server {
-    address: String,
-    api_addr: String,
-    leader: bool,
-    node_id: String,
-    raft_id: u64,
-    voter: bool,
-    health: Option<Health>,
-}
-
-#[derive(Deserialize, Default)]
-struct Health {
-    applied_index: u64,
-    sealed: bool,
-    state_hash: String,
-    unfit: bool,
-}
-
-impl Server {
-    fn into_message(self) -> MemberStatus {
-        let reachable = self.health.is_some();
-        let health = self.health.unwrap_or_default();
-        MemberStatus {
-            node_id: self.raft_id,
-            name: self.node_id,
-            cluster_addr: self.address,
-            api_addr: self.api_addr,
-            leader: self.leader,
-            voter: self.voter,
-            reachable,
-            sealed: health.sealed,
-            applied_index: health.applied_index,
-            state_hash: hex::decode(health.state_hash).unwrap_or_default().into(),
-            unfit: health.unfit,
-        }
+fn member_status(peer: Peer) -> MemberStatus {
+    let reachable = peer.health.is_some();
+    let health = peer.health.unwrap_or_default();
+    MemberStatus {
+        node_id: peer.raft_id,
+        name: peer.node_id,
+        cluster_addr: peer.address,
+        api_addr: peer.api_addr,
+        leader: peer.leader,
+        voter: peer.voter,
+        reachable,
+        sealed: health.sealed,
+        applied_index: health.applied_index,
+        state_hash: hex::decode(health.state_hash).unwrap_or_default().into(),
+        unfit: health.unfit,
     }
 }
 

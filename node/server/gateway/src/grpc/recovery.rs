@@ -18,7 +18,7 @@ use super::context::{self, CoreCall, parse_data};
 use super::snapshot::{missing_start, restore_path};
 use crate::backup::{PREVIEW, restore_query};
 use crate::core::Operation;
-use crate::status::Paused;
+use crate::status::pause_fields;
 
 #[tonic::async_trait]
 impl Recovery for Handlers {
@@ -57,12 +57,12 @@ impl Recovery for Handlers {
         &self,
         _: Request<PauseStatusRequest>,
     ) -> Result<Response<PauseStatusResponse>, Status> {
-        let status = Paused::of(self.dispatcher.service.pause()).map(|found| PauseStatusResponse {
-            paused: true,
-            cause: found.pause_cause.to_owned(),
-            since: found.paused_since,
-        });
-        Ok(Response::new(status.unwrap_or_default()))
+        let pause = pause_fields(self.dispatcher.service.pause());
+        Ok(Response::new(PauseStatusResponse {
+            paused: pause.paused,
+            cause: pause.pause_cause,
+            since: pause.paused_since,
+        }))
     }
 }
 

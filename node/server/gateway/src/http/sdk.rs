@@ -1,14 +1,12 @@
 //! What the SDK needs beyond Vault's API when it cannot use gRPC. Only requests that carry
 //! [`CLIENT`] get these additions.
 
-use bytes::Bytes;
+use conclave_routes::status::Node;
 use http::{HeaderMap, HeaderName};
-use serde_json::{Value, json};
 
 use crate::NodeStatus;
 use crate::core::{Idempotency, RequestNumber};
 use crate::error::ApiError;
-use crate::status::to_json;
 
 pub(super) fn is_client(headers: &HeaderMap) -> bool {
     headers.contains_key(CLIENT)
@@ -38,23 +36,20 @@ pub(super) fn kv_mount(headers: &HeaderMap) -> String {
     mount.and_then(|mount| String::from_utf8(mount).ok()).unwrap_or_default()
 }
 
-/// Adds the fields of the gRPC status to the body of `sys/seal-status`.
-pub(super) fn with_node_status(body: &[u8], status: &NodeStatus) -> Result<Bytes, ApiError> {
-    let mut body: Value = serde_json::from_slice(body)
-        .map_err(|_| ApiError::internal("the seal status is not JSON"))?;
-    body["node"] = json!({
-        "version": status.own_version(),
-        "node_id": status.node_id,
-        "node_name": status.node_name,
-        "leader_id": status.leader_id,
-        "leader_api_addr": status.leader_api_addr,
-        "leader_cluster_addr": status.leader_cluster_addr,
-        "term": status.term,
-        "committed_index": status.committed_index,
-        "applied_index": status.applied_index,
-        "member_api_addrs": status.member_api_addrs,
-    });
-    to_json(&body)
+/// The fields of the gRPC status that the SDK gets in the body of `sys/seal-status`.
+pub(super) fn node_status(status: &NodeStatus) -> Node {
+    Node {
+        version: Some(status.own_version().into()),
+        node_id: status.node_id,
+        node_name: status.node_name.clone(),
+        leader_id: status.leader_id,
+        leader_api_addr: status.leader_api_addr.clone(),
+        leader_cluster_addr: status.leader_cluster_addr.clone(),
+        term: status.term,
+        committed_index: status.committed_index,
+        applied_index: status.applied_index,
+        member_api_addrs: status.member_api_addrs.clone(),
+    }
 }
 
 const CLIENT: HeaderName = HeaderName::from_static("x-conclave-client");

@@ -8,7 +8,7 @@ use super::{HttpApi, HttpResult, json_response, require_method, sdk};
 use crate::error::ApiError;
 use crate::head::{self, Query};
 use crate::request_body::RequestBody;
-use crate::status::{ca_pem, health_json, is_leader, leader_json, seal_status_json, to_json};
+use crate::status::{ca_pem, health_json, is_leader, leader_json, seal_status, to_json};
 use crate::{NodeStatus, Readiness};
 
 impl HttpApi {
@@ -28,11 +28,9 @@ impl HttpApi {
     pub(super) fn seal_status(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET])?;
         let status = self.dispatcher.status();
-        let mut body = seal_status_json(&status, &self.dispatcher)?;
-        if sdk::is_client(request.headers()) {
-            body = sdk::with_node_status(&body, &status)?;
-        }
-        Ok(json_response(StatusCode::OK, body))
+        let mut body = seal_status(&status, &self.dispatcher);
+        body.node = sdk::is_client(request.headers()).then(|| sdk::node_status(&status));
+        Ok(json_response(StatusCode::OK, to_json(&body)?))
     }
 
     /// `sys/tls`.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use conclave_core::{AutopilotConfig, Error, FEATURE_LEVEL};
 use conclave_proto::v1;
 use conclave_raft::RaftStatus;
+use conclave_routes::status::ClusterState;
 use futures::future::{join, join_all};
 
 use crate::base::Base;
@@ -93,7 +94,7 @@ impl Autopilot {
     }
 
     /// Checks all members, and returns the body of `sys/storage/raft/autopilot/state`.
-    pub(crate) async fn state(&self) -> Result<serde_json::Value, Error> {
+    pub(crate) async fn state(&self) -> Result<ClusterState, Error> {
         let running = self.base.phase().serving()?.0.clone();
         // A membership change normally takes moments, so prefer the state after it.
         for _ in 0..SETTLE_POLLS_MAX {
@@ -109,7 +110,7 @@ impl Autopilot {
         let (level, wall_ms) = (self.membership.feature_level(), self.base.ports.clock.wall_ms());
         let health = self.health();
         let mut state = state::render(&health, status.leader_id, level, wall_ms);
-        state["diagnosis"] = diagnosis.map(|diagnosis| diagnosis.to_string()).into();
+        state.diagnosis = diagnosis.map(|diagnosis| diagnosis.to_string());
         regions::add_to_state(
             &mut state,
             &health,

@@ -3,28 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
+use conclave_routes::status::{ClusterState, Group, NodeType, Role, Switchover};
 use conclave_topology::{Cluster, Labels, Member, Record};
-use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::health::ClusterHealth;
 
-/// The members of one region or zone.
-#[derive(Default, Serialize)]
-struct Group<'a> {
-    servers: Vec<&'a str>,
-    voters: Vec<&'a str>,
-    healthy_servers: usize,
-    /// Vault's measure: how many members can fail before none is left.
-    failure_tolerance: usize,
-    /// The lag of the member that is furthest behind.
-    lag_ms: Option<u64>,
-    survives_loss: bool,
-}
-
 /// Adds the topology to the body of `sys/storage/raft/autopilot/state`.
 pub(super) fn add_to_state(
-    state: &mut Value,
+    state: &mut ClusterState,
     health: &ClusterHealth,
     cluster: &Cluster,
     record: &Record,
@@ -34,33 +20,31 @@ pub(super) fn add_to_state(
     };
     let (mut standbys, mut zones) = (0, Vec::new());
     for member in cluster.members.iter().filter(|member| member.labels.is_zoned()) {
-        let server = &mut state["servers"][name(&member.id)];
-        server["redundancy_zone"] = json!(zone_of(&member.labels));
+        let server = state.servers.entry(name(&member.id)).or_default();
+        server.redundancy_zone = Some(zone_of(&member.labels));
         if cluster.is_standby(member, record) {
-            (server["role"], server["node_type"]) = (json!("standby"), json!("zone-standby"));
+            (server.role, server.node_type) = (Some(Role::Standby), NodeType::ZoneStandby);
             standbys += usize::from(member.is_healthy());
         } else if member.voter {
             let is_extra = zones.contains(&&member.labels);
-            server["node_type"] = json!(if is_extra { "zone-extra-voter" } else { "zone-voter" });
+            server.node_type =
+                if is_extra { NodeType::ZoneExtraVoter } else { NodeType::ZoneVoter };
             zones.push(&member.labels);
         }
     }
     // Promoting a standby takes a quorum.
     let tolerance = health.failure_tolerance();
-    state["optimistic_failure_tolerance"] =
-        json!(if tolerance > 0 { tolerance + standbys } else { 0 });
-    state["regions"] = json!(groups(health, cluster, region_of));
-    state["redundancy_zones"] = json!(groups(health, cluster, zone_of));
-    state["preferred_region"] = json!(record.preferred_region);
+    state.optimistic_failure_tolerance = if tolerance > 0 { tolerance + standbys } else { 0 };
+    state.regions = groups(health, cluster, region_of);
+    state.redundancy_zones = groups(health, cluster, zone_of);
+    state.preferred_region.clone_from(&record.preferred_region);
     let wait = health.hand_back.wait(&record.preferred_region, health.checked_at);
-    state["hand_back_wait_ms"] = json!(wait.as_millis() as u64);
-    state["voter_region"] = json!(record.voter_region);
-    state["switchover"] = record.switchover.as_ref().map_or(Value::Null, |switchover| {
-        json!({
-            "region": switchover.region,
-            "voters": Vec::from_iter(switchover.voters.iter().map(name)),
-            "waiting_for": Vec::from_iter(cluster.waiting_for(switchover).iter().map(name)),
-        })
+    state.hand_back_wait_ms = wait.as_millis() as u64;
+    state.voter_region.clone_from(&record.voter_region);
+    state.switchover = record.switchover.as_ref().map(|switchover| Switchover {
+        region: switchover.region.clone(),
+        voters: switchover.voters.iter().map(name).collect(),
+        waiting_for: cluster.waiting_for(switchover).iter().map(name).collect(),
     });
 }
 
@@ -77,7 +61,7 @@ impl RegionGauges {
         self.replace(BTreeMap::new());
     }
 
-    fn replace(&self, regions: BTreeMap<String, Group<'_>>) {
+    fn replace(&self, regions: BTreeMap<String, Group>) {
         let mut published = self.0.lock().expect("no code panics while it holds this");
         for region in published.iter().chain(regions.keys()) {
             let values = regions.get(region).map_or([f64::NAN; 3], |group| {
@@ -93,16 +77,16 @@ impl RegionGauges {
 }
 
 /// Groups the members by `key`, and leaves out those for which it is empty.
-fn groups<'a>(
-    health: &'a ClusterHealth,
+fn groups(
+    health: &ClusterHealth,
     cluster: &Cluster,
     key: fn(&Labels) -> String,
-) -> BTreeMap<String, Group<'a>> {
-    let mut groups = BTreeMap::<String, Group<'a>>::new();
+) -> BTreeMap<String, Group> {
+    let mut groups = BTreeMap::<String, Group>::new();
     for server in health.servers.values() {
         let group = groups.entry(key(&server.labels)).or_default();
-        group.servers.push(&server.member.name);
-        group.voters.extend(server.voter.then_some(server.member.name.as_str()));
+        group.servers.push(server.member.name.clone());
+        group.voters.extend(server.voter.then(|| server.member.name.clone()));
         group.healthy_servers += usize::from(server.healthy);
         group.lag_ms = group.lag_ms.max(server.lag_time.map(|lag| lag.as_millis() as u64));
     }

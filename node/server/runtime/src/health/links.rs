@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use conclave_proto::v1;
 use conclave_raft::{PeerError, Target};
+use conclave_routes::status::KnownMember;
 use conclave_topology::{Cause, Diagnosis, HealthReport, Observation};
 use futures::future::join_all;
-use serde_json::{Value, json};
 
 use super::HealthCheck;
 use crate::running::Running;
@@ -32,22 +32,22 @@ impl HealthCheck {
 
     /// The members in this node's applied state, and which of them it reaches. `None` while it
     /// shares the state of a quorum, because the member list then needs a token.
-    pub(crate) fn last_view(&self) -> Option<Value> {
+    pub(crate) fn last_view(&self) -> Option<Vec<KnownMember>> {
         let (own, membership) = self.membership_if_out_of_sync()?;
         let (observation, reached) = (self.observation(), self.contacts.reached());
         let render = |v1::Member { node_id, name, api_addr, .. }: &v1::Member| {
             let (observation, is_self) = (observation.as_ref(), *node_id == own);
             let is_reached = is_self || reached.contains(node_id);
-            json!({
-                "node_id": node_id,
-                "name": name,
-                "api_addr": api_addr,
-                "region": self.topology.labels(*node_id).region,
-                "voter": membership.configs.iter().any(|voters| voters.node_ids.contains(node_id)),
-                "reachable": observation.map_or(is_reached, |it| it.reaches(*node_id)),
-                "is_self": is_self,
-                "diagnosis": observation.filter(|_| is_self).map(|it| it.diagnose().to_string()),
-            })
+            KnownMember {
+                node_id: *node_id,
+                name: name.clone(),
+                api_addr: api_addr.clone(),
+                region: self.topology.labels(*node_id).region,
+                voter: membership.configs.iter().any(|voters| voters.node_ids.contains(node_id)),
+                reachable: observation.map_or(is_reached, |it| it.reaches(*node_id)),
+                is_self,
+                diagnosis: observation.filter(|_| is_self).map(|it| it.diagnose().to_string()),
+            }
         };
         Some(membership.members.iter().map(render).collect())
     }

@@ -158,7 +158,7 @@ impl Service for Node {
     }
 
     fn last_view(&self) -> Option<serde_json::Value> {
-        self.health.last_view()
+        self.health.last_view().map(|members| serde_json::json!(members))
     }
 
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {

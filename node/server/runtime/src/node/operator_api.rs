@@ -6,7 +6,7 @@ use conclave_core::key_ceremonies::{
 use conclave_core::{Diagnostics, Error, MemberList, Operator};
 use conclave_seal::Share;
 use futures::future::BoxFuture;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::Node;
 
@@ -48,7 +48,7 @@ impl Operator for Node {
     }
 
     fn autopilot_state(&self) -> BoxFuture<'_, Result<Value, Error>> {
-        Box::pin(async { Ok(self.promoter.add_to_state(self.autopilot.state().await?)) })
+        Box::pin(async { Ok(json!(self.promoter.add_to_state(self.autopilot.state().await?))) })
     }
 
     fn switch_region(

@@ -13,9 +13,9 @@ use conclave_mount::RouteTable as _;
 use conclave_mount::fields::Boolean;
 use conclave_ports::Ports;
 use conclave_promotion::{Host as _, Plan, PromotionError};
+use conclave_routes::status::{PROMOTE, PromoteRequest, Promotion, PromotionQuery};
 use conclave_seal::{Ceremony, Share, share_recipient};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::preview::Preview;
 use super::{INTERVAL, Promoter};
@@ -33,14 +33,6 @@ pub(super) struct Attempt {
     region: String,
     /// When the last survey ended, and its plan or the reason why there is none.
     survey: Option<(Duration, Result<Preview, String>)>,
-}
-
-#[derive(Deserialize)]
-struct Body<'a> {
-    #[serde(default, borrow)]
-    key: Option<std::borrow::Cow<'a, str>>,
-    reset: Option<Boolean>,
-    region: Option<String>,
 }
 
 impl Attempt {
@@ -81,13 +73,15 @@ impl Promoter {
         };
         if request.operation == Operation::Read {
             let mut attempt = self.attempt.lock().await;
-            let region = self.region(request.query.get("region").cloned(), &attempt);
+            let query: PromotionQuery =
+                serde_json::from_value(json!(request.query)).map_err(|e| Error::from_json(&e))?;
+            let region = self.region(query.region, &attempt);
             return Response::json(&self.status(&store, &mut attempt, &region).await?);
         }
         let (share, region) = parse_body(&request.body)?;
         let audit = self.auditor.begin(PATH, json!({"reset": share.is_none()})).await?;
         let status = self.submit(&store, share, region).await;
-        audit.end(status.as_ref().map(|status| fields(status.clone()))).await;
+        audit.end(status.as_ref().map(|status| fields(json!(status)))).await;
         let route = NODE_ROUTES.find_pattern(Operation::Write, PATH);
         let warning = route.and_then(|route| route.warn_of_unknown_fields(&request.body));
         Ok(Response { warnings: Vec::from_iter(warning), ..Response::json(&status?)? })
@@ -99,7 +93,7 @@ impl Promoter {
         store: &Arc<MemberStore>,
         share: Option<Share>,
         region: Option<String>,
-    ) -> Result<Value, Error> {
+    ) -> Result<Promotion, Error> {
         let mut attempt = self.attempt.lock().await;
         let region = self.region(region, &attempt);
         let Some(share) = share else {
@@ -129,10 +123,9 @@ impl Promoter {
         let mut status = self.render(&Ok(preview.clone()), &record, &attempt);
         if let Some(root_key) = root_key {
             attempt.survey = None;
-            status["epoch"] = self.promote(store, &preview.plan, root_key).await?.into();
+            status.epoch = Some(self.promote(store, &preview.plan, root_key).await?);
             self.publish();
-            status["complete"] = true.into();
-            status["progress"] = status["t"].clone();
+            (status.complete, status.progress) = (true, status.threshold);
         }
         Ok(status)
     }
@@ -163,7 +156,7 @@ impl Promoter {
         store: &Arc<MemberStore>,
         attempt: &mut Attempt,
         region: &str,
-    ) -> Result<Value, Error> {
+    ) -> Result<Promotion, Error> {
         let plan = match self.plan(store, attempt).await {
             Ok(preview) => Ok(preview.in_region(region)?),
             refused => refused,
@@ -213,18 +206,13 @@ impl Promoter {
         plan: &Result<Preview, String>,
         record: &SealRecord,
         attempt: &Attempt,
-    ) -> Value {
-        let mut status = json!({
-            "possible": false,
-            "reason": plan.as_ref().err().map_or("", String::as_str),
-            "chosen": null,
-            "state_age_ms": null,
-            "survivors": [],
-            "lost": [],
-            "t": share_recipient(record).map_or(1, |recipient| recipient.threshold),
-            "progress": attempt.shares.progress().given,
-            "complete": false,
-        });
+    ) -> Promotion {
+        let mut status = Promotion {
+            reason: plan.as_ref().err().cloned().unwrap_or_default(),
+            threshold: share_recipient(record).map_or(1, |recipient| recipient.threshold),
+            progress: attempt.shares.progress().given,
+            ..Promotion::default()
+        };
         if let Ok(preview) = plan {
             preview.describe(&mut status, self.base.ports.clock.wall_ms());
         }
@@ -235,7 +223,7 @@ impl Promoter {
 /// The request's share, or `None` for a reset, and its region.
 fn parse_body(body: &[u8]) -> Result<(Option<Share>, Option<String>), Error> {
     let body: &[u8] = if body.is_empty() { b"{}" } else { body };
-    let Body { key, reset, region } =
+    let PromoteRequest { key, reset, region } =
         serde_json::from_slice(body).map_err(|e| Error::from_json(&e))?;
     match (key.as_deref().unwrap_or_default().trim(), reset == Some(Boolean(true))) {
         ("", true) => Ok((None, region)),
@@ -264,7 +252,7 @@ fn from_promotion(error: PromotionError) -> Error {
     }
 }
 
-const PATH: &str = "sys/storage/raft/region/promote";
+const PATH: &str = PROMOTE.pattern;
 const SHARE_AGE_MAX: Duration = Duration::from_secs(30 * 60);
 /// Lets a script submit all its shares on one survey.
 const SURVEY_AGE_MAX: Duration = Duration::from_millis(500);

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use conclave_core::Error;
 use conclave_mount::format_time;
 use conclave_promotion::{Plan, Survivor, last_id};
+use conclave_routes::status::{self, Promotion};
 use conclave_topology::Labels;
-use serde_json::{Value, json};
 
 use super::Promoter;
 use crate::data_dir::MemberStore;
@@ -73,7 +73,7 @@ impl Preview {
     }
 
     /// Adds the plan to the response.
-    pub(super) fn describe(&self, status: &mut Value, now_ms: u64) {
+    pub(super) fn describe(&self, status: &mut Promotion, now_ms: u64) {
         let (Plan { chosen, survivors, lost, .. }, ids) =
             (&self.plan, self.plan.voters(self.own_id));
         let voters = survivors.iter().map(|one| &one.member).filter(|it| ids.contains(&it.node_id));
@@ -85,28 +85,28 @@ impl Preview {
                 chosen.member.name
             ));
         }
-        status["possible"] = true.into();
-        status["chosen"] = json!(chosen.member.name);
-        status["state_age_ms"] = now_ms.saturating_sub(chosen.position.stamped_ms).into();
-        status["survivors"] = survivors.iter().zip(&self.labels).map(describe).collect();
-        status["lost"] = lost.iter().map(|member| member.name.as_str()).collect();
-        status["region"] = json!(self.region);
-        status["voters"] = voters.map(|member| member.name.as_str()).collect();
-        status["failure_tolerance"] = (ids.len().saturating_sub(1) / 2).into();
-        status["shares_valid_at"] = json!(self.shares_valid_at);
-        status["consequences"] = warnings.into();
+        status.possible = true;
+        status.chosen = Some(chosen.member.name.clone());
+        status.state_age_ms = Some(now_ms.saturating_sub(chosen.position.stamped_ms));
+        status.survivors = survivors.iter().zip(&self.labels).map(describe).collect();
+        status.lost = lost.iter().map(|member| member.name.clone()).collect();
+        status.region = Some(self.region.clone());
+        status.voters = Some(voters.map(|member| member.name.clone()).collect());
+        status.failure_tolerance = Some(ids.len().saturating_sub(1) / 2);
+        status.shares_valid_at = Some(self.shares_valid_at.clone());
+        status.consequences = Some(warnings);
     }
 }
 
-fn describe((Survivor { member, position, .. }, labels): (&Survivor, &Labels)) -> Value {
+fn describe((Survivor { member, position, .. }, labels): (&Survivor, &Labels)) -> status::Survivor {
     let last = last_id(position).unwrap_or_default();
-    json!({
-        "name": member.name,
-        "node_id": member.node_id,
-        "region": labels.region,
-        "last_index": last.index,
-        "last_term": last.term,
-        "last_write_time": format_time(position.stamped_ms),
-        "last_contact_ms": position.last_contact_ms,
-    })
+    status::Survivor {
+        name: member.name.clone(),
+        node_id: member.node_id,
+        region: Some(labels.region.clone()),
+        last_index: last.index,
+        last_term: last.term,
+        last_write_time: format_time(position.stamped_ms),
+        last_contact_ms: position.last_contact_ms,
+    }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use conclave_core::Error;
 use conclave_promotion::SplitError;
+use conclave_routes::status::ClusterState;
 use conclave_topology::Cause;
-use serde_json::{Value, json};
 
 use super::Promoter;
 use crate::errors::internal;
@@ -29,10 +29,9 @@ impl Promoter {
     }
 
     /// Adds the lost members and the rivals to autopilot's state.
-    pub(crate) fn add_to_state(&self, mut state: Value) -> Value {
-        state["rivals"] = json!(self.rivals());
-        state["not_fenced"] = json!(self.replica.split.not_fenced());
-        state
+    pub(crate) fn add_to_state(&self, state: ClusterState) -> ClusterState {
+        let not_fenced = Vec::from_iter(self.replica.split.not_fenced());
+        ClusterState { rivals: self.rivals(), not_fenced, ..state }
     }
 
     pub(crate) async fn forget(&self, name: String) -> Result<(), Error> {

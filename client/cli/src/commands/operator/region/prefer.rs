@@ -1,7 +1,7 @@
 //! `conclave operator region prefer`.
 
 use clap::Args;
-use serde_json::json;
+use conclave_routes::status::{PREFER, PREFER_NONE, PreferRequest};
 
 use crate::{Context, Failure, Output};
 
@@ -19,12 +19,11 @@ impl Prefer {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, api) = (context.message_format()?, context.api().await?);
         let Some(region) = &self.region else {
-            api.delete("removing the preferred region", PATH).await?;
+            api.send("removing the preferred region", &PREFER_NONE.call(&[], &())).await?;
             return Ok(Output::success(format, "The leader may be in any region."));
         };
-        api.write("setting the preferred region", PATH, &json!({"region": region})).await?;
+        let call = PREFER.call(&[], &PreferRequest { region: region.clone() });
+        api.send("setting the preferred region", &call).await?;
         Ok(Output::success(format, &format!("Autopilot keeps the leader in {region}.")))
     }
 }
-
-const PATH: &str = "sys/storage/raft/region/prefer";

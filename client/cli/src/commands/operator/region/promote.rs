@@ -1,9 +1,12 @@
 //! `conclave operator region promote`.
 
 use clap::Args;
+use conclave_routes::status::{Promotion, Survivor};
 use serde_json::Value;
 
-use crate::{Context, Failure, Output, duration, output};
+use crate::api::Typed;
+use crate::commands::operator::autopilot::cell;
+use crate::{Context, Failure, Output, Response, duration, output};
 
 #[derive(Args)]
 pub(crate) struct Promote {
@@ -37,59 +40,67 @@ impl Promote {
             operator.reset_promotion(&address).await?;
             return Ok(Output::success(format, "Discarded the submitted key shares."));
         }
-        let (mut status, mut keys) = (Value::Null, self.keys.clone());
+        let (mut status, mut keys) = (parse(Value::Null)?, self.keys.clone());
         let region = self.region.as_deref();
         if keys.is_empty() {
-            status = operator.promotion_status_in(&address, region).await?;
-            if status["possible"] == true && !self.dry_run {
-                eprintln!("{}\n{WARNING}", render(&status));
+            status = parse(operator.promotion_status_in(&address, region).await?)?;
+            if status.data.possible && !self.dry_run {
+                eprintln!("{}\n{WARNING}", render(&status.data));
                 keys.push(context.prompt("Key Share (will be hidden): ")?);
             }
         }
         for key in keys {
-            status = operator.submit_promotion_share_in(&address, &key, region).await?;
-            if status["complete"] == true {
+            status = parse(operator.submit_promotion_share_in(&address, &key, region).await?)?;
+            if status.data.complete {
                 break;
             }
         }
         let output = match format.is_table() {
-            true => Output::new(render(&status)),
-            false => Output::document(format, &status),
+            true => Output::new(render(&status.data)),
+            false => Output::document(format, &status.response.data),
         };
-        Ok(output.with_code(if status["possible"] == true { 0 } else { 2 }))
+        Ok(output.with_code(if status.data.possible { 0 } else { 2 }))
     }
 }
 
-fn render(status: &Value) -> String {
-    let text = |field: &str| output::plain(&status[field]);
-    if status["possible"] != true {
-        return format!("Cannot promote: {}\n", text("reason"));
+/// Parses a response, which the SDK returns as JSON.
+fn parse(data: Value) -> Result<Typed<Promotion>, Failure> {
+    Typed::new(Response { data, ..Response::default() })
+}
+
+fn render(status: &Promotion) -> String {
+    if !status.possible {
+        return format!("Cannot promote: {}\n", status.reason);
     }
-    let items = |field: &str| status[field].as_array().into_iter().flatten();
     let summary = output::pairs([
-        ("Most Advanced", text("chosen")),
-        ("State Age", age(&status["state_age_ms"])),
-        ("Lost Members", Vec::from_iter(items("lost").map(output::plain)).join(", ")),
-        ("Voter Region", text("region")),
-        ("Voters", Vec::from_iter(items("voters").map(output::plain)).join(", ")),
-        ("Failure Tolerance", text("failure_tolerance")),
-        ("Shares Valid At", text("shares_valid_at")),
-        ("Key Shares", format!("{}/{}", text("progress"), text("t"))),
+        ("Most Advanced", cell(&status.chosen)),
+        ("State Age", age(status.state_age_ms)),
+        ("Lost Members", status.lost.join(", ")),
+        ("Voter Region", cell(&status.region)),
+        ("Voters", status.voters.as_deref().unwrap_or_default().join(", ")),
+        ("Failure Tolerance", cell(&status.failure_tolerance)),
+        ("Shares Valid At", cell(&status.shares_valid_at)),
+        ("Key Shares", format!("{}/{}", status.progress, status.threshold)),
     ]);
-    let row = |survivor: &Value| {
-        let fields = ["name", "region", "last_index", "last_write_time"]
-            .map(|it| output::plain(&survivor[it]));
-        fields.into_iter().chain([age(&survivor["last_contact_ms"])]).collect()
+    let row = |survivor: &Survivor| {
+        vec![
+            survivor.name.clone(),
+            cell(&survivor.region),
+            survivor.last_index.to_string(),
+            survivor.last_write_time.clone(),
+            age(survivor.last_contact_ms),
+        ]
     };
     let titles = ["Survivor", "Region", "Last Entry", "Last Write", "Without Leader"];
-    let mut table = output::table(&titles, &Vec::from_iter(items("survivors").map(row)));
-    table.extend(items("consequences").map(|it| format!("\n{}\n", output::plain(it))));
-    let done = format!("\nSuccess! The survivors are the cluster, in epoch {}.\n", text("epoch"));
-    format!("{summary}\n{table}{}", if status["complete"] == true { &done } else { "" })
+    let mut table = output::table(&titles, &Vec::from_iter(status.survivors.iter().map(row)));
+    table.extend(status.consequences.iter().flatten().map(|it| format!("\n{it}\n")));
+    let epoch = cell(&status.epoch);
+    let done = format!("\nSuccess! The survivors are the cluster, in epoch {epoch}.\n");
+    format!("{summary}\n{table}{}", if status.complete { &done } else { "" })
 }
 
-fn age(ms: &Value) -> String {
-    ms.as_u64().map(|ms| duration::format(ms.div_ceil(1_000))).unwrap_or_default()
+fn age(ms: Option<u64>) -> String {
+    ms.map(|ms| duration::format(ms.div_ceil(1_000))).unwrap_or_default()
 }
 
 const WARNING: &str = "The last share makes these survivors the cluster. Later writes of the lost \

@@ -20,16 +20,20 @@ pub(crate) enum Action {
     Refuse(&'static str),
 }
 
-/// Whether the record shows that the platform has `digest`, which is empty for a deletion.
+/// Whether the record shows that the platform has the value with this `digest`, so that no request
+/// is needed. An empty `digest` stands for a deletion.
 pub(crate) fn is_settled(item: &Item, digest: &[u8]) -> bool {
     item.is_confirmed && item.digest == digest && item.error.is_empty() && !item.is_adopted
 }
 
-/// Whether the time has come to check a name that is in doubt.
+/// Whether a name is in doubt, and its unanswered request can no longer arrive. The name must then
+/// be checked again.
 pub(crate) fn is_doubt_due(item: &Item, now_ms: u64) -> bool {
     item.doubt_until_ms != 0 && item.doubt_until_ms <= now_ms
 }
 
+/// Chooses the action that gives the platform the value with this `digest`, or deletes the name if
+/// `digest` is empty. It compares the record, `item`, with what an inspection has `seen`.
 pub(crate) fn decide(item: &Item, digest: &[u8], seen: &Seen, now_ms: u64) -> Action {
     let may_be_overtaken = is_doubt_due(item, now_ms) && item.doubted != digest;
     let is_trusted = item.is_confirmed && item.digest == digest && !may_be_overtaken;
@@ -62,7 +66,9 @@ pub(crate) fn decide(item: &Item, digest: &[u8], seen: &Seen, now_ms: u64) -> Ac
     }
 }
 
-/// Puts the name in doubt if its last request is still open, or ends a doubt that has been checked.
+/// Updates the record after an inspection. If the outcome of the last request is unknown, the name
+/// is in doubt until that request can no longer arrive. A doubt whose time has passed is cleared,
+/// because this inspection has checked it.
 pub(crate) fn review_doubt(item: &mut Item, now_ms: u64) {
     if item.is_open {
         let is_first = item.doubt_until_ms == 0 || item.doubted == item.digest;
@@ -73,14 +79,16 @@ pub(crate) fn review_doubt(item: &mut Item, now_ms: u64) {
     }
 }
 
-/// Records that a request is about to be sent.
+/// Records that a request for `digest` is about to be sent, so that a new leader knows that the
+/// name may have changed.
 pub(crate) fn begin(item: &mut Item, digest: &[u8]) {
     item.digest = digest.to_vec();
     (item.is_open, item.is_confirmed, item.is_claimed) = (true, false, true);
     item.is_created |= !digest.is_empty();
 }
 
-/// Records that the platform has `digest`.
+/// Records that the platform has the value with this `digest`, and clears any error. `stamp` is the
+/// platform's version of the secret, by which a drift check detects a change.
 pub(crate) fn confirm(item: &mut Item, digest: &[u8], stamp: String, now_ms: u64) {
     if !item.is_confirmed || item.digest != digest {
         item.updated_ms = now_ms;
@@ -91,7 +99,8 @@ pub(crate) fn confirm(item: &mut Item, digest: &[u8], stamp: String, now_ms: u64
     item.is_claimed |= !digest.is_empty();
 }
 
-/// Whether the item says nothing that is still needed.
+/// Whether the record can be removed: the name is deleted at the platform, and no earlier write can
+/// still arrive.
 pub(crate) fn is_finished(item: &Item) -> bool {
     is_settled(item, &[]) && item.doubt_until_ms == 0
 }

@@ -45,14 +45,15 @@ impl Inventory {
         Self { memory: Charge::new(usage), ..Self::default() }
     }
 
-    /// Reads everything that these associations yield.
+    /// Builds an inventory by reading all sources of these associations.
     pub(crate) async fn of(reader: &Reader<'_>, associations: Vec<Association>) -> Self {
         let mut inventory = Self::default();
         inventory.associate(reader, associations).await;
         inventory
     }
 
-    /// Replaces the associations, and reads those that differ.
+    /// Replaces the associations, and reads the sources of those that were added, changed or
+    /// removed. Returns the names whose wanted value has changed.
     pub(crate) async fn associate(
         &mut self,
         reader: &Reader<'_>,
@@ -83,7 +84,8 @@ impl Inventory {
         self.replace(folder, &found, &mut Changed::new());
     }
 
-    /// Reads one secret again, and returns its values.
+    /// Reads one secret again, and updates its names. Returns its values, which the inventory does
+    /// not keep, and adds the names whose wanted value differs to `changed`.
     pub(crate) async fn refresh(
         &mut self,
         reader: &Reader<'_>,
@@ -148,13 +150,14 @@ impl Inventory {
         self.associations.contains_key(source)
     }
 
-    /// The first secret in `folder` that has an entry and sorts after `last`.
+    /// Returns the first known secret in `folder` that sorts after `last`. A scan visits these too,
+    /// so that it notices the secrets that are no longer listed.
     pub(crate) fn secret_after(&self, folder: &Source, last: &Source) -> Option<&Source> {
         let later = self.entries.range::<Source, _>((Excluded(last), Unbounded)).map(|(it, _)| it);
         later.take_while(|it| folder.covers(it)).find(|it| !it.is_folder())
     }
 
-    /// The associations that cover a secret.
+    /// Returns the associations whose source is this secret, or a folder that contains it.
     pub(crate) fn covering(&self, secret: &Source) -> impl Iterator<Item = &Association> {
         secret.covering().filter_map(|source| self.associations.get(&source))
     }
@@ -163,13 +166,16 @@ impl Inventory {
         self.associations.values()
     }
 
-    /// The candidate that gets a name. One that has been written there keeps it.
+    /// Returns the value that the item's name should have, or `None` if no source yields the name.
+    /// If several do, the one that was written there before keeps it, so that a new source cannot
+    /// replace an existing copy.
     pub(crate) fn holder(&self, item: &Item) -> Option<&Wanted> {
         let candidates = self.names.get(&item.name)?;
         candidates.iter().find(|wanted| wanted.origin == item.origin).or(candidates.first())
     }
 
-    /// Whether a name that nothing wants must stay, because its source could not be read.
+    /// Whether a copy must stay although no source yields its name. That is so if its source could
+    /// not be read or the inventory is incomplete, because the name may still be wanted.
     pub(crate) fn keeps(&self, item: &Item) -> bool {
         let Origin { secret, key } = &item.origin;
         let entries = secret.covering().filter_map(|source| self.entries.get(&source));
@@ -178,7 +184,8 @@ impl Inventory {
             || faults.any(|it| it.origin.key.is_none() || key.is_none() || it.origin.key == *key)
     }
 
-    /// The present names of a secret or key, also at the other granularity, with their origins.
+    /// Returns the names under which a secret or key syncs now, with their origins. They differ
+    /// from its earlier name after a change of the name template or the granularity.
     pub(crate) fn successors<'a>(
         &'a self,
         old: &'a Origin,
@@ -200,18 +207,20 @@ impl Inventory {
         self.entries.values().flat_map(|entry| &entry.problems)
     }
 
-    /// Why a secret or folder yields nothing at all.
+    /// Returns the problem that concerns a whole secret or folder, and not just one of its keys.
     pub(crate) fn problem_of(&self, source: &Source) -> Option<&Problem> {
         self.entries.get(source)?.problems.iter().find(|problem| problem.origin.key.is_none())
     }
 
-    /// How many values cannot be sent, whatever the platform does.
+    /// Counts the values that cannot be sent for a reason in Conclave, such as an unreadable source
+    /// or a name collision. An incomplete inventory counts as one more.
     pub fn faults(&self) -> usize {
         self.faults + usize::from(self.is_incomplete)
     }
 }
 
-/// How many candidates of one name cannot be sent.
+/// Counts the candidates for one name that cannot be sent. Only one can have the name, and only if
+/// the platform can store its value.
 fn faults_of(candidates: &[Wanted]) -> usize {
     candidates.len() - usize::from(candidates.first().is_some_and(|it| it.error.is_none()))
 }

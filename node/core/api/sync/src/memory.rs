@@ -19,7 +19,7 @@ pub(crate) struct Charge {
 }
 
 impl Usage {
-    /// The bytes that both limits still allow.
+    /// Returns how many more bytes may be used before the tenant's or the node's limit is reached.
     pub(crate) fn room(&self) -> usize {
         let tenant = TENANT_BYTES_MAX.saturating_sub(self.tenant.load(Ordering::Relaxed));
         tenant.min(NODE_BYTES_MAX.saturating_sub(self.node.load(Ordering::Relaxed)))

@@ -20,7 +20,8 @@ pub(crate) struct Naming<'a> {
 }
 
 impl<'a> Naming<'a> {
-    /// The association's settings replace the destination's, and those the platform's defaults.
+    /// Selects the granularity and the name template of an association. Its own settings take
+    /// precedence over the destination's, and those over the platform's defaults.
     pub(crate) fn new(setup: &'a Setup, association: &'a Association) -> Result<Self, Error> {
         let granularity = Granularity::parse(&association.granularity)?
             .or(Granularity::parse(&setup.options.granularity)?)
@@ -32,13 +33,16 @@ impl<'a> Naming<'a> {
         Ok(Self { granularity, text, template, setup, association })
     }
 
-    /// The name of a secret or key at the platform.
+    /// Returns the name of a secret or key at the platform. Fails if the template cannot be
+    /// rendered, or if the platform does not allow the result.
     pub(crate) fn name(&self, mount: &MountRecord, origin: &Origin) -> Result<String, String> {
         let rendered = self.render(mount, origin, 0).map_err(|error| error.message)?;
         self.setup.platform.name(&rendered).map_err(|rule| format!("{rendered:.200?}: {rule}"))
     }
 
-    /// Renders the template for an imaginary secret, and checks that the result is repeatable.
+    /// Returns the name of an example secret, to validate the template before it is stored. Fails
+    /// if the name depends on the time or on random values, because each sync would then create a
+    /// new copy.
     pub(crate) fn example(&self) -> Result<String, Error> {
         let (path, accessor) = ("secret/".to_owned(), "kv_00000000".to_owned());
         let mount = MountRecord { path, accessor, ..MountRecord::default() };
@@ -54,7 +58,8 @@ impl<'a> Naming<'a> {
         Ok(name)
     }
 
-    /// `variant` selects the template's time and random bytes.
+    /// Renders the name template for a secret or key. `variant` selects the fixed time and random
+    /// bytes that the template sees.
     fn render(&self, mount: &MountRecord, origin: &Origin, variant: u8) -> Result<String, Error> {
         let (namespace, id) = (&self.setup.namespace, self.setup.id());
         let (path, source) = (origin.secret.name.as_str(), &self.association.source);

@@ -63,7 +63,7 @@ pub(crate) struct Secret {
 }
 
 impl Problem {
-    /// A problem of a whole folder or secret.
+    /// Creates a problem that concerns a whole folder or secret, and not one key.
     #[doc(hidden)]
     pub fn of(source: &Source, message: String, is_fault: bool) -> Self {
         Self { origin: Origin { secret: source.clone(), key: None }, message, is_fault }
@@ -71,7 +71,8 @@ impl Problem {
 }
 
 impl Reader<'_> {
-    /// What a secret yields for the associations that cover it.
+    /// Reads a secret, and returns its named values for each of the associations that cover it. A
+    /// secret that is blocked or unreadable yields a problem instead.
     pub(crate) async fn secret(&self, secret: &Source, associations: &[&Association]) -> Yield {
         let origin = Origin { secret: secret.clone(), key: None };
         let problem = |message: &str, is_fault| Yield {
@@ -100,6 +101,8 @@ impl Reader<'_> {
         read.await.unwrap_or_else(|error: Error| problem(&error.message, true))
     }
 
+    /// Splits a secret into values according to the granularity, names them, and adds them to
+    /// `found`.
     fn split(
         &self,
         mount: &MountRecord,
@@ -134,8 +137,8 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The secrets after `last` in a folder and its subfolders, sorted, and whether more follow.
-    /// For the first page, `last` is the folder.
+    /// Lists up to `limit` secrets after `last` in a folder and its subfolders, sorted, and returns
+    /// whether more follow. For the first page, `last` is the folder.
     pub(crate) async fn folder(
         &self,
         folder: &Source,
@@ -166,13 +169,14 @@ impl Reader<'_> {
         Ok((keys.iter().map(secret).collect(), has_more))
     }
 
-    /// The mount of a source, unless it is disabled.
+    /// Returns the mount of a source, or `None` if it has been disabled.
     pub(crate) fn mount(&self, source: &Source) -> Result<Option<Arc<MountRecord>>, Error> {
         let tx = &mut setup::newest(self.kernel, self.setup.namespace.id()?)?;
         Ok(self.kernel.mounts.at(tx)?.by_id(&source.mount).cloned())
     }
 
-    /// A secret or static role; `None` if it is missing or deleted.
+    /// Reads the current version of a secret, or the credential of a static role. Returns `None` if
+    /// it is missing or deleted.
     pub(crate) async fn read(
         &self,
         mount: &MountRecord,
@@ -206,7 +210,8 @@ impl Reader<'_> {
         Ok(Some(Secret { version: 0, fields, is_marked: false }))
     }
 
-    /// The data of a response, and whether a list continues; `None` for a 404.
+    /// Sends a read or a scan to the mount's engine. Returns the response's data and whether a list
+    /// has more pages, or `None` for a 404.
     async fn get(
         &self,
         mount: &MountRecord,
@@ -232,7 +237,8 @@ impl Reader<'_> {
 }
 
 impl Secret {
-    /// Its values with their keys. A string is stored without quotes, and anything else as JSON.
+    /// Splits the secret into the values to store: one JSON object, or one value for each key. A
+    /// key's string is stored without quotes, and any other type as JSON.
     fn values(&self, granularity: Granularity) -> Result<Vec<(Option<String>, Value)>, Error> {
         if granularity == Granularity::Path {
             let text = serde_json::to_string(&self.fields).map_err(|_| unexpected())?;
@@ -251,7 +257,8 @@ impl Secret {
     }
 }
 
-/// A request of the sync itself.
+/// Builds the request with which the sync reads from a mount. It has no caller, so no policy
+/// applies.
 pub(crate) fn request(
     kernel: &Kernel,
     mount: &MountRecord,
@@ -265,7 +272,7 @@ pub(crate) fn request(
     Request { operation, ..Request::internal(path, now_ms, Arc::new(view)) }
 }
 
-/// The path in its mount that reads a secret or a static role.
+/// Returns the path, relative to the mount, that reads a secret or a static role's credential.
 pub(crate) fn read_path(kernel: &Kernel, mount: &MountRecord, name: &str) -> String {
     [if is_versioned(kernel, mount) { "data/" } else { "" }, name].concat()
 }
@@ -296,7 +303,7 @@ pub(crate) fn is_versioned(kernel: &Kernel, mount: &MountRecord) -> bool {
     kernel.engines.of(mount).is_ok_and(|engine| engine.serves_versioned_secrets(&mount.options))
 }
 
-/// The error quotes nothing, because the data is secret.
+/// Parses an engine's response. The error quotes nothing, because the data is secret.
 fn parse<'a, T: Deserialize<'a>>(data: &'a [u8]) -> Result<T, Error> {
     serde_json::from_slice(data).map_err(|_| unexpected())
 }

@@ -96,7 +96,9 @@ impl Drop for Reconciler {
 }
 
 impl State {
-    /// Adds and removes lanes. Returns a namespace that has been erased.
+    /// Adds and removes lanes for the namespaces whose destinations or channels have changed.
+    /// Returns one namespace that no longer exists, if there is any, so that the caller can remove
+    /// its announcement.
     fn survey(
         &mut self,
         kernel: &Kernel,
@@ -135,6 +137,8 @@ impl State {
         Ok(erased)
     }
 
+    /// Passes the new events of each namespace to its lanes. If the change history has dropped
+    /// some, the lanes are told to read all their sources again.
     fn pass_events(&mut self, kernel: &Kernel, tx: &mut Transaction) -> Result<(), Error> {
         let newest = tx.view().revision();
         if self.revision == newest || self.slots().next().is_none() {
@@ -241,7 +245,8 @@ impl Slot {
     }
 }
 
-/// Runs the steps of a worker until it has nothing to do, and then puts it back.
+/// Runs the steps of a worker until it has nothing to do, and then returns it to its slot. It ends
+/// early if the slot has been dropped.
 fn run(
     kernel: Arc<Kernel>,
     weak: Weak<Mutex<Slot>>,

@@ -74,6 +74,8 @@ impl Walk {
         Self { folder, last, page: VecDeque::new(), memory, has_more_pages: true, listed: 0 }
     }
 
+    /// Returns the next secret to read, and lists another page if needed. It includes the secrets
+    /// that only the inventory has, so that their deletion is noticed.
     async fn next(&mut self, inventory: &mut Inventory, reader: &Reader<'_>) -> Option<Source> {
         if self.page.is_empty() && self.has_more_pages {
             self.has_more_pages = false;
@@ -91,7 +93,7 @@ impl Walk {
         Some(self.last.clone())
     }
 
-    /// Fetches the next page.
+    /// Lists the next page of the folder, with no more secrets than the memory limit allows.
     async fn list(&mut self, reader: &Reader<'_>) -> Result<(), Problem> {
         if self.listed >= FOLDER_SECRETS_MAX {
             let message = format!("the folder has more than {FOLDER_SECRETS_MAX} secrets");
@@ -106,7 +108,8 @@ impl Walk {
     }
 }
 
-/// How many of the longest names fit into `room`. A scan without any room still finds deletions.
+/// Returns how many secrets to list at once, so that even the longest names fit into `room` bytes.
+/// It is at least 1, so that a scan at the memory limit still finds deletions.
 pub fn page_size(room: usize) -> usize {
     (room / (SOURCE_BYTES + PATH_BYTES_MAX)).clamp(1, PAGE_SECRETS_MAX)
 }

@@ -32,7 +32,7 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// The destination of the transaction's namespace, if it exists.
+    /// Loads a destination of the transaction's namespace. Returns `None` if it does not exist.
     pub(crate) fn load(
         kernel: &Kernel,
         tx: &mut Transaction,
@@ -68,14 +68,17 @@ impl Setup {
         &self.destination.id
     }
 
-    /// Whether both send the same values to the same place.
+    /// Whether two versions of a destination have the same settings, options, blocks and deletion
+    /// state. If not, what a lane has derived from the older one is out of date.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let (own, others) = (&self.destination, &other.destination);
         (&own.settings, &own.options, own.deletion, &self.blocks)
             == (&others.settings, &others.options, others.deletion, &other.blocks)
     }
 
-    /// What a stored item says about the present address. `name` is the item's.
+    /// Returns the record of `name` for the destination's present address. A record that is
+    /// missing, or was made for another address, gives a blank one, because nothing is known about
+    /// the name there.
     pub(crate) fn item(&self, name: &str, stored: Option<&Item>) -> Item {
         let new = || Item { name: name.to_owned(), address: self.address, ..Item::default() };
         stored.filter(|item| item.address == self.address).cloned().unwrap_or_else(new)
@@ -86,7 +89,7 @@ impl Setup {
         host(kernel, &self.namespace, self.id(), owner, self.options.clone())
     }
 
-    /// Prepares the requests of one API call or listing to one region.
+    /// Opens a client for the platform in one region, to serve one API request or one listing.
     pub(crate) async fn open(
         &self,
         kernel: &Arc<Kernel>,
@@ -97,7 +100,7 @@ impl Setup {
         call(kernel, self.platform.open(&host, region)).await
     }
 
-    /// Like [`Self::open`], for many batches.
+    /// Opens a client for the platform in one region, which a lane reuses for many batches.
     pub(crate) async fn open_session(
         &self,
         kernel: &Arc<Kernel>,
@@ -110,7 +113,8 @@ impl Setup {
     }
 }
 
-/// The surroundings of a destination in `namespace`.
+/// Builds what a platform's client needs from the node: the network, the clock and the credentials
+/// of `namespace`, and the destination's owner mark and options.
 pub(crate) fn host(
     kernel: &Arc<Kernel>,
     namespace: &NamespaceRecord,
@@ -131,7 +135,8 @@ pub(crate) fn host(
     })
 }
 
-/// Why nothing may be sent from the transaction's namespace at present.
+/// Returns the reason why the transaction's namespace must not contact any destination or channel
+/// at present, or `None` if it may.
 pub(crate) fn hold(kernel: &Kernel, tx: &mut Transaction) -> Result<Option<&'static str>, Error> {
     let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
     Ok(if Pause::at(tx)?.is_paused() {
@@ -147,7 +152,7 @@ pub(crate) fn hold(kernel: &Kernel, tx: &mut Transaction) -> Result<Option<&'sta
     })
 }
 
-/// Applies the time limit of one operation at a platform.
+/// Runs one operation at a platform, and fails it after [`CALL_TIME_MAX`].
 pub(crate) async fn call<T>(
     kernel: &Kernel,
     operation: conclave_destinations::Pending<'_, T>,
@@ -160,13 +165,14 @@ pub(crate) async fn call<T>(
     })
 }
 
-/// A transaction on this node's newest state, in a namespace.
+/// Starts a transaction in `namespace` on this node's newest state, without a read barrier.
 pub(crate) fn newest(kernel: &Kernel, namespace: NamespaceId) -> Result<Transaction, Error> {
     let mut tx = kernel.transaction();
     kernel.enter(&mut tx, namespace).map(|()| tx)
 }
 
-/// A keyed hash, so that no row lets its reader guess a value.
+/// Computes a keyed hash of `parts`. With a plain hash, a reader of the stored digests could test
+/// guesses of a value.
 pub(crate) fn hash(kernel: &Kernel, parts: &[&[u8]]) -> [u8; 32] {
     let size = parts.iter().map(|part| part.len() + 8).sum::<usize>() + DOMAIN.len();
     let mut input = Zeroizing::new(Vec::with_capacity(size));
@@ -178,13 +184,14 @@ pub(crate) fn hash(kernel: &Kernel, parts: &[&[u8]]) -> [u8; 32] {
     kernel.barrier.keyed_hash(HashPurpose::Fingerprint, &input)
 }
 
-/// The subject of a destination's workload identity tokens.
+/// Returns the `sub` claim of a destination's workload identity tokens.
 pub(crate) fn identity_subject(namespace: &NamespaceRecord, id: &DestinationId) -> String {
     let namespace = namespaces::display_id(&namespace.id);
     format!("plugin-identity:{namespace}:secret:{}", accessor(id))
 }
 
-/// No mount's accessor has a colon.
+/// Returns the name that stands for a mount accessor in a destination's identity tokens. It has
+/// colons, so it cannot equal that of a real mount.
 fn accessor(id: &DestinationId) -> String {
     format!("sync:{}:{}", id.kind, id.name)
 }

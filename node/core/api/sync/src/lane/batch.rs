@@ -74,7 +74,8 @@ impl Lane {
         Ok(())
     }
 
-    /// Reads the values of the names that need work. A deletion also reads its source again.
+    /// Reads the records and the current values of these names, and drops the names that need no
+    /// work. The source of a name to delete is read again too, because it may have been restored.
     async fn prepare(
         &mut self,
         reader: &Reader<'_>,
@@ -140,7 +141,8 @@ impl Lane {
         Ok(batch)
     }
 
-    /// Whether the item's value now has other names, and one of them has not been written yet.
+    /// Whether deleting this copy must wait: the secret now syncs under new names, and one of them
+    /// has not been written yet.
     fn is_last_copy(
         &self,
         setup: &Setup,
@@ -159,7 +161,10 @@ impl Lane {
         Ok(false)
     }
 
-    /// Stores the records that have changed. Before the requests, it also checks that they may be sent.
+    /// Stores the batch's changed records. `is_before` is set for the commit that precedes the
+    /// requests, which also checks that sync is not on hold and that the destination is unchanged.
+    /// An attempt that fails a check, or whose record has changed meanwhile, is marked as
+    /// overtaken.
     async fn commit(
         &self,
         kernel: &Kernel,
@@ -237,12 +242,14 @@ impl Attempt {
         self.wanted.is_some() || self.item.is_claimed
     }
 
-    /// The row to store. A name that has nothing to record has none.
+    /// Returns the record to store for this name, or `None` if it needs none: it was never written
+    /// and has no error, or its deletion is final.
     fn row(&self) -> Option<&Item> {
         let is_blank = self.stored.is_none() && !self.item.is_claimed && self.item.error.is_empty();
         Some(&self.item).filter(|item| !is_blank && !decision::is_finished(item))
     }
 
+    /// Looks the name up at the platform, and decides whether to write it, delete it or leave it.
     async fn inspect(
         &mut self,
         kernel: &Kernel,
@@ -311,8 +318,9 @@ impl Attempt {
         decision::confirm(&mut self.item, &digest, stamp, now_ms);
     }
 
-    /// Puts the failure into the record, unless it may be a passing one. A repeated failure keeps its
-    /// first text, because a request ID in it would cost a log entry for each attempt.
+    /// Stores the attempt's failure in the record, unless it is an outage that may still be
+    /// transient. A repeated failure keeps its first message, because a request ID in the message
+    /// would otherwise cost a Raft log entry for each attempt.
     fn note_failure(&mut self, is_lane_failing: bool, setup: &Setup) {
         let Some(failure) = &self.failure else { return };
         let is_lasting = is_lane_failing || self.task.failures >= TOLERATED_FAILURES;

@@ -17,7 +17,7 @@ use crate::setup::{self, Setup};
 /// Receives the names to inspect. Dropping it ends the check.
 pub(super) type Check = oneshot::Receiver<Result<Vec<String>, Error>>;
 
-/// Starts a check in a task of its own, so that the lane's batches continue.
+/// Starts a drift check in a separate task, so that the lane's batches continue meanwhile.
 pub(super) fn start(kernel: &Arc<Kernel>, setup: Arc<Setup>, region: String) -> Check {
     let ((mut sender, receiver), shared) = (oneshot::channel(), kernel.clone());
     let task = async move {
@@ -29,7 +29,8 @@ pub(super) fn start(kernel: &Arc<Kernel>, setup: Arc<Setup>, region: String) -> 
     receiver
 }
 
-/// The names whose entry in the list differs from their record.
+/// Returns the names that may have drifted: the platform does not list them, or lists another
+/// version than their record has. If the list fails, that is all names.
 async fn suspects(kernel: &Arc<Kernel>, setup: &Setup, region: &str) -> Result<Vec<String>, Error> {
     let listed = match list(kernel, setup, region).await {
         Ok(Some(listed)) => listed,
@@ -54,7 +55,8 @@ async fn suspects(kernel: &Arc<Kernel>, setup: &Setup, region: &str) -> Result<V
     Ok(items.into_iter().map(|item| item.name).collect())
 }
 
-/// The list has its own store, because its pages count as memory until that is dropped.
+/// Lists the platform's secrets; `None` if it cannot list. It opens a separate client, because the
+/// responses count towards the memory limit until their client is dropped.
 async fn list(
     kernel: &Arc<Kernel>,
     setup: &Setup,

@@ -107,6 +107,8 @@ impl Lane {
         }
     }
 
+    /// Does one step: applies the changes of the destination and its sources, continues the scan,
+    /// and sends at most one batch.
     async fn advance(&mut self, kernel: &Arc<Kernel>, news: News) -> Result<Progress, Error> {
         let now = kernel.ports.clock.monotonic();
         if news.has_lost_events || news.events.iter().any(|event| event.is_of_mount()) {
@@ -148,7 +150,7 @@ impl Lane {
         Ok(self.progress)
     }
 
-    /// The sources of this lane that the events concern.
+    /// Returns the secrets and static roles of this lane that the events may have changed.
     fn affected(
         &self,
         kernel: &Kernel,
@@ -171,7 +173,9 @@ impl Lane {
         Ok(secrets)
     }
 
-    /// Catches up with changes to the destination, and begins a scan if one is due.
+    /// Applies changes of the destination's settings and associations to the inventory and the
+    /// queue. It also begins the periodic scan if that is due, and a drift check that a user has
+    /// requested.
     async fn follow(
         &mut self,
         reader: &Reader<'_>,
@@ -227,7 +231,8 @@ impl Lane {
         Ok(())
     }
 
-    /// Takes one step of the scan in progress.
+    /// Reads the next few secrets of the periodic scan, if one is running, and queues the names
+    /// that have changed.
     async fn continue_scan(&mut self, reader: &Reader<'_>) -> Result<(), Error> {
         let Some(mut scan) = self.scan.take() else { return Ok(()) };
         let (now, mut changed) = (reader.kernel.ports.clock.monotonic(), Changed::new());
@@ -280,7 +285,8 @@ impl Lane {
         Ok(())
     }
 
-    /// Sends one batch, if one is due. Returns when there is more to do.
+    /// Sends one batch if one is due, or continues the deletion of the destination. Returns the
+    /// time at which there is more to do.
     async fn work(
         &mut self,
         kernel: &Arc<Kernel>,
@@ -331,7 +337,8 @@ impl Lane {
         Ok(())
     }
 
-    /// Records that the requested check has finished, unless another was requested meanwhile.
+    /// Records that the drift check which a user requested has finished in this region, unless
+    /// another was requested meanwhile.
     async fn end_check(&mut self, kernel: &Kernel) -> Result<(), Error> {
         let number = self.begun_check.take();
         let change = |destination: &mut Destination| {
@@ -342,7 +349,8 @@ impl Lane {
         self.update_destination(kernel, change).await
     }
 
-    /// Records whether names are left out. No other node can know the leader's memory.
+    /// Stores whether the memory limit has kept names out of this lane's inventory. Other nodes
+    /// need that for their status reports, and cannot see the leader's memory.
     async fn record_completeness(&self, kernel: &Kernel) -> Result<(), Error> {
         let change = |destination: &mut Destination| {
             destination.incomplete.retain(|region| *region != self.region);
@@ -381,7 +389,8 @@ impl Lane {
         Ok(self.session.insert((session, now + STORE_LIFETIME)).0.store.clone())
     }
 
-    /// Removes rows of a destination that is being deleted. Returns whether this lane has more.
+    /// Removes some records of a destination that is being deleted, and the destination once none
+    /// is left. Returns whether to call it again at once.
     async fn remove_rows(&self, kernel: &Kernel, deletion: Deletion) -> Result<bool, Error> {
         update(&kernel.barrier, |tx, _| {
             kernel.enter(tx, self.namespace)?;

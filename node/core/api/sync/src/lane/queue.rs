@@ -32,18 +32,20 @@ pub struct Task {
 }
 
 impl Queue {
-    /// Queues a name unless it is queued already. The reasons add up, and the earlier time stays.
+    /// Queues a name for the time `due`. If it is queued already, it keeps its time, and the two
+    /// tasks are merged.
     pub fn add(&mut self, name: &str, task: Task, due: Duration) {
         let due = self.tasks.get(name).map_or(milliseconds(due), |(old, _)| *old);
         self.put(name, task, due);
     }
 
-    /// Queues a name before those that [`Self::add`] has queued within the last hour.
+    /// Queues a name ahead of those that became due within the last hour, so that a new change does
+    /// not wait for a backlog.
     pub(super) fn hurry(&mut self, name: &str, task: Task, now: Duration) {
         self.put(name, task, milliseconds(now) - HEAD_START_MS);
     }
 
-    /// Makes a name due now, at the latest.
+    /// Queues a name for now. If it is queued for a later time, it is moved forward.
     pub fn wake(&mut self, name: &str, task: Task, now: Duration) {
         self.put(name, task, milliseconds(now));
     }
@@ -72,7 +74,7 @@ impl Queue {
         Some((due, task))
     }
 
-    /// Removes up to `count` names that are due.
+    /// Removes and returns up to `count` names that are due.
     pub fn take(&mut self, now: Duration, count: usize) -> Vec<(String, Task)> {
         let is_due = |(due, _): &&(i64, String)| *due <= milliseconds(now);
         let due = self.order.iter().flat_map(|order| order.iter().take_while(is_due));
@@ -81,7 +83,7 @@ impl Queue {
         names.into_iter().filter_map(remove).collect()
     }
 
-    /// When the first name is due.
+    /// Returns the time at which the first name is due, or `None` if the queue is empty.
     pub fn due(&self) -> Option<Duration> {
         let (due, _) = self.order.iter().filter_map(BTreeSet::first).min()?;
         Some(Duration::from_millis(u64::try_from(*due).unwrap_or(0)))

@@ -21,7 +21,8 @@ impl Default for RateLimit {
 }
 
 impl RateLimit {
-    /// Adapts to a batch. `outage` is its error with the longest `Retry-After`.
+    /// Adjusts the batch size and the pause to the outcome of a batch. `outage` is its outage error
+    /// with the longest `Retry-After`, if it had any.
     pub(crate) fn after(&mut self, has_success: bool, outage: Option<&Error>, now: Duration) {
         self.failures = if has_success || outage.is_none() { 0 } else { self.failures + 1 };
         let Some(outage) = outage else {
@@ -33,18 +34,21 @@ impl RateLimit {
         self.rests_until = now + rest.max(outage.retry_after().min(RETRY_AFTER_MAX));
     }
 
-    /// Whether the destination has failed too often for a passing fault.
+    /// Whether so many batches in a row have failed that the outage is no longer treated as
+    /// transient.
     pub(crate) fn is_failing(&self) -> bool {
         self.failures >= TOLERATED_FAILURES
     }
 }
 
-/// Whether an error concerns the destination, and not one name. The request may have taken effect.
+/// Whether an error concerns the whole destination, such as a timeout or throttling, and not just
+/// one name. After such an error, the request may still have taken effect.
 pub(crate) fn is_outage(error: &Error) -> bool {
     matches!(error.status, 0 | 401 | 408 | 500..) || error.is_throttling()
 }
 
-/// `first`, doubled for each earlier failure.
+/// Returns the delay before a retry: `first`, doubled for each earlier failure, but at most
+/// `longest`.
 pub(crate) fn backoff(first: Duration, failures: u32, longest: Duration) -> Duration {
     longest.min(first * (1 << failures.min(16)))
 }

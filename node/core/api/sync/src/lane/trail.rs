@@ -1,4 +1,4 @@
-//! Sends one value or deletion, and leaves the traces that a read would.
+//! Sends one value or deletion, and records it in the audit log and the access history.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,9 @@ pub(super) struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Writes `wanted` or deletes the name, and returns the new stamp. A value is sent only after an
-    /// audit device has recorded that.
+    /// Writes `wanted` to the platform, or deletes the name if it is `None`, and returns the
+    /// platform's new version stamp. A value is sent only after an audit device has recorded the
+    /// request.
     pub(super) async fn send(
         &self,
         store: &dyn Store,
@@ -52,7 +53,8 @@ impl Sender<'_> {
         outcome
     }
 
-    /// Adds the value to the access history before it is sent, because a failed request may arrive.
+    /// Records in the access history that the destination has read the value. It is called before
+    /// the write, because a request that fails may still have arrived.
     fn record_read(&self, wanted: &Wanted, value: &Value) -> Result<(), Error> {
         let (Reader { kernel, setup, now_ms }, secret) = (self.reader, &wanted.origin.secret);
         let mount = self.reader.mount(secret)?.ok_or_else(|| Error::invalid(reader::NO_MOUNT))?;
@@ -79,6 +81,7 @@ impl Sender<'_> {
         read.record(kernel)
     }
 
+    /// Builds the audit entry for a write or a deletion.
     fn describe(&self, item: &Item, wanted: Option<&Wanted>) -> Result<BackgroundWork, Error> {
         let (Reader { kernel, setup, .. }, secret) = (self.reader, &item.origin.secret);
         let (mount, destination) = (self.reader.mount(secret)?, &setup.destination);
@@ -113,7 +116,8 @@ impl Sender<'_> {
     }
 }
 
-/// Deletes a name and looks it up again, because nothing checks it once its record is gone.
+/// Deletes a name at the platform, and verifies that it is gone. No drift check covers the name
+/// once its record is removed.
 async fn delete(
     store: &dyn Store,
     name: &str,
@@ -128,7 +132,8 @@ async fn delete(
     }
 }
 
-/// A platform's error without the parts of `value` that it quotes.
+/// Removes `value` and its fields from a platform's error message, so that the message can be
+/// stored and shown.
 pub(crate) fn without_value(message: &str, value: Option<&Value>) -> String {
     let Some(value) = value else { return redact(message, [""; 0]) };
     let object: BTreeMap<String, serde_json::Value> =

@@ -9,14 +9,15 @@ use futures::future::BoxFuture;
 
 /// Work that the leader does in steps, one at a time.
 pub(crate) trait Worker: Send {
-    /// Does a bounded piece of work.
+    /// Does a bounded amount of work, and returns the worker's progress.
     fn step<'a>(
         &'a mut self,
         kernel: &'a Arc<Kernel>,
         news: News,
     ) -> BoxFuture<'a, Result<Progress, Error>>;
 
-    /// Forgets all that it has read, because a step failed and its news are lost.
+    /// Discards the worker's cached state. It is called after a failed step, because the events
+    /// passed to that step are lost.
     fn reset(&mut self);
 }
 

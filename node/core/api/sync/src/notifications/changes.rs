@@ -26,7 +26,8 @@ impl Cursor {
         Self { position: stored, stored, passed: 0 }
     }
 
-    /// Adds the last change of each secret to the draft, until that is full.
+    /// Advances the cursor, and adds a notice to the draft for the last change of each watched
+    /// secret. It stops when the draft is full.
     pub(super) async fn read(
         &mut self,
         kernel: &Kernel,
@@ -73,7 +74,7 @@ impl Cursor {
         }
     }
 
-    /// The next events; `None` if the history has dropped them.
+    /// Reads the next page of events. Returns `None` if the change history no longer has them.
     fn page(&mut self, kernel: &Kernel, namespace: NamespaceId) -> Option<events::EventPage> {
         let (tx, passed) = (&mut kernel.transaction(), Cell::from_mut(&mut self.passed));
         if tx.view().epoch() != self.position.epoch {
@@ -85,8 +86,9 @@ impl Cursor {
         })
     }
 
-    /// Whether the history is about to drop the stored position, so that the next leader would
-    /// report a loss. Storing emits no event, so channels cannot keep each other busy.
+    /// Whether the position should be stored although there is no message. Otherwise the history
+    /// would soon drop the stored position, and the next leader would report lost changes. Storing
+    /// emits no event, so channels cannot keep each other busy.
     pub(super) fn needs_storing(&self, kernel: &Kernel) -> bool {
         self.passed >= PASSED_MAX || self.passed > 0 && !has_history(kernel, self.stored)
     }
@@ -96,7 +98,8 @@ fn has_history(kernel: &Kernel, from: Position) -> bool {
     matches!(kernel.transaction().view().events(from.revision.saturating_sub(1), 0), Ok(Some(_)))
 }
 
-/// Whether a watched path concerns a changed secret, or a changed mount with a trailing slash.
+/// Whether a change of the path `changed` concerns the path `watched`. Either may end with a slash:
+/// `watched` is then a folder, and `changed` a whole mount.
 pub(crate) fn covers(watched: &str, changed: &str) -> bool {
     let contains = |folder: &str, path: &str| folder.ends_with('/') && path.starts_with(folder);
     watched == changed || contains(watched, changed) || contains(changed, watched)

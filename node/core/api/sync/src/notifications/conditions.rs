@@ -24,7 +24,8 @@ pub(super) struct Findings {
 }
 
 impl Found {
-    /// Adds a condition. `identity` stays the same for as long as it lasts.
+    /// Adds a condition, such as a failing job. `identity` must be the same in every scan while the
+    /// condition lasts, so that it is announced only once.
     pub(super) fn add(&mut self, kernel: &Kernel, identity: &[&[u8]], notice: Notice) {
         self.notices.insert(setup::hash(kernel, identity)[..16].to_vec(), notice);
     }
@@ -35,7 +36,9 @@ impl Findings {
         self.before = self.last.replace(found);
     }
 
-    /// Updates `announced`, and adds the notices for that to the draft, as far as they fit.
+    /// Compares the last scans with the conditions in `announced`. It adds a notice to the draft
+    /// for each new condition and each ended failure, as far as they fit, and updates `announced`
+    /// to match.
     pub(super) fn compare(&self, kind: Kind, announced: &mut Vec<Condition>, draft: &mut Draft) {
         // Two scans must agree on a failure, so that a passing fault causes no message.
         let before = if kind.is_failure() { &self.before } else { &self.last };

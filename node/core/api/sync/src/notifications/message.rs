@@ -35,7 +35,7 @@ impl Kind {
         Self::Sync,
     ];
 
-    /// Its name in the API and in stored records.
+    /// Returns its name in the API and in stored records.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Secret => "secret",
@@ -78,19 +78,19 @@ impl Draft {
         self.notices.len() >= NOTICES_MAX || self.bytes >= BYTES_MAX
     }
 
-    /// The message, unless it would be empty.
+    /// Turns the draft into a message, or returns `None` if it has no notices.
     pub(super) fn finish(self, kernel: &Kernel) -> Option<Notification> {
         (!self.notices.is_empty()).then(|| make_message(kernel, self.notices))
     }
 }
 
-/// A message with a new ID.
+/// Creates a message with a random ID and the current time.
 pub(crate) fn make_message(kernel: &Kernel, notices: Vec<Notice>) -> Notification {
     let id = format!("msg_{}", hex::encode(kernel.ports.random::<16>()));
     Notification { id, wall_ms: kernel.wall_ms(), notices }
 }
 
-/// The body of the format `signed`.
+/// Renders a message as the JSON body for a channel of the format `signed`.
 pub(super) fn signed(namespace: &str, channel: &str, message: &Notification) -> Value {
     let event = |Notice { kind, state, name, detail, version }: &Notice| {
         let version = Some(version).filter(|version| **version > 0);
@@ -102,8 +102,8 @@ pub(super) fn signed(namespace: &str, channel: &str, message: &Notification) -> 
     })
 }
 
-/// The body of the format `slack`. Slack makes links of addresses in `text`, so names occur only in
-/// `plain_text` blocks.
+/// Renders a message as the body for a Slack webhook. Slack turns addresses in `text` into links,
+/// so names occur only in `plain_text` blocks.
 pub(super) fn for_slack(namespace: &str, channel: &str, message: &Notification) -> Value {
     let notices = &message.notices;
     let mut kinds = Vec::from_iter(notices.iter().map(|it| format!("{} {}", it.kind, it.state)));

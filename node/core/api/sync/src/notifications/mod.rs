@@ -98,12 +98,14 @@ impl Notifier {
         }
     }
 
-    /// Identifies a channel among the reconciler's workers. No destination has this type.
+    /// Returns the key of a channel among the reconciler's workers. No destination has the type
+    /// `notification`, so the keys cannot collide.
     pub(crate) fn id(name: &str) -> DestinationId {
         DestinationId { kind: "notification".into(), name: name.into() }
     }
 
-    /// Sends the pending message, or else composes one. Returns when there is more to do.
+    /// Sends the pending message, or composes one if there is none. Returns the time at which there
+    /// is more to do.
     async fn advance(&mut self, kernel: &Arc<Kernel>, now: Duration) -> Result<Duration, Error> {
         // The read barrier also shows that this node still leads.
         let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
@@ -132,7 +134,8 @@ impl Notifier {
         Ok(if has_message { now } else { now + POLL })
     }
 
-    /// Stores the next message, if there is anything to report. Returns whether there is.
+    /// Collects the new changes and conditions, and stores them as the pending message. Returns
+    /// whether there was anything to report.
     async fn compose(
         &mut self,
         kernel: &Kernel,
@@ -214,7 +217,7 @@ impl Notifier {
 }
 
 impl Sender {
-    /// The sender for a channel of the transaction's namespace.
+    /// Creates the sender for a channel of the transaction's namespace.
     pub(crate) fn new(
         kernel: &Arc<Kernel>,
         tx: &mut Transaction,

@@ -64,7 +64,8 @@ impl Survey {
         Self { namespace, shared: shared.clone(), findings, began, due, expiries }
     }
 
-    /// Runs the scans that are due. One that fails leaves its findings as they are.
+    /// Runs the scan for each subscribed kind of condition that is due. A scan that fails leaves
+    /// the earlier findings unchanged.
     pub(super) async fn refresh(&mut self, kernel: &Arc<Kernel>, channel: &Channel, now_ms: u64) {
         let now = kernel.ports.clock.monotonic();
         let age = now.saturating_sub(*self.began.get_or_insert(now));
@@ -122,7 +123,8 @@ impl Survey {
         Ok(found)
     }
 
-    /// Starts the search, and returns its result once there is one.
+    /// Starts the background search for upcoming expiries, unless it is running. Returns its
+    /// result, or `None` until it has finished.
     fn expiries(
         &mut self,
         kernel: &Arc<Kernel>,
@@ -234,7 +236,7 @@ fn search(
     receiver
 }
 
-/// A channel's `expiry_notice`, or the default.
+/// Returns how long before an expiry the channel reports it.
 pub(crate) fn expiry_notice_ms(channel: &Channel) -> u64 {
     if channel.expiry_notice_ms == 0 { EXPIRY_NOTICE_MS } else { channel.expiry_notice_ms }
 }

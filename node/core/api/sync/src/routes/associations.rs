@@ -95,7 +95,8 @@ pub(super) async fn adopt(cx: &mut Context<'_>, body: AdoptRequest) -> Result<Da
     reconcile(cx)
 }
 
-/// The association, if the caller may set it.
+/// Validates a request to sync a source, and returns the association to store. Fails if the caller
+/// cannot read the source, or if it is blocked or missing.
 pub(super) async fn check(
     cx: &mut Context<'_>,
     setup: &Setup,
@@ -123,7 +124,8 @@ pub(super) async fn check(
     Ok(association)
 }
 
-/// The associated source at a path. Its mount may be disabled.
+/// Returns the source that is associated with the destination at `path`. It also finds one whose
+/// mount is disabled, so that its association can be removed.
 pub(super) fn find(cx: &mut Context<'_>, setup: &Setup, path: &str) -> Result<Source, Error> {
     if let Ok(Located { source, .. }) = Located::find(cx, path)
         && store::association(cx.tx, setup.id(), &source)?.is_some()
@@ -211,7 +213,8 @@ fn source_view(
     })
 }
 
-/// A warning if nothing is sent at present.
+/// Returns a warning if sync is on hold, so that the caller knows that the change has not been
+/// sent.
 pub(super) fn held(cx: &mut Context<'_>) -> Result<Vec<String>, Error> {
     let hold = setup::hold(cx.kernel, cx.tx)?;
     Ok(Vec::from_iter(hold.map(|reason| format!("nothing is sent at present: {reason}"))))

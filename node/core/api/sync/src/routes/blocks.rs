@@ -73,7 +73,8 @@ pub(super) fn remove(cx: &mut Context<'_>, body: BlockRequest) -> Result<Data<()
     Ok(Data::empty())
 }
 
-/// The block for a path. It holds IDs, so it follows a mount that is moved.
+/// Builds the block for a namespace, mount, folder or secret. It refers to them by ID, so it still
+/// applies after a mount is moved.
 fn find(cx: &mut Context<'_>, path: &str) -> Result<Block, Error> {
     require!(!path.is_empty(), "'path' is required; '/' stands for this namespace");
     let (own, relative) = (&cx.call.location.namespace, path.trim_matches('/'));
@@ -90,7 +91,7 @@ fn find(cx: &mut Context<'_>, path: &str) -> Result<Block, Error> {
     Ok(Block { namespace: Vec::new(), path: located.path(), source: located.source, author })
 }
 
-/// How many copies a block deletes. Those of sealed namespaces are not counted.
+/// Counts the synced copies that a block would delete. Those of sealed namespaces are not counted.
 fn copies(cx: &mut Context<'_>, block: &Block) -> Result<usize, Error> {
     let (table, own) = (cx.kernel.namespaces.at(cx.tx)?, &cx.call.location.namespace.path);
     let top = format!("{own}{}", block.path.trim_start_matches('/'));
@@ -119,8 +120,8 @@ fn is_same(one: &Block, other: &Block) -> bool {
     (&one.namespace, &one.source) == (&other.namespace, &other.source)
 }
 
-/// The present path of a block. One whose mount or namespace is deleted says so, because it does not
-/// cover a new one at that path.
+/// Returns the present path of a block, for display. If its mount or namespace is deleted, the path
+/// is marked as such, because the block does not cover a new one at that path.
 fn path_of(block: &Block, mounts: &MountTable, namespaces: &NamespaceTable) -> String {
     let id = block.namespace.as_slice().try_into().map(NamespaceId);
     match mounts.by_id(&block.source.mount) {

@@ -106,7 +106,9 @@ async fn write(cx: &mut Context<'_>, body: ChannelRequest) -> Result<Data<api::C
     Ok(read(cx)?.with_warnings(warnings))
 }
 
-/// The webhook's settings after the request.
+/// Applies the request to the channel's webhook settings, and returns them. If the receiver
+/// changes, the request must repeat the stored secrets, so that a caller cannot redirect secrets
+/// that it does not know.
 fn receiver(cx: &Context<'_>, channel: &Channel, is_slack: bool) -> Result<Webhook, Error> {
     let old: Webhook = decode(&channel.receiver)?;
     let (mut new, sent): (_, Map<String, Value>) = (old.clone(), parameters(cx)?);
@@ -147,7 +149,8 @@ fn check_subscription(channel: &Channel, paths: &[String]) -> Result<(), Error> 
     Ok(())
 }
 
-/// Checks that the caller may use the route that shows what a kind reveals, without conditions.
+/// Checks that the caller may see what notifications of this kind reveal. Its policies must allow
+/// the route that shows the same information, without conditions or approvals.
 fn check_visible(cx: &Context<'_>, kind: Kind) -> Result<(), Error> {
     let (path, capability, needs_sudo, rights) = match kind {
         Kind::Secret => return Ok(()),
@@ -177,7 +180,8 @@ fn check_visible(cx: &Context<'_>, kind: Kind) -> Result<(), Error> {
     if is_allowed { Ok(()) } else { Err(denied(kind, &format!("{rights} on {path}{below}"))) }
 }
 
-/// Checks that the caller may read all of the paths. A new one is watched from now on.
+/// Resolves the paths to watch, and checks that the caller may read all of them. A path that the
+/// channel already had keeps its start, and a new one reports only later changes.
 fn watched(
     cx: &mut Context<'_>,
     paths: &[String],
@@ -200,7 +204,8 @@ fn watched(
     Ok(watched)
 }
 
-/// Keeps only the progress that the new settings cover, because the caller may see no more.
+/// Drops the pending notices and the announced conditions that the channel's new settings do not
+/// cover. The caller was authorized only for those settings, and may have changed the receiver.
 fn carry_over(cx: &mut Context<'_>, old: &Channel, new: &Channel) -> Result<(), Error> {
     let name = cx.name();
     let (mut delivery, mut announced) =

@@ -77,7 +77,8 @@ where
     accept(cx, &old, destination).await
 }
 
-/// The stored destination of the request's path, or else one without settings.
+/// Loads the destination that the request names. If a POST names one that does not exist, it
+/// returns a new one without settings.
 fn load_or_new(cx: &mut Context<'_>) -> Result<Destination, Error> {
     let id = requested_id(cx)?;
     if store::destination(cx.tx, &id)?.is_some() || cx.request.operation == Operation::Patch {
@@ -92,7 +93,8 @@ fn load_or_new(cx: &mut Context<'_>) -> Result<Destination, Error> {
     Ok(Destination { id, owner: hex::encode(&owner[..16]), ..Destination::default() })
 }
 
-/// Checks and stores new settings.
+/// Validates and stores a destination's new settings, and then tests the connection. A failed test
+/// is only a warning.
 async fn accept(
     cx: &mut Context<'_>,
     old: &Destination,
@@ -130,7 +132,8 @@ async fn accept(
     Ok(view(cx, &setup)?.with_warnings(warnings))
 }
 
-/// Looks up a name in each region. Returns a warning for each failure.
+/// Tests the connection by looking up the name `example` in each region. Returns a warning for each
+/// failure.
 async fn try_connection(cx: &Context<'_>, setup: &Setup, example: &str) -> Vec<String> {
     let name = match setup.platform.name(example) {
         Ok(name) => name,

@@ -87,7 +87,9 @@ pub(super) async fn import(
 }
 
 impl Import<'_> {
-    /// A secret's value; `None` if it is a copy that a sync has written. Only an outage fails the page.
+    /// Reads a secret from the platform. Returns `None` if it is a copy that a sync has written.
+    /// The outer error is an outage, which fails the whole page, and the inner one concerns only
+    /// this secret.
     async fn fetch(&self, name: &str) -> Result<Result<Option<Value>, String>, Failure> {
         match setup::call(self.reader.kernel, Box::pin(self.read(name))).await {
             Err(failure) if is_outage(&failure) => Err(failure),
@@ -115,7 +117,8 @@ impl Import<'_> {
         Ok(conflict.map_or(Ok(Some(value)), |it| Err(format!("it cannot be adopted: {it}"))))
     }
 
-    /// Whether the destination has a record of a name. One that was created again has none.
+    /// Whether the destination has a record of `name`. A destination that was deleted and created
+    /// again has none, so it can import the copies that it left behind.
     fn has_item(&self, name: &str) -> bool {
         let Reader { kernel, setup, .. } = self.reader;
         let tx = setup.namespace.id().and_then(|namespace| setup::newest(kernel, namespace));
@@ -123,7 +126,8 @@ impl Import<'_> {
         !matches!(item, Ok(None))
     }
 
-    /// Creates a KV secret unless it exists, and returns which of the two happened.
+    /// Writes a value to KV with the caller's token, unless a secret exists at that path. Returns
+    /// which of the two applies. A dry run only checks the caller's permission.
     async fn create(
         &self,
         cx: &mut Context<'_>,
@@ -158,7 +162,7 @@ impl Import<'_> {
     }
 }
 
-/// The keys of a value that is a JSON object with at least one.
+/// Parses a value as a JSON object. Returns `None` if it is other text, or an object without keys.
 fn object(value: &Value) -> Option<BTreeMap<String, &RawValue>> {
     serde_json::from_str(&value.text).ok().filter(|keys: &BTreeMap<_, _>| !keys.is_empty())
 }

@@ -29,7 +29,8 @@ use crate::setup::{KINDS, Setup};
 
 macro_rules! writers {
     ($($kind:literal => $settings:ty,)*) => {
-        /// Each platform has routes of its own, so that the help shows its fields.
+        /// Returns the routes that create and update destinations. Each platform has its own, so
+        /// that the help shows its fields.
         fn writers() -> Vec<Endpoint> {
             let effects = CHANGES.secret(ALL);
             let all = [$({
@@ -49,7 +50,7 @@ macro_rules! writers {
 }
 conclave_destinations::each_platform!(writers);
 
-/// The routes of secrets sync and of notifications.
+/// Returns the routes of secrets sync and of notifications.
 pub fn routes() -> Vec<Endpoint> {
     [writers(), of_destinations(), of_namespace(), of_settings(), channels::routes()]
         .into_iter()
@@ -144,7 +145,8 @@ fn with_settings<Input, Shown>(
     Route::new(route.method, pattern)
 }
 
-/// The type and name in a path below `sys/sync/destinations/`. The name may be empty.
+/// Parses the type and the name from a request path below `sys/sync/destinations/`. The name may be
+/// empty. Fails for an unknown type.
 fn requested_id(cx: &Context<'_>) -> Result<DestinationId, Error> {
     let mut parts = cx.request.path.split('/').skip(3).map(str::to_owned);
     let (kind, name) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
@@ -154,14 +156,14 @@ fn requested_id(cx: &Context<'_>) -> Result<DestinationId, Error> {
     Ok(DestinationId { kind, name })
 }
 
-/// The destination in the request's path.
+/// Loads the destination that the request names. Fails if it does not exist.
 fn requested(cx: &mut Context<'_>) -> Result<Setup, Error> {
     let id = requested_id(cx)?;
     let missing = || Error::new(ErrorCode::NotFound, format!("destination {id} does not exist"));
     Setup::load(cx.kernel, cx.tx, &id)?.ok_or_else(missing)
 }
 
-/// Like [`requested`], for a request that a destination refuses while it is being deleted.
+/// Loads the destination that the request names. Fails if it does not exist or is being deleted.
 fn requested_in_use(cx: &mut Context<'_>) -> Result<Setup, Error> {
     let setup = requested(cx)?;
     match setup.destination.deletion() {
@@ -170,7 +172,8 @@ fn requested_in_use(cx: &mut Context<'_>) -> Result<Setup, Error> {
     }
 }
 
-/// Parses the body, or the query if there is none, as a second type besides the handler's.
+/// Parses the request's body, or its query if it has no body. A handler calls it for the fields
+/// that its own request type lacks.
 fn parameters<T: DeserializeOwned>(cx: &Context<'_>) -> Result<T, Error> {
     if cx.request.body.is_empty() {
         return T::deserialize(json!(cx.request.query)).map_err(|error| Error::from_json(&error));
@@ -182,7 +185,8 @@ fn reader<'a>(cx: &Context<'a>, setup: &'a Setup) -> Reader<'a> {
     Reader { kernel: cx.kernel, setup, now_ms: cx.call.now_ms }
 }
 
-/// The caller of a request that stores something. Older members would ignore the record.
+/// Returns the caller as the author of a record. Fails until all members support secrets sync,
+/// because older ones would ignore the record.
 fn author(cx: &Context<'_>) -> Result<Author, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, "secrets sync")?;
     Ok(Author::new(cx.caller()?, cx.call.now_ms))
@@ -198,12 +202,13 @@ fn check_name(name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// A cluster time for a response; `null` for 0.
+/// Formats a cluster time for a response. Returns `None` for 0, which means never.
 fn time(cx: &Context<'_>, cluster_ms: u64) -> Option<String> {
     (cluster_ms != 0).then(|| cx.kernel.wall_time(cx.call.now_ms).format(cluster_ms))
 }
 
-/// The error of a request that needs the destination's response. Clients do not repeat it.
+/// Converts a failed request to the destination into an API error. It is a 400, so that clients do
+/// not retry it.
 fn unreachable(failure: &conclave_destinations::Error) -> Error {
     let cause = crate::lane::without_value(&failure.message, None);
     Error::invalid(format!("a request to the destination failed: {cause}"))

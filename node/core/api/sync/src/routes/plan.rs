@@ -91,7 +91,8 @@ impl<'a> Plan<'a> {
         Self { reader, lines, values }
     }
 
-    /// What the platform shows for each line. An outage ends it, because more attempts could take minutes.
+    /// Looks up the name of each line at the platform. It stops at the first outage, because the
+    /// remaining attempts could take minutes.
     async fn inspect(&self, kernel: &Arc<Kernel>) -> Result<Vec<Inspection>, Failure> {
         let mut stores = BTreeMap::new();
         for line in self.lines.iter().filter(|line| !line.is_local) {
@@ -119,7 +120,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The action for one line, and its error.
+    /// Decides what a sync would do with one line, given what the inspection has `seen`. Returns
+    /// the action and its error message, which may be empty.
     fn action(&self, line: &Line, seen: Result<Seen, Failure>) -> (PlanAction, String) {
         let seen = match seen {
             _ if line.is_local && line.status == Status::Failed => {

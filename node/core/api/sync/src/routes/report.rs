@@ -40,13 +40,14 @@ pub(super) struct Line {
 }
 
 impl Report {
-    /// The report of all associations.
+    /// Builds the report for all associations of a destination.
     pub(super) async fn of(cx: &mut Context<'_>, setup: &Setup) -> Result<Self, Error> {
         let associations = in_use(cx, setup)?;
         Self::with(cx, setup, associations).await
     }
 
-    /// The report as if the destination had these associations.
+    /// Builds the report as if the destination had these associations. A plan uses that to preview
+    /// a change.
     pub(super) async fn with(
         cx: &mut Context<'_>,
         setup: &Setup,
@@ -64,7 +65,8 @@ impl Report {
         Ok(report.finish(setup))
     }
 
-    /// The report of one association, without the names that only have a record.
+    /// Builds the report for one association. It omits the names that have a record but no source,
+    /// so it need not read all records.
     pub(super) async fn of_one(
         cx: &mut Context<'_>,
         setup: &Setup,
@@ -173,7 +175,8 @@ impl Report {
         Line { region, source, origin, version, status, error, item, is_local: true }
     }
 
-    /// The path of a source. That of a disabled mount is the one that it had.
+    /// Returns the API path of a source. If its mount is disabled, it uses the mount's path at the
+    /// time of the association.
     pub(super) fn path(&self, source: &Source) -> String {
         let former = || self.inventory.covering(source).next().map(|it| &it.mount_path);
         let mount = self.mounts.by_id(&source.mount).map(|mount| &mount.path).or_else(former);
@@ -191,14 +194,15 @@ impl Line {
         }
     }
 
-    /// Its position in a report.
+    /// Returns the key by which lines are sorted, which is also the cursor of the following page.
     pub(super) fn cursor(&self) -> String {
         let key = self.origin.key.as_deref().unwrap_or_default();
         format!("{} {} {}#{key}", self.item.name, self.region, self.source)
     }
 }
 
-/// The lines after a cursor, and the cursor of the next page.
+/// Returns up to `limit` lines after the cursor `after`, and the cursor of the next page if there
+/// is one.
 pub(super) fn page<'a>(
     lines: impl Iterator<Item = &'a Line>,
     after: &str,
@@ -210,7 +214,7 @@ pub(super) fn page<'a>(
     (page, next)
 }
 
-/// A destination's associations, unless it is being deleted.
+/// Returns a destination's associations, or none if it is being deleted.
 pub(super) fn in_use(cx: &mut Context<'_>, setup: &Setup) -> Result<Vec<Association>, Error> {
     match setup.destination.deletion() {
         Deletion::None => store::associations(cx.tx, setup.id()),

@@ -36,7 +36,8 @@ fn update(cx: &mut Context<'_>, body: &ConfigRequest) -> Result<(), Error> {
     store::put_config(cx.tx, &config)
 }
 
-/// Vault's clients activate the feature before they use it.
+/// Reports secrets sync as activated. It is always active, but Vault's clients activate it before
+/// they use it.
 pub(super) fn flags(_: &mut Context<'_>) -> Result<Data<Flags>, Error> {
     Data::new(&Flags { activated: vec!["secrets-sync".into()], unactivated: Vec::new() })
 }

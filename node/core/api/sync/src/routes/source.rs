@@ -24,7 +24,8 @@ pub(super) struct Located {
     pub(super) source: Source,
 }
 
-/// The source as one path; `None` if the request names none.
+/// Converts the source in a request, in any of its four forms, to one path. Returns `None` if the
+/// request names no source.
 pub(super) fn path_in(
     cx: &mut Context<'_>,
     request: &SourceRequest,
@@ -57,7 +58,8 @@ pub(super) fn required_path(
 }
 
 impl Located {
-    /// Finds the mount of a path. A mount's own path needs no trailing slash.
+    /// Splits a path into its mount and the source's name in it. A mount's own path needs no
+    /// trailing slash. Fails if there is no such mount, or the caller may not see it.
     pub(super) fn find(cx: &mut Context<'_>, path: &str) -> Result<Self, Error> {
         let mounts = cx.kernel.mounts.at(cx.tx)?;
         let mount = mounts.get(&format!("{path}/")).or_else(|| mounts.find(path));
@@ -74,7 +76,8 @@ impl Located {
         Ok(Self { source: Source { mount: mount.id.clone(), name }, mount })
     }
 
-    /// Checks that a sync can read this kind of source.
+    /// Checks that a sync can copy this source: it must be in a KV mount, or be the credential of a
+    /// static role.
     pub(super) fn check_kind(&self, cx: &Context<'_>) -> Result<(), Error> {
         let is_role = credential_route(cx.kernel, &self.mount)
             .is_some_and(|it| self.source.name.starts_with(it));
@@ -86,7 +89,9 @@ impl Located {
         Ok(())
     }
 
-    /// Refuses a folder without its slash, and returns a warning for a KV path that has no secret.
+    /// Catches likely mistakes in a KV path. Fails if it names a folder but lacks the trailing
+    /// slash. Returns a warning if it has no secret, or if a folder has the same name as the
+    /// secret.
     pub(super) async fn check_form(&self, cx: &mut Context<'_>) -> Result<Option<String>, Error> {
         let path = self.path();
         if !stores_secrets(cx.kernel, &self.mount) || self.source.name.is_empty() {
@@ -104,7 +109,8 @@ impl Located {
         }
     }
 
-    /// Whether it is a whole mount, or has a secret or a static role at present.
+    /// Whether the source exists at present. A whole mount always does, and a folder if it has a
+    /// secret.
     pub(super) async fn exists(&self, cx: &mut Context<'_>) -> Result<bool, Error> {
         let name = self.source.name.as_str();
         match (self.source.is_folder(), stores_secrets(cx.kernel, &self.mount)) {
@@ -115,7 +121,8 @@ impl Located {
         }
     }
 
-    /// Whether its name can be read as a secret or listed as a folder.
+    /// Whether a read or a list of the source's name succeeds, which shows that it is a secret or a
+    /// folder.
     async fn responds(&self, cx: &mut Context<'_>, operation: Operation) -> Result<bool, Error> {
         let route = if is_versioned(cx.kernel, &self.mount) { "metadata/" } else { "" };
         let slash = if operation.lists() { "/" } else { "" };
@@ -130,7 +137,9 @@ impl Located {
         [self.mount.path.as_str(), &self.source.name].concat()
     }
 
-    /// Checks that the caller's policies allow reading all of it, at any time and from anywhere.
+    /// Checks that the caller's policies allow reading the source, and everything in it if it is a
+    /// folder. A rule with conditions or approvals does not count, because the sync keeps reading
+    /// later without them.
     pub(super) fn check_readable(&self, cx: &mut Context<'_>) -> Result<(), Error> {
         let path = [self.mount.path.clone(), read_path(cx.kernel, &self.mount, &self.source.name)]
             .concat();
@@ -173,7 +182,8 @@ impl Located {
     }
 }
 
-/// Checks that the caller could have set each of these associations.
+/// Checks that the caller may read the source of each association, as it would have to in order to
+/// create them.
 pub(super) async fn check_all_readable(
     cx: &mut Context<'_>,
     associations: Vec<Association>,

@@ -110,7 +110,7 @@ async fn of_secret(cx: &mut Context<'_>, path: &str) -> Result<Data<SecretDestin
     Data::new(&SecretDestinations { associated_destinations: found })
 }
 
-/// The nearest status that Vault's clients know.
+/// Maps an item's status to the nearest one that Vault's clients know.
 pub(super) fn vault_status(status: Status) -> VaultStatus {
     match status {
         Status::Skipped => VaultStatus::Unsynced,

@@ -1,6 +1,6 @@
 //! Rules that the compiler does not enforce: public items, imports, file sizes, dependencies and
-//! their licences, comparisons of secrets, deprecated items, terminology, and the paths, links,
-//! commands and limits in the manual.
+//! their licences, comparisons of secrets, deprecated items, behavior that depends on strings,
+//! terminology, and the paths, links, commands and limits in the manual.
 
 mod api;
 mod architecture;
@@ -14,6 +14,7 @@ mod layers;
 mod limits;
 mod links;
 mod secrets;
+mod strings;
 mod targets;
 mod words;
 
@@ -44,6 +45,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     deprecations::check(&step::root(), &mut breaches)?;
     layers::check(&step::root(), &mut breaches)?;
     secrets::check(&step::root(), &mut breaches)?;
+    strings::check(&step::root(), &mut breaches)?;
     words::check(&step::root(), &mut breaches)?;
     architecture::check(&step::root(), &metadata, &mut breaches)?;
     commands::check(&step::root(), &mut breaches)?;

@@ -162,5 +162,5 @@ fn a_narrowed_configuration_is_reported_with_its_command() {
     let west = east.fork();
     put(&east, path, json!({"token_policies": "a"}));
     let report = west.repair_from(&east).to_string();
-    assert!(report.contains("conclave write auth/ldap/config token_policies='a'"), "{report}");
+    assert!(report.contains("conclave write auth/ldap/config token_policies=a\""), "{report}");
 }

@@ -1,7 +1,9 @@
 //! The auth method's configuration.
 
+use conclave_mount::repair::LostRow;
 use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{List, MetadataFields, Setting, View, require, settings};
+use prost::Message;
 
 use crate::access::{Access, Config, KEY_FIELDS, ROW};
 
@@ -57,6 +59,21 @@ pub(crate) async fn write(
     GCE_METADATA.resolve("gce_metadata", &mut config.gce_metadata)?;
     let response = config.access.accept(&mut cx, &old.access).await?;
     cx.store(ROW, &config).map(|()| response)
+}
+
+/// Adopts the default configuration, which the old cluster stored with its first role. Logins need
+/// the row, and the core cannot offer it for a restore, because a read shows the same without it.
+pub(crate) fn adopt_default(
+    cx: &mut Context<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), EngineError> {
+    let default = AuthConfig::new();
+    let is_default = lost.value.as_deref() == Some(&default.encode_to_vec()[..]);
+    if is_default && !cx.storage().contains(ROW)? {
+        cx.store(ROW, &default)?;
+        lost.ignore();
+    }
+    Ok(())
 }
 
 impl AuthConfig {

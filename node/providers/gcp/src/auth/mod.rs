@@ -51,6 +51,7 @@ pub fn auth() -> Router {
         .job(ROOT, run::<RootKey<AuthConfig>>)
         .held_in_trial(ROOT)
         .with_undone_changes(undone)
+        .repairs("config", config::adopt_default)
         .repairs("config", repair::lost::<RootKey<AuthConfig>>)
         .job("repair/config", repair::run::<RootKey<AuthConfig>>)
         .repairs("config", conclave_provider::restore::offer::<RootKey<AuthConfig>>)

@@ -40,7 +40,7 @@ pub(super) fn restore(site: &Site, sample: &Sample, claim: Claim) {
             site.subject.engine.undone_changes(&mut NoRows, &mut UndoneChanges::default());
         assert!(outcome.is_ok(), "it has a hook");
         assert!(sample.credentials.is_empty(), "its sample has credentials");
-        return assert_no_route(site, &["rotate", "static-", "keys/", "issuer"]);
+        return assert_no_route(site, &["rotate", "static-", "keys", "issuer"]);
     }
     assert!(!sample.credentials.is_empty(), "its sample needs a credential");
     for (object, store) in &sample.credentials {
@@ -226,10 +226,11 @@ fn assert_names_revocation_inputs(site: &Site) {
     assert!(!inputs.is_ok_and(|it| it.rows.is_empty()), "it needs `with_revocation_inputs`");
 }
 
-/// Checks that no route's pattern contains one of these signs that the feature applies.
+/// Checks that no segment of a route starts with one of these signs that the feature applies.
 fn assert_no_route(site: &Site, signs: &[&str]) {
     for route in site.subject.routes() {
-        let is_sign = signs.iter().any(|sign| route.pattern.contains(sign));
+        let is_sign =
+            route.pattern.split('/').any(|it| signs.iter().any(|sign| it.starts_with(sign)));
         assert!(!is_sign, "the route {} contradicts `NotApplicable`", route.pattern);
     }
 }

@@ -172,8 +172,12 @@ impl Site {
     /// Lets a node of `old` return, and returns the findings of the repair.
     pub(super) fn repair_from(&self, old: &Self) -> Vec<Value> {
         let report = self.bench.repair_from(&old.bench);
-        assert_eq!(report["complete"], true, "{}", report["incomplete"]);
-        report["findings"].as_array().unwrap().clone()
+        let findings = report["findings"].as_array().unwrap().clone();
+        // Only the jobs and revocations that the repair has scheduled may be unfinished.
+        let running = findings.iter().filter(|it| it["status"] == "repairing").count();
+        let unfinished = (running > 0).then(|| format!("unfinished repairs: {running}"));
+        assert_eq!(report["incomplete"], json!(unfinished.as_slice()), "{findings:?}");
+        findings
     }
 
     fn record(&self) -> Arc<MountRecord> {

@@ -2,8 +2,10 @@
 
 use std::fmt;
 
+use super::Scope;
 use super::actions::{self, Action};
 use super::dice::Dice;
+use super::properties::blocks;
 use super::world::{Violation, World};
 
 const STEPS: usize = 50;
@@ -13,24 +15,43 @@ const STEPS: usize = 50;
 pub(super) struct Case(Vec<(&'static Action, u64)>);
 
 pub(super) struct Failure {
-    violation: Violation,
-    /// The number of steps up to the violation.
-    steps: usize,
+    pub(super) violation: Violation,
+    /// The steps up to the violation.
+    case: Case,
     transcript: Vec<String>,
 }
 
+/// Decides whether a case continues after a violation.
+type Tolerates<'a> = &'a dyn Fn(&Violation) -> bool;
+
 impl Case {
     /// Each case uses only some of the actions, so that these meet often (swarm testing).
-    pub(super) fn generate(seed: u64, number: u64) -> Self {
+    pub(super) fn generate(scope: Scope, seed: u64, number: u64) -> Self {
         let dice = Dice::new((seed, number));
-        let enabled = actions::ALL.iter().filter(|action| dice.roll() % 100 < action.percent);
-        let weighted = Vec::from_iter(enabled.flat_map(|action| vec![action; action.weight]));
-        let steps = (0..STEPS).map(|_| dice.pick(&weighted)).chain(actions::ENDING);
+        let enable = |actions: &'static [Action], out_of: u64| {
+            let enabled = actions.iter().filter(|action| dice.roll() % out_of < action.percent);
+            Vec::from_iter(enabled.flat_map(|action| vec![action; action.weight]))
+        };
+        let (beginning, weighted, ending) = match scope {
+            Scope::Access => (&[][..], enable(actions::ACCESS, 100), actions::ACCESS_ENDING),
+            // Half as many of the access actions leave room for the others.
+            Scope::Product => {
+                let weighted = [enable(actions::ACCESS, 200), enable(actions::PRODUCT, 100)];
+                (actions::PRODUCT_BEGINNING, weighted.concat(), actions::PRODUCT_ENDING)
+            }
+        };
+        let steps = beginning.iter().chain((0..STEPS).map(|_| dice.pick(&weighted))).chain(ending);
         Self(steps.map(|action| (action, dice.roll())).collect())
     }
 
-    /// Returns the names of the actions that succeeded, and the events that they counted.
-    pub(super) fn run(&self) -> Result<Vec<&'static str>, Failure> {
+    /// Builds the case that a [`Failure`] has printed.
+    pub(super) fn from_steps(steps: &[(&str, u64)]) -> Self {
+        Self(steps.iter().map(|(name, seed)| (actions::named(name), *seed)).collect())
+    }
+
+    /// Returns the names of the actions that succeeded, the events that they counted, and the causes
+    /// of the tolerated violations.
+    pub(super) fn run(&self, tolerates: Tolerates<'_>) -> Result<Vec<&'static str>, Failure> {
         let mut world = World::new();
         for (steps, (action, seed)) in (1..).zip(&self.0) {
             world.dice = Dice::new(seed);
@@ -38,30 +59,36 @@ impl Case {
             if (action.run)(&mut world).is_some() {
                 world.events.push(action.name);
             }
-            if let Some(violation) = world.violation {
-                return Err(Failure { violation, steps, transcript: world.transcript });
+            for violation in std::mem::take(&mut world.violations) {
+                if !tolerates(&violation) {
+                    let case = Self(self.0[..steps].to_vec());
+                    return Err(Failure { violation, case, transcript: world.transcript });
+                }
+                world.events.extend(violation.cause);
             }
+            blocks::after_step(&mut world);
             world.cluster.tick();
         }
         Ok(world.events)
     }
 
     /// Removes ever shorter runs of steps, until the violation needs every remaining one.
-    pub(super) fn shrink(mut self, mut failure: Failure) -> Failure {
-        self.0.truncate(failure.steps);
-        let mut length = self.0.len().div_ceil(2);
+    pub(super) fn shrink(mut failure: Failure, tolerates: Tolerates<'_>) -> Failure {
+        let mut length = failure.case.0.len().div_ceil(2);
         loop {
-            let before = self.0.len();
+            let before = failure.case.0.len();
             for start in (0..before).step_by(length).rev() {
-                let mut shorter = self.clone();
-                shorter.0.drain(start..self.0.len().min(start + length));
-                if let Err(other) = shorter.run()
+                let mut shorter = failure.case.clone();
+                let end = shorter.0.len().min(start + length);
+                shorter.0.drain(start.min(end)..end);
+                if let Err(other) = shorter.run(tolerates)
                     && other.violation.property == failure.violation.property
+                    && other.violation.cause == failure.violation.cause
                 {
-                    (self, failure) = (shorter, other);
+                    failure = other;
                 }
             }
-            if length == 1 && self.0.len() == before {
+            if length == 1 && failure.case.0.len() == before {
                 return failure;
             }
             length = length.div_ceil(2);
@@ -69,9 +96,16 @@ impl Case {
     }
 }
 
+/// Prints the transcript, and then the case as an entry of the known failures.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Violation { property, evidence } = &self.violation;
-        writeln!(f, "expected that {property}\n{}\nBut {evidence}", self.transcript.join("\n"))
+        let Violation { property, cause, evidence } = &self.violation;
+        writeln!(f, "expected that {property}\n{}\nBut {evidence}\n", self.transcript.join("\n"))?;
+        writeln!(f, "KnownFailure {{\n    fault: \"\",\n    property: {property:?},")?;
+        writeln!(f, "    cause: {:?},\n    steps: &[", cause.unwrap_or_default())?;
+        for (action, seed) in &self.case.0 {
+            writeln!(f, "        ({:?}, {seed}),", action.name)?;
+        }
+        writeln!(f, "    ],\n}},")
     }
 }

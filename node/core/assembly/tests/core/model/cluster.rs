@@ -1,4 +1,4 @@
-//! The system under test: a core, its background work, and the external system of its leases.
+//! The system under test: a core, its background work, and the external systems that it changes.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -8,12 +8,19 @@ use std::sync::{Arc, Mutex};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use conclave_core::history::Flush;
 use conclave_core::testing::{Bench, parsed_or_null};
-use conclave_core::{Client, ClientRequest, Error, ErrorCode, Operation, Wrap, WrapFormat};
+use conclave_core::{
+    Client, ClientRequest, Core, CoreParts, EngineRegistry, Error, ErrorCode, NoAuditSinks,
+    Operation, Pause, Wrap, WrapFormat,
+};
+use conclave_engines::{Cubbyhole, Kv};
 use conclave_kernel::testing::finish;
+use conclave_mount::Engine;
 use conclave_mount::testing::{ExternalSystem, Inline, LeasingEngine};
+use conclave_ports::{Ports, Spawn};
 use futures::future::{BoxFuture, FutureExt, ready};
 use serde_json::{Value, json};
 
+use super::destination::Receivers;
 use crate::cheap_hashes;
 
 const NODE: &str = "local";
@@ -55,18 +62,31 @@ pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
 pub(super) struct Cluster {
     pub(super) bench: Bench,
     pub(super) database: Arc<Database>,
+    pub(super) receivers: Arc<Receivers>,
+    /// The engines besides KV and cubbyhole.
+    engines: Vec<Arc<dyn Engine>>,
+    sync_tasks: Arc<Mutex<Vec<BoxFuture<'static, ()>>>>,
+}
+
+pub(super) struct Backup {
+    restore: Box<dyn FnOnce()>,
+    /// The cluster time of its last write.
+    stamped_ms: u64,
 }
 
 impl Cluster {
     pub(super) fn new() -> Self {
         let database = Arc::new(Database::default());
-        let bench = Bench::new()
-            .with_engine(Arc::new(conclave_auth::AppRole::new()))
-            .with_engine(Arc::new(cheap_hashes::userpass(Arc::new(Inline))))
-            .with_engine(Arc::new(conclave_cert::auth()))
-            .with_engine(Arc::new(conclave_pki::engine()))
-            .with_engine(Arc::new(LeasingEngine { kind: "db", outside: Some(database.clone()) }));
-        let mut cluster = Self { bench, database };
+        let engines: Vec<Arc<dyn Engine>> = vec![
+            Arc::new(conclave_auth::AppRole::new()),
+            Arc::new(cheap_hashes::userpass(Arc::new(Inline))),
+            Arc::new(conclave_cert::auth()),
+            Arc::new(conclave_pki::engine()),
+            Arc::new(LeasingEngine { kind: "db", outside: Some(database.clone()) }),
+        ];
+        let bench = engines.iter().cloned().fold(Bench::new(), Bench::with_engine);
+        let (receivers, sync_tasks) = Default::default();
+        let mut cluster = Self { bench, database, receivers, engines, sync_tasks };
         cluster.restart();
         cluster.tick();
         cluster
@@ -92,6 +112,7 @@ impl Cluster {
             "auth": parsed_or_null(response.auth),
             "wrap_info": parsed_or_null(response.wrap_info),
             "warnings": response.warnings,
+            "lease_id": response.lease_id,
         }))
     }
 
@@ -121,9 +142,95 @@ impl Cluster {
 
     /// Discards everything that the node has in memory.
     pub(super) fn restart(&mut self) {
-        self.bench.fail_over();
+        let (bench, sync) = (&self.bench, self.sync_tasks.clone());
+        let mut engines = self.engines.clone();
+        engines.extend([Arc::new(Kv::new()) as Arc<dyn Engine>, Arc::new(Cubbyhole::new())]);
+        let spawn = Arc::new(Tasks { sync, others: bench.ports.spawn.clone() });
+        let parts = CoreParts {
+            barrier: bench.barrier.clone(),
+            engines: EngineRegistry::new(engines).with_network(self.receivers.clone()),
+            operator: bench.node.clone(),
+            audit_places: Arc::new(NoAuditSinks),
+            ports: Ports { spawn, ..bench.ports.clone() },
+            workers: bench.workers.clone(),
+        };
+        self.bench.core = Arc::new(Core::new(parts, bench.settings.clone().into()).unwrap());
         self.bench.core.history().start();
         self.flush(Flush::Now);
+    }
+
+    /// Runs the leader's secrets sync for three seconds.
+    pub(super) fn sync(&self) {
+        for _ in 0..3 {
+            self.bench.wait_ms(1000);
+            finish(self.bench.core.tend_sync()).unwrap();
+            let tasks = std::mem::take(&mut *self.sync_tasks.lock().unwrap());
+            tasks.into_iter().for_each(finish);
+        }
+    }
+
+    /// How far the wall clock is behind the cluster time.
+    pub(super) fn clock_lag_ms(&self) -> u64 {
+        self.bench.world.wall_behind_ms.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_clock_lag_ms(&self, lag_ms: u64) {
+        self.bench.world.wall_behind_ms.store(lag_ms, Ordering::Relaxed);
+    }
+
+    pub(super) fn back_up(&self) -> Backup {
+        let stamped_ms = self.bench.transaction().view().stamped_ms();
+        Backup { restore: Box::new(self.bench.ledger.back_up()), stamped_ms }
+    }
+
+    /// Restores a backup in a new epoch, with the steps of the runtime's `restore_as_leader`.
+    /// Returns what the operator is told.
+    pub(super) fn restore(&self, backup: Backup) -> Value {
+        let (core, ledger) = (&self.bench.core, self.bench.barrier.ledger());
+        let (undone, mut warnings) = core.undone_since(backup.stamped_ms);
+        let pause = Pause::load(ledger.view().as_ref()).unwrap().restored(core.kernel().wall_ms());
+        let rollback = finish(core.prepare_rollback(backup.stamped_ms));
+        (backup.restore)();
+        finish(pause.store(ledger.as_ref(), ledger.view().as_ref())).unwrap();
+        warnings.extend(finish(core.finish_rollback(rollback)));
+        self.bench.maintain(1);
+        json!({"undone": undone, "warnings": warnings})
+    }
+
+    /// Returns an independent cluster with the current state and the same external systems.
+    pub(super) fn freeze(&self) -> Self {
+        self.with_bench(self.bench.freeze())
+    }
+
+    /// Promotes this frozen replica by force, at the time that `old` has reached.
+    pub(super) fn promote(self, old: &Self) -> Self {
+        let mut promoted = old.with_bench(self.bench.fork());
+        promoted.bench.advance_clock_ms(old.bench.now_ms() - self.bench.now_ms());
+        promoted.restart();
+        promoted
+    }
+
+    fn with_bench(&self, bench: Bench) -> Self {
+        let (database, receivers) = (self.database.clone(), self.receivers.clone());
+        let (engines, sync_tasks) = (self.engines.clone(), Arc::default());
+        let cluster = Self { bench, database, receivers, engines, sync_tasks };
+        cluster.set_clock_lag_ms(self.clock_lag_ms());
+        cluster
+    }
+}
+
+/// Keeps the tasks of secrets sync apart, because the bench polls a task only once.
+struct Tasks {
+    sync: Arc<Mutex<Vec<BoxFuture<'static, ()>>>>,
+    others: Arc<dyn Spawn>,
+}
+
+impl Spawn for Tasks {
+    fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        match name {
+            "sync" => self.sync.lock().unwrap().push(task),
+            _ => self.others.spawn(name, task),
+        }
     }
 }
 

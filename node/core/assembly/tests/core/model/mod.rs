@@ -1,16 +1,20 @@
-//! A seeded, model-based test of leak revocation, who-can and the trash.
+//! A seeded, model-based test of the whole product: access, leaks, the trash, sync and recovery.
 //!
-//! A case is a random sequence of [`actions`] on a new cluster. The [`record`] holds what
-//! each credential obtained, from the responses alone. The [`properties`] compare the cluster's
-//! reports with that record and with real requests. `docs/develop/testing.md` explains how to add an action.
+//! A case is a random sequence of [`actions`] on a new cluster. The [`record`] holds what each
+//! credential obtained and what the cluster acknowledged, from the responses alone. The
+//! [`properties`] compare the cluster's reports with that record and with real requests. Those that
+//! fail today are in [`known_failures`]. `docs/develop/testing.md` explains how to add an action.
 
 mod actions;
 mod case;
 mod cluster;
+mod destination;
 mod dice;
+mod known_failures;
 mod properties;
 mod record;
 mod setup;
+mod timeline;
 mod world;
 
 use std::collections::BTreeMap;
@@ -20,49 +24,77 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use case::Case;
+use known_failures::is_known;
 
-const CASES: u64 = 150;
+const ACCESS_CASES: u64 = 150;
+const PRODUCT_CASES: u64 = 90;
+
+/// Which actions a case draws from.
+#[derive(Clone, Copy, PartialEq)]
+enum Scope {
+    /// Those on one cluster whose history is never replaced. After a restore or promotion, few leak
+    /// reports are complete, so their checks need cases of their own.
+    Access,
+    /// All of them.
+    Product,
+}
 
 #[test]
 fn reports_and_restores_agree_with_real_requests() {
-    explore(0..CASES);
+    explore(Scope::Access, 0..ACCESS_CASES);
+}
+
+#[test]
+fn all_features_keep_their_promises_together() {
+    explore(Scope::Product, 0..PRODUCT_CASES);
 }
 
 #[test]
 #[ignore = "faults: takes ten minutes"]
 fn reports_and_restores_agree_in_many_more_cases() {
-    explore(CASES..11 * CASES);
+    explore(Scope::Access, ACCESS_CASES..11 * ACCESS_CASES);
 }
 
-fn explore(cases: Range<u64>) {
+#[test]
+#[ignore = "faults: takes six minutes"]
+fn all_features_keep_their_promises_in_many_more_cases() {
+    explore(Scope::Product, PRODUCT_CASES..11 * PRODUCT_CASES);
+}
+
+fn explore(scope: Scope, cases: Range<u64>) {
     let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
     let (next, counts) = (AtomicU64::new(cases.start), Mutex::new(BTreeMap::<_, u64>::new()));
     let run_cases = || {
         while let number = next.fetch_add(1, Relaxed)
             && cases.contains(&number)
         {
-            let case = Case::generate(seed, number);
-            let events = case.run().unwrap_or_else(|failure| {
+            let case = Case::generate(scope, seed, number);
+            let events = case.run(&is_known).unwrap_or_else(|failure| {
                 next.store(cases.end, Relaxed);
-                panic!("PROPTEST_RNG_SEED={seed}, case {number}: {}", case.shrink(failure))
+                panic!(
+                    "PROPTEST_RNG_SEED={seed}, case {number}: {}",
+                    Case::shrink(failure, &is_known)
+                )
             });
             let mut counts = counts.lock().unwrap();
             events.into_iter().for_each(|it| *counts.entry(it).or_default() += 1);
         }
     };
     // The cases are independent, and on one thread they would outlast all other tests.
-    std::thread::scope(|scope| {
+    std::thread::scope(|threads| {
         for _ in 0..std::thread::available_parallelism().unwrap().get() {
-            scope.spawn(run_cases);
+            threads.spawn(run_cases);
         }
     });
     let counts = counts.into_inner().unwrap();
     println!("{counts:#?}");
     // A cluster that refuses everything, or never gives an all-clear, violates no property.
-    let actions = actions::ALL.iter().map(|action| (action.name, 1));
-    for (event, per_100_cases) in actions.chain(properties::REQUIRED_EVENTS) {
+    let own = if scope == Scope::Access { actions::ACCESS } else { actions::PRODUCT };
+    let events = properties::REQUIRED_EVENTS.iter().filter(|it| it.0 == scope);
+    let actions = own.iter().map(|action| (action.name, 1));
+    for (event, per_100_cases) in actions.chain(events.map(|it| (it.1, it.2))) {
         let count = counts.get(event).copied().unwrap_or(0);
-        let minimum = per_100_cases * (cases.end - cases.start) / 100;
+        let minimum = (per_100_cases * (cases.end - cases.start) / 100).max(1);
         assert!(count >= minimum, "the run is vacuous: {count} of {minimum} times {event:?}");
     }
 }

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::cluster::text;
 use super::dice::Dice;
 use super::setup::Namespace;
+use super::timeline::Acknowledged;
 
 /// Identifies a credential. It comes from the seed of its step, so shrinking does not change it.
 pub(super) type Id = u64;
@@ -84,6 +85,21 @@ impl Credential {
         text(&self.response["auth"][field])
     }
 
+    /// Whether a text has its accessor, serial number or lease ID.
+    pub(super) fn is_named_in(&self, text: &str) -> bool {
+        let fields = [
+            "/auth/accessor",
+            "/wrap_info/accessor",
+            "/data/secret_id_accessor",
+            "/data/serial_number",
+            "/lease_id",
+        ];
+        let mut names = fields.into_iter().filter_map(|at| self.response.pointer(at)?.as_str());
+        // A serial number has colons, or dashes in a path.
+        let text = text.replace(':', "-");
+        names.any(|name| !name.is_empty() && text.contains(&name.replace(':', "-")))
+    }
+
     /// Whether the cluster stores it, and therefore its origin.
     pub(super) fn is_stored(&self) -> bool {
         match self.kind {
@@ -104,9 +120,22 @@ pub(super) struct Record {
     pub(super) revoked: BTreeMap<Id, &'static str>,
     /// The credentials that are used up or revoked, so that steps need not be wasted on them.
     pub(super) spent: BTreeSet<Id>,
+    /// The credentials whose creation a restore or promotion has discarded.
+    pub(super) discarded: BTreeSet<Id>,
+    pub(super) acknowledged: Acknowledged,
 }
 
 impl Record {
+    pub(super) fn credential(&self, id: Id) -> &Credential {
+        self.credentials.iter().find(|it| it.id == id).unwrap()
+    }
+
+    /// The passwords that any of these credentials has read.
+    pub(super) fn seen_by(&self, readers: &[Credential]) -> Vec<Password> {
+        let seen = self.seen.iter().filter(|(id, _)| readers.iter().any(|it| it.id == *id));
+        seen.map(|(_, password)| password.clone()).collect()
+    }
+
     /// The leaked credentials and their descendants, as far as each link satisfies `follows`.
     pub(super) fn descendants(
         &self,

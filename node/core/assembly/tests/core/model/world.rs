@@ -9,15 +9,19 @@ use super::cluster::{Call, Cluster, post};
 use super::dice::Dice;
 use super::record::{Credential, Kind, Origin, Password, Record};
 use super::setup::{self, NAMESPACES, Namespace, Person, ROOT};
+use super::timeline::{Past, Revocation};
 
 pub(super) struct Violation {
     pub(super) property: &'static str,
+    /// The circumstance by which a known failure is recognized.
+    pub(super) cause: Option<&'static str>,
     pub(super) evidence: String,
 }
 
 pub(super) struct World {
     pub(super) cluster: Cluster,
     pub(super) record: Record,
+    pub(super) past: Past,
     pub(super) dice: Dice,
     pub(super) people: BTreeMap<(Namespace, &'static str), Person>,
     /// The mounts that are now at `PATH-moved`.
@@ -25,7 +29,8 @@ pub(super) struct World {
     pub(super) transcript: Vec<String>,
     /// What has happened, for the check that a run was not vacuous.
     pub(super) events: Vec<&'static str>,
-    pub(super) violation: Option<Violation>,
+    /// Those of the current step.
+    pub(super) violations: Vec<Violation>,
 }
 
 impl World {
@@ -33,12 +38,13 @@ impl World {
         let mut world = Self {
             cluster: Cluster::new(),
             record: Record::default(),
+            past: Past::default(),
             dice: Dice::new(0),
             people: BTreeMap::new(),
             moved: BTreeSet::new(),
             transcript: Vec::new(),
             events: Vec::new(),
-            violation: None,
+            violations: Vec::new(),
         };
         setup::populate(&mut world);
         world
@@ -46,7 +52,35 @@ impl World {
 
     /// Fails the case after this step.
     pub(super) fn violate(&mut self, property: &'static str, evidence: String) {
-        self.violation.get_or_insert(Violation { property, evidence });
+        self.violate_after(None, property, evidence);
+    }
+
+    /// Like [`Self::violate`], but the case continues if `cause` is that of a known failure. The
+    /// record must therefore stay valid.
+    pub(super) fn violate_after(
+        &mut self,
+        cause: Option<&'static str>,
+        property: &'static str,
+        evidence: String,
+    ) {
+        self.violations.push(Violation { property, cause, evidence });
+    }
+
+    /// Records that access was given again, so that no earlier revocation of it has to hold.
+    pub(super) fn grant(&mut self, access: Revocation) {
+        self.record.acknowledged.revocations.remove(&access);
+        if let Some((_, lost)) = &mut self.past.old {
+            lost.revocations.remove(&access);
+        }
+    }
+
+    /// Runs `probe` on a copy of the cluster, so that its requests change nothing.
+    pub(super) fn on_copy<T>(&mut self, probe: impl FnOnce(&Self) -> T) -> T {
+        let copy = self.cluster.freeze();
+        let original = std::mem::replace(&mut self.cluster, copy);
+        let outcome = probe(self);
+        self.cluster = original;
+        outcome
     }
 
     /// Adds a line to the transcript, with names in place of credentials.

@@ -7,6 +7,7 @@ use crate::model::record::{Credential, Kind, Origin};
 use crate::model::setup::{
     BOUND_ROLE, NAMESPACES, Namespace, OPEN_ROLES, PASSWORD, PASSWORD_HASH, USER,
 };
+use crate::model::timeline::Revocation;
 use crate::model::world::World;
 
 /// Like [`World::obtain`], but sometimes asks for a wrapped response.
@@ -45,7 +46,22 @@ pub(super) fn revoke_token(world: &mut World) -> Option<()> {
     let route = world.dice.pick(&["revoke", "revoke-orphan"]);
     let path = format!("{}auth/token/{route}", token.origin.namespace);
     world.record.spent.insert(token.id);
-    world.operate(post(path, json!({"token": token.secret}))).map(drop)
+    world.operate(post(path, json!({"token": token.secret})))?;
+    record_end(world, &token)
+}
+
+pub(super) fn destroy_secret_id(world: &mut World) -> Option<()> {
+    let secret_id = world.choose(|it| it.kind == Kind::SecretId)?;
+    let path = world.path(secret_id.origin.namespace, "auth/approle", "role/ci/secret-id/destroy");
+    world.record.spent.insert(secret_id.id);
+    world.operate(post(path, json!({"secret_id": secret_id.secret})))?;
+    record_end(world, &secret_id)
+}
+
+/// Records that a credential was revoked or used up.
+pub(super) fn record_end(world: &mut World, credential: &Credential) -> Option<()> {
+    world.record.acknowledged.revocations.insert(Revocation::Credential(credential.id));
+    Some(())
 }
 
 pub(super) fn create_secret_id(world: &mut World) -> Option<()> {
@@ -123,7 +139,7 @@ pub(crate) fn login_call(world: &World, credential: &Credential) -> Option<Call>
         }
         Kind::MfaRequest => {
             let person = world.people.get(&(namespace, role))?;
-            let codes = person.mfa_payload(world.cluster.bench.now_ms());
+            let codes = person.mfa_payload(world.cluster.bench.kernel().wall_ms());
             let body = json!({"mfa_request_id": secret, "mfa_payload": codes});
             post(format!("{namespace}sys/mfa/validate"), body)
         }
@@ -150,7 +166,8 @@ pub(super) fn unwrap(world: &mut World) -> Option<()> {
         _ => (world.actor_in(namespace)?, post(path, json!({"token": wrapping.secret}))),
     };
     world.record.spent.insert(wrapping.id);
-    world.obtain(Some(&token), call, wrapping.exchanged()).map(drop)
+    world.obtain(Some(&token), call, wrapping.exchanged())?;
+    record_end(world, &wrapping)
 }
 
 pub(super) fn rewrap(world: &mut World) -> Option<()> {
@@ -159,5 +176,6 @@ pub(super) fn rewrap(world: &mut World) -> Option<()> {
     let actor = world.actor_in(namespace)?;
     let call = post(format!("{namespace}sys/wrapping/rewrap"), json!({"token": wrapping.secret}));
     world.record.spent.insert(wrapping.id);
-    world.obtain(Some(&actor), call, wrapping.exchanged()).map(drop)
+    world.obtain(Some(&actor), call, wrapping.exchanged())?;
+    record_end(world, &wrapping)
 }

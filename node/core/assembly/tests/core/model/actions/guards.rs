@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::credentials::certificate_call;
+use super::credentials::{certificate_call, record_end};
 use crate::model::cluster::post;
 use crate::model::record::Origin;
 use crate::model::setup::{NAMESPACES, Namespace, PEOPLE, only_from, rule};
@@ -70,6 +70,7 @@ pub(super) fn publish_crl(world: &mut World) -> Option<()> {
     let issued = world.obtain(Some(&actor), call, Origin::new(namespace, "stored"))?;
     let serial = json!({"serial_number": issued["data"]["serial_number"]});
     world.operate(post(world.path(namespace, "pki", "revoke"), serial))?;
+    record_end(world, &world.newest());
     let crl = world.cluster.inspect(&world.path(namespace, "pki", "cert/crl"))?;
     let path = world.path(namespace, "auth/cert", "crls/pki");
     world.operate(post(path, json!({"crl": crl["certificate"]}))).map(drop)

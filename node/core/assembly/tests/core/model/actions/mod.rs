@@ -7,10 +7,13 @@ pub(super) mod credentials;
 mod guards;
 pub(super) mod operations;
 mod people;
+mod recovery;
+pub(super) mod roles;
 pub(super) mod secrets;
+pub(super) mod sync;
 pub(super) mod trash;
 
-use super::properties::{leak, partial_undo, undo, who_can};
+use super::properties::{copies, leak, partial_undo, revocations, undo, who_can};
 use super::world::World;
 
 pub(super) struct Action {
@@ -28,8 +31,15 @@ const fn action(name: &'static str, percent: u64, weight: usize, run: Run) -> Ac
     Action { name, percent, weight, run }
 }
 
-pub(super) const ALL: &[Action] = &[
-    action("issue an unrelated token", 100, 4, credentials::issue_token),
+/// Finds an action of any list by its name.
+pub(super) fn named(name: &str) -> &'static Action {
+    let mut all = [ACCESS, PRODUCT, PRODUCT_BEGINNING, PRODUCT_ENDING].into_iter().flatten();
+    all.find(|action| action.name == name).unwrap_or_else(|| panic!("no action is named {name:?}"))
+}
+
+/// The actions of every scope.
+pub(super) const ACCESS: &[Action] = &[
+    ISSUE,
     action("create a token", 80, 8, credentials::create_token),
     action("revoke a token", 40, 2, credentials::revoke_token),
     action("create a secret ID", 60, 5, credentials::create_secret_id),
@@ -78,8 +88,64 @@ pub(super) const ALL: &[Action] = &[
     REOPEN,
 ];
 
-/// The last steps of every case.
-pub(super) const ENDING: &[Action] = &[REVOKE, REVOKE, REVOKE, REOPEN, REVOKE];
+/// The further actions of the scope `Product`. The first ones make those of [`ACCESS`] more frequent
+/// that the others have most to do with.
+pub(super) const PRODUCT: &[Action] = &[
+    ISSUE,
+    action("revoke a token", 70, 3, credentials::revoke_token),
+    action("create a secret ID", 40, 2, credentials::create_secret_id),
+    action("revoke a certificate by CRL", 25, 2, guards::publish_crl),
+    action("create a lease", 50, 3, credentials::create_lease),
+    action("read a secret", 70, 4, secrets::read),
+    action("write a secret", 70, 4, secrets::write),
+    action("copy or move a secret", 60, 4, secrets::copy_or_move),
+    action("destroy a secret ID", 90, 2, credentials::destroy_secret_id),
+    action("grant a role", 60, 2, roles::grant),
+    action("take the roles away", 60, 2, roles::revoke),
+    action("share a link", 40, 2, roles::share_link),
+    ADD_SOURCE,
+    action("remove a sync source", 40, 2, sync::remove_source),
+    action("block a path", 70, 4, sync::block),
+    action("lift a block", 50, 2, sync::unblock),
+    action("mark a secret", 50, 3, sync::mark),
+    action("edit metadata", 40, 3, sync::edit_metadata),
+    SYNC,
+    REPORT,
+    action("back up", 45, 4, recovery::back_up),
+    // It does nothing in a case without backups. Likewise the promotion and the repair.
+    action("restore a backup", 100, 3, recovery::restore),
+    action("fork", 50, 7, recovery::fork),
+    PROMOTE,
+    REPAIR,
+    action("start with a wrong clock", 20, 2, recovery::start_with_wrong_clock),
+    action("step the clock", 20, 2, recovery::step_clock),
+];
 
+/// The steps before and after the random ones.
+pub(super) const ACCESS_ENDING: &[Action] = &[REVOKE, REVOKE, REVOKE, REOPEN, REVOKE];
+pub(super) const PRODUCT_BEGINNING: &[Action] = &[
+    action("connect the destinations", 0, 0, sync::connect),
+    action("create a project", 0, 0, roles::create_project),
+    ADD_SOURCE,
+    ISSUE,
+];
+pub(super) const PRODUCT_ENDING: &[Action] = &[
+    REPORT,
+    REVOKE,
+    PROMOTE,
+    REPAIR,
+    REOPEN,
+    REPAIR,
+    SYNC,
+    REVOKE,
+    action("check the revocations", 0, 0, revocations::check),
+];
+
+const ISSUE: Action = action("issue an unrelated token", 100, 4, credentials::issue_token);
+const ADD_SOURCE: Action = action("add a sync source", 80, 3, sync::add_source);
+const SYNC: Action = action("let the sync run", 90, 5, sync::run);
+const REPORT: Action = action("report a leak", 60, 3, copies::check);
+const PROMOTE: Action = action("promote the replica", 100, 3, recovery::promote);
+const REPAIR: Action = action("repair the lost writes", 100, 5, recovery::repair);
 const REVOKE: Action = action("revoke a leak", 50, 2, leak::revoke);
 const REOPEN: Action = action("unlock, resume and restore everything", 20, 1, operations::reopen);

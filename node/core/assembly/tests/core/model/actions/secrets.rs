@@ -4,12 +4,18 @@ use serde_json::json;
 
 use super::credentials::request;
 use crate::model::cluster::{Call, get, post};
+use crate::model::properties::blocks;
 use crate::model::record::{Origin, Password};
 use crate::model::setup::{NAMESPACES, Namespace, SECRETS};
+use crate::model::timeline::Write;
 use crate::model::world::World;
 
 pub(crate) fn data_path(world: &World, namespace: Namespace, name: &str) -> String {
     world.path(namespace, "kv", &format!("data/{name}"))
+}
+
+pub(crate) fn metadata_path(world: &World, namespace: Namespace, name: &str) -> String {
+    world.path(namespace, "kv", &format!("metadata/{name}"))
 }
 
 /// The passwords that a secret has now.
@@ -19,13 +25,18 @@ pub(crate) fn stored(world: &World, namespace: Namespace, name: &str) -> Vec<Pas
 }
 
 pub(crate) fn in_any_version(world: &World, namespace: Namespace, name: &str) -> Vec<Password> {
-    let metadata = world.cluster.inspect(&world.path(namespace, "kv", &format!("metadata/{name}")));
+    let metadata = world.cluster.inspect(&metadata_path(world, namespace, name));
     let current = metadata.unwrap_or_default()["current_version"].as_u64().unwrap_or(0);
     let path = data_path(world, namespace, name);
     (1..=current)
         .filter_map(|version| world.cluster.inspect(&format!("{path}?version={version}")))
         .flat_map(|secret| Password::all_in(&secret["data"]))
         .collect()
+}
+
+/// Whether a version of the written secret still has the password.
+pub(crate) fn has(world: &World, write: &Write) -> bool {
+    in_any_version(world, write.namespace, write.name).iter().any(|it| it.number == write.password)
 }
 
 /// Chooses a secret that exists.
@@ -70,7 +81,7 @@ pub(super) fn copy_by_hand(world: &mut World) -> Option<()> {
     put(world, world.dice.pick(&NAMESPACES), world.dice.pick(&SECRETS), password)
 }
 
-fn put(world: &mut World, namespace: Namespace, name: &str, password: u64) -> Option<()> {
+fn put(world: &mut World, namespace: Namespace, name: &'static str, password: u64) -> Option<()> {
     let host = format!("host-{}", world.dice.roll() % 1000);
     let data = world.dice.pick(&[
         json!({"host": host, "password": password.to_string()}),
@@ -80,14 +91,19 @@ fn put(world: &mut World, namespace: Namespace, name: &str, password: u64) -> Op
         json!({"password": format!("{password}\n")}),
         json!({"password": password}),
     ]);
-    world.operate(post(data_path(world, namespace, name), json!({"data": data}))).map(drop)
+    world.operate(post(data_path(world, namespace, name), json!({"data": data})))?;
+    world.record.acknowledged.writes.insert(Write { namespace, name, password });
+    Some(())
 }
 
 pub(super) fn copy_or_move(world: &mut World) -> Option<()> {
     let (actor, namespace) = world.actor()?;
-    let route = format!("{}/{}", world.dice.pick(&["copy", "move"]), choose(world, namespace)?);
+    let (verb, from) = (world.dice.pick(&["copy", "move"]), choose(world, namespace)?);
     let free = SECRETS.into_iter().filter(|name| stored(world, namespace, name).is_empty());
-    let call = post(world.path(namespace, "kv", &route), json!({"to": world.dice.among(free)?}));
-    if world.dice.one_in(2) { world.operate(call) } else { world.send(Some(&actor), call) }
-        .map(drop)
+    let (to, password) = (world.dice.among(free)?, stored(world, namespace, from)[0].number);
+    let call = post(world.path(namespace, "kv", &format!("{verb}/{from}")), json!({"to": to}));
+    if world.dice.one_in(2) { world.operate(call) } else { world.send(Some(&actor), call) }?;
+    world.record.acknowledged.writes.insert(Write { namespace, name: to, password });
+    blocks::after_copy(world, namespace, (from, to), verb == "move");
+    Some(())
 }

@@ -25,12 +25,14 @@ pub(crate) fn revoke(world: &mut World) -> Option<()> {
         world.events.push("an all-clear");
         expect_revoked(world, &all, ALL_CLEAR, "a descendant in an all-clear");
         check_logins(world, &all, report);
-        check_secrets(world, &all, namespace, report);
+        check_secrets(world, LISTED, &all, namespace, report);
     } else if is_reachable || report.is_some() {
         if let Some(report) = report.as_ref().filter(|report| lacks_only_logins(report)) {
             check_logins(world, &all, report);
         }
-        let stored = world.record.descendants(&leaked, Credential::is_stored);
+        let is_stored =
+            |it: &Credential| it.is_stored() && !world.record.discarded.contains(&it.id);
+        let stored = world.record.descendants(&leaked, is_stored);
         if stored.iter().any(|it| it.kind == Kind::Lease && works(world, it)) {
             operations::finish_revocations(world);
         }
@@ -40,7 +42,7 @@ pub(crate) fn revoke(world: &mut World) -> Option<()> {
 }
 
 /// Chooses a credential that has obtained something. It may have ended since.
-fn choose_subject(world: &World) -> Option<Credential> {
+pub(super) fn choose_subject(world: &World) -> Option<Credential> {
     let (record, may_repeat) = (&world.record, world.dice.one_in(4));
     world.choose_any(|it| {
         let is_source = record.credentials.iter().any(|new| new.origin.sources.contains(&it.id));
@@ -51,7 +53,7 @@ fn choose_subject(world: &World) -> Option<Credential> {
 }
 
 /// Chooses how to name the subject. Returns the request's body, and the credentials that it covers.
-fn identify(world: &World, subject: &Credential) -> (Value, Vec<Id>) {
+pub(super) fn identify(world: &World, subject: &Credential) -> (Value, Vec<Id>) {
     let (entity, accessor) = (subject.auth("entity_id"), subject.auth("accessor"));
     let body = match (subject.kind, world.dice.roll() % 3) {
         (Kind::SecretId, 0) => {
@@ -121,7 +123,7 @@ pub(crate) fn check_revoked(world: &mut World) {
     }
 }
 
-fn works(world: &World, credential: &Credential) -> bool {
+pub(super) fn works(world: &World, credential: &Credential) -> bool {
     let (cluster, namespace) = (&world.cluster, credential.origin.namespace);
     let accepts = |call| cluster.send(Some(&credential.secret), &call).is_ok();
     match credential.kind {
@@ -153,15 +155,22 @@ fn is_unrevoked(world: &World, certificate: &Credential) -> bool {
         && logs_in(world, certificate)
 }
 
-fn check_secrets(world: &mut World, leak: &[Credential], base: Namespace, report: &Value) {
-    let seen = world.record.seen.iter().filter(|(id, _)| leak.iter().any(|it| it.id == *id));
-    let seen = Vec::from_iter(seen.map(|(_, password)| password.clone()));
+/// Requires that a report from the namespace `base` lists each secret with a password that the leak
+/// has read.
+pub(super) fn check_secrets(
+    world: &mut World,
+    property: &'static str,
+    leak: &[Credential],
+    base: Namespace,
+    report: &Value,
+) {
+    let seen = world.record.seen_by(leak);
     let rows = &report["secrets"];
     let expect_listed = |world: &mut World, path: &str, wrong_statuses: &[&str]| {
         let mut own = items(rows).filter(|row| row["path"].as_str() == path.strip_prefix(base));
         // A report reveals nothing about namespaces outside its own.
         if path.starts_with(base) && own.all(|row| wrong_statuses.contains(&text(&row["status"]))) {
-            world.violate(LISTED, format!("{path} has one, and `secrets` is {rows}"));
+            world.violate(property, format!("{path} has one, and `secrets` is {rows}"));
         }
     };
     for path in secrets_with(world, secrets::stored, |password| seen.contains(password)) {

@@ -116,7 +116,7 @@ fn restore(
 }
 
 /// Tries every login, and reads with every token. Returns whether each request was allowed.
-fn probe(
+pub(super) fn probe(
     world: &World,
     namespace: Namespace,
     secret: &str,

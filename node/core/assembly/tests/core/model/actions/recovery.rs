@@ -1,0 +1,111 @@
+//! Backups, promotions and wrong clocks: whatever moves the cluster through time.
+
+use conclave_core::history::Flush;
+
+use super::{credentials, operations, trash};
+use crate::model::cluster::{DAY_MS, delete, items};
+use crate::model::properties::{blocks, losses, repair, revocations};
+use crate::model::timeline::Checkpoint;
+use crate::model::world::World;
+
+const LOST_WRITES: &str = "sys/storage/raft/region/lost-writes";
+
+pub(super) fn back_up(world: &mut World) -> Option<()> {
+    let backup = (world.cluster.back_up(), Checkpoint::new(world));
+    world.past.backups.insert(world.dice.roll(), backup);
+    Some(())
+}
+
+/// Restores a backup, unless a promotion awaits its repair, which a restore would prevent.
+pub(super) fn restore(world: &mut World) -> Option<()> {
+    let id = world.dice.among(world.past.backups.keys().copied())?;
+    let (backup, checkpoint) =
+        world.past.old.is_none().then(|| world.past.backups.remove(&id))??;
+    // Few cases would otherwise have a lease to lose.
+    if world.dice.one_in(3) {
+        credentials::create_lease(world);
+    }
+    // A replica that was cut off catches up.
+    world.past.replica = None;
+    let lost = checkpoint.rewind(world);
+    let output = world.cluster.restore(backup);
+    world.note(&format!("the restore returns {output}"));
+    revocations::check_restore(world, &lost, &output);
+    losses::check_restore(world, &lost, &output);
+    blocks::after_restore(world, &lost);
+    revocations::check(world)
+}
+
+/// Cuts a replica off. The steps up to its promotion write to the old side of the fork.
+pub(super) fn fork(world: &mut World) -> Option<()> {
+    (world.past.replica.is_none() && world.past.old.is_none()).then_some(())?;
+    world.past.replica = Some((world.cluster.freeze(), Checkpoint::new(world)));
+    Some(())
+}
+
+/// Stops the cluster, and continues the case on the replica.
+pub(super) fn promote(world: &mut World) -> Option<()> {
+    let (replica, checkpoint) = world.past.replica.take()?;
+    let lost = checkpoint.rewind(world);
+    let promoted = replica.promote(&world.cluster);
+    world.past.old = Some((std::mem::replace(&mut world.cluster, promoted), lost));
+    // The test ledger restores only its own backups.
+    world.past.backups.clear();
+    revocations::check(world)
+}
+
+/// Lets a node of the old cluster return. If the repair cannot finish, a later step repeats it.
+pub(super) fn repair(world: &mut World) -> Option<()> {
+    let (old, lost) = world.past.old.take()?;
+    let before = repair::Access::probe(world);
+    let undone = revocations::undone(world, &lost.revocations);
+    world.cluster.bench.repair_from(&old.bench);
+    // The repair waits for the revocations of leases.
+    world.cluster.bench.tend();
+    world.cluster.bench.lost_writes();
+    before.check_after_repair(world);
+    let report = world.cluster.inspect(&format!("{LOST_WRITES}?limit=1000"))?;
+    for it in items(&report["findings"]) {
+        let fields = ["status", "namespace", "object", "consequence"];
+        world.note(&fields.map(|field| it[field].to_string()).join(" "));
+    }
+    if report["complete"] != true {
+        world.note(&format!("the report is incomplete: {}", report["incomplete"]));
+        world.past.old = Some((old, lost));
+        return None;
+    }
+    revocations::check_repair(world, &lost, &undone, &report);
+    losses::check_repair(world, &lost, &report);
+    blocks::after_repair(world, &lost);
+    // Otherwise these findings could pass for those of the next promotion.
+    world.operate(delete(LOST_WRITES));
+    revocations::check(world)
+}
+
+/// Starts the node once with a clock that is ahead, and then with the right one.
+pub(super) fn start_with_wrong_clock(world: &mut World) -> Option<()> {
+    let ahead_ms = world.dice.pick(&[DAY_MS / 12, 365 * DAY_MS]);
+    if losses::trash(world).is_empty() {
+        trash::delete_object(world);
+    }
+    let before = losses::trash(world);
+    world.note(&format!("the clock is {} h ahead", ahead_ms * 24 / DAY_MS));
+    world.cluster.flush(Flush::Last);
+    world.cluster.bench.advance_clock_ms(ahead_ms);
+    world.cluster.restart();
+    world.cluster.maintain();
+    // The cluster time never goes back, so it stays ahead of the corrected clock.
+    world.cluster.set_clock_lag_ms(world.cluster.clock_lag_ms() + ahead_ms);
+    operations::restart(world);
+    losses::check_wrong_clock(world, &before, ahead_ms);
+    revocations::check(world)
+}
+
+/// Sets the running node's wall clock two hours back, or forward again.
+pub(super) fn step_clock(world: &mut World) -> Option<()> {
+    let (lag_ms, step_ms) = (world.cluster.clock_lag_ms(), DAY_MS / 12);
+    let is_forward = world.dice.one_in(2) && lag_ms >= step_ms;
+    world.note(if is_forward { "forward" } else { "back" });
+    world.cluster.set_clock_lag_ms(if is_forward { lag_ms - step_ms } else { lag_ms + step_ms });
+    revocations::check(world)
+}

@@ -1,0 +1,79 @@
+//! Actions of a project's member, who has no access apart from her roles.
+
+use serde_json::json;
+
+use crate::model::cluster::{Call, get, items, post, text};
+use crate::model::properties::revocations;
+use crate::model::record::{Origin, Password};
+use crate::model::setup::{PASSWORD, PASSWORD_HASH, ROOT};
+use crate::model::timeline::Revocation;
+use crate::model::world::World;
+
+pub(crate) const MEMBER: &str = "kim";
+/// The secret that each of her roles may read.
+const ENVIRONMENT: &str = "secret/data/shop/dev";
+const ROLES: &str = "sys/people/kim/roles";
+
+/// Creates the project, and its member with a role.
+pub(super) fn create_project(world: &mut World) -> Option<()> {
+    world.operate(post("sys/projects/shop", json!({"environments": "dev"})))?;
+    let data = json!({"password": Password::generate(&world.dice).to_string()});
+    world.operate(post(ENVIRONMENT, json!({"data": data})))?;
+    world.operate(post("auth/userpass/users/kim", json!({"password_hash": PASSWORD_HASH})))?;
+    let id = world.operate(post("identity/entity", json!({"name": MEMBER})))?["data"]["id"].take();
+    let accessor = world.cluster.bench.auth_accessor("userpass");
+    let alias = json!({"name": MEMBER, "canonical_id": id, "mount_accessor": accessor});
+    world.operate(post("identity/entity-alias", alias))?;
+    grant(world)
+}
+
+pub(super) fn grant(world: &mut World) -> Option<()> {
+    let role = world.dice.pick(&["shop/dev:read", "shop:write", "shop:admin", "admin"]);
+    world.operate(match world.dice.one_in(2) && role != "admin" {
+        true => post("sys/projects/shop/grant", json!({"person": MEMBER, "role": role})),
+        false => post(ROLES, json!({"add": role})),
+    })?;
+    world.grant(Revocation::Roles);
+    Some(())
+}
+
+/// Takes all her roles away.
+pub(super) fn revoke(world: &mut World) -> Option<()> {
+    let person = world.cluster.inspect("sys/people/kim")?;
+    let roles = Vec::from_iter(items(&person["roles"]).map(text));
+    roles.first()?;
+    let response = world.operate(match world.dice.one_in(2) && !roles.contains(&"admin") {
+        true => post("sys/projects/shop/revoke", json!({"person": MEMBER, "role": "shop"})),
+        false => post(ROLES, json!({"remove": roles.join(",")})),
+    })?;
+    world.note(&format!("warnings: {}", response["warnings"]));
+    world.record.acknowledged.revocations.insert(Revocation::Roles);
+    revocations::check_links(world, &response);
+    revocations::check(world)
+}
+
+/// Lets her make a link to the secret, as `conclave share` or a wrapped read does.
+pub(super) fn share_link(world: &mut World) -> Option<()> {
+    let origin = Origin::new(ROOT, MEMBER);
+    world.obtain(None, login(world), origin.clone())?;
+    let session = world.newest();
+    // Other actions would take it for an administrator's token.
+    world.record.spent.insert(session.id);
+    let mut read = world.obtain(Some(&session), get(ENVIRONMENT), origin.clone())?;
+    let wrap = post("sys/wrapping/wrap", json!({"data": read["data"]["data"].take()}));
+    let call = Call { is_wrapped: true, ..world.dice.pick(&[wrap, get(ENVIRONMENT)]) };
+    world.obtain(Some(&session), call, origin).map(drop)
+}
+
+/// Whether one of her sessions, or a new login, reads the project's secret.
+pub(crate) fn member_reads(world: &World) -> bool {
+    let login = world.cluster.send(None, &login(world)).unwrap_or_default();
+    let sessions = world.record.credentials.iter();
+    let sessions = sessions.filter(|it| it.origin.role == MEMBER && it.kind.is_token());
+    (sessions.map(|it| it.secret.as_str()).chain(login["auth"]["client_token"].as_str()))
+        .any(|token| world.cluster.send(Some(token), &get(ENVIRONMENT)).is_ok())
+}
+
+fn login(world: &World) -> Call {
+    post(world.path(ROOT, "auth/userpass", "login/kim"), json!({"password": PASSWORD}))
+}

@@ -1,0 +1,170 @@
+//! The faults that the model finds in the product today.
+//!
+//! The exploration tolerates a violation that has the property and the cause of an entry, and
+//! continues its case. A test replays each entry and fails once the fault is fixed, so that the fix
+//! must remove the entry, and with it the cause from its check.
+
+use super::case::Case;
+use super::world::Violation;
+
+struct KnownFailure {
+    /// What the product does wrong.
+    fault: &'static str,
+    property: &'static str,
+    /// The circumstance that the check has determined. It tells this fault from others that violate
+    /// the same property.
+    cause: &'static str,
+    /// The shrunk sequence: the name and seed of each action.
+    steps: &'static [(&'static str, u64)],
+}
+
+const KNOWN_FAILURES: &[KnownFailure] = &[
+    KnownFailure {
+        fault: "a restore brings back revoked tokens and secret IDs, and does not name them",
+        property: "what was revoked stays revoked or is reported",
+        cause: "a credential was revoked since the restored backup",
+        steps: &[
+            ("back up", 7269793384036646321),
+            ("revoke a token", 5606331334557012293),
+            ("restore a backup", 14920164316631262946),
+        ],
+    },
+    KnownFailure {
+        fault: "a restore gives a person their roles back, and does not name them",
+        property: "what was revoked stays revoked or is reported",
+        cause: "a role was taken away since the restored backup",
+        steps: &[
+            ("create a project", 12972322859601293237),
+            ("back up", 9497106005042301746),
+            ("take the roles away", 15157387959794875232),
+            ("restore a backup", 16316605568895661794),
+        ],
+    },
+    KnownFailure {
+        fault: "a restore resumes the sync of a removed source, and does not name it",
+        property: "what was revoked stays revoked or is reported",
+        cause: "a sync source was removed since the restored backup",
+        steps: &[
+            ("connect the destinations", 9551466366684096065),
+            ("add a sync source", 14689559246975337764),
+            ("back up", 9917967088786578986),
+            ("remove a sync source", 17422413948388178002),
+            ("restore a backup", 16303146562630488975),
+        ],
+    },
+    KnownFailure {
+        fault: "taking a role away neither ends nor names the unopened links made with it",
+        property: "what was revoked stays revoked or is reported",
+        cause: "a link was made with a role that is now taken away",
+        steps: &[
+            ("create a project", 12972322859601293237),
+            ("share a link", 13501776914228686403),
+            ("take the roles away", 15157387959794875232),
+        ],
+    },
+    KnownFailure {
+        fault: "a restore discards newer versions of secrets, and neither keeps nor names them",
+        property: "nothing acknowledged is lost without a record",
+        cause: "a secret was written since the restored backup",
+        steps: &[
+            ("back up", 10500956029884828248),
+            ("copy or move a secret", 4637355966317628910),
+            ("restore a backup", 8173841051449006996),
+        ],
+    },
+    KnownFailure {
+        fault: "one start with a clock that is a year ahead empties the trash",
+        property: "nothing acknowledged is lost without a record",
+        cause: "a start with a clock that is far ahead",
+        steps: &[
+            ("delete an object", 4411251577144231156),
+            ("start with a wrong clock", 683497708974928563),
+        ],
+    },
+    KnownFailure {
+        fault: "a restore discards newer blocks, and the sync sends their secrets at once",
+        property: "a blocked value reaches no destination",
+        cause: "the block was set since the restored backup",
+        steps: &[
+            ("connect the destinations", 4858346938567488470),
+            ("add a sync source", 2083748409961938255),
+            ("copy or move a secret", 701203906560909489),
+            ("back up", 2486182920100414929),
+            ("block a path", 15951957225682581722),
+            ("restore a backup", 15907158501467697570),
+            ("let the sync run", 14706040488133308329),
+        ],
+    },
+    KnownFailure {
+        fault: "a block stays at the old path when its secret is moved",
+        property: "a blocked value reaches no destination",
+        cause: "a blocked secret was moved",
+        steps: &[
+            ("connect the destinations", 8406470232592995303),
+            ("add a sync source", 6298100627002147114),
+            ("block a path", 18171440554336379446),
+            ("copy or move a secret", 16868270472289591468),
+            ("let the sync run", 16922223908514704260),
+        ],
+    },
+    KnownFailure {
+        fault: "the server's copy of a blocked secret is not blocked",
+        property: "a blocked value reaches no destination",
+        cause: "a blocked secret was copied",
+        steps: &[
+            ("connect the destinations", 14535391731008063689),
+            ("add a sync source", 3069086690221193016),
+            ("block a path", 13303509817456621851),
+            ("copy or move a secret", 4377890330935438959),
+            ("let the sync run", 8171773967185933735),
+        ],
+    },
+    KnownFailure {
+        fault: "a write of other custom metadata removes the mark `conclave-sync`",
+        property: "a blocked value reaches no destination",
+        cause: "other custom metadata was written",
+        steps: &[
+            ("connect the destinations", 11593794033275357650),
+            ("mark a secret", 5808113578897041790),
+            ("edit metadata", 7240376766113561816),
+            ("add a sync source", 7555595810842460721),
+            ("let the sync run", 4992081374976147030),
+        ],
+    },
+    KnownFailure {
+        fault: "a marked secret that is deleted and written again has lost its mark",
+        property: "a blocked value reaches no destination",
+        cause: "a marked secret was deleted",
+        steps: &[
+            ("connect the destinations", 1390801117328792975),
+            ("mark a secret", 10327550763505767318),
+            ("copy or move a secret", 12740442482669309621),
+            ("copy or move a secret", 8079969846541774882),
+            ("delete an object", 16018906394381993751),
+            ("write a secret", 17518165729068268240),
+            ("add a sync source", 7474351682832379949),
+            ("let the sync run", 6838648370828102627),
+        ],
+    },
+];
+
+impl KnownFailure {
+    fn explains(&self, violation: &Violation) -> bool {
+        (self.property, Some(self.cause)) == (violation.property, violation.cause)
+    }
+}
+
+pub(super) fn is_known(violation: &Violation) -> bool {
+    KNOWN_FAILURES.iter().any(|known| known.explains(violation))
+}
+
+#[test]
+fn each_known_failure_still_fails() {
+    for known in KNOWN_FAILURES {
+        let is_another = |violation: &Violation| is_known(violation) && !known.explains(violation);
+        match Case::from_steps(known.steps).run(&is_another) {
+            Ok(_) => panic!("this no longer fails; if it is fixed, remove it: {}", known.fault),
+            Err(failure) => assert!(known.explains(&failure.violation), "{failure}"),
+        }
+    }
+}

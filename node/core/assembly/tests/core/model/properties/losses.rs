@@ -1,0 +1,94 @@
+//! Nothing that the cluster has acknowledged is lost without a record.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::model::actions::{operations, secrets, trash};
+use crate::model::cluster::{DAY_MS, items, post, text};
+use crate::model::record::Credential;
+use crate::model::setup::NAMESPACES;
+use crate::model::timeline::{Lost, Write};
+use crate::model::world::World;
+
+const RECORDED: &str = "nothing acknowledged is lost without a record";
+
+/// Requires that the output of a restore names each secret and lease that the restore discards.
+pub(crate) fn check_restore(world: &mut World, lost: &Lost, output: &Value) {
+    let output = output.to_string();
+    for write in &lost.writes {
+        world.events.push("a write since a restored backup");
+        if !secrets::has(world, write) && !output.replace("-moved", "").contains(&path(write)) {
+            let cause = Some("a secret was written since the restored backup");
+            world.violate_after(cause, RECORDED, format!("a version of {} is gone", path(write)));
+        }
+    }
+    for lease in &lost.leases {
+        world.events.push("a lease since a restored backup");
+        if !lease.is_named_in(&output) {
+            world.violate(RECORDED, format!("the account of {} has no lease", lease.name));
+        }
+    }
+}
+
+/// Requires that a repair has a finding about each lost secret, or about its mount or namespace,
+/// and that it adopts, revokes or reports each lost lease.
+pub(crate) fn check_repair(world: &mut World, lost: &Lost, report: &Value) {
+    let objects =
+        Vec::from_iter(items(&report["findings"]).map(|it| {
+            [text(&it["namespace"]), text(&it["object"])].concat().replace("-moved", "")
+        }));
+    for write in &lost.writes {
+        let is_about = |object: &String| {
+            let object = object.replace("sys/mounts/", "").replace("sys/namespaces/", "");
+            (path(write) + "/").starts_with(&format!("{}/", object.trim_end_matches('/')))
+        };
+        if objects.iter().any(is_about) {
+            world.events.push("a lost write in a repair's report");
+        } else if !secrets::has(world, write) {
+            world.violate(RECORDED, format!("a version of {} is gone", path(write)));
+        }
+    }
+    for lease in &lost.leases {
+        world.events.push("a lease that a promotion lost");
+        let is_orphaned =
+            |world: &World| is_unmanaged(world, lease) && !lease.is_named_in(&report.to_string());
+        if is_orphaned(world) {
+            operations::finish_revocations(world);
+        }
+        if is_orphaned(world) {
+            world.violate(RECORDED, format!("the account of {} has no lease", lease.name));
+        }
+    }
+}
+
+/// Returns the paths in the trash of all namespaces.
+pub(crate) fn trash(world: &World) -> BTreeSet<String> {
+    let entries = NAMESPACES.into_iter().flat_map(|namespace| {
+        let entries = trash::entries(world, namespace).into_iter();
+        entries.map(move |it| [namespace, text(&it["path"])].concat())
+    });
+    entries.collect()
+}
+
+/// Requires that the trash is as it was `before` a start with a wrong clock, as no time has passed.
+pub(crate) fn check_wrong_clock(world: &mut World, before: &BTreeSet<String>, ahead_ms: u64) {
+    world.events.extend(before.iter().map(|_| "an entry in the trash at a clock jump"));
+    if let Some(path) = before.difference(&trash(world)).next() {
+        let cause = (ahead_ms > DAY_MS).then_some("a start with a clock that is far ahead");
+        world.violate_after(cause, RECORDED, format!("{path} has left the trash"));
+    }
+}
+
+/// Whether a lease's account exists although the cluster does not know the lease.
+fn is_unmanaged(world: &World, lease: &Credential) -> bool {
+    let (cluster, namespace) = (&world.cluster, lease.origin.namespace);
+    let body = json!({"lease_id": lease.response["lease_id"]});
+    let lookup = post(format!("{namespace}sys/leases/lookup"), body);
+    cluster.database.has(&lease.secret)
+        && cluster.send(Some(&cluster.bench.root_token), &lookup).is_err()
+}
+
+fn path(write: &Write) -> String {
+    format!("{}kv/{}", write.namespace, write.name)
+}

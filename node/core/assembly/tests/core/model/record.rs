@@ -120,7 +120,7 @@ pub(super) struct Record {
     pub(super) revoked: BTreeMap<Id, &'static str>,
     /// The credentials that are used up or revoked, so that steps need not be wasted on them.
     pub(super) spent: BTreeSet<Id>,
-    /// The credentials whose creation a restore or promotion has discarded.
+    /// The credentials whose creation or unwrapping a restore or promotion has discarded.
     pub(super) discarded: BTreeSet<Id>,
     pub(super) acknowledged: Acknowledged,
 }

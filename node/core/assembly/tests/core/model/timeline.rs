@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::actions::secrets;
 use super::cluster::{Backup, Cluster};
-use super::record::{Credential, Id, Kind};
+use super::record::{Credential, Id, Kind, Record};
 use super::setup::Namespace;
 use super::world::World;
 
@@ -80,6 +80,8 @@ pub(super) struct Checkpoint {
 
 /// What was acknowledged after a checkpoint, and was still in effect when the cluster went back.
 pub(super) struct Lost {
+    /// The credentials that the earlier state had not issued yet.
+    pub(super) credentials: BTreeSet<Id>,
     pub(super) revocations: BTreeSet<Revocation>,
     pub(super) writes: Vec<Write>,
     pub(super) leases: Vec<Credential>,
@@ -124,7 +126,8 @@ impl Checkpoint {
         let mut revocations = &now.revocations - &then.revocations;
         revocations.extend(revoked.copied().map(Revocation::Credential));
         let writes = now.writes.difference(&then.writes).filter(|it| secrets::has(world, it));
-        let leases = record.credentials[self.credential_count..].iter().filter(|it| {
+        let newer = record.credentials.iter().filter(|it| !self.has_issued(record, it));
+        let leases = newer.clone().filter(|it| {
             it.kind == Kind::Lease
                 && !record.discarded.contains(&it.id)
                 && world.cluster.database.has(&it.secret)
@@ -133,10 +136,20 @@ impl Checkpoint {
         let blocks = now.blocks.difference(&then.blocks);
         let blocks = blocks.filter(|it| it.set_on == Some(it.path) && it.cause.is_none());
         Lost {
+            credentials: newer.map(|it| it.id).collect(),
             revocations,
             writes: writes.copied().collect(),
             leases: leases.cloned().collect(),
             blocks: blocks.copied().collect(),
         }
+    }
+
+    /// Whether a credential existed at this checkpoint, if only inside a wrapping token. The record
+    /// learns of such a credential when it is unwrapped.
+    fn has_issued(&self, record: &Record, credential: &Credential) -> bool {
+        let source = credential.origin.sources.first().map(|id| record.credential(*id));
+        record.credentials[..self.credential_count].iter().any(|it| it.id == credential.id)
+            || source
+                .is_some_and(|it| it.kind == Kind::WrappingToken && self.has_issued(record, it))
     }
 }

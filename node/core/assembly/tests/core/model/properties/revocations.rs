@@ -40,7 +40,7 @@ pub(crate) fn check_restore(world: &mut World, lost: &Lost, output: &Value) {
             Revocation::Source(..) => Some("a sync source was removed since the restored backup"),
             // A restore does list certificates, and does refuse newer tokens.
             Revocation::Credential(id) => (world.record.credential(id).kind != Kind::Certificate
-                && !world.record.discarded.contains(&id))
+                && !lost.credentials.contains(&id))
             .then_some("a credential was revoked since the restored backup"),
         };
         world.violate_after(cause, STAYS, describe(world, revocation));

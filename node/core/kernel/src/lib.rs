@@ -19,6 +19,8 @@ pub mod watch;
 // The pipeline, its route table, and transactions, whose replays it checks.
 pub mod endpoint;
 pub mod help;
+#[doc(hidden)]
+pub mod internal;
 pub mod pipeline;
 pub mod placement;
 pub mod txn;
@@ -74,8 +76,6 @@ pub mod operator;
 // Basic types.
 pub mod canonical;
 pub mod errors;
-#[doc(hidden)]
-pub mod internal;
 pub mod request;
 pub mod system_route;
 

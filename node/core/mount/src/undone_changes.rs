@@ -28,7 +28,7 @@ pub struct UndoneChanges {
 pub enum Change {
     /// The certificate becomes valid again.
     RevokedCertificates,
-    /// Data encrypted with the key version can no longer be decrypted.
+    /// The key or key version is lost, so what it has encrypted or signed may be unusable.
     KeyVersions,
     /// The stored password or key no longer matches the external system's.
     RotatedPasswords,

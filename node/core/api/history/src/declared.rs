@@ -18,7 +18,7 @@ pub(crate) const RESTORES: [&str; 2] = [SNAPSHOT, "sys/storage/raft/snapshot-for
 /// Wraps any data, such as that of a shared link.
 pub(crate) const WRAP: &str = "sys/wrapping/wrap";
 
-pub(crate) const ACCEPT_INVITATION: &str = "sys/invitation/accept";
+pub(crate) const ACCEPT_INVITATION: &str = conclave_routes::people::ACCEPT_INVITATION.pattern;
 
 /// Whether the object is the placeholder under which the history records data that was sent to
 /// [`WRAP`].

@@ -230,7 +230,7 @@ fn assignment(verb: &str, path: &str, fields: &[(String, String)]) -> String {
     format!("{verb} {}{}", argument(path), String::from_iter(fields))
 }
 
-/// Quotes a value for a shell, and keeps it from spelling `{mount}`. Users choose values, and
+/// Quotes a value for a shell, and keeps it from containing `{mount}`. Users choose values, and
 /// operators paste commands.
 fn quoted(value: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.@,:".contains(&byte);

@@ -65,9 +65,7 @@ impl<'a> Directory<'a> {
                     directory.config(&mount).await?.oidc_client_id.is_some_and(|id| !id.is_empty())
                 }
                 Logins::SecretIds => false,
-                Logins::Workloads => {
-                    mount.plugin().is_some_and(|(name, _)| PLUGINS_FOR_PEOPLE.contains(&name))
-                }
+                Logins::Workloads => EXTERNAL_FOR_PEOPLE.contains(&mount.type_name()),
             };
             directory.mounts.extend(is_for_people.then_some(mount));
         }
@@ -349,7 +347,7 @@ fn has_users(method: Logins) -> bool {
     matches!(method, Logins::Passwords | Logins::Directory)
 }
 
-/// The external plugins with which people sign in. A plugin declares no facts, so only its name is
-/// known.
-const PLUGINS_FOR_PEOPLE: [&str; 7] =
+/// The plugins and embedders' auth methods with which people sign in. They declare no facts, so
+/// only their names are known.
+const EXTERNAL_FOR_PEOPLE: [&str; 7] =
     ["userpass", "ldap", "oidc", "github", "okta", "radius", "kerberos"];

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::{self, LogicalRequest};
 use conclave_proto::{ErrorCode, Notice};
-use conclave_routes::{Call, Method};
+use conclave_routes::{Call, Method, ResponseData, UNEXPECTED};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -224,14 +224,11 @@ impl Logical {
         self.send(operation, path, query, body, replay).await
     }
 
-    /// Sends a request to a typed route. A response without data gives the type's default.
-    pub(crate) async fn call_typed<T: DeserializeOwned + Default>(
-        &self,
-        call: &Call<T>,
-    ) -> Result<T, Error> {
+    /// Sends a request to a typed route.
+    pub(crate) async fn call_typed<T: ResponseData>(&self, call: &Call<T>) -> Result<T, Error> {
         let (operation, query) = (Operation::of(call.method), call.query());
         let response = self.call_with_query(operation, &call.path, &query, call.body()).await?;
-        if response.data.is_empty() { Ok(T::default()) } else { response.parse() }
+        T::parse(&response.value()?).ok_or_else(|| Error::Answer { message: UNEXPECTED.into() })
     }
 
     pub(crate) async fn send(

@@ -7,10 +7,8 @@ use std::io::{Write, stderr};
 use clap::Args;
 use conclave_conventions::output::{Format, Output, plain};
 use conclave_routes::sync::{self, Items, ItemsQuery, Page, PlanItem, PlanRequest};
-use conclave_routes::{Call, Method, Route};
+use conclave_routes::{Call, Method, ResponseData, Route, UNEXPECTED};
 use conclave_sdk::Operation;
-use serde::Deserialize as _;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::report::escaped;
@@ -97,7 +95,7 @@ impl<'a, S: Session> Client<'a, S> {
         Self { session, format, warnings: RefCell::default() }
     }
 
-    pub(crate) async fn read<T: DeserializeOwned + Default>(
+    pub(crate) async fn read<T: ResponseData>(
         &self,
         route: Route<(), T>,
     ) -> Result<Typed<T>, S::Error> {
@@ -105,7 +103,7 @@ impl<'a, S: Session> Client<'a, S> {
     }
 
     /// Returns the response's data, and prints its warnings.
-    pub(crate) async fn send<T: DeserializeOwned + Default>(
+    pub(crate) async fn send<T: ResponseData>(
         &self,
         action: &str,
         call: Call<T>,
@@ -128,9 +126,8 @@ impl<'a, S: Session> Client<'a, S> {
                 tell(&format!("warning: {}", escaped(&warning)));
             }
         }
-        let data = Option::<T>::deserialize(&reply.data)
-            .map_err(|_| Error::Server("the response has an unexpected form".into()))?;
-        Ok(Typed { data: data.unwrap_or_default(), document: reply.data })
+        let data = T::parse(&reply.data).ok_or_else(|| Error::Server(UNEXPECTED.into()))?;
+        Ok(Typed { data, document: reply.data })
     }
 
     pub(crate) fn has_warned(&self) -> bool {
@@ -153,7 +150,7 @@ impl<'a, S: Session> Client<'a, S> {
     }
 
     /// The items of all pages. `call` builds the request for the page after a cursor.
-    pub(crate) async fn pages<T: DeserializeOwned + Default>(
+    pub(crate) async fn pages<T: ResponseData>(
         &self,
         action: &str,
         call: impl Fn(Option<String>) -> Call<Page<T>>,

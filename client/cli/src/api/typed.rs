@@ -1,9 +1,7 @@
 //! Requests to the routes whose types are in `conclave-routes`.
 
-use conclave_routes::{Call, Method};
+use conclave_routes::{Call, Method, ResponseData, UNEXPECTED};
 use conclave_sdk::Operation;
-use serde::Deserialize as _;
-use serde::de::DeserializeOwned;
 
 use super::Api;
 use crate::{Failure, Format, Output, Response};
@@ -17,7 +15,7 @@ pub(crate) struct Typed<T> {
 
 impl Api {
     /// Sends a request to a typed route. `action` describes it in errors.
-    pub(crate) async fn send<T: DeserializeOwned + Default>(
+    pub(crate) async fn send<T: ResponseData>(
         &self,
         action: &str,
         call: &Call<T>,
@@ -29,7 +27,7 @@ impl Api {
     }
 
     /// Like [`send`](Self::send), but a 404 gives `None`.
-    pub(crate) async fn find<T: DeserializeOwned + Default>(
+    pub(crate) async fn find<T: ResponseData>(
         &self,
         call: &Call<T>,
     ) -> Result<Option<Typed<T>>, Failure> {
@@ -38,13 +36,11 @@ impl Api {
     }
 }
 
-impl<T: DeserializeOwned + Default> Typed<T> {
-    /// Parses the response's data. A response without any gives the type's default.
+impl<T: ResponseData> Typed<T> {
+    /// Parses the response's data.
     pub(crate) fn new(response: Response) -> Result<Self, Failure> {
-        // The cause could quote a value, which may be a secret.
-        let data = Option::<T>::deserialize(&response.data)
-            .map_err(|_| Failure::Server("the response has an unexpected form".into()))?;
-        Ok(Self { data: data.unwrap_or_default(), response })
+        let data = T::parse(&response.data).ok_or_else(|| Failure::Server(UNEXPECTED.into()))?;
+        Ok(Self { data, response })
     }
 }
 

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use conclave_routes::Route;
 use conclave_routes::status::{HEALTH, Health, LEADER, Leader, SEAL_STATUS};
+use conclave_routes::{ResponseData, Route};
 use conclave_sdk::{Error, ErrorCode, NodeStatus, Paused};
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::monitor::sleep;
@@ -118,7 +117,7 @@ async fn is_replaced(context: &Context) -> bool {
 }
 
 /// The body of a status endpoint. The status is shown without it if a proxy does not pass it on.
-async fn read<T: DeserializeOwned + Default>(
+async fn read<T: ResponseData>(
     context: &Context,
     route: Route<(), T>,
     query: &[(&str, &str)],

@@ -10,7 +10,7 @@
 //! - A request derives `JsonSchema`. Its doc comments are the path help and the OpenAPI document.
 //! - A type that holds a secret does not derive `Debug`.
 //!
-//! The crate has no behavior, and does not know the kernel or a transport.
+//! The crate does not know the kernel or a transport.
 
 #![doc(hidden)]
 
@@ -24,5 +24,8 @@ pub mod status;
 pub mod sync;
 pub mod trash;
 
+mod response_data;
+
 pub use conclave_wire::internal::{Call, Method, Route};
 pub use conclave_wire::{Hint, fields};
+pub use response_data::{ResponseData, UNEXPECTED};

@@ -1,7 +1,6 @@
 //! The report of the writes that a forced promotion lost, and the lost values that can be restored.
 
 use schemars::JsonSchema;
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::fields::{Boolean, Integer};
@@ -184,7 +183,7 @@ pub struct LostValue {
 }
 
 /// Reads a lost value. The response is that of the object's ordinary read, so it has no fixed type.
-pub const SHOW: Route<Selection, IgnoredAny> =
+pub const SHOW: Route<Selection, serde_json::Value> =
     Route::new(Method::Get, "sys/lost-writes/show/*path");
 /// Permanently erases the lost values at a path.
 pub const PURGE: Route<Selection, Purged> = Route::new(Method::Post, "sys/lost-writes/purge/*path");

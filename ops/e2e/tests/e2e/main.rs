@@ -21,6 +21,7 @@ mod integrations;
 mod ldap;
 mod migrate;
 mod mutations;
+mod nonsense;
 mod people;
 mod pki;
 mod platforms;

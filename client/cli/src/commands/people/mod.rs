@@ -8,11 +8,10 @@ mod remove;
 mod view;
 
 use clap::{Args, Subcommand};
-use conclave_routes::Route;
 use conclave_routes::fields::{Boolean, StringList};
 use conclave_routes::people::{self, AccountRequest, RolesRequest};
+use conclave_routes::{ResponseData, Route};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::confirmation::Confirmation;
@@ -116,7 +115,7 @@ impl Name {
         Ok(name)
     }
 
-    async fn send<Request: Serialize, Shown: DeserializeOwned + Default>(
+    async fn send<Request: Serialize, Shown: ResponseData>(
         &self,
         context: &Context,
         action: &str,

@@ -5,9 +5,8 @@ mod lifecycle;
 mod roles;
 
 use clap::{Args, Subcommand};
-use conclave_routes::{Call, Route, projects};
+use conclave_routes::{Call, ResponseData, Route, projects};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::review::table_or;
@@ -84,7 +83,7 @@ impl Name {
         Ok(route.call(&[name], request))
     }
 
-    async fn read<Shown: DeserializeOwned + Default>(
+    async fn read<Shown: ResponseData>(
         &self,
         api: &Api,
         route: Route<(), Shown>,

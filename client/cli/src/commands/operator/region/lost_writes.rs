@@ -1,14 +1,13 @@
 //! `conclave operator region lost-writes`.
 
 use clap::{Args, Subcommand};
-use conclave_routes::Call;
 use conclave_routes::fields::{Boolean, Integer};
 use conclave_routes::lost_writes::{
     self as routes, AcknowledgeRequest, Finding, ListRequest, LostValue, NodeReport, Report,
     ReportRequest, RestoreRequest, Write,
 };
+use conclave_routes::{Call, ResponseData};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::api::{Api, Typed};
@@ -158,7 +157,7 @@ async fn read_values(api: &Api) -> Result<Vec<LostValue>, Failure> {
     }
 }
 
-async fn read_page<T: DeserializeOwned + Default>(api: &Api, call: Call<T>) -> Result<T, Failure> {
+async fn read_page<T: ResponseData>(api: &Api, call: Call<T>) -> Result<T, Failure> {
     Ok(api.find(&call).await?.ok_or_else(|| Failure::no_value(&call.path))?.data)
 }
 

@@ -43,7 +43,7 @@ impl Declared {
         self.effects.object.unwrap_or(self.route.pattern)
     }
 
-    /// The part of the object's name before its parameters, such as `role/`.
+    /// Returns the part of the object's pattern before the first parameter, such as `role/`.
     pub(crate) fn directory(&self) -> &'static str {
         self.object().split([':', '*']).next().unwrap_or_default()
     }

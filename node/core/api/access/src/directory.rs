@@ -28,7 +28,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Loads all groups, and the members of those that have or inherit one of `policies`.
+    /// Loads all groups, and the members of the groups that have or inherit one of `policies`.
     pub(crate) async fn load(
         reader: &mut Reader<'_>,
         policies: &BTreeSet<String>,
@@ -47,7 +47,8 @@ impl Directory {
         Ok(Self { groups, memberships })
     }
 
-    /// Loads all memberships of one entity.
+    /// Loads the direct group memberships of one entity into the directory. Does nothing if the
+    /// entity does not exist.
     pub(crate) fn include(
         &mut self,
         reader: &mut Reader<'_>,
@@ -70,8 +71,8 @@ impl Directory {
         self.with_groups(subject, vec![index])
     }
 
-    /// Builds the subject for an entity: a token of it whose only own policy is `default`. Returns
-    /// `None` if the entity is disabled.
+    /// Builds the subject for an entity: a token that has `default` and the policies of the entity
+    /// and its groups. Returns `None` if the entity is disabled.
     pub(crate) fn entity(&self, entity: EntityRecord) -> Option<Subject> {
         let mut subject = Subject::new(
             Kind::Entity,
@@ -86,7 +87,7 @@ impl Directory {
     }
 
     /// Builds the subject for a token, with its entity's policies and groups. Returns `None` if the
-    /// entity is disabled or deleted.
+    /// entity is disabled or deleted. A root token gets no policies or groups from its entity.
     pub(crate) fn token(
         &self,
         reader: &mut Reader<'_>,
@@ -236,8 +237,8 @@ impl<'d> Holders<'d> {
         }
     }
 
-    /// Adds the batch tokens from the access history to the scan, if the page lists tokens. It
-    /// warns if the history may lack some.
+    /// Adds the batch tokens from the access history to the scan, if the page lists tokens. If the
+    /// history may lack some, it marks the report as incomplete.
     pub(crate) async fn add_batch_tokens(
         &mut self,
         reader: &mut Reader<'_>,
@@ -287,8 +288,8 @@ impl<'d> Holders<'d> {
         Ok(None)
     }
 
-    /// Whether an entity might have one of the policies. This cheap test rejects most entities
-    /// before a subject is built for them.
+    /// Returns whether an entity might have one of the policies that the scan searches for. This
+    /// cheap test rejects most entities before a subject is built for them.
     fn may_hold(&self, entity: &EntityRecord) -> bool {
         self.policies.contains(DEFAULT_POLICY)
             || self.directory.memberships.contains_key(&entity.id)
@@ -328,7 +329,8 @@ impl<'d> Holders<'d> {
     }
 }
 
-/// Whether a record is a token that can be used now.
+/// Returns whether a record is a token that has an accessor and is valid now. It does not check
+/// whether the token's entity is disabled.
 pub(crate) fn is_live(reader: &mut Reader<'_>, token: &TokenRecord) -> Result<bool, Error> {
     Ok(token.has_accessor() && tokens::is_valid(&mut reader.tx, token, reader.now_ms)?)
 }

@@ -77,7 +77,8 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     page.into_response("subjects", summary)
 }
 
-/// Returns warnings about the effects of writing the policy that its text does not show.
+/// Returns warnings about side effects of overwriting the policy `name`: it loses its expiry, or
+/// starts to apply to newer child namespaces. Returns none for a new policy.
 fn caveats(reader: &mut Reader<'_>, name: &str) -> Result<Vec<String>, Error> {
     let Some(old) = policy_store::load(&mut reader.tx, name, reader.now_ms)? else {
         return Ok(Vec::new());
@@ -95,8 +96,8 @@ fn caveats(reader: &mut Reader<'_>, name: &str) -> Result<Vec<String>, Error> {
     Ok(caveats.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect())
 }
 
-/// Finds the rules of `policy` that `other` lacks or has in another form. Returns the pattern of
-/// the paths that each can affect, by its position.
+/// Finds the rules of `policy` that `other` lacks or has in another form. Returns a map from each
+/// such rule's position in `policy` to the pattern of the paths that it can affect.
 fn rules_not_in(policy: Option<&Policy>, other: Option<&Policy>) -> BTreeMap<Position, String> {
     fn by_path(policy: Option<&Policy>) -> BTreeMap<String, Vec<RuleView<'_>>> {
         let mut rules: BTreeMap<String, Vec<_>> = BTreeMap::new();
@@ -226,8 +227,9 @@ impl Comparison {
     }
 }
 
-/// Splits a changed rule's pattern into the parts that other rules may decide. Returns the pattern
-/// itself, followed by its overlaps with up to `rounds` of the others at a time.
+/// Splits `own`, the pattern of a changed rule, into the parts that other rules may decide. Returns
+/// `own`, followed by its overlaps with up to `rounds` of `others` at a time. Fails if there are
+/// more than `PARTS_MAX` parts.
 async fn subdivide(
     reader: &mut Reader<'_>,
     own: String,
@@ -267,7 +269,7 @@ struct Differences {
 
 impl Differences {
     /// Compares the two ACLs on `path`, which is an example of the pattern `part`, and records a
-    /// change if they differ.
+    /// change if they differ. It skips a change that a wider recorded pattern already covers.
     fn check(&mut self, acls: [&Acl; 2], part: &str, path: &str, capability: Capability) {
         let [old, new] =
             acls.map(|acl| probe::on_example(acl, path, capability).map(|one| one.constraints));

@@ -21,7 +21,8 @@ pub struct EndedCredentials {
 
 impl EndedCredentials {
     /// Counts the credentials with a use limit in all namespaces. It reads this node's state
-    /// without a quorum, and blocks the thread.
+    /// without a quorum, and blocks the thread. If a read fails, `is_complete` is false in the
+    /// result.
     pub fn count(kernel: &Kernel) -> Self {
         let (mut this, mut tx) = (Self::default(), kernel.transaction());
         let now_ms = tx.view().stamped_ms().max(kernel.wall_ms());
@@ -35,8 +36,8 @@ impl EndedCredentials {
         this
     }
 
-    /// Returns a warning that lists the credentials which a promotion ends, or `None` if it ends
-    /// none.
+    /// Returns a warning with the number of credentials of each kind that a promotion ends. `None`
+    /// if the count is complete and zero.
     pub fn warning(&self) -> Option<String> {
         let kinds = [
             (SECRET_IDS, "secret IDs with a use limit"),

@@ -66,7 +66,9 @@ pub(crate) struct Compiled {
 }
 
 impl Evaluator {
-    /// Loads the named policies of `home`, which the reader must be in.
+    /// Loads the named policies of the namespace `home`, which the reader must be in. It keeps only
+    /// the rules that can match the paths under review (`area`), and omits a policy without such
+    /// rules, except `root`.
     pub(crate) async fn load(
         reader: &mut Reader<'_>,
         home: Arc<NamespaceRecord>,
@@ -141,10 +143,10 @@ impl Evaluator {
         Ok(())
     }
 
-    /// Lets more callers share a compiled ACL. The caller of this function promises to evaluate
-    /// only `paths` for subjects whose policies grant nothing in `elsewhere`. For those, an
-    /// identity value that does not occur in `paths` cannot affect a decision, so it is left out of
-    /// the cache key.
+    /// Lets more callers share a compiled ACL, by leaving identity values that do not occur in
+    /// `paths` out of the cache key. This applies to subjects whose policies grant nothing on the
+    /// paths in `elsewhere`. **Only `paths` may then be evaluated for such a subject**, because an
+    /// omitted value could affect decisions on other paths.
     pub(crate) async fn focus(
         &mut self,
         reader: &mut Reader<'_>,
@@ -170,12 +172,12 @@ impl Evaluator {
         })
     }
 
-    /// The policies that have a rule in the area.
+    /// Returns the names of the policies with a rule that can match the paths under review.
     pub(crate) fn relevant(&self) -> BTreeSet<String> {
         self.policies.keys().cloned().collect()
     }
 
-    /// The policies that grant something in the area.
+    /// Returns the names of the policies that grant a capability on the paths under review.
     pub(crate) fn granting(&self) -> BTreeSet<String> {
         self.policies
             .iter()
@@ -184,12 +186,14 @@ impl Evaluator {
             .collect()
     }
 
-    /// Each policy with its rules in the area.
+    /// Iterates over the loaded policies with their names. Each has only the rules that can match
+    /// the paths under review.
     pub(crate) fn policies(&self) -> impl Iterator<Item = (&String, &Policy)> {
         self.policies.iter().map(|(name, reduced)| (name, &*reduced.policy))
     }
 
-    /// The names and IDs of the groups on whose membership a granting policy's templates depend.
+    /// Returns the group names and IDs that occur in the templates of the policies that grant a
+    /// capability. Membership in such a group can change what a template matches.
     pub(crate) fn templated_groups(&self) -> impl Iterator<Item = &str> {
         let selectors = self.policies.values().filter(|it| it.grants).flat_map(|it| &it.selectors);
         selectors.filter_map(|selector| template::group_of(selector))
@@ -203,14 +207,17 @@ impl Evaluator {
         self.policies.get(&*source.policy)?.expiry_ms.get(&source.position).copied()
     }
 
-    /// The path of a namespace, relative to that of the policies.
+    /// Returns the path of `namespace` relative to the namespace of the policies. It is empty
+    /// unless `namespace` is a descendant.
     pub(crate) fn base<'n>(&self, namespace: &'n NamespaceRecord) -> &'n str {
         namespace.below(&self.home.path).unwrap_or_default()
     }
 
-    /// Expands a subject into the callers to evaluate, those without assumed identity values first.
-    /// A group or role gets one for each set of values with which a template would match one of
-    /// `paths`. Without paths, membership is assumed in each group that a template names.
+    /// Expands a subject into the callers to evaluate, each a set of policies with assumed identity
+    /// values. Callers without assumed values come first. A group or role gets a caller for each
+    /// set of values with which a template would match one of `paths`. If `paths` is empty,
+    /// membership is assumed in each group that a template names. Each policy of a token role is
+    /// evaluated separately.
     pub(crate) fn callers(
         &self,
         subject: &Subject,
@@ -255,8 +262,8 @@ impl Evaluator {
         Ok(callers)
     }
 
-    /// Compiles a caller's ACL in `namespace`, or returns it from the cache. `namespace` is that of
-    /// the policies or a descendant.
+    /// Compiles a caller's ACL in `namespace`, or returns it from the cache. `namespace` must be
+    /// the namespace of the policies, or a descendant of it.
     pub(crate) fn acl(
         &mut self,
         reader: &mut Reader<'_>,
@@ -361,7 +368,8 @@ pub(crate) fn layers(acl: &Acl) -> impl Iterator<Item = &Acl> {
     std::iter::once(acl).chain(acl.ancestors().iter().map(conclave_policy::Ancestor::acl))
 }
 
-/// The patterns that are denied because a template could not be rendered.
+/// Returns the path patterns that an ACL, or one that it inherits, denies because a template could
+/// not be rendered.
 pub(crate) fn withheld(acl: &Acl) -> BTreeSet<String> {
     layers(acl).flat_map(Acl::withheld_prefixes).map(|prefix| [prefix, "*"].concat()).collect()
 }

@@ -74,16 +74,16 @@ impl Grant {
         self.conditions.is_empty()
     }
 
-    /// Returns the policies that restrict this grant: those that deny, or all of them if it has
-    /// conditions.
+    /// Returns the names of the policies that restrict this grant: the policies whose rule denies,
+    /// or all that contribute a rule if the grant has conditions.
     pub(crate) fn restricting_policies(&self) -> impl Iterator<Item = &str> {
         let restricts =
             |it: &&Source| it.capabilities.contains(Capability::Deny) || !self.is_unconditional();
         self.sources.iter().filter(restricts).map(|source| &*source.policy)
     }
 
-    /// Whether this grant is easier to use than `other`. It compares the required approvals first,
-    /// because they need other people, and then the number of conditions.
+    /// Returns whether this grant is easier to use than `other`. It compares the required approvals
+    /// first, because they need other people, and then the number of conditions.
     pub(crate) fn is_less_restricted_than(&self, other: &Self) -> bool {
         let rank = |grant: &Self| {
             let all = grant.conditions.iter();
@@ -96,14 +96,14 @@ impl Grant {
         rank(self) < rank(other)
     }
 
-    /// Stores this grant in `best`, unless that is no more restricted. Returns whether `best` is
-    /// now unconditional, so that the search can stop.
+    /// Stores this grant in `best`, if `best` is empty or more restricted. Returns whether `best`
+    /// is now unconditional, so that the search can stop.
     pub(crate) fn settles(self, best: &mut Option<Self>) -> bool {
         best.take_if(|best| self.is_less_restricted_than(best));
         best.get_or_insert(self).is_unconditional()
     }
 
-    /// Stores this grant under `key`, unless the one that is stored there is no more restricted.
+    /// Stores this grant under `key`, if `grants` has no grant there or a more restricted one.
     pub(crate) fn keep_if_best<K: Ord>(
         self,
         grants: &mut BTreeMap<K, Self>,
@@ -118,7 +118,7 @@ impl Grant {
         Ok(())
     }
 
-    /// The approximate size in bytes, including that of one [`Self::view`].
+    /// Returns the approximate size in bytes, including that of one [`Self::view`].
     pub(crate) fn weight(&self) -> usize {
         let sources = self.sources.iter().map(|source| VIEW_BYTES + source.policy.len());
         VIEW_BYTES

@@ -54,12 +54,14 @@ impl Groups {
         self.by_id.get(id_or_name).copied().or_else(|| by_name().ok())
     }
 
-    /// The policies of these groups and their ancestors.
+    /// Returns the policies of the groups at the indexes in `direct`, and of their ancestors. A
+    /// policy may occur more than once.
     pub(crate) fn policies(&self, direct: &[usize]) -> impl Iterator<Item = &String> {
         self.walk(direct, |_| true).into_iter().flat_map(|(group, _)| &self.records[group].policies)
     }
 
-    /// Returns these groups and their ancestors, in the form that policy templates read.
+    /// Returns the groups at the indexes in `direct` and their ancestors, in the form that policy
+    /// templates read.
     pub(crate) fn views(&self, direct: &[usize]) -> Vec<GroupView> {
         let view = |(group, _): (usize, _)| {
             let GroupRecord { id, name, metadata, .. } = self.records[group].clone();
@@ -68,8 +70,9 @@ impl Groups {
         self.walk(direct, |_| true).into_iter().map(view).collect()
     }
 
-    /// Explains how a member of the `direct` groups gets a policy: returns the names on a shortest
-    /// chain from one of them to a group that has it.
+    /// Returns the group names on a shortest chain from one of the `direct` groups to a group that
+    /// has `policy`, which shows how a member gets the policy. The result is empty if no such chain
+    /// exists.
     pub(crate) fn chain(&self, direct: &[usize], policy: &str) -> Vec<&str> {
         let walk = self.walk(direct, |_| true);
         let has_policy =
@@ -82,13 +85,15 @@ impl Groups {
         names
     }
 
-    /// Returns these groups and their ancestors, as if the groups that fail `exists` were deleted.
+    /// Returns the indexes of the `direct` groups and their ancestors, as if the groups that fail
+    /// `exists` were deleted.
     pub(crate) fn reachable(&self, direct: &[usize], exists: impl Fn(usize) -> bool) -> Vec<usize> {
         self.walk(direct, exists).into_iter().map(|(group, _)| group).collect()
     }
 
-    /// Visits these groups and their ancestors, breadth first. Returns each group with the position
-    /// in the result of the group through which it was reached.
+    /// Visits the `direct` groups and their ancestors, breadth first. Returns each group with the
+    /// position in the result of the group through which it was reached. It skips the groups that
+    /// fail `exists`.
     fn walk(
         &self,
         direct: &[usize],

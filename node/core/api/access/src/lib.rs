@@ -55,7 +55,7 @@ pub use hygiene::{Expiry, HygieneGauges, expiries};
 pub use sources::{PolicySource, policy_sources};
 pub use usage::Usage;
 
-/// The routes of access reviews. They use POST, which keeps secrets' paths out of URLs.
+/// Returns the routes of access reviews. They use POST, which keeps secrets' paths out of URLs.
 pub fn routes() -> Vec<Endpoint> {
     let routes = [
         post(

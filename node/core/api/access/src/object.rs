@@ -73,7 +73,8 @@ impl<'m> Object<'m> {
         Self { base, routes, paths, secrets, includes_settings: false }
     }
 
-    /// Adds the name of the object that the probe's route declares as its target.
+    /// Adds the name of the object that the probe's route declares as its target. It marks the
+    /// report as incomplete if the route does not declare its effects.
     fn add_target(&mut self, probe: &Probe, page: &mut Page) {
         let Some(it) = self.routes.iter().find(|it| probe.is_served_by(it)) else { return };
         if it.is_unknown {

@@ -34,7 +34,7 @@ impl Page {
         Ok(Self { rows, counts, warnings: Vec::new(), is_complete: true })
     }
 
-    /// Marks the report as incomplete, for this reason.
+    /// Marks the report as incomplete, and adds `warning` unless the page already has it.
     pub(crate) fn warn_of_gap(&mut self, warning: String) {
         self.is_complete = false;
         if !self.warnings.contains(&warning) {
@@ -42,7 +42,7 @@ impl Page {
         }
     }
 
-    /// The memory of the report that fills this page.
+    /// Returns the memory charge of the report that fills this page.
     pub(crate) fn memory(&self) -> &Charge {
         self.rows.memory()
     }
@@ -51,7 +51,8 @@ impl Page {
         self.counts.contains_key(kind)
     }
 
-    /// Counts a row, and builds it if it may be on this page. `key` must be unique in its kind.
+    /// Counts a row, and builds it if it may be on this page. `key` must be unique in its kind. It
+    /// ignores a row whose `kind` was not requested.
     pub(crate) fn add<T: Serialize>(
         &mut self,
         kind: &str,
@@ -61,7 +62,7 @@ impl Page {
         self.try_add(kind, key, || Ok(row()))
     }
 
-    /// Like [`Self::add`], for a row that needs further reads.
+    /// Counts and adds a row like [`Self::add`], but with a `row` function that can fail.
     pub(crate) fn try_add<T: Serialize>(
         &mut self,
         kind: &str,

@@ -28,7 +28,8 @@ impl Area {
         Self::new(["*".to_owned()])
     }
 
-    /// Whether the rule might take part in a decision in this area, for any caller.
+    /// Returns whether the rule might take part in a decision on the paths under review, for any
+    /// caller.
     pub(crate) fn is_affected_by(&self, rule: &RuleView<'_>) -> bool {
         let reach = fold(&reach(rule));
         let start = prefix(&reach);
@@ -40,7 +41,8 @@ impl Area {
 }
 
 /// Builds example paths that match the pattern and as few other patterns as possible. `*` is tried
-/// at several depths, because rules with `+` tell them apart.
+/// at several depths, because rules with `+` tell them apart. `depth_max` is the most segments that
+/// replace it.
 pub(crate) fn examples(pattern: &str, depth_max: usize) -> Vec<String> {
     let segments = pattern.split('/').map(|part| if part == "+" { OTHER_NAME } else { part });
     let path = segments.collect::<Vec<_>>().join("/");

@@ -68,8 +68,8 @@ impl Probe {
         examples(layers(acl), base, pattern).split_off(1)
     }
 
-    /// Creates the probe for one of the [`Self::special_cases`]. Returns `None` if another route
-    /// serves that path.
+    /// Creates the probe for one of the [`Self::special_cases`]. Returns `None` if the path is
+    /// invalid, or this probe's route does not serve it.
     pub(crate) fn narrowed(
         &self,
         kernel: &Kernel,
@@ -87,7 +87,8 @@ impl Probe {
             && self.route().is_some_and(|route| route.pattern == it.route.pattern)
     }
 
-    /// The route that would serve the request; `None` if the capability is of no use on this path.
+    /// Returns the route that would serve the request, or `None` if the capability is of no use on
+    /// this path.
     pub(crate) fn route(&self) -> Option<&Route> {
         let route = match &self.target {
             Some(Target::System { route, serves: true, .. }) => Some(&route.route),
@@ -100,7 +101,8 @@ impl Probe {
         route.filter(|route| route.creates || self.capability != Capability::Create)
     }
 
-    /// Evaluates the request. `namespace` is that of the path.
+    /// Evaluates the probe's request against `acl`. Returns the permission, or `None` if the
+    /// request is denied. `namespace` is the namespace of the probe's path.
     pub(crate) fn check<'a>(
         &self,
         reader: &mut Reader<'_>,
@@ -142,7 +144,8 @@ pub(crate) fn examples<'a>(
     examples
 }
 
-/// Evaluates a capability on an example of a pattern, without routing it.
+/// Evaluates `capability` on an example path against `acl`, without routing the request. Returns
+/// `None` if it is denied, or does not apply to a folder's path.
 pub(crate) fn on_example<'a>(
     acl: &'a Acl,
     path: &str,
@@ -161,7 +164,7 @@ pub(crate) fn request_path(path: &str, capability: Capability) -> Option<Cow<'_,
     }
 }
 
-/// All capabilities but `deny`.
+/// Returns all capabilities except `deny`.
 pub(crate) fn grantable() -> impl Iterator<Item = Capability> {
     OPERATIONS.into_iter().chain([Capability::Subscribe, Capability::Recover, Capability::Sudo])
 }

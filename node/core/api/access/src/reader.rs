@@ -32,7 +32,8 @@ pub(crate) struct Reader<'k> {
 }
 
 impl<'k> Reader<'k> {
-    /// Waits for the namespace's report slot, and moves the request to a worker thread.
+    /// Creates a reader for a client's request. It first waits until the namespace may run another
+    /// report, and moves the request to a worker thread.
     pub(crate) async fn for_request(cx: &mut Context<'k>, memory: &Charge) -> Result<Self, Error> {
         let (kernel, call) = (cx.kernel, cx.call);
         let slot = kernel.report_slots.for_report(&call.location.namespace.path).await;
@@ -57,7 +58,9 @@ impl<'k> Reader<'k> {
         }
     }
 
-    /// Yields to other requests if the time slice is used up. Every unbounded loop calls it.
+    /// Yields to other requests if the time slice is used up. Every unbounded loop calls it. After
+    /// yielding, it replaces the transaction, with one on the newest state if `follows_writes` is
+    /// set. Fails if the report was evicted from the memory budget.
     pub(crate) async fn step(&mut self) -> Result<(), Error> {
         let kernel = self.kernel;
         let worked = kernel.ports.clock.monotonic().saturating_sub(self.slice_start);
@@ -79,19 +82,20 @@ impl<'k> Reader<'k> {
         Ok(())
     }
 
-    /// Continues in another namespace, on the newest state and with a new memory budget.
+    /// Moves the reader to another namespace, on the newest state and with a new memory budget.
     pub(crate) async fn move_to(&mut self, namespace: NamespaceId) -> Result<(), Error> {
         (self.tx, self.memory) = (self.kernel.transaction(), Charge::for_report());
         self.step().await?;
         self.kernel.enter(&mut self.tx, namespace)
     }
 
-    /// Accounts for memory that the report keeps.
+    /// Adds `bytes` to the memory that the report keeps until it ends. Fails if the memory budget
+    /// refuses them.
     pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), Error> {
         self.memory.add(bytes)
     }
 
-    /// The names of the namespace's policies.
+    /// Returns the names of the namespace's policies.
     pub(crate) fn policy_names(&mut self) -> Result<Vec<String>, Error> {
         let names = policy_store::names(&mut self.tx)?;
         self.charge(weight::of_strings(&names)).map(|()| names)
@@ -110,7 +114,7 @@ impl<'k> Reader<'k> {
         Ok(self.send(mount, &request).await?.0)
     }
 
-    /// Like [`Self::get`], for a POST that only reads.
+    /// Sends a POST that only reads to a mount, and returns its data like [`Self::get`].
     pub(crate) async fn look_up(
         &mut self,
         mount: &MountRecord,
@@ -122,7 +126,8 @@ impl<'k> Reader<'k> {
         Ok(self.send(mount, &request).await?.0)
     }
 
-    /// Like [`Self::get`], for a LIST that fits on one page. [`Keys`] reads longer ones.
+    /// Sends a LIST to a mount, and returns its data like [`Self::get`]. The list must fit on one
+    /// page; [`Keys`] reads longer ones.
     pub(crate) async fn list(&mut self, mount: &MountRecord, path: &str) -> Result<Value, Error> {
         Ok(self.send(mount, &self.request(mount, Operation::List, path)).await?.0)
     }

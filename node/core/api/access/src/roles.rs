@@ -69,7 +69,8 @@ impl Layout {
     }
 }
 
-/// Warns of the auth methods in the reader's namespace whose logins a review cannot predict.
+/// Marks the report as incomplete, with a warning, for each auth method in the reader's namespace
+/// that does not declare its roles. A review cannot predict the policies of such logins.
 pub(crate) async fn warn_of_unknown(
     reader: &mut Reader<'_>,
     namespace: &str,
@@ -106,7 +107,7 @@ pub(crate) async fn load(
     Ok(roles)
 }
 
-/// Whether a mount has a route for this operation and path.
+/// Returns whether a mount has a route for this operation and path.
 pub(crate) fn serves(
     reader: &Reader<'_>,
     mount: &MountRecord,
@@ -249,7 +250,7 @@ fn charged(reader: &mut Reader<'_>, mut subject: Subject, role: Role) -> Result<
     reader.charge(weight_of(&subject) + size_of::<Role>() + certificates).map(|()| subject)
 }
 
-/// A role's approximate size in bytes, with the keys that index it.
+/// Returns a role's approximate size in bytes, with the keys that index it.
 pub(crate) fn weight_of(role: &Subject) -> usize {
     let lists = weight::of_strings(&role.direct_policies) + weight::of_strings(&role.bound_cidrs);
     let names = role.policies.iter().chain(role.known.values());
@@ -258,7 +259,7 @@ pub(crate) fn weight_of(role: &Subject) -> usize {
     size_of::<Subject>() + 4 * role.id.len() + lists + names + entity
 }
 
-/// The approximate size in bytes of a parsed certificate.
+/// Returns the approximate size in bytes of a parsed certificate.
 pub(crate) fn certificate_weight(certificate: &Certificate) -> usize {
     8 * certificate.der.len()
 }

@@ -37,7 +37,8 @@ pub(crate) struct Access {
 type Best = BTreeMap<(usize, String), Grant>;
 
 impl Search<'_> {
-    /// Finds the roles whose credentials lead to access, through any number of other roles.
+    /// Finds the roles whose credentials lead to the queried access, through any number of other
+    /// roles, and records them in the first of the query's `admin_paths`.
     pub(crate) async fn mark_roles(
         &mut self,
         reader: &mut Reader<'_>,
@@ -78,8 +79,8 @@ impl Search<'_> {
         }
     }
 
-    /// Registers those of `roles` that have no access themselves, but could be a step in another
-    /// subject's escalation. Returns whether there are any.
+    /// Registers the members of `roles` that have no access themselves, but could be a step in
+    /// another subject's escalation. Returns whether there are any.
     async fn add_intermediaries(
         &mut self,
         reader: &mut Reader<'_>,
@@ -236,7 +237,7 @@ impl Search<'_> {
     }
 
     /// Finds the policies, groups and entity that the caller could delete in order to get more
-    /// access than `before`, and adds those deletions to `found`.
+    /// access than its current grants in `before`, and adds those deletions to `found`.
     async fn add_deletions(
         &mut self,
         reader: &mut Reader<'_>,

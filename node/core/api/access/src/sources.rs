@@ -28,8 +28,9 @@ pub struct PolicySource {
     pub is_mapping: bool,
 }
 
-/// Lists how a token can get one of `policies` other than from its identity: all roles of the
-/// transaction's namespace, and the entities whose tokens already have one.
+/// Lists the ways in which a token can get one of `policies` other than from its entity or groups:
+/// all roles of the transaction's namespace, and the entities whose tokens already have one. A role
+/// is listed even if it has none of `policies`; `is_holder` tells whether it may.
 ///
 /// # Errors
 /// The state cannot be read, or the roles exceed the memory of a report.

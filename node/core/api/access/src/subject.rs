@@ -87,13 +87,13 @@ impl Subject {
         }
     }
 
-    /// Whether the subject is a group or role, and so represents many callers whose identities are
-    /// unknown.
+    /// Returns whether the subject is a group or role, and so represents many callers whose
+    /// identities are unknown.
     pub(crate) fn is_collective(&self) -> bool {
         !matches!(self.kind, Kind::Entity | Kind::Token | Kind::BatchToken)
     }
 
-    /// Whether a template's selector has the same value for every caller that the subject
+    /// Returns whether a template's selector has the same value for every caller that the subject
     /// represents. That is not so for the metadata of a role's own alias, which each login
     /// replaces.
     pub(crate) fn knows(&self, selector: &str) -> bool {
@@ -104,7 +104,7 @@ impl Subject {
         self.known.contains_key(selector) || (self.entity.is_some() && of_login.is_none())
     }
 
-    /// Whether it is a token role whose tokens can be given an entity.
+    /// Returns whether the subject is a token role whose tokens can be given an entity.
     pub(crate) fn assigns_entities(&self) -> bool {
         let record = self.role.as_ref().and_then(|role| role.record.as_ref());
         record.is_some_and(|record| !record.allowed_entity_aliases.is_empty())
@@ -149,7 +149,7 @@ impl Subject {
     }
 
     /// Loads the login names of an entity whose own name is generated, so that a reader can
-    /// recognize it.
+    /// recognize it. Returns none for any other subject.
     pub(crate) fn aliases(&self, tx: &mut Transaction) -> Result<Vec<String>, Error> {
         let mut names = Vec::new();
         for id in &self.alias_ids {

@@ -13,7 +13,7 @@ use crate::probe::Probe;
 use crate::reader::Reader;
 
 /// Returns a row for each sync association that sends a destination the secret which one of these
-/// probes reads.
+/// probes reads. It omits secrets whose sync is blocked.
 pub(crate) async fn receivers(
     reader: &mut Reader<'_>,
     mounts: &MountTable,
@@ -50,8 +50,9 @@ pub(crate) async fn receivers(
     Ok(rows)
 }
 
-/// Translates an API path to the sync source that a read of it returns. Returns `None` if there is
-/// none, or the secret's metadata blocks syncing.
+/// Returns the mount and name by which secrets sync identifies the secret that a read of the API
+/// path `path` returns. Returns `None` if the path reads no secret, or the secret's metadata blocks
+/// syncing.
 async fn secret_at(
     reader: &mut Reader<'_>,
     mounts: &MountTable,
@@ -94,8 +95,9 @@ impl Copied {
         Ok(Self(sources))
     }
 
-    /// Whether an object has a copy. `path` is a KV secret's name, or the path that manages a role,
-    /// whereas the source of a role's copy is the path of its credential.
+    /// Returns whether a secret or static role has a synced copy at a destination. `path` is a KV
+    /// secret's name, or the path that manages a role. A role's path is translated, because its
+    /// copy is recorded under the path of its credential.
     pub(crate) fn contains(&self, kernel: &Kernel, mount: &MountRecord, path: &str) -> bool {
         let coverage = kernel.engines.of(mount).ok().and_then(|engine| engine.coverage());
         // An engine from outside the workspace declares nothing, but may have the usual routes.

@@ -10,7 +10,7 @@ use conclave_policy::{IdentityView, RuleView};
 pub(crate) type Assumed = BTreeMap<String, String>;
 
 /// Guesses the identity values with which the templated path `template` would match `path`. The
-/// evaluator checks the guess.
+/// evaluator checks the guess. Returns `None` if the template's literal text does not fit `path`.
 pub(crate) fn solve(template: &str, path: &str) -> Option<Assumed> {
     let mut pieces = template.trim_end_matches('*').split("{{");
     let (mut shape, mut selectors) = (pieces.next()?.to_owned(), Vec::new());
@@ -48,7 +48,7 @@ pub(crate) fn placeholder(selector: &str) -> String {
 }
 
 /// Returns the field of `view` that an entity's or alias's selector reads, and creates it if
-/// necessary.
+/// necessary. Returns `None` for any other selector, such as a group's.
 pub(crate) fn field<'v>(view: &'v mut IdentityView, selector: &str) -> Option<&'v mut String> {
     let selector = selector.strip_prefix("identity.entity.")?;
     match selector.split_once('.').unwrap_or((selector, "")) {
@@ -72,19 +72,20 @@ pub(crate) fn field<'v>(view: &'v mut IdentityView, selector: &str) -> Option<&'
     }
 }
 
-/// The ID or name of the group that a selector reads.
+/// Returns the ID or name of the group that a selector reads. Returns `None` if the selector is not
+/// a group's.
 pub(crate) fn group_of(selector: &str) -> Option<&str> {
     selector.strip_prefix("identity.groups.")?.split('.').nth(1)
 }
 
-/// Whether a selector reads more than the entity's own record.
+/// Returns whether a selector reads an alias or a group, which are not in the entity's own record.
 pub(crate) fn needs_resolving(selector: &str) -> bool {
     selector.starts_with("identity.entity.aliases.") || group_of(selector).is_some()
 }
 
-/// Whether an identity value is certain not to affect a decision about `paths`, which are in lower
-/// case: every template renders with it, and then matches none of them. This holds unless the
-/// template [`may_overflow`].
+/// Returns whether an identity value is certain not to affect a decision about `paths`, which are
+/// in lower case: every template renders with it, and then matches none of them. This holds unless
+/// the template [`may_overflow`].
 pub(crate) fn cannot_match(value: &str, paths: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
     value.len() <= PLAIN_BYTES_MAX
@@ -94,8 +95,8 @@ pub(crate) fn cannot_match(value: &str, paths: &str) -> bool {
         && !paths.contains(&value.to_ascii_lowercase())
 }
 
-/// Whether the rule's rendered path could exceed the length limit even with short identity values.
-/// The estimate allows for case folding, which may lengthen the path.
+/// Returns whether the rule's rendered path could exceed the length limit even with short identity
+/// values. The estimate allows for case folding, which may lengthen the path.
 pub(crate) fn may_overflow(rule: &RuleView<'_>) -> bool {
     2 * rule.path.len() + rule.selectors.len() * PLAIN_BYTES_MAX > PATH_BYTES_MAX
 }

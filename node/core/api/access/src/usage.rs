@@ -20,8 +20,9 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Scans all namespaces at a background pace. A gauge gets `series_max` label sets; further
-    /// ones are added up under `other`, so that totals stay right.
+    /// Counts the tokens, leases, entities and secrets of all namespaces, as a rate-limited
+    /// background scan. A gauge gets `series_max` label sets; further ones are added up under
+    /// `other`, so that totals stay right.
     ///
     /// # Errors
     /// The tokens, leases or namespaces cannot be read.
@@ -44,7 +45,7 @@ impl Usage {
         Ok(usage)
     }
 
-    /// The name, labels and value of each series.
+    /// Returns the name, labels and value of each series.
     pub fn into_series(self) -> impl Iterator<Item = (&'static str, Labels, u64)> {
         self.gauges.into_iter().flat_map(|(name, series)| {
             series.into_iter().map(move |(labels, value)| (name, labels, value))

@@ -113,7 +113,8 @@ fn caveat(subject: &Subject) -> Option<&'static str> {
     }
 }
 
-/// Whether a role's tokens can have a policy, an identity or a network that the subject lacks.
+/// Returns whether a role's tokens can have a policy, an identity or a network that the subject
+/// lacks.
 fn may_have_more(role: &Subject, subject: &Subject) -> bool {
     let own_id = subject.entity.as_ref().map(|entity| entity.id.as_str());
     role.assigns_entities()
@@ -174,8 +175,8 @@ fn find(
     }
 }
 
-/// Returns the patterns to list for an ACL: those of its rules, and their overlaps with inherited
-/// restrictions and with templates that could not be rendered.
+/// Returns the patterns to list for an ACL: the patterns of its rules, and their overlaps with
+/// inherited restrictions and with templates that could not be rendered.
 async fn patterns(reader: &mut Reader<'_>, acl: &Acl) -> Result<BTreeSet<String>, Error> {
     let mut restrictions = crate::evaluator::withheld(acl);
     for ancestor in acl.ancestors() {
@@ -194,8 +195,8 @@ async fn patterns(reader: &mut Reader<'_>, acl: &Acl) -> Result<BTreeSet<String>
     Ok(patterns)
 }
 
-/// Evaluates what the ACL allows on those paths of a pattern where no other pattern takes
-/// precedence. Returns a denial if it allows nothing.
+/// Evaluates what the ACL allows on the paths of `pattern` where no other pattern takes precedence.
+/// Returns a denial if it allows nothing.
 fn grants(
     acl: &Acl,
     pattern: &str,

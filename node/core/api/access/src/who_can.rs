@@ -83,7 +83,8 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
 }
 
 /// Returns the namespaces whose subjects the response may list: the path's namespace and then those
-/// of its ancestors in which the caller may send this request.
+/// of its ancestors in which the caller may send this request. It stops at the namespace of the
+/// caller's token. Fails if the caller may not send the request in the path's namespace.
 fn visible_namespaces(
     cx: &mut Context<'_>,
     table: &NamespaceTable,
@@ -142,7 +143,7 @@ pub(crate) struct Query {
 }
 
 impl Query {
-    /// The probed paths, relative to `home`.
+    /// Returns the distinct paths that the query evaluates, relative to the namespace `home`.
     fn paths(&self, home: &NamespaceRecord) -> Vec<String> {
         let base = self.namespace.below(&home.path).unwrap_or_default();
         let mut seen = BTreeSet::new();
@@ -164,7 +165,8 @@ impl Query {
         roles.map(rebased).collect()
     }
 
-    /// The patterns of the paths that control access, relative to `home`.
+    /// Returns the patterns of the paths that control access in the namespaces searched so far,
+    /// relative to the namespace `home`.
     fn admin_patterns(&self, home: &NamespaceRecord) -> Vec<String> {
         let mut patterns = Vec::new();
         for admin in &self.admin_paths {
@@ -174,7 +176,8 @@ impl Query {
         patterns
     }
 
-    /// Adds the subjects of `home` to the page.
+    /// Adds to `page` the subjects of the namespace `home` that have the queried access, or can
+    /// escalate to it.
     async fn search(
         &mut self,
         reader: &mut Reader<'_>,

@@ -21,8 +21,8 @@ pub struct BatchTokens {
 }
 
 impl BatchTokens {
-    /// Loads the tokens, and charges their memory to `report`. With `collects`, it first commits
-    /// the history that members have pending.
+    /// Loads the valid batch tokens of `namespace` from the history, and charges their memory to
+    /// `report`. With `collects`, it first commits the history that members have pending.
     ///
     /// # Errors
     /// The history cannot be read, or [`Charge::add`] refuses the memory.
@@ -68,7 +68,7 @@ impl BatchTokens {
     }
 }
 
-/// Whether a version records the batch tokens that it issues.
+/// Returns whether a Conclave version records the batch tokens that it issues.
 fn has_history(version: &str) -> bool {
     version.split_once("+conclave.").is_some_and(|(_, own)| !own.starts_with("0.1."))
 }

@@ -71,7 +71,8 @@ struct Records {
 
 impl Buffer {
     /// Counts an access in the pending entry for `key`. If there is none yet, `describe` builds it.
-    /// That runs without the lock, because it may have to hash a secret's values.
+    /// That runs without the lock, because it may have to hash a secret's values. If the buffer is
+    /// full, the access is counted as dropped.
     pub(crate) fn count(
         &self,
         namespace: NamespaceId,
@@ -111,7 +112,8 @@ impl Buffer {
     }
 
     /// Returns how long to wait between batches. Each batch costs a log entry, so the wait is
-    /// longer on a busy node, or if the pending records only repeat recent ones.
+    /// longer on a busy node, or if the pending records only repeat recent ones. The wait is zero
+    /// if the buffer is filling up.
     pub fn interval(&self) -> Duration {
         let pending = self.lock();
         let namespaces = u32::try_from(pending.namespaces.len()).unwrap_or(u32::MAX);
@@ -163,8 +165,8 @@ impl Pending {
         std::mem::take(&mut self.namespaces)
     }
 
-    /// Sets `has_news` unless `key` repeats a recent read or use. A busy buffer skips the check,
-    /// because its interval does not depend on it.
+    /// Sets `has_news`, which shortens the batch interval, unless `key` repeats a recent read or
+    /// use. A busy buffer skips the check, because its interval does not depend on it.
     fn note(&mut self, key: &Key) {
         if self.bytes < BUSY_BYTES {
             if self.recent.len() >= RECENT_MAX {

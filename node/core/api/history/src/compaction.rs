@@ -44,8 +44,9 @@ pub(crate) struct Compaction<'a> {
 }
 
 impl Compaction<'_> {
-    /// Drains the inbox, and compacts the journal if that is due. A `thorough` run also drains a
-    /// small inbox, and deletes the rows that an interrupted compaction left.
+    /// Moves the inbox rows, which requests write, into the journal in full batches, and compacts
+    /// the journal if that is due. A `thorough` run also moves the last, partial batch, and deletes
+    /// the rows that an interrupted compaction left.
     pub(crate) async fn run(&self, thorough: bool, now_ms: u64) -> Result<(), Error> {
         let inbox = self.begin()?.count(&journal::path(&[INBOX]), false);
         let (inbox, step) = (inbox.map_err(errors::from_barrier)?, ROWS_MAX as u64);
@@ -116,7 +117,8 @@ impl Compaction<'_> {
         .await
     }
 
-    /// Maps the accessor of each KV mount, even one in the trash, to whether it has version 1.
+    /// Maps the accessor of each KV mount, even one in the trash, to whether the mount is KV
+    /// version 1.
     fn kv_mounts(&self) -> Result<BTreeMap<String, bool>, Error> {
         let tx = &mut self.begin()?;
         let mut mounts = Vec::from_iter(self.kernel.mounts.at(tx)?.listed().cloned());
@@ -128,7 +130,8 @@ impl Compaction<'_> {
         Ok(kv.map(|it| (it.accessor.clone(), declared::is_unversioned(kernel, it))).collect())
     }
 
-    /// Deletes the segments that are not current.
+    /// Deletes the base and journal rows that the head does not list, which a finished or
+    /// interrupted compaction leaves behind.
     async fn sweep(&self) -> Result<(), Error> {
         let mut tx = self.begin()?;
         let head = Head::load(&mut tx)?;
@@ -171,8 +174,8 @@ impl Compaction<'_> {
     }
 }
 
-/// Whether a namespace needs a compaction because of its size or age. The journal may grow in
-/// proportion to the base, which bounds how often a record is rewritten.
+/// Returns whether a namespace needs a compaction because of its size or age. The journal may grow
+/// in proportion to the base, which bounds how often a record is rewritten.
 pub(crate) fn is_due(head: &Head, config: &Config, now_ms: u64) -> bool {
     let is_old = now_ms.saturating_sub(head.compacted_ms) >= DAY_MS;
     head.journal_bytes >= (head.base_bytes / 2).max(JOURNAL_BYTES_MIN.min(config.bytes_max))
@@ -191,7 +194,8 @@ fn interrupted() -> Error {
     Error::new(ErrorCode::Busy, "a leader change or a restore interrupted the compaction")
 }
 
-/// Moves inbox rows into one journal row. Concatenating protobuf messages merges them.
+/// Moves up to `ROWS_MAX` inbox rows into one journal row, as far as its size limit allows.
+/// Concatenating protobuf messages merges them.
 fn drain_inbox(tx: &mut Transaction) -> Result<(), Error> {
     let mut segment = Vec::new();
     for row in journal::scan(tx, INBOX, ROWS_MAX)? {
@@ -246,8 +250,8 @@ impl Class {
 }
 
 impl Table {
-    /// Merges a segment's records into the table. `number` is that of its journal row, if the
-    /// compaction may keep rows unchanged.
+    /// Merges a segment's records into the table. `number` is the number of the segment's journal
+    /// row, if the compaction may keep rows unchanged.
     fn add(&mut self, mut segment: Segment, number: Option<u64>) {
         let credentials = std::mem::take(&mut segment.credentials);
         let is_full = credentials.len() >= KEPT_CREDENTIALS_MIN && segment == Segment::default();
@@ -267,8 +271,10 @@ impl Table {
         }
     }
 
-    /// Encodes the newest records that fit. A quarter of the space is for last uses and writes.
-    /// Notes in `head` what was evicted, and which rows are kept instead of being encoded again.
+    /// Returns the encoded segments of the new base: the newest records that fit in `bytes_max`,
+    /// without those that the retention has expired. A quarter of the space is for last uses and
+    /// writes. Notes in `head` what was evicted, and which rows are kept instead of being encoded
+    /// again.
     async fn pack(mut self, bytes_max: u64, head: &mut Head) -> Vec<Bytes> {
         let (expired_ms, evicted) = (head.expired_ms, &mut head.evicted);
         let mut actors = vec![Actor::default(); self.actors.len()];

@@ -36,14 +36,14 @@ impl Copies {
         visit.await.map(|()| copies)
     }
 
-    /// Returns `name`, the names from which it was copied and those to which it was copied,
-    /// directly or indirectly.
+    /// Returns `name`, the names from which the secret was copied and the names to which it was
+    /// copied, directly or indirectly.
     pub(crate) fn lineage(&self, name: &Name) -> BTreeSet<Name> {
         &reach(name, &[&self.sources]) | &reach(name, &[&self.targets])
     }
 
     /// Returns `name` and all names that may share its values. Unlike [`Self::lineage`], that
-    /// includes the other copies of its sources.
+    /// includes the other copies of the secrets from which it was copied.
     pub(crate) fn related(&self, name: &Name) -> BTreeSet<Name> {
         reach(name, &[&self.sources, &self.targets])
     }

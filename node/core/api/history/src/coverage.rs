@@ -53,8 +53,8 @@ impl Runs {
         Ok(rows::read(tx, &row("runs"))?.unwrap_or_default())
     }
 
-    /// Stores `now_ms` as the time since which origins are recorded, if the feature level allows
-    /// them and no such time is stored yet.
+    /// Stores `now_ms` as the time since which credentials' origins are recorded, if the feature
+    /// level allows them and no such time is stored yet.
     pub(crate) fn with_origins(
         mut self,
         kernel: &Kernel,
@@ -68,8 +68,8 @@ impl Runs {
         Ok(self)
     }
 
-    /// Updates the node's run with a batch, and stores a gap if a restore or a crash preceded it.
-    /// Returns false if the batch was committed before.
+    /// Records a batch in the node's run, which is its time from unsealing to sealing, and stores a
+    /// gap if a restore or a crash preceded it. Returns false if the batch was committed before.
     pub(crate) fn accept(
         mut self,
         tx: &mut Transaction,
@@ -97,7 +97,8 @@ impl Runs {
         rows::write(tx, &row("runs"), &self).map(|()| true)
     }
 
-    /// Ends the runs of nodes that are no longer members.
+    /// Removes the runs of the nodes that are not in `members`. A run that was not closed becomes a
+    /// gap, because its node may have had unsent records.
     pub(crate) fn retire(
         mut self,
         tx: &mut Transaction,
@@ -111,8 +112,9 @@ impl Runs {
         Ok(())
     }
 
-    /// Returns the gaps of the transaction's namespace. A running node that is not in `flushed`
-    /// adds a gap, because it may have unsent records.
+    /// Returns the time ranges in which the history of the transaction's namespace may lack
+    /// records. A running node that is not in `flushed` adds a gap, because it may have unsent
+    /// records.
     pub(crate) fn gaps(
         &self,
         tx: &mut Transaction,
@@ -263,7 +265,7 @@ impl Window {
         Self { view }
     }
 
-    /// Whether nothing is missing from the requested time.
+    /// Returns whether the history is on, and covers the requested time without gaps.
     pub fn is_complete(&self) -> bool {
         self.view.complete
     }

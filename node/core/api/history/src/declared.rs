@@ -20,8 +20,8 @@ pub(crate) const WRAP: &str = "sys/wrapping/wrap";
 
 pub(crate) const ACCEPT_INVITATION: &str = conclave_routes::people::ACCEPT_INVITATION.pattern;
 
-/// Whether the object is the placeholder under which the history records data that was sent to
-/// [`WRAP`].
+/// Returns whether the object is the placeholder under which the history records data that was sent
+/// to [`WRAP`].
 pub(crate) fn is_wrapped_data(object: &Object) -> bool {
     WRAP.strip_prefix(&object.mount_path) == Some(&object.path)
 }
@@ -32,12 +32,12 @@ pub(crate) fn person_at(path: &str) -> Option<&str> {
     path.strip_prefix("sys/people/")?.strip_suffix("/sign-in")
 }
 
-/// Whether users store their own secrets in the mount, with the API of KV.
+/// Returns whether users store their own secrets in the mount, with the API of KV.
 pub(crate) fn stores_secrets(kernel: &Kernel, mount: &MountRecord) -> bool {
     kernel.engines.facts(mount).stores_secrets
 }
 
-/// Whether the mount stores secrets without versions, as KV version 1 does.
+/// Returns whether the mount stores secrets without versions, as KV version 1 does.
 pub(crate) fn is_unversioned(kernel: &Kernel, mount: &MountRecord) -> bool {
     !has_version_2(mount) && stores_secrets(kernel, mount)
 }
@@ -80,7 +80,7 @@ pub(crate) fn of_request(
 }
 
 /// Returns the path in the mount whose GET returns a secret's value, such as `data/NAME`, with the
-/// declared effects of that route.
+/// declared effects of that route. Returns `None` if the mount declares no such route.
 pub(crate) fn reader_of(
     kernel: &Kernel,
     mount: &MountRecord,
@@ -105,7 +105,7 @@ pub(crate) fn objects_at(kernel: &Kernel, mount: &MountRecord, path: &str) -> Ve
 }
 
 /// Splits a system path into its built-in mount (`sys/`, `identity/` or `auth/token/`) and the path
-/// within it.
+/// within it. Any other path is returned unchanged, with `sys/`.
 pub(crate) fn built_in(path: &str) -> (&'static Arc<MountRecord>, &str) {
     static MOUNTS: LazyLock<[Arc<MountRecord>; 3]> = LazyLock::new(|| {
         ["sys/", "identity/", "auth/token/"].map(|path| Arc::new(BuiltIn::at(path).record()))

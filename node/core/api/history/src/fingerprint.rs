@@ -47,7 +47,9 @@ impl Format {
     }
 }
 
-/// Parses a response, and returns the secret's version and the fingerprints of its values.
+/// Parses a response, and returns the secret's version and the fingerprints of its values. It keeps
+/// at most `FIELDS_MAX` fingerprints, and returns version 0 and none if the response cannot be
+/// parsed.
 pub(crate) fn of(barrier: &Barrier, format: Format, data: &[u8]) -> (u64, Vec<u32>) {
     let (version, fields) = parse(format, data).unwrap_or_default();
     let mut all = Vec::with_capacity(fields.len().min(FIELDS_MAX));

@@ -92,7 +92,8 @@ impl History {
     }
 
     /// Passes the pending records to `send`, which must deliver them to the leader's
-    /// [`Self::append`]. It is safe to cancel.
+    /// [`Self::append`]. It is safe to cancel. With `Flush::IfDue`, it does nothing until the batch
+    /// interval has passed.
     ///
     /// # Errors
     /// `Sealed` if the node is sealed, or the error of `send`. After the latter, the next call
@@ -164,8 +165,8 @@ impl History {
         Ok(())
     }
 
-    /// Runs one round of the leader's work: compacts, and ends the runs of nodes that are not among
-    /// `members`.
+    /// Runs one round of the leader's work: compacts the histories that are due, deletes the
+    /// origins that are no longer needed, and ends the runs of nodes that are not among `members`.
     ///
     /// # Errors
     /// The first failure of a compaction, after the other namespaces have been processed.
@@ -223,13 +224,14 @@ impl History {
         Ok(Sink { is_on: self.is_recording(&kernel, tx)?, kernel, buffer: self.buffer.clone() })
     }
 
-    /// The kernel's history, if it was started.
+    /// Returns the kernel's history, if it was started.
     pub(crate) fn of(kernel: &Kernel) -> Option<&Self> {
         let observer: &dyn Any = &**kernel.observer.get()?;
         observer.downcast_ref()
     }
 
-    /// Commits what the members have pending, and returns the names of those that responded.
+    /// Commits the records that the cluster's members have not sent yet, and returns the names of
+    /// the members that responded.
     pub(crate) async fn flush_members(&self, kernel: &Kernel) -> Result<Vec<String>, Error> {
         const ONLY_NODE: &str = "local";
         if let Some(names) = kernel.operator.flush_history().await {
@@ -239,7 +241,7 @@ impl History {
         Ok(vec![ONLY_NODE.to_owned()])
     }
 
-    /// Whether recording is on in the view of `tx`. The settings are read in a separate
+    /// Returns whether recording is on in the view of `tx`. The settings are read in a separate
     /// transaction, so that they do not become a condition of its commit.
     fn is_recording(&self, kernel: &Kernel, tx: &Transaction) -> Result<bool, Error> {
         let (revision, cached) =
@@ -340,8 +342,9 @@ impl Schedule {
     }
 }
 
-/// Appends a part to its namespace's journal, or stores a gap. Returns the journal's head, unless
-/// the namespace is sealed or purged.
+/// Appends one namespace's part of a batch to that namespace's journal. It stores a gap instead if
+/// the node dropped the records, the journal is too large, or the namespace is sealed or being
+/// purged. Returns the journal's head, or `None` if the namespace is sealed or purged.
 fn append_part(
     kernel: &Kernel,
     tx: &mut Transaction,

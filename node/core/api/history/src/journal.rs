@@ -106,7 +106,7 @@ impl Head {
         self.store(tx)
     }
 
-    /// The time up to which a KV version 1 secret's last write may have been removed.
+    /// Returns the time up to which a KV version 1 secret's last write may have been removed.
     pub(crate) fn lost_writes_ms(&self) -> u64 {
         self.evicted.last_writes_ms.unwrap_or(self.expired_ms.max(self.evicted.changes_ms))
     }
@@ -199,7 +199,8 @@ impl Segments {
         Ok(Self(segments))
     }
 
-    /// Decodes one segment at a time, and lets other tasks run in between.
+    /// Decodes each segment and passes it to `visit`, until that fails. It lets other tasks run in
+    /// between.
     pub(crate) async fn visit(
         &self,
         mut visit: impl FnMut(Segment) -> Result<(), Error>,

@@ -32,7 +32,8 @@ pub struct LastUses {
 }
 
 impl LastUses {
-    /// Collects the members' pending history, and reads that of `namespace`.
+    /// Commits the records that the members have pending, and loads the last uses of `namespace`
+    /// from its history.
     ///
     /// # Errors
     /// No quorum is reachable, the namespace cannot be read, or the memory limit is exceeded.
@@ -40,8 +41,8 @@ impl LastUses {
         Self::load_within(kernel, namespace, true, &Charge::for_report()).await
     }
 
-    /// Like [`Self::load`], without the last seconds of history that members have pending. It costs
-    /// no round trip or log entry.
+    /// Loads the last uses like [`Self::load`], without the last seconds of history that members
+    /// have pending. It costs no round trip or log entry.
     ///
     /// # Errors
     /// The namespace cannot be read, or the memory limit is exceeded.
@@ -117,35 +118,36 @@ impl LastUses {
         })
     }
 
-    /// The cluster time of an object's last use. `path` is relative to the mount: a KV secret's
-    /// name, or the path that manages the object, such as `roles/web`.
+    /// Returns the cluster time of an object's last use. `path` is relative to the mount: a KV
+    /// secret's name, or the path that manages the object, such as `roles/web`. Returns `None` if
+    /// no use is recorded.
     pub fn get(&self, mount_accessor: &str, path: &str) -> Option<u64> {
         self.times.get(&key(mount_accessor, path)).copied()
     }
 
-    /// The cluster time of the earliest write to an object that the history still has.
+    /// Returns the cluster time of the earliest write to an object that the history still has.
     pub fn first_write(&self, mount_accessor: &str, path: &str) -> Option<u64> {
         self.writes.get(&key(mount_accessor, path)).map(|span| span.first_ms)
     }
 
-    /// The cluster time of the last write to a KV version 1 secret; `None` if that was before
-    /// [`Self::writes_since_ms`].
+    /// Returns the cluster time of the last write to a KV version 1 secret; `None` if that was
+    /// before [`Self::writes_since_ms`].
     pub fn last_write(&self, mount_accessor: &str, path: &str) -> Option<u64> {
         let span = self.unversioned_writes.get(&key(mount_accessor, path))?;
         (span.last_ms >= self.writes_since_ms).then_some(span.last_ms)
     }
 
-    /// The cluster time since which the writes to KV version 1 secrets are known.
+    /// Returns the cluster time since which the writes to KV version 1 secrets are known.
     pub fn writes_since_ms(&self) -> u64 {
         self.writes_since_ms
     }
 
-    /// The cluster time since which uses are known; `None` if the cluster is not recording.
+    /// Returns the cluster time since which uses are known; `None` if the cluster is not recording.
     pub fn since_ms(&self) -> Option<u64> {
         self.since_ms
     }
 
-    /// The covered time and its gaps.
+    /// Returns the time range that the last uses cover, with its gaps.
     pub fn window(&self) -> &Window {
         &self.window
     }

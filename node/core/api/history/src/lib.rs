@@ -57,7 +57,7 @@ pub use last_uses::LastUses;
 pub use obtained::{Source, count_obtained};
 pub use recorder::SyncRead;
 
-/// The routes of the access history.
+/// Returns the routes of the access history.
 pub fn routes() -> Vec<Endpoint> {
     const LEAKED: &[&str] = &["token", "secret_id"];
     vec![

@@ -18,8 +18,9 @@ pub enum Source<'a> {
     SecretId(&'a str),
 }
 
-/// Counts what `source` and its child tokens obtained in the transaction's namespace after
-/// `since_ms`, without the tokens and leases that end with them.
+/// Counts the credentials that `source`, a token or secret ID, and its child tokens obtained in the
+/// transaction's namespace after `since_ms`. It omits child tokens and leases, because they are
+/// revoked with their parent.
 ///
 /// # Errors
 /// As a read.

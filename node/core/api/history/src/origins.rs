@@ -55,8 +55,9 @@ pub(crate) fn directory(source: &str) -> Path {
     journal::path(&[ORIGINS, source])
 }
 
-/// Stores a credential's origin below each of its sources, so that a leak of any of them finds it.
-/// `creator` is the token that requested it.
+/// Stores a credential's origin under each token, login credential or entity through which it was
+/// obtained, so that a leak of any of them finds it. `creator` is the token that requested it. Does
+/// nothing for a role ID, or if the feature level does not allow origins yet.
 pub(crate) fn store(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -104,7 +105,8 @@ pub fn entity_key(namespace: &[u8], id: &str) -> Vec<u8> {
     [b"entity ", namespace, id.as_bytes()].concat()
 }
 
-/// Lists one page of the sources that have rows in the transaction's namespace, by their [`name`].
+/// Lists one page of the credentials and entities under which origins are stored in the
+/// transaction's namespace, by their [`name`]. Also returns the cursor of the next page.
 pub(crate) fn sources(
     tx: &Transaction,
     after: Option<&ScanCursor>,
@@ -115,7 +117,8 @@ pub(crate) fn sources(
     Ok((names.iter().map(|name| name.trim_end_matches('/').to_owned()).collect(), next))
 }
 
-/// Reads one page of the origins below a source, and returns the cursor of the next page.
+/// Reads one page of the origins stored under `source`, the hashed key of the credential or entity
+/// that obtained them. Also returns the cursor of the next page.
 pub(crate) fn page(
     tx: &Transaction,
     source: &str,
@@ -128,7 +131,8 @@ pub(crate) fn page(
     Ok((origins.map_err(|_| Error::internal("cannot decode a credential's origin"))?, next))
 }
 
-/// Visits all rows of a source.
+/// Passes to `visit` each origin stored under `source`, the hashed key of the credential or entity
+/// that obtained it.
 pub(crate) async fn visit(
     tx: &mut Transaction,
     source: &str,
@@ -156,7 +160,8 @@ pub(crate) struct Walk {
 }
 
 impl Walk {
-    /// Returns up to `limit` rows with their sources, and the position after them if more follow.
+    /// Returns up to `limit` origins, each with the hashed key of the credential or entity under
+    /// which it is stored. Also returns the position after them if more may follow.
     pub(crate) fn step(
         mut self,
         tx: &Transaction,

@@ -94,7 +94,8 @@ pub(crate) async fn history(
     Ok(respond(window, entries, next)?.with_warnings(warning))
 }
 
-/// Collects and merges the entries that `path` selects. `visible` redacts their actors.
+/// Collects and merges the entries that `path` selects. `visible` redacts their actors. It includes
+/// a selected secret's copies, and omits the accesses of wrapping tokens.
 async fn find(
     kernel: &Kernel,
     snapshot: &mut Snapshot,
@@ -156,7 +157,9 @@ pub(crate) fn hint(mounts: &Mounts, path: &str) -> Option<String> {
     Some(hint.to_owned())
 }
 
-/// Hides the identity of a token whose namespace is neither `home` nor one of `ancestors`.
+/// Returns `actor` as the caller may see it. A token of the namespace `home` is unchanged, one of
+/// `ancestors` is labeled as a parent namespace's, and any other loses its identity. A request
+/// without a token is shown as `(no token)`.
 fn visible(actor: Actor, home: &[u8], ancestors: &[Vec<u8>]) -> Actor {
     let name = match () {
         () if actor.digest.iter().all(|&byte| byte == 0) => "(no token)",
@@ -261,7 +264,8 @@ impl Selection {
     }
 }
 
-/// Validates a path, and removes its leading slash.
+/// Validates a path, and removes its leading slash. Fails if the path is in a child namespace in
+/// which the caller may send this request.
 pub(crate) fn check_path<'p>(cx: &mut Context<'_>, sent: &'p str) -> Result<&'p str, Error> {
     let path = sent.strip_prefix('/').unwrap_or(sent);
     if sent != "/" {
@@ -276,7 +280,8 @@ pub(crate) fn check_path<'p>(cx: &mut Context<'_>, sent: &'p str) -> Result<&'p 
     Ok(path)
 }
 
-/// Parses `since` into a cluster time. Returns 0 if it is absent.
+/// Parses `since`, which is a time, a date or a duration before now, into a cluster time. Returns 0
+/// if it is absent. Fails if it is invalid or in the future.
 pub(crate) fn since_ms(cx: &Context<'_>, since: Option<&str>) -> Result<u64, Error> {
     let Some(text) = since.map(str::trim).filter(|text| !text.is_empty()) else {
         return Ok(0);

@@ -317,8 +317,8 @@ impl Credential {
         Self { creator: creator.or(self.creator), ..self }
     }
 
-    /// Returns the key by which other credentials refer to this one as their source: a token's
-    /// digest, or the ID of any other kind.
+    /// Returns the key by which other credentials refer to this one as the credential that obtained
+    /// them: a token's digest, or the ID of any other kind.
     pub(crate) fn key(&self) -> &[u8] {
         match self.kind() {
             Kind::Token | Kind::BatchToken => &self.digest,
@@ -333,7 +333,8 @@ impl Credential {
         self.presented.as_deref().map(Self::key).or(creator)
     }
 
-    /// Returns when its source got it, which is later than its creation if it was unwrapped.
+    /// Returns when the credential was created, or when it was unwrapped or rewrapped if that is
+    /// later.
     pub(crate) fn latest_ms(&self) -> u64 {
         self.created_ms.max(self.obtained_ms)
     }
@@ -434,7 +435,7 @@ impl Packer {
         }
     }
 
-    /// Ends the open segment, unless it is empty.
+    /// Encodes the segment that is being filled and starts a new one, unless it is empty.
     pub(crate) fn close(&mut self) {
         if std::mem::take(&mut self.open_bytes) > 0 {
             self.closed.push(std::mem::take(&mut self.open).encode_to_vec().into());

@@ -145,12 +145,14 @@ impl Mounts {
         self.records.get(&object.mount)
     }
 
-    /// The mount that contains `path`, and the path within it.
+    /// Returns the mount that contains `path`, and the path within it. Returns `None` if no mount
+    /// contains it.
     pub(crate) fn split<'p>(&self, path: &'p str) -> Option<(&Arc<MountRecord>, &'p str)> {
         self.records.values().find_map(|mount| Some((mount, path.strip_prefix(&mount.path)?)))
     }
 
-    /// An object's current path in the namespace.
+    /// Returns an object's current path in the namespace. If its mount no longer exists, it uses
+    /// the mount's path at the time of the access.
     pub(crate) fn path(&self, object: &Object) -> String {
         let mount = self.of(object).map_or(&object.mount_path, |mount| &mount.path);
         [mount.as_str(), &object.path].concat()

@@ -7,16 +7,17 @@ use zeroize::Zeroizing;
 /// Bounds the cost of a comparison at each position of a text.
 const VALUE_BYTES_MAX: usize = 4096;
 
-/// Whether a value is specific enough to search for within other text. Short names and addresses,
-/// such as `postgres` and `10.0.0.1`, also occur in unrelated text.
+/// Returns whether a value is specific enough to search for within other text. Short names and
+/// addresses, such as `postgres` and `10.0.0.1`, also occur in unrelated text.
 fn is_distinctive(value: &str) -> bool {
     let is_name = value.bytes().all(|it| it.is_ascii_lowercase() || b".-_/".contains(&it));
     let bytes_min = if is_name { 16 } else { 8 };
     (bytes_min..=VALUE_BYTES_MAX).contains(&value.len()) && value.parse::<IpAddr>().is_err()
 }
 
-/// Splits a text into the words that could be a secret value. A password may contain punctuation or
-/// end at it, so this returns each word both whole and split at punctuation.
+/// Splits a text into the words that could be a secret value, without the text itself. A password
+/// may contain punctuation or end at it, so this returns each word both whole and split at
+/// punctuation.
 pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     let all = text.split(|it: char| it.is_whitespace() || "\"'`".contains(it)).flat_map(|word| {
         let parts = word.split(|it| "=,;&?:@/()<>".contains(it)).map(|it| it.trim_end_matches('.'));

@@ -46,8 +46,8 @@ impl Consequence {
         Self { kind, message, names: Vec::new() }
     }
 
-    /// Builds a warning from `text` and up to `NAMES_MAX` of the names. Returns `None` if there are
-    /// no names.
+    /// Builds a warning from `text` and up to `NAMES_MAX` of `names`. Returns `None` if `names` is
+    /// empty.
     fn naming(kind: &'static str, text: &str, names: Vec<String>) -> Option<Self> {
         let (shown, others) = names.split_at(names.len().min(NAMES_MAX));
         let more = (!others.is_empty()).then(|| format!(" and {} more", others.len()));

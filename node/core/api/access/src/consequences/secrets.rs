@@ -9,7 +9,7 @@ use super::{Consequence, Preview};
 
 impl Preview<'_, '_> {
     /// Warns if a request to a KV mount would remove keys, or names a secret or version that does
-    /// not exist. `path` is relative to the mount.
+    /// not exist. `path` is relative to the mount. It warns only a caller who may read the secret.
     pub(super) async fn of_secret(
         &mut self,
         mount: &MountRecord,
@@ -89,7 +89,7 @@ impl Preview<'_, '_> {
 }
 
 /// Warns of the requested versions that are destroyed or do not exist. `requested` is a list, one
-/// number, or a string with commas.
+/// number, or a string with commas. Returns `None` if there are no such versions.
 fn missing_versions(path: &str, metadata: &Value, requested: &Value) -> Option<Consequence> {
     let text = requested.to_string();
     let numbers = text.split(['[', ']', '"', ',', ' ']).filter_map(|it| it.parse::<u64>().ok());

@@ -6,7 +6,8 @@ use conclave_sync_state::store;
 use super::{Consequence, Preview};
 
 impl Preview<'_, '_> {
-    /// Warns of the synced copies that would be deleted, if the request disables a mount.
+    /// Warns of the synced copies that would be deleted, if the request disables a mount. It names
+    /// their destinations only if the caller may list them.
     pub(super) async fn deleted_copies(&mut self) -> Result<Option<Consequence>, Error> {
         let Some(path) = self.path.strip_prefix("sys/mounts/") else { return Ok(None) };
         let path = format!("{}/", path.trim_end_matches('/'));

@@ -123,7 +123,8 @@ impl Preview<'_, '_> {
     }
 
     /// Loads the token that the request looks up or renews, with the expiry that a renewal would
-    /// give it. Returns `None` for other requests, and for an invalid token.
+    /// give it. Returns `None` for other requests, and for a token that is invalid or belongs to
+    /// another namespace.
     fn named(&mut self) -> Result<Option<TokenRecord>, Error> {
         let renewal = self.pattern.strip_prefix("auth/token/renew");
         let Some(by) = renewal.or(self.pattern.strip_prefix("auth/token/lookup")) else {

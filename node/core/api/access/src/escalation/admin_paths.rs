@@ -53,7 +53,7 @@ pub(super) type Match<'a> = (&'a Control, String);
 
 impl AdminPaths {
     /// Collects the routes of a namespace with which a subject could obtain access. The reader must
-    /// be in `namespace`. `roles` are those that may trust its CAs.
+    /// be in `namespace`. `roles` are the login roles that may trust the namespace's CAs.
     pub(crate) async fn load(
         reader: &mut Reader<'_>,
         namespace: Arc<NamespaceRecord>,
@@ -97,8 +97,8 @@ impl AdminPaths {
         self.leading.iter().flat_map(Roles::values).map(|role| &**role)
     }
 
-    /// Whether a request to Conclave might return the credentials for a login with this role, such
-    /// as a secret ID or a certificate.
+    /// Returns whether a request to Conclave might return the credentials for a login with this
+    /// role, such as a secret ID or a certificate.
     pub(crate) fn admits_to(&self, role: &Subject) -> bool {
         let admits =
             |it: &Control| matches!(&it.names, Names::Roles(at) if role.id.starts_with(at));
@@ -106,7 +106,8 @@ impl AdminPaths {
     }
 
     /// Finds the ways in which the actor could escalate in this namespace, and adds them to
-    /// `found`. [`super::Deletions`] finds the deletions of the actor's own restrictions.
+    /// `found`. To escalate is to obtain access that the actor's policies do not grant.
+    /// [`super::Deletions`] finds the deletions of the actor's own restrictions.
     pub(crate) async fn find(
         &self,
         reader: &mut Reader<'_>,
@@ -213,7 +214,7 @@ impl AdminPaths {
     }
 
     /// Returns the least restricted grant with which the actor could rewrite one of the policies of
-    /// `owner`, or its entity.
+    /// `owner`, or its entity. Returns `None` if the matching rule allows neither.
     pub(super) async fn write_own(
         &self,
         reader: &mut Reader<'_>,
@@ -240,7 +241,8 @@ impl AdminPaths {
     }
 
     /// Evaluates the control's request on each of `paths`, and returns the least restricted grant
-    /// that allows it.
+    /// that allows it. It ignores a write whose parameter constraints make it harmless. Returns
+    /// `None` if no grant remains.
     pub(super) async fn best(
         &self,
         reader: &mut Reader<'_>,

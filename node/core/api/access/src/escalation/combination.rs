@@ -19,9 +19,9 @@ use crate::subject::Subject;
 type FirstStep = Arc<(Method, Grant)>;
 
 impl AdminPaths {
-    /// Stores the ACL of a role that has no access itself, if it may change a policy or an
-    /// identity, or use another role. Such a role can be one step of a longer escalation. Returns
-    /// whether the ACL was stored.
+    /// Stores the ACL of an intermediary: a role that has no access itself, if it may change a
+    /// policy or an identity, or use another role. Such a role can be one step of a longer
+    /// escalation. Returns whether the ACL was stored.
     pub(crate) async fn add_intermediary(
         &mut self,
         reader: &mut Reader<'_>,

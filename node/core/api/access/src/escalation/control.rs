@@ -79,8 +79,9 @@ impl Control {
         controls
     }
 
-    /// Returns the routes that restore auth methods, identities or policies from the trash. A
-    /// restore by ID needs no entry of its own, because it also requires access to these paths.
+    /// Returns the controls for the routes that restore auth methods, identities or policies from
+    /// the trash. A restore by ID needs no entry of its own, because it also requires access to
+    /// these paths.
     pub(super) fn of_trash(kernel: &Kernel) -> Vec<Self> {
         let restores = Declared::of_system(kernel).into_iter().filter(|it| {
             it.route.pattern == "sys/trash/restore/*path" && it.operation == Operation::Write
@@ -129,15 +130,15 @@ impl Control {
         controls
     }
 
-    /// Returns the pattern of the control's paths on which `rule` might allow its request, or
-    /// `None` if there are none. `text` is the rule's pattern.
+    /// Returns the pattern of the paths of this route on which `rule` might allow a request, or
+    /// `None` if there are none. `text` is the rule's pattern, relative to the route's namespace.
     pub(super) fn within(&self, rule: &MergedRule, text: &str) -> Option<String> {
         let allows = self.declared.capabilities().any(|it| rule.grant.capabilities.contains(it));
         allows.then(|| intersect(text, &self.pattern))?
     }
 
-    /// Returns the control's path for the object `name`. A route that takes the name from its body
-    /// has the same path for all objects.
+    /// Returns this route's request path for the object `name`. A route that takes the name from
+    /// its body has the same path for all objects.
     pub(super) fn path_to(&self, name: &str) -> String {
         let parts = self.pattern.rsplit_once(['+', '*']);
         parts.map_or_else(|| self.pattern.clone(), |(before, after)| [before, name, after].concat())

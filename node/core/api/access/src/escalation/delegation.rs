@@ -14,8 +14,8 @@ use crate::reader::Reader;
 use crate::subject::Subject;
 
 impl AdminPaths {
-    /// Whether the parameter `constraints` on a write to a role or user make it harmless, because
-    /// no policy that they let the actor assign leads to access.
+    /// Returns whether the parameter `constraints` on a write to a role or user make it harmless,
+    /// because no policy that they let the actor assign leads to access.
     pub(super) async fn is_confined(
         &self,
         reader: &mut Reader<'_>,
@@ -61,7 +61,7 @@ impl AdminPaths {
         Ok(true)
     }
 
-    /// Whether a policy might allow writing or deleting policies or identities.
+    /// Returns whether a policy might allow writing or deleting policies or identities.
     fn may_edit(&self, policy: &str) -> bool {
         let mut rules = self.rules.get(policy).into_iter().flatten().map(|it| &it.rule.outline);
         rules.any(|rule| {
@@ -72,8 +72,9 @@ impl AdminPaths {
     }
 }
 
-/// Whether a control writes or deletes policies or identities. An actor who may use it can change
-/// what an allowed policy grants, so a list of allowed policies does not confine that actor.
+/// Returns whether the route of `control` writes or deletes policies or identities. An actor who
+/// may use it can change what an allowed policy grants, so a list of allowed policies does not
+/// confine that actor. A PATCH route does not count.
 fn edits(control: &Control) -> bool {
     matches!(control.names, Names::Own(_)) && control.declared.operation != Operation::Patch
 }

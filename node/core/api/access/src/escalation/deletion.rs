@@ -58,8 +58,8 @@ impl<'a> Deletions<'a> {
         Ok((!this.allowed.is_empty()).then_some(this))
     }
 
-    /// Returns the subject and the caller as they would be after all allowed deletions, except
-    /// those that would remove the policy `kept`.
+    /// Returns the subject and the caller as they would be after all allowed deletions, except the
+    /// deletions that would remove the policy `kept`.
     pub(crate) fn keeping(&self, kept: &str) -> (Subject, Caller) {
         let deleted = self.sparing(kept);
         let mut subject = match deleted.contains(&Target::Entity) {

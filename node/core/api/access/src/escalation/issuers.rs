@@ -80,8 +80,8 @@ struct Chains {
 }
 
 impl Chains {
-    /// Loads a mount's CA certificates, and returns the indexes of those whose private key the
-    /// mount has.
+    /// Appends a mount's CA certificates to `self.certificates`. Returns the indexes there of the
+    /// certificates whose private key the mount has.
     async fn load(
         &mut self,
         reader: &mut Reader<'_>,
@@ -101,8 +101,8 @@ impl Chains {
         Ok(own)
     }
 
-    /// Returns the certificates with the indexes in `open`, and those that signed them directly or
-    /// indirectly.
+    /// Returns the certificates at the indexes in `open` and, transitively, those that signed one
+    /// or share its public key.
     async fn above(
         &self,
         reader: &mut Reader<'_>,

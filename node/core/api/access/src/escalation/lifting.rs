@@ -48,8 +48,9 @@ impl AdminPaths {
         Ok(())
     }
 
-    /// Returns those of a subject's policies that may limit what another of them grants, so that
-    /// deleting them could widen its access.
+    /// Returns the members of `policies` that may limit what another member grants, so that
+    /// deleting them could widen a subject's access. `default` is never returned, because it cannot
+    /// be deleted. With `only_administrative`, only rules for paths that control access count.
     pub(super) async fn obstacles(
         &self,
         reader: &mut Reader<'_>,
@@ -77,7 +78,8 @@ impl AdminPaths {
 
     /// Returns the grant with which the actor could delete a policy, group or entity that restricts
     /// `owner`. If the owner `is_actor`, only restrictions on paths that control access count,
-    /// because [`super::Deletions`] evaluates those on the reviewed paths exactly.
+    /// because [`super::Deletions`] evaluates the restrictions on the reviewed paths exactly.
+    /// Returns `None` if there is no such grant, or `owner` is a token role.
     pub(super) async fn lift(
         &self,
         reader: &mut Reader<'_>,

@@ -39,7 +39,8 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    /// Adds the method's name and description to the JSON of the grant that permits it.
+    /// Returns `grant`, the JSON of a grant, with the name and description of this escalation
+    /// method added.
     pub(crate) fn view(self, mut grant: Value) -> Value {
         let role = grant["role"].as_str();
         let (name, description) = match self {
@@ -87,8 +88,8 @@ impl Escalations {
         grant.keep_if_best(&mut self.grants, method, &mut self.memory)
     }
 
-    /// Whether an unconditional grant for the method was found, so that no further search can
-    /// improve on it.
+    /// Returns whether an unconditional grant for the escalation method was found, so that no
+    /// further search can improve on it.
     fn is_settled(&self, method: Method) -> bool {
         self.grants.get(&method).is_some_and(Grant::is_unconditional)
     }

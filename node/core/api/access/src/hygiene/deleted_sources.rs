@@ -24,8 +24,9 @@ pub(super) struct DeletedSources {
 type Method = (Arc<MountRecord>, &'static str);
 
 impl DeletedSources {
-    /// Returns the path of the user or role that issued a token, if that was deleted and the token
-    /// is still usable. The token may be of any namespace.
+    /// Returns the path of the user or role that issued a token, if the user or role was deleted
+    /// and the token is still usable. The token may be of any namespace. Returns `None` for an auth
+    /// method with group mappings, such as LDAP, where a login needs no stored user.
     pub(super) async fn of(
         &mut self,
         reader: &mut Reader<'_>,

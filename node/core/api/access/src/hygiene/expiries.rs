@@ -32,8 +32,8 @@ pub(super) struct Expiries {
     groups: BTreeMap<String, Expiry>,
 }
 
-/// Lists what expires in a namespace until the end of the day that is `notice_ms` ahead, earliest
-/// first. It runs as a background report, **without authorization**.
+/// Lists the certificates and secret IDs that expire in a namespace until the end of the day that
+/// is `notice_ms` ahead, earliest first. It runs as a background report, **without authorization**.
 ///
 /// # Errors
 /// The namespace or one of its mounts cannot be read.
@@ -63,7 +63,9 @@ pub async fn expiries(
 }
 
 impl Expiries {
-    /// Counts a finding in the group of its day and folder. A CA gets a group of its own.
+    /// Counts an expiry finding in the group for its day and for the parent path of `name`. A CA
+    /// gets a group of its own. It ignores a finding after `last_day`, and keeps only the earliest
+    /// `GROUPS_MAX` groups.
     pub(super) fn add(&mut self, name: &str, time: &str, detail: &str, is_authority: bool) {
         let day = day_of(time);
         if day > self.last_day.as_str() {

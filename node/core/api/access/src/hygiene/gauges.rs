@@ -17,7 +17,8 @@ pub struct HygieneGauges {
 }
 
 impl HygieneGauges {
-    /// Runs the report with its default thresholds in every namespace, and publishes the totals.
+    /// Runs the report with its default thresholds in every namespace, and publishes the totals. A
+    /// namespace that cannot be read is skipped, and counted in a gauge of its own.
     ///
     /// # Errors
     /// The tokens or the list of namespaces cannot be read.

@@ -18,7 +18,9 @@ use crate::roles;
 use crate::subject::assignable;
 
 impl Report {
-    /// Checks the live tokens of one namespace, or of all. Returns the policies that apply to them.
+    /// Adds the findings about the valid tokens of the namespace `only`, or of all namespaces.
+    /// Returns the policies of these tokens and their creators, by namespace. Returns an empty map
+    /// if no requested kind of finding needs the tokens.
     pub(super) async fn check_tokens(
         &mut self,
         reader: &mut Reader<'_>,

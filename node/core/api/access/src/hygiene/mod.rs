@@ -80,8 +80,8 @@ impl Report {
         })
     }
 
-    /// Runs all checks on the reader's namespace, except those of tokens. `held` has the policies
-    /// of its tokens, which therefore count as used.
+    /// Runs all checks on the reader's namespace, except the checks of tokens. `held` has the
+    /// policies of the namespace's tokens, which therefore count as used.
     async fn check_namespace(
         &mut self,
         reader: &mut Reader<'_>,
@@ -148,7 +148,8 @@ impl Report {
         }
     }
 
-    /// Adds a finding with the time that it refers to.
+    /// Adds a finding to the page, if its `kind` was requested. `time` is the time that the finding
+    /// refers to, such as a last use or an expiry.
     fn add(
         &mut self,
         kind: &str,

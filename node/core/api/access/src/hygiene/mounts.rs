@@ -105,7 +105,9 @@ impl Report {
         }
     }
 
-    /// Checks the age of a secret's oldest value. `written_ms` is the secret's last write, if known.
+    /// Adds a finding if a secret's oldest value is older than `max_age` or of unknown age, or if
+    /// `max_age` is not a duration. The secret's custom metadata overrides the mount's `max_age`,
+    /// and 0 turns the check off. `written_ms` is the secret's last write, if known.
     fn check_age(
         &mut self,
         reader: &mut Reader<'_>,
@@ -180,7 +182,7 @@ impl Report {
 
     /// Adds a finding if a secret or role was not used since the cutoff, and has no synced copy. An
     /// object that was never used counts from `created_ms` or, without that, from its first
-    /// recorded write.
+    /// recorded write. Does nothing if the access history is off.
     fn check_use(
         &mut self,
         kernel: &Kernel,
@@ -232,7 +234,7 @@ impl Report {
         Ok(())
     }
 
-    /// Returns a secret ID's expiry if that is near: within a day or the last quarter of its
+    /// Returns a secret ID's expiry if it is near: within a day or the last quarter of its
     /// lifetime, and within the requested period. A new secret ID of 30 days is thus no finding,
     /// nor is one for a single login.
     fn imminent_end_ms(&self, secret_id: &Value) -> Option<u64> {
@@ -289,7 +291,8 @@ impl Report {
     }
 }
 
-/// Whether the ages of a mount's secrets come from the access history.
+/// Returns whether the ages of a mount's secrets must come from the access history, which is so for
+/// a KV version 1 mount with a `max_age`.
 pub(super) fn needs_write_times(kernel: &Kernel, mount: &MountRecord) -> bool {
     let is_unversioned = mount.options.get("version").is_none_or(|version| version != "2");
     kernel.engines.facts(mount).stores_secrets && is_unversioned && max_age_ms(mount).is_some()

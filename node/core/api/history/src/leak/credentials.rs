@@ -32,7 +32,7 @@ pub(super) struct Found {
 }
 
 /// Looks up whether a credential is still valid, and whether it can be revoked. `compromised` has
-/// the credentials that the revocation covers.
+/// the keys of the credentials that the revocation covers.
 pub(super) async fn status(
     scope: &Scope<'_>,
     record: &Credential,
@@ -97,8 +97,8 @@ fn batch_status(
     })
 }
 
-/// Whether a leaked role ID is enough to log in: the role still has it, and requires no secret ID.
-/// A role in the trash cannot be read and may be restored, so for one this returns true.
+/// Returns whether a leaked role ID is enough to log in: the role still has it, and requires no
+/// secret ID. A role in the trash cannot be read and may be restored, so for one this returns true.
 async fn role_id_logs_in(
     scope: &Scope<'_>,
     tx: &mut Transaction,
@@ -147,8 +147,8 @@ fn lease_status(scope: &Scope<'_>, tx: &mut Transaction, id: &str) -> Result<Sta
     Ok(if is_queued { Status::Revoking } else { Status::Ended })
 }
 
-/// Whether a restore has removed a lease without revoking it. The history knows such a lease if a
-/// node still had its record in memory.
+/// Returns whether a restore has removed a lease without revoking it. The history knows such a
+/// lease if a node still had its record in memory.
 pub(super) fn is_discarded_lease(scope: &Scope<'_>, record: &Credential) -> Result<bool, Error> {
     Ok(record.kind() == Kind::Lease
         && tokens::discarded::contains(&mut scope.begin()?, record.created_ms)?)
@@ -163,7 +163,8 @@ pub(super) fn lease_error(scope: &Scope<'_>, id: &str) -> Result<String, Error> 
     Ok(leases::load_ended(scope.kernel, &mut scope.begin()?, &id)?.unwrap_or_default().error)
 }
 
-/// Revokes the credentials in one log entry.
+/// Revokes the credentials in one log entry. It retries after a conflict, and fails with `Busy`
+/// after `ATTEMPTS_MAX` attempts.
 pub(super) async fn revoke(scope: &Scope<'_>, batch: &[&Found]) -> Result<(), Error> {
     for _ in 0..ATTEMPTS_MAX {
         let mut tx = scope.begin()?;

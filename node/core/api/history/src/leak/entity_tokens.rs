@@ -67,7 +67,7 @@ struct Selection {
 impl Selection {
     /// Revokes the selected tokens of one namespace, and returns their number. It adds to `kept`
     /// the selected tokens that it could not revoke, and the other credentials that work without
-    /// the entity.
+    /// the entity, up to `KEPT_MAX` in all.
     async fn apply(
         &self,
         trace: &Trace<'_, '_>,

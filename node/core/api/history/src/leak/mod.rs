@@ -126,7 +126,8 @@ async fn find_active<'a>(
 }
 
 /// Revokes a batch of credentials, and returns how many were revoked. A batch that fails is retried
-/// one credential at a time, so that one failure does not leave the others active.
+/// one credential at a time, so that one failure does not leave the others active. Records each
+/// credential's error in `failures`. An outage stops it and is returned.
 async fn revoke_batch(
     scope: &Scope<'_>,
     batch: &[&Found],

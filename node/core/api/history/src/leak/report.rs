@@ -37,8 +37,8 @@ pub(super) struct Outcome {
     pub(super) failures: BTreeMap<String, String>,
 }
 
-/// Runs the trace, and builds a response with one page of each list. The counts and the window
-/// always cover the whole leak.
+/// Follows the leak through all namespaces of `trace`, and builds a response with one page of each
+/// list. The counts and the window always cover the whole leak.
 pub(super) async fn respond(
     mut trace: Trace<'_, '_>,
     outcome: Outcome,
@@ -189,8 +189,8 @@ impl Report {
         Ok(report)
     }
 
-    /// Adds a manual task for each mount that issues secret IDs or certificates. Those from before
-    /// `end_ms` have no recorded origin, so the leak may have created them.
+    /// Adds a manual task for each mount that issues secret IDs or certificates. Credentials from
+    /// before `end_ms` have no recorded origin, so the leak may have created them.
     fn add_untraced_mounts(&mut self, scope: &Scope<'_>, end_ms: u64) -> Result<(), Error> {
         for mount in scope.mounts.all() {
             let issued =
@@ -212,7 +212,8 @@ impl Report {
 
     /// Adds a manual task for each orphan token that was created while origins were not recorded,
     /// because the leak may have created it. `untraced` maps each namespace's ID to its path prefix
-    /// and that time range.
+    /// and that time range. If the search exceeds `TOKEN_SEARCH_MAX`, it adds a task which says
+    /// that the list is incomplete.
     async fn add_untraced_tokens(
         &mut self,
         trace: &Trace<'_, '_>,
@@ -358,6 +359,7 @@ impl Report {
 }
 
 /// Creates the empty page of one list, which starts at the list's position in the request's cursor.
+/// `list` is the list's index in the cursor.
 fn page<T>(subject: &Subject, list: usize, memory: &Charge) -> Result<Page<T>, Error> {
     let after = subject.cursor.as_ref().map_or("", |it| it.after[list].as_deref().unwrap_or(END));
     Ok(Page::new(after.to_owned(), subject.limit, memory.part(0)?))

@@ -33,7 +33,8 @@ impl Scope<'_> {
     }
 
     /// Finds the mount that issued a credential. It also searches the trash, because restoring a
-    /// mount restores its credentials. The commit fails if the mount is purged meanwhile.
+    /// mount restores its credentials. The commit fails if the mount is purged meanwhile. Returns
+    /// `None` if the mount was purged.
     pub(super) fn issuer(
         &self,
         tx: &mut Transaction,
@@ -53,7 +54,8 @@ impl Scope<'_> {
         Ok(None)
     }
 
-    /// Sends a POST, or without a body a GET, to an engine. `None` if the path is not found.
+    /// Sends a POST with `body`, or a GET without one, to a mount, without authorization. Returns
+    /// the response's data, or `None` if it has none or the path is not found.
     pub(super) async fn call(
         &self,
         tx: &mut Transaction,

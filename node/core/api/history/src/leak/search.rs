@@ -73,7 +73,8 @@ impl Leaked {
     }
 
     /// Finds the keys of `data` that have a leaked value. Also returns the secret in which the
-    /// first of those values was read.
+    /// first of those values was read. Values shorter than `VALUE_BYTES_MIN` are ignored, because
+    /// they occur in unrelated secrets.
     fn find(
         &self,
         kernel: &Kernel,
@@ -183,7 +184,8 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         Ok(())
     }
 
-    /// Searches the mounts of a namespace, including those in the trash.
+    /// Searches the mounts of a namespace, including the mounts in the trash, for leaked values. It
+    /// skips the secrets that the caller may not read.
     async fn namespace(
         &mut self,
         namespace: &Arc<NamespaceRecord>,
@@ -282,7 +284,8 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
     }
 
     /// Reads the metadata of a versioned secret, whose custom fields may contain a leaked value.
-    /// The result is empty if the secret is in the trash or cannot be read.
+    /// The result is empty if the metadata is not found or cannot be read. The latter marks the
+    /// report as incomplete.
     async fn metadata(&mut self, tx: &mut Transaction, mount: &MountRecord, name: &str) -> Bytes {
         let view = Arc::new(mount.view(&self.kernel.settings));
         let request = Request::internal(&format!("metadata/{name}"), self.call.now_ms, view);
@@ -297,7 +300,9 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         }
     }
 
-    /// Reports a version if it has a leaked value, and returns whether it has.
+    /// Passes a match to `self.report` if a secret's version contains a leaked value, and returns
+    /// whether it did. With the secret's first compared version, it also searches the custom
+    /// metadata.
     fn compare(
         &mut self,
         prefix: &str,

@@ -38,7 +38,7 @@ pub(super) fn fingerprints<'a>(reads: impl Iterator<Item = &'a Reads>) -> Vec<u3
     all
 }
 
-/// Whether the caller may read a secret, or could if it still existed.
+/// Returns whether the caller may read a secret, or could if it still existed.
 pub(super) fn is_readable(
     scope: &Scope<'_>,
     secret: &Object,
@@ -53,7 +53,8 @@ pub(super) fn is_readable(
     may_read(&format!("{}{}", mount.path, route.as_ref().map_or(&secret.path, |it| &it.0)))
 }
 
-/// Whether the access wrote a KV secret that still exists.
+/// Returns whether the access wrote a KV secret that still exists. A secret that cannot be read
+/// counts as existing.
 pub(super) async fn is_write(scope: &Scope<'_>, access: &Access) -> bool {
     yield_now().await;
     access.action() == Action::Write
@@ -74,16 +75,19 @@ pub(super) struct Values {
 }
 
 impl Values {
-    /// Collects the values that were read from one secret. `reads` are the reads under any of its
-    /// names, and those before `origins_ms` may have an older version's fingerprints.
+    /// Collects the fingerprints of the values that were read from one secret. `reads` are the
+    /// reads under any of its names. A read before `origins_ms` may have been recorded by an older
+    /// Conclave version, which took fewer fingerprints.
     pub(super) fn new(reads: &[&Reads], origins_ms: u64) -> Self {
         let is_old = reads.iter().any(|it| it.span.first_ms < origins_ms);
         let fingerprints = fingerprints(reads.iter().copied());
         Self { fingerprints, is_partial: reads.iter().any(|it| it.is_partial), is_old }
     }
 
-    /// Compares a secret's current values with those that were read. Returns its status, and the
-    /// keys that still have one of these values or one whose fingerprint is in `others`.
+    /// Compares a secret's current values with the values that the leak read. Returns its status,
+    /// and the keys that still have such a value or one whose fingerprint is in `others`. The
+    /// status is `Unknown` if the secret cannot be read, or missing fingerprints prevent a
+    /// decision.
     pub(super) async fn find_in(
         &self,
         scope: &Scope<'_>,
@@ -106,7 +110,7 @@ impl Values {
     }
 
     /// Reads the secret, and finds its keys that have a leaked value. Returns `None` if the secret
-    /// no longer exists.
+    /// no longer exists. Fails if the mount is a plugin or declares no route that reads the secret.
     async fn compare(
         &self,
         scope: &Scope<'_>,

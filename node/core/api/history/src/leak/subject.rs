@@ -59,7 +59,8 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    /// Validates the request, and finds the subject in the current state.
+    /// Validates the request, and looks up the leaked token or entity in the current state. A
+    /// subject that is not found is no error yet, because the history may know it.
     pub(super) async fn new(
         cx: &mut Context<'_>,
         body: Leak,
@@ -149,7 +150,8 @@ impl Subject {
         Ok(())
     }
 
-    /// Finds the subject in its namespace's history. Fails if it is unknown there too.
+    /// Finds the leaked credential or entity in its namespace's history and stored origins, and
+    /// adds its records to `self.credentials`. Fails if neither they nor the current state know it.
     pub(super) async fn find_in(
         &mut self,
         scope: &Scope<'_>,
@@ -190,7 +192,8 @@ impl Subject {
     }
 
     /// Searches one segment for the subject. It adds to `found` each record of the leaked
-    /// credential, and a partial record wherever that appears only as the caller of a request.
+    /// credential, and a partial record wherever the credential appears only as the caller of a
+    /// request.
     fn search(&mut self, segment: Segment, found: &mut Vec<Credential>) {
         let mut actors = Vec::from_iter(segment.activities.into_iter().map(|it| it.actor));
         for mut credential in segment.credentials {
@@ -251,7 +254,8 @@ impl Subject {
     }
 }
 
-/// Returns the name and value of the one field that identifies the subject.
+/// Returns the name and value of the one field that identifies the leaked credential or entity.
+/// Fails unless exactly one is set.
 fn selector(body: &Leak) -> Result<(&'static str, &str), Error> {
     let fields = [
         ("token", &body.token),

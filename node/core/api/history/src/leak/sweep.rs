@@ -33,8 +33,9 @@ pub(crate) struct Sweep {
 }
 
 impl Sweep {
-    /// Deletes unneeded origins in batches, until a batch has few of them or the round's limit is
-    /// reached. Returns whether the leader's next round should continue the sweep.
+    /// Deletes the origins of ended credentials without descendants in batches, until a batch has
+    /// few of them or the round's limit is reached. Returns whether the leader's next round should
+    /// continue the sweep. After a batch without any, it does nothing for `PAUSE_MS`.
     pub(crate) async fn run(
         &mut self,
         kernel: &Kernel,

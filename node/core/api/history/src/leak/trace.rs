@@ -110,7 +110,9 @@ impl<'a, 'b> Trace<'a, 'b> {
         })
     }
 
-    /// Searches the next namespace that is open to the caller.
+    /// Searches the next namespace in which the caller may send this request, and returns the
+    /// leak's effects there, or `None` after the last namespace. Skipping a namespace marks the
+    /// report as incomplete.
     pub(super) async fn next(&mut self) -> Result<Option<Part<'a>>, Error> {
         while let Some(namespace) = self.namespaces.get(self.done).cloned() {
             self.done += 1;
@@ -146,7 +148,8 @@ impl<'a, 'b> Trace<'a, 'b> {
         std::mem::take(&mut self.is_outdated)
     }
 
-    /// Whether a namespace outside the search may have accepted one of the leak's certificates.
+    /// Returns whether a namespace outside the search may have accepted one of the leak's
+    /// certificates.
     pub(super) async fn has_certificate_logins_elsewhere(&self) -> Result<bool, Error> {
         let (kernel, home) = (self.kernel, &self.call.location.namespace);
         if home.is_root() || self.subject.certificates.is_empty() {
@@ -287,8 +290,9 @@ impl<'a, 'b> Trace<'a, 'b> {
         Ok(all)
     }
 
-    /// Reads the credentials in a namespace's history. Returns those that a compromised entity has
-    /// or created, and the others grouped by the key of the credential that obtained them.
+    /// Reads the credentials in a namespace's history. Returns the credentials that a compromised
+    /// entity has or created, and the others grouped by the key of the credential that obtained
+    /// them. It omits most credentials from before the leak began.
     async fn recorded(
         &self,
         scope: &Scope<'_>,
@@ -320,7 +324,9 @@ impl<'a, 'b> Trace<'a, 'b> {
         visit.await.map(|()| (of_entity, children))
     }
 
-    /// Collects the accesses of the compromised tokens and entities since the leak began.
+    /// Collects the accesses of the compromised tokens and entities since the leak began. The
+    /// accesses of a compromised wrapping token count whatever their time, because its contents
+    /// leaked with it.
     pub(super) async fn accesses(
         &self,
         history: &Segments,
@@ -422,7 +428,8 @@ impl<'a, 'b> Trace<'a, 'b> {
             || actor.authors.iter().any(|author| self.has_authored(author))
     }
 
-    /// Whether the token or entity that configured a sync was already compromised at that time.
+    /// Returns whether the token or entity that configured a sync was already compromised at that
+    /// time.
     fn has_authored(&self, Author { token, entity_id, time_ms, .. }: &Author) -> bool {
         let of_token = token.get(..DIGEST_BYTES).and_then(|digest| self.sources.get(digest));
         let of_entity = self.subject.entity_ids.get(entity_id).map(|_| &self.subject.since_ms);
@@ -446,8 +453,8 @@ fn source_ms(record: &Credential, since_ms: u64) -> Option<u64> {
     }
 }
 
-/// Whether a credential is compromised, given that the one which obtained it has been since
-/// `since_ms`. A lease always is, because it ends with its token.
+/// Returns whether a credential is compromised, given that the credential which obtained it has
+/// been compromised since `since_ms`. A lease always is, because it ends with its token.
 fn counts(record: &Credential, since_ms: u64) -> bool {
     record.latest_ms() >= since_ms || record.kind() == Kind::Lease
 }

@@ -22,7 +22,9 @@ use crate::{declared, origins};
 const CERTIFICATE_BYTES_MAX: usize = 64 << 10;
 
 impl Recorder<'_> {
-    /// Returns the response's lease, and the credential that its route declares.
+    /// Returns the records of the credentials that the response issues: its lease, and the
+    /// credential that its route declares. For a request without a token, it returns only those of
+    /// a login.
     pub(super) fn issued(&self, tx: &mut Transaction) -> Result<Vec<Credential>, Error> {
         let &Observed { mount, caller, response, path, now_ms, .. } = self.seen;
         let mut all = match self.effects.issues {
@@ -38,7 +40,7 @@ impl Recorder<'_> {
         Ok(all)
     }
 
-    /// Whether every cluster member can decode this kind of credential. Newer kinds are not
+    /// Returns whether every cluster member can decode this kind of credential. Newer kinds are not
     /// recorded until the feature level allows it.
     fn is_known(&self, credential: &Credential) -> bool {
         credential.kind() <= Kind::SshCertificate || origins::are_stored(&self.sink.kernel)
@@ -147,8 +149,9 @@ impl Recorder<'_> {
         Some((Credential { expires_ms, entity_id: token.entity_id.clone(), ..request }, token))
     }
 
-    /// Counts the use of a login's role and secret ID, and returns the credential that it
-    /// presented. Fails if a leak revocation has denied that credential.
+    /// Counts the use of a login's role and secret ID. Returns the certificate, secret ID or role
+    /// ID that the login presented, or `None` for any other login. Fails if a leak revocation has
+    /// denied that credential.
     fn login(
         &self,
         tx: &mut Transaction,

@@ -119,7 +119,8 @@ pub(crate) struct Recorder<'a> {
 }
 
 impl Recorder<'_> {
-    /// Records a request. Returns whether it may have added an origin or an inbox row.
+    /// Records a successful request's accesses, and the credentials and copies that it created.
+    /// Returns whether it may have added an origin or an inbox row.
     pub(crate) fn record(
         sink: &Sink,
         seen: &Observed<'_>,
@@ -212,9 +213,9 @@ impl Recorder<'_> {
         Ok(())
     }
 
-    /// Whether a field that the route declares as secret has a non-empty string in the response. A
-    /// write that returns one, such as the generation of an exportable key, also counts as an
-    /// export.
+    /// Returns whether a field that the route declares as secret has a non-empty string in the
+    /// response. A write that returns one, such as the generation of an exportable key, also counts
+    /// as an export.
     fn returns_secret(&self) -> bool {
         let data = self.seen.response.data.as_deref().unwrap_or_default();
         self.effects.issues.is_none()
@@ -265,6 +266,7 @@ impl Recorder<'_> {
     }
 
     /// Adds the credentials to the request's log entry if it has one, and otherwise to the buffer.
+    /// If the history is off, nothing is buffered.
     ///
     /// An orphan batch token that another token creates is always committed, even if the request
     /// writes nothing else. Only this record links the two tokens, so losing it in a crash would
@@ -290,8 +292,8 @@ impl Recorder<'_> {
         Ok(())
     }
 
-    /// Records each secret that the request copied, as a write that names its source, so that a
-    /// leak report can follow a value to its copies.
+    /// Records each secret that the request copied, as a write that names the original secret, so
+    /// that a leak report can follow a value to its copies.
     fn store_copies(&self, tx: &mut Transaction) -> Result<(), Error> {
         let mut entries = Vec::new();
         for detail in self.seen.details {

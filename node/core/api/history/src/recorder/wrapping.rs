@@ -21,7 +21,9 @@ use crate::{declared, origins};
 const HELD_MAX: usize = 8;
 
 impl Sink {
-    /// Records a new wrapping token. If `source` is one too, the new token takes over its contents.
+    /// Records the new wrapping token `new` as created by the token `source`. If `source` is a
+    /// wrapping token too, as in a rewrap, the credentials that it holds are also recorded as
+    /// obtained by `new`.
     pub(crate) fn wrapped(
         &self,
         source: HashedToken<'_>,
@@ -54,8 +56,8 @@ fn obtained((hash, token): HashedToken<'_>, obtained_ms: u64) -> Credential {
     Credential { obtained_ms, ..Credential::of_token(hash, token) }
 }
 
-/// Whether wrapped data is an invitation. An invitation has only names and IDs, so wrapping it is
-/// not recorded as a read of a secret.
+/// Returns whether wrapped data is an invitation. An invitation has only names and IDs, so wrapping
+/// it is not recorded as a read of a secret.
 fn is_invitation(data: &[u8]) -> bool {
     serde_json::from_slice::<BTreeMap<&str, IgnoredAny>>(data)
         .is_ok_and(|it| it.contains_key("may_enroll") && it.contains_key("mount_accessor"))
@@ -67,9 +69,9 @@ struct Acceptance {
 }
 
 impl Recorder<'_> {
-    /// Records the accesses of a link's token. Creating a shared link counts as a read of its data
-    /// by the wrapping token, and accepting an invitation counts as a write of the person's
-    /// password by the invitation's token.
+    /// Records the accesses of the token in a shared link or invitation. Creating a shared link
+    /// counts as a read of its data by the wrapping token, and accepting an invitation counts as a
+    /// write of the person's password by the invitation's token.
     pub(super) fn count_for_link(&self, tx: &mut Transaction) -> Result<(), Error> {
         let (seen, barrier) = (self.seen, &self.sink.kernel.barrier);
         match (seen.path, &seen.response.data, seen.details) {
@@ -102,8 +104,8 @@ impl Recorder<'_> {
         Ok(())
     }
 
-    /// Whether the response may be stored in a wrapping token. That includes every response of an
-    /// undeclared route, because a plugin can wrap one that the client did not ask to wrap.
+    /// Returns whether the response may be stored in a wrapping token. That includes every response
+    /// of an undeclared route, because a plugin can wrap one that the client did not ask to wrap.
     pub(super) fn may_be_wrapped(&self) -> bool {
         let seen = self.seen;
         (seen.request.wrap.is_some() || seen.holder.is_some() || seen.effects.is_none())

@@ -108,7 +108,8 @@ impl Report {
     }
 
     /// Adds a row for each secret that the leaked credential never read, but that contains a value
-    /// which it read elsewhere.
+    /// which it read elsewhere. It also completes the rows of changed secrets, which wait for this
+    /// search.
     pub(super) async fn add_matches(&mut self, trace: &mut Trace<'_, '_>) -> Result<(), Error> {
         let Self { leaked, unsettled, secrets, manual, .. } = self;
         let (kernel, call, wall) = (trace.kernel, trace.call, trace.reader.wall);

@@ -18,7 +18,7 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
         breaches.push(format!("{PAGE} does not list `{command}`"));
     }
     for command in documented.difference(&existing) {
-        breaches.push(format!("{PAGE} lists `{command}`, which does not exist"));
+        breaches.push(format!("{PAGE} lists `{command}`, which has no golden help file"));
     }
     Ok(())
 }
@@ -75,7 +75,7 @@ mod tests {
         check(root.path(), &mut breaches).unwrap();
         let expected = [
             "docs/reference/cli.md does not list `conclave kv get`",
-            "docs/reference/cli.md lists `conclave kv got`, which does not exist",
+            "docs/reference/cli.md lists `conclave kv got`, which has no golden help file",
         ];
         assert_eq!(breaches, expected);
     }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::cluster::text;
 use super::dice::Dice;
 use super::setup::Namespace;
-use super::timeline::Acknowledged;
+use super::timeline::{Acknowledged, Revocation};
 
 /// Identifies a credential. It comes from the seed of its step, so shrinking does not change it.
 pub(super) type Id = u64;
@@ -123,6 +123,8 @@ pub(super) struct Record {
     /// The credentials whose creation or unwrapping a restore or promotion has discarded.
     pub(super) discarded: BTreeSet<Id>,
     pub(super) acknowledged: Acknowledged,
+    /// The revocations that a promotion lost and its repair repeated.
+    pub(super) repaired: BTreeSet<Revocation>,
 }
 
 impl Record {

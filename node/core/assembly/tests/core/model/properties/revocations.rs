@@ -8,7 +8,8 @@ use super::leak;
 use crate::model::actions::roles::{self, MEMBER};
 use crate::model::actions::sync;
 use crate::model::cluster::{items, text};
-use crate::model::record::Kind;
+use crate::model::record::{Credential, Kind};
+use crate::model::setup::TEAM;
 use crate::model::timeline::{Lost, Revocation};
 use crate::model::world::World;
 
@@ -38,10 +39,14 @@ pub(crate) fn check_restore(world: &mut World, lost: &Lost, output: &Value) {
             _ if is_named(world, revocation, &output.to_string()) => continue,
             Revocation::Roles => Some("a role was taken away since the restored backup"),
             Revocation::Source(..) => Some("a sync source was removed since the restored backup"),
-            // A restore does list certificates, and does refuse newer tokens.
-            Revocation::Credential(id) => (world.record.credential(id).kind != Kind::Certificate
-                && !lost.credentials.contains(&id))
-            .then_some("a credential was revoked since the restored backup"),
+            Revocation::Credential(id) if world.record.credential(id).kind == Kind::Certificate => {
+                let cause =
+                    "a repair repeated the certificate's revocation since the restored backup";
+                world.record.repaired.contains(&revocation).then_some(cause)
+            }
+            // A restore does refuse newer tokens.
+            Revocation::Credential(id) => (!lost.credentials.contains(&id))
+                .then_some("a credential was revoked since the restored backup"),
         };
         world.violate_after(cause, STAYS, describe(world, revocation));
     }
@@ -59,10 +64,16 @@ pub(crate) fn check_repair(world: &mut World, lost: &Lost, before: &[Revocation]
             continue;
         }
         if after.contains(&revocation) {
-            world.violate(STAYS, describe(world, revocation));
+            let is_team_token = matches!(revocation, Revocation::Credential(id)
+                if is_token_of_team(world.record.credential(id)));
+            let cause = (is_team_token
+                && open.iter().any(|it| it.contains("restored-namespaces/")))
+            .then_some("the old cluster restored the token's namespace from the trash");
+            world.violate_after(cause, STAYS, describe(world, revocation));
             continue;
         }
         world.record.acknowledged.revocations.insert(revocation);
+        world.record.repaired.insert(revocation);
         if before.contains(&revocation) {
             world.events.push("a lost revocation that a repair repeats");
         }
@@ -82,6 +93,11 @@ pub(crate) fn check_links(world: &mut World, response: &Value) {
             world.violate_after(cause, STAYS, describe(world, link));
         }
     }
+}
+
+fn is_token_of_team(credential: &Credential) -> bool {
+    credential.origin.namespace == TEAM
+        && (credential.kind.is_token() || credential.kind == Kind::WrappingToken)
 }
 
 fn is_undone(world: &World, revocation: Revocation) -> bool {

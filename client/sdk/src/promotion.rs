@@ -6,8 +6,7 @@ use conclave_routes::fields::Boolean;
 use conclave_routes::status::{
     PREVIEW_PROMOTION, PROMOTE, PromoteRequest, Promotion, PromotionQuery,
 };
-use conclave_routes::{Call, Method};
-use serde::Deserialize as _;
+use conclave_routes::{Call, Method, ResponseData as _, UNEXPECTED};
 use serde_json::Value;
 
 use crate::cluster::Route;
@@ -31,9 +30,8 @@ impl Operator {
     ) -> Result<Value, Error> {
         let query = PromotionQuery { region: region.map(str::to_owned) };
         let document = self.call_promotion(address, PREVIEW_PROMOTION.call(&[], &query)).await?;
-        let status = Promotion::deserialize(&document).map_err(|_| Error::Answer {
-            message: "the response has an unexpected form".to_owned(),
-        })?;
+        let status = Promotion::parse(&document)
+            .ok_or_else(|| Error::Answer { message: UNEXPECTED.into() })?;
         if region.is_some() && status.possible && status.region.is_none() {
             let message = "this node's version cannot limit a promotion to a region".to_owned();
             return Err(Error::Config { message });

@@ -6,11 +6,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::LogicalResponse;
+use conclave_routes::{ResponseData, UNEXPECTED};
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -46,10 +46,9 @@ pub(super) fn value(json: &[u8]) -> Value {
     serde_json::from_slice(json).unwrap_or_default()
 }
 
-/// Parses the data of a typed route. A response without data gives the type's default.
-pub(super) fn typed<T: DeserializeOwned + Default>(json: &[u8]) -> Result<T, Status> {
-    let data = if json.is_empty() { Ok(T::default()) } else { serde_json::from_slice(json) };
-    data.map_err(|_| Status::unavailable("the response has an unexpected form"))
+/// Parses the data of a typed route.
+pub(super) fn typed<T: ResponseData>(json: &[u8]) -> Result<T, Status> {
+    T::parse(&value(json)).ok_or_else(|| Status::unavailable(UNEXPECTED))
 }
 
 pub(super) fn text(value: &Value) -> String {

@@ -13,7 +13,10 @@ fn a_response_without_its_routes_fields_is_no_success_and_no_all_clear() {
         let server = Fake::start(body.clone(), |body, _| (200, body.clone()));
         for command in COMMANDS {
             let mut cli = Command::new(built("conclave"));
-            cli.env_clear().env("HOME", home.path()).env("CONCLAVE_TOKEN", "token");
+            cli.env_clear()
+                .env("HOME", home.path())
+                .env("CONCLAVE_TOKEN", "token")
+                .env("VAULT_MAX_RETRIES", "0");
             let output = cli.env("CONCLAVE_ADDR", &server.url).args(command.split(' ')).output();
             let output = output.unwrap();
             let error = String::from_utf8_lossy(&output.stderr);

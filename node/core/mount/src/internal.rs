@@ -4,3 +4,10 @@ pub use crate::coverage::{Claim, Coverage, SyncSource};
 pub use crate::facts::{Facts, Logins};
 pub use crate::meaning::Meaning;
 pub use crate::router::handler::Takes;
+
+/// The kind of the finding about a password that the old cluster changed. The core then also reports
+/// what the old password has obtained.
+pub const CHANGED_PASSWORD: &str = "password";
+
+/// Like [`CHANGED_PASSWORD`], for a role ID or the secret IDs of a role.
+pub const REPLACED_CREDENTIAL: &str = "replaced-credential";

@@ -1,5 +1,6 @@
 //! Role IDs and secret IDs across a forced promotion. The core repairs the settings of roles.
 
+use conclave_mount::internal::REPLACED_CREDENTIAL;
 use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_mount::{Context, EngineError, Storage, trash};
 
@@ -70,7 +71,7 @@ fn role_in_trash(
         lost.report(Finding::new(
             Severity::Warning,
             Status::Repaired,
-            "replaced-credential",
+            REPLACED_CREDENTIAL,
             object,
             consequence,
         ));
@@ -120,8 +121,7 @@ fn reissue(
     path: &str,
     consequence: &str,
 ) -> Finding {
-    let kind =
-        if severity == Severity::Critical { "replaced-credential" } else { "lost-credential" };
+    let kind = if severity == Severity::Critical { REPLACED_CREDENTIAL } else { "lost-credential" };
     Finding::new(severity, Status::NeedsOperator, kind, path, consequence)
         .remedy(remedy(path.into()))
 }

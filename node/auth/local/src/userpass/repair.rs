@@ -1,5 +1,6 @@
 //! Ends the passwords that the old cluster replaced before a forced promotion was repaired.
 
+use conclave_mount::internal::CHANGED_PASSWORD;
 use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_mount::{Context, EngineError, trash};
 
@@ -29,7 +30,7 @@ pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
             let finding = Finding::new(
                 Severity::Critical,
                 Status::NeedsOperator,
-                "password",
+                CHANGED_PASSWORD,
                 lost.path,
                 consequence,
             );
@@ -54,7 +55,7 @@ fn end_in_trash(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), Engi
         lost.report(Finding::new(
             Severity::Warning,
             Status::Repaired,
-            "password",
+            CHANGED_PASSWORD,
             lost.path,
             consequence,
         ));

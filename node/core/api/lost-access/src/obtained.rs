@@ -7,6 +7,7 @@ use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, ErrorCode};
 use conclave_lost_writes::AreaContext;
+use conclave_mount::internal::{CHANGED_PASSWORD, REPLACED_CREDENTIAL};
 use conclave_mount::repair::{Finding, Leaked, LostRow, Remedy, Severity, Status};
 
 use crate::findings;
@@ -66,7 +67,8 @@ pub(crate) async fn with_replaced_credential(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
 ) -> Result<(), Error> {
-    if lost.findings().iter().any(|it| matches!(&*it.kind, "password" | "replaced-credential")) {
+    if lost.findings().iter().any(|it| matches!(&*it.kind, CHANGED_PASSWORD | REPLACED_CREDENTIAL))
+    {
         lost.report(findings::restricted(
             &object(lost),
             "The credential that the old cluster replaced is refused here too.",

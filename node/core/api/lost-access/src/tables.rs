@@ -92,6 +92,7 @@ fn mount_path(mount: &MountRecord) -> String {
 
 /// Whether an auth mount has an external group that may restrict its members. Disabling the mount
 /// would empty that group, and its members could use their other logins without the restriction.
+/// It is also true if there are too many groups to check.
 async fn has_restricting_group(
     cx: &mut AreaContext<'_>,
     mount: &MountRecord,

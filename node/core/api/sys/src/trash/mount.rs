@@ -32,7 +32,7 @@ struct DeletedMount {
 }
 
 /// Puts a mount that is being disabled into the trash. Returns `false` if the trash is off or the
-/// disk is full.
+/// disk is full. Its guard, if it has one, is stored either way.
 pub(crate) fn keep(
     cx: &mut Context<'_>,
     mount: &MountRecord,

@@ -116,7 +116,8 @@ impl<'a> Opening<'a> {
         Ok(this)
     }
 
-    /// Sets what an entry outside any mount opens. The match is exhaustive, so that a new kind must
+    /// For an entry that belongs to no mount, records how restoring it could widen access: through
+    /// logins, an identity, a namespace or paths. The match is exhaustive, so that a new kind must
     /// decide.
     fn narrow_to_system_object(
         &mut self,

@@ -40,7 +40,8 @@ impl Promote {
             operator.reset_promotion(&address).await?;
             return Ok(Output::success(format, "Discarded the submitted key shares."));
         }
-        let (mut status, mut keys) = (parse(Value::Null)?, self.keys.clone());
+        let mut status = Typed { data: Promotion::default(), response: Response::default() };
+        let mut keys = self.keys.clone();
         let region = self.region.as_deref();
         if keys.is_empty() {
             status = parse(operator.promotion_status_in(&address, region).await?)?;

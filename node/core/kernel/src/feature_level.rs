@@ -2,7 +2,7 @@
 
 /// The feature level of this version. Storage format 1 has level 0. A release that adds a format
 /// which older members cannot process raises it by one.
-pub const FEATURE_LEVEL: u32 = 6;
+pub const FEATURE_LEVEL: u32 = 7;
 
 /// The name of the cluster secret that stores the cluster's level.
 pub const FEATURE_LEVEL_RECORD: &str = "feature-level";

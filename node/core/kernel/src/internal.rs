@@ -1,5 +1,7 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
+pub use conclave_records::internal::safeguards;
+
 pub use crate::endpoint::typed::{Data, data_of, typed};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it

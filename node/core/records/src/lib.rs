@@ -5,6 +5,8 @@
 
 pub mod catalog;
 pub mod cluster_secrets;
+#[doc(hidden)]
+pub mod internal;
 pub mod pause;
 pub mod reserve;
 pub mod rows;

@@ -46,6 +46,7 @@ pub(crate) async fn serve(
     if let Ok(response) = &mut response {
         host.keep_removed(path)?;
         response.warnings.extend(host.trash_warning.map(str::to_owned));
+        response.warnings.extend(host.key_warning.map(str::to_owned));
     }
     let (details, issue, kept, records) = (host.login, host.issue, host.kept, host.records_call);
     follow_up.login_private = details.private.clone();

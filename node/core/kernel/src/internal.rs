@@ -3,6 +3,7 @@
 pub use conclave_records::internal::safeguards;
 
 pub use crate::endpoint::typed::{Data, data_of, typed};
+pub use crate::engine_host::trial::admit_new_key;
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
 /// is the version of the API. Some of their parsers reject a dot after the `+`.

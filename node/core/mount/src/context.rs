@@ -182,6 +182,14 @@ pub trait Host: Storage {
         Ok(())
     }
 
+    /// See [`Context::admit_new_key`].
+    ///
+    /// # Errors
+    /// As that function.
+    fn admit_new_key(&mut self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// See [`Context::refuse_on_copy`].
     ///
     /// # Errors
@@ -524,6 +532,15 @@ impl<'a> Context<'a> {
     /// `InvalidRequest` during that period.
     pub fn refuse_in_trial(&mut self) -> Result<(), EngineError> {
         self.backend.host().refuse_in_trial()
+    }
+
+    /// Adds a warning to the response during the trial period after an import. Call it before a
+    /// request stores a new key, which Vault would lack.
+    ///
+    /// # Errors
+    /// `InvalidRequest` during that period if the cluster setting `safeguards` is on.
+    pub fn admit_new_key(&mut self) -> Result<(), EngineError> {
+        self.backend.host().admit_new_key()
     }
 
     /// The node's plugin host; `None` if it has no plugin directory.

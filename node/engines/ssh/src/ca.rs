@@ -99,6 +99,7 @@ impl CaRequest {
         if given(self.managed_key_name).or(given(self.managed_key_id)).is_some() {
             return Err(EngineError::invalid("managed keys are not supported"));
         }
+        cx.admit_new_key()?;
         let key_type = keys::key_type(self.key_type.as_deref(), self.key_bits);
         let (mut ca, warnings) = match (given(self.private_key), given(self.public_key)) {
             (Some(private), public) => {

@@ -256,6 +256,8 @@ impl Key {
         {
             self.used_steps.clone_from(&old.used_steps);
             self.created_ms = old.created_ms;
+        } else {
+            cx.admit_new_key()?;
         }
         cx.store(&row(cx), &self)
     }

@@ -2,6 +2,7 @@
 
 use conclave_jose::Algorithm;
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::admit_new_key;
 use conclave_kernel::{Error, Response};
 use conclave_mount::Hint;
 use conclave_mount::fields::{DurationMs, Object, StringList};
@@ -46,11 +47,13 @@ pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
         key.next_rotation_ms = rotation_ms;
     }
     let needs_pairs = before.is_none_or(|before| before.algorithm != key.algorithm);
+    let mut response = Response::empty();
     if needs_pairs {
+        response.warnings.extend(admit_new_key(cx.tx)?.map(str::to_owned));
         begin(cx, &mut key).await?;
     }
     store::put(cx.tx, &name, &key)?;
-    Ok(Response::empty())
+    Ok(response)
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -90,6 +93,7 @@ pub(crate) async fn rotate(
     let key = store::load(cx.tx, &name)?;
     let mut key: KeyRecord =
         key.ok_or_else(|| Error::invalid(format!("no named key found at {name:?}")))?;
+    let warnings = Vec::from_iter(admit_new_key(cx.tx)?.map(str::to_owned));
     let now_ms = cx.call.now_ms;
     if key.signing.is_none() {
         begin(cx, &mut key).await?;
@@ -98,7 +102,7 @@ pub(crate) async fn rotate(
         key.rotate(cx.tx, &fresh, verification_ttl.map(|DurationMs(ms)| ms), now_ms)?;
     }
     store::put(cx.tx, &name, &key)?;
-    Ok(Response::empty())
+    Ok(Response { warnings, ..Response::empty() })
 }
 
 /// Loads a key for signing. The built-in key's pairs are generated on first use.

@@ -4,6 +4,7 @@ mod job_record;
 mod job_report;
 pub(crate) mod jobs;
 mod password_check;
+pub(crate) mod trial;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,6 +74,8 @@ pub(crate) struct MountHost<'a> {
     pub(crate) removed: Option<trash::Removed>,
     /// The warning if a deletion bypassed the trash, or frees no space on a full disk.
     pub(crate) trash_warning: Option<&'static str>,
+    /// The warning if the request has stored a key that Vault lacks.
+    pub(crate) key_warning: Option<&'static str>,
     /// Receives the details of a request's effects.
     pub(crate) deferred: Option<&'a Deferred>,
     /// A job's name for logs and metrics, if the engine has set one.
@@ -107,6 +110,7 @@ impl<'a> MountHost<'a> {
             kept: None,
             removed: None,
             trash_warning: None,
+            key_warning: None,
             deferred: None,
             job_label: None,
             release_connection: None,
@@ -348,6 +352,11 @@ impl Host for MountHost<'_> {
 
     fn refuse_in_trial(&self) -> Result<(), Error> {
         Pause::at(self.tx)?.refuse_in_trial()
+    }
+
+    fn admit_new_key(&mut self) -> Result<(), Error> {
+        self.key_warning = trial::admit_new_key(self.tx)?;
+        Ok(())
     }
 
     fn refuse_on_copy(&self) -> Result<(), Error> {

@@ -153,6 +153,9 @@ impl CatalogRecord {
         key: &PrivateKey,
         name: &str,
     ) -> Result<KeyRecord> {
+        if self.key_for(key.public_key()).is_none() {
+            cx.admit_new_key()?;
+        }
         let id = make_id(cx);
         self.add_key_as(cx, &id, key, name)
     }

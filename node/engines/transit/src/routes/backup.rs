@@ -79,6 +79,7 @@ pub(crate) async fn restore(
         let effect = "only the replaced key, which is in the trash if that is on, has";
         response.warnings.extend(numbering::twins_warning(&replaced.settings, effect, |_| true));
     }
+    cx.admit_new_key()?;
     key.settings.restored = Some(Event { time_ms: cx.wall_time_ms(), version: key.latest.number });
     store::create(&mut cx, name, &key, older)?;
     Ok(response)

@@ -94,6 +94,7 @@ pub(crate) async fn key(mut cx: Context<'_>, body: ImportRequest) -> Result<Resp
         if kind == Kind::Hmac {
             settings.key_size = latest.secret.len() as u64;
         }
+        cx.admit_new_key()?;
         store::create(&mut cx, name, &KeyRecord { settings, latest }, Vec::new())?;
         let mut response = source.response();
         let has_context = is_given(body.context.as_deref());

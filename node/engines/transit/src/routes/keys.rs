@@ -143,6 +143,7 @@ pub(super) async fn generate(
              restore discarded; restore or import it, or delete this mount's reserved-keys/{name}"
         )));
     }
+    cx.admit_new_key()?;
     let mut latest = make_version(cx, settings.kind()?, settings.key_size).await?;
     latest.created_ms = cx.wall_time_ms();
     let mut key = KeyRecord { settings, latest };

@@ -14,6 +14,7 @@ mod policy_versions;
 mod quotas;
 mod tools;
 mod trash;
+mod trial;
 mod ui_headers;
 mod user_interface;
 mod version_history;

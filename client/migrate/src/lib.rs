@@ -32,6 +32,12 @@ pub use trial::{predict, rehearse};
 use crate::pass::{Outcome, Pass, Scope};
 use crate::reader::Reader;
 
+/// Items for the other crates of this workspace. They are outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::back::check_paused;
+}
+
 /// Settings of a migration.
 #[derive(Debug, Clone)]
 pub struct Options {

@@ -112,3 +112,18 @@ impl Reader {
         }
     }
 }
+
+/// Some routes return 400 or 405 for an object that does not exist.
+pub(crate) fn absent_if_invalid(
+    read: Result<Option<Value>, Error>,
+) -> Result<Option<Value>, Error> {
+    use ErrorCode::{InvalidRequest, UnsupportedOperation};
+    match read {
+        Err(Error::Source(cause) | Error::Target(cause))
+            if matches!(cause.code(), Some(InvalidRequest | UnsupportedOperation)) =>
+        {
+            Ok(None)
+        }
+        read => read,
+    }
+}

@@ -3,6 +3,7 @@
 //! A credential of the baseline that Conclave no longer has was revoked, used up or has expired.
 
 use conclave_inventory::Kind;
+use conclave_x509::Certificate;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -34,17 +35,13 @@ impl<'a> Grants<'a> {
         Ok(match (object.kind, exists) {
             (Kind::Revocation, [false, true, false]) => self.revoke_certificate(object).await?,
             (Kind::Revocation, [false, true, true]) => Outcome::Equal,
-            (Kind::Certificate, [false, true, false]) => {
-                object.manual("it stays valid, but revoking it needs the certificate itself")
-            }
+            (Kind::Certificate, [false, true, false]) => object.manual(NEW_CERTIFICATE),
             (Kind::Revocation | Kind::Certificate, _) => Outcome::Skipped,
-            (Kind::Lease, [false, true, _]) => {
-                object.manual("nothing will revoke this lease; revoke it before you stop Conclave")
-            }
+            (Kind::Lease, [false, true, _]) => object.manual(NEW_LEASE),
             (_, [false, true, _]) => object.manual("its client needs a new credential"),
             (_, [true, false, false]) => Outcome::Equal,
+            (Kind::Lease, [true, ..]) => self.copy_lease(object).await?,
             (_, [true, true, false]) => Outcome::Noted(Status::Manual, ENDED.into()),
-            (Kind::Lease, [true, _, true]) => self.copy_lease(object).await?,
             (Kind::Token, [true, true, true]) => self.note_orphan(object).await?,
             (Kind::Token, [true, false, true]) => self.revoke_token(object).await?,
             (Kind::SecretId, [true, false, true]) => {
@@ -83,22 +80,28 @@ impl<'a> Grants<'a> {
         }
     }
 
-    /// Conclave still lists a revoked lease while the revocation of its credential is pending.
+    /// Removes a lease that has ended in Conclave. Conclave lists it until its credential is gone,
+    /// so only for a listed one does a failure in Vault mean that the credential still works.
     async fn copy_lease(&self, object: Object<'_>) -> Result<Outcome, Error> {
         let id = object.path.trim_start_matches("sys/leases/lookup/");
         let query = json!({"lease_id": id});
         if let Some(lease) = self.conclave.look_up(Query::Lease, &query).await? {
-            return Ok(match self.is_renewed(&lease) {
-                true => Outcome::Noted(Status::Manual, RENEWED.into()),
-                false => Outcome::Skipped,
+            return Ok(match object.vault {
+                None => Outcome::Noted(Status::Manual, ENDED.into()),
+                Some(_) if self.is_renewed(&lease) => {
+                    Outcome::Noted(Status::Manual, RENEWED.into())
+                }
+                Some(_) => Outcome::Skipped,
             });
         }
         match self.vault.look_up(Query::Lease, &query).await? {
             None => Ok(Outcome::Equal),
             Some(lease) if self.is_renewed(&lease) => Ok(conflict("it was renewed")),
-            Some(_) => {
+            Some(_) if object.now.is_some() => {
                 self.revoke("sys/leases/revoke", json!({"lease_id": id, "sync": true})).await
             }
+            // Vault always calls the engine, whose statements may fail without the credential.
+            Some(_) => self.revoke(&format!("sys/leases/revoke-force/{id}"), json!({})).await,
         }
     }
 
@@ -106,13 +109,34 @@ impl<'a> Grants<'a> {
     async fn revoke_certificate(&self, object: Object<'_>) -> Result<Outcome, Error> {
         let (pass, mount, serial) = (self.vault.pass, object.mount, object.name());
         let path = self.vault.full(&format!("{mount}cert/{serial}"));
+        let stored = pass.source.object(&path).await?.unwrap_or_default();
+        let certificate = certificate_in(&stored);
         let body = if pass.target.object(&path).await?.is_some() {
             json!({"serial_number": serial})
+        } else if let Some(certificate) = &certificate
+            && !self.has_issuer(mount, certificate).await?
+        {
+            return Ok(object.manual(NO_ISSUER));
         } else {
-            let stored = pass.source.object(&path).await?.unwrap_or_default();
             json!({"certificate": stored["certificate"]})
         };
-        self.revoke(&format!("{mount}revoke"), body).await
+        let revoked = self.revoke(&format!("{mount}revoke"), body).await?;
+        // Vault ignores an expired certificate. It is sent anyway, in case this clock is wrong.
+        let now = Timestamp::now().as_second().unsigned_abs();
+        let is_expired = certificate.is_some_and(|it| it.not_after < now + EXPIRY_MARGIN_S);
+        Ok(if is_expired { Outcome::Skipped } else { revoked })
+    }
+
+    /// Whether one of the issuers of Vault's mount has signed the certificate.
+    async fn has_issuer(&self, mount: &str, certificate: &Certificate) -> Result<bool, Error> {
+        let (vault, mount) = (&self.vault.pass.target, self.vault.full(mount));
+        for id in vault.list(&format!("{mount}issuers/")).await? {
+            let issuer = vault.object(&format!("{mount}issuer/{id}")).await?.unwrap_or_default();
+            if certificate_in(&issuer).is_some_and(|it| certificate.is_signed_by(&it)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn revoke(&self, route: &str, body: Value) -> Result<Outcome, Error> {
@@ -126,6 +150,19 @@ impl<'a> Grants<'a> {
     }
 }
 
+fn certificate_in(response: &Value) -> Option<Certificate> {
+    Certificate::from_pem(text(response, "certificate")).ok()
+}
+
+/// Vault also ignores a certificate in its last seconds.
+const EXPIRY_MARGIN_S: u64 = 5;
+
+const NEW_LEASE: &str = "nothing will revoke this lease; run `conclave lease revoke -sync ID` before \
+    you stop Conclave, and see `conclave lease failing` if it stays";
+const NEW_CERTIFICATE: &str = "it stays valid; to revoke it later, read MOUNT/cert/SERIAL in \
+    Conclave, and run `vault write MOUNT/revoke certificate=@FILE`";
+const NO_ISSUER: &str = "Vault lacks the CA that signed this certificate, so only Conclave's CRL \
+    lists it; import that CA there and run again, or have verifiers stop trusting it";
 const ENDED: &str = "this works in Conclave, but Vault has expired or revoked it; its client needs a \
     new credential";
 const ORPHANED: &str = "this token outlived its parent in Conclave, but the copy revokes it in Vault \

@@ -5,11 +5,14 @@
 //! and so does what the import left out. A run records its [`copies`] in Conclave, so that the next one
 //! does not take them for changes in Vault.
 //!
+//! Conclave's data is never changed. It is the replaced state, and keeps whatever a report only names.
+//!
 //! Here the source of a [`Pass`] is Conclave, and its target is Vault.
 
 mod namespace;
 
 mod grants;
+mod keys;
 mod objects;
 mod policies;
 mod secrets;
@@ -22,7 +25,7 @@ use std::cell::RefCell;
 
 use conclave_inventory::Kind;
 use conclave_sdk::Client;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::fields::text;
 use crate::pass::Pass;
@@ -94,7 +97,17 @@ pub async fn copy_back(
             Err(error) => report.note("/", Status::Failed, &format!("not verified: {error}")),
         }
     }
+    report.note("/", Status::Manual, KEEP_CONCLAVE);
     Ok(report)
+}
+
+/// Checks that Conclave has served clients and is paused now, which a copy needs and a plan does not.
+///
+/// # Errors
+/// It has not, or is unreachable.
+pub async fn check_paused(conclave: &Client) -> Result<(), Error> {
+    let source = Reader::new(conclave.clone(), Error::Source);
+    require_pause(&read_origin(&source).await.map_err(named)?)
 }
 
 /// Appends an empty page before the first write to Vault, because a copy that is not recorded can
@@ -134,13 +147,9 @@ async fn record_copies(conclave: &Client, all: &Comparison<'_>) {
 }
 
 async fn check_origin(pass: &Pass<'_>) -> Result<(), Error> {
-    let origin =
-        inventory::read_record(pass.source, "sys/import").await?.ok_or(Error::NoBaseline)?;
-    match text(&origin, "paused_by") {
-        _ if !pass.writes() => {}
-        "operator" => {}
-        "restore" => return Err(Error::Rehearsal),
-        _ => return Err(Error::NotPaused),
+    let origin = read_origin(pass.source).await?;
+    if pass.writes() {
+        require_pause(&origin)?;
     }
     // Unlike `sys/health`, this returns 200 on a standby.
     let status = pass.target.object("sys/seal-status").await?.unwrap_or_default();
@@ -152,6 +161,18 @@ async fn check_origin(pass: &Pass<'_>) -> Result<(), Error> {
         return Err(Error::UnrelatedVault(id.to_owned()));
     }
     check_access(&pass.target, "Vault").await
+}
+
+async fn read_origin(conclave: &Reader) -> Result<Value, Error> {
+    inventory::read_record(conclave, "sys/import").await?.ok_or(Error::NoBaseline)
+}
+
+fn require_pause(origin: &Value) -> Result<(), Error> {
+    match text(origin, "paused_by") {
+        "operator" => Ok(()),
+        "restore" => Err(Error::Rehearsal),
+        _ => Err(Error::NotPaused),
+    }
 }
 
 fn finish(pass: Pass<'_>) -> Report {
@@ -173,7 +194,11 @@ fn named(error: Error) -> Error {
     })
 }
 
-const NOT_COMPARED: [(&str, &str); 3] = [
+const KEEP_CONCLAVE: &str = "only Conclave has what this report names; save it with `conclave \
+    operator snapshot save FILE`, keep the cluster and its seal until the findings are resolved, \
+    and do not resume it while Vault runs";
+
+const NOT_COMPARED: [(&str, &str); 4] = [
     (
         "auth/token",
         "not compared: renewals of tokens, remaining uses of tokens and secret IDs, batch tokens, \
@@ -181,12 +206,19 @@ const NOT_COMPARED: [(&str, &str); 3] = [
     ),
     (
         "identity",
-        "not compared: MFA enrollments, OIDC signing keys and ACME accounts; repeat the enrollments \
-         and registrations, and request new identity tokens",
+        "not compared: MFA enrollments, OIDC signing keys and ACME accounts; those that Conclave \
+         has removed work again, so repeat the removals, enrollments and registrations, and \
+         request new identity tokens",
     ),
     (
         "sys/audit",
         "not compared: audit devices, audited headers, CORS, the plugin catalog, sys/quotas/config \
-         and the features that Vault lacks, whose restrictions end; repeat such changes by hand",
+         and the features that Vault lacks, whose restrictions end; repeat such changes by hand, \
+         and delete the copies of secrets sync, which nothing updates any longer",
+    ),
+    (
+        "sys/mounts",
+        "not compared: SSH certificates and those of roles with no_store, which stay valid, and \
+         used SSH one-time passwords, which work again until their leases end; revoke those leases",
     ),
 ];

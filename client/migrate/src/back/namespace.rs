@@ -10,7 +10,7 @@ use super::comparison::{Comparison, Object, conflict, drift, pending};
 use super::grants::Grants;
 use super::inventory::{RETRY, Side, describe, is_outage};
 use super::objects::{Objects, password_advice};
-use super::{policies, secrets};
+use super::{keys, policies, secrets};
 use crate::pass::{Outcome, Pass};
 use crate::{Error, Status, fields, identity, mounts, tuning};
 
@@ -34,9 +34,11 @@ pub(super) async fn copy(all: &Comparison<'_>, vault: &Side<'_>) -> Result<Vec<S
             Box::pin(grants.copy(object)).await
         }
         Kind::Namespace => Ok(judge_namespace(object)),
+        Kind::TransitKey if Box::pin(keys::is_changed(vault, object)).await? => {
+            Box::pin(keys::copy(vault, object)).await
+        }
         _ if !object.is_changed() => Box::pin(note_drift(vault, object)).await,
         Kind::Opaque | Kind::Storage => Ok(super::objects::unreadable(object)),
-        Kind::TransitKey => Box::pin(secrets::copy_key(vault, object)).await,
         _ if object.now.is_none() => Box::pin(writer.delete(object)).await,
         Kind::Secret => Box::pin(secrets::copy_versions(vault, object)).await,
         _ => Box::pin(writer.write(object)).await,
@@ -145,7 +147,8 @@ async fn copy_mount(
 ) -> Result<Outcome, Error> {
     let (pass, route) = (vault.pass, mount.full_path());
     let Some(now) = mount.now else {
-        let advice = "the mount may hold data that was not imported; disable or move it by hand";
+        let advice = "the mount may hold data that was not imported, so it works there again, with \
+            its logins and roles as at the import; disable or move it by hand";
         return Ok(mount.vault.map_or(Outcome::Equal, |_| mount.manual(advice)));
     };
     if mount.is_replaced("accessor")
@@ -215,8 +218,13 @@ fn judge_namespace(namespace: Object<'_>) -> Outcome {
         conflict("one server has removed or replaced the namespace")
     } else if !namespace.is_changed() || metadata(namespace.now) == metadata(namespace.vault) {
         Outcome::Skipped
+    } else if namespace.base.is_none() {
+        namespace.manual(
+            "its secrets, keys, CAs and leases are only in Conclave, and a dry run without -source \
+             lists them; create it by hand, then run again to copy its contents",
+        )
     } else {
-        namespace.manual("do that by hand, then run again to copy a new namespace's contents")
+        namespace.manual("it stays there as at the import until you repeat the change by hand")
     }
 }
 

@@ -180,13 +180,27 @@ pub(super) fn password_advice(user: Object<'_>) -> Option<&'static str> {
 pub(super) fn unreadable(object: Object<'_>) -> Outcome {
     let relative = object.path.strip_prefix(object.mount).unwrap_or_default();
     let is_updated = object.base.is_some();
+    let has_new = |field: &str| {
+        let [base, now] = [object.base, object.now].map(|side| side.and_then(|it| it.get(field)));
+        now.is_some() && now != base
+    };
     object.manual(match relative.split('/').next().unwrap_or_default() {
         _ if object.now.is_none() => "it keeps working there until you delete it by hand",
         _ if relative.starts_with("identity/mfa/") => {
             "logins there lack this second factor until you repeat the change and enroll the users"
         }
-        "static-role" | "static-roles" | "library" | "account" if is_updated => {
-            "repeat changed settings by hand, and rotate the password there"
+        "issuer" | "config" if has_new("public_key") => NEW_SSH_CA,
+        "key" if !is_updated => NEW_CA_KEY,
+        "issuer" if !is_updated => NEW_ISSUER,
+        "issuer" if has_new("revoked") => REVOKED_ISSUER,
+        "keys" if !is_updated => {
+            "TOTP keys cannot be exported; import the original URL there, or enroll again"
+        }
+        "static-role" | "static-roles" | "library" | "account" | "roleset" | "static-account"
+            if is_updated =>
+        {
+            "Vault's password or key no longer works if Conclave has rotated it; repeat changed \
+             settings by hand, and rotate it there, as with `vault write -f MOUNT/rotate-role/NAME`"
         }
         "config" if is_updated && !["config/issuers", "config/acme"].contains(&relative) => {
             "the old settings apply there; repeat the change by hand, and reset credentials that \
@@ -202,6 +216,16 @@ pub(super) fn unreadable(object: Object<'_>) -> Outcome {
         }
     })
 }
+
+const NEW_SSH_CA: &str = "Vault lacks this CA key, which cannot be exported; import your own copy \
+    there, or have hosts trust Vault's CA key again";
+const NEW_CA_KEY: &str = "Vault lacks this CA key, which cannot be exported, so it can neither issue \
+    nor revoke with it; run `vault write MOUNT/keys/import` with your own copy, or have verifiers \
+    trust Vault's CA again and replace the certificates that the key has signed";
+const NEW_ISSUER: &str = "Vault lacks this issuer; add it with `vault write MOUNT/issuers/import/cert \
+    pem_bundle=@FILE`; it signs there only if Vault has its key";
+const REVOKED_ISSUER: &str = "this issuer is revoked in Conclave, but issues there until you run \
+    `vault write -f PATH/revoke`";
 
 // Every run repeats these, so they must hold whether or not it writes the user.
 const OLD_PASSWORD: &str = "this user's password has changed and cannot be exported; Vault keeps the \

@@ -1,4 +1,4 @@
-//! Copies the versions of KV secrets and transit keys back.
+//! Copies the versions of KV secrets back.
 
 use conclave_inventory::Fingerprint;
 
@@ -8,7 +8,7 @@ use super::inventory::Side;
 use crate::kv::Version::{Deleted, Destroyed, Live};
 use crate::kv::{History, Secret, is_same, placeholder, removal};
 use crate::pass::Outcome;
-use crate::{Error, Status, fields, transit};
+use crate::{Error, Status, fields};
 
 /// Appends the new versions under their numbers, and repeats deletions and changed settings.
 pub(super) async fn copy_versions(vault: &Side<'_>, object: Object<'_>) -> Result<Outcome, Error> {
@@ -161,35 +161,6 @@ fn plan(
         steps.push((route, number));
     }
     Ok(steps)
-}
-
-/// Restores an exportable key over Vault's, if that is an earlier state of it.
-pub(super) async fn copy_key(vault: &Side<'_>, object: Object<'_>) -> Result<Outcome, Error> {
-    let (pass, path) = (vault.pass, object.full_path());
-    let existing = pass.target.object(&path).await?;
-    let (Some(key), Some(now)) = (pass.source.object(&path).await?, object.now) else {
-        let advice = "keys are never deleted; delete it by hand if no data depends on it";
-        return Ok(existing.map_or(Outcome::Equal, |_| object.manual(advice)));
-    };
-    if object.base.is_some() && existing.is_none() {
-        return Ok(conflict("it is deleted"));
-    }
-    if transit::obstacle(&key).is_some() || existing.iter().any(|it| it["exportable"] != true) {
-        return Ok(object.manual(
-            "repeat changed settings by hand; new versions go back only if the key has exportable \
-             and allow_plaintext_backup on both servers, so otherwise decrypt their data first",
-        ));
-    }
-    // A restore replaces all settings. It checks the key material itself.
-    let is_own = |name: &&str| {
-        let theirs = object.vault.and_then(|it| it.get(name));
-        theirs != now.get(name) && object.vault_base.is_none_or(|base| base.get(name) != theirs)
-    };
-    let own = Vec::from_iter(transit::SETTINGS.iter().copied().filter(is_own));
-    if existing.is_some() && !own.is_empty() {
-        return Ok(conflict(&own.join(", ")));
-    }
-    transit::restore(pass, &vault.full(object.mount), &key, existing.as_ref()).await
 }
 
 const RESCHEDULED: &str = "a version's deletion time cannot be copied: Vault applies the current \

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use conclave_sdk::ErrorCode;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::objects::walk;
 use crate::pass::{Outcome, Pass};
-use crate::reader::Reader;
+use crate::reader::{Reader, absent_if_invalid};
 use crate::{Error, Status, fields};
 
 /// Compares the objects at `paths` below `base`. A path that ends in `/` is listed.
@@ -116,21 +115,6 @@ pub(super) fn values(source: Option<&Value>, target: Option<&Value>) -> Outcome 
 
 pub(super) fn differs(message: impl Into<String>) -> Outcome {
     Outcome::Noted(Status::Conflict, message.into())
-}
-
-/// Some routes return 400 or 405 for an object that does not exist.
-pub(super) fn absent_if_invalid(
-    read: Result<Option<Value>, Error>,
-) -> Result<Option<Value>, Error> {
-    use ErrorCode::{InvalidRequest, UnsupportedOperation};
-    match read {
-        Err(Error::Source(cause) | Error::Target(cause))
-            if matches!(cause.code(), Some(InvalidRequest | UnsupportedOperation)) =>
-        {
-            Ok(None)
-        }
-        read => read,
-    }
 }
 
 fn differing<'a>(source: &'a Value, target: &Value) -> Vec<&'a str> {

@@ -7,11 +7,11 @@ use conclave_sdk::ErrorCode;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::compare::{self, absent_if_invalid};
+use super::compare;
 use crate::Error;
 use crate::fields::{is_unset, items, pick, text};
 use crate::pass::{Outcome, Pass};
-use crate::reader::{Query, Reader};
+use crate::reader::{Query, Reader, absent_if_invalid};
 
 pub(super) struct Credentials<'a> {
     pass: &'a Pass<'a>,

@@ -4,11 +4,11 @@
 
 use serde_json::{Value, json};
 
-use super::compare::{self, absent_if_invalid, differs};
+use super::compare::{self, differs};
 use crate::Error;
 use crate::fields::{entries, text};
 use crate::pass::{Outcome, Pass};
-use crate::reader::Query;
+use crate::reader::{Query, absent_if_invalid};
 
 pub(super) async fn compare(pass: &Pass<'_>, mount: &str, path: &str) -> Result<Outcome, Error> {
     let (source, target) = (pass.source.object(path).await?, pass.target.object(path).await?);

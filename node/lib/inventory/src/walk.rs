@@ -72,11 +72,29 @@ impl<'a, S: Server> Walk<'a, S> {
                 self.listed_at("keys/", "key/", Kind::Opaque).await;
                 &PKI
             }
+            ("ssh", _) => {
+                self.ssh_issuers().await;
+                &[]
+            }
             _ => &[],
         };
         for &(relative, kind) in others {
             self.objects(relative, kind).await;
         }
+    }
+
+    /// Adds the CA keys of an SSH mount, except the default one, which is `config/ca`.
+    async fn ssh_issuers(&mut self) {
+        let mut ids = self.list(&format!("{}issuers/", self.mount), Kind::Opaque).await;
+        if ids.is_empty() {
+            return;
+        }
+        let path = format!("{}config/issuers", self.mount);
+        let config = read(self.server, &path).await;
+        let config = self.or_unreadable(&path, config).unwrap_or_default();
+        ids.retain(|id| id != fields::text(&config, "default"));
+        let paths = Vec::from_iter(ids.iter().map(|id| format!("{}issuer/{id}", self.mount)));
+        self.read_all(&paths, Kind::Opaque).await;
     }
 
     async fn contents(&mut self, contents: Contents) {

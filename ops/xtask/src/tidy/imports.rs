@@ -132,7 +132,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-injector", &[]),
     ("conclave-report", &[]),
     ("conclave-inventory", &[]),
-    ("conclave-migrate", &["hcl", "inventory", "report", "sdk"]),
+    ("conclave-migrate", &["hcl", "inventory", "report", "sdk", "x509"]),
     (
         "conclave-import",
         &[

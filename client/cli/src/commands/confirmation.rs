@@ -14,9 +14,14 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
+    /// Whether [`Self::ask`] asks a question, so that a plan is worth preparing.
+    pub(crate) fn will_ask(&self, context: &Context) -> bool {
+        !self.yes && context.may_confirm() && stdin().is_terminal() && stderr().is_terminal()
+    }
+
     /// Fails if a user at a terminal declines `action`. Without a terminal, nothing is asked.
     pub(crate) fn ask(&self, context: &Context, action: &str) -> Result<(), Failure> {
-        if self.yes || !context.may_confirm() || !stdin().is_terminal() || !stderr().is_terminal() {
+        if !self.will_ask(context) {
             return Ok(());
         }
         let place = match context.namespace() {

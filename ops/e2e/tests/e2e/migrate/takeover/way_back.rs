@@ -2,12 +2,14 @@
 //!
 //! `PROPTEST_RNG_SEED` selects the sequence.
 
-use conclave_e2e::{Api, Node};
-use conclave_testkit::start_raft_vault;
+use std::process::Command;
+
+use conclave_e2e::{Api, Node, built};
+use conclave_testkit::{program, start_raft_vault};
 use serde_json::Value::{self, Null};
 use serde_json::json;
 
-use super::cut_over::{back, cli, take_over};
+use super::cut_over::{back, cli, message, take_over};
 use crate::migrate::{findings, get, output, put, report, text};
 
 #[test]
@@ -40,6 +42,7 @@ fn every_change_is_in_vault_or_named() {
     revoked.revoke(new);
     later.revoke(new);
     let (named, ciphertext) = change_the_rest(new);
+    let advice = change_authorities(new);
     for name in ["both", "deleted", "vault", "added"] {
         put(old, name, json!({"v": "canary of Vault"}));
     }
@@ -69,6 +72,9 @@ fn every_change_is_in_vault_or_named() {
     );
     assert_eq!([revoked, later, kept].map(|it| it.work(old)), [[false; 3], [false; 3], [true; 3]]);
     check_the_rest(old, &ciphertext);
+    for (path, expected) in advice {
+        assert!(message(&done, &path).contains(expected), "{path}: {done:#}");
+    }
 
     check_later_runs(&node, &vault, &mut dice);
     assert!(output(back(&node, &node, ""), 2)[1].contains("is not the Vault"));
@@ -152,14 +158,8 @@ fn delete_refused_secrets(node: &Node, vault: &Node) {
     }
 }
 
-/// All that a report says about a path.
-fn message(report: &Value, path: &str) -> String {
-    let all = report["findings"].as_array().unwrap().iter();
-    all.filter(|it| it["path"] == path).map(|it| text(&it["message"])).collect()
-}
-
 #[test]
-#[ignore = "needs vault"]
+#[ignore = "needs script, vault"]
 fn a_run_loses_no_version_and_no_record() {
     let directory = tempfile::tempdir().unwrap();
     let (vault, shares) = start_raft_vault(directory.path(), &json!({}));
@@ -186,6 +186,7 @@ fn a_run_loses_no_version_and_no_record() {
     }
     set(new, "delete", "early", 1);
     check_weak_tokens(&node, &vault);
+    check_terminal(&node, &vault);
     let first = report(back(&node, &vault, ""), 0);
     assert!(message(&first, client).contains("OIDC clients are not copied"), "{first:#}");
 
@@ -205,6 +206,28 @@ fn a_run_loses_no_version_and_no_record() {
     set(new, "undelete", "late", 1);
     report(back(&node, &vault, "-exclude=secret/early"), 0);
     assert_eq!([1, 2].map(|it| value("late", it)["data"]["v"].take()), ["canary 1", "canary 2"]);
+}
+
+/// A terminal gets the plan and a question, and nothing reaches Vault before the answer.
+fn check_terminal(node: &Node, vault: &Node) {
+    program("script");
+    node.api.post("secret/metadata/asked", json!({"max_versions": 3}));
+    for (answer, expected, is_copied) in [("n", "not confirmed", false), ("y", "1 copied", true)] {
+        let (conclave, source) = (built("conclave"), &vault.api.address);
+        let line = format!(
+            "echo {answer} | script -qc '{} migrate back -source={source} -exclude=secret/early \
+             -exclude=secret/late' /dev/null",
+            conclave.display()
+        );
+        let settings = back(node, vault, "");
+        let variables = settings.get_envs().filter_map(|(name, value)| Some((name, value?)));
+        let printed = Command::new("sh").args(["-c", &line]).envs(variables).output().unwrap();
+        let printed = String::from_utf8(printed.stdout).unwrap();
+        for part in ["Plan: 1 to copy", "secret/metadata/asked: create", "[y/N]", expected] {
+            assert!(printed.contains(part), "{printed}");
+        }
+        assert_eq!(data(&vault.api, "secret/metadata/asked").is_object(), is_copied);
+    }
 }
 
 /// A token that lacks a permission is told which, and nothing reaches Vault.
@@ -292,6 +315,9 @@ fn fill(api: &Api) {
         api.post(&format!("sys/auth/{kind}"), json!({"type": kind}));
     }
     api.post("pki/root/generate/internal", json!({"common_name": "CA", "key_type": "ec"}));
+    let spare = json!({"common_name": "Spare", "key_type": "ec", "issuer_name": "spare"});
+    api.post("pki/root/generate/internal", spare);
+    api.post("ssh/config/ca", json!({"key_type": "ed25519"}));
     api.post("pki/roles/app", json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"}));
     api.post("auth/approle/role/app", json!({}));
     api.post("auth/userpass/users/ann", json!({"password": "canary"}));
@@ -340,6 +366,30 @@ fn change_the_rest(api: &Api) -> (Vec<String>, Value) {
         named,
         api.post("transit/encrypt/open", json!({"plaintext": "eA=="}))["data"]["ciphertext"].take(),
     )
+}
+
+/// Adds and revokes CAs. Returns the paths that the report must name, with a part of the advice.
+fn change_authorities(api: &Api) -> Vec<(String, &'static str)> {
+    let post = |path: &str, body: Value| api.post(path, body)["data"].take();
+    let revoke = |issuer: &str, ttl: &str| {
+        let request = json!({"common_name": "app", "ttl": ttl});
+        let serial = post(&format!("pki/issuer/{issuer}/issue/app"), request)["serial_number"].take();
+        post("pki/revoke", json!({"serial_number": serial}));
+        format!("pki/certs/revoked/{}", text(&serial))
+    };
+    // It expires during the test, and then Vault no longer revokes it.
+    revoke("default", "2s");
+    let ca = post("pki/root/generate/internal", json!({"common_name": "New", "key_type": "ec"}));
+    let (issuer, key) = (text(&ca["issuer_id"]), text(&ca["key_id"]));
+    let spare = post("pki/issuer/spare/revoke", Null);
+    let further = post("ssh/issuers/import", json!({"key_type": "ed25519"}));
+    vec![
+        (format!("pki/key/{key}"), "Vault lacks this CA key"),
+        (format!("pki/issuer/{issuer}"), "Vault lacks this issuer"),
+        (revoke(issuer, "1h"), "Vault lacks the CA"),
+        (format!("pki/issuer/{}", text(&spare["issuer_id"])), "revoked in Conclave"),
+        (format!("ssh/issuer/{}", text(&further["issuer_id"])), "Vault lacks this CA key"),
+    ]
 }
 
 /// Vault has those changes, and has kept its own data.

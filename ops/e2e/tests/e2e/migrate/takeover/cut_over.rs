@@ -20,7 +20,8 @@ fn resume_finds_stale_passwords_and_a_trial_keeps_the_keys() {
     fill(&vault, &postgres, &slapd);
     let [kept, revoked, stuck] = [(); 3].map(|()| old.get("database/creds/app"));
     let owner = text(&stuck["data"]["username"]).to_owned();
-    let [kept, revoked, stuck] = [kept, revoked, stuck].map(|it| json!({"lease_id": it["lease_id"]}));
+    let [kept, revoked, stuck] =
+        [kept, revoked, stuck].map(|it| json!({"lease_id": it["lease_id"]}));
     let node = take_over(&vault, &shares);
     let new = &node.api;
     let running = format!("Vault at {}", old.address);

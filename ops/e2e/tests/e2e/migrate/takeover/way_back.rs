@@ -373,7 +373,8 @@ fn change_authorities(api: &Api) -> Vec<(String, &'static str)> {
     let post = |path: &str, body: Value| api.post(path, body)["data"].take();
     let revoke = |issuer: &str, ttl: &str| {
         let request = json!({"common_name": "app", "ttl": ttl});
-        let serial = post(&format!("pki/issuer/{issuer}/issue/app"), request)["serial_number"].take();
+        let serial =
+            post(&format!("pki/issuer/{issuer}/issue/app"), request)["serial_number"].take();
         post("pki/revoke", json!({"serial_number": serial}));
         format!("pki/certs/revoked/{}", text(&serial))
     };

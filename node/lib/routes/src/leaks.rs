@@ -128,6 +128,92 @@ pub enum Reason {
     Other,
 }
 
+/// What the message of a [`Reason`] calls the subject of the report.
+#[derive(Debug, Clone, Copy)]
+pub enum Subject {
+    Leak,
+    Person,
+}
+
+impl Subject {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Leak => "The leak",
+            Self::Person => "The person",
+        }
+    }
+}
+
+impl Reason {
+    /// Explains the reason, and what an operator should do about it.
+    pub fn message(self, subject: Subject) -> String {
+        let subject = subject.name();
+        match self {
+            Self::HistoryGap => String::from(
+                "The history does not cover the whole time. Search the audit log for reads, \
+                 changes and credentials that are not stored. A batch token from a login may \
+                 still work: disable its entity, and then revoke the entity's credentials, which \
+                 includes those of its other logins.",
+            ),
+            Self::Origin => format!(
+                "{subject}'s start is unknown, or may predate an import or upgrade. Credentials \
+                 from before one are of unknown origin, and wrapped reads and copies are missing. \
+                 If an upgrade is under way, revoke again after it."
+            ),
+            Self::DiscardedWrites => String::from(
+                "A restore, recovery or promotion may have discarded leases and certificates of \
+                 the leak. Their external accounts and the certificates still work, and may be \
+                 missing here. Find them in the restore's output, the report of lost writes or \
+                 the audit log. If you cannot obtain such a certificate to revoke it, replace its \
+                 issuer.",
+            ),
+            Self::NamespaceSkipped => String::from(
+                "Child namespaces that are sealed or in which your policies do not allow this \
+                 request were not searched.",
+            ),
+            Self::NamespacePurged => "A child namespace was purged with its history.".into(),
+            Self::CopiesEvicted => {
+                "The history's size limit has removed the records of copied secrets.".into()
+            }
+            Self::SecretsSkipped => String::from(
+                "Secrets that you may not read were not searched, and neither their values nor \
+                 those of shared links were searched for.",
+            ),
+            Self::PluginSkipped => String::from(
+                "A secrets plugin cannot be searched. If it stores users' data, check it for \
+                 copies of the values that were read.",
+            ),
+            Self::SearchUnfinished => String::from(
+                "The search for the values that were read ran out of time or memory. Raise the \
+                 listener's max_request_duration, or choose a later start time.",
+            ),
+            Self::Authority => format!(
+                "{subject} obtained a CA's certificate or key. What that CA signed cannot be \
+                 traced."
+            ),
+            Self::ChangedAccess => format!(
+                "{subject} changed a password, policy, identity or auth method, and may have \
+                 access through it."
+            ),
+            Self::ChangedSync => format!(
+                "{subject} changed secrets sync, which delivers new values without a token. \
+                 Review the destinations, blocks and GitHub Apps, and rotate secrets only \
+                 afterwards."
+            ),
+            Self::CertificateLogins => String::from(
+                "A certificate may have logged in outside this namespace. Such a token has its \
+                 serial_number as metadata.",
+            ),
+            Self::Forced => "A lease may have been removed by force.".into(),
+            Self::Pending => "An external system has not confirmed a revocation.".into(),
+            Self::Paused => {
+                "The cluster is paused, so leases are not revoked until it resumes.".into()
+            }
+            Self::Other => String::new(),
+        }
+    }
+}
+
 /// A secret that was read, or that has a value which was read elsewhere.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -179,6 +265,10 @@ pub struct Credential {
     pub id: String,
     /// The path that issued it, relative to the request's namespace.
     pub path: String,
+    /// If it is the token of a share link or invitation, the namespace in which it was created. That
+    /// is relative to the request's, and ends with a slash unless it is empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link_namespace: Option<String>,
     /// Whether it is the subject of the report.
     pub leaked: bool,
     /// Whether it is a token without a parent.

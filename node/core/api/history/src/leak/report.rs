@@ -345,6 +345,7 @@ impl Report {
             kind: record.kind().into(),
             id: record.id,
             path,
+            link_namespace: declared::is_wrapped_data(&record.origin).then(|| scope.prefix.clone()),
             leaked: is_leaked,
             orphan: record.is_orphan,
             created_time: scope.wall.format(record.created_ms),

@@ -32,6 +32,37 @@ pub(super) struct Cursor {
     pub(super) after: [Option<String>; 4],
 }
 
+/// A request field that names the subject.
+#[derive(Clone, Copy, Default)]
+enum Field {
+    #[default]
+    Token,
+    Accessor,
+    SecretId,
+    SecretIdAccessor,
+    Entity,
+}
+
+impl Field {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Token => "token",
+            Self::Accessor => "accessor",
+            Self::SecretId => "secret_id",
+            Self::SecretIdAccessor => "secret_id_accessor",
+            Self::Entity => "entity",
+        }
+    }
+
+    fn is_secret_id(self) -> bool {
+        matches!(self, Self::SecretId | Self::SecretIdAccessor)
+    }
+
+    fn is_accessor(self) -> bool {
+        matches!(self, Self::Accessor | Self::SecretIdAccessor)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Subject {
     pub(super) cursor: Option<Cursor>,
@@ -50,7 +81,7 @@ pub(super) struct Subject {
     /// When the entity was created; 0 if that is unknown, or others were merged into it.
     entity_ms: u64,
     /// The request field that names the subject.
-    field: &'static str,
+    field: Field,
     accessor: Option<String>,
     digest: Option<Vec<u8>>,
     /// A role's path, and the body of a lookup of its secret ID.
@@ -70,7 +101,7 @@ impl Subject {
         kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
         let (field, text) = selector(&body)?;
         let role = given(&body.role).map(|role| role.trim_matches('/').to_owned());
-        if role.is_some() && !field.starts_with("secret_id") {
+        if role.is_some() && !field.is_secret_id() {
             return Err(Error::invalid("'role' applies only to a secret ID"));
         }
         let since_ms = query::since_ms(cx, body.since.as_deref())?;
@@ -81,8 +112,8 @@ impl Subject {
             limit: query::limit(body.limit)?,
             home: namespaces::stored_id(namespace),
             field,
-            accessor: field.ends_with("accessor").then(|| text.to_owned()),
-            lookup: role.map(|role| (role, json!({field: text}))),
+            accessor: field.is_accessor().then(|| text.to_owned()),
+            lookup: role.map(|role| (role, json!({field.name(): text}))),
             ..Self::default()
         };
         // The revocation changes these rows, so they must not be conditions of the request.
@@ -90,16 +121,16 @@ impl Subject {
         kernel.enter(tx, namespace)?;
         let mut live = None;
         match field {
-            "token" => {
+            Field::Token => {
                 live = tokens::find(barrier, tx, text)?;
                 let plain = || barrier.keyed_hash(HashPurpose::Token, text.as_bytes());
                 subject.digest = Some(digest(&live.as_ref().map_or_else(plain, |(hash, _)| *hash)));
                 // Only a tombstone is left of a used wrapping token.
                 live = live.filter(|(_, token)| token.has_accessor() || token.is_batch());
             }
-            "accessor" => live = tokens::find_by_accessor(barrier, tx, text)?,
-            "secret_id" => subject.digest = Some(secret_id_digest(barrier, text)),
-            "entity" => {
+            Field::Accessor => live = tokens::find_by_accessor(barrier, tx, text)?,
+            Field::SecretId => subject.digest = Some(secret_id_digest(barrier, text)),
+            Field::Entity => {
                 subject.find_entity(kernel, tx, text).map_err(|error| Error {
                     message: format!("'entity': {}", error.message),
                     ..error
@@ -121,7 +152,7 @@ impl Subject {
                 // Another namespace's token only explains why the entity is unknown here.
                 live = live.filter(|_| !subject.is_known && subject.credentials.is_empty());
             }
-            _ => {}
+            Field::SecretIdAccessor => {}
         }
         if let Some((hash, token)) = live {
             refuse_descendant(cx, &token)?;
@@ -185,7 +216,7 @@ impl Subject {
             return Ok(());
         }
         let hint = if self.is_secret_id() { "; for an unused secret ID, add 'role'" } else { "" };
-        let field = self.field;
+        let field = self.field.name();
         Err(Error::invalid(format!(
             "'{field}' matches nothing in this namespace or its history{hint}"
         )))
@@ -231,7 +262,7 @@ impl Subject {
     }
 
     fn is_secret_id(&self) -> bool {
-        self.field.starts_with("secret_id")
+        self.field.is_secret_id()
     }
 
     async fn look_up(
@@ -247,24 +278,24 @@ impl Subject {
         let (mount, role) = found.ok_or_else(|| {
             Error::invalid("'role' must be the path of an AppRole, such as auth/approle/role/ci")
         })?;
-        let path = format!("{role}/{}/lookup", self.field.replace('_', "-"));
+        let path = format!("{role}/{}/lookup", self.field.name().replace('_', "-"));
         let data = scope.call(&mut scope.begin()?, mount, &path, Some(body)).await?;
         let accessor = field(data, "secret_id_accessor");
         Ok(accessor.as_str().map(|id| Credential::new(Kind::SecretId, id, object(mount, role), 0)))
     }
 }
 
-/// Returns the name and value of the one field that identifies the leaked credential or entity.
+/// Returns the one field that identifies the leaked credential or entity, and its value.
 /// Fails unless exactly one is set.
-fn selector(body: &Leak) -> Result<(&'static str, &str), Error> {
+fn selector(body: &Leak) -> Result<(Field, &str), Error> {
     let fields = [
-        ("token", &body.token),
-        ("accessor", &body.accessor),
-        ("secret_id", &body.secret_id),
-        ("secret_id_accessor", &body.secret_id_accessor),
-        ("entity", &body.entity),
+        (Field::Token, &body.token),
+        (Field::Accessor, &body.accessor),
+        (Field::SecretId, &body.secret_id),
+        (Field::SecretIdAccessor, &body.secret_id_accessor),
+        (Field::Entity, &body.entity),
     ];
-    let mut sent = fields.into_iter().filter_map(|(name, value)| Some((name, given(value)?)));
+    let mut sent = fields.into_iter().filter_map(|(field, value)| Some((field, given(value)?)));
     sent.next().filter(|_| sent.next().is_none()).ok_or_else(|| {
         Error::invalid(
             "specify exactly one of 'token', 'accessor', 'secret_id', 'secret_id_accessor' and \

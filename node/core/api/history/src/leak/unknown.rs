@@ -6,7 +6,7 @@ use conclave_budget::Charge;
 use conclave_kernel::Error;
 use conclave_kernel::expiration::is_below;
 use conclave_mount::effects::CredentialKind;
-use conclave_routes::leaks::{Reason, Unknown};
+use conclave_routes::leaks::{Reason, Subject, Unknown};
 
 use super::scope::Scope;
 use crate::declared;
@@ -33,65 +33,7 @@ pub(super) fn caused_by(scope: &Scope<'_>, access: &Access) -> Option<Reason> {
 
 /// Builds the report's row for a reason, with a message that tells an operator what to do.
 pub(super) fn explain(reason: Reason) -> Unknown {
-    let message = match reason {
-        Reason::HistoryGap => {
-            "The history does not cover the whole time. Search the audit log for reads, changes \
-             and credentials that are not stored. A batch token from a login may still work: \
-             disable its entity, and then revoke the entity's credentials, which includes those \
-             of its other logins."
-        }
-        Reason::Origin => {
-            "The leak's start is unknown, or may predate an import or upgrade. Credentials from \
-             before one are of unknown origin, and wrapped reads and copies are missing. If an \
-             upgrade is under way, revoke again after it."
-        }
-        Reason::DiscardedWrites => {
-            "A restore, recovery or promotion may have discarded leases and certificates of the \
-             leak. Their external accounts and the certificates still work, and may be missing \
-             here. Find them in the restore's output, the report of lost writes or the audit log. \
-             If you cannot obtain such a certificate to revoke it, replace its issuer."
-        }
-        Reason::NamespaceSkipped => {
-            "Child namespaces that are sealed or in which your policies do not allow this \
-             request were not searched."
-        }
-        Reason::NamespacePurged => "A child namespace was purged with its history.",
-        Reason::CopiesEvicted => {
-            "The history's size limit has removed the records of copied secrets."
-        }
-        Reason::SecretsSkipped => {
-            "Secrets that you may not read were not searched, and neither their values nor \
-             those of shared links were searched for."
-        }
-        Reason::PluginSkipped => {
-            "A secrets plugin cannot be searched. If it stores users' data, check it for \
-             copies of the values that were read."
-        }
-        Reason::SearchUnfinished => {
-            "The search for the values that were read ran out of time or memory. Raise the \
-             listener's max_request_duration, or choose a later start time."
-        }
-        Reason::Authority => {
-            "The leak obtained a CA's certificate or key. What that CA signed cannot be traced."
-        }
-        Reason::ChangedAccess => {
-            "The leak changed a password, policy, identity or auth method, and may have access \
-             through it."
-        }
-        Reason::ChangedSync => {
-            "The leak changed secrets sync, which delivers new values without a token. Review \
-             the destinations, blocks and GitHub Apps, and rotate secrets only afterwards."
-        }
-        Reason::CertificateLogins => {
-            "A certificate may have logged in outside this namespace. Such a token has its \
-             serial_number as metadata."
-        }
-        Reason::Forced => "A lease may have been removed by force.",
-        Reason::Pending => "An external system has not confirmed a revocation.",
-        Reason::Paused => "The cluster is paused, so leases are not revoked until it resumes.",
-        Reason::Other => "",
-    };
-    Unknown { reason, message: message.into() }
+    Unknown { reason, message: reason.message(Subject::Leak) }
 }
 
 /// When leases were last removed without their external system's confirmation.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
 use conclave_mount::fields::Integer;
-use conclave_routes::leaks::{self, Credential, CredentialKind, Leak, Report, Status};
+use conclave_routes::leaks::{self, Credential, CredentialKind, Leak, Report, Status, Subject};
 use conclave_routes::people::{Exposure, Grant, KnownSecret, Reason, Rotation, Unknown};
 use serde_json::json;
 
@@ -39,7 +39,7 @@ pub(super) async fn report(
         note(Reason::NoReport, format!("The history was not searched: {}.", error.message));
     }
     for row in &report.unknown {
-        note(Reason::Report(row.reason), row.message.replace("The leak", "The person"));
+        note(Reason::Report(row.reason), row.reason.message(Subject::Person));
     }
     if report.truncated {
         note(
@@ -71,15 +71,10 @@ async fn read_report(cx: &mut Context<'_>, entity: &str, report: &mut Report) ->
     while leak.after.is_some() {
         let page = steps::send_typed(cx, leaks::REPORT.call(&[], &leak)).await?;
         leak.after = cursor(&page);
-        let links = page.credentials.into_iter().filter(|row| link_namespace(row).is_some());
+        let links = page.credentials.into_iter().filter(|row| row.link_namespace.is_some());
         report.credentials.extend(links);
     }
     Ok(())
-}
-
-/// Returns the namespace of a share link, or `None` if the credential is something else.
-fn link_namespace(row: &Credential) -> Option<&str> {
-    row.path.strip_suffix("sys/wrapping/wrap")
 }
 
 /// Revokes the share links among `credentials`, or in a dry run only counts them. Returns the other
@@ -91,11 +86,11 @@ async fn end_share_links(
 ) -> (Vec<Credential>, usize) {
     let (mut kept, mut ended) = (Vec::new(), 0);
     for row in credentials {
-        let Some(path) = link_namespace(&row).map(|it| format!("{it}auth/token/revoke-accessor"))
-        else {
+        let Some(namespace) = &row.link_namespace else {
             kept.push(row);
             continue;
         };
+        let path = format!("{namespace}auth/token/revoke-accessor");
         if is_removed && let Err(error) = steps::write(cx, &path, json!({"accessor": row.id})).await
         {
             kept.push(Credential { error: error.message, ..row });

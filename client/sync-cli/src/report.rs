@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// A plan's changes and errors, and a line that counts them.
 pub(crate) fn plan(items: &[PlanItem]) -> String {
     let changes = items.iter().filter(|item| item.action != PlanAction::None);
-    let rows = changes.map(|PlanItem { id, version, action, error, note }| {
+    let rows = changes.map(|PlanItem { id, version, action, error, note, .. }| {
         let (name, region, note) = (id.name.clone(), id.region.clone(), note.clone());
         let version = versions(*version, 0);
         [label(action), name, region, source(id), version, note.unwrap_or_default(), error.clone()]

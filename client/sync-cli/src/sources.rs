@@ -187,10 +187,12 @@ impl Adopt {
     }
 }
 
-/// Turns the errors about another owner's secret into adoptions. Only their advice identifies them.
+/// Turns the errors about another owner's secret into adoptions.
 fn mark_adoptions(plan: &mut [PlanItem]) {
-    for item in plan.iter_mut().filter(|item| item.error.ends_with(ADOPTION_ADVICE)) {
-        (item.action, item.error) = (PlanAction::Adopt, String::new());
+    // Fallback for a server of version 0.3.0, which marks them only by their advice.
+    let has_advice = |item: &PlanItem| item.error.ends_with(ADOPTION_ADVICE);
+    for item in plan.iter_mut().filter(|item| item.adoptable.unwrap_or_else(|| has_advice(item))) {
+        (item.action, item.error, item.adoptable) = (PlanAction::Adopt, String::new(), None);
     }
 }
 

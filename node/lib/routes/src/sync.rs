@@ -436,14 +436,16 @@ pub struct PlanItem {
     pub id: ItemId,
     pub version: u64,
     pub action: PlanAction,
-    /// It ends with [`ADOPTION_ADVICE`] if an adoption resolves it.
     pub error: String,
+    /// Whether an adoption resolves `error`. It is absent without an error, and from version 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub adoptable: Option<bool>,
     /// How a write would change the type of the existing secret.
     pub note: Option<String>,
 }
 
-/// The end of the error about a name that this destination does not own. Clients recognize that
-/// conflict by it, so it must not change.
+/// The end of the error about a name that this destination does not own. Version 0.3.0 has no
+/// [`PlanItem::adoptable`], and its CLI recognizes that conflict by this text, so it must not change.
 pub const ADOPTION_ADVICE: &str = "`conclave sync adopt`";
 
 /// An action of a plan.

@@ -58,9 +58,11 @@ pub(super) async fn plan(
         Vec::from_iter(inspected.as_ref().err().map(|cause| format!("{omission}: {cause}")));
     let seen = inspected.unwrap_or_default().into_iter();
     let seen = seen.chain(std::iter::repeat_with(|| (Ok(Seen::Unknown), None)));
-    let items = page.iter().zip(seen).map(|(line, (seen, note))| {
-        let (action, error) = plan.action(line, seen);
-        PlanItem { id: line.id(), version: line.version, action, error, note }
+    let items = page.iter().zip(seen).map(|(line, (seen, note))| PlanItem {
+        id: line.id(),
+        version: line.version,
+        note,
+        ..plan.action(line, seen)
     });
     Ok(Data::new(&Page { items: items.collect(), next })?.with_warnings(warnings))
 }
@@ -121,14 +123,18 @@ impl<'a> Plan<'a> {
     }
 
     /// Decides what a sync would do with one line, given what the inspection has `seen`. Returns
-    /// the action and its error message, which may be empty.
-    fn action(&self, line: &Line, seen: Result<Seen, Failure>) -> (PlanAction, String) {
+    /// an item with only the action and its error.
+    fn action(&self, line: &Line, seen: Result<Seen, Failure>) -> PlanItem {
+        let item = |action, error: String| {
+            let adoptable = (!error.is_empty()).then_some(false);
+            PlanItem { action, error, adoptable, ..PlanItem::default() }
+        };
         let seen = match seen {
             _ if line.is_local && line.status == Status::Failed => {
-                return (PlanAction::Error, line.error.clone());
+                return item(PlanAction::Error, line.error.clone());
             }
-            _ if line.is_local => return (PlanAction::None, line.error.clone()),
-            Err(failure) => return (PlanAction::Error, without_value(&failure.message, None)),
+            _ if line.is_local => return item(PlanAction::None, line.error.clone()),
+            Err(failure) => return item(PlanAction::Error, without_value(&failure.message, None)),
             Ok(seen) => seen,
         };
         let digest = self.wanted(line).map_or(&[][..], |(digest, _)| digest);
@@ -140,10 +146,11 @@ impl<'a> Plan<'a> {
             Action::Write => PlanAction::Update,
             Action::Delete => PlanAction::Delete,
             Action::Refuse(conflict) => {
-                return (PlanAction::Error, decision::conflict_error(conflict));
+                let error = decision::conflict_error(conflict);
+                return PlanItem { adoptable: Some(true), ..item(PlanAction::Error, error) };
             }
         };
-        (action, String::new())
+        item(action, String::new())
     }
 
     fn wanted(&self, line: &Line) -> Option<&(Vec<u8>, Value)> {

@@ -1,7 +1,7 @@
 //! Reserves the names of the keys that a restore discards.
 //!
 //! A new key under such a name would hide the loss, and could reuse the discarded one's numbers.
-//! This applies to every engine with the route `reserved-keys/:name`.
+//! This applies to every engine that declares the fact `reserves_key_names`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -86,7 +86,7 @@ impl KeyNames {
         let tx = &mut kernel.transaction();
         kernel.enter(tx, namespace)?;
         let table = kernel.mounts.at(tx)?;
-        let mounts = table.mounts().filter(|it| it.plugin().is_none() && reserves(kernel, it));
+        let mounts = table.mounts().filter(|it| kernel.engines.facts(it).reserves_key_names);
         for mount in Vec::from_iter(mounts) {
             let (id, path) = (mount.id.clone(), mount.path.clone());
             let names = taken_names(kernel, tx, mount).await?;
@@ -132,11 +132,6 @@ impl MountNames {
         }
         Err(Error::new(ErrorCode::Busy, "other writes keep changing its keys"))
     }
-}
-
-fn reserves(kernel: &Kernel, mount: &MountRecord) -> bool {
-    let routes = kernel.engines.of(mount).map(|engine| engine.routes(&mount.options));
-    routes.unwrap_or_default().iter().any(|route| route.pattern == "reserved-keys/:name")
 }
 
 /// The names of a mount's keys and reservations.

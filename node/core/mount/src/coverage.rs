@@ -59,5 +59,8 @@ pub enum SyncSource {
 impl SyncSource {
     /// The static roles of most engines.
     pub const STATIC_ROLES: Self =
-        Self::StaticRoles { roles: "static-roles/", credentials: "static-creds/" };
+        Self::StaticRoles { roles: Self::ROLES, credentials: Self::CREDENTIALS };
+    /// Where most engines return the credentials of static roles.
+    pub const CREDENTIALS: &str = "static-creds/";
+    pub(crate) const ROLES: &str = "static-roles/";
 }

@@ -11,6 +11,15 @@ pub struct Facts {
     pub lists_certificates: bool,
     /// Its connections may run database plugins.
     pub runs_database_plugins: bool,
+    /// A key at `keys/NAME` is a credential, as one that generates codes is. Other keys protect data.
+    pub keys_are_credentials: bool,
+    /// A name at `reserved-keys/NAME` cannot be used for a new key at `keys/NAME`.
+    pub reserves_key_names: bool,
+    /// It rotates a credential in its configuration.
+    pub rotates_root: bool,
+    /// The fields of its configuration that a root rotation changes, or that control rotations,
+    /// except for the schedule.
+    pub rotation_fields: &'static [&'static str],
     /// Who logs in, if it is an auth method.
     pub logins: Logins,
 }
@@ -41,4 +50,18 @@ impl Facts {
     pub fn of_logins(logins: Logins) -> Self {
         Self { logins, ..Self::default() }
     }
+
+    /// The facts of an engine that rotates its own credential. See [`Self::rotation_fields`].
+    pub fn of_root_rotation(rotation_fields: &'static [&'static str]) -> Self {
+        Self { rotates_root: true, rotation_fields, ..Self::default() }
+    }
+
+    /// Whether a field of the configuration belongs to the rotation of credentials.
+    pub fn is_rotation_field(&self, name: &str) -> bool {
+        SCHEDULE_FIELDS.contains(&name) || self.rotation_fields.contains(&name)
+    }
 }
+
+/// The fields with which Vault's API schedules a root rotation in every engine.
+const SCHEDULE_FIELDS: [&str; 4] =
+    ["disable_automated_rotation", "rotation_period", "rotation_schedule", "rotation_window"];

@@ -69,6 +69,7 @@
 
 // Routes and handlers.
 mod coverage;
+mod declared;
 pub mod effects;
 mod engine;
 mod facts;

@@ -81,7 +81,10 @@ pub fn engine() -> Router {
 fn routes() -> Router {
     Router::secrets("database")
         .covering(COVERAGE)
-        .with_facts(Facts { runs_database_plugins: true, ..Facts::default() })
+        .with_facts(Facts {
+            runs_database_plugins: true,
+            ..Facts::of_root_rotation(&["skip_static_role_import_rotation"])
+        })
         .serving([
             list("config/", "List connections.", connections::list).does(SHOWS),
             get("config/:name", "Read a connection, without its secrets.", connections::read)

@@ -8,22 +8,27 @@ pub mod import;
 mod keys;
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::{Claim, Coverage, Facts};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `totp`.
 pub fn engine() -> Router {
-    Router::secrets("totp").covering(COVERAGE).with_undone_changes(keys::undone).serving([
-        list("keys/", "List the keys.", keys::list).does(SHOWS),
-        get("keys/:name", "Read a key's settings.", keys::read).does(SHOWS),
-        post("keys/:name", "Generate or import a key.", keys::write)
-            .does(CHANGES.secret(&["key", "url", "barcode"])),
-        delete("keys/:name", "Delete a key.", keys::delete).does(DELETES),
-        get("code/:name", "Generate the current code.", codes::generate)
-            .does(USES.on("keys/:name").secret(&["code"])),
-        post("code/:name", "Validate a code.", codes::validate)
-            .does(USES.on("keys/:name").secret(&["code"])),
-    ])
+    let facts = Facts { keys_are_credentials: true, ..Facts::default() };
+    Router::secrets("totp")
+        .covering(COVERAGE)
+        .with_facts(facts)
+        .with_undone_changes(keys::undone)
+        .serving([
+            list("keys/", "List the keys.", keys::list).does(SHOWS),
+            get("keys/:name", "Read a key's settings.", keys::read).does(SHOWS),
+            post("keys/:name", "Generate or import a key.", keys::write)
+                .does(CHANGES.secret(&["key", "url", "barcode"])),
+            delete("keys/:name", "Delete a key.", keys::delete).does(DELETES),
+            get("code/:name", "Generate the current code.", codes::generate)
+                .does(USES.on("keys/:name").secret(&["code"])),
+            post("code/:name", "Validate a code.", codes::validate)
+                .does(USES.on("keys/:name").secret(&["code"])),
+        ])
 }
 
 #[cfg(test)]

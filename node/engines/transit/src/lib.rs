@@ -15,7 +15,7 @@ mod text;
 mod tests;
 
 use conclave_mount::effects::{CHANGES, DELETES, EXPORTS, Effects, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::{Claim, Coverage, Facts};
 use conclave_mount::{Endpoint, Router, delete, get, list, post};
 
 use routes::{backup, certificate, config, encrypt, export, keys, reserved, sign, tools};
@@ -24,6 +24,7 @@ use routes::{backup, certificate, config, encrypt, export, keys, reserved, sign,
 pub fn engine() -> Router {
     Router::secrets("transit")
         .covering(COVERAGE)
+        .with_facts(Facts { reserves_key_names: true, ..Facts::default() })
         .serving([
             post("encrypt/:name", "Encrypt data.", encrypt::encrypt)
                 .does(USES_KEY)

@@ -7,6 +7,8 @@ mod view;
 
 pub mod confirmation;
 mod federation;
+#[doc(hidden)]
+pub mod internal;
 mod login;
 mod password;
 pub mod repair;

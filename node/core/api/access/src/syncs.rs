@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_kernel::mounts::{MountRecord, MountTable};
 use conclave_kernel::{Error, Kernel};
-use conclave_mount::internal::{Claim, SyncSource};
+use conclave_mount::internal::{SyncSource, sync_source_of};
 use conclave_policy::{Capability, weight};
 use conclave_sync_state::{BLOCK_MARK, Blocks, Source, store};
 use serde_json::{Value, json};
@@ -99,13 +99,12 @@ impl Copied {
     /// secret's name, or the path that manages a role. A role's path is translated, because its
     /// copy is recorded under the path of its credential.
     pub(crate) fn contains(&self, kernel: &Kernel, mount: &MountRecord, path: &str) -> bool {
-        let coverage = kernel.engines.of(mount).ok().and_then(|engine| engine.coverage());
-        // An engine from outside the workspace declares nothing, but may have the usual routes.
-        let name = match coverage.map_or(Claim::Hook(SyncSource::STATIC_ROLES), |it| it.sync) {
-            Claim::Hook(SyncSource::StaticRoles { roles, credentials }) => {
+        let engine = kernel.engines.of(mount).ok();
+        let name = match engine.and_then(|it| sync_source_of(&**it, &mount.options)) {
+            Some(SyncSource::StaticRoles { roles, credentials }) => {
                 path.strip_prefix(roles).map(|role| [credentials, role].concat())
             }
-            _ => None,
+            Some(SyncSource::Secrets) | None => None,
         };
         let name = name.unwrap_or_else(|| path.to_owned());
         self.0.contains(&Source { mount: mount.id.clone(), name })

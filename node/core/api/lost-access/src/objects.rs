@@ -7,6 +7,7 @@ use conclave_kernel::{Error, Operation, errors};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::RouteTable;
 use conclave_mount::effects::Action;
+use conclave_mount::internal::Facts;
 use conclave_mount::repair::{Fate, LostRow, Remedy};
 use serde_json::{Map, Value, json};
 
@@ -25,8 +26,6 @@ const SYSTEM: [(&str, &str); 6] = [
     ("oidc/roles/", "identity/oidc/role/"),
     ("oidc/scopes/", "identity/oidc/scope/"),
 ];
-/// Parts of the names of the fields that a rotation changes.
-const ROTATED: [&str; 4] = ["access_key", "expiration", "private_key", "rotation"];
 const ASSIGNMENTS: &str = "identity/oidc/assignment/";
 const DELETED_BY_BOTH: &str = "The old cluster deleted it too, so it stays in the trash if its mount or namespace is restored.";
 
@@ -58,9 +57,7 @@ pub(crate) async fn of_mount(
     let gives_access = mount.is_auth()
         || match lost.path.split_once('/') {
             Some(("role" | "roles", _)) => true,
-            Some(("keys", _)) => {
-                lost.value.is_none() && routes.iter().any(|it| it.pattern == "code/:name")
-            }
+            Some(("keys", _)) => lost.value.is_none() && facts(cx).keys_are_credentials,
             _ => false,
         };
     if !gives_access {
@@ -173,8 +170,9 @@ async fn narrow(
     {
         merge.refuse();
     }
-    if name.starts_with("config") && has_root_credential(cx)? {
-        merge.unproven.retain(|field| !ROTATED.iter().any(|part| field.contains(part)));
+    let facts = facts(cx);
+    if name.starts_with("config") && facts.rotates_root {
+        merge.unproven.retain(|field| !facts.is_rotation_field(field));
         merge.remedy = Some(write_remedy(name, &merge.unproven, old));
     }
     merge.report(lost, name);
@@ -184,14 +182,12 @@ async fn narrow(
 /// Whether changing the mount's roles may call an external system.
 fn is_external(cx: &AreaContext<'_>) -> Result<bool, Error> {
     let Some(mount) = cx.mount.filter(|it| !it.is_auth()) else { return Ok(false) };
-    Ok(cx.kernel.engines.of(mount)?.trash().is_none() || has_root_credential(cx)?)
+    Ok(cx.kernel.engines.of(mount)?.trash().is_none() || facts(cx).rotates_root)
 }
 
-/// Whether the mount rotates a credential in its configuration.
-fn has_root_credential(cx: &AreaContext<'_>) -> Result<bool, Error> {
-    let Some(mount) = cx.mount else { return Ok(false) };
-    let routes = cx.kernel.engines.of(mount)?.routes(&mount.options);
-    Ok(routes.iter().any(|route| route.pattern.contains("rotate-root")))
+/// Returns the facts of the mount's engine. A system object has none.
+fn facts(cx: &AreaContext<'_>) -> Facts {
+    cx.mount.map(|mount| cx.kernel.engines.facts(mount)).unwrap_or_default()
 }
 
 /// Builds the remedy that writes these fields. Only `token_` fields get the old cluster's values.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use conclave_destinations::{Granularity, Value};
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::{Error, ErrorCode, Kernel, Operation};
-use conclave_mount::internal::{Claim, SyncSource};
+use conclave_mount::internal::{SyncSource, sync_source_of};
 use conclave_mount::{Page, Request};
 use conclave_sync_state::{Association, BLOCK_MARK, Origin, Source};
 use serde::Deserialize;
@@ -279,24 +279,20 @@ pub(crate) fn read_path(kernel: &Kernel, mount: &MountRecord, name: &str) -> Str
 
 /// Whether a sync copies the secrets that the mount stores, as it does for KV.
 pub(crate) fn stores_secrets(kernel: &Kernel, mount: &MountRecord) -> bool {
-    let coverage = kernel.engines.of(mount).ok().and_then(|engine| engine.coverage());
-    coverage.is_some_and(|it| it.sync == Claim::Hook(SyncSource::Secrets))
+    source_of(kernel, mount) == Some(SyncSource::Secrets)
 }
 
 /// Returns the start of the path at which the mount returns a static role's credential, or `None` if
 /// a sync cannot copy any from it.
 pub(crate) fn credential_route(kernel: &Kernel, mount: &MountRecord) -> Option<&'static str> {
-    let engine = kernel.engines.of(mount).ok()?;
-    match engine.coverage().map(|coverage| coverage.sync) {
-        Some(Claim::Hook(SyncSource::StaticRoles { credentials, .. })) => Some(credentials),
-        Some(_) => None,
-        // An embedder's engine that was written for an earlier release declares nothing.
-        None => {
-            let routes = engine.routes(&mount.options);
-            let is_served = |start: &&str| routes.iter().any(|it| it.pattern.starts_with(start));
-            VAULT_CREDENTIAL_ROUTES.into_iter().find(is_served)
-        }
+    match source_of(kernel, mount)? {
+        SyncSource::StaticRoles { credentials, .. } => Some(credentials),
+        SyncSource::Secrets => None,
     }
+}
+
+fn source_of(kernel: &Kernel, mount: &MountRecord) -> Option<SyncSource> {
+    sync_source_of(&**kernel.engines.of(mount).ok()?, &mount.options)
 }
 
 pub(crate) fn is_versioned(kernel: &Kernel, mount: &MountRecord) -> bool {
@@ -314,9 +310,6 @@ fn unexpected() -> Error {
 
 pub(crate) const BLOCKED: &str = "it is marked never to leave the cluster";
 pub(crate) const NO_MOUNT: &str = "its mount is disabled";
-
-/// The paths at which Vault's engines return the credentials of static roles, the usual one first.
-pub(crate) const VAULT_CREDENTIAL_ROUTES: [&str; 2] = ["static-creds/", "static-cred/"];
 
 /// The fields of a static role's response that are no part of its current credential.
 const SCHEDULE_FIELDS: [&str; 7] = [

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use conclave_mount::catalog::Launcher;
-use conclave_mount::internal::{Claim, Coverage, Facts};
+use conclave_mount::internal::{Claim, Coverage, Facts, facts_of};
 use conclave_mount::{Class, Engine, Network, Offline, Workers};
 
 use super::record::MountRecord;
@@ -81,7 +81,8 @@ impl EngineRegistry {
     #[doc(hidden)]
     pub fn facts(&self, mount: &MountRecord) -> Facts {
         let class = if mount.is_auth() { Class::Auth } else { Class::Secret };
-        self.get(class, &mount.kind).map(|engine| engine.facts()).unwrap_or_default()
+        let engine = self.get(class, &mount.kind);
+        engine.map(|engine| facts_of(&**engine, &mount.options)).unwrap_or_default()
     }
 
     /// The engine that serves a mount.

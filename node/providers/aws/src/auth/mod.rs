@@ -17,8 +17,9 @@ pub(crate) mod role_tag;
 pub(crate) mod tidy;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::Facts;
 use conclave_mount::{Router, delete, get, list, post};
+use conclave_provider::internal::CLOUD_AUTH_COVERAGE;
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{
     delete_row, list_plural, list_rows, login_role, read_row, repair, role_of_token,
@@ -54,7 +55,8 @@ macro_rules! list_routes {
 /// The auth method of type `aws`.
 pub fn auth() -> Router {
     Router::auth("aws")
-        .covering(COVERAGE)
+        .covering(CLOUD_AUTH_COVERAGE)
+        .with_facts(Facts::of_root_rotation(&["access_key"]))
         .serving([
             post("login", "Log in as an IAM principal or an EC2 instance.", login::login)
                 .does(LOGS_IN.on("role/:role").secret(LOGIN_SECRETS))
@@ -136,13 +138,3 @@ const LOGIN_SECRETS: &[&str] = &[
     "signature",
     "nonce",
 ];
-
-const COVERAGE: Coverage = Coverage {
-    trash: Claim::HOOK,
-    restore: Claim::HOOK,
-    promotion: Claim::HOOK,
-    history: Claim::HOOK,
-    sync: Claim::NotApplicable("an auth method returns no secret"),
-    pause: Claim::HOOK,
-    password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
-};

@@ -9,7 +9,7 @@ pub(crate) mod static_roles;
 mod users;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, READS, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, SyncSource};
+use conclave_mount::internal::{Claim, Coverage, Facts, SyncSource};
 use conclave_mount::{RevocationInputs, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{confirmation, delete_row, list_rows, read_row, repair};
@@ -26,6 +26,7 @@ pub fn engine() -> Router {
     });
     Router::secrets("aws")
         .covering(COVERAGE)
+        .with_facts(Facts::of_root_rotation(&["access_key"]))
         .serving(issuing.map(|endpoint| endpoint.does(ISSUES).concurrent()))
         .serving([
             get("config/root", "Read the configuration.", read_row::<Config>).does(SHOWS),

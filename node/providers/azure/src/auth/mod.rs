@@ -6,8 +6,9 @@ mod login;
 mod resource;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::Facts;
 use conclave_mount::{Router, delete, get, list, post};
+use conclave_provider::internal::CLOUD_AUTH_COVERAGE;
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{delete_row, list_rows, login_role, read_row, repair, role_of_token};
 
@@ -17,7 +18,8 @@ use settings::{AuthConfig, Role, read_config, write_config, write_role};
 /// The auth method of type `azure`.
 pub fn auth() -> Router {
     Router::auth("azure")
-        .covering(COVERAGE)
+        .covering(CLOUD_AUTH_COVERAGE)
+        .with_facts(Facts::of_root_rotation(&[]))
         .serving([
             post("login", "Log in with an Entra ID token.", login::login)
                 .does(LOGS_IN.on("role/:role").secret(&["jwt"]))
@@ -50,13 +52,3 @@ pub fn auth() -> Router {
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
 }
-
-const COVERAGE: Coverage = Coverage {
-    trash: Claim::HOOK,
-    restore: Claim::HOOK,
-    promotion: Claim::HOOK,
-    history: Claim::HOOK,
-    sync: Claim::NotApplicable("an auth method returns no secret"),
-    pause: Claim::HOOK,
-    password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
-};

@@ -8,7 +8,7 @@ pub(crate) mod grant;
 pub mod import;
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::{Claim, Coverage, Facts};
 use conclave_mount::{Context, EngineError, Hint, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{Setting, list_rows, repair, settings};
@@ -21,6 +21,7 @@ use crate::root::RootSecret;
 pub fn engine() -> Router {
     Router::secrets("azure")
         .covering(COVERAGE)
+        .with_facts(Facts::of_root_rotation(&[]))
         .serving([
             get("creds/:name", "Generate a client secret from a role.", credentials::issue)
                 .does(USES.on("roles/:name").secret(&["client_secret"]).user_data(&["metadata"]))

@@ -8,8 +8,9 @@ mod login;
 pub(crate) mod token;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::Facts;
 use conclave_mount::{Router, delete, get, list, post};
+use conclave_provider::internal::CLOUD_AUTH_COVERAGE;
 use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{delete_row, list_plural, list_rows, login_role, repair, role_of_token};
 
@@ -20,7 +21,8 @@ use role::Role;
 /// The auth method of type `gcp`.
 pub fn auth() -> Router {
     Router::auth("gcp")
-        .covering(COVERAGE)
+        .covering(CLOUD_AUTH_COVERAGE)
+        .with_facts(Facts::of_root_rotation(&["private_key_id"]))
         .serving([
             post("login", "Log in as a service account or an instance.", login::login)
                 .does(LOGS_IN.on("role/:role").secret(&["jwt"]))
@@ -61,13 +63,3 @@ pub fn auth() -> Router {
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
         .on_renew_login(login::renew)
 }
-
-const COVERAGE: Coverage = Coverage {
-    trash: Claim::HOOK,
-    restore: Claim::HOOK,
-    promotion: Claim::HOOK,
-    history: Claim::HOOK,
-    sync: Claim::NotApplicable("an auth method returns no secret"),
-    pause: Claim::HOOK,
-    password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
-};

@@ -11,7 +11,7 @@ pub(crate) mod policy;
 pub(crate) mod rollout;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::{Claim, Coverage, Facts};
 use conclave_mount::{
     Context, EngineError, Json, Response, RevocationInputs, Router, delete, get, list, post,
 };
@@ -65,6 +65,7 @@ pub fn engine() -> Router {
     });
     Router::secrets("gcp")
         .covering(COVERAGE)
+        .with_facts(Facts::of_root_rotation(&["private_key_id"]))
         .serving(tokens.into_iter().flatten())
         .serving(keys.into_iter().flatten().map(|endpoint| endpoint.concurrent()))
         .serving(account_routes!("roleset"))

@@ -20,7 +20,10 @@ pub fn auth() -> Router {
     let rotate_root = rotation::start::<Root<Config>>;
     Router::auth("ldap")
         .covering(COVERAGE)
-        .with_facts(Facts::of_logins(Logins::Directory))
+        .with_facts(Facts {
+            logins: Logins::Directory,
+            ..Facts::of_root_rotation(&["rotation_url"])
+        })
         .serving([
             get("config", "Read the configuration.", config::read)
                 .does(SHOWS.user_data(&["alias_metadata"])),

@@ -15,7 +15,7 @@ mod restore;
 pub mod import;
 
 use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, SyncSource};
+use conclave_mount::internal::{Claim, Coverage, Facts, SyncSource};
 use conclave_mount::{Context, Credential, EngineError, Lease, Router, delete, get, list, post};
 use conclave_provider::{confirmation, decode, delete_row, list_rows, read_row, repair, rotation};
 
@@ -108,6 +108,7 @@ fn routes(kind: &'static str) -> Router {
     ];
     Router::secrets(kind)
         .covering(COVERAGE)
+        .with_facts(Facts::of_root_rotation(&["skip_static_role_import_rotation"]))
         .serving([
             get("config", "Read the configuration.", config::read).does(SHOWS),
             post("config", "Configure the directory.", config::write)

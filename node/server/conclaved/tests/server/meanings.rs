@@ -1,4 +1,4 @@
-//! Every field of a role declares how it restricts access.
+//! Every field of a role declares how it restricts access, and every engine declares its facts.
 
 use std::sync::Arc;
 
@@ -45,6 +45,32 @@ fn every_field_of_the_cores_roles_declares_its_meaning() {
         let routes = &bench.kernel().routes;
         let route = routes.find_route(Operation::Write, &format!("{directory}/a")).unwrap().route;
         assert_eq!(Vec::from_iter(undeclared(&route)), [""; 0]);
+    }
+}
+
+#[test]
+fn the_facts_of_an_engine_agree_with_its_routes_and_fields() {
+    let (plugins, options) = (conclave_server::plugins(), &MountOptions::new());
+    for engine in plugins.storage_engines.unwrap()(Arc::new(Inline)).iter().chain(&plugins.engines)
+    {
+        let (kind, facts, routes) = (engine.kind(), engine.facts(), engine.routes(options));
+        let serves = |part| routes.iter().any(|it| it.pattern.contains(part));
+        assert_eq!(
+            [facts.keys_are_credentials, facts.reserves_key_names, facts.rotates_root],
+            ["code/:name", "reserved-keys/:name", "rotate-root"].map(serves),
+            "{kind}"
+        );
+        let shown = routes.iter().filter(|it| it.pattern.starts_with("config"));
+        let shown = shown.filter_map(|it| engine.response_schema(it.pattern, Operation::Read));
+        let schemas = String::from_iter(shown.map(|it| it.to_string()));
+        let is_accepted = |field: &str| {
+            let bodies = routes.iter().flat_map(|it| it.bodies.iter());
+            bodies.flat_map(|it| it.fields()).any(|it| it.name == field)
+        };
+        for field in facts.rotation_fields {
+            let is_shown = schemas.contains(&format!("{field:?}"));
+            assert!(is_shown || is_accepted(field), "{kind} has no field {field}");
+        }
     }
 }
 

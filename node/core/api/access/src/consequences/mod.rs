@@ -18,6 +18,7 @@ use conclave_kernel::routing::Target;
 use conclave_kernel::{Error, ErrorCode, Operation, Request, Response};
 use conclave_mount::Reason;
 use conclave_mount::effects::Action;
+use conclave_mount::internal::Meaning;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -175,8 +176,9 @@ impl Preview<'_, '_> {
             return Ok(None);
         }
         // GitHub's mappings have their policies in `value`.
-        let fields =
-            POLICY_FIELDS.into_iter().chain(self.pattern.starts_with("map/").then_some("value"));
+        let is_mapping = matches!(target, Target::Mount { route: Some(route), .. }
+            if Meaning::of(route, "value") == Some(Meaning::Policies));
+        let fields = POLICY_FIELDS.into_iter().chain(is_mapping.then_some("value"));
         let names = fields.flat_map(|field| strings(&self.data[field]));
         let names = BTreeSet::from_iter(names.map(|name| name.trim().to_lowercase()));
         let (reader, mut unknown) = (&mut self.reader, Vec::new());

@@ -5,6 +5,7 @@ use conclave_kernel::{Kernel, Operation};
 use conclave_mount::effects::{Action, CredentialKind};
 use conclave_mount::{Kind, Purpose};
 use conclave_policy::MergedRule;
+use conclave_routes::trash;
 
 use super::Method;
 use crate::declared::Declared;
@@ -84,7 +85,7 @@ impl Control {
     /// these paths.
     pub(super) fn of_trash(kernel: &Kernel) -> Vec<Self> {
         let restores = Declared::of_system(kernel).into_iter().filter(|it| {
-            it.route.pattern == "sys/trash/restore/*path" && it.operation == Operation::Write
+            it.route.pattern == trash::RESTORE.pattern && it.operation == Operation::Write
         });
         let controls = restores.flat_map(|declared| {
             ["auth/", "identity/entity", "identity/group", POLICIES].map(|start| Self {

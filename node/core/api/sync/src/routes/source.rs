@@ -8,14 +8,13 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::routing::Target;
 use conclave_kernel::{Error, ErrorCode, Operation};
+use conclave_mount::internal::SyncSource;
 use conclave_policy::{AccessRequest, Acl, Capability};
 use conclave_provider::require;
 use conclave_routes::sync::SourceRequest;
 use conclave_sync_state::{Association, Source};
 
-use crate::reader::{
-    self, VAULT_CREDENTIAL_ROUTES, credential_route, is_versioned, read_path, stores_secrets,
-};
+use crate::reader::{self, credential_route, is_versioned, read_path, stores_secrets};
 use crate::setup::newest;
 
 /// A source with its mount.
@@ -43,7 +42,7 @@ pub(super) fn path_in(
             let mounts = cx.kernel.mounts.at(cx.tx)?;
             let found =
                 mounts.get(&format!("{mount}/")).and_then(|it| credential_route(cx.kernel, it));
-            format!("{mount}/{}{static_role}", found.unwrap_or(VAULT_CREDENTIAL_ROUTES[0]))
+            format!("{mount}/{}{static_role}", found.unwrap_or(SyncSource::CREDENTIALS))
         }
         [false, false, false, false, true, true] => format!("secret/{project}/{environment}"),
         _ => return Err(Error::invalid(FORMS)),

@@ -21,6 +21,12 @@ pub mod import {
     pub use crate::userpass::import::user;
 }
 
+/// Items for the other crates of this workspace. They are outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::userpass::danger_userpass_with_cheap_hashes;
+}
+
 /// The error for a path without a route: 405 if only a trailing slash differs from a route, else 404.
 fn unknown_path(differs_by_slash: bool) -> EngineError {
     if differs_by_slash {

@@ -20,13 +20,6 @@ pub trait Workers: Send + Sync + 'static {
     fn offload(&self) -> bool {
         false
     }
-
-    /// Whether passwords may be hashed at the lowest cost. It is for tests that run without a
-    /// server, and would otherwise spend half of their time on hashes.
-    #[doc(hidden)]
-    fn danger_allows_cheap_hashes(&self) -> bool {
-        false
-    }
 }
 
 impl Context<'_> {

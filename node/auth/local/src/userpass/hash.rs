@@ -14,6 +14,8 @@ use zeroize::Zeroizing;
 
 /// 2^10 rounds.
 pub(super) const COST: u32 = 10;
+/// The lowest cost that bcrypt allows. It is only for tests.
+pub(super) const CHEAP_COST: u32 = 4;
 /// The costs allowed for an imported hash. While it exists, every login on its mount pays its cost.
 pub(super) const COSTS: RangeInclusive<u32> = 4..=12;
 /// The costs allowed in the snapshot of another system. The highest takes seconds for each login.
@@ -44,22 +46,17 @@ pub(super) async fn make(
     workers: &dyn Workers,
     password: Password,
     salt: [u8; 16],
+    cost: u32,
 ) -> Result<String, EngineError> {
     if !is_hashable(&password) {
         return Err(EngineError::invalid(format!(
             "the password must have at most {PASSWORD_BYTES_MAX} bytes and no NUL byte"
         )));
     }
-    let cost = new_cost(workers);
     let hash = move || bcrypt::hash_with_salt(password.as_bytes(), cost, salt);
     let internal = |_| EngineError::internal("a password cannot be hashed");
     let work = move || hash().map(|parts| parts.to_string()).map_err(internal);
     computed.once(workers, salt, work).await
-}
-
-/// The cost of new hashes, which is also the least that a login pays.
-pub(super) fn new_cost(workers: &dyn Workers) -> u32 {
-    if workers.danger_allows_cheap_hashes() { *COSTS.start() } else { COST }
 }
 
 /// Whether `password` matches `hash`. Without a hash it returns false, after the same amount of
@@ -160,7 +157,7 @@ mod tests {
 
     fn made(password: &str) -> Result<String, EngineError> {
         let password = Zeroizing::new(password.to_owned());
-        make(&Computed::default(), &Inline, password, [7; 16]).now_or_never().unwrap()
+        make(&Computed::default(), &Inline, password, [7; 16], COST).now_or_never().unwrap()
     }
 
     /// Test vectors that other implementations publish.

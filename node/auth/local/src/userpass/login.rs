@@ -13,15 +13,17 @@ use super::record::UserRecord;
 use super::{hash, record};
 
 /// Verifies the password. An unknown user, a wrong password and a lockout return the same error.
-pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login, EngineError> {
+pub(super) async fn log_in<const COST: u32>(
+    mut cx: Context<'_>,
+    body: LoginBody,
+) -> Result<Login, EngineError> {
     let password = hash::given(body.password.map(Zeroizing::new))?;
     let user = match canonical(cx.param("user")) {
         Some(name) => UserRecord::load(cx.storage(), &name)?.map(|record| (name, record)),
         None => None,
     };
     let stored = user.as_ref().map(|(_, record)| record.password_hash.clone());
-    let least = hash::new_cost(cx.workers());
-    let cost = record::cost(cx.storage(), least)?;
+    let cost = record::cost(cx.storage(), COST)?;
     let proven = hash::verify(&cx.request.computed, cx.workers(), password, stored, cost).await?;
     let Some((name, record)) = user.filter(|_| proven) else {
         return Err(EngineError::new(ErrorCode::PermissionDenied, "permission denied"));

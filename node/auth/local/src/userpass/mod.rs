@@ -38,39 +38,51 @@ use futures::future::BoxFuture;
 
 use record::UserRecord;
 
-static ROUTER: LazyLock<Router> = LazyLock::new(|| {
+/// Builds the routes. `COST` is the cost of new hashes, which is also the least that a login pays.
+fn router<const COST: u32>() -> Router {
     let user = "Create, update, read or delete a user. The password is never returned.";
     Router::auth("userpass")
         .covering(COVERAGE)
         .with_facts(Facts::of_logins(Logins::Passwords))
         .on_unknown_path(|path| crate::unknown_path(path == "users"))
         .serving([
-            post("login/:user", "Log in with a username and password.", login::log_in)
+            post("login/:user", "Log in with a username and password.", login::log_in::<COST>)
                 .does(LOGS_IN.on("users/:username").secret(&["password"]))
                 .public()
                 .concurrent(),
             list("users/", "List users.", users::list).does(SHOWS),
             get("users/:user", user, users::read).does(SHOWS.user_data(&["alias_metadata"])),
-            post("users/:user", user, users::write).does(CHANGES_USER).creates("users/:user"),
+            post("users/:user", user, users::write::<COST>)
+                .does(CHANGES_USER)
+                .creates("users/:user"),
             delete("users/:user", user, users::delete).does(DELETES),
-            post("users/:user/password", "Update a user's password.", password::write)
+            post("users/:user/password", "Update a user's password.", password::write::<COST>)
                 .does(CHANGES_USER),
             post("users/:user/policies", "Update a user's token policies.", policies::write)
                 .does(CHANGES_USER),
         ])
         .repairs("*row", repair::row)
-});
+}
 
 /// The userpass auth method.
 pub struct Userpass {
     workers: Arc<dyn Workers>,
+    router: &'static Router,
 }
 
 impl Userpass {
     /// Creates the method. `workers` hash the passwords.
     pub fn new(workers: Arc<dyn Workers>) -> Self {
-        Self { workers }
+        static ROUTER: LazyLock<Router> = LazyLock::new(router::<{ hash::COST }>);
+        Self { workers, router: &ROUTER }
     }
+}
+
+/// Creates a userpass method that hashes at the lowest cost. It is for tests that run without a
+/// server, and would otherwise spend half of their time on hashes.
+pub fn danger_userpass_with_cheap_hashes(workers: Arc<dyn Workers>) -> Userpass {
+    static ROUTER: LazyLock<Router> = LazyLock::new(router::<{ hash::CHEAP_COST }>);
+    Userpass { workers, router: &ROUTER }
 }
 
 /// `Workers` has no `Debug`.
@@ -90,7 +102,7 @@ impl Engine for Userpass {
     }
 
     fn router(&self, _: &MountOptions) -> Option<&Router> {
-        Some(&ROUTER)
+        Some(self.router)
     }
 
     fn trash(&self) -> Option<&'static dyn Trash> {
@@ -124,7 +136,7 @@ impl Engine for Userpass {
     }
 
     fn serve<'a>(&'a self, cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {
-        ROUTER.serve(cx.with_workers(&*self.workers))
+        self.router.serve(cx.with_workers(&*self.workers))
     }
 
     fn handle<'a>(
@@ -132,7 +144,7 @@ impl Engine for Userpass {
         request: &'a Request,
         storage: &'a mut dyn Storage,
     ) -> BoxFuture<'a, Result<Response, EngineError>> {
-        ROUTER.serve(Context::storage_only(request, storage, Some(&*self.workers)))
+        self.router.serve(Context::storage_only(request, storage, Some(&*self.workers)))
     }
 }
 

@@ -11,13 +11,17 @@ use super::record::UserRecord;
 use super::{hash, name};
 
 /// Sets the password, or imports its hash.
-pub(super) async fn write(mut cx: Context<'_>, body: PasswordBody) -> Result<(), EngineError> {
+pub(super) async fn write<const COST: u32>(
+    mut cx: Context<'_>,
+    body: PasswordBody,
+) -> Result<(), EngineError> {
     let name = name::check(cx.param("user"))?;
     let mut record = UserRecord::load_existing(cx.storage(), &name)?;
-    record.password_hash = match body.hash(cx.workers(), cx.request, &record.password_hash).await? {
-        Some(hash) => hash,
-        None => return Err(EngineError::invalid("missing password")),
-    };
+    record.password_hash =
+        match body.hash::<COST>(cx.workers(), cx.request, &record.password_hash).await? {
+            Some(hash) => hash,
+            None => return Err(EngineError::invalid("missing password")),
+        };
     record.store(cx.storage(), &name)
 }
 
@@ -39,7 +43,7 @@ impl PasswordBody {
     ///
     /// An unchanged password keeps its `current` hash, so that the repair after a forced promotion
     /// can tell a rewrite from a change. Both take the same time.
-    pub(super) async fn hash(
+    pub(super) async fn hash<const COST: u32>(
         self,
         workers: &dyn Workers,
         request: &Request,
@@ -57,12 +61,11 @@ impl PasswordBody {
             (password, None) => {
                 let password = hash::given(password)?;
                 let Request { computed, unique, .. } = request;
-                let new = hash::make(computed, workers, password.clone(), *unique).await?;
-                let cost = hash::new_cost(workers);
-                let Ok(current) = hash::check(current, &(cost..=cost)) else {
+                let new = hash::make(computed, workers, password.clone(), *unique, COST).await?;
+                let Ok(current) = hash::check(current, &(COST..=COST)) else {
                     return Ok(Some(new));
                 };
-                match hash::verify(computed, workers, password, Some(current.clone()), cost).await {
+                match hash::verify(computed, workers, password, Some(current.clone()), COST).await {
                     Ok(true) => Ok(Some(current)),
                     Err(error) if error.code == ErrorCode::Busy => Err(error),
                     // A damaged hash must be replaceable.

@@ -27,13 +27,16 @@ pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
 }
 
 /// Creates a user, which requires a password, or updates the given fields.
-pub(super) async fn write(mut cx: Context<'_>, body: UserBody) -> Result<(), EngineError> {
+pub(super) async fn write<const COST: u32>(
+    mut cx: Context<'_>,
+    body: UserBody,
+) -> Result<(), EngineError> {
     let name = name::check(cx.param("user"))?;
     let known = UserRecord::load(cx.storage(), &name)?;
     let is_new = known.is_none();
     let mut record = known.unwrap_or_default();
     let password = body.apply(&mut record)?;
-    match password.hash(cx.workers(), cx.request, &record.password_hash).await? {
+    match password.hash::<COST>(cx.workers(), cx.request, &record.password_hash).await? {
         Some(hash) => record.password_hash = hash,
         None if is_new => return Err(EngineError::invalid("missing password")),
         None => {}

@@ -8,6 +8,7 @@
 //! for a request that proves the widening, with the code that decides real requests.
 
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::acl::{Acl, MergedRule};
@@ -27,6 +28,9 @@ pub struct Change<'a, R> {
     pub removed: &'a [R],
     /// The rules that it gains.
     pub added: &'a [R],
+    /// The token's ACLs before and after, if its identity is known. They decide the examples, so
+    /// rules with templates, conditions or constraints can yield one too, and all are tried.
+    pub acls: Option<[&'a Acl; 2]>,
 }
 
 /// The exceptions that a comparison makes. The default makes none.
@@ -40,6 +44,12 @@ pub struct Options<'a> {
     /// A rule that delegates users or roles below `auth/` counts as one that only allows, for an
     /// administrator. Its constraints only bound its own grant.
     pub exempts_delegations: bool,
+    /// The rules of the policy `default` cannot be lost, because nobody can delete it.
+    pub exempts_default: bool,
+    /// An added rule is meant to grant, so an example must [lift](Shift::Lifted) a restriction.
+    pub exempts_grants: bool,
+    /// The most removed rules that are compared. More may widen access, whatever they are.
+    pub removed_max: Option<usize>,
 }
 
 /// How a change affects a token's access.
@@ -74,23 +84,23 @@ pub struct Rule {
     is_plain_denial: bool,
     /// Whether it is a template that may be less specific than the outline's pattern.
     may_rank_lower: bool,
+    /// Whether it is known to belong to the policy `default`.
+    is_of_default: bool,
 }
 
 /// Compares a token's access before and after a change.
 pub fn compare<R: Borrow<Rule>>(change: &Change<'_, R>, options: Options<'_>) -> Comparison {
-    let mut suspects = change.suspects(options).peekable();
-    if suspects.peek().is_some() {
-        let example = suspects.take(PROOFS_MAX).find_map(|(one, other)| change.prove(one, other));
-        return example.map_or(Comparison::Unknown, Comparison::Wider);
+    if change.may_widen(options) {
+        return change.prove(options).map_or(Comparison::Unknown, Comparison::Wider);
     }
-    let reverse = Change { kept: change.kept, removed: change.added, added: change.removed };
-    let is_narrower = reverse.suspects(options).next().is_some();
-    if is_narrower { Comparison::Narrower } else { Comparison::Same }
+    let reverse = Change::new(change.kept, change.added, change.removed);
+    if reverse.may_widen(options) { Comparison::Narrower } else { Comparison::Same }
 }
 
-/// Whether a token that loses `removed` and keeps `kept` may gain access.
+/// Whether a token that loses `removed` and keeps `kept` may gain access. It is the first step of
+/// [`compare`], which decides that, without the costly search for an example.
 pub fn may_uncover<R: Borrow<Rule>>(removed: &[R], kept: &[R], options: Options<'_>) -> bool {
-    compare(&Change { kept, removed, added: &[] }, options).may_widen()
+    Change::new(kept, removed, &[]).may_widen(options)
 }
 
 /// Whether a policy allows rewriting itself.
@@ -164,6 +174,15 @@ impl Example {
 }
 
 impl<'a, R: Borrow<Rule>> Change<'a, R> {
+    /// A change of a token whose identity is not known.
+    pub fn new(kept: &'a [R], removed: &'a [R], added: &'a [R]) -> Self {
+        Self { kept, removed, added, acls: None }
+    }
+
+    fn may_widen(&self, options: Options<'a>) -> bool {
+        !options.compares(self.removed.len()) || self.suspects(options).next().is_some()
+    }
+
     /// The pairs of a changed rule and a rule that may allow more because of it.
     fn suspects(&self, options: Options<'a>) -> impl Iterator<Item = (&'a Rule, &'a Rule)> {
         let within = move |rules: &'a [R]| {
@@ -176,21 +195,25 @@ impl<'a, R: Borrow<Rule>> Change<'a, R> {
         });
         // Allowed parameters and wrapping bounds merge with those of another rule for the path.
         let granting = within(added).filter(|rule| !rule.is_plain_denial);
-        uncovered.chain(granting.map(|rule| (rule, rule)))
+        // What an added rule lifts shows only where it meets another one.
+        let lifted = granting.clone().filter(move |_| options.exempts_grants);
+        let lifted = lifted.flat_map(move |rule| within(kept).map(move |other| (rule, other)));
+        uncovered.chain(granting.map(|rule| (rule, rule))).chain(lifted)
     }
 
-    /// A request where the two rules overlap, and that only the changed rules allow.
-    fn prove(&self, one: &Rule, other: &Rule) -> Option<Example> {
-        example_paths(one, other).find_map(|path| {
-            let (before, after) = (self.acl(self.removed, &path)?, self.acl(self.added, &path)?);
-            let examples =
-                Example::CAPABILITIES.map(|it| Example { path: path.clone(), capability: it });
-            examples.into_iter().find(|example| {
-                matches!(
-                    Shift::of(&before, &after, &example.request()),
-                    Shift::Granted | Shift::Lifted
-                )
-            })
+    /// Finds the first request, by path, where two suspects overlap and that only the changed rules
+    /// allow.
+    fn prove(&self, options: Options<'a>) -> Option<Example> {
+        let pairs_max = if self.acls.is_some() { usize::MAX } else { PROOFS_MAX };
+        let pairs = self.suspects(options).take(pairs_max);
+        let paths = BTreeSet::from_iter(pairs.flat_map(|(one, other)| example_paths(one, other)));
+        paths.into_iter().find_map(|path| match self.acls {
+            Some([before, after]) => options.example(before, after, path),
+            None => {
+                let (before, after) =
+                    (self.acl(self.removed, &path)?, self.acl(self.added, &path)?);
+                options.example(&before, &after, path)
+            }
         })
     }
 
@@ -205,38 +228,62 @@ impl<'a, R: Borrow<Rule>> Change<'a, R> {
 }
 
 impl Options<'_> {
+    /// Whether this many removed rules are within [`Self::removed_max`].
+    pub fn compares(&self, removed: usize) -> bool {
+        self.removed_max.is_none_or(|max| removed <= max)
+    }
+
+    /// Finds a request to `path` that counts as wider access.
+    fn example(&self, before: &Acl, after: &Acl, path: String) -> Option<Example> {
+        let widens = |capability: &Capability| match Shift::of(
+            before,
+            after,
+            &AccessRequest::new(&path, *capability),
+        ) {
+            Shift::Lifted => true,
+            Shift::Granted => !self.exempts_grants,
+            Shift::None | Shift::Lost => false,
+        };
+        let capability = Example::CAPABILITIES.into_iter().find(widens)?;
+        Some(Example { path, capability })
+    }
+
     fn includes(&self, rule: &Rule) -> bool {
         self.area.is_none_or(|area| area.iter().any(|pattern| rule.outline.touches(pattern)))
     }
 
     /// Whether the rule can limit the token at all.
-    fn counts(&self, Rule { outline, .. }: &Rule) -> bool {
+    fn counts(&self, Rule { outline, is_of_default, .. }: &Rule) -> bool {
+        if self.exempts_default && *is_of_default {
+            return false;
+        }
         let delegates = outline.pattern.starts_with("auth/") && !outline.grants.is_empty();
         !self.is_administrator || (outline.restricts && !(self.exempts_delegations && delegates))
     }
 }
 
 impl Rule {
-    /// A rule of a policy.
-    pub fn of(rule: &RuleView<'_>) -> Self {
+    /// A rule of the policy with this name.
+    pub fn of(policy: &str, rule: &RuleView<'_>) -> Self {
         let before_template = rule.path.split_once("{{").map(|(before, _)| before);
         Self {
             outline: Outline::of(rule),
             is_plain_denial: rule.grant.denies() && before_template.is_none(),
             may_rank_lower: before_template.is_some_and(|before| before.contains('+')),
+            is_of_default: policy == DEFAULT_POLICY,
         }
     }
 
     /// The rules of a policy.
     pub fn all_of(policy: &Policy) -> Vec<Self> {
-        policy.rules().map(|rule| Self::of(&rule)).collect()
+        policy.rules().map(|rule| Self::of(&policy.name, &rule)).collect()
     }
 
     /// A rule of a compiled ACL, whose templates are rendered.
     pub fn of_merged(rule: &MergedRule) -> Self {
         let (path, position) = (rule.pattern.text(), NO_POSITION);
         let selectors = Vec::new();
-        Self::of(&RuleView { path, selectors, position, grant: &rule.grant, expires_ms: None })
+        Self::of("", &RuleView { path, selectors, position, grant: &rule.grant, expires_ms: None })
     }
 
     /// A rule that allows everything, which stands for policies that are not known.
@@ -274,10 +321,12 @@ impl Rule {
 /// A stored outline does not say how its rule restricts.
 impl From<Outline> for Rule {
     fn from(outline: Outline) -> Self {
-        Self { outline, is_plain_denial: false, may_rank_lower: false }
+        Self { outline, is_plain_denial: false, may_rank_lower: false, is_of_default: false }
     }
 }
 
-/// The most pairs of rules for which a comparison looks for an example.
+/// The policy that every token has unless its creator opts out.
+pub const DEFAULT_POLICY: &str = "default";
+/// The most pairs of rules for which a comparison compiles ACLs to look for an example.
 const PROOFS_MAX: usize = 8;
 const NO_POSITION: Position = Position { line: 0, column: 0 };

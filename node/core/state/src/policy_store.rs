@@ -13,7 +13,7 @@ use crate::{Error, errors, rows};
 pub use conclave_policy::ROOT_POLICY;
 
 /// The policy that tokens receive unless they opt out.
-pub const DEFAULT_POLICY: &str = "default";
+pub const DEFAULT_POLICY: &str = conclave_policy::internal::DEFAULT_POLICY;
 
 /// The policy of wrapping tokens, which no other token can have.
 pub const WRAPPING_POLICY: &str = "response-wrapping";

@@ -17,7 +17,9 @@ fn a_comparison_agrees_with_the_decisions_of_random_requests() {
         let [kept, removed, added] = &random_change(&mut random, &base_paths);
         let (before, after) = (acl([kept, removed], None), acl([kept, added], None));
         let [kept, removed, added] = &[kept, removed, added].map(Rule::all_of);
-        let comparison = compare(&Change { kept, removed, added }, Options::default());
+        let comparison = compare(&Change::new(kept, removed, added), Options::default());
+        let loss = compare(&Change::new(kept, removed, &[]), Options::default());
+        assert_eq!(may_uncover(removed, kept, Options::default()), loss.may_widen(), "seed {seed}");
         let allowed =
             |request: &AccessRequest<'_>| [&before, &after].map(|it| it.decide(request).allowed);
         for case in (0..CASES_PER_SEED).map(|_| random.case(&base_paths)) {
@@ -46,7 +48,7 @@ fn removing_a_rule_that_only_allows_uncovers_a_wider_one() {
     let kept = &rules(r#"path "a/*" { capabilities = ["read", "update"] }"#);
     let narrow = &rules(r#"path "a/b" { capabilities = ["read"] }"#);
     let example = Example { path: "a/b".into(), capability: Capability::Update };
-    let of = |removed, added| compare(&Change { kept, removed, added }, Options::default());
+    let of = |removed, added| compare(&Change::new(kept, removed, added), Options::default());
     assert_eq!(of(narrow, &[]), Comparison::Wider(example));
     assert_eq!(of(&rules(r#"path "b" { capabilities = ["deny"] }"#), &[]), Comparison::Same);
 }
@@ -81,6 +83,32 @@ fn each_exception_applies_only_if_it_is_named() {
             expected,
             "{path}"
         );
+    }
+}
+
+#[test]
+fn the_default_policy_and_the_limit_are_exceptions_too() {
+    let text = r#"path "a" { capabilities = ["deny"] } path "b" { capabilities = ["deny"] }"#;
+    let (everything, none) = (&[Rule::everything()], Options::default());
+    let (default, other) = (&Rule::all_of(&Policy::parse("default", text).unwrap()), &rules(text));
+    let exempting = Options { exempts_default: true, ..none };
+    assert!(may_uncover(default, everything, none) && may_uncover(other, everything, exempting));
+    assert!(!may_uncover(default, everything, exempting));
+    let limited = |max| may_uncover(other, &[], Options { removed_max: Some(max), ..none });
+    assert_eq!([1, 2].map(limited), [true, false]);
+}
+
+#[test]
+fn with_grants_exempted_an_example_lifts_a_restriction() {
+    let kept = &policy(r#"path "a/*" { capabilities = ["update"] required_parameters = ["a"] }"#);
+    let lifted = Example { path: "a/b".into(), capability: Capability::Update };
+    for (path, expected) in [("a/b", Comparison::Wider(lifted)), ("b", Comparison::Unknown)] {
+        let added = &policy(&format!(r#"path {path:?} {{ capabilities = ["update"] }}"#));
+        let (before, after) = (acl([kept, kept], None), acl([kept, added], None));
+        let [kept, added] = &[kept, added].map(Rule::all_of);
+        let change = Change { kept, removed: &[], added, acls: Some([&before, &after]) };
+        let options = Options { exempts_grants: true, ..Options::default() };
+        assert_eq!(compare(&change, options), expected);
     }
 }
 

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use conclave_barrier::Transaction;
 use conclave_kernel::identity::{GROUPS, GroupRecord, membership};
-use conclave_kernel::policy_store::DEFAULT_POLICY;
 use conclave_kernel::{Error, tokens};
 use conclave_policy::internal::{self as widening, Options, may_uncover};
 
@@ -40,7 +39,7 @@ impl AdminPaths {
             for rule in policy.rules() {
                 reader.charge(rule.weight())?;
                 rules.push(Rule {
-                    rule: widening::Rule::of(&rule),
+                    rule: widening::Rule::of(name, &rule),
                     is_administrative: area.is_affected_by(&rule),
                 });
             }
@@ -62,12 +61,12 @@ impl AdminPaths {
             all.filter(|it| it.is_administrative || !only_administrative).map(|it| &it.rule)
         };
         let mut found = BTreeSet::new();
-        // Nobody can delete the default policy.
-        for name in policies.iter().filter(|name| *name != DEFAULT_POLICY) {
+        let options = Options { exempts_default: true, ..Options::default() };
+        for name in policies {
             let kept = Vec::from_iter(policies.iter().filter(|it| *it != name).flat_map(rules_of));
             for removed in rules_of(name) {
                 reader.step().await?;
-                if may_uncover(&[removed], &kept, Options::default()) {
+                if may_uncover(&[removed], &kept, options) {
                     found.insert(name.clone());
                     break;
                 }

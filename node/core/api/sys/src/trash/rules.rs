@@ -100,19 +100,25 @@ impl<'a> Rules<'a> {
     /// the others are kept for [`Self::compare`].
     fn add(&mut self, name: &str, rules: impl Iterator<Item = Outline>) {
         let (area, everything) = (self.area, [Rule::everything()]);
-        let options = Options { area: None, is_administrator: true, exempts_delegations: true };
+        let options =
+            Options { is_administrator: true, exempts_delegations: true, ..Options::default() };
         for mut rule in rules.filter(|rule| area.iter().any(|pattern| rule.touches(pattern))) {
             let unused = self.unused.get(&rule.pattern).copied().unwrap_or_default();
             rule.grants.extend(unused.iter().copied().map(String::from));
             let rule = Rule::from(rule);
             if may_uncover(from_ref(&rule), &everything, options) {
                 self.by_name.insert(name.into(), Restriction::Explicit);
-            } else if self.allowing.len() < COMPARED_MAX {
+            } else if self.options().compares(self.allowing.len() + 1) {
                 self.allowing.entry(rule).or_default().insert(name.into());
             } else {
                 self.by_name.entry(name.into()).or_insert(Restriction::Overrides);
             }
         }
+    }
+
+    /// The exceptions for comparing the lost rules that only allow with the other policies.
+    fn options(&self) -> Options<'a> {
+        Options { area: Some(self.area), removed_max: Some(COMPARED_MAX), ..Options::default() }
     }
 
     /// Marks each lost policy that has a rule which allowed less than this existing policy, and
@@ -123,7 +129,7 @@ impl<'a> Rules<'a> {
             self.denied_by.extend(parts.map(String::from));
         }
         let kept = Rule::all_of(&policy);
-        let options = Options { area: Some(self.area), ..Options::default() };
+        let options = self.options();
         let lost =
             self.allowing.iter().filter(|(it, _)| may_uncover(from_ref(*it), &kept, options));
         let overriding =

@@ -4,12 +4,15 @@
 //! access away, which are conflicts, or be overridden itself, which is a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice::from_ref;
 use std::sync::Arc;
 
 use conclave_kernel::policy_store::{self, DEFAULT_POLICY};
 use conclave_kernel::{Error, identity};
 use conclave_policy::Capability::{self, List, Scan, Subscribe, Sudo};
-use conclave_policy::internal::{Example, Rule, Shift, example_paths};
+use conclave_policy::internal::{
+    self as widening, Change, Comparison, Example, Options, Rule, Shift, example_paths,
+};
 use conclave_policy::overlap::OTHER_NAME;
 use conclave_policy::{AccessRequest, Acl, IdentityView, MergedRule, ROOT_POLICY};
 use conclave_ports::yield_once;
@@ -63,7 +66,9 @@ pub(super) async fn compare(
     for kept in logins {
         let (after, new) = (compile(&(kept | &added)), compile(&added));
         pairs += new.rules().len() * after.rules().len();
-        let paths = if pairs > PAIRS_MAX { None } else { paths(&new, &after).await };
+        let [new, all] =
+            [&new, &after].map(|it| Vec::from_iter(it.rules().iter().map(Rule::of_merged)));
+        let paths = if pairs > PAIRS_MAX { None } else { paths(&new, &all).await };
         let Some(paths) = paths else {
             findings
                 .insert(Finding::TooLarge, "the policies have too many rules to compare".into());
@@ -72,11 +77,14 @@ pub(super) async fn compare(
         // New roles can also conflict with each other.
         for role in [&none].into_iter().chain(roles) {
             let (before, alone) = (compile(&(kept | role)), compile(role));
+            if let Some(text) = lifted(&new, &all, &before, &after).await {
+                findings.entry(Finding::Lifts).or_insert(text);
+            }
             for path in &paths {
                 for capability in Example::CAPABILITIES {
                     let request = AccessRequest::new(path, capability);
                     let found =
-                        [conflict(&before, &after, &request), overridden(&alone, &after, &request)];
+                        [lost(&before, &after, &request), overridden(&alone, &after, &request)];
                     for (finding, text) in found.into_iter().flatten() {
                         findings.entry(finding).or_insert(text);
                     }
@@ -99,11 +107,10 @@ fn identity_of(directory: &Directory<'_>, person: &Person) -> Result<IdentityVie
 
 /// Returns example paths for each overlap between a rule of `new` and a rule of `all`, on which the
 /// ACLs are then compared. Returns `None` if there are too many.
-async fn paths(new: &Acl, all: &Acl) -> Option<BTreeSet<String>> {
-    let (others, mut paths) =
-        (Vec::from_iter(all.rules().iter().map(Rule::of_merged)), BTreeSet::new());
-    for rule in new.rules().iter().map(Rule::of_merged) {
-        paths.extend(others.iter().flat_map(|other| example_paths(&rule, other)));
+async fn paths(new: &[Rule], all: &[Rule]) -> Option<BTreeSet<String>> {
+    let mut paths = BTreeSet::new();
+    for rule in new {
+        paths.extend(all.iter().flat_map(|other| example_paths(rule, other)));
         if paths.len() > PATHS_MAX {
             return None;
         }
@@ -112,18 +119,37 @@ async fn paths(new: &Acl, all: &Acl) -> Option<BTreeSet<String>> {
     Some(paths)
 }
 
-fn conflict(before: &Acl, after: &Acl, request: &AccessRequest<'_>) -> Option<(Finding, String)> {
+/// Describes the first request, by path, for which a rule of `new` lifts a restriction. It compares
+/// one rule at a time with `all` rules, so that it can yield in between.
+async fn lifted(new: &[Rule], all: &[Rule], before: &Acl, after: &Acl) -> Option<String> {
+    let (options, mut examples) =
+        (Options { exempts_grants: true, ..Options::default() }, Vec::new());
+    for rule in new {
+        let change =
+            Change { kept: all, removed: &[], added: from_ref(rule), acls: Some([before, after]) };
+        if let Comparison::Wider(example) = widening::compare(&change, options) {
+            examples.push(example);
+        }
+        yield_once().await;
+    }
+    let first = examples.iter().min_by_key(|example| &example.path)?;
+    let rule = after.deciding_rule(&first.path, first.capability)?;
+    describe(rule, "lifts another policy's deny or condition for", &first.request())
+}
+
+/// Describes a request that is no longer allowed, unless a rule denies it on purpose.
+fn lost(before: &Acl, after: &Acl, request: &AccessRequest<'_>) -> Option<(Finding, String)> {
     let rule = after.deciding_rule(request.path, request.capability)?;
-    let (finding, effect) = match Shift::of(before, after, request) {
-        Shift::Lifted => (Finding::Lifts, "lifts another policy's deny or condition for"),
-        Shift::Lost if !rule.grant.denies() => (
-            loss(rule, request.path, request.capability)?,
-            "overrides a broader rule, and takes away",
-        ),
-        _ => return None,
-    };
+    if rule.grant.denies() || Shift::of(before, after, request) != Shift::Lost {
+        return None;
+    }
+    let finding = loss(rule, request.path, request.capability)?;
+    Some((finding, describe(rule, "overrides a broader rule, and takes away", request)?))
+}
+
+fn describe(rule: &MergedRule, effect: &str, request: &AccessRequest<'_>) -> Option<String> {
     let (policy, capability) = (&rule.sources.first()?.policy, request.capability.name());
-    Some((finding, format!("the policy {policy} {effect} '{capability}' on {}", request.path)))
+    Some(format!("the policy {policy} {effect} '{capability}' on {}", request.path))
 }
 
 fn overridden(role: &Acl, after: &Acl, request: &AccessRequest<'_>) -> Option<(Finding, String)> {

@@ -282,10 +282,113 @@ kinds! {
     Object = "object",
 }
 
+/// The kinds that the trash treats alike. Code that handles several kinds matches on this.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Family {
+    Container(Container),
+    Identity(Identity),
+    /// An ACL policy.
+    Policy,
+    /// A quota, password policy or part of MFA, which only restricts.
+    Restriction,
+    TokenRole,
+    /// An object of the OIDC provider.
+    Oidc,
+    /// Settings, which exist only as lost values.
+    Settings,
+    /// A KV secret, or a part of one.
+    Secret {
+        is_versioned: bool,
+    },
+    /// A user with a password.
+    User,
+    /// A role that its engine restores through its own hooks.
+    Role,
+    /// An engine's object that the core restores as plain rows.
+    Rows,
+    /// An object that only its engine knows.
+    Other,
+}
+
+/// An object that holds other objects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Container {
+    Mount,
+    Auth,
+    Namespace,
+}
+
+/// An object of the identity store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Identity {
+    Entity,
+    EntityAlias,
+    Group,
+    GroupAlias,
+}
+
 impl Kind<'_> {
+    /// Classifies the kind. The match is exhaustive, so that a new kind must decide.
+    pub const fn family(self) -> Family {
+        match self {
+            Self::Mount => Family::Container(Container::Mount),
+            Self::Auth => Family::Container(Container::Auth),
+            Self::Namespace => Family::Container(Container::Namespace),
+            Self::Entity => Family::Identity(Identity::Entity),
+            Self::EntityAlias => Family::Identity(Identity::EntityAlias),
+            Self::Group => Family::Identity(Identity::Group),
+            Self::GroupAlias => Family::Identity(Identity::GroupAlias),
+            Self::Policy => Family::Policy,
+            Self::PasswordPolicy | Self::Quota | Self::MfaMethod | Self::MfaEnforcement => {
+                Family::Restriction
+            }
+            Self::TokenRole => Family::TokenRole,
+            Self::OidcAssignment
+            | Self::OidcClient
+            | Self::OidcProvider
+            | Self::OidcRole
+            | Self::OidcScope => Family::Oidc,
+            Self::Configuration | Self::Header => Family::Settings,
+            Self::KvV1 => Family::Secret { is_versioned: false },
+            Self::KvV2 | Self::KvV2Version | Self::KvV2Metadata => {
+                Family::Secret { is_versioned: true }
+            }
+            Self::User => Family::User,
+            Self::Role => Family::Role,
+            Self::Object => Family::Rows,
+            Self::Other(_) => Family::Other,
+        }
+    }
+
+    /// Which container it is, if it is a mount or namespace.
+    pub const fn container(self) -> Option<Container> {
+        if let Family::Container(container) = self.family() { Some(container) } else { None }
+    }
+
     /// Whether it is a mount or namespace, which holds other objects.
     pub const fn is_container(self) -> bool {
-        matches!(self, Self::Mount | Self::Auth | Self::Namespace)
+        self.container().is_some()
+    }
+
+    /// Which object of the identity store it is, if it is one.
+    pub const fn identity(self) -> Option<Identity> {
+        if let Family::Identity(identity) = self.family() { Some(identity) } else { None }
+    }
+
+    /// Whether it is an entity or an entity's alias.
+    pub const fn is_of_entity(self) -> bool {
+        match self.identity() {
+            Some(Identity::Entity | Identity::EntityAlias) => true,
+            Some(Identity::Group | Identity::GroupAlias) | None => false,
+        }
+    }
+
+    /// Whether it is the alias of an entity or group.
+    pub const fn is_alias(self) -> bool {
+        match self.identity() {
+            Some(Identity::EntityAlias | Identity::GroupAlias) => true,
+            Some(Identity::Entity | Identity::Group) | None => false,
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use conclave_kernel::{Error, errors, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::repair::LostRow;
 use conclave_mount::trash::directory;
-use conclave_routes::trash::Kind;
+use conclave_routes::trash::{Family, Kind};
 use prost::Message;
 
 /// One deletion of the object that a lost row stores.
@@ -92,13 +92,20 @@ impl Trashed {
 /// Extracts the value of the row at `path` from a trash record, with the record's format. Returns
 /// `None` if the record lacks that row, or its kind is not one that this module repairs.
 fn open(kind: Kind<'_>, record: Bytes, path: &str) -> Option<(Bytes, Format)> {
-    match kind {
-        Kind::Role | Kind::User => Some((record, Format::Plain)),
-        Kind::TokenRole => Some((TokenRole::decode(record).ok()?.role, Format::TokenRole)),
-        Kind::Object => {
+    match kind.family() {
+        Family::Role | Family::User => Some((record, Format::Plain)),
+        Family::TokenRole => Some((TokenRole::decode(record).ok()?.role, Format::TokenRole)),
+        Family::Rows => {
             let removed = Removed::decode(record).ok()?;
             Some((removed.rows.get(path)?.clone(), Format::Rows(removed, path.to_owned())))
         }
-        _ => None,
+        Family::Container(_)
+        | Family::Identity(_)
+        | Family::Policy
+        | Family::Restriction
+        | Family::Oidc
+        | Family::Settings
+        | Family::Secret { .. }
+        | Family::Other => None,
     }
 }

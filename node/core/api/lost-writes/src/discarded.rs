@@ -7,7 +7,7 @@ use conclave_kernel::mounts::disabled;
 use conclave_kernel::trash::Entry;
 use conclave_kernel::{Error, restorable};
 use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
-use conclave_routes::trash::Kind;
+use conclave_routes::trash::{Container, Kind};
 
 use crate::area::{Area, AreaContext};
 use crate::layout::id_of;
@@ -21,11 +21,11 @@ fn report(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error>
     let Some(entry) = lost.decode::<Entry>()?.filter(|_| lost.fate == Fate::Absent) else {
         return Ok(());
     };
-    let (noun, directory) = match Kind::of(&entry.kind) {
-        Kind::Mount => ("mount", "sys/mounts"),
-        Kind::Auth => ("mount", "sys"),
-        Kind::Namespace => ("namespace", "sys/namespaces"),
-        _ => return Ok(()),
+    let (noun, directory) = match Kind::of(&entry.kind).container() {
+        Some(Container::Mount) => ("mount", "sys/mounts"),
+        Some(Container::Auth) => ("mount", "sys"),
+        Some(Container::Namespace) => ("namespace", "sys/namespaces"),
+        None => return Ok(()),
     };
     // The trash's record has the ID as its first field, as does Protobuf's wrapper for bytes.
     let record = restorable::record_row(&entry).segments.join("/");

@@ -9,7 +9,8 @@ use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, errors, policy_store, rows, tokens};
 use conclave_mount::internal::Logins;
 use conclave_policy::overlap::reach;
-use conclave_routes::trash::Kind;
+use conclave_routes::trash::Identity::{Entity, Group, GroupAlias};
+use conclave_routes::trash::{Family, Kind};
 
 use super::holders;
 use super::opening::PATTERNS_MAX;
@@ -60,12 +61,12 @@ async fn policies(
     found: &Found,
 ) -> Result<Option<Vec<String>>, Error> {
     let Found { entry, owner, .. } = found;
-    match (Kind::of(&entry.kind), owner) {
-        (Kind::Group | Kind::GroupAlias, None) => {
+    match (Kind::of(&entry.kind).family(), owner) {
+        (Family::Identity(Group | GroupAlias), None) => {
             let guard = rows::read::<Guard>(before, &Guard::row(&entry.id))?;
             Ok(guard.and_then(|it| it.lifted).map(|it| it.policies))
         }
-        (Kind::User, Some(owner)) => {
+        (Family::User, Some(owner)) => {
             let user =
                 holders::read(scope, after, &owner.mount, &entry.name).await?.unwrap_or_default();
             let Some(mut names) = of_user(&user) else { return Ok(None) };
@@ -77,8 +78,22 @@ async fn policies(
             }
             Ok(Some(names))
         }
-        (Kind::Entity, None) => Box::pin(of_entity(scope, after, &entry.name)).await,
-        _ => Ok(None),
+        (Family::Identity(Entity), None) => Box::pin(of_entity(scope, after, &entry.name)).await,
+        (
+            Family::Container(_)
+            | Family::Identity(_)
+            | Family::Policy
+            | Family::Restriction
+            | Family::TokenRole
+            | Family::Oidc
+            | Family::Settings
+            | Family::Secret { .. }
+            | Family::User
+            | Family::Role
+            | Family::Rows
+            | Family::Other,
+            _,
+        ) => Ok(None),
     }
 }
 

@@ -184,13 +184,13 @@ impl Subject<'_> {
             (_, Opens::Logins(own)) => {
                 guard.accessors.is_empty() || guard.accessors.iter().any(|it| it == own)
             }
-            (_, Opens::Identity) => match Kind::of(&guard.entry.kind) {
-                // Their logins get a new entity, to which the restore gives nothing. An alias that
-                // granted memberships concerns all mounts.
-                Kind::Entity | Kind::EntityAlias => guard.accessors.is_empty(),
-                // An external group has no members until its alias returns.
-                _ => !guard.needs.contains(&self.entry.name),
-            },
+            // Their logins get a new entity, to which the restore gives nothing. An alias that
+            // granted memberships concerns all mounts.
+            (_, Opens::Identity) if Kind::of(&guard.entry.kind).is_of_entity() => {
+                guard.accessors.is_empty()
+            }
+            // An external group has no members until its alias returns.
+            (_, Opens::Identity) => !guard.needs.contains(&self.entry.name),
         }
     }
 

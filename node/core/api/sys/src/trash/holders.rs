@@ -52,7 +52,7 @@ impl Holders<'_> {
         holder: &Holder,
     ) -> Result<bool, Error> {
         match (self.opening.opens, Kind::of(&self.entry.kind)) {
-            (Opens::Identity, Kind::Entity | Kind::EntityAlias) => {
+            (Opens::Identity, kind) if kind.is_of_entity() => {
                 return Ok(self.opening.outcome.objects.iter().any(|it| it.ends_with(&holder.id)));
             }
             (Opens::Logins(accessor), Kind::User) => {

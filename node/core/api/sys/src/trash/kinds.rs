@@ -2,7 +2,7 @@
 
 use conclave_kernel::restorable;
 use conclave_kernel::trash::Entry;
-use conclave_routes::trash::Kind;
+use conclave_routes::trash::{Container, Kind};
 
 use super::{password_policy, policy, quotas};
 
@@ -22,11 +22,11 @@ pub(super) fn of(entry: &Entry) -> Option<&'static restorable::Kind> {
 /// Returns the API path that creates and deletes the object that the trash lists at `path`.
 /// Policies are checked against that path.
 pub(super) fn api_path(kind: Kind<'_>, path: &str) -> String {
-    let route = match kind {
-        Kind::Namespace => "sys/namespaces/",
-        Kind::Mount => "sys/mounts/",
-        Kind::Auth => "sys/",
-        _ => "",
+    let route = match kind.container() {
+        Some(Container::Namespace) => "sys/namespaces/",
+        Some(Container::Mount) => "sys/mounts/",
+        Some(Container::Auth) => "sys/",
+        None => "",
     };
     [route, path].concat()
 }

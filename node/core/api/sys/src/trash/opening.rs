@@ -9,7 +9,7 @@ use conclave_kernel::mounts::BuiltIn;
 use conclave_kernel::restorable::{self, Outcome};
 use conclave_policy::Policy;
 use conclave_policy::overlap::Outline;
-use conclave_routes::trash::Kind;
+use conclave_routes::trash::{Container, Family, Kind};
 
 use super::apply;
 use super::policy::{self, DeletedPolicy};
@@ -86,7 +86,8 @@ impl<'a> Opening<'a> {
         let (Found { entry, owner, path }, pending) = (found, scope.pending_mount.as_deref());
         let mut this = Self::new(Opens::Paths, scope.call.location.full_path(path));
         (this.changed, this.outcome) = (apply::changed(scope, entry, &outcome), outcome);
-        match (owner.as_ref().map(|owner| &*owner.mount).or(pending), Kind::of(&entry.kind)) {
+        let family = Kind::of(&entry.kind).family();
+        match (owner.as_ref().map(|owner| &*owner.mount).or(pending), family) {
             (Some(mount), _) if mount.is_auth() && entry.name.starts_with("crls/") => {
                 this.area.clear()
             }
@@ -95,16 +96,13 @@ impl<'a> Opening<'a> {
                 this.fills_groups =
                     owner.is_none() && !GROUP_ALIASES.of_mount(tx, &mount.accessor, 1)?.is_empty();
             }
-            (
-                Some(mount),
-                kind @ (Kind::KvV1 | Kind::KvV2 | Kind::KvV2Version | Kind::KvV2Metadata),
-            ) => {
+            (Some(mount), Family::Secret { is_versioned }) => {
                 let names =
                     [path.as_str(), to].into_iter().filter_map(|it| it.strip_prefix(&mount.path));
                 let routes = |name| ["", "+/"].map(|route| [&mount.path, route, name].concat());
                 let unused =
                     |name| KV_UNUSED.map(|(route, all)| ([&mount.path, route, name].concat(), all));
-                if kind != Kind::KvV1 {
+                if is_versioned {
                     this.unused = names.clone().flat_map(unused).collect();
                 }
                 this.area = names.flat_map(routes).collect();
@@ -117,7 +115,7 @@ impl<'a> Opening<'a> {
     }
 
     /// For an entry that belongs to no mount, records how restoring it could widen access: through
-    /// logins, an identity, a namespace or paths. The match is exhaustive, so that a new kind must
+    /// logins, an identity, a namespace or paths. The match is exhaustive, so that a new family must
     /// decide.
     fn narrow_to_system_object(
         &mut self,
@@ -125,23 +123,17 @@ impl<'a> Opening<'a> {
         tx: &mut Transaction,
         found: &Found,
     ) -> Result<(), Error> {
-        match Kind::of(&found.entry.kind) {
-            Kind::TokenRole => self.opens = Opens::Logins(BuiltIn::TOKEN.accessor),
-            Kind::Entity | Kind::EntityAlias | Kind::Group | Kind::GroupAlias => {
-                self.opens = Opens::Identity
-            }
-            Kind::Namespace => self.opens = Opens::Namespace,
-            Kind::Policy => self.narrow_to_policy(scope, tx, found)?,
-            Kind::Quota | Kind::PasswordPolicy | Kind::MfaMethod | Kind::MfaEnforcement => {
-                self.area.clear()
-            }
-            // These exist only as lost values, whose restore narrows the area afterwards.
-            Kind::Configuration | Kind::Header => {}
-            Kind::OidcAssignment | Kind::OidcClient | Kind::OidcProvider => {}
-            Kind::OidcRole | Kind::OidcScope => {}
+        match Kind::of(&found.entry.kind).family() {
+            Family::TokenRole => self.opens = Opens::Logins(BuiltIn::TOKEN.accessor),
+            Family::Identity(_) => self.opens = Opens::Identity,
+            Family::Container(Container::Namespace) => self.opens = Opens::Namespace,
+            Family::Policy => self.narrow_to_policy(scope, tx, found)?,
+            Family::Restriction => self.area.clear(),
+            // The restore of a lost value narrows the area afterwards.
+            Family::Settings | Family::Oidc => {}
             // These have a mount. Without one, they count as opening every path.
-            Kind::Mount | Kind::Auth | Kind::Role | Kind::User | Kind::Object | Kind::Other(_) => {}
-            Kind::KvV1 | Kind::KvV2 | Kind::KvV2Version | Kind::KvV2Metadata => {}
+            Family::Container(Container::Mount | Container::Auth) | Family::Secret { .. } => {}
+            Family::User | Family::Role | Family::Rows | Family::Other => {}
         }
         Ok(())
     }

@@ -82,7 +82,7 @@ impl<'a> Rules<'a> {
     /// Returns the most certain restriction among the policies, rules and memberships whose removal
     /// a guard records.
     pub(super) fn of(&self, guard: &Guard, lifted: &Lifted) -> Restriction {
-        let is_entity = matches!(Kind::of(&guard.entry.kind), Kind::Entity | Kind::EntityAlias);
+        let is_entity = Kind::of(&guard.entry.kind).is_of_entity();
         let names_a_denial =
             self.denied_by.contains("groups") || (self.denied_by.contains("entity") && is_entity);
         if names_a_denial && !lifted.ids.is_empty() {

@@ -16,7 +16,8 @@ use conclave_kernel::{Error, policy_store};
 use conclave_mount::Storage;
 use conclave_mount::lost_value::{self, DIRECTORY};
 use conclave_policy::Policy;
-use conclave_routes::trash::Kind;
+use conclave_routes::trash::Identity::{Entity, EntityAlias, Group, GroupAlias};
+use conclave_routes::trash::{Family, Kind};
 use serde_json::Value;
 
 use super::containers;
@@ -79,35 +80,40 @@ async fn narrow(
 ) -> Result<(), Error> {
     let (Stored { found, value }, body) = (stored, body(stored));
     let mut area = None;
-    match (Kind::of(&found.entry.kind), &found.owner) {
-        (Kind::Policy, None) => parse_policy(found, &body).iter().for_each(|it| {
+    match (Kind::of(&found.entry.kind).family(), &found.owner) {
+        (Family::Policy, None) => parse_policy(found, &body).iter().for_each(|it| {
             opening.narrow_to(it);
         }),
         // Nobody has a new entity before its alias returns.
-        (Kind::Entity, None) if ENTITIES.load(before, id_of(stored))?.is_none() => {
+        (Family::Identity(Entity), None) if ENTITIES.load(before, id_of(stored))?.is_none() => {
             area = Some(Vec::new())
         }
-        (Kind::EntityAlias, None) => opening.outcome.objects.push(text(&body["canonical_id"])),
-        (kind @ (Kind::Group | Kind::GroupAlias), None) => {
-            let id = if kind == Kind::Group {
-                id_of(stored).into()
-            } else {
-                text(&body["canonical_id"])
-            };
+        (Family::Identity(EntityAlias), None) => {
+            opening.outcome.objects.push(text(&body["canonical_id"]))
+        }
+        (Family::Identity(kind @ (Group | GroupAlias)), None) => {
+            let id = if kind == Group { id_of(stored).into() } else { text(&body["canonical_id"]) };
             let mut held = conclave_identity_api::lifted_with(after, &[&id])?.policies;
             held.extend(texts(&body["policies"]));
             area = grants::area_of(scope, before, &held).await?;
         }
+        (Family::Oidc, None) => area = Some(vec!["identity/oidc/*".into()]),
+        (Family::Settings, None) => area = Some(Vec::new()),
         (
-            Kind::OidcAssignment
-            | Kind::OidcClient
-            | Kind::OidcProvider
-            | Kind::OidcRole
-            | Kind::OidcScope,
-            None,
-        ) => area = Some(vec!["identity/oidc/*".into()]),
-        (Kind::Configuration | Kind::Header, None) => area = Some(Vec::new()),
-        _ => {
+            Family::Container(_)
+            | Family::Identity(_)
+            | Family::Policy
+            | Family::Restriction
+            | Family::TokenRole
+            | Family::Oidc
+            | Family::Settings
+            | Family::Secret { .. }
+            | Family::User
+            | Family::Role
+            | Family::Rows
+            | Family::Other,
+            _,
+        ) => {
             if opening.opens == Opens::Identity {
                 opening.outcome.objects.push(value.row.clone());
             }
@@ -148,7 +154,8 @@ pub(super) async fn note_purge(
 ) -> Result<(), Error> {
     let (own, before) = (&stored.found.entry, &mut aside(&scope.kernel.barrier, tx));
     let mut logins = Logins::new();
-    if own.mount.is_empty() && matches!(Kind::of(&own.kind), Kind::Entity | Kind::Group) {
+    let kind = Kind::of(&own.kind);
+    if own.mount.is_empty() && kind.identity().is_some() && !kind.is_alias() {
         logins = self::logins(&newest(scope, before).await?.unwrap_or_default());
     }
     let Some(guard) = guard(scope, before, stored, &logins).await? else { return Ok(()) };
@@ -215,16 +222,29 @@ async fn guard(
     logins: &Logins,
 ) -> Result<Option<Guard>, Error> {
     let (found, body) = (&stored.found, &body(stored));
-    match (&found.owner, Kind::of(&found.entry.kind)) {
+    match (&found.owner, Kind::of(&found.entry.kind).family()) {
         (Some(owner), _) if owner.mount.is_auth() => {
             of_login_object(scope, tx, owner, &found.entry.name, body).await
         }
-        (None, Kind::Policy) => of_policy(tx, found, body),
-        (None, Kind::Entity) => of_entity(tx, id_of(stored), body, logins),
-        (None, Kind::Group) => of_group(tx, id_of(stored), body, logins),
-        (None, Kind::EntityAlias) => of_entity_alias(tx, body),
-        (None, Kind::GroupAlias) => of_group_alias(tx, body),
-        _ => Ok(None),
+        (None, Family::Policy) => of_policy(tx, found, body),
+        (None, Family::Identity(Entity)) => of_entity(tx, id_of(stored), body, logins),
+        (None, Family::Identity(Group)) => of_group(tx, id_of(stored), body, logins),
+        (None, Family::Identity(EntityAlias)) => of_entity_alias(tx, body),
+        (None, Family::Identity(GroupAlias)) => of_group_alias(tx, body),
+        (Some(_), _)
+        | (
+            None,
+            Family::Container(_)
+            | Family::Restriction
+            | Family::TokenRole
+            | Family::Oidc
+            | Family::Settings
+            | Family::Secret { .. }
+            | Family::User
+            | Family::Role
+            | Family::Rows
+            | Family::Other,
+        ) => Ok(None),
     }
 }
 

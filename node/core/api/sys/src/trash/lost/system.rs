@@ -16,7 +16,7 @@ use conclave_lost_writes::AreaContext;
 use conclave_mount::Storage;
 use conclave_mount::lost_value::{self, LostValue};
 use conclave_mount::repair::{Fate, LostRow, Remedy, Severity, Which};
-use conclave_routes::trash::Kind;
+use conclave_routes::trash::{Identity, Kind};
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -95,15 +95,15 @@ pub(super) fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(
 /// no settings, or the alias of one. The next login would create another, so it rarely needs a
 /// restore.
 fn is_from_login(lost: &mut LostRow<'_>, object: &Object) -> Result<bool, Error> {
-    let row = match object.kind {
-        Kind::Entity => lost.path.to_owned(),
-        Kind::EntityAlias => match lost.decode::<AliasRecord>()? {
+    let row = match object.kind.identity() {
+        Some(Identity::Entity) => lost.path.to_owned(),
+        Some(Identity::EntityAlias) => match lost.decode::<AliasRecord>()? {
             Some(it) if it.custom_metadata.is_empty() => {
                 format!("identity/entities/{}", it.owner_id)
             }
             _ => return Ok(false),
         },
-        _ => return Ok(false),
+        Some(Identity::Group | Identity::GroupAlias) | None => return Ok(false),
     };
     let is_plain = |it: EntityRecord| {
         it.name.starts_with("entity_")
@@ -201,9 +201,7 @@ pub(super) async fn restore(
         if body["cas_required"] == true || current.as_ref().is_some_and(|it| it.cas_required) {
             body["cas"] = current.map_or(json!(-1), |it| it.version.into());
         }
-    } else if matches!(kind, Kind::EntityAlias | Kind::GroupAlias)
-        && !storage(cx.tx, None).contains(&value.row)?
-    {
+    } else if kind.is_alias() && !storage(cx.tx, None).contains(&value.row)? {
         path = format!("identity/{kind}");
     } else if let Some(record) = value.record.as_ref().filter(|_| !exists) {
         // The trash's record has the object as its first field, as does Protobuf's wrapper for bytes.
@@ -247,11 +245,13 @@ fn unknown_clients(tx: &mut Transaction, body: &Value) -> Result<Option<String>,
 fn is_name_taken(tx: &mut Transaction, kind: Kind<'_>, body: &Value) -> Result<bool, Error> {
     let [name, accessor] =
         ["name", "mount_accessor"].map(|it| body[it].as_str().unwrap_or_default());
-    Ok(match kind {
-        Kind::Entity => ENTITIES.by_name(tx, name)?.is_some(),
-        Kind::Group => GROUPS.by_name(tx, name)?.is_some(),
-        Kind::EntityAlias => ENTITY_ALIASES.find(tx, &alias_key(accessor, name))?.is_some(),
-        _ => false,
+    Ok(match kind.identity() {
+        Some(Identity::Entity) => ENTITIES.by_name(tx, name)?.is_some(),
+        Some(Identity::Group) => GROUPS.by_name(tx, name)?.is_some(),
+        Some(Identity::EntityAlias) => {
+            ENTITY_ALIASES.find(tx, &alias_key(accessor, name))?.is_some()
+        }
+        Some(Identity::GroupAlias) | None => false,
     })
 }
 

@@ -10,6 +10,19 @@ use super::files::{sources, without_tests};
 const INDEXES: [(&str, usize); 4] =
     [("node/core/", 157), ("client/cli/", 199), ("client/sync-cli/", 3), ("client/sdk/", 46)];
 
+/// The files in `node/core` that compare a field `kind` of something other than a mount with a text.
+const OTHER_KINDS: [&str; 9] = [
+    "api/lost-access/src/obtained.rs",
+    "api/lost-writes/src/remedy/untyped.rs",
+    "api/token/src/roles.rs",
+    "audit/src/sinks/config.rs",
+    "kernel/src/restorable/mod.rs",
+    "mount/src/token_fields.rs",
+    "plugin-mounts/src/errors.rs",
+    "plugin-mounts/src/events.rs",
+    "state/src/tokens/wrapping_jwt.rs",
+];
+
 /// Reports a changed number of string indexes, tests of a mount's type by its name, and findings
 /// whose command is text.
 pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<()> {
@@ -20,8 +33,12 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
         if let Some(at) = INDEXES.iter().position(|(directory, _)| file.starts_with(directory)) {
             counts[at] += count_indexes(&code);
         }
-        if file.starts_with("node/core/") && compares_mount_type(&code) {
-            breaches.push(format!("{file} tests a mount's type by name; use the engine's `Facts`"));
+        let in_core = file.strip_prefix("node/core/");
+        if in_core.is_some_and(|it| compares_mount_type(&code, OTHER_KINDS.contains(&it))) {
+            breaches.push(format!(
+                "{file} tests a mount's type by name; use the engine's `Facts`, or an enum if \
+                 this `kind` is not a mount's"
+            ));
         }
         let is_caller = file.starts_with("node/") && !file.starts_with("node/core/mount/");
         if is_caller && code.contains("repair::") && sets_text_command(&code) {
@@ -49,22 +66,29 @@ fn count_indexes(code: &str) -> usize {
 }
 
 /// Whether a mount's type is matched, or compared with a literal or a constant. The constant that
-/// marks a plugin is no engine's type.
-fn compares_mount_type(code: &str) -> bool {
+/// marks a plugin is no engine's type. Every field `kind` counts, whatever its variable is called,
+/// unless the file `has_other_kinds`.
+fn compares_mount_type(code: &str, has_other_kinds: bool) -> bool {
     let is_fixed = |operand: &str| {
         let name = operand.split(|it| !is_name(it)).next().unwrap_or_default();
         let is_constant = name.len() > 1 && !name.contains(char::is_lowercase);
         operand.starts_with('"') || (is_constant && name != "MOUNT_KIND")
     };
-    ["mount.kind", "engine.kind()", ".type_name()"].into_iter().any(|subject| {
+    let field = if has_other_kinds { "mount.kind" } else { ".kind" };
+    [field, "engine.kind()", ".type_name()"].into_iter().any(|subject| {
         code.match_indices(subject).any(|(at, _)| {
             let rest = &code[at + subject.len()..];
-            let rest = rest.strip_prefix(".as_str()").unwrap_or(rest);
+            let before = code[..at].trim_end_matches(|it| is_name(it) || it == '.');
+            // A field that is matched as it is holds an enum.
+            let is_text =
+                subject != field || rest.starts_with(".as_str()") || before.ends_with("&*");
+            let (before, rest) =
+                (before.trim_end_matches(['&', '*']), rest.trim_start_matches(".as_str()"));
             let operators = [" == ", " != ", ".starts_with(", ".ends_with(", ", "];
-            let is_call = |it: &&str| *it != ", " || code[..at].ends_with("matches!(");
+            let is_call = |it: &&str| *it != ", " || before.ends_with("matches!(");
             let mut operands =
                 operators.into_iter().filter(is_call).filter_map(|it| rest.strip_prefix(it));
-            code[..at].ends_with("match ") || operands.any(is_fixed)
+            (is_text && before.ends_with("match ")) || operands.any(is_fixed)
         })
     })
 }
@@ -95,11 +119,15 @@ mod tests {
             (r#"mount.type_name().starts_with("a")"#, true),
             (r#"matches!(mount.kind.as_str(), "a" | "b")"#, true),
             ("match mount.kind.as_str() {", true),
+            (r#"mounts.any(|it| it.kind == "kv")"#, true),
+            ("match &*found.record.kind {", true),
+            ("match row.kind {", false),
+            ("row.kind == Kind::Group", false),
             ("mount.kind == other.kind", false),
             ("mount.kind == MOUNT_KIND", false),
             (r#"json!({"type": mount.kind, "a": 1})"#, false),
         ] {
-            assert_eq!(compares_mount_type(code), is_breach, "{code}");
+            assert_eq!(compares_mount_type(code, false), is_breach, "{code}");
         }
     }
 

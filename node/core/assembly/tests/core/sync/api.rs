@@ -99,10 +99,16 @@ fn an_import_overwrites_nothing_and_an_adoption_takes_over_once() {
     site.write(&format!("{path}/associations/set"), &source).unwrap();
     site.run();
     assert_eq!(site.statuses(&path)["A_TEXT"], "failed");
+    let adoptable = || {
+        let plan = site.write(&format!("{path}/plan"), &json!({})).unwrap();
+        plan["items"][0]["adoptable"].clone()
+    };
+    assert_eq!(adoptable(), true);
     assert_invalid(site.write(&format!("{path}/adopt"), &json!({"names": "B"})));
     site.write(&format!("{path}/adopt"), &json!({"names": "A_TEXT"})).unwrap();
     site.run();
     assert_eq!(site.statuses(&path)["A_TEXT"], "synced");
+    assert!(adoptable().is_null());
 
     fake.lock().unwrap().remove("A_TEXT");
     fake.lock().unwrap().put("A_TEXT", "theirs again");

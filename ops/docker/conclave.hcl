@@ -20,6 +20,11 @@ seal "static" {
 }
 
 initialize "compose" {
+  request "safeguards" {
+    operation = "update"
+    path      = "sys/config/safeguards"
+    data      = { enabled = true }
+  }
   request "enable_login" {
     operation = "update"
     path      = "sys/auth/userpass"

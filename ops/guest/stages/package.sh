@@ -64,6 +64,7 @@ initialize() {
   follow operate/production 'the root token' "s/\.\.\./$(sed -n 's/^.*Root Token: *//Ip' init.txt)/"
   declare -p CONCLAVE_ADDR CONCLAVE_CACERT CONCLAVE_TOKEN | sed 's/^declare -x/export/' >variables
   eventually has_voters 3
+  follow operate/production 'operator safeguards'
   follow operate/production 'secret/test'
 }
 

@@ -36,6 +36,8 @@ tls:
 # If this is disabled, run `conclave operator init` in the first pod.
 initialize:
   enabled: true
+  # Turn on the safer defaults of docs/operate/safeguards.md. Recommended for a new cluster.
+  safeguards: false
   # More `request` blocks in HCL.
   extraRequests: ""
 

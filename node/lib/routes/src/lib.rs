@@ -20,6 +20,7 @@ pub mod lost_writes;
 pub mod notifications;
 pub mod people;
 pub mod projects;
+pub mod safeguards;
 pub mod status;
 pub mod sync;
 pub mod trash;

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use conclave_mount::Operation;
-use conclave_routes::fields::{DurationMs, StringList};
+use conclave_routes::fields::{Boolean, DurationMs, StringList};
 use conclave_routes::people::{self, InviteRequest};
+use conclave_routes::safeguards::{self, SafeguardsRequest};
 use conclave_runtime::Plugins;
 use conclave_runtime::commands::check_owner;
 use conclave_runtime::config::{InitialRequest, NodeConfig};
@@ -35,6 +36,11 @@ pub(crate) struct ClusterFlags {
     /// Time within which the administrator must accept the invitation [default: 72h]
     #[arg(long, value_name = "DURATION", value_parser = parse_ttl)]
     invitation_ttl: Option<u64>,
+    /// Turn on the safer defaults of `conclave operator safeguards` [default: only if setup asks
+    /// questions]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    safeguards: Option<bool>,
 }
 
 pub(crate) struct Plan {
@@ -42,6 +48,7 @@ pub(crate) struct Plan {
     shares: u8,
     threshold: u8,
     invitation_ttl: Option<u64>,
+    safeguards: bool,
 }
 
 /// The secrets of a new cluster, which exist only in memory.
@@ -50,6 +57,7 @@ pub(crate) struct Created {
     pub(crate) threshold: u8,
     pub(crate) invitation: Invitation,
     pub(crate) join_code: JoinCode,
+    pub(crate) safeguards: bool,
 }
 
 impl ClusterFlags {
@@ -67,7 +75,11 @@ impl ClusterFlags {
         let (given, text) = (self.admin.as_deref(), "What is the first administrator's user name?");
         let question = Question { flag: "--admin", given, text, default: None };
         let admin = terminal.ask(question, parse_name)?;
-        Ok(Plan { admin, shares, threshold, invitation_ttl: self.invitation_ttl })
+        let safeguards = self.safeguards.unwrap_or(terminal.is_interactive);
+        if !safeguards && self.safeguards.is_none() {
+            eprintln!("warning: {NO_SAFEGUARDS}");
+        }
+        Ok(Plan { admin, shares, threshold, invitation_ttl: self.invitation_ttl, safeguards })
     }
 }
 
@@ -90,12 +102,13 @@ impl Plan {
         let (shares, response) = node.close().await.and(outcome)?;
         let invitation = Invitation::new(config, data_of(&response)?)?;
         let join_code = JoinCode::issue(layout, config, Grant::JoinSettings)?;
-        deliver(&Created { shares, threshold: self.threshold, invitation, join_code })
+        let (threshold, safeguards) = (self.threshold, self.safeguards);
+        deliver(&Created { shares, threshold, invitation, join_code, safeguards })
             .context("cannot show the shares")?;
         node.keep()
     }
 
-    fn requests(&self) -> [InitialRequest; 2] {
+    fn requests(&self) -> Vec<InitialRequest> {
         let request = |name: &str, path: &str, data: Value| InitialRequest {
             name: format!("setup.{name}"),
             operation: Operation::Write,
@@ -111,10 +124,15 @@ impl Plan {
             force: None,
         };
         let invitation = people::INVITE.call(&[&self.admin], &invitation);
-        [
-            request("secrets", "sys/mounts/secret", store),
-            request("invitation", &invitation.path, invitation.parameters),
-        ]
+        let mut requests = vec![request("secrets", "sys/mounts/secret", store)];
+        if self.safeguards {
+            let on = SafeguardsRequest { enabled: Some(Boolean(true)), dry_run: None };
+            let on = safeguards::WRITE.call(&[], &on);
+            requests.push(request("safeguards", &on.path, on.parameters));
+        }
+        // `first_start` returns the response to the last request.
+        requests.push(request("invitation", &invitation.path, invitation.parameters));
+        requests
     }
 }
 
@@ -123,6 +141,8 @@ fn parse_ttl(text: &str) -> anyhow::Result<u64> {
     seconds.filter(|seconds| *seconds > 0).context("expected a duration such as 72h")
 }
 
+const NO_SAFEGUARDS: &str = "safeguards stay off without --safeguards; to turn them on later, run \
+    `conclave operator safeguards on`";
 const SHARES: &str = "\
 How many people should hold a share? If no administrator can log in, more than
 half of them together can let one back in.";

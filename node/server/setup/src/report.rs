@@ -31,7 +31,7 @@ pub(crate) struct Report<'a> {
 
 impl Report<'_> {
     pub(crate) fn created(&self, created: &Created, terminal: Terminal) -> anyhow::Result<()> {
-        let Created { shares, threshold, invitation, join_code } = created;
+        let Created { shares, threshold, invitation, join_code, safeguards } = created;
         let Invitation { name, link, expire_time } = invitation;
         let shares = Vec::from_iter(shares.iter().map(|share| STANDARD.encode(share)));
         if self.format == Format::Json {
@@ -39,7 +39,11 @@ impl Report<'_> {
             return self.print_json(json!({
                 "changed": true, "shares": shares, "threshold": threshold, "link": link,
                 "expire_time": expire_time, "join_code": join_code.text(),
+                "safeguards": safeguards,
             }));
+        }
+        if *safeguards {
+            print("\nSafeguards are on. `conclave operator safeguards` lists their effects.\n")?;
         }
         let kind = if self.needs_shares() { "Unseal" } else { "Recovery" };
         let lines = (1..).zip(&shares).map(|(at, share)| format!("  {kind} share {at}: {share}\n"));

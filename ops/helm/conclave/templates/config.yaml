@@ -41,6 +41,13 @@ data:
     {{- if .Values.initialize.enabled }}
 
     initialize "chart" {
+      {{- if .Values.initialize.safeguards }}
+      request "safeguards" {
+        operation = "update"
+        path      = "sys/config/safeguards"
+        data      = { enabled = true }
+      }
+      {{- end }}
       request "enable_login" {
         operation = "update"
         path      = "sys/auth/kubernetes"

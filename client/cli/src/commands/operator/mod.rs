@@ -19,6 +19,7 @@ mod rekey;
 mod restore_report;
 mod restore_upload;
 mod rotate;
+mod safeguards;
 mod seal;
 mod snapshot;
 mod step_down;
@@ -76,6 +77,12 @@ pub(crate) enum Operator {
     Pause(pause::Pause),
     /// Resume revocations, rotations and scheduled backups after a pause or a restore
     Resume(pause::Resume),
+    /// Show the safer defaults that could change a script's result, or turn them on or off
+    #[command(after_help = "Examples:
+  conclave operator safeguards
+  conclave operator safeguards on -dry-run
+  conclave operator safeguards on")]
+    Safeguards(safeguards::Safeguards),
     /// Remove a member; its ID cannot be used again
     RemovePeer(member::Remove),
     /// Save, verify and restore snapshots of the cluster
@@ -109,6 +116,7 @@ impl Operator {
             Self::StepDown(step_down) => step_down.run(context).await,
             Self::Pause(pause) => pause.run(context).await,
             Self::Resume(resume) => resume.run(context).await,
+            Self::Safeguards(safeguards) => safeguards.run(context).await,
             Self::RemovePeer(remove) => remove.run(context).await,
             Self::Snapshot(snapshot) => snapshot.run(context).await,
             Self::Raft(raft) => raft.run(context).await,

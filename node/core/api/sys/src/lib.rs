@@ -38,6 +38,7 @@ mod rekey;
 mod rekey_backup;
 mod resume_checks;
 mod rotate;
+mod safeguards;
 mod sessions;
 mod sync_warnings;
 mod tools;
@@ -98,6 +99,7 @@ pub fn routes() -> Vec<Endpoint> {
         autopilot::routes(),
         regions::routes(),
         pause::routes(),
+        safeguards::routes(),
         import_record::routes(),
         diagnostics::routes(),
         namespaces::routes(),

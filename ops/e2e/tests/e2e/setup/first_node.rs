@@ -12,12 +12,13 @@ use super::machine::{Machine, check_no_root_token, fails, input, text};
 #[test]
 fn a_server_is_complete_and_survives_a_restart() {
     let machine = Machine::new();
-    let printed = machine.set_up("--admin Anna");
+    let printed = machine.set_up("--admin Anna --safeguards");
     let server = machine.start();
     let anna = machine.accept(text(&printed["link"]));
     assert!(text(&printed["link"]).ends_with(text(&anna.get("sys/tls")["ca_fingerprint"])));
     anna.post("secret/data/app", json!({"data": {"key": "value"}}));
     check_no_root_token(&anna);
+    assert_eq!(anna.get("sys/config/safeguards")["data"]["enabled"], true);
     let report = anna.post("sys/access/leak/report", json!({"entity": "anna"}));
     assert_eq!(report["data"]["unknown"], json!([]));
     wait_until("both backups", || {
@@ -110,8 +111,9 @@ fn the_questions_yield_the_same_configuration_as_the_flags() {
     for expected in ["cannot connect to", "A stolen disk", "Unseal share 5", "Setup is complete"] {
         assert!(screen.contains(expected), "{screen}");
     }
+    assert!(screen.contains("Safeguards are on"), "{screen}");
     let flagged = Machine { port: asked.port, ..Machine::new() };
-    flagged.set_up("--seal shares --admin anna");
+    assert_eq!(flagged.set_up("--seal shares --admin anna")["safeguards"], false);
     let config = |machine: &Machine| fs::read_to_string(machine.path("conclave.hcl")).unwrap();
     assert_eq!(config(&asked), config(&flagged));
 }

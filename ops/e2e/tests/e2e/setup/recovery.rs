@@ -65,6 +65,7 @@ fn a_new_machine_with_the_old_key_restores_a_backup() {
     let server = old.start();
     let anna = old.accept(text(&printed["link"]));
     anna.post("secret/data/app", json!({"data": {"key": "value"}}));
+    assert_eq!(anna.get("sys/config/safeguards")["data"]["enabled"], false);
     let backup = old.home.path().join("backup.snap");
     run(conclave(&old, anna.token(), "operator snapshot save").arg(&backup));
     drop(server);

@@ -12,6 +12,7 @@ mod plugins;
 mod policies;
 mod policy_versions;
 mod quotas;
+mod safeguards;
 mod tools;
 mod trash;
 mod trial;

@@ -1,0 +1,40 @@
+//! The defaults that `safeguards` changes.
+//!
+//! A feature that calls `safeguards::is_on` adds a row here, and the same row to the table in
+//! `docs/operate/safeguards.md`. A test compares the two.
+
+use conclave_routes::safeguards::Effect;
+
+/// Lists the effects as the API returns them.
+pub(super) fn all() -> Vec<Effect> {
+    let effect = |row: &Row| Effect {
+        name: row.name.into(),
+        when: row.when.into(),
+        off: row.off.into(),
+        on: row.on.into(),
+    };
+    EFFECTS.iter().map(effect).collect()
+}
+
+/// The constant form of an [`Effect`].
+struct Row {
+    name: &'static str,
+    when: &'static str,
+    off: &'static str,
+    on: &'static str,
+}
+
+const EFFECTS: &[Row] = &[
+    Row {
+        name: "restore-without-room",
+        when: "A restore has no room to keep the state that it replaces",
+        off: "It continues with a warning",
+        on: "It is refused without `-discard-replaced`",
+    },
+    Row {
+        name: "restore-deleted-object",
+        when: "`lost-writes restore` would bring back an object that this cluster has deleted",
+        off: "It restores the object with a warning",
+        on: "It is refused without `-undelete`",
+    },
+];

@@ -1,0 +1,34 @@
+//! `sys/config/safeguards`: the switch for safer defaults that could change a script's result.
+
+mod effects;
+
+use conclave_kernel::Error;
+use conclave_kernel::endpoint::{Context, Endpoint};
+use conclave_kernel::internal::{Data, safeguards, typed};
+use conclave_mount::effects::{CHANGES, SHOWS};
+use conclave_mount::fields::Boolean;
+use conclave_routes::safeguards::{READ, Safeguards, SafeguardsRequest, WRITE};
+
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        typed(READ, "Read whether safeguards are on, and their effects.", read).does(SHOWS),
+        typed(WRITE, "Turn safeguards on or off.", write).does(CHANGES).controls().sudo(),
+    ]
+}
+
+fn read(cx: &mut Context<'_>) -> Result<Data<Safeguards>, Error> {
+    Data::new(&Safeguards { enabled: safeguards::is_on(cx.tx)?, effects: effects::all() })
+}
+
+fn write(cx: &mut Context<'_>, body: SafeguardsRequest) -> Result<Data<Safeguards>, Error> {
+    let Some(Boolean(enabled)) = body.enabled else {
+        return Err(Error::invalid("'enabled' is required: true or false"));
+    };
+    if enabled != safeguards::is_on(cx.tx)? {
+        cx.kernel.require_feature_level(safeguards::FEATURE_LEVEL, "changing safeguards")?;
+        if body.dry_run != Some(Boolean(true)) {
+            safeguards::set(cx.tx, enabled)?;
+        }
+    }
+    read(cx)
+}

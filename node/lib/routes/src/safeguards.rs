@@ -1,0 +1,47 @@
+//! The cluster setting `safeguards`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Method::{Get, Post};
+use crate::Route;
+use crate::fields::Boolean;
+
+/// Reads the setting and its effects.
+pub const READ: Route<(), Safeguards> = Route::new(Get, PATH);
+/// Turns the setting on or off.
+pub const WRITE: Route<SafeguardsRequest, Safeguards> = Route::new(Post, PATH);
+
+const PATH: &str = "sys/config/safeguards";
+
+/// The new setting.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct SafeguardsRequest {
+    /// Whether the safer defaults apply. Required.
+    pub enabled: Option<Boolean>,
+    /// Only check that the setting can be changed.
+    pub dry_run: Option<Boolean>,
+}
+
+/// The setting, and what depends on it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Safeguards {
+    /// The value after the request. A dry run returns the current one.
+    pub enabled: bool,
+    pub effects: Vec<Effect>,
+}
+
+/// One default that the setting changes. The texts mark commands and flags with backticks.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Effect {
+    /// A stable identifier, such as `restore-without-room`.
+    pub name: String,
+    /// The situation in which the setting matters.
+    pub when: String,
+    /// What happens without safeguards.
+    pub off: String,
+    /// What happens with safeguards.
+    pub on: String,
+}

@@ -3,13 +3,20 @@
 //! Appends, votes, truncations and purges enter one FIFO queue. Its writer, a thread in the server
 //! or a step in the simulation, runs a callback when an operation is on disk. openraft waits for
 //! exactly that callback.
+//!
+//! openraft collects a whole range of committed entries in memory before it applies the first, and
+//! after a restart that range is the whole log. So only replication receives commands from here.
+//! Every other read returns entries with empty commands, and the state machine reads the real ones
+//! from the log as it applies them.
 
 use std::fmt::Debug;
 use std::io;
 use std::marker::PhantomData;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use conclave_store::log::{Done, Log};
 use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -18,7 +25,7 @@ use tokio::sync::oneshot;
 
 use crate::convert::{decode, encode};
 use crate::progress::Progress;
-use crate::types::{Entry, LogId, TypeConfig, Vote};
+use crate::types::{CommandBytes, Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The size at which an append request takes no more entries. Even with a maximum-size command on
 /// top, a request stays well below gRPC's 4 MiB limit.
@@ -26,28 +33,32 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// This also bounds a catching-up follower's memory: openraft buffers up to 64 requests of a stream
 /// before the first is on disk.
 const APPEND_BYTES: usize = 256 * 1024;
-/// The size of one log read when applying. Entries share the read buffer, so retaining part of one
-/// entry keeps the whole buffer alive.
-const APPLY_READ_BYTES: usize = 1024 * 1024;
+/// The size of one log read when scanning or applying. Entries share the read buffer, so retaining
+/// part of one entry keeps the whole buffer alive.
+pub(crate) const READ_BYTES: usize = 256 * 1024;
 
 /// openraft's write access to the log and the vote.
 pub(crate) struct LogStorage<R> {
     log: Log,
     /// The highest term for which this node's vote is on disk.
     vote_saved: Arc<Progress>,
+    /// The lowest index that was appended since the start. No proposer waits for an earlier entry.
+    first_appended: Arc<AtomicU64>,
     runtime: PhantomData<fn() -> R>,
 }
 
 /// openraft's read access to the log. Each replication stream and the apply loop has its own.
 pub(crate) struct LogReader<R> {
     log: Log,
+    first_appended: Arc<AtomicU64>,
     runtime: PhantomData<fn() -> R>,
 }
 
 impl<R> LogStorage<R> {
     pub(crate) fn new(log: Log) -> Self {
         let vote_saved = Arc::new(Progress::at(log.vote().map_or(0, |vote| vote.term)));
-        Self { log, vote_saved, runtime: PhantomData }
+        let first_appended = Arc::new(AtomicU64::new(u64::MAX));
+        Self { log, vote_saved, first_appended, runtime: PhantomData }
     }
 
     pub(crate) fn vote_saved(&self) -> Arc<Progress> {
@@ -67,7 +78,8 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStorage<R> {
     }
 
     async fn get_log_reader(&mut self) -> LogReader<R> {
-        LogReader { log: self.log.clone(), runtime: PhantomData }
+        let first_appended = self.first_appended.clone();
+        LogReader { log: self.log.clone(), first_appended, runtime: PhantomData }
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
@@ -84,7 +96,10 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStorage<R> {
         I::IntoIter: OptionalSend,
     {
         let mut flushed = FlushGuard(Some(callback));
-        let entries = entries.into_iter().map(|entry| encode::entry(&entry)).collect();
+        let entries = Vec::from_iter(entries.into_iter().map(|entry| encode::entry(&entry)));
+        if let Some(first) = entries.first().and_then(|entry| entry.id) {
+            self.first_appended.fetch_min(first.index, Ordering::SeqCst);
+        }
         self.log.append(entries, Box::new(move |result| flushed.complete(result)));
         Ok(())
     }
@@ -103,13 +118,14 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStorage<R> {
 }
 
 impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogReader<R> {
+    /// Returns entries **without their commands**. openraft looks for log IDs and memberships here.
     async fn try_get_log_entries<B: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: B,
     ) -> io::Result<Vec<Entry>> {
         let Range { start, end } = bounds(&self.log, &range);
         let first = self.log.state().purged.map_or(0, |purged| purged.index + 1);
-        read(&self.log, start.max(first)..end, usize::MAX)
+        read_without_commands(&self.log, start.max(first)..end)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -128,7 +144,11 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogReader<R> {
         read_from(&self.log, bounds(&self.log, &(start..end)), APPEND_BYTES)
     }
 
-    /// Reads lazily as the stream is polled, so that applying a long log takes bounded memory.
+    /// Returns the entries to apply, **without their commands**.
+    ///
+    /// openraft needs only those for which a proposer may wait, and the last. The log from before
+    /// the start is therefore left out, however long it is, and the state machine fills the gap.
+    /// Later entries arrive in runs that the limits on proposals and append requests bound.
     async fn entries_stream<B>(
         &mut self,
         range: B,
@@ -136,29 +156,35 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogReader<R> {
     where
         B: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let log = self.log.clone();
-        let range = bounds(&log, &range);
-        let chunks = futures::stream::unfold(range, move |range| {
-            let chunk = next_chunk(&log, range);
-            async move { chunk }
-        });
-        futures::StreamExt::flat_map(chunks, futures::stream::iter)
+        let Range { start, end } = bounds(&self.log, &range);
+        let needed = self.first_appended.load(Ordering::SeqCst).min(end.saturating_sub(1));
+        let entries = if needed > start {
+            // An empty state machine accepts any first entry, so it would not notice a missing one.
+            read_from(&self.log, start..end, 1)
+                .and_then(|_| read_without_commands(&self.log, needed..end))
+        } else {
+            read_without_commands(&self.log, start..end)
+        };
+        futures::stream::iter(match entries {
+            Ok(entries) => entries.into_iter().map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        })
     }
 }
 
-/// Reads the next batch of entries, and returns it with the rest of the range. After an error, the
-/// rest is empty.
-fn next_chunk(log: &Log, range: Range<u64>) -> Option<(Vec<io::Result<Entry>>, Range<u64>)> {
-    if range.is_empty() {
-        return None;
-    }
-    Some(match read_from(log, range.clone(), APPLY_READ_BYTES) {
-        Ok(entries) => {
-            let rest = range.start + entries.len() as u64..range.end;
-            (entries.into_iter().map(Ok).collect(), rest)
+/// Reads all entries of `range` and empties their commands, holding one read buffer at a time.
+fn read_without_commands(log: &Log, mut range: Range<u64>) -> io::Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    while !range.is_empty() {
+        for mut entry in read_from(log, range.clone(), READ_BYTES)? {
+            if let Payload::Normal(command) = &mut entry.payload {
+                *command = CommandBytes(Bytes::new());
+            }
+            entries.push(entry);
+            range.start += 1;
         }
-        Err(error) => (vec![Err(error)], range.end..range.end),
-    })
+    }
+    Ok(entries)
 }
 
 /// Reads entries from exactly `range.start`. A missing first entry is an error, because a later

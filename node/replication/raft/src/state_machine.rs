@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_ports::Clock;
+use conclave_proto::v1;
 use conclave_store::log::Log;
 use conclave_store::snapshot::{Newest, SnapshotStore};
-use conclave_store::state::State;
+use conclave_store::state::{Outcome, State};
 use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{AsyncRuntime, OptionalSend};
@@ -17,9 +18,10 @@ use crate::blocking;
 use crate::cluster_time::ClusterTime;
 use crate::convert::{decode, encode};
 use crate::epoch::Epoch;
+use crate::log_storage::READ_BYTES;
 use crate::progress::Progress;
 use crate::snapshot::{Snapshot, SnapshotBuilder, StoredSnapshot, current, import, save};
-use crate::types::{Applied, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{Applied, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The pause after each entry while the storage engine has a large write backlog.
 const CONGESTED_PAUSE: Duration = Duration::from_millis(1);
@@ -43,16 +45,64 @@ pub(crate) struct StateMachine<R> {
 }
 
 impl<R: AsyncRuntime> StateMachine<R> {
-    fn apply_one(&mut self, (entry, responder): EntryResponder<TypeConfig<R>>) -> io::Result<()> {
+    /// Applies the log up to and including `entry`, and responds to its proposer. openraft passes
+    /// only some entries, and none of their commands (see [`crate::log_storage`]).
+    async fn apply_through(
+        &mut self,
+        (entry, responder): EntryResponder<TypeConfig<R>>,
+    ) -> io::Result<()> {
+        let index = entry.log_id.index;
+        self.replay_before(index).await?;
+        let stored = match entry.payload {
+            Payload::Normal(_) => self.log.read(index..index + 1, 1)?.pop(),
+            Payload::Blank | Payload::Membership(_) => Some(encode::entry(&entry)),
+        };
+        let stored =
+            stored.ok_or_else(|| io::Error::other(format!("entry {index} is not in the log")))?;
+        let outcome = self.apply_one(&stored)?;
+        if let Some(responder) = responder {
+            responder.send(Applied(outcome));
+        }
+        self.pause().await
+    }
+
+    /// Applies the entries before `end` that the state lacks, one bounded read at a time. It stops
+    /// at a missing entry, and the state then rejects the one at `end`.
+    async fn replay_before(&mut self, end: u64) -> io::Result<()> {
+        loop {
+            let next = self.state.applied_id().map_or(0, |id| id.index + 1);
+            let entries = if next < end { self.log.read(next..end, READ_BYTES)? } else { vec![] };
+            if entries.is_empty() {
+                return Ok(());
+            }
+            for entry in entries {
+                self.apply_one(&entry)?;
+                self.pause().await?;
+            }
+        }
+    }
+
+    fn apply_one(&mut self, entry: &v1::Entry) -> io::Result<Outcome> {
         let began = self.clock.monotonic();
-        let outcome = self.state.apply(&encode::entry(&entry)).map_err(io::Error::other)?;
+        let outcome = self.state.apply(entry).map_err(io::Error::other)?;
         let took = self.clock.monotonic().saturating_sub(began);
         if took > self.slowest {
             self.slowest = took;
             metrics::gauge!("conclave_raft_apply_seconds_max").set(took.as_secs_f64());
         }
-        if let Some(responder) = responder {
-            responder.send(Applied(outcome));
+        Ok(outcome)
+    }
+
+    /// Lets other tasks run after an entry.
+    async fn pause(&self) -> io::Result<()> {
+        if self.state.is_congested() {
+            // Apply backpressure with short async sleeps, before the storage engine blocks the
+            // thread.
+            self.publish()?;
+            R::sleep(CONGESTED_PAUSE).await;
+        } else {
+            // Catching up can take seconds, so yield to let the node respond to heartbeats.
+            tokio::task::coop::consume_budget().await;
         }
         Ok(())
     }
@@ -90,22 +140,14 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig<R>>>> + Unpin + OptionalSend,
     {
-        let mut result = Ok(());
-        while let Some(item) = entries.next().await {
-            match item.and_then(|item| self.apply_one(item)) {
-                // Apply backpressure with short async sleeps, before the storage engine blocks the
-                // thread.
-                Ok(()) if self.state.is_congested() => {
-                    self.publish()?;
-                    R::sleep(CONGESTED_PAUSE).await;
-                }
-                // Catching up can take seconds, so yield to let the node respond to heartbeats.
-                Ok(()) => tokio::task::coop::consume_budget().await,
-                Err(error) => {
-                    result = Err(error);
-                    break;
-                }
-            }
+        let mut result: io::Result<()> = Ok(());
+        while result.is_ok()
+            && let Some(item) = entries.next().await
+        {
+            result = match item {
+                Ok(item) => self.apply_through(item).await,
+                Err(error) => Err(error),
+            };
         }
         let published = self.publish();
         result.and(published)

@@ -9,6 +9,7 @@ mod handshake;
 mod joins;
 mod limits;
 mod members;
+mod memory;
 mod message_counts;
 mod real_runtime;
 mod recoveries;

@@ -165,4 +165,4 @@ impl Drop for Closer {
 }
 
 /// Bytes per read in [`Log::for_each_from`].
-const CHUNK_BYTES: usize = 4 << 20;
+const CHUNK_BYTES: usize = 256 << 10;

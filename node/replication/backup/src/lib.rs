@@ -21,6 +21,7 @@ mod sign;
 mod verify;
 mod write;
 
+mod order;
 mod schedule;
 mod spool;
 mod store;
@@ -43,6 +44,12 @@ pub use write::{BackupInfo, BackupWriter};
 
 #[doc(hidden)]
 pub use deprecated::*;
+
+/// Items for the other crates of this workspace. They are outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::order::{Newest, advance_retention};
+}
 
 /// A backup cannot be written or trusted.
 #[derive(Debug, thiserror::Error)]

@@ -6,6 +6,7 @@ use conclave_mount::format_time;
 use prost::Message;
 use serde_json::{Value, json};
 
+use crate::order::Retention;
 use crate::store::PARTIAL_SUFFIX;
 
 /// The replicated status of a schedule. Times are Unix milliseconds, or 0. Tags are never reused.
@@ -31,19 +32,29 @@ pub struct ScheduleStatus {
     error: String,
     #[prost(bool, tag = "9")]
     is_abandoned: bool,
+    #[prost(message, optional, tag = "10")]
+    pub(crate) retention: Option<Retention>,
 }
 
 impl ScheduleStatus {
-    /// Whether a backup should start. A recorded start far in the future came from a wrong clock,
-    /// and does not suspend the schedule.
+    /// Whether a backup should start. An attempt that is dated in the future came from a wrong
+    /// clock, and does not suspend the schedule.
     pub fn is_due(&self, interval: Duration, now_ms: u64) -> bool {
-        now_ms >= self.next_start_ms(interval) || self.start_ms > now_ms + CLOCK_SKEW_MS_MAX
+        let skew_ms_max = CLOCK_SKEW_MS_MAX.min(interval.as_millis() as u64);
+        now_ms >= self.next_start_ms(interval)
+            || self.start_ms.max(self.end_ms) > now_ms + skew_ms_max
     }
 
     /// Records the start of an attempt.
     pub fn start(&mut self, now_ms: u64) {
         if self.first_start_ms == 0 {
             self.first_start_ms = now_ms;
+        }
+        // A time in the future would keep the age at zero while backups fail.
+        for ms in [&mut self.first_start_ms, &mut self.success_ms] {
+            if *ms > now_ms + CLOCK_SKEW_MS_MAX {
+                *ms = now_ms.saturating_sub(1);
+            }
         }
         (self.start_ms, self.end_ms, self.is_abandoned) = (now_ms, 0, false);
     }
@@ -91,6 +102,11 @@ impl ScheduleStatus {
         })
     }
 
+    /// The time from the latest good backup to the start of the latest attempt, or 0 without one.
+    pub(crate) fn since_success_ms(&self) -> u64 {
+        if self.success_ms == 0 { 0 } else { self.start_ms.saturating_sub(self.success_ms) }
+    }
+
     fn next_start_ms(&self, interval: Duration) -> u64 {
         let interval_ms = interval.as_millis() as u64;
         let retry_ms = RETRY_MS_MIN << self.consecutive_errors.min(RETRY_DOUBLINGS_MAX);
@@ -135,7 +151,7 @@ impl Series {
         format!("{}{}{:03}Z.snap", self.prefix, time.strftime("%Y%m%dT%H%M%S."), now_ms % 1000)
     }
 
-    /// Of the sorted `names`, the incomplete copies and the backups beyond `retain`. `latest` is
+    /// Of `names`, oldest first, the incomplete copies and the backups beyond `retain`. `latest` is
     /// kept whatever its timestamp, and so is every file that this series did not name.
     pub fn expired<'a>(&self, names: &[&'a str], latest: &str, retain: usize) -> Vec<&'a str> {
         let shape = |name: &str| name.replace(|c: char| c.is_ascii_digit(), "0");

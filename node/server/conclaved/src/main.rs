@@ -1,15 +1,14 @@
 //! `conclaved`: a Conclave node.
 
 mod allocator;
+mod snapshot;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use conclave_server::commands::{
-    audit, dev, export_backup, recover, rejoin, reload, server, snapshot,
-};
+use conclave_server::commands::{audit, dev, export_backup, recover, rejoin, reload, server};
 use conclave_server::import_vault;
 use conclave_setup::{AddNode, RecoverAdmin, Setup};
 

@@ -2,7 +2,10 @@
 //!
 //! Each of the two steps takes effect atomically, and a repeated run skips those that have.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, anyhow, bail, ensure};
+use conclave_runtime::backup::internal::Newest;
 use conclave_runtime::commands::{address_warnings, key_output};
 use conclave_runtime::config::{Destination, NodeConfig};
 use conclave_runtime::node::offline::OfflineNode;
@@ -89,9 +92,10 @@ impl Setup {
         OfflineNode::check_stopped(&config.storage.path)?;
         ensure!(
             self.new_cluster || !has_backups(&config),
-            "{} holds no cluster, but this node has backups of one. Nothing was changed.\n{}",
+            "{} holds no cluster, but this node has backups of one. Nothing was changed.\n{}{}",
             config.storage.path.display(),
-            lost_data_advice(&layout)
+            lost_data_advice(&layout),
+            newest_backups(&config)
         );
         eprintln!(
             "{} holds no cluster, so setup creates one with the existing configuration.\n\
@@ -116,7 +120,7 @@ impl Setup {
                 let (plan, config) =
                     (self.cluster.ask(terminal)?, configure::write(layout, &settings)?);
                 if has_backups(&config) && !self.new_cluster {
-                    eprintln!("warning: {OTHER_BACKUPS}");
+                    eprintln!("warning: {OTHER_BACKUPS}{}", newest_backups(&config));
                 }
                 (plan, config)
             }
@@ -184,6 +188,23 @@ fn has_backups(config: &NodeConfig) -> bool {
         let mut files = std::fs::read_dir(path).into_iter().flatten().flatten();
         files.any(|file| file.path().extension().is_some_and(|it| it == "snap"))
     })
+}
+
+/// Names the newest backup of each cluster, one line each. The times in their names may be wrong.
+fn newest_backups(config: &NodeConfig) -> String {
+    let mut newest = Newest::default();
+    for schedule in &config.backups {
+        if let Destination::Directory(path) = &schedule.destination
+            && newest.scan(path).is_err()
+            && path.exists()
+        {
+            return format!("\nThe backups in {} cannot be listed.", path.display());
+        }
+    }
+    let line = |(id, (path, _)): (&String, &(PathBuf, _))| {
+        format!("\nThe newest backup of cluster {} is {}", id.escape_default(), path.display())
+    };
+    newest.by_cluster.iter().map(line).collect()
 }
 
 fn lost_data_advice(layout: &Layout) -> String {

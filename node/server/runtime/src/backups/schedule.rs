@@ -16,6 +16,7 @@ use serde_json::{Map, Value};
 
 use super::Backups;
 use super::plan::check_own;
+use crate::backup::internal::advance_retention;
 use crate::backup::{BackupStore, DirectoryStore, ScheduleStatus, Series, verify};
 use crate::base::Base;
 use crate::config::{Destination, NodeConfig, Schedule};
@@ -154,9 +155,11 @@ impl BackupScheduler {
         let stored = store.list(&series.prefix).await.context("listing the backups")?;
         ensure!(stored.get(&name) == Some(&size_bytes), "{url} is missing or incomplete");
         tracing::info!(url, size_bytes, "stored a scheduled backup");
-        status.record_backup(url, size_bytes);
         let names: Vec<_> = stored.keys().map(String::as_str).collect();
-        for expired in series.expired(&names, &name, schedule.retain) {
+        let policy = (schedule.interval, schedule.retain);
+        let expired = advance_retention(status, &series, &names, &name, policy);
+        status.record_backup(url, size_bytes);
+        for expired in expired {
             ensure!(self.is_unpaused(), PAUSED);
             store.delete(expired).await.context("deleting an expired backup")?;
         }

@@ -82,6 +82,28 @@ fn a_directory_keeps_the_latest_backups_and_a_failure_removes_none() {
 }
 
 #[test]
+fn a_backup_that_is_named_in_the_future_is_not_the_newest_and_expires() {
+    let mut nodes = Deployment::new(&[], &local("1s"));
+    let directory = nodes.path("backups");
+    nodes.start(1);
+    wait_for_backups(&nodes, 2);
+    nodes.kill(1);
+    let before = files(&directory);
+    let name = before[0].file_name().unwrap().to_str().unwrap();
+    let series = name.rsplit_once('-').unwrap().0;
+    let future = directory.join(format!("{series}-29990101T000000.000Z.snap"));
+    fs::rename(&before[0], &future).unwrap();
+    fs::write(directory.join("torn.snap"), "").unwrap();
+    let newest =
+        run(nodes.command(built("conclaved"), 1).args(["snapshot", "newest"]).arg(&directory));
+    assert_eq!(Path::new(newest.trim()), before.last().unwrap());
+
+    nodes.start(1);
+    wait_for_backups(&nodes, 3);
+    assert!(!future.exists());
+}
+
+#[test]
 fn a_new_leader_continues_the_schedule() {
     let mut nodes = Deployment::new(&[1, 2, 3], &local("1h"));
     (1..=3).for_each(|node| nodes.start(node));

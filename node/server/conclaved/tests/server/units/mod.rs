@@ -4,3 +4,4 @@
 mod buckets;
 mod dev;
 mod logging;
+mod retention;

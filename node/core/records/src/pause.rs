@@ -5,11 +5,12 @@
 //! | running | run | run |
 //! | paused by an operator | wait | run |
 //! | restored copy | wait | refused, except for leases that the copy issued |
+//! | drill or rehearsal | never run | refused, like every outbound connection |
 //! | trial after an import | run, except rotations of root credentials and keys | the same |
 //!
 //! The state describes the cluster, not its data, so a restore replaces the backup's record with a
 //! new one. The restoring node may lack the backup's keys. The record is therefore not encrypted,
-//! and a sealed node can report it.
+//! and a sealed node can report it. Its row also stores the cluster's [`Ancestry`].
 
 use std::sync::Arc;
 
@@ -19,12 +20,13 @@ use conclave_barrier::{MountId, NamespaceId, Transaction};
 use conclave_mount::{Engine, ErrorCode};
 use prost::Message;
 
+use crate::internal::ancestry::Ancestry;
 use crate::{Error, errors};
 
 /// The feature level from which every member honors a pause.
 pub const FEATURE_LEVEL: u32 = 3;
 
-/// The pause state, as it is stored. Tags are never reused.
+/// The pause state, as it is stored. Tags are never reused, and [`Ancestry`] has those from 16.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Pause {
     /// When the pause began, in wall time.
@@ -40,6 +42,9 @@ pub struct Pause {
     /// exists from feature level 6.
     #[prost(bool, tag = "4")]
     keeps_keys: bool,
+    /// Whether the cluster is a drill or rehearsal. Nothing clears it. From feature level 7.
+    #[prost(bool, tag = "5")]
+    is_drill: bool,
 }
 
 /// What starts a change to an external system.
@@ -73,9 +78,10 @@ impl Pause {
     pub async fn store(self, ledger: &dyn Ledger, view: &dyn LedgerView) -> Result<(), Error> {
         let row = view.get(&Self::key()).map_err(errors::from_ledger)?;
         let revision = row.map_or(0, |row| row.revision);
+        let value = Some(Ancestry::load(view)?.row_with(self));
         let batch = Batch {
             conditions: vec![Condition::Key { key: Self::key(), revision }],
-            writes: vec![Write { key: Self::key(), value: Some(self.encode_to_vec().into()) }],
+            writes: vec![Write { key: Self::key(), value }],
             ..Batch::default()
         };
         match ledger.commit(batch).await.map_err(errors::from_ledger)? {
@@ -101,6 +107,13 @@ impl Pause {
         self.backup_ms.is_some()
     }
 
+    /// Whether the cluster is marked for good as a drill or rehearsal: a copy that is never resumed,
+    /// and calls no external system.
+    #[doc(hidden)]
+    pub fn is_drill(self) -> bool {
+        self.is_drill
+    }
+
     /// Whether the cluster was imported from Vault and has not been resumed.
     pub fn is_import(self) -> bool {
         self.keeps_keys && self.is_copy()
@@ -116,9 +129,10 @@ impl Pause {
         self.since_ms
     }
 
-    /// Why the cluster is paused: `operator` or `restore`.
+    /// Why the cluster is paused: `operator`, `restore` or `drill`.
     pub fn cause(self) -> Option<&'static str> {
-        self.since_ms.map(|_| if self.is_copy() { "restore" } else { "operator" })
+        let unmarked = if self.is_copy() { "restore" } else { "operator" };
+        self.since_ms.map(|_| if self.is_drill { "drill" } else { unmarked })
     }
 
     /// The wall time of the latest restore; 0 if none is recorded.
@@ -129,7 +143,7 @@ impl Pause {
     /// Whether `engine` must not be called to revoke or renew a lease that was issued at `issued_ms`.
     pub fn holds_lease(self, engine: &dyn Engine, issued_ms: u64, trigger: Trigger) -> bool {
         let is_restored = self.backup_ms.is_some_and(|backup_ms| issued_ms <= backup_ms);
-        self.holds(is_restored, trigger) && engine.lends_outside()
+        self.holds(is_restored || self.is_drill, trigger) && engine.lends_outside()
     }
 
     /// Whether `engine` must not run this job.
@@ -149,13 +163,26 @@ impl Pause {
     pub fn refusal() -> Error {
         Error::invalid(
             "this cluster is a paused copy of another cluster, and does not change that cluster's \
-             external accounts; if the original is gone, run `conclave operator resume`",
+             external accounts; if the original is gone and this is no drill, run `conclave \
+             operator resume`",
         )
     }
 
     /// [`Self::refusal`] for a renewal. Clients give up a lease after a 400, but retry a 503.
     pub fn renewal_refusal() -> Error {
         Error { code: ErrorCode::Unavailable, ..Self::refusal() }
+    }
+
+    /// Refuses a call to an external system on a drill or rehearsal.
+    #[doc(hidden)]
+    pub fn refuse_on_drill(self) -> Result<(), Error> {
+        if !self.is_drill {
+            return Ok(());
+        }
+        Err(Error::invalid(
+            "this cluster is a drill or rehearsal, so it calls no external system and cannot be \
+             resumed; to replace the original, restore or import into a new cluster",
+        ))
     }
 
     /// Refuses the rotation of a root credential or key during the trial period.
@@ -181,9 +208,12 @@ impl Pause {
         Self { since_ms: self.since_ms.or(Some(wall_ms)), ..self }
     }
 
-    /// The state after `operator resume`. A trial period continues.
+    /// The state after `operator resume`. A trial period continues, and a drill stays paused.
     #[must_use]
     pub fn resumed(self) -> Self {
+        if self.is_drill {
+            return self;
+        }
         Self { since_ms: None, backup_ms: None, keeps_keys: self.is_trial(), ..self }
     }
 
@@ -197,6 +227,14 @@ impl Pause {
     #[must_use]
     pub fn copied(self, backup_ms: u64, wall_ms: u64) -> Self {
         Self { since_ms: Some(wall_ms), backup_ms: Some(backup_ms), keeps_keys: false, ..self }
+    }
+
+    /// The state of a drill or rehearsal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn marked_as_drill(self, wall_ms: u64) -> Self {
+        let copy = if self.is_copy() { self } else { self.copied(wall_ms, wall_ms) };
+        Self { is_drill: true, ..copy }
     }
 }
 
@@ -220,6 +258,7 @@ mod tests {
         let pause = Pause::default().restored(1003).copied(2, 1);
         assert_eq!(hex::encode(pause.encode_to_vec()), "0801100218eb07");
         assert_eq!(hex::encode(pause.keeping_keys(true).encode_to_vec()), "0801100218eb072001");
+        assert_eq!(hex::encode(pause.marked_as_drill(9).encode_to_vec()), "0801100218eb072801");
         assert_eq!(Pause::key().segments[2..], [&b"\0cluster"[..], b"pause"]);
     }
 

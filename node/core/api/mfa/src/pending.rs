@@ -4,6 +4,7 @@ use conclave_barrier::Transaction;
 use conclave_kernel::authorization::token_issuer;
 use conclave_kernel::call::Call;
 use conclave_kernel::identity::{Identity, resolve_without_metadata};
+use conclave_kernel::internal::Ancestry;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::tokens::{
     NewToken, STATELESS_BYTES_MAX, TokenRecord, predates_restore, stateless,
@@ -40,6 +41,9 @@ struct PendingRecord {
     /// The login's alias name, which the entity must still have.
     #[prost(string, tag = "6")]
     alias: String,
+    /// Valid only in this history, because a restored cluster can have the same epoch.
+    #[prost(fixed64, tag = "7")]
+    history: u64,
 }
 
 pub(crate) fn challenge(
@@ -59,6 +63,7 @@ pub(crate) fn challenge(
         token,
         expires_ms: call.now_ms + TTL_MS,
         epoch: tx.view().epoch(),
+        history: Ancestry::load(tx.view().as_ref())?.history(),
     };
     let pending = Zeroizing::new(pending.encode_to_vec());
     let id = stateless::encrypt(&kernel.barrier, &kernel.ports, FORMAT, pending)?;
@@ -110,6 +115,7 @@ impl Pending {
         let is_expired = now_ms >= record.expires_ms
             || denials::contains(tx, &denials::digest(&kernel.barrier, id))?
             || record.epoch != tx.view().epoch()
+            || record.history != Ancestry::load(tx.view().as_ref())?.history()
             || predates_restore(
                 tx,
                 &record.token.namespace,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use conclave_barrier::{Barrier, Transaction};
 use conclave_mount::format_duration;
 use conclave_ports::Ports;
+use conclave_records::internal::ancestry::Ancestry;
 use zeroize::Zeroizing;
 
 use super::authenticate::depth;
@@ -168,7 +169,7 @@ pub fn create_as(
         explicit_max_ttl_ms: new.explicit_max_ttl_ms,
         period_ms: new.period_ms,
         uses_left: new.num_uses,
-        uses_epoch: if new.num_uses > 0 { tx.view().epoch() } else { 0 },
+        uses_epoch: uses_epoch(tx, is_batch, new.num_uses)?,
         bound_cidrs: new.bound_cidrs,
         role: new.role,
         renewable: new.renewable && ttl_ms > 0 && !is_batch,
@@ -260,6 +261,14 @@ pub fn derive_policies(names: &[String], adds_default: bool) -> Vec<String> {
     policies.sort();
     policies.dedup();
     policies
+}
+
+/// Returns [`TokenRecord::uses_epoch`], with which a restore invalidates the token.
+fn uses_epoch(tx: &Transaction, is_batch: bool, num_uses: u64) -> Result<u64, Error> {
+    if is_batch {
+        return Ok(Ancestry::load(tx.view().as_ref())?.history());
+    }
+    Ok(if num_uses > 0 { tx.view().epoch() } else { 0 })
 }
 
 /// Rejects the options that a batch token cannot have, because it has no stored record.

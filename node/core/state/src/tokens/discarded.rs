@@ -1,10 +1,12 @@
 //! The periods whose writes a restore has discarded.
 //!
 //! A token that carries its own record would survive a restore, while its origin and its revocation
-//! do not. No leak report could then find it, so it is invalid if it was issued in such a period.
+//! do not. No leak report could then find it, so it is invalid if it is newer than the backup.
+//! The [`Ancestry`] decides that. The periods cover the restores below its feature level.
 
 use conclave_barrier::Transaction;
 use conclave_records::errors::from_ledger;
+use conclave_records::internal::ancestry::Ancestry;
 use prost::Message;
 
 use crate::{Error, rows};
@@ -39,6 +41,13 @@ pub fn record(tx: &mut Transaction, backup_ms: u64) -> Result<(), Error> {
 /// Whether a restore has discarded what was issued at this time.
 pub fn contains(tx: &mut Transaction, issued_ms: u64) -> Result<bool, Error> {
     Ok(load(tx)?.periods.iter().any(|it| it.backup_ms < issued_ms && issued_ms <= it.restore_ms))
+}
+
+/// Whether a restore has discarded an unstored credential, which `history` issued at this time.
+#[doc(hidden)]
+pub fn has_credential(tx: &mut Transaction, history: u64, issued_ms: u64) -> Result<bool, Error> {
+    let is_included = Ancestry::load(tx.view().as_ref())?.includes(history, issued_ms);
+    Ok(!is_included || history == 0 && contains(tx, issued_ms)?)
 }
 
 fn load(tx: &mut Transaction) -> Result<Periods, Error> {

@@ -99,7 +99,8 @@ pub struct TokenRecord {
     /// The namespace ID; empty for the root namespace.
     #[prost(bytes = "vec", tag = "22")]
     pub namespace: Vec<u8>,
-    /// The cluster epoch in which its use count is valid; 0 without a use limit.
+    /// The cluster epoch in which its use count is valid; 0 without a use limit. A batch token has
+    /// no use limit, and stores here the ID of the history that issued it, which each restore changes.
     #[prost(uint64, tag = "24")]
     pub uses_epoch: u64,
     /// The length of the auth mount's path within `path`; 0 unless a login issued the token.

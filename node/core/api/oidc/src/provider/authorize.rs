@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Ancestry;
 use conclave_kernel::{Error, Response, identity};
 use conclave_mount::Operation;
 use conclave_mount::effects::Detail;
@@ -68,6 +69,7 @@ pub(super) fn authorize(cx: &mut Context<'_>) -> Result<Response, Error> {
         challenge: params.code_challenge,
         expires_ms: now_ms.saturating_add(CODE_TTL_MS),
         epoch: cx.tx.view().epoch(),
+        history: Ancestry::load(cx.tx.view().as_ref())?.history(),
         namespace: cx.call.location.namespace.id.clone(),
     };
     let code = code.encrypt(&cx.kernel.barrier, &cx.kernel.ports)?;

@@ -1,6 +1,7 @@
 //! The token endpoint (OpenID Connect Core §3.1.3).
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::Ancestry;
 use conclave_kernel::{Error, Response, denials, identity};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -58,6 +59,7 @@ fn redeem(
         scopes: code.scopes.clone(),
         expires_ms: now_ms.saturating_add(client.access_token_ttl_ms),
         issued_ms: now_ms,
+        history: Ancestry::load(cx.tx.view().as_ref())?.history(),
         sign_in: denials::digest(&cx.kernel.barrier, &body.code),
     };
     let access_token = access_token.encrypt(&cx.kernel.barrier, &cx.kernel.ports)?;

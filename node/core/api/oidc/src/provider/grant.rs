@@ -1,6 +1,7 @@
 //! Authorization codes and access tokens.
 
 use conclave_barrier::{Barrier, Transaction};
+use conclave_kernel::internal::Ancestry;
 use conclave_kernel::tokens::{predates_restore, stateless};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, denials, spent_codes};
@@ -54,6 +55,9 @@ pub(super) struct Code {
     /// another namespace could spend this one.
     #[prost(bytes = "vec", tag = "12")]
     pub(super) namespace: Vec<u8>,
+    /// Valid only in this history, because a restored cluster can have the same epoch.
+    #[prost(fixed64, tag = "13")]
+    pub(super) history: u64,
 }
 
 /// A decrypted code, with the salt that identifies it once spent.
@@ -81,6 +85,9 @@ pub(super) struct AccessToken {
     /// The digest of its code, under which a leak revocation denies both.
     #[prost(bytes = "vec", tag = "7")]
     pub(super) sign_in: Vec<u8>,
+    /// The history that issued it; see [`Ancestry`].
+    #[prost(fixed64, tag = "8")]
+    pub(super) history: u64,
 }
 
 impl Code {
@@ -118,6 +125,7 @@ impl Presented {
             || code.expires_ms <= now_ms
             || predates_restore(tx, namespace, code.expires_ms.saturating_sub(CODE_TTL_MS))?
             || code.epoch != tx.view().epoch()
+            || code.history != Ancestry::load(tx.view().as_ref())?.history()
         {
             return Err(refused());
         }
@@ -170,6 +178,7 @@ mod tests {
             expires_ms: 10,
             epoch: 11,
             namespace: vec![12],
+            history: 0,
         };
         assert_eq!(
             hex::encode(code.encode_to_vec()),
@@ -183,9 +192,13 @@ mod tests {
             expires_ms: 5,
             sign_in: Vec::new(),
             issued_ms: 0,
+            history: 0,
         };
         assert_eq!(hex::encode(token.encode_to_vec()), "0a01701201631a01652201732805");
         let token = AccessToken { issued_ms: 6, sign_in: vec![7], ..token };
         assert!(token.encode_to_vec().ends_with(&[0x30, 6, 0x3a, 1, 7]));
+        let (code, token) = (Code { history: 1, ..code }, AccessToken { history: 1, ..token });
+        assert!(hex::encode(code.encode_to_vec()).ends_with("690100000000000000"));
+        assert!(hex::encode(token.encode_to_vec()).ends_with("410100000000000000"));
     }
 }

@@ -21,7 +21,7 @@ pub(super) fn userinfo(cx: &mut Context<'_>) -> Result<Response, Error> {
         .filter(|token| token.provider == cx.name())
         .ok_or_else(|| oauth_error(INVALID_TOKEN, "access token is missing, expired or invalid"))?;
     if predates_restore(cx.tx, &cx.call.location.namespace.id, token.issued_ms)?
-        || discarded::contains(cx.tx, token.issued_ms)?
+        || discarded::has_credential(cx.tx, token.history, token.issued_ms)?
         || denials::contains(cx.tx, &token.sign_in)?
     {
         return Err(oauth_error(INVALID_TOKEN, "access token is revoked"));

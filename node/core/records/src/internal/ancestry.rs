@@ -1,0 +1,95 @@
+//! The histories from which the cluster's state descends through restores.
+//!
+//! A credential that carries its own record would survive a restore, while its origin and its
+//! revocation do not. So each restore starts a history with a random ID, and such a credential names
+//! the history that issued it. The time of issue alone is not enough, because the cluster that a
+//! backup came from may keep issuing credentials under the same key.
+//!
+//! The record shares the row of [`Pause`], which a restore commits with the data, and without keys.
+
+use bytes::Bytes;
+use conclave_barrier::ledger::LedgerView;
+use prost::Message;
+
+use crate::pause::Pause;
+use crate::{Error, errors};
+
+/// The feature level from which every member keeps the record, and honors the mark of a drill.
+pub const FEATURE_LEVEL: u32 = 7;
+
+/// The current history and its ancestors. Tags are never reused, and [`Pause`] has those below 16.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Ancestry {
+    /// 0 until the first restore.
+    #[prost(fixed64, tag = "16")]
+    history: u64,
+    /// The oldest first.
+    #[prost(message, repeated, tag = "17")]
+    ancestors: Vec<Ancestor>,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+struct Ancestor {
+    #[prost(fixed64, tag = "1")]
+    history: u64,
+    /// The cluster time of the last write in the backup that was restored.
+    #[prost(uint64, tag = "2")]
+    backup_ms: u64,
+}
+
+impl Ancestry {
+    /// Reads the ancestry from a storage snapshot.
+    pub fn load(view: &dyn LedgerView) -> Result<Self, Error> {
+        let row = view.get(&Pause::key()).map_err(errors::from_ledger)?;
+        Self::from_row(row.map(|row| row.value).unwrap_or_default())
+    }
+
+    /// Decodes the value of the row at [`Pause::key`], which is empty if there is no such row.
+    pub fn from_row(value: Bytes) -> Result<Self, Error> {
+        Self::decode(value)
+            .map_err(|error| Error::internal(format!("cannot decode the ancestry: {error}")))
+    }
+
+    /// Encodes the value of the row at [`Pause::key`].
+    pub fn row_with(&self, pause: Pause) -> Bytes {
+        [pause.encode_to_vec(), self.encode_to_vec()].concat().into()
+    }
+
+    /// The ID of the current history, which a new credential must store.
+    pub fn history(&self) -> u64 {
+        self.history
+    }
+
+    /// Whether the state descends from the one that `history` had at the cluster time `issued_ms`.
+    pub fn includes(&self, history: u64, issued_ms: u64) -> bool {
+        history == self.history
+            || self.ancestors.iter().any(|it| it.history == history && issued_ms <= it.backup_ms)
+    }
+
+    /// Turns a backup's ancestry into that of its restore. `backup_ms` is the cluster time of the
+    /// backup's last write.
+    #[must_use]
+    pub fn restored(mut self, backup_ms: u64, random: [u8; 8]) -> Self {
+        self.ancestors.push(Ancestor { history: self.history, backup_ms });
+        self.ancestors.drain(..self.ancestors.len().saturating_sub(ANCESTORS_MAX));
+        Self { history: u64::from_le_bytes(random).max(1), ..self }
+    }
+}
+
+/// Credentials from before this many restores are invalid.
+const ANCESTORS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let pause = Pause::default().paused(1);
+        let ancestry = Ancestry::default().restored(2, [3; 8]);
+        let row = ancestry.row_with(pause);
+        assert_eq!(hex::encode(&row), "0801810103030303030303038a01021002");
+        assert_eq!(Pause::decode(row.clone()).unwrap(), pause);
+        assert_eq!(Ancestry::from_row(row).unwrap(), ancestry);
+    }
+}

@@ -14,6 +14,9 @@ pub struct ResumeOptions {
     pub force: bool,
     /// Only run the checks.
     pub dry_run: bool,
+    /// Only return warnings that describe what a resume does, without checks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub effects_only: bool,
     /// Begins or ends the trial period, in which root credentials and transit keys do not rotate.
     pub trial: Option<bool>,
     /// More URLs at which Vault must be down.
@@ -39,7 +42,8 @@ impl Operator {
     /// Ends a pause. After an import, it fails if Vault still runs or a stored password is stale.
     pub async fn resume_with(&self, options: &ResumeOptions) -> Result<ResumeReport, Error> {
         // An older server would ignore the options and resume. It lacks this route.
-        let path = if options.dry_run { "sys/resume-check" } else { "sys/resume" };
+        let is_preview = options.dry_run || options.effects_only;
+        let path = if is_preview { "sys/resume-check" } else { "sys/resume" };
         let response = self.client.write(path, options).await?;
         let report = if response.data.is_empty() { None } else { response.parse()? };
         Ok(ResumeReport { warnings: response.warnings, ..report.unwrap_or_default() })

@@ -24,6 +24,8 @@ pub struct Cluster<'a> {
     pub requires_audit: bool,
     /// Whether the cluster is discarded. A missing audit device is then only reported.
     pub is_dry_run: bool,
+    /// Whether the cluster is marked for good as a rehearsal, which calls no external system.
+    pub is_rehearsal: bool,
     /// The node's plugin directory. Without one, an external build of a built-in type is
     /// converted to that type.
     pub plugin_directory: Option<PathBuf>,
@@ -42,6 +44,7 @@ impl<'a> Cluster<'a> {
             audit_devices: Vec::new(),
             requires_audit: false,
             is_dry_run: false,
+            is_rehearsal: false,
             plugin_directory: None,
             emulates_vault: false,
             vault: VaultSettings::default(),
@@ -112,10 +115,20 @@ pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, Import
         namespaces.iter().for_each(|it| damage::report_missing_policies(it));
     }
     leftovers::report(&namespaces, &mounts);
+    if cluster.is_rehearsal {
+        mark_as_rehearsal(&target)?;
+    }
 
     let sealed = created.into_iter().filter(|namespace| !namespace.shares.is_empty());
     let namespace_shares = sealed.map(|namespace| (namespace.path, namespace.shares)).collect();
     Ok(Imported { report: journal.take_report(), namespace_shares })
+}
+
+fn mark_as_rehearsal(target: &Target) -> Result {
+    let (ledger, wall_ms) = (target.kernel().barrier.ledger(), target.kernel().wall_ms());
+    let view = ledger.view();
+    let pause = Pause::load(view.as_ref())?.marked_as_drill(wall_ms);
+    block_on(pause.store(ledger.as_ref(), view.as_ref())).map_err(Error::from)
 }
 
 /// Makes the cluster a paused copy of Vault, as if it were restored from a backup.

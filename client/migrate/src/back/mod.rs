@@ -170,7 +170,7 @@ async fn read_origin(conclave: &Reader) -> Result<Value, Error> {
 fn require_pause(origin: &Value) -> Result<(), Error> {
     match text(origin, "paused_by") {
         "operator" => Ok(()),
-        "restore" => Err(Error::Rehearsal),
+        "restore" | "drill" => Err(Error::Rehearsal),
         _ => Err(Error::NotPaused),
     }
 }

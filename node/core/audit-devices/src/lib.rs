@@ -18,6 +18,7 @@ use conclave_barrier::ledger::LedgerView;
 use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_mount::EngineError as Error;
 use conclave_ports::Ports;
+use conclave_records::pause::Pause;
 use conclave_records::{errors, rows};
 
 use table::AuditTable;
@@ -122,7 +123,9 @@ impl AuditDevices {
             devices.push((self.places.device(&wanted, known.newest(&wanted.id)?), self.key(&salt)));
             ids.push(wanted.id);
         }
-        for record in &table.devices {
+        // The stored devices are production's. The newest state decides, because `at` has its epoch.
+        let is_drill = Pause::load(self.barrier.ledger().view().as_ref())?.is_drill();
+        for record in table.devices.iter().filter(|_| !is_drill) {
             let wanted = record.wanted()?;
             let device = self.places.device(&wanted, known.newest(&wanted.id)?);
             devices.push((device, self.key(&record.salt()?)));

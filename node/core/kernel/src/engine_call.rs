@@ -9,8 +9,9 @@ use crate::engine_host::MountHost;
 use crate::expiration::index::JobId;
 use crate::leases::{self, PendingLease};
 use crate::login::{self, LoginAttempt, SecondFactor};
+use crate::pause::Pause;
 use crate::routing::Target;
-use crate::{Error, Kernel, Operation, Response, errors, restorable, trash};
+use crate::{Error, ErrorCode, Kernel, Operation, Response, errors, restorable, trash};
 
 /// Runs the engine, then turns the login or lease that it returns into a token or a stored lease.
 pub(crate) async fn serve(
@@ -68,6 +69,10 @@ pub(crate) async fn serve(
         login::conclude(attempt, response, details, name.as_deref(), second_factor, tx).await;
     match (response, lease) {
         (Ok(mut response), Some(lease)) => {
+            // The call would be refused later, and leave a lease that can never be revoked.
+            if issue.is_some() && kernel.engines.of(mount)?.lends_outside() {
+                Pause::at(tx)?.refuse_on_drill()?;
+            }
             let pending_lease =
                 leases::issue(kernel, *lease, (mount, path), call, tx, &mut response)?;
             let pending_lease = follow_up.pending_lease.insert(pending_lease);
@@ -80,8 +85,16 @@ pub(crate) async fn serve(
             }
             Ok(response)
         }
+        (Err(error), _) if engine.lends_outside() => Err(final_on_drill(tx, error)),
         (response, _) => response,
     }
+}
+
+/// Turns an engine's server error into a 400 on a drill. The engine takes a refused call for an
+/// outage, but no retry can succeed.
+fn final_on_drill(tx: &Transaction, error: Error) -> Error {
+    let is_final = error.code == ErrorCode::Internal && Pause::at(tx).is_ok_and(Pause::is_drill);
+    if is_final { Error { code: ErrorCode::InvalidRequest, ..error } } else { error }
 }
 
 /// What a handler reports to the commit stage, including the work to run after the commit.

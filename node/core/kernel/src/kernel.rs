@@ -18,6 +18,7 @@ use crate::audit_devices::client::ClientIds;
 use crate::audit_devices::{AuditDevices, AuditSinks};
 use crate::call_journal::CallJournal;
 use crate::ceremony_state::{CeremonyLimiter, Recipients};
+use crate::drill_guard::DrillGuard;
 use crate::locks::{JobLocks, MountHolds, PathLocks};
 use crate::mounts::{EngineRegistry, MountCache, MountRecord};
 use crate::namespaces::Namespaces;
@@ -135,7 +136,8 @@ impl Kernel {
         routes: Vec<SystemRoute>,
         workload_token: WorkloadTokenSigner,
     ) -> Result<Self, Error> {
-        let CoreParts { barrier, engines, operator, audit_places, ports, workers } = parts;
+        let CoreParts { barrier, mut engines, operator, audit_places, ports, workers } = parts;
+        engines.network = DrillGuard::around(engines.network, barrier.ledger());
         Ok(Self {
             services: Services {
                 ports: ports.clone(),

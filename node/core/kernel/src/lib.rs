@@ -69,6 +69,7 @@ pub mod outside_calls;
 // Ports to the node.
 pub mod audit_devices;
 pub mod ceremony_state;
+mod drill_guard;
 pub mod feature_level;
 pub mod key_ceremonies;
 pub mod operator;

@@ -1,6 +1,7 @@
-//! Plugins on a paused copy of another cluster, as in a restore drill or an import rehearsal.
+//! Plugins on a paused copy of another cluster, such as a restored or imported one.
 //!
 //! A plugin can rotate the original's credentials as soon as it starts, so each mount must opt in.
+//! A drill or rehearsal runs none.
 
 use conclave_barrier::Transaction;
 use conclave_kernel::Error;
@@ -16,6 +17,7 @@ pub(crate) const OPTION: &str = "run_on_copy";
 /// Checks that the mount's plugin may run.
 pub(crate) fn check_mount(tx: &Transaction, mount: &MountRecord) -> Result<(), Error> {
     let pause = Pause::at(tx)?;
+    pause.refuse_on_drill()?;
     let Some(since_ms) = pause.paused_since_ms().filter(|_| pause.is_copy()) else { return Ok(()) };
     if mount.options.get(OPTION) == Some(&since_ms.to_string()) {
         return Ok(());

@@ -6,6 +6,7 @@ use conclave_kernel::audit_devices::{
     DeviceAnchors, DeviceRecord, WantedDevice, read_anchors, read_table, write_table,
 };
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::pause::Pause;
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Boolean;
 use conclave_mount::format_time;
@@ -19,16 +20,23 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&devices.collect::<BTreeMap<_, _>>())
 }
 
-/// The devices from this node's configuration, and those enabled through the API.
+/// The devices from this node's configuration, and those enabled through the API, which a drill
+/// does not open.
 fn devices(cx: &mut Context<'_>) -> Result<Vec<WantedDevice>, Error> {
     let mut devices = cx.kernel.audit_devices.places.configured();
-    for record in &read_table(cx.tx)?.devices {
+    let is_drill = Pause::at(cx.tx)?.is_drill();
+    for record in read_table(cx.tx)?.devices.iter().filter(|_| !is_drill) {
         devices.push(record.wanted()?);
     }
     Ok(devices)
 }
 
 pub(crate) async fn enable(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    if Pause::at(cx.tx)?.is_drill() {
+        return Err(Error::invalid(
+            "a drill or rehearsal uses only the audit devices in its nodes' configuration",
+        ));
+    }
     let record = new_device(cx, body)?;
     record.check_sizes()?;
     let mut table = read_table(cx.tx)?;

@@ -1,8 +1,9 @@
 //! `sys/pause` and `sys/resume`.
 
 use conclave_kernel::endpoint::{Context, Endpoint, post};
+use conclave_kernel::leases::Origin as LeaseOrigin;
 use conclave_kernel::pause::{FEATURE_LEVEL, Pause};
-use conclave_kernel::{Error, Response};
+use conclave_kernel::{Error, Kernel, Response};
 use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_mount::fields::{Boolean, StringList};
 use schemars::JsonSchema;
@@ -18,6 +19,8 @@ struct ResumeBody {
     force: Option<Boolean>,
     /// Only run the checks.
     dry_run: Option<Boolean>,
+    /// Only describe what a resume does, without checks.
+    effects_only: Option<Boolean>,
     /// `true` begins the trial period after an import, and `false` ends it.
     trial: Option<Boolean>,
     /// More URLs at which Vault must be down.
@@ -58,15 +61,17 @@ async fn check(cx: &mut Context<'_>, body: ResumeBody) -> Result<Response, Error
 }
 
 async fn resume(cx: &mut Context<'_>, body: ResumeBody) -> Result<Response, Error> {
-    let [force, dry_run] = [body.force, body.dry_run].map(|flag| flag.is_some_and(|flag| flag.0));
-    let state = Pause::at(cx.tx)?;
+    let [force, dry_run, effects_only] =
+        [body.force, body.dry_run, body.effects_only].map(|flag| flag.is_some_and(|flag| flag.0));
+    let (dry_run, state) = (dry_run || effects_only, Pause::at(cx.tx)?);
+    state.refuse_on_drill()?;
     let trial = body.trial.map_or(state.is_trial(), |flag| flag.0);
     if trial && !state.is_import() && !state.is_trial() {
         return Err(Error::invalid("only the first resume after an import can begin a trial"));
     }
     let addresses = body.vault_addresses.map(|list| list.0).unwrap_or_default();
     let mut response = Response::empty();
-    if state.is_import() || dry_run || !addresses.is_empty() {
+    if !effects_only && (state.is_import() || dry_run || !addresses.is_empty()) {
         let mut origin = Origin::load(cx.tx)?.unwrap_or_default();
         origin.addresses.extend(addresses);
         let limit = cx.call.request.time_limit / 2;
@@ -76,6 +81,12 @@ async fn resume(cx: &mut Context<'_>, body: ResumeBody) -> Result<Response, Erro
         }
         response = Response { warnings: checks.lines(), ..Response::json(&checks)? };
     }
+    if state.is_copy() {
+        // A damaged record must not prevent the resume.
+        let unknown = |error: Error| vec![format!("the effects are unknown: {}", error.message)];
+        let effects = Box::pin(effects(cx.kernel, cx.call.now_ms)).await;
+        response.warnings.extend(effects.unwrap_or_else(unknown));
+    }
     if state.is_copy() || state.paused_since_ms().is_some_and(|ms| state.restored_ms() >= ms) {
         response.warnings.extend(sync_warnings::of_restore(cx.kernel)?);
     }
@@ -84,6 +95,26 @@ async fn resume(cx: &mut Context<'_>, body: ResumeBody) -> Result<Response, Erro
         response.warnings.extend(trial.then(|| TRIAL.to_owned()));
     }
     Ok(response)
+}
+
+/// Describes what a copy does to the external systems of its original once it is resumed.
+async fn effects(kernel: &Kernel, now_ms: u64) -> Result<Vec<String>, Error> {
+    let mut ended = 0_u64;
+    for origin in LeaseOrigin::all(kernel, |_| true)? {
+        origin.visit(kernel, |_| ended += 1).await?;
+    }
+    let (jobs, due) = kernel.count_held_jobs(now_ms).await?;
+    let mut lines = vec![format!(
+        "a resume revokes the original cluster's dynamic credentials, such as database users: \
+         those of ended leases ({ended}) at once, and the others when they expire"
+    )];
+    lines.extend((jobs > 0).then(|| {
+        format!(
+            "a resume starts the original cluster's rotations of passwords and its other jobs at \
+             external systems ({jobs} scheduled, {due} due now)"
+        )
+    }));
+    Ok(lines)
 }
 
 /// The list is shortened, because gRPC carries an error in a header.

@@ -144,6 +144,10 @@ pub(crate) async fn release_parked(kernel: &Kernel) -> Result<bool, Error> {
     .await
 }
 
+pub(super) fn is_parked(job: &JobRecord) -> bool {
+    index::second_of(job.due_ms) == PARKED_SECOND
+}
+
 fn parked(job: JobRecord) -> JobRecord {
     JobRecord { due_ms: PARKED_SECOND * 1000, ..job }
 }
@@ -184,7 +188,7 @@ fn take_slots(kernel: &Kernel, job: &JobRecord) -> Option<([Arc<()>; 2], Pass)> 
 }
 
 /// Whether the job must not run because of a pause, a trial period or a full disk.
-fn is_held(
+pub(super) fn is_held(
     kernel: &Kernel,
     tx: &Transaction,
     job: &JobRecord,

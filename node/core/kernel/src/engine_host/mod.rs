@@ -166,6 +166,28 @@ impl Kernel {
         }
     }
 
+    /// Counts the jobs that a pause holds: all of them, and those that are due.
+    #[doc(hidden)]
+    pub async fn count_held_jobs(&self, now_ms: u64) -> Result<(u64, u64), Error> {
+        let (mut after, mut held, mut due) = (None, 0, 0);
+        loop {
+            let tx = self.transaction();
+            let (page, next) = job_record::page(&tx, after.as_ref())?;
+            for job in page {
+                if jobs::is_held(self, &tx, &job, Trigger::Background)? {
+                    held += 1;
+                    due += u64::from(job.due_ms <= now_ms || jobs::is_parked(&job));
+                }
+            }
+            after = next;
+            if after.is_none() {
+                return Ok((held, due));
+            }
+            drop(tx);
+            conclave_ports::yield_once().await;
+        }
+    }
+
     /// Runs a route of a mount in `tx`, without authorization or audit. `tx` must be in the mount's
     /// namespace. The route must issue no token or lease.
     pub async fn serve_in_mount(
@@ -306,6 +328,7 @@ impl Host for MountHost<'_> {
     fn plan(&mut self, job: &str, plan: Plan) -> Result<(), Error> {
         let engine = &**self.kernel.engines.of(self.mount)?;
         if plan == Plan::Effect && Pause::at(self.tx)?.holds_job(engine, job, Trigger::Request) {
+            Pause::at(self.tx)?.refuse_on_drill()?;
             self.refuse_in_trial()?;
             return Err(Pause::refusal());
         }
@@ -364,7 +387,9 @@ impl Host for MountHost<'_> {
     }
 
     fn plugin_host(&self) -> Option<Arc<dyn Launcher>> {
-        self.kernel.engines.plugin_host.clone()
+        // A plugin opens its own connections, so a drill runs none.
+        let may_run = Pause::at(self.tx).is_ok_and(|pause| !pause.is_drill());
+        self.kernel.engines.plugin_host.clone().filter(|_| may_run)
     }
 
     fn plugin(&mut self, kind: PluginType, name: &str) -> Result<Plugin, Error> {

@@ -84,6 +84,8 @@ struct PromoteBody {
     key: Option<String>,
     /// Discard the shares submitted so far.
     reset: Option<bool>,
+    /// Mark the survivors for good as a rehearsal, which never calls production.
+    rehearsal: Option<bool>,
 }
 
 #[derive(JsonSchema)]

@@ -168,7 +168,7 @@ async fn find_route(
             return error;
         }
         let advice = if Pause::at(tx).is_ok_and(|pause| pause.is_paused() && pause.is_copy()) {
-            "the cluster is a paused copy until `conclave operator resume`"
+            "the cluster is a drill, or a paused copy until `conclave operator resume`"
         } else {
             "see the server log"
         };

@@ -37,6 +37,9 @@ pub struct Arguments {
     /// Import into a temporary directory, and only print the report
     #[arg(long)]
     dry_run: bool,
+    /// Mark the cluster for good as a rehearsal, which calls no external system and cannot be resumed
+    #[arg(long)]
+    rehearsal: bool,
     /// Import although Vault has an audit device and the new node has none
     #[arg(long)]
     without_audit: bool,
@@ -104,7 +107,7 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
     // A full disk is the cause of whatever error it has led to.
     let (keys, origin, imported) = node.close().await.and(outcome)?;
     let keys = (!arguments.dry_run).then_some(&keys);
-    output::print(arguments.format, &origin, &imported.report, keys)
+    output::print(arguments.format, &origin, &imported.report, keys, arguments.rehearsal)
         .context("cannot print the result, so nothing was imported")?;
     if keys.is_some() {
         node.keep().context("the printed keys are void, and nothing was imported")?;
@@ -158,12 +161,12 @@ impl Job<'_> {
         }
         let root_token = created.root_token.clone();
         let audit_devices = config.audit.devices.iter().map(|it| it.device.path.clone()).collect();
-        let Arguments { dry_run, without_audit, .. } = *arguments;
+        let Arguments { dry_run, without_audit, rehearsal, .. } = *arguments;
         let imported = blocking(move || {
             let mut cluster = Cluster::new(core, &root_token);
             cluster.audit_devices = audit_devices;
             cluster.requires_audit = !without_audit;
-            cluster.is_dry_run = dry_run;
+            (cluster.is_dry_run, cluster.is_rehearsal) = (dry_run, rehearsal);
             cluster.plugin_directory = plugin_directory;
             (cluster.vault, cluster.emulates_vault) = (vault, emulates_vault);
             conclave_import::import(records, cluster)

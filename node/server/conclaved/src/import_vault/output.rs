@@ -24,13 +24,15 @@ pub(super) fn print(
     origin: &Origin,
     report: &Report,
     keys: Option<&Keys>,
+    is_rehearsal: bool,
 ) -> io::Result<()> {
     let now = (conclave_runtime::system::ports().clock.wall_ms() / 1000).cast_signed();
     let text = match format {
         Format::Table => {
+            let next = if is_rehearsal { REHEARSAL } else { PAUSED };
             origin.to_text(now)
                 + &report_text(report)
-                + &keys.map_or_else(|| DRY_RUN.into(), keys_text)
+                + &keys.map_or_else(|| DRY_RUN.into(), |keys| keys_text(keys) + next)
         }
         Format::Json => {
             let mut document = keys.map_or_else(|| json!({}), keys_json);
@@ -79,7 +81,7 @@ fn keys_text(keys: &Keys) -> String {
     if keys.has_pgp {
         text += "Decrypt a PGP-encrypted value with: echo VALUE | base64 -d | gpg --decrypt\n";
     }
-    text + PAUSED
+    text
 }
 
 fn keys_json(keys: &Keys) -> Value {
@@ -103,6 +105,10 @@ fn keys_json(keys: &Keys) -> Value {
 }
 
 const DRY_RUN: &str = "This was a dry run. The data directory is unchanged.\n";
+const REHEARSAL: &str = "
+The cluster is a rehearsal: it calls no external system, and cannot be resumed.
+For the cut-over, import again into an empty data directory.
+";
 const PAUSED: &str = "
 The cluster starts paused: it revokes no leases and rotates no passwords. After
 Vault has stopped, and before clients arrive, run `conclave operator resume`.

@@ -161,6 +161,9 @@ impl Housekeeper {
         metrics::gauge!("conclave_core_paused").set(f64::from(u8::from(pause.is_paused())));
         match pause.cause() {
             cause if cause == *logged => {}
+            Some(_) if pause.is_drill() => {
+                tracing::warn!("the cluster is a drill or rehearsal, and calls no external system");
+            }
             Some(cause) => tracing::warn!(
                 cause,
                 "the cluster is paused: revocations, rotations and scheduled backups wait for \

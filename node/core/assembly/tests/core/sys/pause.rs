@@ -45,3 +45,26 @@ fn a_resume_from_before_a_restore_does_not_resume_the_copy() {
     assert_eq!(code(late), ErrorCode::Busy);
     assert!(state(&bench).is_copy());
 }
+
+#[test]
+fn a_drill_is_never_resumed_and_calls_nothing() {
+    let bench = Bench::new();
+    let ledger = bench.core.barrier().ledger();
+    let drill = Pause::default().marked_as_drill(1);
+    finish(drill.store(ledger.as_ref(), ledger.view().as_ref())).unwrap();
+    bench.write("sys/pause", &json!({})).unwrap();
+    let file = json!({"type": "file", "options": {"file_path": "discard"}});
+    let refusals = [
+        bench.write("sys/resume", &json!({"force": true})).map(drop),
+        bench.write("sys/resume-check", &json!({})).map(drop),
+        bench.write("sys/audit/file", &file).map(drop),
+        finish(bench.kernel().network().resolve("db.example.com", 5432)).map(drop),
+        finish(bench.kernel().engines.network.lookup_txt("example.com", None)).map(drop),
+    ];
+    for refusal in refusals.map(Result::unwrap_err) {
+        assert!(refusal.message.contains("drill or rehearsal"), "{refusal}");
+    }
+    for later in [state(&bench), drill.resumed(), drill.restored(2).copied(3, 4).resumed()] {
+        assert_eq!((later.cause(), later.is_copy()), (Some("drill"), true));
+    }
+}

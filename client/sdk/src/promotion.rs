@@ -57,8 +57,27 @@ impl Operator {
             self.promotion_status_in(address, region).await?;
         }
         let (key, region) = (Some(share.to_owned()), region.map(str::to_owned));
-        let call = PROMOTE.call(&[], &PromoteRequest { key, region, reset: None });
+        let call = PROMOTE.call(&[], &PromoteRequest { key, region, ..PromoteRequest::default() });
         self.call_promotion(address, call).await
+    }
+
+    /// Like [`Self::submit_promotion_share_in`], on copies of the members' data. They are marked for
+    /// good as a rehearsal, which never calls production. Every share must be submitted this way.
+    pub async fn submit_rehearsal_share(
+        &self,
+        address: &str,
+        share: &str,
+        region: Option<&str>,
+    ) -> Result<Value, Error> {
+        // An older node would ignore the field, and run a real promotion.
+        let status = self.promotion_status_in(address, region).await?;
+        if Promotion::parse(&status).is_none_or(|status| status.rehearsal.is_none()) {
+            let message = "this node's version cannot mark a rehearsal".to_owned();
+            return Err(Error::Config { message });
+        }
+        let (key, region) = (Some(share.to_owned()), region.map(str::to_owned));
+        let request = PromoteRequest { key, region, reset: None, rehearsal: Some(Boolean(true)) };
+        self.call_promotion(address, PROMOTE.call(&[], &request)).await
     }
 
     /// Discards the shares submitted so far.

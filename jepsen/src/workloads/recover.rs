@@ -10,7 +10,7 @@ use super::Effort;
 use super::backup::epoch;
 use super::model::Model;
 use crate::cluster::{Cluster, is_leader};
-use crate::members::{wait_equal, wait_quarantined, wait_rejoined, wait_voters};
+use crate::members::{wait_equal, wait_rejoined, wait_voters};
 use crate::report::{FaultCounts, Report};
 use crate::{files, time};
 
@@ -124,7 +124,7 @@ fn check_recorded(cluster: &Cluster, node: usize) -> anyhow::Result<()> {
 }
 
 /// Starts both lost nodes from their copies. They are a majority of the old cluster, but must
-/// quarantine themselves and leave the survivor undisturbed.
+/// be fenced, set their data aside and leave the survivor undisturbed.
 async fn check_old_majority_refused(cluster: &mut Cluster, survivor: usize) -> anyhow::Result<()> {
     let others: Vec<usize> = (0..3).filter(|node| *node != survivor).collect();
     for node in &others {
@@ -132,7 +132,10 @@ async fn check_old_majority_refused(cluster: &mut Cluster, survivor: usize) -> a
         cluster.restart(*node)?;
     }
     for node in &others {
-        wait_quarantined(cluster, *node, "").await?;
+        let aside = cluster.data_directory(*node).join("set-aside-1/node");
+        time::wait_until(SERVING_MAX, "a lost member to be fenced", async || aside.exists())
+            .await
+            .with_context(|| cluster.log(*node))?;
     }
     for node in others {
         cluster.kill(node).await?;

@@ -129,6 +129,9 @@ impl Access {
     /// The node ID for which the cluster CA certified the caller. It is cached per connection,
     /// because it takes a signature verification.
     fn certified_id(&self, caller: &Caller) -> Option<u64> {
+        if self.directory.accepts_only_members() {
+            return None;
+        }
         if let Some(known) = caller.certified_id.get() {
             return *known;
         }

@@ -75,6 +75,12 @@ pub trait PeerDirectory: Send + Sync + 'static {
 
     /// Whether this ID belongs to a removed member.
     fn is_removed(&self, node_id: u64) -> bool;
+
+    /// Whether only the keys of current members are accepted, and no certificate of the cluster CA.
+    /// A rehearsal shares that CA with production, whose nodes it must never answer.
+    fn accepts_only_members(&self) -> bool {
+        false
+    }
 }
 
 /// The node's implementation of the requests that arrive on the peer port.

@@ -24,6 +24,14 @@ pub trait Host: Send + Sync {
         Ok(())
     }
 
+    /// Returns the command that marks the cluster as a rehearsal.
+    ///
+    /// # Errors
+    /// The node has no such mark, or cannot read its state, which aborts the promotion.
+    fn rehearsal_mark(&self) -> io::Result<v1::Command> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Runs [`conclave_raft::reconcile_storage_on`] on the node's async runtime.
     fn reconcile(&self, config: RaftConfig, parts: RaftParts) -> BoxFuture<'_, io::Result<()>>;
 }

@@ -20,6 +20,9 @@
 //!
 //! Afterwards, [`SplitMonitor`] calls the lost members until each is fenced, and detects rivals.
 //!
+//! A *rehearsal* runs the same protocol on copies of the members' data. It first marks the cluster as
+//! a copy, and loses no member.
+//!
 //! # Invariants
 //!
 //! - The chosen log has every entry that any survivor has applied, so no survivor's state is undone.
@@ -28,10 +31,14 @@
 //!   commit anything alone when it returns.
 //! - Only a promotion that the new quorum has committed fences other nodes ([`Lineage`]).
 
+#[doc(hidden)]
+pub mod internal;
+
 mod host;
 mod participant;
 mod split;
 
+mod entries;
 mod lineage;
 mod plan;
 mod position;

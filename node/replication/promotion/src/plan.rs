@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use conclave_proto::v1;
 
+use crate::entries::as_rehearsal;
 use crate::host::{PromotionError, lists, members};
 use crate::position::{covers, order};
 
@@ -29,6 +30,8 @@ pub struct Plan {
     pub lost: Vec<v1::Member>,
     /// The IDs of the survivors that may become voters: all, unless the caller removes some.
     pub eligible: Vec<u64>,
+    /// Whether the survivors are copies, which are marked for good as a rehearsal.
+    pub is_rehearsal: bool,
 }
 
 impl Plan {
@@ -57,7 +60,7 @@ impl Plan {
         let lost = lost.cloned().collect();
         survivors.retain(|one| lists(membership, one.member.node_id));
         let eligible = survivors.iter().map(|one| one.member.node_id).collect();
-        Ok(Self { chosen, survivors, lost, eligible })
+        Ok(Self { chosen, survivors, lost, eligible, is_rehearsal: false })
     }
 
     /// Returns the IDs of the future voters. `coordinator`, which runs the plan, is preferred because
@@ -83,18 +86,24 @@ impl Plan {
         voters.sort_unstable();
         voters.dedup();
         let highest = self.survivors.iter().map(|one| one.position.term).max().unwrap_or(0);
-        let rank = old.iter().take_while(|member| member.node_id != chosen).count() as u64;
-        let round = (highest / TERMS_AHEAD + 2).saturating_mul(TERMS_AHEAD);
-        v1::PromotionRecord {
-            term: round.saturating_add(rank * TERMS_APART),
+        let proposal = v1::PromotionRecord {
+            term: next_term(highest, old, chosen),
             chosen,
             membership: Some(v1::Membership {
                 configs: vec![v1::VoterSet { node_ids: voters }],
                 members,
             }),
             ..v1::PromotionRecord::default()
-        }
+        };
+        if self.is_rehearsal { as_rehearsal(proposal) } else { proposal }
     }
+}
+
+/// Returns the term of a promotion, given the survivors' highest term and the old members.
+pub(crate) fn next_term(highest: u64, old: &[v1::Member], chosen: u64) -> u64 {
+    let rank = old.iter().take_while(|member| member.node_id != chosen).count() as u64;
+    let round = (highest / TERMS_AHEAD + 2).saturating_mul(TERMS_AHEAD);
+    round.saturating_add(rank * TERMS_APART)
 }
 
 /// Whether an entry is from the history that began in term `first`, and has reached about `last`.

@@ -147,7 +147,8 @@ impl Announcer {
         announcement.reached = self.contacts.reached();
         let reply = self.transport.send_announcement(target, announcement).await;
         self.contacts.record_reply(target.node_id, &reply, self.base.ports.clock.monotonic());
-        if search && matches!(reply, Err(PeerError::Unreachable { .. })) {
+        // On a rehearsal, those addresses may lead to the member's original, which has the same key.
+        if search && matches!(reply, Err(PeerError::Unreachable { .. })) && !self.base.is_drill() {
             let addresses = self.base.retry_join_addresses();
             let attempt = |address| self.transport.announce_at(target, address, request.clone());
             // The member that is found announces its own address in return.

@@ -83,6 +83,12 @@ impl Base {
         Pause::load(self.phase().running()?.ledger.view().as_ref()).ok()
     }
 
+    /// Whether the cluster is a drill or rehearsal. It works before Raft starts.
+    pub(crate) fn is_drill(&self) -> bool {
+        let view = self.phase().store().map(|store| crate::ledger::view_of(&store.state));
+        view.is_some_and(|view| Pause::load(view.as_ref()).is_ok_and(Pause::is_drill))
+    }
+
     /// Serializes changes of phase.
     pub(crate) async fn lock_transition(&self) -> Transition<'_> {
         self.transition.lock().await

@@ -209,7 +209,7 @@ fn into_key(key: &Key) -> v1::Key {
 }
 
 /// `stamped_ms` stays 0, because Raft stamps the leader's time when it proposes.
-fn into_command(batch: Batch) -> v1::Command {
+pub(crate) fn into_command(batch: Batch) -> v1::Command {
     v1::Command {
         request_id: batch.request_id.map(into_request_id),
         conditions: batch.conditions.into_iter().map(into_condition).collect(),

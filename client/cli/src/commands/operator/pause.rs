@@ -70,7 +70,11 @@ impl Resume {
 
     /// On a terminal, shows what resuming a copy of another cluster does, and asks. Returns the
     /// warnings that it has shown.
-    async fn confirm(&self, context: &Context, operator: &Operator) -> Result<Vec<String>, Failure> {
+    async fn confirm(
+        &self,
+        context: &Context,
+        operator: &Operator,
+    ) -> Result<Vec<String>, Failure> {
         if self.dry_run || !self.confirmation.will_ask(context) {
             return Ok(Vec::new());
         }

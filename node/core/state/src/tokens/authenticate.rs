@@ -66,7 +66,8 @@ pub fn is_valid(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> Resu
     let opens = record.lives(now_ms) && !record.is_miscounted(tx.view().epoch());
     let is_revoked =
         !record.is_mount_parent() && predates_restore(tx, &record.namespace, record.created_ms)?;
-    let is_discarded = record.is_batch() && discarded::has_credential(tx, record.uses_epoch, record.created_ms)?;
+    let is_discarded =
+        record.is_batch() && discarded::has_credential(tx, record.uses_epoch, record.created_ms)?;
     Ok(opens && !is_revoked && !is_discarded && depth(tx, record, now_ms)?.is_some())
 }
 

@@ -67,6 +67,9 @@ pub struct PromoteRequest {
     pub reset: Option<Boolean>,
     /// The region whose survivors become the voters.
     pub region: Option<String>,
+    /// Whether the survivors are copies, which are marked for good. Every share must agree.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rehearsal: Option<Boolean>,
 }
 
 /// The plan and the progress of a promotion. The fields from `region` on are omitted unless it is
@@ -86,6 +89,9 @@ pub struct Promotion {
     pub threshold: u8,
     pub progress: u8,
     pub complete: bool,
+    /// Whether the submitted shares are for a rehearsal. A version without rehearsals omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rehearsal: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

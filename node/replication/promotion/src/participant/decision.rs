@@ -5,16 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_proto::v1;
-use conclave_proto::v1::cluster_change::Kind;
-use conclave_proto::v1::entry::Payload;
 use conclave_proto::v1::promotion_request::Step;
 use conclave_raft::PeerError;
 use conclave_store::log::Done;
 use futures::future::join_all;
-use prost::Message as _;
 use tokio::sync::oneshot;
 
 use super::Participant;
+use crate::entries::{as_rehearsal, entries, is_rehearsal, to_peer};
 use crate::host::{Host, PromotionError, lists, members};
 use crate::plan::{Plan, Survivor};
 use crate::position::{first_id, index, last_id, order};
@@ -36,19 +34,24 @@ impl Participant {
             && position.membership == last.membership
         {
             // Another operator has just promoted the same survivors.
-            return (last.term == proposal.term).then_some(()).ok_or(PromotionError::Overtaken);
+            let is_same =
+                last.term == proposal.term && is_rehearsal(&last) == is_rehearsal(&proposal);
+            return is_same.then_some(()).ok_or(PromotionError::Overtaken);
         }
         let old = members(&position.membership).iter().map(|member| member.node_id);
+        let mark = is_rehearsal(&proposal).then(|| host.rehearsal_mark()).transpose()?;
+        let fork = last_id(&position);
         let record = v1::PromotionRecord {
             epoch: position.epoch + 1,
-            fork: last_id(&position),
+            fork,
             committed: position.committed,
             lost: old.filter(|id| !lists(&proposal.membership, *id)).collect(),
             ..proposal
         };
+        let record = if mark.is_some() { as_rehearsal(record) } else { record };
         // After a failure, `resolve` finds the promotion pending but not in the log, and aborts it.
         let position = self.prepare(host, record.clone()).await?;
-        if self.parts.log.state().last != record.fork {
+        if self.parts.log.state().last != fork {
             let reconciled = host.reconcile(self.raft_config(), self.parts.clone());
             let reconciled = self.parts.ports.within(PREPARE_WAIT_MAX, reconciled).await;
             reconciled.map_err(|_| io::Error::other("the log ends before the state"))??;
@@ -58,18 +61,17 @@ impl Participant {
             requests.push(self.request_prepare(member.clone(), &record, &position));
         }
         let plan = Plan::make(join_all(requests).await.into_iter().collect::<Result<_, _>>()?)?;
-        if plan.chosen.member.node_id != record.chosen || self.parts.log.state().last != record.fork
-        {
+        if plan.chosen.member.node_id != record.chosen || self.parts.log.state().last != fork {
             return Err(PromotionError::Changed);
         }
-        Ok(self.decide(record).await?)
+        Ok(self.decide(record, mark).await?)
     }
 
     /// Completes a promotion that this node began before a crash or failure, if it had reached the
     /// commit point. Otherwise aborts it.
     pub(super) async fn finish_interrupted(&self, record: v1::PromotionRecord) -> io::Result<()> {
         if self.parts.log.state().last.is_some_and(|last| last.term == record.term) {
-            self.decide(record).await
+            self.decide(record, None).await
         } else {
             self.abort(record.term)
         }
@@ -100,8 +102,8 @@ impl Participant {
         if member.node_id == self.config.node_id {
             return Ok(Survivor { member, position: own.clone() });
         }
-        let reason = match self.send(&member, Step::Prepare(record.clone()), PREPARE_WAIT_MAX).await
-        {
+        let step = Step::Prepare(to_peer(record.clone()));
+        let reason = match self.send(&member, step, PREPARE_WAIT_MAX).await {
             Ok(v1::PromotionReply { position: Some(position), .. }) => {
                 return Ok(Survivor { member, position });
             }
@@ -111,30 +113,19 @@ impl Participant {
         Err(PromotionError::Survivor(member.name, reason))
     }
 
-    /// Decides a promotion: appends its epoch and membership entries unless the log has them, and
-    /// adopts it. The membership comes last, so that any node that has it can be elected.
-    async fn decide(&self, record: v1::PromotionRecord) -> io::Result<()> {
-        let recovered = v1::Recovered { epoch: record.epoch, survivor: record.chosen };
-        let cluster = Some(v1::ClusterChange { kind: Some(Kind::Recovered(recovered)) });
-        let command = v1::Command { cluster, ..v1::Command::default() }.encode_to_vec();
-        let membership = record.membership.clone().unwrap_or_default();
-        let entry = |id, payload| v1::Entry { id: Some(id), payload: Some(payload) };
-        let mut entries = vec![
-            entry(first_id(&record), Payload::Command(command.into())),
-            entry(membership_id(&record), Payload::Membership(membership)),
-        ];
+    /// Decides a promotion: appends its entries unless the log has them, and adopts it.
+    async fn decide(
+        &self,
+        record: v1::PromotionRecord,
+        mark: Option<v1::Command>,
+    ) -> io::Result<()> {
+        let mut entries = entries(&record, mark);
         entries.retain(|entry| index(entry.id) > index(self.parts.log.state().last));
         if !entries.is_empty() {
             synced(|done| self.parts.log.append(entries, done)).await?;
         }
         self.adopt(record).await
     }
-}
-
-/// Returns the ID of the log entry that makes the survivors the members.
-pub(super) fn membership_id(record: &v1::PromotionRecord) -> v1::LogId {
-    let first = first_id(record);
-    v1::LogId { index: first.index + 1, ..first }
 }
 
 /// Whether a replica has both entries of a promotion.

@@ -20,6 +20,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::{Mutex, watch};
 
+use crate::entries::from_peer;
 use crate::host::{Host, PromotionError, RESPONSE_WAIT_MAX, Transport, lists, members, target};
 use crate::lineage::Lineage;
 use crate::position::{first_id, index, read_position};
@@ -178,8 +179,14 @@ impl Participant {
         let position = match request.step {
             Some(Step::Poll(_)) => None,
             Some(Step::Survey(_)) => Some(self.position(host)?),
-            Some(Step::Lead(proposal)) => self.lead(host, proposal).await.map(|()| None)?,
-            Some(Step::Prepare(record)) if record.chosen == request.from => {
+            Some(Step::Lead(proposal)) => {
+                self.lead(host, from_peer(proposal, self.config.node_id)).await.map(|()| None)?
+            }
+            Some(Step::Prepare(record)) => {
+                let record = from_peer(record, request.from);
+                if record.chosen != request.from {
+                    return Err(PromotionError::Malformed);
+                }
                 // Two chosen nodes that prepare each other must not wait for each other.
                 let lock = self.parts.ports.within(RESPONSE_WAIT_MAX, self.lock.lock()).await;
                 let _lock = lock.map_err(|_| PromotionError::Overtaken)?;

@@ -9,7 +9,8 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
-use super::{Participant, decision};
+use super::Participant;
+use crate::entries::membership_id;
 use crate::host::target;
 
 impl Participant {
@@ -24,7 +25,7 @@ impl Participant {
         let mut polls = FuturesUnordered::new();
         if let Some(record) = self.last_decided().filter(|last| self.lacks_entries(last)) {
             // Only a survivor that has applied this entry, which lists this node, reports a removal.
-            let durable = Some(decision::membership_id(&record));
+            let durable = Some(membership_id(&record));
             let own = v1::Seen { node_id: self.config.node_id, durable, ..v1::Seen::default() };
             let request = v1::GreetRequest { own: Some(own), epoch: record.epoch };
             for member in self.others(&record.membership) {
@@ -49,7 +50,7 @@ impl Participant {
     }
 
     fn lacks_entries(&self, record: &v1::PromotionRecord) -> bool {
-        let needed = decision::membership_id(record);
+        let needed = membership_id(record);
         let ends = [self.parts.log.state().last, self.parts.state.applied_id()];
         ends.into_iter().flatten().all(|id| (id.term, id.index) < (needed.term, needed.index))
     }

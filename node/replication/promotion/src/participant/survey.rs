@@ -10,6 +10,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
 use super::Participant;
+use crate::entries::to_peer;
 use crate::host::{Host, PromotionError, RESPONSE_WAIT_MAX, lists, members, target};
 use crate::plan::{Plan, Survivor};
 
@@ -46,7 +47,7 @@ impl Participant {
         if chosen.node_id == self.config.node_id {
             return self.lead(host, proposal).await.map(|()| term);
         }
-        match self.send(chosen, Step::Lead(proposal), DECISION_WAIT_MAX).await {
+        match self.send(chosen, Step::Lead(to_peer(proposal)), DECISION_WAIT_MAX).await {
             Ok(_) => Ok(term),
             Err(PeerError::Refused { reason, .. }) => Err(PromotionError::Survivor(name, reason)),
             Err(PeerError::Unreachable { .. }) => Err(PromotionError::Unknown(name)),

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use conclave_proto::v1::lost_member::Stage;
 use conclave_proto::v1::{Member, PromotionRecord, ProvenPromotion, SplitNotice};
 use conclave_raft::Quarantined;
 
 use super::branch::{self, continues, has_absorbed, has_key, is_active, promotions};
 use super::{NodeView, SplitError, SplitHost, SplitMonitor, State, log_failure, record};
-use crate::Successor;
 use crate::plan::is_in_branch;
+use crate::{Lineage, Successor};
 
 impl SplitMonitor {
     /// Checks the recent notices for a branch that has replaced this node's. Call it periodically.
@@ -61,6 +62,22 @@ impl SplitMonitor {
             [(notice, successor)] if !notice.yielding => Some(successor.clone()),
             _ => None,
         }
+    }
+
+    /// Finds the promotion of this branch that excluded the data which an operator has set aside on
+    /// this node. If there is one, the lost member with that data, named `name`, is no longer called.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn settle_rejoined(&self, old: &Lineage, name: &str) -> std::io::Result<Option<Successor>> {
+        let mut state = self.state();
+        let promotions = state.record.promotions.iter().filter_map(|it| it.record.clone());
+        let successor = old.successor_after(&Vec::from_iter(promotions));
+        if successor.is_some() {
+            let is_old = |member: &Member| member.node_id == old.node_id && member.name == name;
+            self.update(&mut state, |record| record::advance(record, Stage::Settled, is_old))?;
+        }
+        Ok(successor.filter(|successor| successor.was_member))
     }
 
     /// Updates the addresses of the cluster that this node has left its own for. Its members may move

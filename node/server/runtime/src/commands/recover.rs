@@ -17,6 +17,9 @@ pub struct Arguments {
     /// Performs the recovery. Without this flag, the node's state is only shown.
     #[arg(long)]
     confirm: bool,
+    /// Marks a copy of a member's data for good as a rehearsal, which never calls production.
+    #[arg(long)]
+    rehearsal: bool,
 }
 
 /// Summarizes the node's data. With `--confirm`, makes it the only member.
@@ -26,7 +29,7 @@ pub struct Arguments {
 pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     let config = NodeConfig::load(&arguments.config, &Overrides::from_environment())?;
     check_owner(&config.storage.path)?;
-    let survivor = Survivor::lock(&config.storage)?;
+    let mut survivor = Survivor::lock(&config.storage)?;
     let found = survivor.found().clone();
     print!("{}", describe(&found));
     survivor.check_startable()?;
@@ -48,6 +51,9 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
         !config.labels.tiebreaker,
         "a tiebreaker cannot be the only member: remove `tiebreaker` from the configuration"
     );
+    if arguments.rehearsal {
+        survivor.rehearse()?;
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let recovery = runtime.block_on(survivor.recover(&config.audit))?;
     println!(
@@ -55,11 +61,8 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
         recovery.epoch, recovery.log_id.index
     );
     println!("  conclaved server{}", config_flags(&arguments.config));
-    println!(
-        "Unseal it as usual. Nodes of the old epoch are rejected if they return; on each of them run:"
-    );
-    println!("  conclaved rejoin --config FILE");
-    println!("and start it: it joins as a new node. The recovery is recorded in node/recoveries.");
+    println!("{}", if arguments.rehearsal { REHEARSAL } else { NEXT_STEPS });
+    println!("The recovery is recorded in node/recoveries.");
     Ok(())
 }
 
@@ -94,6 +97,14 @@ fn describe(found: &Found) -> String {
     }
     text
 }
+
+const NEXT_STEPS: &str = "\
+Unseal it as usual. It fences the other members, which then return as read replicas and upload
+the writes that only they had. To have one return as a voter instead, run this before it starts:
+  conclaved rejoin --config FILE
+Give up on a member whose data is gone with `conclave operator region forget NAME`.";
+const REHEARSAL: &str =
+    "Unseal it as usual. It is a rehearsal: it calls no other member and no external system.";
 
 #[cfg(test)]
 mod tests {

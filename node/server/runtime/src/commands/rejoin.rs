@@ -2,7 +2,8 @@
 //! start.
 //!
 //! It is for a node that is quarantined, or whose log, vote or identity is damaged. Nothing is
-//! deleted. The node gets a new key and a new ID, because IDs are never reused.
+//! deleted. The node gets a new key and a new ID, because IDs are never reused. If a recovery or
+//! promotion has excluded the node, it then uploads its lost writes.
 
 use std::io::{self, BufRead as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use conclave_store::disk::RealDisk;
 
 use super::{check_owner, config_flags};
 use crate::config::{NodeConfig, Overrides};
+use crate::data_dir::Returning;
 use crate::data_dir::layout::{next_aside, parts_in, set_aside};
 use crate::files::{self, write_private};
 use crate::peer::JoinToken;
@@ -61,6 +63,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     }
     let aside = next_aside(data_dir)?;
     set_aside(data_dir, &aside, &moved)?;
+    Returning::after_rejoin(data_dir, &aside)?;
     if let Some(token) = &arguments.token {
         write_private(&data_dir.join(TOKEN_FILE), token.trim().as_bytes())?;
     }
@@ -76,7 +79,8 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
 /// Prints how to delete the old data, which stays in the data directory and counts against its size
 /// limit.
 fn print_deletion(config: &NodeConfig, aside: &Path) {
-    println!("Delete the old data once the node is a member again:");
+    println!("Delete the old data once the node is a member again and, after a recovery or");
+    println!("promotion, `conclave operator region lost-writes` has its complete report:");
     println!("  rm -r -- '{}'", aside.display());
     if config.storage.space.data_bytes_max.is_some() {
         println!("Until then it counts against storage.raft.data_bytes_max.");

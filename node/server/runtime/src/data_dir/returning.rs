@@ -22,15 +22,34 @@ pub(crate) struct Returning {
     /// Whether all of the old data is there.
     #[prost(bool, tag = "3")]
     pub(crate) is_moved: bool,
+    /// Whether `conclaved rejoin` has run. The node then joins as its configuration says, and learns
+    /// the successor afterwards.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_manual: bool,
 }
 
 impl Returning {
     /// Creates the file, and moves the node's data aside. The store must be closed.
     pub(crate) fn begin(data_dir: &Path, successor: Successor) -> anyhow::Result<()> {
         let aside = next_aside(data_dir)?.file_name().unwrap_or_default().to_string_lossy().into();
-        let returning = Self { successor, aside, is_moved: false };
+        let returning = Self { successor, aside, is_moved: false, is_manual: false };
         returning.save(data_dir)?;
         returning.move_data(data_dir)
+    }
+
+    /// Records that an operator has moved the node's data to `aside`. Older data whose lost writes
+    /// are not uploaded yet takes precedence.
+    pub(crate) fn after_rejoin(data_dir: &Path, aside: &Path) -> anyhow::Result<()> {
+        let aside = aside.file_name().unwrap_or_default().to_string_lossy().into();
+        let earlier = Self::load(data_dir).ok().flatten();
+        let earlier = earlier.filter(|earlier| earlier.old_data(data_dir).is_dir());
+        let returning = earlier.unwrap_or(Self { aside, ..Self::default() });
+        Self { is_moved: true, is_manual: true, ..returning }.save(data_dir)
+    }
+
+    /// Stores the successor that the node has learned after `conclaved rejoin`.
+    pub(crate) fn set_successor(self, data_dir: &Path, successor: Successor) -> anyhow::Result<()> {
+        Self { successor, is_manual: false, ..self }.save(data_dir)
     }
 
     pub(crate) fn load(data_dir: &Path) -> anyhow::Result<Option<Self>> {
@@ -87,5 +106,7 @@ mod tests {
         fs::create_dir(data_dir.join("log")).unwrap();
         resume();
         assert_eq!(parts_in(data_dir), ["log"]);
+        Returning::after_rejoin(data_dir, &data_dir.join("newer")).unwrap();
+        assert_eq!(fs::read(data_dir.join(FILE)).unwrap(), b"\x0a\x00\x12\x03old\x18\x01\x20\x01");
     }
 }

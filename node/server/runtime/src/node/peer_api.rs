@@ -28,6 +28,10 @@ impl PeerDirectory for Node {
     fn is_removed(&self, node_id: u64) -> bool {
         self.replica.is_removed(node_id)
     }
+
+    fn accepts_only_members(&self) -> bool {
+        self.replica.accepts_only_members()
+    }
 }
 
 impl PeerHandler for Node {

@@ -31,6 +31,8 @@ pub(super) struct Attempt {
     last_share_at: Duration,
     /// The region to which the holders of `shares` have agreed.
     region: String,
+    /// Whether they have agreed to a rehearsal.
+    is_rehearsal: bool,
     /// When the last survey ended, and its plan or the reason why there is none.
     survey: Option<(Duration, Result<Preview, String>)>,
 }
@@ -41,6 +43,7 @@ impl Attempt {
             shares: Ceremony::new(ports.rng.clone()),
             last_share_at: Duration::ZERO,
             region: String::new(),
+            is_rehearsal: false,
             survey: None,
         }
     }
@@ -78,9 +81,9 @@ impl Promoter {
             let region = self.region(query.region, &attempt);
             return Response::json(&self.status(&store, &mut attempt, &region).await?);
         }
-        let (share, region) = parse_body(&request.body)?;
+        let (share, region, is_rehearsal) = parse_body(&request.body)?;
         let audit = self.auditor.begin(PATH, json!({"reset": share.is_none()})).await?;
-        let status = self.submit(&store, share, region).await;
+        let status = self.submit(&store, share, region, is_rehearsal).await;
         audit.end(status.as_ref().map(|status| fields(json!(status)))).await;
         let route = NODE_ROUTES.find_pattern(Operation::Write, PATH);
         let warning = route.and_then(|route| route.warn_of_unknown_fields(&request.body));
@@ -93,6 +96,7 @@ impl Promoter {
         store: &Arc<MemberStore>,
         share: Option<Share>,
         region: Option<String>,
+        is_rehearsal: bool,
     ) -> Result<Promotion, Error> {
         let mut attempt = self.attempt.lock().await;
         let region = self.region(region, &attempt);
@@ -101,11 +105,17 @@ impl Promoter {
             return self.status(store, &mut attempt, &self.topology.own().region).await;
         };
         let preview = self.plan(store, &mut attempt).await.map_err(Error::invalid)?;
-        let preview = preview.in_region(&region)?;
+        let mut preview = preview.in_region(&region)?;
         if attempt.shares.progress().given > 0 && region != attempt.region {
             return Err(Error::invalid("the earlier shares are for another 'region'; reset them"));
         }
-        attempt.region = region;
+        if attempt.shares.progress().given > 0 && is_rehearsal != attempt.is_rehearsal {
+            return Err(Error::invalid(
+                "send 'rehearsal' with every share or with none; or reset them",
+            ));
+        }
+        (attempt.region, attempt.is_rehearsal) = (region, is_rehearsal);
+        preview.plan.is_rehearsal = is_rehearsal;
         let record = match self.base.core() {
             Ok(core) => unmasked_record(&core)?,
             Err(_) => self.unsealer.unmask(seal_record(store).await?).await?,
@@ -126,6 +136,7 @@ impl Promoter {
             status.epoch = Some(self.promote(store, &preview.plan, root_key).await?);
             self.publish();
             (status.complete, status.progress) = (true, status.threshold);
+            status.rehearsal = Some(is_rehearsal);
         }
         Ok(status)
     }
@@ -211,6 +222,7 @@ impl Promoter {
             reason: plan.as_ref().err().cloned().unwrap_or_default(),
             threshold: share_recipient(record).map_or(1, |recipient| recipient.threshold),
             progress: attempt.shares.progress().given,
+            rehearsal: Some(attempt.is_rehearsal && attempt.shares.progress().given > 0),
             ..Promotion::default()
         };
         if let Ok(preview) = plan {
@@ -220,16 +232,17 @@ impl Promoter {
     }
 }
 
-/// The request's share, or `None` for a reset, and its region.
-fn parse_body(body: &[u8]) -> Result<(Option<Share>, Option<String>), Error> {
+/// The request's share, or `None` for a reset, its region, and whether it is for a rehearsal.
+fn parse_body(body: &[u8]) -> Result<(Option<Share>, Option<String>, bool), Error> {
     let body: &[u8] = if body.is_empty() { b"{}" } else { body };
-    let PromoteRequest { key, reset, region } =
+    let PromoteRequest { key, reset, region, rehearsal } =
         serde_json::from_slice(body).map_err(|e| Error::from_json(&e))?;
+    let is_rehearsal = rehearsal == Some(Boolean(true));
     match (key.as_deref().unwrap_or_default().trim(), reset == Some(Boolean(true))) {
-        ("", true) => Ok((None, region)),
+        ("", true) => Ok((None, region, is_rehearsal)),
         ("", false) | (_, true) => Err(Error::invalid("specify either 'key' or 'reset'")),
         (text, false) => match hex::decode(text).or_else(|_| BASE64.decode(text)) {
-            Ok(bytes) => Ok((Some(bytes.into()), region)),
+            Ok(bytes) => Ok((Some(bytes.into()), region, is_rehearsal)),
             Err(_) => Err(Error::invalid("'key' must be a valid hex or base64 string")),
         },
     }

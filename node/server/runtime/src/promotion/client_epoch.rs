@@ -3,7 +3,7 @@
 //! Responses carry `EPOCH:CLUSTER:MEMBER`, which clients send back. `EPOCH` is that of the latest
 //! promotion or recovery; a restore does not count, because the old cluster can run one too.
 //! `MEMBER` is a hash for the oldest member. If that member is working in this node's cluster,
-//! the client has seen a rehearsal, or a rival that has yielded.
+//! the client has seen an unmarked rehearsal, or a rival that has yielded.
 //!
 //! A client cannot tell which cluster an address belongs to, so it sends a list of all that it has
 //! seen, with each `CLUSTER` hashed.
@@ -18,6 +18,7 @@ use conclave_gateway::EpochVerdict;
 use http::HeaderValue;
 use ring::digest::{SHA256, digest};
 
+use crate::base::Base;
 use crate::phase::Phase;
 
 /// This node's epoch, as clients see it.
@@ -79,9 +80,12 @@ impl ClientEpoch {
         self.has_rival.store(has_rival, Ordering::Relaxed);
     }
 
-    pub(super) fn refresh(&self, phase: &Phase) {
-        let current = phase.store().and_then(|store| {
-            let (epoch, view) = (store.promotion.last_recovery()?.epoch, store.promotion.view());
+    /// A marked rehearsal shows no epoch, or its clients would refuse production.
+    pub(super) fn refresh(&self, base: &Base) {
+        let current = base.phase().store().and_then(|store| {
+            // The mark is applied before the epoch, so it must be read after it.
+            let epoch = store.promotion.last_recovery().filter(|_| !base.is_drill())?.epoch;
+            let view = store.promotion.view();
             let cluster = hex::encode(store.cluster_id);
             let oldest = view.members.iter().min_by_key(|it| it.node_id)?;
             let header = format!("{epoch}:{cluster}:{}", hash_member(&cluster, &oldest.name));

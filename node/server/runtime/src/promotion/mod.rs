@@ -31,6 +31,7 @@ use crate::failure_streak::FailureStreak;
 use crate::health::HealthCheck;
 use crate::housekeeping::Housekeeper;
 use crate::phase::Phase;
+use crate::recovery::rehearsal_mark;
 use crate::replica::Replica;
 use crate::topology::Topology;
 use crate::unseal::Unsealer;
@@ -179,6 +180,12 @@ impl Host for Promoter {
 
     fn remember_lost(&self, term: u64, lost: Vec<v1::Member>) -> io::Result<()> {
         self.replica.split.prepare(term, lost)
+    }
+
+    fn rehearsal_mark(&self) -> io::Result<v1::Command> {
+        let phase = self.base.phase();
+        let store = phase.store().ok_or_else(|| io::Error::other("it is not an active member"))?;
+        rehearsal_mark(&store.state, self.base.ports.clock.wall_ms())
     }
 
     fn reconcile(&self, config: RaftConfig, parts: RaftParts) -> BoxFuture<'_, io::Result<()>> {

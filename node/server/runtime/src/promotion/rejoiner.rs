@@ -1,21 +1,25 @@
-//! The way back for a node that missed a forced promotion: it is fenced, sets its data aside, joins
-//! as a new member, and reports the writes that only it had.
+//! The way back for a node that missed a forced promotion or a quorum recovery: it is fenced, sets its
+//! data aside, joins as a new member, and reports the writes that only it had.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_core::Error;
 use conclave_lost_writes::{Wait, is_unacknowledged};
+use conclave_promotion::Lineage;
+use conclave_store::disk::{Disk, RealDisk};
 use conclave_store::identity::QuarantineReason;
 
 use super::{lost_writes, retried};
 use crate::base::Base;
+use crate::config::Storage;
 use crate::contacts::Contacts;
 use crate::data_dir::Returning;
 use crate::failure_streak::FailureStreak;
 use crate::join::Joiner;
 use crate::peer::TonicTransport;
 use crate::phase::Phase;
+use crate::recovery::{Found, read_files};
 use crate::replica::Replica;
 use crate::unseal::Unsealer;
 
@@ -108,6 +112,7 @@ impl Rejoiner {
     }
 
     async fn advance(&self, wait: &mut Option<Wait>) -> Result<(), Error> {
+        self.identify_old_data().await?;
         if self.base.phase().is_unsealed() {
             return self.report(wait).await;
         }
@@ -122,9 +127,57 @@ impl Rejoiner {
         Ok(())
     }
 
+    /// After `conclaved rejoin`, finds the promotion or recovery that excluded the old data. Without
+    /// one, the node has no lost writes. It needs no key.
+    async fn identify_old_data(&self) -> Result<(), Error> {
+        let (storage, data_dir) = (&self.base.config.storage, &self.base.config.storage.path);
+        let Some(store) = self.base.phase().running().map(|it| it.store.clone()) else {
+            return Ok(());
+        };
+        let returning = Returning::load(data_dir).map_err(retried)?;
+        let Some(returning) = returning.filter(|it| it.is_manual) else { return Ok(()) };
+        let Some(recovery) = self.replica.identity().and_then(|identity| identity.recovery) else {
+            return Returning::finish(data_dir).map_err(retried);
+        };
+        let (own, cluster_id) = (store.node_id, hex::encode(store.cluster_id));
+        let mut peers = store.promotion.view().members;
+        drop(store);
+        if peers.extract_if(.., |member| member.node_id == own).count() == 0 {
+            // The node is still catching up.
+            return Ok(());
+        }
+        // The members' replies have the record of the promotions.
+        let replies = self.replica.split.call(&*self.replica, &peers).await;
+        let old = Storage { path: returning.old_data(data_dir), ..storage.clone() };
+        let old = tokio::task::spawn_blocking(move || read_lineage(&old)).await.map_err(retried)?;
+        let is_replaced = |found: &Found| {
+            found.cluster_id == cluster_id && found.last.is_some_and(|id| id.term < recovery.term)
+        };
+        let successor = match old {
+            Ok((lineage, found)) if is_replaced(&found) => {
+                self.replica.split.settle_rejoined(&lineage, &found.name).map_err(retried)?
+            }
+            Ok(_) => return Returning::finish(data_dir).map_err(retried),
+            Err(error) => {
+                tracing::warn!("the old data cannot be searched for lost writes: {error:#}");
+                return Returning::finish(data_dir).map_err(retried);
+            }
+        };
+        match successor {
+            Some(successor) => returning.set_successor(data_dir, successor).map_err(retried),
+            None if replies.iter().all(Option::is_some) => {
+                Returning::finish(data_dir).map_err(retried)
+            }
+            None => {
+                Err(retried("a member that may know the cluster's promotions does not respond"))
+            }
+        }
+    }
+
     async fn report(&self, wait: &mut Option<Wait>) -> Result<(), Error> {
         let data_dir = &self.base.config.storage.path;
-        let Some(returning) = Returning::load(data_dir).map_err(retried)? else { return Ok(()) };
+        let returning = Returning::load(data_dir).map_err(retried)?;
+        let Some(returning) = returning.filter(|it| !it.is_manual) else { return Ok(()) };
         let old_data = returning.old_data(data_dir);
         if let Some(wait) = wait
             && !wait.is_over(self.base.core()?.kernel()).await?
@@ -143,6 +196,14 @@ impl Rejoiner {
         );
         Ok(())
     }
+}
+
+/// Reads the history and the summary of data that was set aside.
+fn read_lineage(old: &Storage) -> anyhow::Result<(Lineage, Found)> {
+    anyhow::ensure!(old.path.is_dir(), "{} was deleted", old.path.display());
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&old.path)?);
+    let files = read_files(&disk, old)?;
+    Ok((files.lineage()?, files.found().clone()))
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

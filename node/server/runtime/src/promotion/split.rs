@@ -47,7 +47,7 @@ impl Promoter {
     /// Updates the health report, the gauges and the epoch for clients. The report needs no token,
     /// so only the log names members.
     pub(super) fn publish(&self) {
-        self.epoch.refresh(&self.base.phase());
+        self.epoch.refresh(&self.base);
         let (rivals, lost) = (self.rivals(), self.replica.split.not_fenced());
         self.epoch.set_rival(!rivals.is_empty());
         metrics::gauge!("conclave_region_members_not_fenced").set(lost.len() as f64);

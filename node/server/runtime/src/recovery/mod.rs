@@ -1,13 +1,14 @@
 //! Offline recovery from the permanent loss of a quorum: one survivor becomes the whole cluster.
 //!
-//! Two entries are appended in a new term: a membership of only this node, and a command that
-//! raises the cluster's *epoch*, which counts recoveries and restores. Every entry that this node
-//! has then counts as committed, even one that never reached a quorum. The old peers are not
-//! members in the new epoch, so any that returns is quarantined.
+//! It is stored as a forced promotion of that survivor: two entries in a new term raise the cluster's
+//! *epoch*, which counts recoveries and restores, and make this node the only member. Every entry that
+//! this node has then counts as committed, even one that never reached a quorum. Once started, it
+//! calls the lost members, which are fenced, rejoin and upload their lost writes.
 //!
 //! After a power cut, the state or a snapshot may be ahead of the log. The log is then reset to
 //! continue from there.
 
+mod rehearsal;
 mod survivor_files;
 
 use std::io::Write as _;
@@ -31,6 +32,7 @@ use crate::files::append;
 use crate::system::{SystemClock, boot_id};
 use crate::tls::NodeIdentity;
 
+pub(crate) use rehearsal::rehearsal_mark;
 pub use survivor_files::{Found, Recovery, SurvivorFiles};
 
 /// The locked data directory of a stopped node.
@@ -58,6 +60,11 @@ impl Survivor {
     #[must_use]
     pub fn found(&self) -> &Found {
         self.files.found()
+    }
+
+    /// Makes the recovery mark the node for good as a rehearsal.
+    pub(crate) fn rehearse(&mut self) -> anyhow::Result<()> {
+        self.files.rehearse(SystemClock.wall_ms())
     }
 
     /// Runs [`Self::take_over`], and logs its start and outcome to the configured file audit

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::sync::mpsc;
 
 use anyhow::Context;
-use conclave_promotion::{Successor, last_id, read_position};
+use conclave_promotion::internal as promotion;
+use conclave_promotion::{Lineage, SplitMonitor, Successor, last_id, read_position};
 use conclave_proto::v1;
-use conclave_proto::v1::cluster_change::Kind;
-use conclave_proto::v1::entry::Payload;
 use conclave_store::disk::Disk;
 use conclave_store::identity::{Identity, IdentityStore};
 use conclave_store::log::{Done, Log, LogWriter};
 use conclave_store::snapshot::{Newest, SnapshotStore};
 use conclave_store::state::State;
-use prost::Message as _;
+
+use super::rehearsal::rehearsal_mark;
 
 /// A summary of a survivor's data.
 #[derive(Debug, Clone, Default)]
@@ -63,7 +63,10 @@ pub struct SurvivorFiles {
     writer: LogWriter,
     snapshots: SnapshotStore,
     state: State,
+    position: v1::ReplicaPosition,
     found: Found,
+    /// The command that marks the recovered node as a rehearsal, if it is one.
+    mark: Option<v1::Command>,
 }
 
 impl SurvivorFiles {
@@ -91,12 +94,26 @@ impl SurvivorFiles {
                 files.join(", ")
             ),
         };
-        let mut found = summarize(&log, &state, newest)?;
+        let snapshot = newest.as_ref().and_then(|header| header.last_log_id);
+        let position = read_position(&log, &state, newest)
+            .map_err(|error| anyhow::anyhow!("{error}: recover another survivor"))?;
+        let mut found = Found { snapshot, ..summarize(&log, &state, &position) };
         found.node_id = identity.node_id;
         found.name = identity.node_name.clone();
         found.cluster_id = hex::encode(&identity.cluster_id);
         found.out = identities.quarantine().map(|(_, text)| text);
-        Ok(Self { disk, identities, identity, log, writer, snapshots, state, found })
+        Ok(Self {
+            disk,
+            identities,
+            identity,
+            log,
+            writer,
+            snapshots,
+            state,
+            position,
+            found,
+            mark: None,
+        })
     }
 
     /// A summary of the node's data.
@@ -105,23 +122,31 @@ impl SurvivorFiles {
         &self.found
     }
 
+    /// Identifies the history that the node's data belongs to.
+    pub(crate) fn lineage(&self) -> anyhow::Result<Lineage> {
+        let ids = [self.found.last, self.identity.recovery];
+        Ok(Lineage::new(self.found.node_id, ids, self.identities.promotions()?))
+    }
+
+    /// Makes [`Self::take_over`] mark the node as a rehearsal.
+    pub(super) fn rehearse(&mut self, wall_ms: u64) -> anyhow::Result<()> {
+        self.mark = Some(rehearsal_mark(&self.state, wall_ms)?);
+        Ok(())
+    }
+
     /// Computes the result of [`Self::take_over`] without changing anything.
     ///
     /// # Errors
     /// The node's log is empty, its own data does not list it as a member, or its state machine is
     /// ahead of its log in the middle of a restore.
     pub fn plan(&self) -> anyhow::Result<Recovery> {
-        self.member()?;
-        let vote_term = self.found.vote.map_or(0, |vote| vote.term);
-        let last = self.found.last.context("the log of this node is empty: recover another one")?;
+        let record = self.record()?;
+        self.found.last.context("the log of this node is empty: recover another one")?;
         anyhow::ensure!(
             !(self.lacks_snapshot() && self.state.is_restoring()),
             "the log ends before the state, and a restore was under way: recover another survivor; if there is none, delete `state` in the data directory, which loses every write after the end of log and snapshot, acknowledged ones too, and run this again"
         );
-        let term = vote_term.max(last.term).saturating_add(TERMS_AHEAD);
-        let index = last.index.saturating_add(2);
-        let log_id = v1::LogId { term, index, ..v1::LogId::default() };
-        Ok(Recovery { epoch: self.found.epoch + 1, log_id })
+        Ok(Recovery { epoch: record.epoch, log_id: promotion::first_id(&record) })
     }
 
     /// Durably makes this node the only member, in a new epoch. Each call starts another epoch.
@@ -129,22 +154,23 @@ impl SurvivorFiles {
     /// # Errors
     /// As [`Self::plan`], or the disk cannot be written.
     pub fn take_over(mut self) -> anyhow::Result<Recovery> {
-        let (recovery, member) = (self.plan()?, self.member()?);
+        let (recovery, record) = (self.plan()?, self.record()?);
         if self.lacks_snapshot() {
             let export = self.state.export().context("the state cannot be copied")?;
             let saved = self.snapshots.save(export, &self.identity.cluster_id);
             saved.context("no snapshot can be saved; if the disk is full, free space")?;
         }
-        let log_id = recovery.log_id;
-        let vote = v1::Vote { term: log_id.term, node_id: self.identity.node_id, committed: false };
-        let before = v1::LogId { index: log_id.index - 1, ..log_id };
-        let entries = vec![
-            entry(before, Payload::Membership(single_voter(member))),
-            entry(log_id, Payload::Command(self.command(recovery.epoch).into())),
-        ];
+        let vote = v1::Vote { term: record.term, node_id: record.chosen, committed: false };
+        let mut history = self.history();
+        self.remember_lost(&record)?;
+        // After a crash, the next start completes or aborts a pending promotion.
+        history.pending.push(record.clone());
+        self.identities.save_promotions(&history)?;
+        let entries = promotion::entries(&record, self.mark.clone());
         self.write(vote, entries)?;
         self.clear_quarantine()?;
-        self.discard_pending_promotions()?;
+        history.decided.append(&mut history.pending);
+        self.identities.save_promotions(&history)?;
         self.log.close();
         self.state.close().context("the state machine was not closed cleanly")?;
         Ok(recovery)
@@ -180,7 +206,7 @@ impl SurvivorFiles {
         Ok(state.clone())
     }
 
-    /// Durably writes the vote and the entries. If the state or a snapshot is ahead of the log,
+    /// Durably writes the entries and the vote. If the state or a snapshot is ahead of the log,
     /// first resets the log to continue from there, as start-up does. After a crash at any point,
     /// the node can start as before or be recovered again.
     fn write(&mut self, vote: v1::Vote, entries: Vec<v1::Entry>) -> anyhow::Result<()> {
@@ -193,12 +219,12 @@ impl SurvivorFiles {
             self.log.truncate_after(self.log.state().purged, done());
             self.log.purge(last, done());
         }
-        self.log.save_vote(vote, done());
         self.log.append(entries, done());
+        self.log.save_vote(vote, done());
         while self.writer.drain() {}
         anyhow::ensure!(
             !self.writer.waits_for_space(),
-            "the log has no space for two more entries: free some and run this again"
+            "the log has no space for the new entries: free some and run this again"
         );
         for result in results.try_iter() {
             result.context("the log cannot be written")?;
@@ -228,20 +254,33 @@ impl SurvivorFiles {
         Ok(v1::Member { voter_wanted: true, ..own })
     }
 
-    fn command(&self, epoch: u64) -> Vec<u8> {
-        let survivor = self.identity.node_id;
-        let kind = Some(Kind::Recovered(v1::Recovered { epoch, survivor }));
-        // The command has no timestamp, so the state machine keeps the latest cluster time.
-        let cluster = Some(v1::ClusterChange { kind });
-        v1::Command { cluster, ..v1::Command::default() }.encode_to_vec()
+    /// Describes the recovery as a promotion.
+    fn record(&self) -> anyhow::Result<v1::PromotionRecord> {
+        let stored = self.identities.promotions().unwrap_or_default();
+        let terms = stored.pending.iter().chain(&stored.decided).map(|record| record.term);
+        let term = terms.fold(self.position.term, u64::max);
+        let position = v1::ReplicaPosition { term, ..self.position.clone() };
+        let record = promotion::recovery(&position, self.member()?);
+        Ok(if self.mark.is_some() { promotion::as_rehearsal(record) } else { record })
     }
 
-    /// A forced promotion with an unknown outcome would keep Raft stopped.
-    fn discard_pending_promotions(&self) -> anyhow::Result<()> {
-        if self.identities.promotions().is_ok_and(|history| history.pending.is_empty()) {
-            return Ok(());
-        }
-        Ok(self.identities.save_promotions(&v1::PromotionHistory::default())?)
+    /// The promotions that the node's log continues. A pending one that it lacks is discarded,
+    /// because it would keep Raft stopped.
+    fn history(&self) -> v1::PromotionHistory {
+        let v1::PromotionHistory { pending, mut decided } =
+            self.identities.promotions().unwrap_or_default();
+        decided.extend(pending);
+        decided.retain(|record| self.found.last.is_some_and(|last| record.term <= last.term));
+        v1::PromotionHistory { pending: Vec::new(), decided }
+    }
+
+    /// Stores the members that the recovered node must call until they are fenced.
+    fn remember_lost(&self, record: &v1::PromotionRecord) -> anyhow::Result<()> {
+        let mut lost = self.found.members.clone();
+        lost.retain(|member| record.lost.contains(&member.node_id));
+        let split = SplitMonitor::new(self.identities.clone());
+        split.load()?;
+        Ok(split.prepare(record.term, lost)?)
     }
 
     /// Removes the quarantine marker, which applied only to the old epoch.
@@ -254,53 +293,33 @@ impl SurvivorFiles {
 }
 
 /// Summarizes the node's data from its state, its newest snapshot and the log entries after them.
-fn summarize(
-    log: &Log,
-    state: &State,
-    snapshot: Option<v1::SnapshotHeader>,
-) -> anyhow::Result<Found> {
-    let snapshot_end = snapshot.as_ref().and_then(|header| header.last_log_id);
-    let position = read_position(log, state, snapshot)
-        .map_err(|error| anyhow::anyhow!("{error}: recover another survivor"))?;
-    let last = last_id(&position);
-    let v1::Membership { configs, members } = position.membership.unwrap_or_default();
+fn summarize(log: &Log, state: &State, position: &v1::ReplicaPosition) -> Found {
+    let v1::Membership { configs, members } = position.membership.clone().unwrap_or_default();
     let voters = BTreeSet::from_iter(configs.into_iter().flat_map(|set| set.node_ids));
-    Ok(Found {
+    Found {
         epoch: position.epoch,
         vote: log.vote(),
-        last,
+        last: last_id(position),
         applied: state.applied_id(),
-        snapshot: snapshot_end,
         members,
         voters: voters.into_iter().collect(),
         ..Found::default()
-    })
+    }
 }
 
 fn index(id: Option<v1::LogId>) -> Option<u64> {
     id.map(|id| id.index)
 }
 
-fn single_voter(member: v1::Member) -> v1::Membership {
-    v1::Membership {
-        configs: vec![v1::VoterSet { node_ids: vec![member.node_id] }],
-        members: vec![member],
-    }
-}
-
-fn entry(id: v1::LogId, payload: Payload) -> v1::Entry {
-    v1::Entry { id: Some(id), payload: Some(payload) }
-}
-
-/// How far a recovery advances the Raft term. The old peers may have reached terms that the
-/// survivor never saw, and none of their entries may share a term and index with a new one.
-const TERMS_AHEAD: u64 = 1_000;
 const QUARANTINE_MARKER: &str = "node/out";
 
 #[cfg(test)]
 mod tests {
+    use conclave_proto::v1::cluster_change::Kind;
+    use conclave_proto::v1::entry::Payload;
     use conclave_store::disk::MemoryDisk;
     use conclave_store::log::LogConfig;
+    use prost::Message as _;
 
     use super::*;
     use crate::backup::testing::state;
@@ -322,13 +341,17 @@ mod tests {
         disk.fail_syncs(false);
         disk.power_cut(|| 0);
         let Ok(recovery) = recovered else {
-            assert_eq!(read(disk, 2, state).unwrap().found().last, last, "after {syncs} syncs");
+            // A recovery whose entries are in the log is completed at the next start.
+            let files = read(disk, 2, state).unwrap();
+            let decided = files.history().decided.pop().and_then(|record| record.fork);
+            assert_eq!(decided.or(files.found().last), last, "after {syncs} syncs");
             return false;
         };
         // The snapshot and the log suffice, even with an old state.
         let files = read(disk, 2, self::state(0)).unwrap();
         let found = files.found();
-        assert_eq!((found.snapshot, found.last), (last, Some(recovery.log_id)));
+        let membership = v1::LogId { index: recovery.log_id.index + 1, ..recovery.log_id };
+        assert_eq!((found.snapshot, found.last), (last, Some(membership)));
         assert_eq!((found.epoch, files.log.state().purged), (2, last));
         true
     }
@@ -344,7 +367,7 @@ mod tests {
         state.apply(&entry(id, Payload::Command(command.into()))).unwrap();
         let plan = |end| read(&survivor(3, end), 1, state.clone()).unwrap().plan();
         assert!(plan(5).unwrap_err().to_string().contains("restore"));
-        assert_eq!(plan(6).unwrap().log_id.index, 8);
+        assert_eq!(plan(6).unwrap().log_id.index, 7);
     }
 
     /// The disk of node 1, whose log has the entries up to `end` in this term.
@@ -366,6 +389,10 @@ mod tests {
             let (log, writer) = Log::open(disk, config(boot))?;
             Ok((log, writer, state))
         })
+    }
+
+    fn entry(id: v1::LogId, payload: Payload) -> v1::Entry {
+        v1::Entry { id: Some(id), payload: Some(payload) }
     }
 
     fn config(boot: u8) -> LogConfig {

@@ -37,6 +37,10 @@ impl PeerDirectory for Replica {
         let Some(store) = phase.store() else { return false };
         was_removed(store.state.applied().membership.as_ref(), node_id)
     }
+
+    fn accepts_only_members(&self) -> bool {
+        self.base.is_drill()
+    }
 }
 
 impl Replica {

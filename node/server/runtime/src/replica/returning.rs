@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_promotion::{Lineage, Successor};
+use conclave_promotion::Successor;
 use conclave_proto::v1;
 use conclave_raft::Quarantined;
 use futures::future::try_join;
@@ -68,7 +68,8 @@ impl Replica {
     /// The promoted cluster that this node has yet to join. It must neither join nor create another.
     pub(crate) fn successor(&self) -> Option<Successor> {
         let returning = Returning::load(&self.base.config.storage.path).ok()??;
-        self.identity().is_none().then(|| self.split.locate(returning.successor))
+        (self.identity().is_none() && !returning.is_manual)
+            .then(|| self.split.locate(returning.successor))
     }
 
     pub(super) fn remember_cluster(&self, store: &MemberStore) {
@@ -79,10 +80,8 @@ impl Replica {
 
     /// [`Self::remember_cluster`] for a node that was already quarantined when it started.
     fn read_cluster(&self) -> anyhow::Result<()> {
-        let found = read_files(&self.directory.disk, &self.base.config.storage)?.found().clone();
-        let ids = [found.last, self.identity().and_then(|identity| identity.recovery)];
-        let lineage = Lineage::new(found.node_id, ids, self.directory.identities.promotions()?);
-        self.former.store(Some(Arc::new((lineage, found.members))));
+        let files = read_files(&self.directory.disk, &self.base.config.storage)?;
+        self.former.store(Some(Arc::new((files.lineage()?, files.found().members.clone()))));
         Ok(())
     }
 

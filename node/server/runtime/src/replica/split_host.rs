@@ -9,7 +9,9 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 
 use super::Replica;
+use crate::peer::PeerDirectory as _;
 use crate::phase::Phase;
+use crate::tls::SpkiPin;
 
 impl SplitHost for Replica {
     fn view(&self) -> Option<NodeView> {
@@ -52,6 +54,11 @@ impl SplitHost for Replica {
         notice: v1::SplitNotice,
         limit: Duration,
     ) -> BoxFuture<'a, Option<v1::SplitNotice>> {
+        // A rehearsal inherits the members that production's earlier promotions have lost.
+        let member = SpkiPin::from_bytes(&peer.spki_pin).and_then(|pin| self.member_by_pin(&pin));
+        if member.is_none() && self.base.is_drill() {
+            return Box::pin(std::future::ready(None));
+        }
         let ports = &self.base.ports;
         let reply = Box::pin(exchange_notices(self.tls(), ports, peer, notice));
         Box::pin(async move { ports.within(limit, reply).await.ok()? })

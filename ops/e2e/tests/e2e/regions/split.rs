@@ -203,6 +203,85 @@ fn a_promoted_copy_is_a_rival_although_its_original_is_down() {
     put(&east, "still");
 }
 
+#[test]
+fn a_recovered_cluster_fences_its_lost_members_and_gets_their_writes() {
+    let builder = Regions::builder().voters("east", 1).replicas("west", 1);
+    let mut cluster = builder.replicas("asia", 1).start();
+    let (east, west) = (cluster.api("east"), cluster.api("west"));
+    cluster.kill("west");
+    put(&east, "replicated");
+    cluster.api("asia").retrying(&[503]).get("secret/data/replicated");
+    cluster.nodes[2].stop().unwrap();
+    cluster.isolate("east");
+    offline(&cluster, 1, &["recover", "--confirm"]);
+    cluster.restart("west");
+    cluster.wait_for_state("west", |it| it["not_fenced"] == json!(["asia-1", "east-1"]));
+    wait_for_cause(&west, "not_fenced", true);
+
+    offline(&cluster, 2, &["rejoin", "--yes"]);
+    cluster.restart("asia");
+    wait_for_lost_write(&west, "replicated");
+    cluster.wait_for_state("west", |it| it["not_fenced"] == json!(["east-1"]));
+
+    put(&east, "acknowledged");
+    cluster.links.heal();
+    wait_for_lost_write(&west, "acknowledged");
+    wait_for_cause(&west, "not_fenced", false);
+    assert!(cluster.nodes[0].directory().join("data/set-aside-1").exists());
+}
+
+/// The rehearsal runs at its originals' addresses, where an unmarked copy always fences production.
+#[test]
+fn a_marked_rehearsal_fences_nobody_and_turns_no_client_away() {
+    let builder = Regions::builder().voters("east", 1).replicas("west", 2);
+    let mut cluster = builder.replicas("asia", 1).start();
+    let east = cluster.api("east");
+    cluster.kill("asia");
+    cluster.isolate("west");
+    let plan = wait_for_plan(&cluster.api("west"));
+    let contacted = if plan["chosen"] == "west-1" { "west-2" } else { "west-1" };
+    for (status, rehearsal) in [(200, true), (400, false)] {
+        let body = json!({"key": cluster.shares[usize::from(!rehearsal)], "rehearsal": rehearsal});
+        cluster.api(contacted).expect(status, "PUT", PROMOTE, body);
+    }
+    assert!(promote(&cluster, contacted, &["-rehearsal"]).contains("are a rehearsal"));
+    for node in &cluster.nodes[1..3] {
+        node.api
+            .retrying(&[503])
+            .wait_for("sys/seal-status", |status| status["pause_cause"] == "drill");
+    }
+    offline(&cluster, 3, &["recover", "--confirm", "--rehearsal"]);
+    cluster.links.heal();
+    cluster.restart("asia");
+    cluster.restart("west");
+
+    for copy in ["west", "asia"] {
+        let api = cluster.api(copy);
+        put(&api, "rehearsed");
+        run(&mut cluster.cli(copy, &["kv", "get", "secret/rehearsed"]));
+        assert!(run(&mut cluster.cli(copy, &["status"])).contains("by drill"));
+        let refusal = api.expect(400, "POST", "sys/resume", json!({"force": true}));
+        assert!(refusal.to_string().contains("drill or rehearsal"), "{refusal}");
+        cluster.wait_for_state(copy, |state| state["not_fenced"] == json!([]));
+        wait_until("production's calls", || {
+            let metrics = api.metrics();
+            let count =
+                metrics.lines().find_map(|it| it.strip_prefix("conclave_peer_refused_total "));
+            count.is_some_and(|count| count.parse::<u64>().unwrap() > 10)
+        });
+    }
+    run(cluster.cli("east", &["kv", "put", "secret/real", "a=b"]).env("VAULT_MAX_RETRIES", "0"));
+    assert!(!cluster.directory().join(".cache/conclave/epochs").exists());
+    east.expect(404, "GET", "secret/data/rehearsed", Value::Null);
+    wait_for_cause(&east, "rival_cluster", false);
+}
+
+/// Runs a command of `conclaved` on a stopped node.
+fn offline(cluster: &Regions, index: usize, arguments: &[&str]) {
+    let node = &cluster.nodes[index];
+    run(Command::new(&node.program).args(arguments).arg("--config").arg(&node.config_file));
+}
+
 /// Starts a stopped node on another cluster address.
 fn move_node(cluster: &mut Regions, index: usize) {
     let node = &mut cluster.nodes[index];

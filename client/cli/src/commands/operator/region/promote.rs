@@ -20,6 +20,9 @@ pub(crate) struct Promote {
     /// Region whose survivors become the voters [default: that of the contacted node]
     #[arg(long, conflicts_with = "reset")]
     region: Option<String>,
+    /// Promote copies of the members' data, and mark them for good so that they never call production
+    #[arg(long, conflicts_with = "reset")]
+    rehearsal: bool,
     /// Discard the key shares submitted so far
     #[arg(long)]
     reset: bool,
@@ -46,12 +49,16 @@ impl Promote {
         if keys.is_empty() {
             status = parse(operator.promotion_status_in(&address, region).await?)?;
             if status.data.possible && !self.dry_run {
-                eprintln!("{}\n{WARNING}", render(&status.data));
+                let warning = if self.rehearsal { REHEARSAL_WARNING } else { WARNING };
+                eprintln!("{}\n{warning}", render(&status.data));
                 keys.push(context.prompt("Key Share (will be hidden): ")?);
             }
         }
         for key in keys {
-            status = parse(operator.submit_promotion_share_in(&address, &key, region).await?)?;
+            status = parse(match self.rehearsal {
+                true => operator.submit_rehearsal_share(&address, &key, region).await?,
+                false => operator.submit_promotion_share_in(&address, &key, region).await?,
+            })?;
             if status.data.complete {
                 break;
             }
@@ -96,7 +103,8 @@ fn render(status: &Promotion) -> String {
     let mut table = output::table(&titles, &Vec::from_iter(status.survivors.iter().map(row)));
     table.extend(status.consequences.iter().flatten().map(|it| format!("\n{it}\n")));
     let epoch = cell(&status.epoch);
-    let done = format!("\nSuccess! The survivors are the cluster, in epoch {epoch}.\n");
+    let role = if status.rehearsal == Some(true) { "a rehearsal" } else { "the cluster" };
+    let done = format!("\nSuccess! The survivors are {role}, in epoch {epoch}.\n");
     format!("{summary}\n{table}{}", if status.complete { &done } else { "" })
 }
 
@@ -104,5 +112,7 @@ fn age(ms: Option<u64>) -> String {
     ms.map(|ms| duration::format(ms.div_ceil(1_000))).unwrap_or_default()
 }
 
+const REHEARSAL_WARNING: &str = "The last share makes these survivors a rehearsal, which can never \
+                                 replace production. They must be copies.";
 const WARNING: &str = "The last share makes these survivors the cluster. Later writes of the lost \
                        members, including revocations, will be missing.";

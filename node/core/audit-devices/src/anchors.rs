@@ -12,6 +12,7 @@ use conclave_records::transaction::update;
 use conclave_records::{errors, rows};
 use prost::Message;
 
+use crate::restores::Cluster;
 use crate::{AuditDevices, Error};
 
 /// The most anchors kept per device.
@@ -41,7 +42,7 @@ pub struct NodeAnchors {
     /// The node name.
     #[prost(string, tag = "1")]
     pub node: String,
-    /// One entry for each device.
+    /// One entry for each device and cluster. A device's newest entry comes first.
     #[prost(message, repeated, tag = "2")]
     pub devices: Vec<DeviceAnchors>,
 }
@@ -74,6 +75,9 @@ pub struct Anchor {
     /// The cluster epoch, which a restore increments.
     #[prost(uint64, tag = "4")]
     pub epoch: u64,
+    /// The 16-byte Raft cluster ID, or empty if a release up to 0.3.0 wrote the row.
+    #[prost(bytes = "vec", tag = "5")]
+    pub(crate) cluster: Vec<u8>,
 }
 
 impl Anchor {
@@ -94,14 +98,9 @@ enum HeadStatus {
 
 impl DeviceAnchors {
     fn take(&mut self, anchor: Anchor) -> HeadStatus {
-        let restored = self.anchors.last().is_some_and(|newest| newest.epoch < anchor.epoch);
         let same = |known: &Anchor| (known.seq, &known.hash) == (anchor.seq, &anchor.hash);
         if self.anchors.last().is_some_and(same) {
             return HeadStatus::Known;
-        }
-        if restored {
-            // Anchors that were restored from another epoch do not constrain this log.
-            self.anchors.retain(|known| known.seq < anchor.seq);
         }
         if self.anchors.last().is_some_and(|newest| newest.seq >= anchor.seq) {
             return HeadStatus::Refused;
@@ -126,11 +125,12 @@ impl DeviceAnchors {
 
 impl NodeAnchors {
     /// Records new heads. Returns whether anything changed, and the rejected devices.
-    fn take(&mut self, heads: &[AuditHead], time_ms: u64, epoch: u64) -> (bool, Vec<String>) {
+    fn take(&mut self, heads: &[AuditHead], time_ms: u64, of: Cluster) -> (bool, Vec<String>) {
         let (mut changed, mut refused) = (false, Vec::new());
         for AuditHead { device, path, head } in heads {
             let (seq, hash) = (head.seq, head.hash.to_vec());
-            match self.device(device, path).take(Anchor { seq, hash, time_ms, epoch }) {
+            let anchor = Anchor { seq, hash, time_ms, epoch: of.epoch, cluster: of.id.to_vec() };
+            match self.device(device, path, of).take(anchor) {
                 HeadStatus::New => changed = true,
                 HeadStatus::Known => {}
                 HeadStatus::Refused => refused.push(path.clone()),
@@ -153,11 +153,16 @@ impl NodeAnchors {
         newest.map(Anchor::head).transpose()
     }
 
-    fn device(&mut self, id: &[u8; 16], path: &str) -> &mut DeviceAnchors {
-        let at = self.devices.iter().position(|device| device.id == id).unwrap_or_else(|| {
+    /// A cluster's entry for a device. A new one precedes the inherited ones, because older members
+    /// use the first.
+    fn device(&mut self, id: &[u8; 16], path: &str, of: Cluster) -> &mut DeviceAnchors {
+        let own = self.devices.iter().position(|device| device.id == id && of.owns(device));
+        let at = own.unwrap_or_else(|| {
+            let inherited = self.devices.iter().position(|device| device.id == id);
+            let at = inherited.unwrap_or(self.devices.len());
             let (id, path) = (id.to_vec(), path.to_owned());
-            self.devices.push(DeviceAnchors { id, path, anchors: Vec::new() });
-            self.devices.len() - 1
+            self.devices.insert(at, DeviceAnchors { id, path, anchors: Vec::new() });
+            at
         });
         &mut self.devices[at]
     }
@@ -181,11 +186,11 @@ impl super::AuditDevices {
         }
         let view = self.barrier.ledger().view();
         let mut record = read_row(&mut self.barrier.transaction(view.clone()), node)?;
-        let (changed, mut refused) = record.take(heads, 0, view.epoch());
+        let (changed, mut refused) = record.take(heads, 0, self.cluster(&*view)?);
         if changed {
             refused = update(&self.barrier, |tx, now_ms| {
                 let mut record = read_row(tx, node)?;
-                let (changed, refused) = record.take(heads, now_ms, tx.view().epoch());
+                let (changed, refused) = record.take(heads, now_ms, self.cluster(&**tx.view())?);
                 if changed {
                     let row = record.encode_to_vec().into();
                     tx.put(&rows::audit_anchors(node), row).map_err(errors::from_barrier)?;
@@ -257,24 +262,32 @@ mod tests {
         vec![AuditHead { device: [7; 16], path: "file/".into(), head: head(seq) }]
     }
 
+    fn cluster(id: u8, epoch: u64) -> Cluster {
+        let mut cluster = Cluster::default();
+        (cluster.id, cluster.epoch) = ([id; 16], epoch);
+        cluster
+    }
+
     #[test]
     fn golden_layout() {
         let mut record = NodeAnchors { node: "n".into(), devices: Vec::new() };
-        record.take(&heads(3), 5, 2);
+        record.take(&heads(3), 5, cluster(9, 2));
         assert_eq!(
             hex::encode(record.encode_to_vec()),
             [
                 "0a016e",
-                "1243",
+                "1255",
                 "0a10",
                 &"07".repeat(16),
                 "120566696c652f",
-                "1a28",
+                "1a3a",
                 "0803",
                 "1220",
                 &"03".repeat(32),
                 "1805",
                 "2002",
+                "2a10",
+                &"09".repeat(16),
             ]
             .concat()
         );
@@ -283,33 +296,34 @@ mod tests {
     #[test]
     fn sequence_numbers_only_increase() {
         let mut record = NodeAnchors::default();
-        assert_eq!(record.take(&heads(5), 1, 1), (true, vec![]));
-        assert_eq!(record.take(&heads(5), 2, 1), (false, vec![]), "it is known");
-        assert_eq!(record.take(&heads(4), 3, 1), (false, vec!["file/".to_owned()]));
+        assert_eq!(record.take(&heads(5), 1, cluster(1, 1)), (true, vec![]));
+        assert_eq!(record.take(&heads(5), 2, cluster(1, 1)), (false, vec![]), "it is known");
+        assert_eq!(record.take(&heads(4), 3, cluster(1, 1)), (false, vec!["file/".to_owned()]));
         let mut forged = heads(5);
         forged[0].head.hash = [9; 32];
-        assert_eq!(record.take(&forged, 4, 1), (false, vec!["file/".to_owned()]));
-        assert_eq!(record.take(&heads(6), 5, 1), (true, vec![]));
+        assert_eq!(record.take(&forged, 4, cluster(1, 1)), (false, vec!["file/".to_owned()]));
+        assert_eq!(record.take(&heads(6), 5, cluster(1, 1)), (true, vec![]));
         assert_eq!(record.newest(&[7; 16]).unwrap(), Some(head(6)));
     }
 
     #[test]
-    fn restored_anchors_do_not_constrain_the_log() {
+    fn only_anchors_of_another_cluster_do_not_constrain_the_log() {
         let mut record = NodeAnchors::default();
         for seq in [3, 90] {
-            record.take(&heads(seq), 1, 1);
+            record.take(&heads(seq), 1, cluster(1, 1));
         }
-        assert_eq!(record.take(&heads(7), 2, 2), (true, vec![]));
-        let seqs: Vec<_> = record.devices[0].anchors.iter().map(|anchor| anchor.seq).collect();
-        assert_eq!(seqs, [3, 7]);
-        assert_eq!(record.take(&heads(6), 3, 2).1.len(), 1, "only once");
+        assert_eq!(record.take(&heads(7), 2, cluster(1, 2)).1.len(), 1, "a restore in place");
+        assert_eq!(record.take(&heads(7), 2, cluster(2, 2)), (true, vec![]));
+        let seqs = |at: usize| Vec::from_iter(record.devices[at].anchors.iter().map(|it| it.seq));
+        assert_eq!([seqs(0), seqs(1)], [vec![7], vec![3, 90]]);
+        assert_eq!(record.take(&heads(6), 3, cluster(2, 2)).1.len(), 1);
     }
 
     #[test]
     fn old_anchors_are_thinned_and_the_row_is_bounded() {
         let mut record = NodeAnchors::default();
         for seq in 1..=10_000 {
-            record.take(&heads(seq), seq, 1);
+            record.take(&heads(seq), seq, cluster(1, 1));
             assert!(record.devices[0].anchors.len() <= ANCHORS_MAX);
         }
         let seqs: Vec<_> = record.devices[0].anchors.iter().map(|anchor| anchor.seq).collect();
@@ -318,7 +332,7 @@ mod tests {
         for number in 0..=255 {
             let mut other = heads(1);
             other[0].device = [number; 16];
-            record.take(&other, 20_000, 1);
+            record.take(&other, 20_000, cluster(1, 1));
         }
         assert_eq!(record.devices.len(), DEVICES_MAX);
         assert!(record.devices.iter().all(|device| device.id != [7; 16] || device.path == "file/"));

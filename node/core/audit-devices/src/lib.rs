@@ -7,6 +7,9 @@
 //! The crate knows nothing of requests, and opens no file. `conclave-kernel` re-exports it.
 
 mod anchors;
+#[doc(hidden)]
+pub mod internal;
+mod restores;
 mod sinks;
 mod table;
 
@@ -115,20 +118,23 @@ impl AuditDevices {
         table: &AuditTable,
         view: &Arc<dyn LedgerView>,
     ) -> Result<OpenDevices, Error> {
-        let known = self.known(view)?;
+        let (known, cluster) = (self.known(view)?, self.cluster(&**view)?);
+        let open = |wanted: &WantedDevice| {
+            let device = self.places.device(wanted, cluster.newest_head(&known, &wanted.id)?);
+            cluster.record_restore(&device, &known, &wanted.id).map(|()| device)
+        };
         let mut devices = Vec::new();
         let mut ids = Vec::new();
         for wanted in self.places.configured() {
             let salt = WantedDevice::derive_salt(&wanted.path);
-            devices.push((self.places.device(&wanted, known.newest(&wanted.id)?), self.key(&salt)));
+            devices.push((open(&wanted)?, self.key(&salt)));
             ids.push(wanted.id);
         }
         // The stored devices are production's. The newest state decides, because `at` has its epoch.
         let is_drill = Pause::load(self.barrier.ledger().view().as_ref())?.is_drill();
         for record in table.devices.iter().filter(|_| !is_drill) {
             let wanted = record.wanted()?;
-            let device = self.places.device(&wanted, known.newest(&wanted.id)?);
-            devices.push((device, self.key(&record.salt()?)));
+            devices.push((open(&wanted)?, self.key(&record.salt()?)));
             ids.push(wanted.id);
         }
         self.places.retain(&ids);

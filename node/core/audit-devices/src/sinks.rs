@@ -53,6 +53,12 @@ pub trait AuditSinks: Send + Sync + 'static {
     /// `None` disables anchoring.
     fn node(&self) -> Option<&str>;
 
+    /// The Raft cluster ID, which a restore does not change. `None` means the ID in the data.
+    #[doc(hidden)]
+    fn cluster_id(&self) -> Option<[u8; 16]> {
+        None
+    }
+
     /// The devices in the node's configuration.
     fn configured(&self) -> Vec<WantedDevice>;
 

@@ -9,6 +9,7 @@ use conclave_ports::Ports;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::chain::OpenLine;
+use crate::marker::Restore;
 use crate::sink::{Sink, SinkError};
 use crate::writer::{Control, Job, Writer};
 use crate::{Filter, Head, Tail};
@@ -18,7 +19,7 @@ pub(crate) const QUEUE_MAX: usize = 1024;
 
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 
-/// The maximum number of queued reopen and close commands.
+/// The maximum number of queued commands, such as reopen and close.
 const CONTROL_MAX: usize = 4;
 
 /// Options common to all device types.
@@ -79,6 +80,8 @@ pub struct Device {
     queue: mpsc::Sender<Job>,
     control: mpsc::Sender<Control>,
     shared: Arc<Shared>,
+    /// The newest cluster epoch in which the device was used; 0 before the first.
+    epoch: AtomicU64,
 }
 
 impl Device {
@@ -118,7 +121,7 @@ impl Device {
         let writer =
             Writer::new(&options, sink, tail, ports.clone(), shared.clone(), jobs, commands);
         ports.spawn.spawn_apart("audit-device", Box::pin(writer.run()));
-        Arc::new(Self { options, line_bytes_max, queue, control, shared })
+        Arc::new(Self { options, line_bytes_max, queue, control, shared, epoch: 0.into() })
     }
 
     /// The device's options.
@@ -192,6 +195,19 @@ impl Device {
     /// When the device stopped accepting records.
     pub(crate) fn stalled_since(&self) -> Option<Duration> {
         self.shared.stalled_since()
+    }
+}
+
+/// Notes that a device is used in this cluster epoch. Returns the newest epoch in which it was used
+/// before, which it remembers while the node is sealed.
+pub fn enter_epoch(device: &Device, epoch: u64) -> Option<u64> {
+    Some(device.epoch.fetch_max(epoch, Ordering::AcqRel)).filter(|before| *before > 0)
+}
+
+/// Records a restore in a device's log, before any later request.
+pub fn record_restore(device: &Device, restore: Restore) {
+    if device.control.try_send(Control::Restored(restore)).is_err() {
+        device.count_missed();
     }
 }
 

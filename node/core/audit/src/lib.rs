@@ -39,6 +39,8 @@ pub mod sinks;
 mod writer;
 
 mod deprecated;
+#[doc(hidden)]
+pub mod internal;
 pub mod names;
 
 #[cfg(any(test, feature = "testing"))]

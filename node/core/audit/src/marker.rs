@@ -1,8 +1,10 @@
-//! Markers: records about the device itself, such as reopening, torn lines and missed records.
+//! Markers: records about the device itself, such as reopening, torn lines, missed records and
+//! restores.
 
 use conclave_duration::rfc3339;
 use serde::Deserialize;
 
+use crate::Head;
 use crate::object::{Object, write_string};
 use crate::tail::Torn;
 
@@ -17,6 +19,8 @@ pub(crate) enum Event {
     SyncFailed,
     /// The device was too slow for some records.
     Missed,
+    /// A backup was restored.
+    Restored,
 }
 
 impl Event {
@@ -26,6 +30,7 @@ impl Event {
             Self::Recovered => "recovered",
             Self::SyncFailed => "sync_failed",
             Self::Missed => "missed",
+            Self::Restored => "restored",
         }
     }
 }
@@ -37,11 +42,24 @@ pub(crate) struct Marker {
     pub(crate) torn: Option<Torn>,
     /// The number of records that this device did not log.
     pub(crate) missed: u64,
+    /// A restore since the previous line.
+    pub(crate) restore: Option<Restore>,
+}
+
+/// A restore of a backup, as a log records it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Restore {
+    /// The cluster epoch that the restore began.
+    pub epoch: u64,
+    /// The newest anchor of this node and device from before the restore.
+    pub anchor: Option<Head>,
+    /// Whether another cluster committed that anchor, so that it may describe another log.
+    pub is_inherited: bool,
 }
 
 impl Marker {
     pub(crate) fn new(event: Event) -> Self {
-        Self { event, torn: None, missed: 0 }
+        Self { event, torn: None, missed: 0, restore: None }
     }
 
     /// The record without its closing brace.
@@ -57,6 +75,13 @@ impl Marker {
             device.number("torn_bytes", torn.bytes);
             device.string("torn_sha256", &hex::encode(torn.sha256));
         }
+        if let Some(Restore { epoch, anchor, is_inherited }) = self.restore {
+            device.object("restore", |restore| {
+                restore.number("epoch", epoch);
+                restore.string("anchor", &anchor.map(|head| head.to_string()).unwrap_or_default());
+                restore.flag("inherited", is_inherited);
+            });
+        }
         device.end();
         // Parsers for Vault expect these strings in every record. Empty ones match no rule.
         out.extend_from_slice(br#","request":{"operation":"","path":""}"#);
@@ -67,6 +92,29 @@ impl Marker {
 pub(crate) fn is_opened(line: &[u8]) -> bool {
     let line = serde_json::from_slice::<serde_json::Value>(line);
     line.is_ok_and(|line| line["device"]["event"] == Event::Opened.name())
+}
+
+/// The restore that a marker records.
+pub(crate) fn restore_in(line: &[u8]) -> Option<Restore> {
+    #[derive(Deserialize)]
+    struct Line {
+        device: Device,
+    }
+    #[derive(Deserialize)]
+    struct Device {
+        restore: Fields,
+    }
+    #[derive(Deserialize)]
+    struct Fields {
+        epoch: u64,
+        anchor: Option<String>,
+        #[serde(default)]
+        inherited: bool,
+    }
+    let Fields { epoch, anchor, inherited } =
+        serde_json::from_slice::<Line>(line).ok()?.device.restore;
+    let anchor = anchor.and_then(|head| head.parse().ok());
+    Some(Restore { epoch, anchor, is_inherited: inherited })
 }
 
 /// The torn line that a marker describes.
@@ -90,9 +138,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn golden_record_of_a_restore() {
+        let anchor = Head { seq: 7, hash: [0xab; 32] };
+        let restore = Some(Restore { epoch: 2, anchor: Some(anchor), is_inherited: true });
+        let mut line = Vec::new();
+        Marker { restore, ..Marker::new(Event::Restored) }.write(1_521_685_466_945, "f/", &mut line);
+        line.push(b'}');
+        let expected = format!(
+            r#"{{"time":"2018-03-22T02:24:26.945Z","type":"device","device":{{"path":"f/","event":"restored","restore":{{"epoch":2,"anchor":"{anchor}","inherited":true}}}},"request":{{"operation":"","path":""}}}}"#
+        );
+        assert_eq!(restore_in(&line), restore);
+        assert_eq!(String::from_utf8(line).unwrap(), expected);
+    }
+
+    #[test]
     fn golden_record_of_a_torn_line() {
         let torn = Torn::of(b"{\"time\":");
-        let marker = Marker { event: Event::Opened, torn: Some(torn), missed: 3 };
+        let marker = Marker { event: Event::Opened, torn: Some(torn), missed: 3, restore: None };
         let mut line = Vec::new();
         marker.write(1_521_685_466_945, "file/", &mut line);
         let digits = hex::encode(torn.sha256);

@@ -3,6 +3,8 @@
 //! The chain detects every change except a rewrite of all lines from some point on. An anchor, a
 //! head committed by the cluster, detects that too. Lines after the last anchor are unanchored.
 
+pub(crate) mod restores;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, BufRead, Read as _};
@@ -225,13 +227,8 @@ impl Verifier {
     pub fn read(&mut self, name: &str, file: &mut dyn BufRead) -> io::Result<()> {
         self.at = Position { file: name.to_owned(), line: 0 };
         let mut piece = Vec::new();
-        while self.should_continue() {
-            piece.clear();
-            if (&mut *file).take(PIECE_BYTES_MAX).read_until(b'\n', &mut piece)? == 0 {
-                break;
-            }
-            self.at.line += 1;
-            self.piece(&piece);
+        while self.should_continue() && read_piece(file, &mut piece)? {
+            self.piece(&Piece::parse(&piece, &self.prefix));
         }
         Ok(())
     }
@@ -280,13 +277,12 @@ impl Verifier {
         }
     }
 
-    fn piece(&mut self, piece: &[u8]) {
-        let line = piece.strip_suffix(b"\n").unwrap_or(piece);
-        let json = self.prefix.strip(line);
-        match json.and_then(|json| Some((json, Link::of(json)?))) {
+    fn piece(&mut self, piece: &Piece<'_>) {
+        self.at.line += 1;
+        match piece.record {
             Some((json, link)) if self.report.fault.is_none() => self.line(json, &link),
             Some((json, link)) => self.line_after_rewritten(json, &link),
-            None if self.gap.is_none() => self.garbage(line, line.len() < piece.len()),
+            None if self.gap.is_none() => self.garbage(piece.line, piece.is_ended),
             None => {}
         }
     }
@@ -402,6 +398,29 @@ impl Verifier {
     fn fault(&mut self, at: Position, kind: FaultKind) {
         self.report.fault = Some(Fault { file: at.file, line: at.line, kind });
     }
+}
+
+/// A line of a file, or a part of one that is too long.
+struct Piece<'a> {
+    line: &'a [u8],
+    /// Whether a newline follows.
+    is_ended: bool,
+    /// The record without its prefix, if it matches its hash.
+    record: Option<(&'a [u8], Link)>,
+}
+
+impl<'a> Piece<'a> {
+    fn parse(piece: &'a [u8], prefix: &Prefix) -> Self {
+        let line = piece.strip_suffix(b"\n").unwrap_or(piece);
+        let record = prefix.strip(line).and_then(|json| Some((json, Link::of(json)?)));
+        Self { line, is_ended: line.len() < piece.len(), record }
+    }
+}
+
+/// Reads the next piece into `piece`. Returns false at the end of the file.
+fn read_piece(file: &mut dyn BufRead, piece: &mut Vec<u8>) -> io::Result<bool> {
+    piece.clear();
+    Ok(file.take(PIECE_BYTES_MAX).read_until(b'\n', piece)? > 0)
 }
 
 impl Garbage {

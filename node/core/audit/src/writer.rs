@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::chain::{Hashing, OpenLine};
 use crate::device::{DeviceOptions, QUEUE_MAX, Shared};
-use crate::marker::{Event, Marker};
+use crate::marker::{Event, Marker, Restore};
 use crate::notifier::Notifier;
 use crate::sink::{Sink, SinkError};
 use crate::{Ending, Head, Tail, Torn};
@@ -52,6 +52,7 @@ impl Job {
 pub(crate) enum Control {
     Reopen(oneshot::Sender<Result<(), SinkError>>),
     Close(oneshot::Sender<()>),
+    Restored(Restore),
 }
 
 pub(crate) struct Writer {
@@ -156,6 +157,7 @@ impl Writer {
                     let _ = reply.send(());
                     return;
                 }
+                Next::Control(Control::Restored(restore)) => self.record_restore(restore).await,
                 Next::Ended => return self.finish().await,
             }
         }
@@ -349,9 +351,18 @@ impl Writer {
             Ending::Unterminated => (partial, true),
             Ending::Torn { torn, terminated } => (Some(torn), !terminated),
         };
-        let missed = self.pending_marker.map_or(0, |pending_marker| pending_marker.missed);
-        self.pending_marker = Some(Marker { event, torn, missed });
+        let pending = self.pending_marker.unwrap_or(Marker::new(event));
+        self.pending_marker = Some(Marker { event, torn, ..pending });
         self.needs_newline = newline;
+    }
+
+    /// Writes a marker for a restore. A failing device writes it when it recovers.
+    async fn record_restore(&mut self, restore: Restore) {
+        self.pending_marker.get_or_insert(Marker::new(Event::Restored)).restore = Some(restore);
+        if self.retry.is_none() {
+            self.apply_anchor();
+            self.attempt().await;
+        }
     }
 
     /// Applies a late anchor: a device that started while sealed had none.

@@ -25,6 +25,8 @@ pub struct AuditDevices {
     config: AuditConfig,
     plugins: Option<PluginConfig>,
     node: String,
+    /// Known once the node has been unsealed.
+    cluster_id: Mutex<Option<[u8; 16]>>,
     ports: Ports,
     running: Mutex<BTreeMap<[u8; 16], Arc<Device>>>,
 }
@@ -32,12 +34,18 @@ pub struct AuditDevices {
 impl AuditDevices {
     /// Devices start on first use.
     pub fn new(config: AuditConfig, node: String, ports: Ports) -> Self {
-        Self { config, plugins: None, node, ports, running: Mutex::default() }
+        let (cluster_id, running) = Default::default();
+        Self { config, plugins: None, node, cluster_id, ports, running }
     }
 
     /// Keeps the devices of the API out of the plugin directory, whatever else is allowed.
     pub(crate) fn protecting(self, plugins: Option<PluginConfig>) -> Self {
         Self { plugins: plugins.filter(|plugins| plugins.overlap.is_none()), ..self }
+    }
+
+    /// Sets the Raft cluster ID under which the logs are anchored.
+    pub(crate) fn set_cluster_id(&self, id: [u8; 16]) {
+        *self.cluster_id.lock().unwrap_or_else(PoisonError::into_inner) = Some(id);
     }
 
     /// Reopens every sink for log rotation. Returns the failures, whose old sinks stay in use.
@@ -102,6 +110,10 @@ impl AuditDevices {
 impl AuditSinks for AuditDevices {
     fn node(&self) -> Option<&str> {
         Some(&self.node)
+    }
+
+    fn cluster_id(&self) -> Option<[u8; 16]> {
+        *self.cluster_id.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn configured(&self) -> Vec<WantedDevice> {

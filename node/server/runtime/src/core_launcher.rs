@@ -56,6 +56,7 @@ impl CoreLauncher {
         barrier: Arc<Barrier>,
     ) -> Result<(), Error> {
         self.base.check_may_hold_keys()?;
+        self.audit.set_cluster_id(running.cluster_id);
         let parts = CoreParts {
             barrier,
             engines: self.engines.registry(&self.base.ports),

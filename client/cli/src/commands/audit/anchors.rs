@@ -5,12 +5,14 @@ use serde_json::Value;
 use crate::Failure;
 
 /// The anchors of one device of one node.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct LogAnchors {
     pub(super) node: String,
     pub(super) device: String,
     /// `SEQ:HASH`, the newest last.
     pub(super) anchors: Vec<String>,
+    /// The same from another cluster, whose backup was restored.
+    pub(super) inherited: Vec<String>,
     time: String,
 }
 
@@ -31,12 +33,12 @@ pub(super) fn parse(document: &Value) -> Result<Vec<LogAnchors>, Failure> {
 impl LogAnchors {
     fn of(log: &Value) -> Option<Self> {
         let text = |name: &str| Some(log.get(name)?.as_str()?.to_owned());
-        let heads = log.get("anchors")?.as_array()?.iter();
-        let heads = heads.map(|head| Some(head.as_str()?.to_owned()));
+        let heads = |list: &Value| serde_json::from_value::<Vec<String>>(list.clone()).ok();
         Some(Self {
             node: text("node")?,
             device: text("device")?,
-            anchors: heads.collect::<Option<_>>()?,
+            anchors: heads(log.get("anchors")?)?,
+            inherited: log.get("inherited").map_or(Some(Vec::new()), heads)?,
             time: text("time")?,
         })
     }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::Value;
 
-use super::anchors;
+use super::anchors::{self, LogAnchors};
 use crate::{Context, Failure, Format, Output, conclaved};
 
 #[derive(Debug, Args)]
@@ -52,7 +52,7 @@ impl Verify {
     }
 
     /// The anchors from `-anchors` or `-ask-cluster`.
-    async fn anchors(&self, context: &Context) -> Result<Vec<String>, Failure> {
+    async fn anchors(&self, context: &Context) -> Result<LogAnchors, Failure> {
         let document = match &self.anchors {
             Some(file) => read_document(file)?,
             None if self.ask_cluster => {
@@ -60,17 +60,19 @@ impl Verify {
                 let response = response.unwrap_or_default();
                 Value::Object(response.object().cloned().unwrap_or_default())
             }
-            None => return Ok(Vec::new()),
+            None => return Ok(LogAnchors::default()),
         };
         let all = anchors::parse(&document)?;
         let (node, device) = (self.node.as_deref(), self.device.as_deref());
-        Ok(anchors::choose(all, node, device)?.anchors)
+        anchors::choose(all, node, device)
     }
 
-    fn arguments(&self, anchors: &[String], format: Format) -> Vec<OsString> {
+    fn arguments(&self, log: &LogAnchors, format: Format) -> Vec<OsString> {
         let mut arguments: Vec<OsString> = ["audit", "verify"].map(OsString::from).into();
-        let heads = self.anchor.iter().chain(anchors);
+        let heads = self.anchor.iter().chain(&log.anchors);
         arguments.extend(heads.map(|head| format!("--anchor={head}").into()));
+        let inherited = log.inherited.iter();
+        arguments.extend(inherited.map(|head| format!("--inherited-anchor={head}").into()));
         arguments.extend(self.from_start.then(|| "--from-start".into()));
         arguments.extend(self.prefix.iter().map(|prefix| format!("--prefix={prefix}").into()));
         arguments.extend(self.any_prefix.then(|| "--any-prefix".into()));
@@ -110,13 +112,16 @@ mod tests {
             any_prefix: false,
             files: vec!["--a".into(), "b".into()],
         };
+        let mut log = LogAnchors::default();
+        (log.anchors, log.inherited) = (vec!["2:cd".into()], vec!["3:ef".into()]);
         assert_eq!(
-            verify.arguments(&["2:cd".into()], Format::Yaml),
+            verify.arguments(&log, Format::Yaml),
             [
                 "audit",
                 "verify",
                 "--anchor=1:ab",
                 "--anchor=2:cd",
+                "--inherited-anchor=3:ef",
                 "--from-start",
                 "--prefix=p ",
                 "--format=json",

@@ -1,6 +1,6 @@
 //! `sys/audit`: audit devices, hashes and anchors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_kernel::audit_devices::{
     DeviceAnchors, DeviceRecord, WantedDevice, read_anchors, read_table, write_table,
@@ -78,11 +78,34 @@ pub(crate) fn hash(cx: &mut Context<'_>, Input { input }: Input) -> Result<Respo
 }
 
 /// Covers every device of every node, including removed ones.
-pub(crate) fn anchors(cx: &mut Context<'_>) -> Result<Response, Error> {
+///
+/// A member's anchors from another cluster's backup are listed as `inherited`, because its log may
+/// be another. Those of any other node remain the anchors of its log.
+pub(crate) async fn anchors(cx: &mut Context<'_>) -> Result<Response, Error> {
     let nodes = read_anchors(cx.tx)?;
+    let cluster = cx.kernel.audit_devices.cluster(&**cx.tx.view())?;
+    let mut members = Vec::new();
+    if nodes.iter().flat_map(|node| &node.devices).any(|device| !cluster.owns(device)) {
+        members = cx.kernel.operator.members().await?.members;
+    }
     let mut anchors = Vec::new();
-    for (node, device) in nodes.iter().flat_map(|n| n.devices.iter().map(move |d| (&n.node, d))) {
-        anchors.push(AnchorsView::of(node, device)?);
+    for node in &nodes {
+        let is_member = members.iter().any(|member| member.name == node.node);
+        let mut seen = BTreeSet::new();
+        for device in node.devices.iter().filter(|device| seen.insert(&device.id)) {
+            let mut all = Vec::from_iter(node.devices.iter().filter(|it| it.id == device.id));
+            let own = all.iter().position(|it| cluster.owns(it)).or((!is_member).then_some(0));
+            let own = own.map(|at| all.remove(at));
+            let newest = own.unwrap_or(device).anchors.last();
+            anchors.push(AnchorsView {
+                node: &node.node,
+                device: &device.path,
+                device_id: hex::encode(&device.id),
+                anchors: heads(own)?,
+                inherited: heads(all.first().copied())?,
+                time: format_time(newest.map_or(0, |newest| newest.time_ms)),
+            });
+        }
     }
     Response::json(&json!({"anchors": anchors}))
 }
@@ -172,19 +195,14 @@ struct AnchorsView<'a> {
     device_id: String,
     /// In the format of `conclave audit verify --anchor`.
     anchors: Vec<String>,
+    /// The anchors that the cluster of a restored backup committed under the same names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    inherited: Vec<String>,
     /// The time of the newest anchor.
     time: String,
 }
 
-impl<'a> AnchorsView<'a> {
-    fn of(node: &'a str, device: &'a DeviceAnchors) -> Result<Self, Error> {
-        let anchors = device.anchors.iter().map(|anchor| Ok(anchor.head()?.to_string()));
-        Ok(Self {
-            node,
-            device: &device.path,
-            device_id: hex::encode(&device.id),
-            anchors: anchors.collect::<Result<_, Error>>()?,
-            time: format_time(device.anchors.last().map_or(0, |newest| newest.time_ms)),
-        })
-    }
+fn heads(device: Option<&DeviceAnchors>) -> Result<Vec<String>, Error> {
+    let anchors = device.into_iter().flat_map(|device| &device.anchors);
+    anchors.map(|anchor| Ok(anchor.head()?.to_string())).collect()
 }

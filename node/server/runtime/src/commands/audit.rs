@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
-use conclave_core::audit::{Expectation, Head, Prefix, Report, Verifier};
+use conclave_core::audit::internal::{RestoreLine, RestoreReport, RestoreVerifier};
+use conclave_core::audit::{Expectation, Head, Prefix, Report};
 use serde_json::{Value, json};
 
 /// `conclaved audit`
@@ -24,6 +25,9 @@ pub struct Verify {
     /// An anchor that the cluster committed for this log; can be repeated
     #[arg(long, value_name = "SEQ:HASH")]
     anchor: Vec<Head>,
+    /// An anchor for the same node and device from another cluster's backup; can be repeated
+    #[arg(long, value_name = "SEQ:HASH")]
+    inherited_anchor: Vec<Head>,
     /// Require the log to start at record 1
     #[arg(long)]
     from_start: bool,
@@ -57,19 +61,25 @@ enum Format {
 pub fn run(command: Command) -> anyhow::Result<ExitCode> {
     let Command::Verify(arguments) = command;
     let format = arguments.format;
-    let report = verify(arguments)?;
+    let RestoreReport { report, restores, absent_log } = verify(arguments)?;
     let text = match format {
-        Format::Table => table(&report),
-        Format::Json => format!("{:#}\n", document(&report)),
+        Format::Table => table(&report) + &restore_rows(&restores, absent_log),
+        Format::Json => {
+            let mut document = document(&report);
+            document["restores"] = restores.iter().map(restore_document).collect();
+            document["absent_log"] = json!(absent_log.map(|head| head.to_string()));
+            format!("{document:#}\n")
+        }
     };
     std::io::stdout().write_all(text.as_bytes()).context("standard output")?;
     Ok(if report.fault.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_INTACT) })
 }
 
-fn verify(arguments: Verify) -> anyhow::Result<Report> {
-    let Verify { anchor, from_start, prefix, any_prefix, files, .. } = arguments;
+fn verify(arguments: Verify) -> anyhow::Result<RestoreReport> {
+    let Verify { anchor, inherited_anchor, from_start, prefix, any_prefix, files, .. } = arguments;
     let prefix = if any_prefix { Prefix::Any } else { Prefix::Exactly(prefix) };
-    let mut verifier = Verifier::new(Expectation { anchors: anchor, from_start, prefix });
+    let expectation = Expectation { anchors: anchor, from_start, prefix };
+    let mut verifier = RestoreVerifier::new(expectation, inherited_anchor);
     for file in files {
         let name = file.display().to_string();
         let mut log = open(&file).with_context(|| format!("cannot open {name}"))?;
@@ -126,6 +136,27 @@ fn unanchored(report: &Report) -> String {
         None => "nothing".to_owned(),
         Some(seq) => format!("from record {seq} on; pass a newer anchor with --anchor"),
     }
+}
+
+fn restore_rows(restores: &[RestoreLine], absent_log: Option<Head>) -> String {
+    let restores = restores.iter().map(|RestoreLine { seq, restore }| {
+        let of = if restore.is_inherited { "another cluster's anchor" } else { "anchor" };
+        let anchor = restore.anchor.map(|head| format!(", after {of} {head}")).unwrap_or_default();
+        format!("Restore     at record {seq}, to epoch {}{anchor}\n", restore.epoch)
+    });
+    let absent = absent_log.map(|head| {
+        format!("Old Log     not in these files; another cluster anchored it at {head}\n")
+    });
+    restores.chain(absent).collect()
+}
+
+fn restore_document(RestoreLine { seq, restore }: &RestoreLine) -> Value {
+    json!({
+        "record": seq,
+        "epoch": restore.epoch,
+        "anchor": restore.anchor.map(|head| head.to_string()),
+        "inherited": restore.is_inherited,
+    })
 }
 
 fn document(report: &Report) -> Value {
@@ -207,15 +238,16 @@ Unanchored  nothing
         std::fs::write(&files[1], rest).expect("writable");
         let arguments = |files: &[PathBuf]| Verify {
             anchor: Vec::new(),
+            inherited_anchor: Vec::new(),
             from_start: true,
             prefix: String::new(),
             any_prefix: false,
             format: Format::Table,
             files: files.to_vec(),
         };
-        let report = verify(arguments(&files)).expect("readable");
+        let report = verify(arguments(&files)).expect("readable").report;
         assert_eq!((report.lines, report.fault), (3, None));
-        let report = verify(arguments(&files[1..])).expect("readable");
+        let report = verify(arguments(&files[1..])).expect("readable").report;
         assert_eq!(report.fault.expect("the first line is missing").line, 1);
         assert!(verify(arguments(&[directory.path().join("no")])).is_err());
     }

@@ -5,6 +5,7 @@ mod callers;
 mod canaries;
 mod canonical_paths;
 mod devices;
+mod restores;
 mod vault_fields;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ use crate::cheap_hashes;
 struct MemoryDevices {
     executor: Arc<Executor>,
     configured: Vec<WantedDevice>,
+    cluster_id: Mutex<Option<[u8; 16]>>,
     opened: Mutex<BTreeMap<[u8; 16], Opened>>,
 }
 
@@ -50,6 +52,10 @@ impl MemoryDevices {
 impl AuditSinks for MemoryDevices {
     fn node(&self) -> Option<&str> {
         Some("node-1")
+    }
+
+    fn cluster_id(&self) -> Option<[u8; 16]> {
+        *self.cluster_id.lock().unwrap()
     }
 
     fn configured(&self) -> Vec<WantedDevice> {
@@ -102,6 +108,7 @@ impl Node {
         let devices = Arc::new(MemoryDevices {
             executor: executor.clone(),
             configured: configured.collect(),
+            cluster_id: Mutex::default(),
             opened: Mutex::default(),
         });
         let parts = CoreParts {

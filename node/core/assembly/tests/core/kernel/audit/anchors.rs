@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 use super::{Node, node};
 
 /// The committed anchors of each log.
-fn anchors(node: &Node, bench: &Bench) -> Vec<Value> {
+pub(super) fn anchors(node: &Node, bench: &Bench) -> Vec<Value> {
     let read = node.read(bench, "sys/audit-anchors").unwrap();
     read["anchors"].as_array().unwrap().clone()
 }
 
 /// Waits for the node's devices to sync, then commits their heads.
-fn anchor(node: &Node) {
+pub(super) fn anchor(node: &Node) {
     node.executor.sleep(Duration::from_secs(1));
     let heads = node.core.audit_heads();
     node.executor.run(node.core.anchor_audit("node-1", &heads)).unwrap();

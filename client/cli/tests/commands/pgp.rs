@@ -77,7 +77,10 @@ fn init_rekey_and_generate_root_encrypt_to_gpg_keys() {
         ),
         &format!("{as_root} vault operator rekey -status | grep -i {}", fingerprint("rsa")),
         &format!("{} > rekey", submit("rekey -nonce=$(cat nonce)")),
+        &format!("{} > again", submit("rekey -nonce=$(cat nonce)")),
+        &format!("sed -n 's/^Key .*value: //p' again | {DECRYPT} > fetched"),
         &format!("sed -n 's/^Key .*value: //p' rekey | tee encrypted | {DECRYPT} > shares"),
+        "cmp shares fetched && wc -w < fetched\n2",
         &format!(
             "{as_root} vault operator rekey -backup-retrieve -format=json | grep -cFf encrypted\n2"
         ),

@@ -8,6 +8,8 @@
 mod ceremony_audit;
 mod core;
 mod deprecated;
+#[doc(hidden)]
+pub mod internal;
 mod key_names;
 mod maintenance;
 mod repair;

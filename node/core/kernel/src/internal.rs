@@ -2,6 +2,7 @@
 
 pub use conclave_records::internal::ancestry::{self, Ancestry};
 pub use conclave_audit_devices::internal as audit_anchors;
+pub use conclave_records::internal::namespace_rekey_response;
 pub use conclave_records::internal::safeguards;
 
 pub use crate::endpoint::typed::{Data, data_of, typed};

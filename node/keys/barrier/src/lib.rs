@@ -99,6 +99,8 @@ mod rewrap;
 mod envelope;
 
 mod deprecated;
+#[doc(hidden)]
+pub mod internal;
 #[cfg(test)]
 mod testing;
 

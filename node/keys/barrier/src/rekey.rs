@@ -7,16 +7,19 @@
 //! handover       the new root key encrypted with the old one, kept for two minutes
 //! ```
 //!
+//! It may also store the rekey's response, which a sealed node must be able to read.
+//!
 //! A *recipient* is one copy of the root key in the seal record, wrapped with one seal's key.
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use zeroize::Zeroize;
 
 use crate::barrier::Barrier;
 use crate::error::BarrierError;
 use crate::key_usage::ATTEMPTS_MAX;
-use crate::ledger::{Batch, Condition, LedgerError, LedgerView, Write};
+use crate::ledger::{Batch, Condition, Key, LedgerError, LedgerView, Row, Write};
 use crate::root::Root;
 use crate::seal_record::{self, Recipient, RootKey, SealRecord, seal_record};
 use crate::system_rows;
@@ -56,8 +59,16 @@ impl Barrier {
     /// `Damaged` if a record is malformed, `Ledger` if a read or the commit fails. After
     /// `OutcomeUnknown`, either key may be the current one.
     pub async fn replace_root_key(&self, new: &NewRoot) -> Result<Rekeyed, BarrierError> {
+        self.replace_with_response(new, None).await
+    }
+
+    async fn replace_with_response(
+        &self,
+        new: &NewRoot,
+        response: Option<Bytes>,
+    ) -> Result<Rekeyed, BarrierError> {
         for _ in 0..ATTEMPTS_MAX {
-            match self.replace_once(new).await {
+            match self.replace_once(new, response.clone()).await {
                 Ok(Some(outcome)) => return Ok(outcome),
                 Ok(None) => {}
                 // A new leader may have committed the entry. Find out behind a read barrier,
@@ -78,7 +89,7 @@ impl Barrier {
     }
 
     /// Makes one attempt. Returns `None` after a conflict.
-    async fn replace_once(&self, new: &NewRoot) -> Result<Option<Rekeyed>, BarrierError> {
+    async fn replace_once(&self, new: &NewRoot, response: Option<Bytes>) -> Result<Option<Rekeyed>, BarrierError> {
         let view = self.ledger.view();
         let seal = record(&*view)?;
         if let Some(outcome) = new.outcome(&seal) {
@@ -89,7 +100,7 @@ impl Barrier {
         let now_ms = self.ledger.read_barrier().await?.leader_ms;
         let mut keyring = self.decrypt_keyring(&*view)?;
         let row = seal_record::encode(&seal.cluster_id, &seal.cluster_name, new.recipients.clone());
-        let batch = Batch {
+        let mut batch = Batch {
             conditions: vec![Condition::Key { key: system_rows::seal(), revision: new.revision }],
             writes: vec![
                 Write { key: system_rows::seal(), value: Some(row) },
@@ -97,6 +108,9 @@ impl Barrier {
             ],
             ..Batch::default()
         };
+        if response.is_some() || rekey_response(&*view)?.is_some() {
+            batch.writes.push(Write { key: rekey_response_key(), value: response });
+        }
         let former = &mut keyring.record.former_root_keys;
         former.insert(0, keyring.root.key.danger_expose().to_vec());
         former.split_off(former.len().min(FORMER_KEYS_MAX)).zeroize();
@@ -104,6 +118,37 @@ impl Barrier {
             Arc::new(Root::new(new.key.danger_copy(), &keyring.record, &self.cluster_id)?);
         Ok(self.add_term(view, keyring, batch).await?.map(|_| Rekeyed::InForce))
     }
+}
+
+/// [`Barrier::replace_root_key`], which stores `response` in the same log entry. **The barrier does
+/// not encrypt it.** An earlier rekey's response is deleted.
+pub async fn replace_root_key(
+    barrier: &Barrier,
+    new: &NewRoot,
+    response: Option<Bytes>,
+) -> Result<Rekeyed, BarrierError> {
+    barrier.replace_with_response(new, response).await
+}
+
+/// The path of the last rekey's response. The row belongs to the seal record.
+pub fn rekey_response_key() -> Key {
+    system_rows::rekey_response()
+}
+
+/// Reads the last rekey's response, which needs no key.
+pub fn rekey_response(view: &dyn LedgerView) -> Result<Option<Row>, BarrierError> {
+    Ok(view.get(&rekey_response_key())?)
+}
+
+/// Deletes the response that was written at `revision`, unless a later rekey has replaced it.
+pub async fn delete_rekey_response(barrier: &Barrier, revision: u64) -> Result<(), BarrierError> {
+    let batch = Batch {
+        conditions: vec![Condition::Key { key: rekey_response_key(), revision }],
+        writes: vec![Write { key: rekey_response_key(), value: None }],
+        ..Batch::default()
+    };
+    barrier.ledger.commit(batch).await?;
+    Ok(())
 }
 
 impl NewRoot {

@@ -5,6 +5,7 @@
 //! ROOT namespace 16 × 0 │ CORE mount 16 × 0 │ "\0barrier" │ "seal"
 //!                                                         │ "keyring"
 //!                                                         │ "hand-over"
+//!                                                         │ "rekey-response"
 //!                                                         │ "count" ‖ key term u32 BE
 //! ```
 //!
@@ -23,6 +24,7 @@ const DIRECTORY: &[u8] = b"\0barrier";
 const SEAL: &[u8] = b"seal";
 const KEYRING: &[u8] = b"keyring";
 const HANDOVER: &[u8] = b"hand-over";
+const REKEY_RESPONSE: &[u8] = b"rekey-response";
 const COUNT: &[u8] = b"count";
 
 /// The seal record, which holds the wrapped root key. Reading it needs no key.
@@ -38,6 +40,11 @@ pub(crate) fn keyring() -> Key {
 /// The handover record: recent root keys, each encrypted with its predecessor.
 pub(crate) fn handover() -> Key {
     key(Bytes::from_static(HANDOVER))
+}
+
+/// The response of the last rekey, which its caller encrypted with the old shares.
+pub(crate) fn rekey_response() -> Key {
+    key(Bytes::from_static(REKEY_RESPONSE))
 }
 
 /// An upper bound on the messages that data key number `term` has encrypted. The root key encrypts

@@ -262,6 +262,11 @@ impl Attempts {
     }
 }
 
+/// The key of the shares that authorized the rekey with this nonce.
+pub fn authorizing_key(attempts: &Attempts, nonce: &str) -> Option<Share> {
+    attempts.rekey.as_ref().filter(|it| check_nonce(it.nonce(), nonce).is_ok())?.authorizing_key()
+}
+
 /// Adds a share, and rejects a duplicate.
 pub(crate) fn add_new(submitted: &mut ShareSet, share: Share) -> Result<(), SealError> {
     if submitted.add(share)? {

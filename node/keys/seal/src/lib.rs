@@ -30,6 +30,8 @@ mod attempts;
 mod rekey_attempt;
 
 mod deprecated;
+#[doc(hidden)]
+pub mod internal;
 #[cfg(test)]
 mod testing;
 

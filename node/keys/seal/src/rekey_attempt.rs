@@ -6,9 +6,9 @@
 //! ```
 //!
 //! One log entry installs the new shares, so exactly one set is valid at any time. Without
-//! verification, the new shares are returned only after they are installed, and a lost response
-//! loses them permanently. With verification, they are returned first and installed once a
-//! threshold of them has been submitted back.
+//! verification, the new shares are returned only after they are installed, so the caller keeps
+//! them, encrypted with the old shares' key. With verification, they are returned first and
+//! installed once a threshold of them has been submitted back.
 //!
 //! A *recipient* is one copy of the root key in the seal record, wrapped with one seal's key.
 
@@ -103,6 +103,11 @@ impl RekeyAttempt {
 
     pub(crate) fn nonce(&self) -> &str {
         &self.nonce
+    }
+
+    /// The key of the current shares, once they have authorized the rekey.
+    pub(crate) fn authorizing_key(&self) -> Option<Share> {
+        self.new_keys.as_ref().and_then(|_| self.submitted.combine().ok())
     }
 
     /// Whether something other than this attempt has changed the seal record since it started.

@@ -47,6 +47,12 @@ impl ShareSet {
         self.0.iter().any(|known| known.ct_eq(share))
     }
 
+    /// Combines the shares into a key, which the caller must verify.
+    pub(crate) fn combine(&self) -> Result<Share, SealError> {
+        let shares: Vec<&[u8]> = self.0.iter().map(SecretBytes::expose).collect();
+        shamir::combine_slices(&shares).map_err(|_| SealError::WrongShares)
+    }
+
     /// Combines the shares and unwraps the root key of the recipient at this index. A wrong x and a
     /// wrong y coordinate give the same error, so neither identifies the bad share.
     pub(crate) fn unwrap_root_key(
@@ -54,8 +60,7 @@ impl ShareSet {
         record: &SealRecord,
         recipient: usize,
     ) -> Result<RootKey, SealError> {
-        let shares: Vec<&[u8]> = self.0.iter().map(SecretBytes::expose).collect();
-        let combined = shamir::combine_slices(&shares).map_err(|_| SealError::WrongShares)?;
+        let combined = self.combine()?;
         let key = SecretKey::<KEY_BYTES>::fill_with(|key| key.copy_from_slice(&combined));
         match unwrap_root_key(record, recipient, &SealKey::new(key)) {
             Ok(root_key) => Ok(root_key),

@@ -5,14 +5,18 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use bytes::Bytes;
+use conclave_barrier::internal::replace_root_key;
 use conclave_barrier::ledger::LedgerError;
 use conclave_barrier::{
     BarrierError, NewRoot, Recipient, Rekeyed, RootKey, SealRecord, make_recipient,
 };
+use conclave_core::internal::keep_cluster_response;
 use conclave_core::key_ceremonies::{
     KeyCeremonies, RekeyPlan, RekeyProgress, RekeyStep, RootProgress, RootStep, ShareSet,
 };
 use conclave_core::{Core, Error, ErrorCode};
+use conclave_seal::internal::authorizing_key;
 use conclave_seal::{
     Attempts, Leadership, RekeyStatus, Seals, Share, is_automatic, share_recipient,
     static_recipient_of,
@@ -22,6 +26,7 @@ use futures::future::BoxFuture;
 use crate::base::Base;
 use crate::config::Seal;
 use crate::errors::{from_barrier, from_seal, no_leader, outcome_unknown};
+use crate::kept_rekey::KeptRekey;
 use crate::seal_migration::SealMigrator;
 
 /// Holds the root token generation and the rekey that are in progress.
@@ -30,6 +35,7 @@ pub(crate) struct Ceremonies {
     seals: Arc<Seals>,
     migrator: Arc<SealMigrator>,
     attempts: Mutex<Attempts>,
+    pub(crate) kept: Arc<KeptRekey>,
 }
 
 impl KeyCeremonies for Ceremonies {
@@ -64,6 +70,7 @@ impl KeyCeremonies for Ceremonies {
                 let step =
                     attempts.submit_root_share(leadership, &nonce, share).map_err(from_seal)?;
                 if let conclave_seal::RootStep::Granted(otp) = step {
+                    self.kept.shares_used(&record);
                     granted = Some(otp);
                 }
             }
@@ -104,7 +111,7 @@ impl KeyCeremonies for Ceremonies {
             let (_, record) = self.leader_state()?;
             let key = RootKey::make(&*self.base.ports.rng);
             let new = NewRoot { key, recipients: Vec::new(), revision: record.revision };
-            self.commit_root_key(new, &record).await
+            self.commit_root_key(new, &record, None).await
         })
     }
 }
@@ -114,12 +121,14 @@ impl Ceremonies {
         base: &Arc<Base>,
         seals: &Arc<Seals>,
         migrator: &Arc<SealMigrator>,
+        kept: Arc<KeptRekey>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
             seals: seals.clone(),
             migrator: migrator.clone(),
             attempts: Mutex::new(Attempts::new(base.ports.rng.clone())),
+            kept,
         })
     }
 
@@ -151,23 +160,36 @@ impl Ceremonies {
         match next {
             conclave_seal::RekeyStep::More => Ok(progress(status, &record, Vec::new(), false)),
             conclave_seal::RekeyStep::Verify { shares, .. } => {
+                self.kept.shares_used(&record);
                 Ok(progress(status, &record, shares, false))
             }
             conclave_seal::RekeyStep::Replace { root, shares } => {
-                self.commit_root_key(root, &record).await?;
-                self.attempts().end_rekey(&status.progress.nonce);
-                Ok(progress(status, &record, shares, true))
+                let progress = progress(status, &record, shares, true);
+                let response = self.response_to_keep(&progress)?;
+                self.commit_root_key(root, &record, response).await?;
+                self.attempts().end_rekey(&progress.nonce);
+                Ok(progress)
             }
         }
     }
 
+    /// Encrypts new shares that nobody has received yet with the old ones, if there are any.
+    fn response_to_keep(&self, progress: &RekeyProgress) -> Result<Option<Bytes>, Error> {
+        if progress.new_shares.is_empty() || progress.required == 0 {
+            return Ok(None);
+        }
+        let old_key = authorizing_key(&self.attempts(), &progress.nonce);
+        let old_key = old_key.ok_or_else(|| Error::invalid("the rekey was canceled; start again"))?;
+        keep_cluster_response(self.base.core()?.kernel(), &old_key, progress)
+    }
+
     /// Wraps the new root key for the configured seals, and commits it. If the commit's outcome is
     /// unknown, the operator can submit the last share again.
-    async fn commit_root_key(&self, mut new: NewRoot, record: &SealRecord) -> Result<(), Error> {
+    async fn commit_root_key(&self, mut new: NewRoot, record: &SealRecord, response: Option<Bytes>) -> Result<(), Error> {
         new.recipients = self.wrap_new_root(&new.key, new.recipients.pop(), record).await?;
         let phase = self.base.phase();
         let (_, core) = phase.serving()?;
-        match core.barrier().replace_root_key(&new).await.map_err(from_rekey_error)? {
+        match replace_root_key(core.barrier(), &new, response).await.map_err(from_rekey_error)? {
             Rekeyed::InForce => Ok(()),
             Rekeyed::Overtaken => Err(Error::invalid(
                 "the seal configuration changed during the operation; start again",

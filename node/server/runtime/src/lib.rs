@@ -40,6 +40,7 @@ mod autopilot;
 mod backups;
 mod certificates;
 mod history;
+mod kept_rekey;
 mod key_ceremonies;
 mod membership;
 mod peer_unseal;

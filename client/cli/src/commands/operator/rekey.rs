@@ -1,6 +1,7 @@
 //! `conclave operator rekey`.
 
 use std::collections::BTreeMap;
+use std::io::{IsTerminal as _, Write as _, stderr, stdin};
 
 use clap::{Args, ValueEnum};
 use conclave_sdk::{ErrorCode, Operation};
@@ -95,7 +96,7 @@ impl Rekey {
             let body = json!({
                 "pgp_keys": pgp::read_keys(&self.pgp_keys)?, "backup": self.backup,
                 "secret_shares": self.key_shares, "secret_threshold": self.key_threshold,
-                "require_verification": self.verify,
+                "require_verification": self.verify || offer_verification(context),
             });
             let begun = api.write("initializing rekey", &self.path("init"), &body).await?;
             return Ok(render_status(&begun, false, format).with_notes(&warnings(&begun)));
@@ -173,6 +174,16 @@ impl Rekey {
     }
 }
 
+/// Asks a user at a terminal whether to verify the new shares. A script is not asked.
+fn offer_verification(context: &Context) -> bool {
+    if !(context.may_confirm() && stdin().is_terminal() && stderr().is_terminal()) {
+        return false;
+    }
+    let _ = write!(stderr(), "{VERIFY_QUESTION}");
+    let answer = crate::input::line(stdin().lock()).unwrap_or_default();
+    !matches!(answer.trim().to_lowercase().as_str(), "n" | "no")
+}
+
 /// Over HTTP, these responses have their warnings among the data.
 fn warnings(response: &Response) -> String {
     let inline = response.data["warnings"].as_array().into_iter().flatten().map(output::plain);
@@ -211,6 +222,9 @@ fn render_status(response: &Response, is_verification: bool, format: Format) -> 
     }
     if !of("verification_nonce").is_empty() {
         rows.push(("Verification Nonce", of("verification_nonce")));
+    }
+    if of("response_kept") == "true" {
+        rows.push(("Last Response Kept", of("response_kept")));
     }
     Output::new(output::pairs(rows))
 }
@@ -254,12 +268,15 @@ fn render_keys(response: &Response, plan: &Response, format: Format) -> Output {
     Output::new(shown).with_notes(if is_encrypted { pgp::HOW_TO_DECRYPT } else { "" })
 }
 
+const VERIFY_QUESTION: &str =
+    "Keep the old shares in effect until the holders have entered the new ones (-verify)? [Y/n] ";
+
 /// The CLI gives this advice itself, because a leader that crashed cannot.
 const RESPONSE_LOST: &str = "the response was lost; if this was the last share of a rekey without -verify, new shares that \
- nobody has may be in effect; do not stop any node, submit the share again, and if that fails \
- see \"Lost rekey response\" in docs/operate/sealing.md";
-const SHARES_LOST: &str = "it contained new shares that are already in effect; do not stop any node, and see \"Lost rekey \
- response\" in docs/operate/sealing.md";
+ nobody has may be in effect; keep the nonce, and submit the old shares again with -nonce to fetch \
+ them; see \"Lost rekey response\" in docs/operate/sealing.md";
+const SHARES_LOST: &str = "it contained new shares that are already in effect; keep the nonce, and submit the old shares \
+ again with -nonce to fetch them; see \"Lost rekey response\" in docs/operate/sealing.md";
 const UNVERIFIED_SHARES_LOST: &str =
     "it contained new shares that are not in effect yet; cancel the rekey and start again";
 

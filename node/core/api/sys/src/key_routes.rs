@@ -12,18 +12,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     let aliased = [
         root_token("sys/generate-root/attempt", "sys/generate-root/update"),
         root_token("sys/generate-root-token/attempt", "sys/generate-root-token/update"),
-        rekeying("sys/rekey/init", "sys/rekey/update", "sys/rekey/verify"),
-        rekeying(
-            "sys/rekey-recovery-key/init",
-            "sys/rekey-recovery-key/update",
-            "sys/rekey-recovery-key/verify",
-        ),
-        rekeying("sys/rotate/root/init", "sys/rotate/root/update", "sys/rotate/root/verify"),
-        rekeying(
-            "sys/rotate/recovery/init",
-            "sys/rotate/recovery/update",
-            "sys/rotate/recovery/verify",
-        ),
+        REKEY_PATHS.into_iter().flat_map(rekeying).collect(),
         backup("sys/rekey/backup"),
         backup("sys/rekey/recovery-key-backup"),
         backup("sys/rotate/root/backup"),
@@ -57,6 +46,11 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     aliased.into_iter().flatten().chain(others).collect()
 }
 
+/// Whether this path accepts the current shares for a rekey.
+pub fn is_rekey_update(path: &str) -> bool {
+    REKEY_PATHS.iter().any(|[_, update, _]| *update == path)
+}
+
 fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
     let steps = [
         get(attempt, "Read the progress of root token generation.", generate_root::read_progress)
@@ -78,7 +72,7 @@ fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
     steps.map(Endpoint::cluster_action).into()
 }
 
-fn rekeying(init: &'static str, update: &'static str, verify: &'static str) -> Vec<Endpoint> {
+fn rekeying([init, update, verify]: [&'static str; 3]) -> Vec<Endpoint> {
     let steps = [
         get(init, "Read the progress of a rekey.", rekey::read_progress)
             .does(SHOWS.on(REKEY))
@@ -128,6 +122,17 @@ fn rotation(path: &'static str, config: &'static str) -> Vec<Endpoint> {
     ]
 }
 
+/// The paths that start, authorize and verify a rekey, in each of their forms.
+const REKEY_PATHS: [[&str; 3]; 4] = [
+    ["sys/rekey/init", "sys/rekey/update", "sys/rekey/verify"],
+    [
+        "sys/rekey-recovery-key/init",
+        "sys/rekey-recovery-key/update",
+        "sys/rekey-recovery-key/verify",
+    ],
+    ["sys/rotate/root/init", "sys/rotate/root/update", "sys/rotate/root/verify"],
+    ["sys/rotate/recovery/init", "sys/rotate/recovery/update", "sys/rotate/recovery/verify"],
+];
 const ROOT_TOKEN: &str = "sys/generate-root/attempt";
 const REKEY: &str = "sys/rekey/init";
 const BACKUP: &str = "sys/rekey/backup";

@@ -13,7 +13,10 @@ mod explain;
 mod generate_root;
 mod ha_status;
 pub mod import_record;
+#[doc(hidden)]
+pub mod internal;
 mod join_token;
+mod kept_response;
 mod key_routes;
 mod key_shares;
 mod lease_quotas;

@@ -5,17 +5,19 @@ use std::time::Duration;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use conclave_barrier::internal::delete_rekey_response;
 use conclave_kernel::ceremony_state::Encryption;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::key_ceremonies::{RekeyPlan, RekeyProgress, RekeyStep, Share, ShareSet};
 use conclave_kernel::operator::MemberList;
 use conclave_kernel::pgp::PgpKey;
-use conclave_kernel::{Error, ErrorCode, Operation, Response};
+use conclave_kernel::{Error, ErrorCode, Operation, Response, errors};
 use conclave_mount::fields::{Boolean, Integer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use crate::kept_response::{KEPT, KeptResponse};
 use crate::key_shares::{
     PgpKeys, SubmitBody, charge, charge_if_invalid, may_read_nonce, nonce_to_cancel, secret_json,
 };
@@ -66,21 +68,32 @@ pub(crate) async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-/// Accepts a current share. The last one generates the new shares.
+/// Accepts a current share. The last one generates the new shares. With the nonce of a completed
+/// rekey, it accepts the old shares, and returns that response again.
 pub(crate) async fn submit(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response, Error> {
     let (share, nonce) = body.share_and_nonce()?;
     let current = step(cx, RekeyStep::Look).await?;
+    let is_current = verify_slices_are_equal(current.nonce.as_bytes(), nonce.as_bytes()).is_ok();
+    if !is_current && let Some((kept, _)) = kept_for(cx, &nonce)? {
+        return kept.fetch(cx, &nonce, share);
+    }
     let encryption = cx.kernel.recipients.rekey.of(&current.nonce)?;
     // Checked first, because nothing may delay new shares once they are in effect.
-    let is_last = verify_slices_are_equal(current.nonce.as_bytes(), nonce.as_bytes()).is_ok()
-        && current.given.saturating_add(1) >= current.required;
-    let warnings = if is_last { warn_of_unreached(cx).await } else { Vec::new() };
+    let is_last = is_current && current.given.saturating_add(1) >= current.required;
+    let mut warnings = if is_last { warn_of_unreached(cx).await } else { Vec::new() };
     let result = step(cx, RekeyStep::Give { nonce: nonce.clone(), share }).await;
     let progress = charge_if_invalid(cx, result)?;
     if progress.new_shares.is_empty() {
         return status(cx, &progress);
     }
+    warnings.extend(matches!(kept_for(cx, &nonce), Ok(Some(_))).then(|| KEPT.to_owned()));
     Ok(Response { warnings, ..deliver(cx, &nonce, progress, &encryption).await? })
+}
+
+/// The kept response of the rekey with this nonce, and its revision.
+fn kept_for(cx: &Context<'_>, nonce: &str) -> Result<Option<(KeptResponse, u64)>, Error> {
+    let kept = KeptResponse::of_cluster(&*cx.kernel.barrier.ledger().view())?;
+    Ok(kept.filter(|(kept, _)| kept.is_for(nonce)))
 }
 
 /// Names the members that do not keep up with the log. They still accept the old shares.
@@ -141,9 +154,17 @@ pub(crate) async fn restart_verification(cx: &mut Context<'_>) -> Result<Respons
     VerificationView::response(&progress, shows_nonce(cx))
 }
 
-/// Accepts a new share. The last one activates the new shares.
+/// Accepts a new share. The last one activates the new shares or, with the nonce of a completed
+/// rekey, deletes its kept response.
 pub(crate) async fn verify(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response, Error> {
     let (share, nonce) = body.share_and_nonce()?;
+    if let Some((kept, revision)) = kept_for(cx, &nonce)? {
+        if let Some(progress) = kept.confirm(cx, &nonce, share)? {
+            return Ok(progress);
+        }
+        delete_rekey_response(&cx.kernel.barrier, revision).await.map_err(errors::from_barrier)?;
+        return secret_json(&Verified { nonce: &nonce, complete: true });
+    }
     let result = step(cx, RekeyStep::Verify { nonce: nonce.clone(), share }).await;
     let progress = charge_if_invalid(cx, result)?;
     if !progress.replaced {
@@ -161,7 +182,8 @@ pub(crate) async fn rotate_root_key(cx: &mut Context<'_>) -> Result<Response, Er
 
 fn status(cx: &Context<'_>, progress: &RekeyProgress) -> Result<Response, Error> {
     let encryption = cx.kernel.recipients.rekey.of(&progress.nonce).unwrap_or_default();
-    StatusView::encrypted(progress, shows_nonce(cx), &encryption)
+    let kept = KeptResponse::of_cluster(&*cx.kernel.barrier.ledger().view())?;
+    StatusView::encrypted(progress, shows_nonce(cx), kept.is_some() && shows_nonce(cx), &encryption)
 }
 
 async fn step(cx: &Context<'_>, step: RekeyStep) -> Result<RekeyProgress, Error> {
@@ -243,16 +265,20 @@ pub(crate) struct StatusView<'a> {
     verification_required: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
     verification_nonce: &'a str,
+    /// Whether the old shares can still fetch the response of the last rekey.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    response_kept: bool,
 }
 
 impl StatusView<'_> {
-    pub(crate) fn response(progress: &RekeyProgress, with_nonce: bool) -> Result<Response, Error> {
-        Self::encrypted(progress, with_nonce, &Encryption::default())
+    pub(crate) fn response(progress: &RekeyProgress, with_nonce: bool, response_kept: bool) -> Result<Response, Error> {
+        Self::encrypted(progress, with_nonce, response_kept, &Encryption::default())
     }
 
     fn encrypted(
         progress: &RekeyProgress,
         with_nonce: bool,
+        response_kept: bool,
         encryption: &Encryption,
     ) -> Result<Response, Error> {
         let shown = |nonce| if with_nonce { nonce } else { "" };
@@ -267,6 +293,7 @@ impl StatusView<'_> {
             backup: encryption.backup,
             verification_required: progress.plan.verify,
             verification_nonce: shown(&progress.verification_nonce),
+            response_kept,
         })
     }
 }
@@ -289,7 +316,7 @@ impl KeysView<'_> {
         Self::encrypted(nonce, progress, None, false)
     }
 
-    fn encrypted(
+    pub(crate) fn encrypted(
         nonce: &str,
         progress: &RekeyProgress,
         pgp_fingerprints: Option<Vec<String>>,

@@ -26,6 +26,10 @@ pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
         }
         kernel.enter(tx, namespace.parent()?)?;
         tx.delete(&rows::namespace_secret(id)).map_err(errors::from_barrier)?;
+        if namespace.seal.is_some() {
+            let response = conclave_records::internal::namespace_rekey_response(id);
+            tx.delete(&response).map_err(errors::from_barrier)?;
+        }
         tx.delete(&rows::retained_namespace(&id.0)).map_err(errors::from_barrier)?;
         tx.delete(&rows::restored_namespace(&id.0)).map_err(errors::from_barrier)?;
         kernel.observer.get().map_or(Ok(()), |it| it.observe_erasure(now_ms, tx))?;

@@ -2,3 +2,8 @@
 
 pub mod ancestry;
 pub mod safeguards;
+
+/// The row with the response of a namespace's last rekey, until its shares are first used.
+pub fn namespace_rekey_response(id: conclave_barrier::NamespaceId) -> conclave_barrier::Path {
+    crate::rows::cluster_secret(&format!("rekey-response-{}", hex::encode(id.0)))
+}

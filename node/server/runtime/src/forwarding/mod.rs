@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_barrier::Route;
+use conclave_barrier::internal::delete_rekey_response;
 use conclave_core::{
     Access, ClientRequest, Core, Error, ErrorCode, ErrorReply, FEATURE_LEVEL, Reason, Request,
     Response, Served, packed,
@@ -107,6 +108,10 @@ impl Forwarder {
             Ok(Forwarded::AuditHeads(heads)) => {
                 let node = running.member_name(route.from);
                 core.anchor_audit(&node, &heads).await.map(|()| Response::empty())
+            }
+            Ok(Forwarded::SharesUsed(revision)) => {
+                let deleted = delete_rekey_response(core.barrier(), revision).await;
+                deleted.map(|()| Response::empty()).map_err(crate::errors::from_barrier)
             }
             Ok(Forwarded::History(batch)) => {
                 let link = history::Link { transport: &self.transport, running, core };

@@ -91,8 +91,19 @@ pub(crate) fn encrypt_history(
     Ok((v1::ForwardRequest { from: route.from, sealed }, id))
 }
 
-/// No client's [`Operation`] has this number.
+/// Encrypts a [`Forwarded::SharesUsed`].
+pub(crate) fn encrypt_shares_used(
+    cipher: &PeerCipher,
+    route: Route,
+    revision: u64,
+) -> Result<(v1::ForwardRequest, EnvelopeId), Error> {
+    let (operation, body) = (SHARES_USED_OPERATION, revision.encode_to_vec().into());
+    encrypt(cipher, route, &v1::ForwardedRequest { operation, body, ..Default::default() })
+}
+
+/// No client's [`Operation`] has these numbers.
 const HISTORY_OPERATION: u32 = 1000;
+const SHARES_USED_OPERATION: u32 = 1010;
 
 /// A message from a member to the leader.
 pub(crate) enum Forwarded {
@@ -102,6 +113,8 @@ pub(crate) enum Forwarded {
     AuditHeads(Vec<AuditHead>),
     /// A batch of access history. If it is empty, any member is to commit its own.
     History(Bytes),
+    /// The shares of the rekey at this revision were used, so its kept response is to be deleted.
+    SharesUsed(u64),
 }
 
 /// [`decrypt_forwarded`] for a message that must be a client's request.
@@ -113,7 +126,7 @@ pub(crate) fn decrypt_request(
     let (forwarded, id) = decrypt_forwarded(cipher, route, sealed)?;
     let request = forwarded.and_then(|forwarded| match forwarded {
         Forwarded::Request(request) => Ok(request.request),
-        Forwarded::AuditHeads(_) | Forwarded::History(_) => Err(unreadable()),
+        Forwarded::AuditHeads(_) | Forwarded::History(_) | Forwarded::SharesUsed(_) => Err(unreadable()),
     });
     Ok((request, id))
 }
@@ -134,6 +147,9 @@ pub(crate) fn decrypt_forwarded(
         .and_then(|mut message| match message.audit_heads.take() {
             Some(heads) => from_wire_heads(heads).map(Forwarded::AuditHeads),
             None if message.operation == HISTORY_OPERATION => Ok(Forwarded::History(message.body)),
+            None if message.operation == SHARES_USED_OPERATION => {
+                u64::decode(message.body).map(Forwarded::SharesUsed).map_err(|_| unreadable())
+            }
             None => from_wire(message)
                 .map(|request| Forwarded::Request(Box::new(packed::unpack_request(request)))),
         });

@@ -23,6 +23,7 @@ use crate::history::HistoryWriter;
 use crate::housekeeping::Housekeeper;
 use crate::init::Initializer;
 use crate::join::Joiner;
+use crate::kept_rekey::KeptRekey;
 use crate::key_ceremonies::Ceremonies;
 use crate::local_reads::LocalReads;
 use crate::membership::Membership;
@@ -72,7 +73,7 @@ impl Node {
         let membership =
             Membership::new(&base, &topology, identities, &transport, &auditor, secret.clone());
         let certificates = Certificates::new(&base, &membership)?;
-        let ceremonies = Ceremonies::new(&base, &seals, &migrator);
+        let ceremonies = Ceremonies::new(&base, &seals, &migrator, KeptRekey::new(&base, &transport));
         let backups = Backups::new(&base, disk, &transport, &seals, &migrator, spool);
         let schedules = BackupScheduler::new(&base, &backups, network, plugins);
         let autopilot = Autopilot::new(&base, &topology, space, &membership, &health);

@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use conclave_barrier::ledger::Ledger as _;
+use conclave_core::internal::{is_rekey_update, parse_fetch};
 use conclave_core::{
     Access, ClientRequest, Error, ErrorCode, HeaderSelection, Pause, RateLimitStatus, Request,
     Response, Served, Token, WatchStream, packed,
@@ -42,6 +44,9 @@ impl Service for Node {
         }
         if Tickets::serves(&request) {
             return Box::pin(async move { Ok(self.tickets.redeem(request.request).await?.into()) });
+        }
+        if self.is_sealed_rekey_update(&request) {
+            return Box::pin(async move { Ok(self.fetch_rekey(request.request).await?.into()) });
         }
         match &self.local_reads {
             Some(local) => {
@@ -295,6 +300,30 @@ impl Node {
             }
             _ => Ok(()),
         }
+    }
+
+    fn is_sealed_rekey_update(&self, request: &Request) -> bool {
+        is_rekey_update(&request.path)
+            && request.operation == conclave_core::Operation::Write
+            && matches!(request.namespace.trim_matches('/'), "" | "root")
+            && request.wrap.is_none()
+            && !request.query.contains_key("help")
+            && matches!(self.base.phase(), Phase::Sealed(_))
+    }
+
+    /// Accepts an old share for a rekey's kept response. A sealed node serves this itself, because
+    /// the response may have the only shares that can unseal it.
+    async fn fetch_rekey(&self, request: Request) -> Result<Response, Error> {
+        self.unsealer.wait_for_seal_record().await;
+        let Phase::Sealed(running) = self.base.phase() else { return Err(sealed()) };
+        let found = parse_fetch(&*running.ledger.view(), &request)?;
+        let (kept, share, nonce) = found.ok_or_else(sealed)?;
+        let audit = self.auditor.begin("sys/rekey/update", json!({})).await?;
+        let response = kept.fetch_with(self, &mut self.unsealer.old_shares(), &nonce, share);
+        // The shares are discarded at the threshold.
+        let progress = self.unsealer.old_shares().len();
+        audit.end(response.as_ref().map(|_| fields(json!({"complete": progress == 0})))).await;
+        response
     }
 
     /// Serves and audits `sys/unseal`. An uninitialized node uses the share to join a cluster, and

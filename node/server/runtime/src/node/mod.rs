@@ -45,6 +45,7 @@
 //! | `backups` | Saves, restores and schedules | Temporary files; concurrency limits |
 //! | `certificates` | Renews and reloads the API certificates | The certificates; a temporary CA |
 //! | `history` | Sends the access history to the leader, and compacts it there | |
+//! | `kept_rekey` | Deletes a rekey's kept response | Which shares were last used |
 //! | `key_ceremonies` | Rekeys; generates root tokens | The attempts in progress |
 //! | `membership` | Admits and removes members | The names being admitted |
 //! | `peer_unseal` | Passes the root key between members | The ephemeral key; who received the root key |
@@ -214,6 +215,7 @@ impl Node {
         self.certificates.spawn();
         self.history.spawn();
         self.tickets.spawn();
+        self.ceremonies.kept.spawn();
         crate::plugin_check::spawn(&self.base, &self.topology);
         self.local_reads.iter().for_each(LocalReads::spawn);
         if let Some(scaler) = &self.scaler {

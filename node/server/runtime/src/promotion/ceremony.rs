@@ -132,6 +132,7 @@ impl Promoter {
         })?;
         let mut status = self.render(&Ok(preview.clone()), &record, &attempt);
         if let Some(root_key) = root_key {
+            self.unsealer.shares_used(&record);
             attempt.survey = None;
             status.epoch = Some(self.promote(store, &preview.plan, root_key).await?);
             self.publish();

@@ -6,6 +6,7 @@ mod cut_off;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use conclave_barrier::internal::rekey_response;
 use conclave_barrier::ledger::Ledger as _;
 use conclave_barrier::{Barrier, RootKey, SealRecord};
 use conclave_core::{Error, ErrorCode};
@@ -33,6 +34,8 @@ pub(crate) struct Unsealer {
     peers: Arc<PeerUnsealer>,
     /// The shares of the current unseal attempt.
     shares: Mutex<Ceremony>,
+    /// The old shares of an attempt to fetch a rekey's kept response while the node is sealed.
+    old_shares: Mutex<Vec<Share>>,
     auto: Mutex<auto::AutoUnseal>,
     /// A root key kept for the next auto-unseal; see [`Self::retain_root_key`].
     retained_key: Mutex<Option<RootKey>>,
@@ -57,6 +60,7 @@ impl Unsealer {
             ceremonies: ceremonies.clone(),
             peers: peers.clone(),
             shares: Mutex::new(Ceremony::new(base.ports.rng.clone())),
+            old_shares: Mutex::default(),
             auto: Mutex::default(),
             retained_key: Mutex::default(),
         })
@@ -109,7 +113,13 @@ impl Unsealer {
             Some(_) => return Ok(()),
         };
         self.migrator.check_intent(migrate, self.progress().given > 0)?;
-        let Some(root_key) = self.add_share(&record, share)? else { return Ok(()) };
+        let added = self.add_share(&record, share).map_err(|mut error| {
+            if matches!(rekey_response(&*running.ledger.view()), Ok(Some(_))) {
+                error.message += LOST_RESPONSE_HINT;
+            }
+            error
+        });
+        let Some(root_key) = added? else { return Ok(()) };
         self.migrator.record_consent(migrate);
         if core.is_none() {
             self.unseal_with_key(transition, &running, root_key)?;
@@ -132,11 +142,22 @@ impl Unsealer {
         record: &SealRecord,
         share: Share,
     ) -> Result<Option<RootKey>, Error> {
-        self.shares().submit(record, share).map_err(from_seal)
+        let root_key = self.shares().submit(record, share).map_err(from_seal)?;
+        Ok(root_key.inspect(|_| self.shares_used(record)))
+    }
+
+    /// Notes that a threshold of shares has decrypted `record`.
+    pub(crate) fn shares_used(&self, record: &SealRecord) {
+        self.ceremonies.kept.shares_used(record);
     }
 
     pub(crate) fn reset_shares(&self) {
         self.shares().reset();
+        self.old_shares().clear();
+    }
+
+    pub(crate) fn old_shares(&self) -> MutexGuard<'_, Vec<Share>> {
+        self.old_shares.lock().expect("no code panics while it holds this")
     }
 
     pub(crate) fn progress(&self) -> Progress {
@@ -238,6 +259,8 @@ impl Unsealer {
     }
 }
 
+const LOST_RESPONSE_HINT: &str = "; if the response of the last rekey was lost, fetch it by \
+    submitting the old shares to `conclave operator rekey -nonce=NONCE` again";
 /// The time limit for catching up before a share is accepted. It is ample if there is a leader.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 /// Sealing may be an emergency, so it waits only this long for slow outside calls.

@@ -2,6 +2,7 @@
 
 mod fakes;
 mod hsm_nonces;
+mod lost_rekey;
 mod migration;
 mod providers;
 mod server;

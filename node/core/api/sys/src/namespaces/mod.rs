@@ -1,7 +1,7 @@
 //! `sys/namespaces`: creates, lists, locks and deletes child namespaces.
 
 pub mod import;
-mod rekey;
+pub(crate) mod rekey;
 mod seal;
 mod shares;
 

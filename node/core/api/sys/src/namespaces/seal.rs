@@ -5,7 +5,9 @@
 
 use std::sync::Arc;
 
+use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::namespace_rekey_response;
 use conclave_kernel::key_ceremonies::Share;
 use conclave_kernel::namespaces::{self, NamespaceRecord, ShareRecord};
 use conclave_kernel::{Error, Response, errors, rows};
@@ -68,8 +70,9 @@ pub(super) fn unseal(cx: &mut Context<'_>, body: ShareBody) -> Result<Response, 
     let share = decode_share(&Zeroizing::new(key.unwrap_or_default()))?;
     let secret = match shares::submit(kernel, id, &seal, share)? {
         Submission::Progress(progress) => return show(&seal, true, progress),
-        Submission::Secret(secret) => secret,
+        Submission::Secret(secret, _) => secret,
     };
+    discard_response(cx.tx, id)?;
     kernel.enter(cx.tx, namespace.parent()?)?;
     let row = rows::namespace_secret(id);
     cx.tx.put(&row, secret.to_vec().into()).map_err(errors::from_barrier)?;
@@ -93,6 +96,15 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let warnings = trash::namespace::keep(cx, &namespace)?;
     mark_removed(cx, &table, &namespace, true)?;
     Ok(Response { goes_on: true, warnings, ..Response::empty() })
+}
+
+/// Deletes the kept response of a namespace's last rekey, whose shares have been used.
+pub(super) fn discard_response(tx: &mut Transaction, id: NamespaceId) -> Result<(), Error> {
+    let row = namespace_rekey_response(id);
+    if tx.get(&row).map_err(errors::from_barrier)?.is_some() {
+        tx.delete(&row).map_err(errors::from_barrier)?;
+    }
+    Ok(())
 }
 
 pub(super) fn sealable(cx: &mut Context<'_>) -> Result<(Arc<NamespaceRecord>, ShareRecord), Error> {

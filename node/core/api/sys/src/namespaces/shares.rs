@@ -69,7 +69,8 @@ pub(super) fn split(
 pub(super) enum Submission {
     /// The number of shares so far, below the threshold.
     Progress(usize),
-    Secret(Secret),
+    /// The namespace's secret, and the shares' key that decrypted it.
+    Secret(Secret, Share),
 }
 
 pub(super) fn submit(
@@ -84,8 +85,8 @@ pub(super) fn submit(
         ((given.len(), is_enough.then(|| kernel.operator.combine(given))), is_enough)
     });
     let Some(combined) = combined else { return Ok(Submission::Progress(progress)) };
-    let secret = combined.ok().and_then(|key| decrypt(&key, id, &record.sealed));
-    secret.map(Submission::Secret).ok_or_else(|| {
+    let open = |key: Share| Some(Submission::Secret(decrypt(&key, id, &record.sealed)?, key));
+    combined.ok().and_then(open).ok_or_else(|| {
         Error::invalid("these shares do not unseal the namespace; submit all of them again")
     })
 }

@@ -62,7 +62,7 @@ fn rekeying_a_namespace_invalidates_its_old_shares() {
     let new = texts(&submit(&old[1]).unwrap()["keys"]);
     assert_eq!(new.len(), 1);
     assert_eq!(tenant.read("kv/x").unwrap()["a"], 1, "nothing else has changed");
-    assert_eq!(code(submit(&new[0])), ErrorCode::InvalidRequest, "the rekey is complete");
+    assert_eq!(bench.read(&format!("{rotate}/init")).unwrap()["started"], false);
 
     bench.write("sys/namespaces/t/seal", &json!({})).unwrap();
     let unseal = |share: &str| bench.write("sys/namespaces/t/unseal", &json!({ "key": share }));
@@ -72,6 +72,51 @@ fn rekeying_a_namespace_invalidates_its_old_shares() {
     assert_invalid(bench.write(&format!("{rotate}/init"), &plan));
     assert_eq!(unseal(&new[0]).unwrap()["sealed"], false);
     assert_eq!(tenant.read("kv/x").unwrap()["a"], 1);
+    assert_eq!(code(submit(&new[0])), ErrorCode::InvalidRequest, "the rekey is complete");
+}
+
+#[test]
+fn a_lost_rekey_response_can_be_fetched_until_its_shares_are_used() {
+    for first_use in ["unseal", "verify", "rekey"] {
+        let bench = Bench::new();
+        let post = |path: &str, body: Value| bench.write(&format!("sys/namespaces/t{path}"), &body);
+        let submit = |step: &str, key: &Value, nonce: &Value| {
+            post(&format!("/rotate/root/{step}"), json!({"key": key, "nonce": nonce}))
+        };
+        let is_kept = || bench.read("sys/namespaces/t/rotate/root/init").unwrap()["response_kept"] == true;
+        let seal = json!({"seal": r#"seal "shamir" { shares = 3 threshold = 2 }"#});
+        let old = &post("", seal).unwrap()["key_shares"];
+        let mut plan = json!({"secret_shares": 1, "secret_threshold": 1});
+        let nonce = &post("/rotate/root/init", plan.clone()).unwrap()["nonce"];
+        submit("update", &old[0], nonce).unwrap();
+        bench.lose_next_reply();
+        assert_eq!(code(submit("update", &old[1], nonce)), ErrorCode::OutcomeUnknown);
+        if first_use == "unseal" {
+            post("/seal", json!({})).unwrap();
+        }
+        assert_invalid(submit("update", &old[0], &json!("another nonce")));
+        let wrong = |number: &str| json!(format!("{}{number}", "ab".repeat(32)));
+        submit("update", &wrong("01"), nonce).unwrap();
+        assert_invalid(submit("update", &wrong("02"), nonce));
+        let fetch = || {
+            assert_eq!(submit("update", &old[2], nonce).unwrap()["progress"], 1);
+            submit("update", &old[0], nonce).unwrap()["keys"][0].clone()
+        };
+        let new = fetch();
+        assert_invalid(submit("verify", &old[0], nonce));
+        assert!(is_kept() && fetch() == new);
+        match first_use {
+            "unseal" => assert_eq!(post("/unseal", json!({"key": new})).unwrap()["sealed"], false),
+            "verify" => assert_eq!(submit("verify", &new, nonce).unwrap()["complete"], true),
+            _ => {
+                plan["require_verification"] = true.into();
+                let next = &post("/rotate/root/init", plan).unwrap()["nonce"];
+                assert_eq!(submit("update", &new, next).unwrap()["complete"], true);
+            }
+        }
+        assert!(!is_kept(), "{first_use}");
+        assert_invalid(submit("update", &old[0], nonce));
+    }
 }
 
 #[test]

@@ -1,0 +1,5 @@
+//! Items for the other crates of this workspace. They are outside the compatibility promise.
+
+pub use crate::kept_response::{KeptResponse, keep_cluster_response, parse_fetch};
+pub use crate::key_routes::is_rekey_update;
+pub use crate::namespaces::rekey::discard_used_responses;

@@ -142,7 +142,11 @@ mod tests {
         let anchor = Head { seq: 7, hash: [0xab; 32] };
         let restore = Some(Restore { epoch: 2, anchor: Some(anchor), is_inherited: true });
         let mut line = Vec::new();
-        Marker { restore, ..Marker::new(Event::Restored) }.write(1_521_685_466_945, "f/", &mut line);
+        Marker { restore, ..Marker::new(Event::Restored) }.write(
+            1_521_685_466_945,
+            "f/",
+            &mut line,
+        );
         line.push(b'}');
         let expected = format!(
             r#"{{"time":"2018-03-22T02:24:26.945Z","type":"device","device":{{"path":"f/","event":"restored","restore":{{"epoch":2,"anchor":"{anchor}","inherited":true}}}},"request":{{"operation":"","path":""}}}}"#

@@ -89,7 +89,11 @@ impl Barrier {
     }
 
     /// Makes one attempt. Returns `None` after a conflict.
-    async fn replace_once(&self, new: &NewRoot, response: Option<Bytes>) -> Result<Option<Rekeyed>, BarrierError> {
+    async fn replace_once(
+        &self,
+        new: &NewRoot,
+        response: Option<Bytes>,
+    ) -> Result<Option<Rekeyed>, BarrierError> {
         let view = self.ledger.view();
         let seal = record(&*view)?;
         if let Some(outcome) = new.outcome(&seal) {

@@ -179,13 +179,19 @@ impl Ceremonies {
             return Ok(None);
         }
         let old_key = authorizing_key(&self.attempts(), &progress.nonce);
-        let old_key = old_key.ok_or_else(|| Error::invalid("the rekey was canceled; start again"))?;
+        let old_key =
+            old_key.ok_or_else(|| Error::invalid("the rekey was canceled; start again"))?;
         keep_cluster_response(self.base.core()?.kernel(), &old_key, progress)
     }
 
     /// Wraps the new root key for the configured seals, and commits it. If the commit's outcome is
     /// unknown, the operator can submit the last share again.
-    async fn commit_root_key(&self, mut new: NewRoot, record: &SealRecord, response: Option<Bytes>) -> Result<(), Error> {
+    async fn commit_root_key(
+        &self,
+        mut new: NewRoot,
+        record: &SealRecord,
+        response: Option<Bytes>,
+    ) -> Result<(), Error> {
         new.recipients = self.wrap_new_root(&new.key, new.recipients.pop(), record).await?;
         let phase = self.base.phase();
         let (_, core) = phase.serving()?;

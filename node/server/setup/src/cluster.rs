@@ -144,5 +144,5 @@ fn parse_ttl(text: &str) -> anyhow::Result<u64> {
 const NO_SAFEGUARDS: &str = "safeguards stay off without --safeguards; to turn them on later, run \
     `conclave operator safeguards on`";
 const SHARES: &str = "\
-How many people should hold a share? If no administrator can log in, more than
-half of them together can let one back in.";
+How many people should hold a share? More than half of them together can let an
+administrator back in, and can read every secret in a backup.";

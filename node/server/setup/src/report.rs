@@ -50,7 +50,8 @@ impl Report<'_> {
         print(&format!(
             "\n{}\n{}\n\n{}\n\
              The shares are shown only now. Give each to a different person, and keep none on\n\
-             this machine. If no administrator can log in, {threshold} of them let one back in:\n  \
+             this machine. Tell them that {threshold} shares and a backup reveal every secret.\n\
+             If no administrator can log in, {threshold} of them let one back in:\n  \
              {}\n",
             self.files(),
             self.seal_advice(),
@@ -133,7 +134,8 @@ impl Report<'_> {
             Seal::StaticFile(file) => format!(
                 "The server unseals itself with {}.\n\
                  Anyone who has both this key and the data or a backup can read every secret.\n\
-                 Keep a copy of it apart from the backups, for restoring them.",
+                 Keep a copy of it apart from the backups, for restoring them. If it is lost, the\n\
+                 recovery shares can replace it, so protect them like the key.",
                 file.display()
             ),
             _ if self.needs_shares() => {
@@ -143,7 +145,8 @@ impl Report<'_> {
             }
             seal => format!(
                 "The server unseals itself with its {} seal. It needs that key at every\n\
-                 start, and to restore a backup.",
+                 start, and to restore a backup. If it is lost, the recovery shares can replace it,\n\
+                 so protect them like the key.",
                 seal.name()
             ),
         }

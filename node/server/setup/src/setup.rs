@@ -172,7 +172,12 @@ fn warn(config: &NodeConfig) {
 fn check_files(config: &NodeConfig) -> anyhow::Result<()> {
     if let Some(problem) = config.seal.key_file_problems().first() {
         bail!(
-            "{problem}\nRestore it from your copy or another node. A new key cannot read the data."
+            "{problem}\nRestore it from your copy or another node. If there is none, the recovery \
+             shares can replace it:\n  \
+             1. Write a new key to that file, such as the output of `openssl rand -hex 32`, and \
+             start the server.\n  \
+             2. Run `conclave operator unseal` once for each share that is needed.\n  \
+             3. Take a backup. Older ones need the shares."
         );
     }
     for files in config.listeners.iter().filter_map(|listener| listener.tls_files.as_ref()) {

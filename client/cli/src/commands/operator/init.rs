@@ -151,7 +151,7 @@ fn render(init: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> St
         text += &format!(
             "The key is split into {shares} shares with a threshold of {threshold}. The shares \
              are shown only\nonce. Give each to a different person, and do not store them on \
-             the nodes.\n"
+             the nodes.\nTell them that enough shares and a backup reveal every secret.\n"
         );
     }
     text

@@ -92,7 +92,11 @@ impl KeptResponse {
         let random = kernel.ports.random::<NONCE_LEN>();
         let mut body = Zeroizing::new(response.data.as_deref().unwrap_or_default().to_vec());
         let tag = cipher(old_key, &progress.nonce)
-            .seal_in_place_separate_tag(Nonce::assume_unique_for_key(random), Aad::empty(), &mut body)
+            .seal_in_place_separate_tag(
+                Nonce::assume_unique_for_key(random),
+                Aad::empty(),
+                &mut body,
+            )
             .map_err(|_| Error::internal("the response of a rekey cannot be encrypted"))?;
         Ok(Some(Self {
             nonce_hash: hash(progress.nonce.as_bytes()),
@@ -106,7 +110,9 @@ impl KeptResponse {
 
     /// The response of the cluster's last rekey, and its row's revision.
     pub(crate) fn of_cluster(view: &dyn LedgerView) -> Result<Option<(Self, u64)>, Error> {
-        let Some(row) = rekey_response(view).map_err(errors::from_barrier)? else { return Ok(None) };
+        let Some(row) = rekey_response(view).map_err(errors::from_barrier)? else {
+            return Ok(None);
+        };
         let kept = Self::decode(row.value);
         let kept = kept.map_err(|_| Error::internal("the kept rekey response is malformed"))?;
         Ok(Some((kept, row.revision)))
@@ -205,8 +211,10 @@ impl KeptResponse {
 
     fn decrypt(&self, old_key: &[u8], nonce: &str) -> Option<Bytes> {
         let (random, body) = self.ciphertext.split_first_chunk::<NONCE_LEN>()?;
-        let (random, mut body) = (Nonce::assume_unique_for_key(*random), Zeroizing::new(body.to_vec()));
-        let length = cipher(old_key, nonce).open_in_place(random, Aad::empty(), &mut body).ok()?.len();
+        let (random, mut body) =
+            (Nonce::assume_unique_for_key(*random), Zeroizing::new(body.to_vec()));
+        let length =
+            cipher(old_key, nonce).open_in_place(random, Aad::empty(), &mut body).ok()?.len();
         body.truncate(length);
         Some(Bytes::from_owner(body))
     }

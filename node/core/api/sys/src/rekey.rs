@@ -271,7 +271,11 @@ pub(crate) struct StatusView<'a> {
 }
 
 impl StatusView<'_> {
-    pub(crate) fn response(progress: &RekeyProgress, with_nonce: bool, response_kept: bool) -> Result<Response, Error> {
+    pub(crate) fn response(
+        progress: &RekeyProgress,
+        with_nonce: bool,
+        response_kept: bool,
+    ) -> Result<Response, Error> {
         Self::encrypted(progress, with_nonce, response_kept, &Encryption::default())
     }
 

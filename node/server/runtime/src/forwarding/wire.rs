@@ -126,7 +126,9 @@ pub(crate) fn decrypt_request(
     let (forwarded, id) = decrypt_forwarded(cipher, route, sealed)?;
     let request = forwarded.and_then(|forwarded| match forwarded {
         Forwarded::Request(request) => Ok(request.request),
-        Forwarded::AuditHeads(_) | Forwarded::History(_) | Forwarded::SharesUsed(_) => Err(unreadable()),
+        Forwarded::AuditHeads(_) | Forwarded::History(_) | Forwarded::SharesUsed(_) => {
+            Err(unreadable())
+        }
     });
     Ok((request, id))
 }

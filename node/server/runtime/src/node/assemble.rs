@@ -73,7 +73,8 @@ impl Node {
         let membership =
             Membership::new(&base, &topology, identities, &transport, &auditor, secret.clone());
         let certificates = Certificates::new(&base, &membership)?;
-        let ceremonies = Ceremonies::new(&base, &seals, &migrator, KeptRekey::new(&base, &transport));
+        let ceremonies =
+            Ceremonies::new(&base, &seals, &migrator, KeptRekey::new(&base, &transport));
         let backups = Backups::new(&base, disk, &transport, &seals, &migrator, spool);
         let schedules = BackupScheduler::new(&base, &backups, network, plugins);
         let autopilot = Autopilot::new(&base, &topology, space, &membership, &health);

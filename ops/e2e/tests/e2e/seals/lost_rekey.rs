@@ -27,7 +27,8 @@ fn the_old_shares_fetch_the_new_ones_on_any_node_until_those_unseal_one() {
     assert!(is_kept(&first));
     second.unseal(&new, &[]);
     wait_until("the deletion of the response", || !is_kept(&first));
-    let refused = first.api.request("POST", "sys/rekey/update", json!({"key": old[0], "nonce": nonce}));
+    let refused =
+        first.api.request("POST", "sys/rekey/update", json!({"key": old[0], "nonce": nonce}));
     assert_eq!(refused.0, 400);
 }
 
@@ -40,7 +41,10 @@ fn recovery_shares_are_kept_across_a_restart_until_they_are_used() {
     server.restart(&seal).serves();
     assert_eq!(fetch(&server, "sys/rekey-recovery-key", &old, &nonce), new);
     let verify = |key: &str| {
-        server.api.request("POST", "sys/rotate/recovery/verify", json!({"key": key, "nonce": nonce})).0
+        server
+            .api
+            .request("POST", "sys/rotate/recovery/verify", json!({"key": key, "nonce": nonce}))
+            .0
     };
     assert!(verify(&old[0]) == 400 && is_kept(&server));
     assert!(verify(&new[0]) == 200 && !is_kept(&server));

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use conclave_e2e::run;
+use conclave_e2e::{Api, run};
 use conclave_testkit::wait_until;
 use serde_json::{Value, json};
 
@@ -83,6 +83,91 @@ fn a_new_machine_with_the_old_key_restores_a_backup() {
     super::joining::wait_for_ca(&new, &old);
     let secret = new.api().with_token(anna.token()).retrying(&[503]).get("secret/data/app");
     assert_eq!(secret["data"]["data"]["key"], "value");
+}
+
+#[test]
+fn a_new_machine_without_the_key_restores_with_the_shares_and_its_audit_log_verifies() {
+    let old = Machine::new();
+    // The address determines the node's name.
+    let new = Machine { port: old.port, ..Machine::new() };
+    let first = old.set_up("--admin anna");
+    let server = old.start();
+    let anna = old.accept(text(&first["link"]));
+    anna.post("secret/data/app", json!({"data": {"key": "value"}}));
+    wait_for_anchor(&anna);
+    let backup = old.home.path().join("backup.snap");
+    run(conclave(&old, anna.token(), "operator snapshot save").arg(&backup));
+    drop(server);
+
+    let printed = new.set_up("--admin temporary");
+    let server = new.start();
+    let temporary = new.accept(text(&printed["link"]));
+    notes(conclave(&new, temporary.token(), "operator snapshot restore -force").arg(&backup));
+    unseal_with_a_new_key(&new, &first["shares"]);
+    super::joining::wait_for_ca(&new, &old);
+    let anna = new.api().with_token(anna.token());
+    assert_eq!(anna.retrying(&[503]).get("secret/data/app")["data"]["data"]["key"], "value");
+
+    let logs = [&old, &new].map(|machine| machine.path("logs/audit.log"));
+    let verify = |flags: &str| conclave(&new, anna.token(), &format!("audit verify {flags}"));
+    let check = || {
+        for flags in ["", "-ask-cluster -from-start"] {
+            for files in [&logs[1..], &logs[..]] {
+                let report = run(verify(flags).args(files));
+                assert!(report.contains("after another cluster's anchor"), "{report}");
+            }
+        }
+    };
+    check();
+    wait_for_anchor(&anna);
+    check();
+    assert_eq!(verify("-ask-cluster").arg(&logs[0]).output().unwrap().status.code(), Some(2));
+    assert!(!server_log(&new).contains("audit verify"), "{}", server_log(&new));
+    drop(server);
+    let _server = new.start();
+    new.wait_until_ready();
+    check();
+    assert!(!server_log(&new).contains("audit verify"), "{}", server_log(&new));
+}
+
+#[test]
+fn the_shares_replace_a_lost_key() {
+    let machine = Machine::new();
+    let printed = machine.set_up("--admin anna");
+    fs::remove_file(machine.path("seal.key")).unwrap();
+    fails(machine.setup("--admin anna"), "conclave operator unseal");
+    fs::write(machine.path("seal.key"), "ab".repeat(32) + "\n").unwrap();
+    let server = machine.start();
+    unseal_with_a_new_key(&machine, &printed["shares"]);
+    drop(server);
+    let _server = machine.start();
+    machine.accept(text(&printed["link"]));
+}
+
+/// Enters two recovery shares, and waits until the cluster has adopted the machine's key.
+fn unseal_with_a_new_key(machine: &Machine, shares: &Value) {
+    wait_until("the sealed node", || {
+        let status = conclave(machine, "", "status -format=json").output().unwrap();
+        serde_json::from_slice::<Value>(&status.stdout)
+            .is_ok_and(|it| it["sealed"] == true && it["t"] == 2)
+    });
+    for share in [&shares[0], &shares[2]] {
+        run(conclave(machine, "", "operator unseal").arg(text(share)));
+    }
+    wait_until("the new key", || server_log(machine).contains("static seal key replaced"));
+}
+
+/// Sends enough requests to make an anchor due, and waits for it.
+fn wait_for_anchor(api: &Api) {
+    for _ in 0..50 {
+        api.get("auth/token/lookup-self");
+    }
+    api.retrying(&[503])
+        .wait_for("sys/audit-anchors", |it| it["data"]["anchors"][0]["anchors"][0].is_string());
+}
+
+fn server_log(machine: &Machine) -> String {
+    fs::read_to_string(machine.home.path().join("log")).unwrap()
 }
 
 #[test]

@@ -70,7 +70,8 @@ pub(super) fn submit(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response,
     discard_response(cx.tx, id)?;
     let required = small(seal.threshold as usize);
     let (seal, new_shares) = shares::split(kernel, new.plan, id, &secret)?;
-    let mut progress = RekeyProgress { nonce, required, plan: new.plan, new_shares, ..RekeyProgress::default() };
+    let mut progress =
+        RekeyProgress { nonce, required, plan: new.plan, new_shares, ..RekeyProgress::default() };
     if new.plan.verify {
         progress.verification_nonce = format_uuid(&kernel.ports.random());
         let handed_out = Some((progress.verification_nonce.clone(), seal));
@@ -125,10 +126,7 @@ pub(super) fn verify(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response,
 
 /// Deletes the kept responses in a backup that the running cluster has deleted since, so that a
 /// restore in place does not let old shares fetch them again.
-pub fn discard_used_responses(
-    replaced: &Kernel,
-    restored: &mut Transaction,
-) -> Result<(), Error> {
+pub fn discard_used_responses(replaced: &Kernel, restored: &mut Transaction) -> Result<(), Error> {
     let mut tx = replaced.transaction();
     let table = replaced.namespaces.at(&mut tx)?;
     for namespace in table.below("").filter(|namespace| namespace.seal.is_some()) {

@@ -83,7 +83,8 @@ fn a_lost_rekey_response_can_be_fetched_until_its_shares_are_used() {
         let submit = |step: &str, key: &Value, nonce: &Value| {
             post(&format!("/rotate/root/{step}"), json!({"key": key, "nonce": nonce}))
         };
-        let is_kept = || bench.read("sys/namespaces/t/rotate/root/init").unwrap()["response_kept"] == true;
+        let is_kept =
+            || bench.read("sys/namespaces/t/rotate/root/init").unwrap()["response_kept"] == true;
         let seal = json!({"seal": r#"seal "shamir" { shares = 3 threshold = 2 }"#});
         let old = &post("", seal).unwrap()["key_shares"];
         let mut plan = json!({"secret_shares": 1, "secret_threshold": 1});

@@ -56,6 +56,22 @@ fn openbao_keeps_its_namespaces_and_its_root_token() {
 }
 
 #[test]
+fn a_rehearsal_cannot_be_resumed() {
+    let base = tempfile::tempdir().unwrap();
+    let mut node = nodes::prepare(base.path(), "node", &nodes::static_seal("07"));
+    node.configure(&json!({"seal": {"static": {"current_key": STATIC_KEY}}})).unwrap();
+    let snapshot = snapshot().with_file_name("openbao-static.snap");
+    let output = import(&node, &["--rehearsal"], &snapshot, "");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("is a rehearsal"), "{output:?}");
+    node.start().unwrap();
+    let api = node.api.with_token(STATIC_ROOT_TOKEN);
+    api.retrying(&[503]).get("sys/mounts");
+    assert_eq!(api.get("sys/seal-status")["pause_cause"], "drill");
+    let refusal = api.expect(400, "POST", "sys/resume", json!({"force": true}));
+    assert!(refusal.to_string().contains("drill or rehearsal"), "{refusal}");
+}
+
+#[test]
 fn the_static_seal_of_openbao_opens_its_snapshot() {
     let base = tempfile::tempdir().unwrap();
     let mut node = nodes::prepare(base.path(), "node", &nodes::static_seal("07"));

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use conclave_barrier::ledger::LedgerError;
 use conclave_core::testing::{Bench, code, parsed};
+use conclave_kernel::pause::Pause;
 use conclave_kernel::request::{Wrap, WrapFormat};
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Error, ErrorCode, Operation};
@@ -22,6 +23,16 @@ fn assert_clean(bench: &Bench, external: &FakeSystem) {
     bench.tend_after(60);
     assert_eq!(external.count(), 0);
     assert_eq!(code(bench.list("sys/leases/lookup")), ErrorCode::NotFound);
+}
+
+#[test]
+fn a_drill_issues_no_key_and_keeps_no_lease_for_it() {
+    let (bench, external) = external_bench();
+    let ledger = bench.barrier.ledger();
+    let drill = Pause::default().marked_as_drill(1);
+    finish(drill.store(ledger.as_ref(), ledger.view().as_ref())).unwrap();
+    assert_eq!(code(issue(&bench)), ErrorCode::InvalidRequest);
+    assert_clean(&bench, &external);
 }
 
 #[test]

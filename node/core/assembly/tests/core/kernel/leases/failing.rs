@@ -480,6 +480,20 @@ fn a_restored_copy_revokes_none_of_the_originals_leases() {
 }
 
 #[test]
+fn a_copy_previews_what_a_resume_revokes_and_rotates() {
+    let bench = bench();
+    issue_many(&bench, "db/creds/a", 2);
+    bench.write("db/rotation/a", &json!({})).unwrap();
+    set_pause(&bench, Pause::default().copied(bench.now_ms(), 1));
+    bench.tend_after(3600);
+    let preview = bench.post("sys/resume-check", &json!({"effects_only": true})).unwrap().warnings;
+    assert!(preview[0].contains("ended leases (2)"), "{preview:?}");
+    assert!(preview[1].contains("1 scheduled, 1 due now"), "{preview:?}");
+    assert_eq!(take_calls(), 0);
+    assert_eq!(bench.post("sys/resume", &json!({})).unwrap().warnings, preview);
+}
+
+#[test]
 fn a_restored_copy_revokes_and_counts_its_own_leases() {
     let bench = bench();
     issue_many(&bench, "db/creds/a", 2);

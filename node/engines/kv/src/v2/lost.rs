@@ -12,6 +12,7 @@ use prost::Message;
 use serde_json::{Value, json};
 
 use super::deleted::{self, VERSION};
+use super::events::EventType;
 use super::record::{ROW_BYTES, SecretRecord, VersionMetadata};
 
 /// Has the last version that was examined, by fork and object ID, so that a node with a longer log
@@ -23,6 +24,9 @@ const REQUEST_MS_MAX: u64 = 5_000;
 
 /// The most data that one log entry keeps. A larger version gets an entry of its own.
 const STEP_BYTES_MAX: usize = 256 << 10;
+
+/// The key of the custom metadata that blocks secrets sync.
+const SYNC_MARK: &str = "conclave-sync";
 
 /// The most deletions or lost values of one name that are read.
 const EXAMINED_MAX: usize = 32;
@@ -65,6 +69,7 @@ pub(crate) fn repair(
         return Ok(());
     }
     if is_versioned && lost.cursor.is_empty() {
+        let current = current.map(|it| keep_sync_mark(storage, lost, name, &old, it)).transpose()?;
         keep_metadata(storage, lost, name, &old, &current.unwrap_or_default())?;
     }
     keep_versions(storage, lost, name, &old, shared.as_ref())
@@ -195,6 +200,32 @@ fn same_version<'a>(
     version: &VersionMetadata,
 ) -> Option<&'a VersionMetadata> {
     record.version(version.number).filter(|it| it.created_ms == version.created_ms)
+}
+
+/// Sets the mark that keeps a secret from every sync, if only the old cluster has it and this one
+/// has not changed the metadata more often. It only restricts, so it needs no operator.
+fn keep_sync_mark(
+    storage: &mut dyn Storage,
+    lost: &mut LostRow<'_>,
+    name: &str,
+    old: &SecretRecord,
+    mut current: SecretRecord,
+) -> Result<SecretRecord, EngineError> {
+    let is_removed_here =
+        current.object_id == old.object_id && current.metadata_version > old.metadata_version;
+    if let Some(mark) = old.custom_metadata.get(SYNC_MARK)
+        && !current.custom_metadata.contains_key(SYNC_MARK)
+        && !is_removed_here
+    {
+        current.custom_metadata.insert(SYNC_MARK.into(), mark.clone());
+        current.metadata_version += 1;
+        current.store(storage, name)?;
+        EventType::MetadataPatch.emit(storage, name, current.current_version)?;
+        let text = "The old cluster marked it `conclave-sync`, so it is marked here too, and its \
+                    synced copies are deleted.";
+        lost.report(Finding::new(Severity::Critical, Status::Repaired, "restriction", name, text));
+    }
+    Ok(current)
 }
 
 fn keep_metadata(

@@ -145,6 +145,15 @@ tests:
         eval_time: 12m
         exp_samples:
           - { labels: '{alertname="ConclaveSyncFailing"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_sync_items_held{job="conclave", instance="a"}', values: 0 2x12 0 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="ConclaveSyncHeld"}', value: 1 }
   # Failing revocations raise one alert, also across a leader change.
   - interval: 1m
     input_series:

@@ -210,6 +210,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} cannot sync {{ $value }} secrets; run `conclave sync status`."
+      - alert: ConclaveSyncHeld
+        expr: max by (job) (conclave_sync_items_held) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} holds {{ $value }} synced secrets since a restore or promotion; run `conclave sync status`."
       - alert: ConclaveCallOutcomeUnknown
         expr: max by (job) (conclave_outside_calls_unknown) > 0
         for: 3m

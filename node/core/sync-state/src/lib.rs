@@ -9,6 +9,8 @@
 //! destinations/<type>/<name>                  a destination
 //! associations/<type>/<name>/<hash>           a source of that destination
 //! items/<type>/<name>/in-<region>/<hash>      a name at the destination
+//! holds/<type>/<name>/in-<region>/<hash>      a name whose copy may be newer than its source
+//! holds/<type>/<name>/review-<region>         the state of those holds in the present epoch
 //! blocks                                      what must never leave the cluster
 //! github-apps/<name>                          a GitHub App
 //! notifications/                              see [`notifications`]
@@ -17,6 +19,7 @@
 //! The crate sends nothing and reads no secret. `conclave-sync` does both.
 
 mod blocks;
+mod holds;
 pub mod notifications;
 mod records;
 pub mod store;
@@ -25,6 +28,12 @@ pub use blocks::{Block, BlockList, Blocks};
 pub use records::{
     Association, Author, Config, Deletion, Destination, DestinationId, Item, Origin, Source,
 };
+
+/// Items for the sibling crates. They are outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::holds::{Hold, Review};
+}
 
 /// The key of the custom metadata that blocks a KV secret.
 pub const BLOCK_MARK: &str = "conclave-sync";

@@ -85,6 +85,9 @@ pub fn put_destination(tx: &mut Transaction, destination: &Destination) -> Resul
 
 /// Removes a batch of the rows of a destination that has no items. Returns whether it is gone.
 pub fn remove_destination(tx: &mut Transaction, id: &DestinationId) -> Result<bool, Error> {
+    if !crate::holds::remove_some(tx, id)? {
+        return Ok(false);
+    }
     let directory = below("associations", id, &[]);
     let page = tx.scan(&directory, ROWS_MAX).map_err(errors::from_barrier)?;
     for name in &page.names {
@@ -221,11 +224,11 @@ fn item_row(id: &DestinationId, region: &str, name: &str) -> Path {
     below("items", id, &[&format!("in-{region}"), &hash(name.as_bytes())])
 }
 
-fn below(directory: &str, id: &DestinationId, rest: &[&str]) -> Path {
+pub(crate) fn below(directory: &str, id: &DestinationId, rest: &[&str]) -> Path {
     path(&[&[directory, &id.kind, &id.name], rest].concat())
 }
 
-fn hash(bytes: &[u8]) -> String {
+pub(crate) fn hash(bytes: &[u8]) -> String {
     rows::encode(digest::digest(&digest::SHA256, bytes).as_ref())
 }
 

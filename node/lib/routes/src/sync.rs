@@ -100,8 +100,8 @@ pub const SET_ASSOCIATION: Route<SetRequest, Associations> =
 /// Stops syncing a source, and deletes its copies.
 pub const REMOVE_ASSOCIATION: Route<SourceRequest, Associations> =
     Route::new(Post, "sys/sync/destinations/:type/:name/associations/remove");
-/// Starts a drift check, and retries the failed items.
-pub const RECONCILE: Route<(), ()> =
+/// Starts a drift check, retries the failed items, and on request releases the held ones.
+pub const RECONCILE: Route<ReconcileRequest, ()> =
     Route::new(Post, "sys/sync/destinations/:type/:name/reconcile");
 /// Takes over secrets that already exist at a destination.
 pub const ADOPT: Route<AdoptRequest, ()> =
@@ -151,6 +151,15 @@ pub struct SetRequest {
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(!skip_serializing_if)]
     pub secret_name_template: String,
+}
+
+/// What may happen to the copies that a restore, recovery or promotion has left ahead of their sources.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ReconcileRequest {
+    /// Overwrite, create or delete the held items, although their copies may be newer.
+    pub release_held: Option<Boolean>,
+    /// Delete the orphaned copies, which have no source in this cluster.
+    pub delete_orphaned: Option<Boolean>,
 }
 
 /// The secrets to take over.
@@ -259,7 +268,7 @@ pub const DESTINATIONS_OF_PATH: Route<(), SecretDestinations> =
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ItemsQuery {
-    /// Return only the items that are synced, pending, failed, removing or skipped.
+    /// Return only the items that are synced, pending, failed, removing, skipped, held or orphaned.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(!skip_serializing_if)]
     pub status: String,
@@ -321,8 +330,12 @@ pub enum Status {
     /// The source must have no copy: it is blocked or deleted.
     Skipped,
     Synced,
+    /// The copy has had no source since a restore or promotion. It is deleted only on request.
+    Orphaned,
     Removing,
     Pending,
+    /// The copy may be newer than its source. It changes only on request, or for a new value.
+    Held,
     Failed,
     #[default]
     #[serde(other)]
@@ -338,6 +351,10 @@ pub struct Counts {
     pub failed: usize,
     pub removing: usize,
     pub skipped: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    pub held: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    pub orphaned: usize,
 }
 
 /// The state of all destinations.
@@ -420,6 +437,8 @@ pub struct Page<T> {
 pub struct PlanRequest {
     #[serde(flatten)]
     pub change: SetRequest,
+    #[serde(flatten)]
+    pub confirmation: ReconcileRequest,
     /// Plan to remove the source, instead of setting it. Without a source, plan a purge.
     pub remove: Option<Boolean>,
     /// The `next` of the previous page.
@@ -457,6 +476,10 @@ pub enum PlanAction {
     Update,
     Delete,
     Error,
+    /// The item is held.
+    Hold,
+    /// The copy is orphaned, and stays.
+    Keep,
     /// The server never returns it. The CLI shows it for a conflict that it is about to resolve.
     Adopt,
     #[default]

@@ -1,6 +1,7 @@
-//! The private items that the tests in `node/core/assembly/tests/core/units` use.
+//! The private items that a restore and the tests in `node/core/assembly/tests/core/units` use.
 //! They are outside the compatibility promise.
 
+pub use crate::carry::carry;
 pub use crate::inventory::{Changed, Entry, Inventory};
 pub use crate::lane::queue::{Queue, Task};
 pub use crate::lane::{INSPECT, PENDING};

@@ -184,6 +184,13 @@ impl Inventory {
             || faults.any(|it| it.origin.key.is_none() || key.is_none() || it.origin.key == *key)
     }
 
+    /// Whether a user has ended the sync of a secret, by a block, a mark or the removal of its source.
+    pub(crate) fn is_withdrawn(&self, secret: &Source) -> bool {
+        let entries = secret.covering().filter_map(|source| self.entries.get(&source));
+        self.covering(secret).next().is_none()
+            || entries.flat_map(|entry| &entry.problems).any(|it| it.is_blocked)
+    }
+
     /// Returns the names under which a secret or key syncs now, with their origins. They differ
     /// from its earlier name after a change of the name template or the granularity.
     pub(crate) fn successors<'a>(

@@ -10,6 +10,7 @@
 //! - A write is recorded before it is sent, so a new leader knows every name that may have changed.
 //! - A name is written or deleted only if this destination owns it.
 //! - Nothing is deleted because its source cannot be read.
+//! - After a restore or promotion, no old value replaces a newer copy until a user allows it.
 //! - A lane keeps no value between two batches, and commits nothing while nothing changes.
 //!
 //! The crate knows no platform's API; `conclave-destinations` has those.
@@ -18,12 +19,14 @@
 mod routes;
 
 // The leader's work.
+mod carry;
 mod lane;
 mod notifications;
 mod reconciler;
 
 // What a destination should have.
 mod decision;
+mod holds;
 mod inventory;
 mod memory;
 mod naming;

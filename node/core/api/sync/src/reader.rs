@@ -25,12 +25,18 @@ pub(crate) struct Reader<'a> {
 }
 
 /// A value that a destination should have under one name.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Wanted {
     pub origin: Origin,
     pub version: u64,
     pub digest: Vec<u8>,
+    /// A keyed hash of the value alone. Unlike `digest`, it outlasts the epoch and the settings.
+    pub fingerprint: [u8; 16],
+    /// When its version was written, if the engine has versions.
+    pub written_ms: Option<u64>,
+    /// When its version expires; 0 for never.
+    pub expires_ms: u64,
     /// Why the platform cannot store the value.
     pub error: Option<String>,
 }
@@ -43,6 +49,8 @@ pub struct Problem {
     pub message: String,
     /// Whether it is a fault, so that the copies stay. Otherwise the source must have none.
     pub is_fault: bool,
+    /// Whether a block or a mark is the cause.
+    pub is_blocked: bool,
 }
 
 /// What one secret yields.
@@ -56,6 +64,8 @@ pub struct Yield {
 /// The current version of a secret, or a static role's credential.
 pub(crate) struct Secret {
     version: u64,
+    written_ms: Option<u64>,
+    expires_ms: u64,
     /// The JSON text of each value, so that numbers keep their digits.
     fields: BTreeMap<String, Box<RawValue>>,
     /// Whether its custom metadata forbids a sync.
@@ -66,7 +76,11 @@ impl Problem {
     /// Creates a problem that concerns a whole folder or secret, and not one key.
     #[doc(hidden)]
     pub fn of(source: &Source, message: String, is_fault: bool) -> Self {
-        Self { origin: Origin { secret: source.clone(), key: None }, message, is_fault }
+        Self { origin: Origin { secret: source.clone(), key: None }, message, is_fault, is_blocked: false }
+    }
+
+    fn blocked(source: &Source) -> Self {
+        Self { is_blocked: true, ..Self::of(source, BLOCKED.into(), false) }
     }
 }
 
@@ -79,14 +93,15 @@ impl Reader<'_> {
             problems: vec![Problem::of(secret, message.into(), is_fault)],
             values: Vec::new(),
         };
+        let blocked = || Yield { problems: vec![Problem::blocked(secret)], values: Vec::new() };
         if self.setup.blocks.covers(secret) {
-            return problem(BLOCKED, false);
+            return blocked();
         }
         let read = async {
             let Some(mount) = self.mount(secret)? else { return Ok(problem(NO_MOUNT, false)) };
             let mut found = Yield::default();
             match self.read(&mount, &secret.name).await? {
-                Some(read) if read.is_marked => return Ok(problem(BLOCKED, false)),
+                Some(read) if read.is_marked => return Ok(blocked()),
                 Some(read) => associations.iter().try_for_each(|association| {
                     let naming = Naming::new(self.setup, association)?;
                     self.split(&mount, &origin, &read, &naming, &mut found)
@@ -117,15 +132,23 @@ impl Reader<'_> {
             let name = match naming.name(mount, &origin) {
                 Ok(name) => name,
                 Err(message) => {
-                    found.problems.push(Problem { origin, message, is_fault: true });
+                    found.problems.push(Problem { origin, message, is_fault: true, is_blocked: false });
                     continue;
                 }
             };
             let (form, text) = ([u8::from(value.is_object)], value.text.as_bytes());
             let digest = setup::hash(self.kernel, &[&self.setup.settings_hash, &form, text]);
             let error = self.setup.platform.check_value(&value).err();
-            let wanted =
-                Wanted { origin, version: secret.version, digest: digest[..16].into(), error };
+            let fingerprint = setup::hash(self.kernel, &[&form, text]);
+            let wanted = Wanted {
+                origin,
+                version: secret.version,
+                digest: digest[..16].into(),
+                fingerprint: std::array::from_fn(|at| fingerprint[at]),
+                written_ms: secret.written_ms,
+                expires_ms: secret.expires_ms,
+                error,
+            };
             // Two associations may cover one secret in the same way.
             if !found.values[..earlier]
                 .iter()
@@ -151,7 +174,7 @@ impl Reader<'_> {
         }
         let fault = |error: Error| Problem::of(folder, error.message, true);
         if self.setup.blocks.covers(folder) {
-            return Err(Problem::of(folder, BLOCKED.into(), false));
+            return Err(Problem::blocked(folder));
         }
         let mount = self.mount(folder).map_err(fault)?;
         let mount = mount.ok_or_else(|| Problem::of(folder, NO_MOUNT.into(), false))?;
@@ -190,6 +213,8 @@ impl Reader<'_> {
         #[derive(Deserialize)]
         struct Metadata {
             version: u64,
+            created_time: Option<String>,
+            deletion_time: Option<String>,
             custom_metadata: Option<BTreeMap<String, String>>,
         }
         let path = read_path(self.kernel, mount, name);
@@ -201,13 +226,15 @@ impl Reader<'_> {
             let Version { data: fields, metadata } = parse(&data)?;
             // Any value counts, so that a misspelled `never` does not let the secret out.
             let is_marked = metadata.custom_metadata.is_some_and(|it| it.contains_key(BLOCK_MARK));
-            return Ok(Some(Secret { version: metadata.version, fields, is_marked }));
+            let (version, written_ms) = (metadata.version, parse_time(metadata.created_time));
+            let expires_ms = parse_time(metadata.deletion_time).unwrap_or(0);
+            return Ok(Some(Secret { version, written_ms, expires_ms, fields, is_marked }));
         }
         let mut fields: BTreeMap<String, _> = parse(&data)?;
         if !stores_secrets(self.kernel, mount) {
             fields.retain(|name, _| !SCHEDULE_FIELDS.contains(&name.as_str()));
         }
-        Ok(Some(Secret { version: 0, fields, is_marked: false }))
+        Ok(Some(Secret { version: 0, written_ms: None, expires_ms: 0, fields, is_marked: false }))
     }
 
     /// Sends a read or a scan to the mount's engine. Returns the response's data and whether a list
@@ -302,6 +329,12 @@ pub(crate) fn is_versioned(kernel: &Kernel, mount: &MountRecord) -> bool {
 /// Parses an engine's response. The error quotes nothing, because the data is secret.
 fn parse<'a, T: Deserialize<'a>>(data: &'a [u8]) -> Result<T, Error> {
     serde_json::from_slice(data).map_err(|_| unexpected())
+}
+
+/// Parses an RFC 3339 time into Unix milliseconds. An empty text gives `None`.
+fn parse_time(text: Option<String>) -> Option<u64> {
+    let text = text.filter(|text| !text.is_empty())?;
+    text.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()
 }
 
 fn unexpected() -> Error {

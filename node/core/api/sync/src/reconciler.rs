@@ -170,18 +170,18 @@ impl State {
 
     fn start_lanes(&self, kernel: &Arc<Kernel>) {
         let mut total = Progress::default();
-        let mut failed = BTreeMap::<_, usize>::new();
+        let mut troubled = BTreeMap::<_, Progress>::new();
         for (id, namespace) in &self.namespaces {
             for ((destination, _), slot) in &namespace.slots {
                 let progress = lock(slot).progress;
-                if progress.failed > 0 {
-                    *failed.entry((*id, destination.clone())).or_default() += progress.failed;
+                if progress.failed > 0 || progress.held > 0 {
+                    troubled.entry((*id, destination.clone())).or_default().add(&progress);
                 }
                 total.add(&progress);
             }
         }
         publish(&total);
-        self.notifications.set_failed_syncs(failed);
+        self.notifications.set_troubled_syncs(troubled);
         let now = kernel.ports.clock.monotonic();
         for shared in self.slots() {
             let mut slot = lock(shared);
@@ -288,6 +288,8 @@ fn publish(total: &Progress) {
     metrics::gauge!("conclave_sync_items").set(total.items as f64);
     metrics::gauge!("conclave_sync_items_pending").set(total.pending as f64);
     metrics::gauge!("conclave_sync_items_failed").set(total.failed as f64);
+    metrics::gauge!("conclave_sync_items_held").set(total.held as f64);
+    metrics::gauge!("conclave_sync_items_orphaned").set(total.orphaned as f64);
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -8,7 +8,7 @@ use conclave_destinations::{Credentials, GitHubApp, Host, Options, Platform, Ses
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::namespaces::{self, NamespaceRecord};
 use conclave_kernel::pause::Pause;
-use conclave_kernel::{Error, Kernel, rows};
+use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
 use conclave_provider::decode;
 use conclave_sync_state::{Blocks, Destination, DestinationId, Item, store};
 use futures::future::BoxFuture;
@@ -29,6 +29,29 @@ pub(crate) struct Setup {
     /// A hash of the settings that can change how a value is stored, and of the epoch: a restored
     /// record does not know what was sent after the backup.
     pub(crate) settings_hash: [u8; 32],
+    pub(crate) epoch: Epoch,
+}
+
+/// The time since the last restore, recovery or forced promotion.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Epoch {
+    pub(crate) number: u64,
+    pub(crate) began_ms: u64,
+}
+
+impl Epoch {
+    fn of(tx: &Transaction) -> Result<Self, Error> {
+        let mut epoch = Self { number: tx.view().epoch(), began_ms: 0 };
+        if !epoch.is_first() {
+            epoch.began_ms = tx.view().epoch_began_ms().map_err(errors::from_ledger)?;
+        }
+        Ok(epoch)
+    }
+
+    /// Whether the cluster has never gone back to an earlier state.
+    pub(crate) fn is_first(self) -> bool {
+        self.number <= 1
+    }
 }
 
 impl Setup {
@@ -52,11 +75,13 @@ impl Setup {
         let options: Options = decode(&destination.options)?;
         let stored_as = json!([shown, options.custom_tags, options.tags_to_remove]).to_string();
         let [a, b, c, d, e, f, g, h, ..] = hash(kernel, &[destination.address.as_bytes()]);
+        let epoch = Epoch::of(tx)?;
         Ok(Self {
             namespace: namespace_of(kernel, tx)?,
             blocks: Blocks::load(kernel, tx)?,
             address: u64::from_be_bytes([a, b, c, d, e, f, g, h]),
-            settings_hash: hash(kernel, &[stored_as.as_bytes(), &tx.view().epoch().to_be_bytes()]),
+            settings_hash: hash(kernel, &[stored_as.as_bytes(), &epoch.number.to_be_bytes()]),
+            epoch,
             destination,
             platform,
             shown,
@@ -68,12 +93,23 @@ impl Setup {
         &self.destination.id
     }
 
-    /// Whether two versions of a destination have the same settings, options, blocks and deletion
-    /// state. If not, what a lane has derived from the older one is out of date.
+    /// Whether two versions of a destination have the same settings, options, blocks, deletion
+    /// state and epoch. If not, what a lane has derived from the older one is out of date.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let (own, others) = (&self.destination, &other.destination);
-        (&own.settings, &own.options, own.deletion, &self.blocks)
-            == (&others.settings, &others.options, others.deletion, &other.blocks)
+        (&own.settings, &own.options, own.deletion, &self.blocks, self.epoch)
+            == (&others.settings, &others.options, others.deletion, &other.blocks, other.epoch)
+    }
+
+    /// Whether the transaction's version of the destination [is like](Self::is_like) this one.
+    pub(crate) fn is_unchanged(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<bool, Error> {
+        Ok(Self::load(kernel, tx, self.id())?.is_some_and(|new| new.is_like(self)))
+    }
+
+    /// Fails unless the destination [is unchanged](Self::is_unchanged), so that its lane starts again.
+    pub(crate) fn require_unchanged(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<(), Error> {
+        let changed = || Error::new(ErrorCode::Unavailable, "the destination has changed");
+        self.is_unchanged(kernel, tx)?.then_some(()).ok_or_else(changed)
     }
 
     /// Returns the record of `name` for the destination's present address. A record that is

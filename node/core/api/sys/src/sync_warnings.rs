@@ -20,7 +20,7 @@ pub(crate) fn of_deletion(kernel: &Kernel, namespace: NamespaceId) -> Option<Str
     })
 }
 
-/// The values of a backup may be older than those at the destinations.
+/// The values of a backup may be older than those at the destinations, so their syncs hold them.
 pub(crate) fn of_restore(kernel: &Kernel) -> Result<Option<String>, Error> {
     let (tx, mut count) = (&mut kernel.transaction(), 0);
     if store::config(tx)?.disabled {
@@ -38,8 +38,8 @@ pub(crate) fn of_restore(kernel: &Kernel) -> Result<Option<String>, Error> {
     let noun = if count == 1 { "destination" } else { "destinations" };
     Ok((count > 0).then(|| {
         format!(
-            "a resume sends the restored values, which may be outdated, to {count} sync {noun}; \
-             `disabled` in sys/sync/config holds them"
+            "a resume continues the sync to {count} {noun}; items whose copies may be newer than \
+             the restored values are held until you confirm `conclave sync reconcile`"
         )
     }))
 }

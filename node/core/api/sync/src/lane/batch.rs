@@ -1,7 +1,7 @@
 //! Brings a few names up to date.
 //!
 //! 1. Read their sources and records.
-//! 2. Inspect them at the platform, and decide.
+//! 2. Inspect them at the platform, and decide. A held name ends here.
 //! 3. Commit the intended requests. A deposed leader or a paused cluster fails here.
 //! 4. Audit and send them.
 //! 5. Commit the results.
@@ -14,6 +14,7 @@ use conclave_barrier::Transaction;
 use conclave_destinations::{Error as Failure, Seen, Store, Value};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel};
+use conclave_sync_state::internal::Hold;
 use conclave_sync_state::{Item, store};
 use futures::future::join_all;
 
@@ -21,16 +22,23 @@ use super::queue::Task;
 use super::rate_limit::{self, TOLERATED_FAILURES};
 use super::{Lane, PENDING, trail};
 use crate::decision::{self, Action};
+use crate::holds::{self, Held, Holds};
 use crate::inventory::Changed;
 use crate::reader::{Reader, Wanted};
 use crate::setup::{self, Setup};
 
 /// One name on its way through a batch.
+#[derive(Default)]
 struct Attempt {
     task: Task,
     /// The row as it was last read or committed.
     stored: Option<Item>,
     item: Item,
+    /// The name's hold as it was last read or committed, and as it is to be stored.
+    stored_hold: Option<Hold>,
+    hold: Option<Hold>,
+    /// The hold, if it stands against the change that the name needs.
+    held: Option<Held>,
     /// `None` if the name is to be deleted.
     wanted: Option<(Wanted, Value)>,
     /// What the inspection found, if a request is to follow.
@@ -91,8 +99,7 @@ impl Lane {
             let item = reader.setup.item(&name, stored.as_ref());
             secrets.extend(self.inventory.holder(&item).map(|it| it.origin.secret.clone()));
             secrets.extend(item.is_claimed.then(|| item.origin.secret.clone()));
-            let (wanted, request, failure, is_overtaken) = Default::default();
-            batch.push(Attempt { task, stored, item, wanted, request, failure, is_overtaken });
+            batch.push(Attempt { task, stored, item, ..Attempt::default() });
         }
         let (mut values, mut changed) = (BTreeMap::new(), Changed::new());
         for secret in &secrets {
@@ -101,13 +108,14 @@ impl Lane {
                 read.into_iter().filter(|it| batch.iter().any(|one| one.item.name == it.0));
             values.extend(needed.map(|(name, it, value)| ((name, it.origin, it.digest), value)));
         }
+        self.load_holds(reader, tx, &mut batch)?;
         let mut last_copies = BTreeSet::new();
-        for Attempt { item, .. } in &batch {
-            if self.is_last_copy(reader.setup, tx, item)? {
+        for Attempt { item, held, .. } in &batch {
+            if held.is_none() && self.is_last_copy(reader.setup, tx, item)? {
                 last_copies.insert(item.name.clone());
             }
         }
-        batch.retain_mut(|Attempt { task, stored, item, wanted, .. }| {
+        batch.retain_mut(|Attempt { task, stored, item, wanted, held, .. }| {
             changed.remove(&item.name);
             if last_copies.contains(&item.name) {
                 self.queue.add(&item.name, PENDING, now + RENAME_POLL);
@@ -131,6 +139,7 @@ impl Lane {
             let is_idle = decision::is_settled(item, holder.map_or(&[], |it| &it.digest))
                 && holder.is_none_or(|it| it.origin == item.origin)
                 && !task.inspects
+                && held.is_none()
                 && !decision::is_doubt_due(item, reader.now_ms);
             if is_idle && item.doubt_until_ms != 0 {
                 self.queue.add(&item.name, Task::default(), now + doubt_left(item, reader.now_ms));
@@ -139,6 +148,24 @@ impl Lane {
         });
         changed.iter().for_each(|name| self.queue.hurry(name, PENDING, now));
         Ok(batch)
+    }
+
+    /// Gives each attempt its hold, and notes which of the names wait for a user.
+    fn load_holds(
+        &mut self,
+        reader: &Reader<'_>,
+        tx: &mut Transaction,
+        batch: &mut [Attempt],
+    ) -> Result<(), Error> {
+        let names = batch.iter().map(|it| it.item.name.as_str());
+        let holds = Holds::of_names(tx, reader.setup, &self.region, names)?;
+        for Attempt { item, stored_hold, hold, held, .. } in batch {
+            *stored_hold = holds.rows().get(&item.name).cloned();
+            hold.clone_from(stored_hold);
+            *held = holds.against(reader, &self.inventory, item);
+            self.waiting.set(&item.name, held.as_ref().and_then(Held::verified));
+        }
+        Ok(())
     }
 
     /// Whether deleting this copy must wait: the secret now syncs under new names, and one of them
@@ -176,16 +203,18 @@ impl Lane {
             attempt.note_failure(self.rate_limit.is_failing(), setup);
         }
         let is_due = |it: &Attempt| {
-            !it.is_overtaken && (it.request.is_some() || it.row() != it.stored.as_ref())
+            let is_changed = it.row() != it.stored.as_ref() || it.hold != it.stored_hold;
+            !it.is_overtaken && (it.request.is_some() || is_changed)
         };
         if !batch.iter().any(is_due) {
             return Ok(());
         }
         let accepted = update(&kernel.barrier, |tx, _| {
             kernel.enter(tx, self.namespace)?;
-            let is_stopped = is_before
-                && (setup::hold(kernel, tx)?.is_some()
-                    || Setup::load(kernel, tx, &self.id)?.is_none_or(|new| !new.is_like(setup)));
+            let is_stopped = match is_before {
+                true => setup::hold(kernel, tx)?.is_some() || !setup.is_unchanged(kernel, tx)?,
+                false => tx.view().epoch() != setup.epoch.number,
+            };
             let mut accepted = Vec::new();
             for attempt in &*batch {
                 let name = attempt.item.name.as_str();
@@ -195,6 +224,9 @@ impl Lane {
                 if is_valid && attempt.row() != attempt.stored.as_ref() {
                     store::put_item(tx, &self.id, (&self.region, name), attempt.row())?;
                 }
+                if is_valid && attempt.hold != attempt.stored_hold {
+                    Hold::put(tx, &self.id, (&self.region, name), attempt.hold.as_ref())?;
+                }
                 accepted.push(is_valid);
             }
             Ok(accepted)
@@ -202,6 +234,7 @@ impl Lane {
         let accepted = accepted.await?;
         for (attempt, is_accepted) in batch.iter_mut().zip(accepted) {
             (attempt.stored, attempt.is_overtaken) = (attempt.row().cloned(), !is_accepted);
+            attempt.stored_hold.clone_from(&attempt.hold);
         }
         Ok(())
     }
@@ -216,7 +249,8 @@ impl Lane {
             // The credentials may have expired.
             self.session = None;
         }
-        for Attempt { task, item, failure, is_overtaken, .. } in batch {
+        for Attempt { task, item, held, failure, is_overtaken, .. } in batch {
+            self.waiting.set(&item.name, held.as_ref().and_then(Held::verified));
             let is_awaited = task.is_awaited && item.error.is_empty();
             let retry = Task { inspects: true, is_awaited, failures: task.failures + 1, ..*task };
             let (task, delay) = match failure {
@@ -271,8 +305,18 @@ impl Attempt {
             Ok(seen) => seen,
             Err(failure) => return self.failure = Some(failure),
         };
-        let action = decision::decide(&self.item, &digest, &seen, now_ms);
+        let held = self.held.take();
+        let action = holds::decide(&self.item, &digest, &seen, held.is_some(), now_ms);
         decision::review_doubt(&mut self.item, now_ms);
+        if let Some(mut held) = held.filter(|_| matches!(action, Action::Write | Action::Delete)) {
+            self.hold = None;
+            if held.is_needed(&self.item, &seen) {
+                held.hold.is_verified = true;
+                (self.item.error, self.item.error_status) = (String::new(), 0);
+                (self.hold, self.held) = (Some(held.hold.clone()), Some(held));
+                return;
+            }
+        }
         match action {
             Action::None => {
                 let stamp =
@@ -316,6 +360,8 @@ impl Attempt {
             self.item.version = self.wanted.as_ref().map_or(0, |(wanted, _)| wanted.version);
         }
         decision::confirm(&mut self.item, &digest, stamp, now_ms);
+        // After a deletion, the hold still keeps the old value from being written again.
+        self.hold = self.hold.take().filter(|_| digest.is_empty());
     }
 
     /// Stores the attempt's failure in the record, unless it is an outage that may still be

@@ -11,7 +11,7 @@ use conclave_sync_state::store;
 use futures::channel::oneshot;
 use futures::future::{Either, select};
 
-use super::without_value;
+use super::{orphans, without_value};
 use crate::setup::{self, Setup};
 
 /// Receives the names to inspect. Dropping it ends the check.
@@ -30,11 +30,15 @@ pub(super) fn start(kernel: &Arc<Kernel>, setup: Arc<Setup>, region: String) -> 
 }
 
 /// Returns the names that may have drifted: the platform does not list them, or lists another
-/// version than their record has. If the list fails, that is all names.
+/// version than their record has. If the list fails, that is all names. The first list of an epoch
+/// is also searched for orphans.
 async fn suspects(kernel: &Arc<Kernel>, setup: &Setup, region: &str) -> Result<Vec<String>, Error> {
     let listed = match list(kernel, setup, region).await {
-        Ok(Some(listed)) => listed,
-        Ok(None) => return Ok(Vec::new()),
+        Ok(listed) => {
+            orphans::search(kernel, setup, region, listed.as_deref().unwrap_or_default()).await?;
+            let Some(listed) = listed else { return Ok(Vec::new()) };
+            listed
+        }
         // The inspections also report a failure of the whole destination.
         Err(failure) => {
             let (namespace, destination) = (&setup.namespace.path, setup.id().to_string());

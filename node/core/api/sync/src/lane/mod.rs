@@ -6,6 +6,8 @@
 
 mod batch;
 mod drift;
+mod orphans;
+mod review;
 mod trail;
 
 pub(crate) mod queue;
@@ -21,16 +23,19 @@ use conclave_destinations::{Session, Store};
 use conclave_kernel::events::WatchEvent;
 use conclave_kernel::transaction::{self, ROWS_MAX, update};
 use conclave_kernel::{Error, Kernel};
-use conclave_sync_state::{Deletion, Destination, DestinationId, Source, store};
+use conclave_sync_state::internal::Review;
+use conclave_sync_state::{Deletion, Destination, DestinationId, Item, Source, store};
 use futures::future::BoxFuture;
 
 use crate::decision;
+use crate::holds::{Held, Holds};
 use crate::inventory::{Changed, Inventory};
 use crate::memory::Usage;
 use crate::reader::{self, Reader};
 use crate::scan::Scan;
 use crate::setup::{self, Setup};
 use queue::{Queue, Task};
+use review::Waiting;
 
 pub(crate) use rate_limit::{RateLimit, is_outage};
 pub(crate) use trail::without_value;
@@ -44,6 +49,9 @@ pub(crate) struct Lane {
     setup: Option<Arc<Setup>>,
     inventory: Inventory,
     queue: Queue,
+    /// The review that the queue and `waiting` reflect.
+    review: Option<Review>,
+    waiting: Waiting,
     rate_limit: RateLimit,
     /// The open store, and when to open it again.
     session: Option<(Session, Duration)>,
@@ -96,6 +104,8 @@ impl Lane {
             setup: None,
             inventory: Inventory::new(usage),
             queue: Queue::default(),
+            review: None,
+            waiting: Waiting::default(),
             rate_limit: RateLimit::default(),
             session: None,
             scan: None,
@@ -130,9 +140,16 @@ impl Lane {
         };
         let reader = Reader { kernel, setup: &setup, now_ms };
         self.follow(&reader, setup.clone(), now).await?;
+        // This also runs on a paused cluster, so that later writes count as new.
+        if hold.is_none() || !kernel.is_disk_full() {
+            self.follow_review(&reader, now).await?;
+        }
         let mut changed = Changed::new();
         for secret in &secrets {
-            self.inventory.refresh(&reader, secret, &mut changed).await;
+            let values = self.inventory.refresh(&reader, secret, &mut changed).await;
+            // A new version ends a hold even if it has the same value.
+            let names = values.into_iter().map(|(name, ..)| name);
+            changed.extend(names.filter(|name| self.waiting.held.contains(name)));
             conclave_ports::yield_once().await;
         }
         changed.iter().for_each(|name| self.queue.hurry(name, PENDING, now));
@@ -146,6 +163,8 @@ impl Lane {
             items: self.inventory.names().len(),
             pending: self.queue.pending,
             failed: self.inventory.faults() + self.queue.failing,
+            held: self.waiting.held.len(),
+            orphaned: self.waiting.orphaned.len(),
         };
         Ok(self.progress)
     }
@@ -205,7 +224,7 @@ impl Lane {
         }
         if is_changed {
             // A removed association may have been the reason to keep a name.
-            self.queue_unsettled(reader.kernel, &setup, now)?;
+            self.queue_unsettled(reader, now)?;
         }
         if old.is_none() {
             let took = reader.kernel.ports.clock.monotonic().saturating_sub(now);
@@ -220,6 +239,9 @@ impl Lane {
         {
             self.begun_check = Some(destination.checks);
             self.rate_limit = RateLimit::default();
+            if self.review.is_some_and(|it| !it.is_searched) {
+                self.next_check = Duration::ZERO;
+            }
             let items = store::items(
                 &mut setup::newest(reader.kernel, self.namespace)?,
                 &self.id,
@@ -253,35 +275,39 @@ impl Lane {
         scan.unwanted.iter().for_each(|name| self.queue.wake(name, PENDING, now));
         // An event may have made the next scan due meanwhile.
         self.next_scan = self.next_scan.min(now + scan_interval(scan.took));
-        self.queue_unsettled(reader.kernel, reader.setup, now)
+        self.queue_unsettled(reader, now)
     }
 
-    /// Queues every name whose record differs from the inventory.
-    fn queue_unsettled(
-        &mut self,
-        kernel: &Kernel,
-        setup: &Setup,
-        now: Duration,
-    ) -> Result<(), Error> {
-        let items =
-            store::items(&mut setup::newest(kernel, self.namespace)?, &self.id, &self.region)?;
+    /// Queues every name whose record differs from the inventory, unless it waits for a user.
+    fn queue_unsettled(&mut self, reader: &Reader<'_>, now: Duration) -> Result<(), Error> {
+        let (setup, tx) = (reader.setup, &mut setup::newest(reader.kernel, self.namespace)?);
+        let items = store::items(tx, &self.id, &self.region)?;
+        let holds = Holds::load(tx, setup, &self.region)?;
         let mut unrecorded = BTreeSet::from_iter(self.inventory.names().keys());
+        self.waiting = Waiting::default();
         for stored in &items {
-            let item = setup.item(&stored.name, Some(stored));
-            unrecorded.remove(&item.name);
-            let task = match self.inventory.holder(&item) {
-                Some(wanted) if wanted.error.is_some() => continue,
-                Some(wanted) if !decision::is_settled(&item, &wanted.digest) => PENDING,
-                Some(wanted) if item.doubt_until_ms == 0 && item.origin == wanted.origin => {
+            unrecorded.remove(&stored.name);
+        }
+        let recorded = items.iter().map(|it| setup.item(&it.name, Some(it)));
+        for item in recorded.chain(unrecorded.iter().map(|name| setup.item(name, None))) {
+            let held = holds.against(reader, &self.inventory, &item);
+            let task = match (self.inventory.holder(&item), held.as_ref().map(Held::verified)) {
+                (Some(wanted), _) if wanted.error.is_some() => continue,
+                (_, Some(Some(status))) if item.error.is_empty() => {
+                    self.waiting.set(&item.name, Some(status));
                     continue;
                 }
-                None if self.inventory.keeps(&item) => continue,
-                None if !decision::is_settled(&item, &[]) => PENDING,
+                (_, Some(_)) => PENDING,
+                (Some(wanted), _) if !decision::is_settled(&item, &wanted.digest) => PENDING,
+                (Some(wanted), _) if item.doubt_until_ms == 0 && item.origin == wanted.origin => {
+                    continue;
+                }
+                (None, _) if self.inventory.keeps(&item) => continue,
+                (None, _) if !decision::is_settled(&item, &[]) => PENDING,
                 _ => Task::default(),
             };
             self.queue.add(&item.name, task, now);
         }
-        unrecorded.iter().for_each(|name| self.queue.add(name, PENDING, now));
         Ok(())
     }
 
@@ -330,7 +356,8 @@ impl Lane {
             let interval = setup.options.drift_interval.or(DRIFT_INTERVAL_S);
             self.next_check = now.saturating_add(Duration::from_secs(interval));
             let tx = &mut setup::newest(kernel, self.namespace)?;
-            if store::used_regions(tx, &self.id)?.contains(&self.region) {
+            let is_searched = self.review.is_none_or(|it| it.is_searched);
+            if !is_searched || store::used_regions(tx, &self.id)?.contains(&self.region) {
                 self.check = Some(drift::start(kernel, setup.clone(), self.region.clone()));
             }
         }
@@ -401,7 +428,10 @@ impl Lane {
                 return Ok(!store::remove_destination(tx, &self.id)?);
             }
             let items = store::items(tx, &self.id, &self.region)?;
-            for item in items.iter().take(ROWS_MAX).filter(|_| deletion == Deletion::Abandon) {
+            let stays = |item: &&Item| {
+                deletion == Deletion::Abandon || self.waiting.orphaned.contains(&item.name)
+            };
+            for item in items.iter().filter(stays).take(ROWS_MAX) {
                 store::put_item(tx, &self.id, (&self.region, &item.name), None)?;
             }
             Ok(!tx.is_empty())

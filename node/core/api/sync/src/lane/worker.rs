@@ -39,6 +39,8 @@ pub(crate) struct Progress {
     pub(crate) items: usize,
     pub(crate) pending: usize,
     pub(crate) failed: usize,
+    pub(crate) held: usize,
+    pub(crate) orphaned: usize,
 }
 
 impl News {
@@ -56,5 +58,7 @@ impl Progress {
         self.items += other.items;
         self.pending += other.pending;
         self.failed += other.failed;
+        self.held += other.held;
+        self.orphaned += other.orphaned;
     }
 }

@@ -18,6 +18,7 @@ use futures::lock::Mutex as AsyncMutex;
 
 use super::conditions::{Findings, Found};
 use super::message::Kind;
+use crate::lane::Progress;
 use crate::setup;
 
 /// The scans of one channel.
@@ -35,14 +36,14 @@ pub(super) struct Survey {
 /// What all channels of a leader share.
 #[derive(Default)]
 pub(crate) struct Shared {
-    /// The destinations that have failed items, with their number.
-    failed_syncs: Mutex<FailedSyncs>,
+    /// The destinations that have failed or held items, with their numbers.
+    troubled_syncs: Mutex<TroubledSyncs>,
     jobs: AsyncMutex<FailingJobs>,
     /// Admits one search for expiries at a time.
     expiry_slot: AsyncMutex<()>,
 }
 
-type FailedSyncs = BTreeMap<(NamespaceId, DestinationId), usize>;
+type TroubledSyncs = BTreeMap<(NamespaceId, DestinationId), Progress>;
 
 /// The jobs of all namespaces are in one directory, so one scan serves every channel.
 #[derive(Default)]
@@ -53,8 +54,8 @@ struct FailingJobs {
 }
 
 impl Shared {
-    pub(crate) fn set_failed_syncs(&self, failed: FailedSyncs) {
-        *self.failed_syncs.lock().unwrap_or_else(PoisonError::into_inner) = failed;
+    pub(crate) fn set_troubled_syncs(&self, troubled: TroubledSyncs) {
+        *self.troubled_syncs.lock().unwrap_or_else(PoisonError::into_inner) = troubled;
     }
 }
 
@@ -192,11 +193,20 @@ impl Survey {
     fn syncs(&self, kernel: &Kernel, age: Duration) -> Found {
         let mut found = Found::default();
         found.is_partial = age < LANE_START_MAX;
-        let failed = self.shared.failed_syncs.lock().unwrap_or_else(PoisonError::into_inner);
-        for ((_, id), count) in failed.iter().filter(|((of, _), _)| *of == self.namespace) {
+        let troubled = self.shared.troubled_syncs.lock().unwrap_or_else(PoisonError::into_inner);
+        for ((_, id), Progress { failed, held, .. }) in troubled.iter().filter(|((of, _), _)| *of == self.namespace) {
             let name = id.to_string();
-            let detail = format!("failed items: {count}; see `conclave sync status {name}`");
-            found.add(kernel, &[name.as_bytes()], Kind::Sync.notice("failing", &name, &detail));
+            if *failed > 0 {
+                let detail = format!("failed items: {failed}; see `conclave sync status {name}`");
+                found.add(kernel, &[name.as_bytes()], Kind::Sync.notice("failing", &name, &detail));
+            }
+            if *held > 0 {
+                let detail = format!(
+                    "items whose copies may be newer: {held}; see `conclave sync reconcile {name}`"
+                );
+                let notice = Kind::Sync.notice("waiting", &name, &detail);
+                found.add(kernel, &[name.as_bytes(), b"held"], notice);
+            }
         }
         found
     }

@@ -16,7 +16,7 @@ use conclave_sync_state::{Association, Item, Source, store};
 use super::report::{self, Line, Report};
 use super::source::{self, Located};
 use super::status::vault_status;
-use super::{author, reader, requested, requested_in_use, time};
+use super::{author, reader, reconcile, requested, requested_in_use, time};
 use crate::naming::Naming;
 use crate::reader::{BLOCKED, stores_secrets};
 use crate::setup::{self, Setup};
@@ -65,14 +65,6 @@ pub(super) fn remove(
     Ok(Data::new(&data)?.with_warnings(held(cx)?))
 }
 
-pub(super) fn reconcile(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
-    let mut destination = requested(cx)?.destination;
-    destination.checks += 1;
-    destination.unchecked.clone_from(&destination.regions);
-    store::put_destination(cx.tx, &destination)?;
-    Ok(Data::empty().with_warnings(held(cx)?))
-}
-
 pub(super) async fn adopt(cx: &mut Context<'_>, body: AdoptRequest) -> Result<Data<()>, Error> {
     let (setup, names) = (requested_in_use(cx)?, body.names.0);
     let names_max = ADOPTIONS_MAX / setup.destination.regions.len().max(1);
@@ -92,7 +84,8 @@ pub(super) async fn adopt(cx: &mut Context<'_>, body: AdoptRequest) -> Result<Da
             store::put_item(cx.tx, setup.id(), (region, &name), Some(&item))?;
         }
     }
-    reconcile(cx)
+    reconcile::request_check(cx, &setup)?;
+    Ok(Data::empty().with_warnings(held(cx)?))
 }
 
 /// Validates a request to sync a source, and returns the association to store. Fails if the caller

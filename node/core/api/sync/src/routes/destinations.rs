@@ -16,7 +16,8 @@ use conclave_sync_state::{Association, Deletion, Destination, DestinationId, sto
 use prost::Message;
 use serde_json::{Map, Value, json};
 
-use super::{associations, author, check_name, key_list, requested, requested_id, source, time};
+use super::{associations, author, check_name, key_list, reconcile, requested, requested_id, source, time};
+use crate::holds;
 use crate::lane::{DRIFT_INTERVAL_S, without_value};
 use crate::naming::Naming;
 use crate::setup::{self, Setup};
@@ -121,6 +122,12 @@ async fn accept(
     let associations = store::associations(cx.tx, setup.id())?;
     source::check_all_readable(cx, associations).await?;
     store::put_destination(cx.tx, &setup.destination)?;
+    if !setup.epoch.is_first() {
+        let known = store::regions(cx.tx, old)?;
+        for region in setup.destination.regions.iter().filter(|it| !known.contains(it)) {
+            holds::cleared(&setup).store(cx.tx, setup.id(), region)?;
+        }
+    }
 
     let mut warnings = associations::held(cx)?;
     if warnings.is_empty() {
@@ -155,6 +162,11 @@ pub(super) async fn delete(cx: &mut Context<'_>, query: DeleteRequest) -> Result
     let (kernel, namespace, id) = (cx.kernel, cx.tx.namespace(), requested_id(cx)?);
     let is_set = |flag: Option<Boolean>| flag.is_some_and(|flag| flag.0);
     let (purges, abandons) = (is_set(query.purge), is_set(query.force_delete));
+    // A destination with damaged settings must remain deletable.
+    let left = match Setup::load(kernel, cx.tx, &id).ok().flatten().filter(|_| !abandons) {
+        Some(setup) => reconcile::left_by_purge(cx, &setup).await?,
+        None => Vec::new(),
+    };
     cx.progress.begin();
     let mut is_gone = update(&kernel.barrier, |tx, now_ms| {
         kernel.enter(tx, namespace)?;
@@ -184,7 +196,7 @@ pub(super) async fn delete(cx: &mut Context<'_>, query: DeleteRequest) -> Result
         is_gone = store::destination(&mut setup::newest(kernel, namespace)?, &id)?.is_none();
     }
     warnings.push(format!("the deletion has not finished; see `conclave sync status {id}`"));
-    Ok(Data::empty().with_warnings(if is_gone { Vec::new() } else { warnings }))
+    Ok(Data::empty().with_warnings(left).with_warnings(if is_gone { Vec::new() } else { warnings }))
 }
 
 fn view(cx: &Context<'_>, setup: &Setup) -> Result<Data<sync::Destination>, Error> {

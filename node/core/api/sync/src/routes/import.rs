@@ -15,6 +15,7 @@ use serde_json::value::RawValue;
 
 use super::source::Located;
 use super::{reader, requested_in_use, unreachable};
+use crate::holds::Holds;
 use crate::lane::{is_outage, without_value};
 use crate::reader::{Reader, is_versioned, read_path, stores_secrets};
 use crate::setup;
@@ -118,11 +119,16 @@ impl Import<'_> {
     }
 
     /// Whether the destination has a record of `name`. A destination that was deleted and created
-    /// again has none, so it can import the copies that it left behind.
+    /// again has none, so it can import the copies that it left behind. A held or orphaned copy
+    /// does not count, because the cluster lacks its value.
     fn has_item(&self, name: &str) -> bool {
         let Reader { kernel, setup, .. } = self.reader;
         let tx = setup.namespace.id().and_then(|namespace| setup::newest(kernel, namespace));
-        let item = tx.and_then(|mut tx| store::item(&mut tx, setup.id(), self.region, name));
+        let item = tx.and_then(|mut tx| {
+            let holds = Holds::of_names(&mut tx, setup, self.region, [name])?;
+            let is_held = holds.rows().values().any(|it| it.is_verified);
+            Ok(store::item(&mut tx, setup.id(), self.region, name)?.filter(|_| !is_held))
+        });
         !matches!(item, Ok(None))
     }
 

@@ -6,6 +6,7 @@ mod channels;
 mod destinations;
 mod import;
 mod plan;
+mod reconcile;
 mod settings;
 mod status;
 
@@ -83,7 +84,7 @@ fn of_destinations() -> Vec<Endpoint> {
         typed(sync::PLAN, "Show what a sync would change.", plan::plan)
             .does(on(SHOWS))
             .cluster_action(),
-        typed(sync::RECONCILE, "Repair drift and retry now.", associations::reconcile)
+        typed(sync::RECONCILE, "Repair drift and retry now, or release held items.", reconcile::reconcile)
             .does(on(ROUTINE)),
         typed(sync::ADOPT, "Take over secrets that exist at a destination.", associations::adopt)
             .does(on(CHANGES))

@@ -14,6 +14,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use super::report::{self, Line, Report};
 use super::{associations, reader, requested, source};
 use crate::decision::{self, Action};
+use crate::holds;
 use crate::lane::{is_outage, without_value};
 use crate::reader::Reader;
 use crate::setup;
@@ -38,7 +39,7 @@ pub(super) async fn plan(
             all.push(new);
         }
     }
-    let report = Report::with(cx, &setup, all).await?;
+    let report = Report::confirming(cx, &setup, all, &body.confirmation).await?;
     let is_affected =
         |line: &&Line| changed.as_ref().is_none_or(|it| it.covers(&line.origin.secret));
     let limit = body.limit.map(|limit| limit.0).filter(|limit| *limit > 0).unwrap_or(ITEMS);
@@ -140,8 +141,12 @@ impl<'a> Plan<'a> {
         let digest = self.wanted(line).map_or(&[][..], |(digest, _)| digest);
         let is_new =
             matches!(seen, Seen::Absent) || matches!(seen, Seen::Unknown) && !line.item.is_claimed;
-        let action = match decision::decide(&line.item, digest, &seen, self.reader.now_ms) {
+        let action = holds::decide(&line.item, digest, &seen, line.held.is_some(), self.reader.now_ms);
+        let held = line.held.as_ref().filter(|it| it.is_needed(&line.item, &seen));
+        let action = match action {
             Action::None => PlanAction::None,
+            Action::Delete if held.is_some_and(|it| it.status == Status::Orphaned) => PlanAction::Keep,
+            Action::Write | Action::Delete if held.is_some() => PlanAction::Hold,
             Action::Write if is_new => PlanAction::Create,
             Action::Write => PlanAction::Update,
             Action::Delete => PlanAction::Delete,

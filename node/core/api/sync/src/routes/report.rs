@@ -9,12 +9,14 @@ use std::sync::Arc;
 use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::MountTable;
-use conclave_routes::sync::{ItemId, Status};
+use conclave_routes::sync::{ItemId, ReconcileRequest, Status};
 use conclave_sync_state::{Association, Deletion, Destination, Item, Origin, Source, store};
 
+use super::reconcile;
 use crate::decision;
+use crate::holds::{self, Held, Holds};
 use crate::inventory::Inventory;
-use crate::reader::Wanted;
+use crate::reader::{Reader, Wanted};
 use crate::setup::Setup;
 
 pub(super) struct Report {
@@ -37,6 +39,8 @@ pub(super) struct Line {
     pub(super) item: Item,
     /// Whether the status follows from the sources alone, whatever the platform does.
     pub(super) is_local: bool,
+    /// The hold against the name's write or deletion.
+    pub(super) held: Option<Held>,
 }
 
 impl Report {
@@ -53,12 +57,25 @@ impl Report {
         setup: &Setup,
         associations: Vec<Association>,
     ) -> Result<Self, Error> {
+        Self::confirming(cx, setup, associations, &ReconcileRequest::default()).await
+    }
+
+    /// Like [`Self::with`], and as if the holds had been released as `request` specifies.
+    pub(super) async fn confirming(
+        cx: &mut Context<'_>,
+        setup: &Setup,
+        associations: Vec<Association>,
+        request: &ReconcileRequest,
+    ) -> Result<Self, Error> {
         let _slot = cx.kernel.report_slots.for_report(&setup.namespace.path).await;
         let inventory = Inventory::of(&super::reader(cx, setup), associations).await;
         let mut report = Self { inventory, lines: Vec::new(), mounts: cx.kernel.mounts.at(cx.tx)? };
         let tx = &mut conclave_kernel::transaction::aside(&cx.kernel.barrier, cx.tx);
         for region in store::regions(tx, &setup.destination)? {
-            let lines = report.in_region(setup, &region, store::items(tx, setup.id(), &region)?);
+            let mut holds = Holds::load(tx, setup, &region)?;
+            holds.review = reconcile::confirmed(holds.review, request);
+            let items = store::items(tx, setup.id(), &region)?;
+            let lines = report.in_region(&super::reader(cx, setup), &region, items, &holds);
             report.lines.extend(lines);
             conclave_ports::yield_once().await;
         }
@@ -81,9 +98,11 @@ impl Report {
         let tx = &mut conclave_kernel::transaction::aside(&cx.kernel.barrier, cx.tx);
         for region in &setup.destination.regions {
             let names = report.inventory.names().keys();
+            let holds = Holds::of_names(tx, setup, region, names.clone().map(String::as_str))?;
             let items =
                 names.filter_map(|name| store::item(tx, setup.id(), region, name).transpose());
-            let lines = report.in_region(setup, region, items.collect::<Result<_, _>>()?);
+            let items = items.collect::<Result<_, _>>()?;
+            let lines = report.in_region(&super::reader(cx, setup), region, items, &holds);
             report.lines.extend(lines);
         }
         Ok(report.finish(setup))
@@ -114,7 +133,8 @@ impl Report {
         self
     }
 
-    fn in_region(&self, setup: &Setup, region: &str, stored: Vec<Item>) -> Vec<Line> {
+    fn in_region(&self, reader: &Reader<'_>, region: &str, stored: Vec<Item>, holds: &Holds) -> Vec<Line> {
+        let setup = reader.setup;
         let mut stored = BTreeMap::from_iter(stored.into_iter().map(|it| (it.name.clone(), it)));
         let is_used = setup.destination.regions.iter().any(|it| it == region);
         let mut lines = Vec::<Line>::new();
@@ -127,7 +147,7 @@ impl Report {
         let failed = BTreeSet::from_iter(failed.map(|line| line.item.name.clone()));
         for mut item in stored.values().map(|item| setup.item(&item.name, Some(item))) {
             let is_kept = is_used && self.inventory.keeps(&item);
-            if item.is_claimed && !decision::is_settled(&item, &[]) && !is_kept {
+            if holds::has_copy(&item) && !is_kept {
                 if self.inventory.successors(&item.origin).any(|(name, _)| failed.contains(name)) {
                     item.error = "it stays, without updates, until its new name is written".into();
                 }
@@ -137,8 +157,14 @@ impl Report {
             }
         }
         let is_unchecked = setup.destination.unchecked.iter().any(|it| it == region);
+        let unused = Inventory::default();
         for line in &mut lines {
             region.clone_into(&mut line.region);
+            let inventory = if is_used { &self.inventory } else { &unused };
+            line.held = holds.against(reader, inventory, &line.item).filter(|_| !line.is_local);
+            if let Some(held) = line.held.as_ref().filter(|_| line.status != Status::Failed) {
+                line.status = held.verified().unwrap_or(Status::Pending);
+            }
             if is_unchecked && line.status == Status::Synced {
                 line.status = Status::Pending;
             }
@@ -172,7 +198,7 @@ impl Report {
     fn line(&self, origin: &Origin, status: Status) -> Line {
         let (region, error, item, version) = Default::default();
         let (source, origin) = (self.path(&origin.secret), origin.clone());
-        Line { region, source, origin, version, status, error, item, is_local: true }
+        Line { region, source, origin, version, status, error, item, is_local: true, held: None }
     }
 
     /// Returns the API path of a source. If its mount is disabled, it uses the mount's path at the

@@ -22,7 +22,7 @@ pub(super) async fn items(cx: &mut Context<'_>, query: ItemsQuery) -> Result<Dat
     let status = status.filter(|status| *status != Status::Unknown);
     require!(
         status.is_some() || query.status.is_empty(),
-        "'status' must be synced, pending, failed, removing or skipped"
+        "'status' must be synced, pending, failed, removing, skipped, held or orphaned"
     );
     let setup = requested(cx)?;
     let report = Report::of(cx, &setup).await?;
@@ -113,9 +113,9 @@ async fn of_secret(cx: &mut Context<'_>, path: &str) -> Result<Data<SecretDestin
 /// Maps an item's status to the nearest one that Vault's clients know.
 pub(super) fn vault_status(status: Status) -> VaultStatus {
     match status {
-        Status::Skipped => VaultStatus::Unsynced,
+        Status::Skipped | Status::Orphaned => VaultStatus::Unsynced,
         Status::Synced => VaultStatus::Synced,
-        Status::Pending | Status::Removing => VaultStatus::Pending,
+        Status::Pending | Status::Removing | Status::Held => VaultStatus::Pending,
         Status::Failed => VaultStatus::ExternalServiceError,
         Status::Unknown => VaultStatus::Unknown,
     }
@@ -129,6 +129,8 @@ fn counts(report: &Report) -> Counts {
         failed: count(Status::Failed),
         removing: count(Status::Removing),
         skipped: count(Status::Skipped),
+        held: count(Status::Held),
+        orphaned: count(Status::Orphaned),
     }
 }
 

@@ -341,6 +341,9 @@ fn a_restored_record_is_not_trusted_where_the_value_cannot_be_read() {
     restore();
     assert_eq!(site.statuses(&path)["app"], "pending");
     site.run();
+    assert_eq!(site.statuses(&path)["app"], "held");
+    site.write(&format!("{path}/reconcile"), &json!({"release_held": true})).unwrap();
+    site.run();
     assert_eq!(fake.lock().unwrap().values()["app"], r#"{"k":"old"}"#);
 }
 

@@ -2,6 +2,7 @@
 
 mod api;
 mod convergence;
+mod holds;
 mod notifications;
 mod rights;
 mod scale;

@@ -311,7 +311,7 @@ fn resuming_a_restored_cluster_warns_of_its_destinations() {
     site.associate(HOOK, "secret/app/");
     let warns = |route: &str| {
         let warnings = site.post(route, &json!({})).unwrap().warnings;
-        warnings.iter().any(|it| it.contains("to 1 sync destination;"))
+        warnings.iter().any(|it| it.contains("sync to 1 destination; items whose copies may be newer"))
     };
     site.write("sys/pause", &json!({})).unwrap();
     assert!(!warns("sys/resume"));
@@ -386,6 +386,10 @@ fn a_lost_namespace_syncs_only_after_it_is_restored() {
     west.run_for(3, 500);
     assert_eq!(copies(&fake), 0);
     west.write("sys/lost-writes/restore/team", &json!({})).unwrap();
+    west.run_for(3, 500);
+    // The returned node may have lagged behind the one that last synced.
+    assert_eq!(west.statuses(&format!("team/{HOOK}"))["a"], "held");
+    west.write(&format!("team/{HOOK}/reconcile"), &json!({"release_held": true})).unwrap();
     west.run_for(3, 500);
     assert_eq!(copies(&fake), 1);
 }

@@ -32,7 +32,7 @@ fn inventories_that_grow_together_share_their_tenants_memory() {
 fn the_count_of_faults_follows_collisions_errors_and_problems() {
     let named = |secret: &Source, error: Option<String>| {
         let origin = Origin { secret: secret.clone(), key: None };
-        let wanted = Wanted { origin, version: 1, digest: vec![1], error };
+        let wanted = Wanted { origin, version: 1, digest: vec![1], error, ..Wanted::default() };
         let value = Value { text: String::new().into(), is_object: true };
         Yield { values: vec![("same".into(), wanted, value)], problems: Vec::new() }
     };

@@ -29,6 +29,11 @@ pub trait Session {
     /// # Errors
     /// If the user declines.
     fn confirm(&self, action: &str) -> Result<(), Self::Error>;
+
+    /// Whether [`Self::confirm`] really asks a user.
+    fn is_interactive(&self) -> bool {
+        false
+    }
 }
 
 /// A request to an API path.
@@ -84,7 +89,7 @@ pub(crate) struct Typed<T> {
 
 /// Sends requests to paths below `sys/sync/`.
 pub(crate) struct Client<'a, S> {
-    session: &'a S,
+    pub(crate) session: &'a S,
     pub(crate) format: Format,
     /// Printed already. Polling would repeat them.
     warnings: RefCell<BTreeSet<String>>,

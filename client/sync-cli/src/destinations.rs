@@ -1,4 +1,4 @@
-//! `conclave sync connect`, `disconnect`, `plan` and `reconcile`.
+//! `conclave sync connect` and `disconnect`.
 
 use clap::Args;
 use conclave_conventions::output::Output;
@@ -14,40 +14,19 @@ use crate::report::{self, count, escaped};
 use crate::wait::{Outcome, Progress, Wait};
 
 #[derive(Debug, Args)]
-pub struct Destination {
+pub(crate) struct Target {
     /// TYPE/NAME, or NAME if it is unique
     #[arg(value_name = "DESTINATION")]
     destination: String,
 }
 
-impl Destination {
+impl Target {
     /// Its `TYPE/NAME`.
     pub(crate) async fn resolve<S: Session>(
         &self,
         client: &Client<'_, S>,
     ) -> Result<String, S::Error> {
         resolve(client, &self.destination).await
-    }
-
-    pub(crate) async fn plan<S: Session>(
-        &self,
-        client: &Client<'_, S>,
-    ) -> Result<Output, S::Error> {
-        let name = self.resolve(client).await?;
-        Ok(plan_only(client, &client.plan(&name, &PlanRequest::default()).await?))
-    }
-
-    pub(crate) async fn reconcile<S: Session>(
-        &self,
-        client: &Client<'_, S>,
-    ) -> Result<Output, S::Error> {
-        let name = self.resolve(client).await?;
-        let call = sync::RECONCILE.call(&segments(&name), &());
-        client.send(&format!("reconciling {name}"), call).await?;
-        let text = format!(
-            "Requested a drift check of {name}. `conclave sync plan {name}` shows what still differs.\n"
-        );
-        Ok(client.output(&json!({"requested": true}), text))
     }
 }
 
@@ -141,7 +120,7 @@ pub struct Disconnect {
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
-    destination: Destination,
+    destination: Target,
 }
 
 impl Disconnect {

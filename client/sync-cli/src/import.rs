@@ -10,7 +10,7 @@ use conclave_routes::sync::{
 use serde_json::json;
 
 use crate::client::{Approval, Client, Session, segments, tell};
-use crate::destinations::{Destination, unchanged};
+use crate::destinations::{Target, unchanged};
 use crate::report::{self, label};
 use crate::sources::{adopt, associate, normalize};
 use crate::wait::Wait;
@@ -31,7 +31,7 @@ pub struct Import {
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
-    destination: Destination,
+    destination: Target,
     /// KV folder for the new secrets, such as secret/imported/; no secret in it is overwritten
     #[arg(value_name = "PATH")]
     path: String,

@@ -10,6 +10,7 @@ mod client;
 mod blocks;
 mod destinations;
 mod import;
+mod reconcile;
 mod sources;
 mod status;
 
@@ -44,12 +45,12 @@ pub enum Command {
     #[command(after_help = "Example:\n  conclave sync remove prod secret/shop/")]
     Remove(sources::Remove),
     /// Compare a destination with its sources, and change nothing
-    Plan(destinations::Destination),
+    Plan(reconcile::Destination),
     /// Show all destinations, or the items of one; exits with 2 if an item has failed
     #[command(after_help = "Example:\n  conclave sync status -wait prod")]
     Status(status::Status),
-    /// Start a drift check now, and retry the failed items
-    Reconcile(destinations::Destination),
+    /// Start a drift check now, retry the failed items, and offer to release the held ones
+    Reconcile(reconcile::Destination),
     /// Overwrite and take over secrets that already exist at a destination
     #[command(after_help = "Example:\n  conclave sync adopt gh/shop STRIPE_KEY")]
     Adopt(sources::Adopt),

@@ -2,7 +2,7 @@
 
 use conclave_conventions::exit;
 use conclave_conventions::output::{self, Output};
-use conclave_routes::sync::{Item, ItemId, Items, PlanAction, PlanItem, Status};
+use conclave_routes::sync::{Counts, Item, ItemId, Items, PlanAction, PlanItem, Status};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -23,8 +23,12 @@ pub(crate) fn plan(items: &[PlanItem]) -> String {
         0 => String::new(),
         count => format!(" {count} to adopt and overwrite,"),
     };
+    let waiting = [(PlanAction::Hold, "held"), (PlanAction::Keep, "orphaned")]
+        .map(|(action, label)| (count(action), label));
+    let waiting = waiting.iter().filter(|(count, _)| *count > 0);
+    let waiting = Vec::from_iter(waiting.map(|(count, label)| format!(" {count} {label},"))).concat();
     format!(
-        "{table}Plan: {create} to create, {update} to update,{adopt} {delete} to delete, {same} unchanged, \
+        "{table}Plan: {create} to create, {update} to update,{adopt} {delete} to delete,{waiting} {same} unchanged, \
          {errors} with errors.\n"
     )
 }
@@ -39,10 +43,11 @@ pub(crate) fn items(items: &[Item]) -> String {
             [name, region, source(id), version, label(status), updated, error.clone()]
         });
     let table = table(["Name", "Region", "Source", "Version", "Status", "Updated", "Error"], rows);
-    let counts =
-        [Status::Synced, Status::Pending, Status::Removing, Status::Skipped, Status::Failed]
-            .map(|status| format!("{} {}", count(items, status), label(&status)));
-    format!("{table}Items: {}.\n", counts.join(", "))
+    let usual = [Status::Synced, Status::Pending, Status::Removing, Status::Skipped, Status::Failed];
+    let rare = [Status::Held, Status::Orphaned].into_iter().filter(|it| count(items, *it) > 0);
+    let counts = usual.into_iter().chain(rare);
+    let counts = counts.map(|status| format!("{} {}", count(items, status), label(&status)));
+    format!("{table}Items: {}.\n", Vec::from_iter(counts).join(", "))
 }
 
 /// A table and an empty line; nothing without rows. Columns without any value are left out.
@@ -92,6 +97,13 @@ pub(crate) fn held_note(held: Option<&str>) -> String {
     held.map(escaped).map(note).unwrap_or_default()
 }
 
+/// Explains the held and orphaned items in these counts; empty if there are none.
+pub(crate) fn waiting_note(counts: &[Counts]) -> String {
+    let held = counts.iter().any(|it| it.held > 0).then_some(HELD);
+    let orphaned = counts.iter().any(|it| it.orphaned > 0).then_some(ORPHANED);
+    held.into_iter().chain(orphaned).collect()
+}
+
 /// Sets the exit code of a server error if `has_failed`.
 pub(crate) fn failing(output: Output, has_failed: bool) -> Output {
     output.with_code(if has_failed { exit::SERVER_ERROR } else { exit::SUCCESS })
@@ -112,3 +124,10 @@ pub fn escaped(text: &str) -> String {
         |it: char| if it.is_control() { it.escape_default().to_string() } else { it.into() };
     text.chars().map(shown).collect()
 }
+
+pub(crate) const HELD: &str = "warning: held items are not synced, because their copies may be newer \
+    than the restored values\nhint: write the current values, or overwrite the copies with `conclave \
+    sync reconcile -release-held DESTINATION`\n";
+const ORPHANED: &str = "warning: orphaned copies have had no source since a restore or promotion\nhint: \
+    read them back with `conclave sync import`, or delete them with `conclave sync reconcile \
+    -delete-orphaned DESTINATION`\n";

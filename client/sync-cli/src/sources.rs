@@ -11,7 +11,7 @@ use conclave_routes::sync::{
 };
 
 use crate::client::{Approval, Client, Error, Session, segments};
-use crate::destinations::{Destination, plan_only};
+use crate::destinations::{Target, plan_only};
 use crate::report::{self, escaped};
 use crate::wait::{Progress, Wait, is_write};
 
@@ -116,7 +116,7 @@ struct Change {
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
-    destination: Destination,
+    destination: Target,
     #[command(flatten)]
     source: Source,
 }
@@ -160,7 +160,7 @@ pub struct Adopt {
     #[command(flatten)]
     wait: Wait,
     #[command(flatten)]
-    destination: Destination,
+    destination: Target,
     /// Names at the destination, as `sync status` shows them
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,

@@ -13,7 +13,7 @@ use crate::wait::{Progress, Wait};
 #[derive(Debug, Args)]
 #[command(mut_arg("timeout", |timeout| timeout.requires("wait")))]
 pub struct Status {
-    /// Wait until nothing is pending; exits with 2 if something still is
+    /// Wait until nothing is pending; exits with 2 if something is still pending or held
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
@@ -50,9 +50,11 @@ impl Status {
         let (progress, view) =
             if self.wait { self.limit.until(poll).await? } else { poll().await? };
         let is_overdue = self.wait && matches!(progress, Progress::Pending | Progress::Held);
+        let is_overdue = is_overdue || self.wait && view.counts.iter().any(|it| it.held > 0);
         let has_failed = is_overdue || view.has_failed();
         let output = client.output(&view.document, view.text);
         let output = output.with_notes(&report::held_note(view.held.as_deref()));
+        let output = output.with_notes(&report::waiting_note(&view.counts));
         Ok(report::failing(output.with_notes(if is_overdue { OVERDUE } else { "" }), has_failed))
     }
 }
@@ -84,7 +86,9 @@ impl View {
 
 fn row(
     DestinationSummary { kind, name, address, counts, error, .. }: &DestinationSummary,
-) -> [String; 7] {
+) -> [String; 9] {
+    // A column without values is left out.
+    let if_any = |count: usize| if count > 0 { count.to_string() } else { String::new() };
     [
         format!("{kind}/{name}"),
         address.clone(),
@@ -92,10 +96,12 @@ fn row(
         counts.pending.to_string(),
         counts.removing.to_string(),
         counts.failed.to_string(),
+        if_any(counts.held),
+        if_any(counts.orphaned),
         error.clone().unwrap_or_default(),
     ]
 }
 
-const COLUMNS: [&str; 7] =
-    ["Destination", "Address", "Synced", "Pending", "Removing", "Failed", "Error"];
+const COLUMNS: [&str; 9] =
+    ["Destination", "Address", "Synced", "Pending", "Removing", "Failed", "Held", "Orphaned", "Error"];
 const OVERDUE: &str = "error: some items are still pending\n";

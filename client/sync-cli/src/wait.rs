@@ -19,6 +19,12 @@ pub(crate) struct Wait {
     timeout: Duration,
 }
 
+impl Default for Wait {
+    fn default() -> Self {
+        Self { timeout: Duration::from_secs(120) }
+    }
+}
+
 /// How far a change has come.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Progress {
@@ -86,7 +92,10 @@ impl Wait {
             let (items, documents): (Vec<_>, Vec<_>) = outcomes(plan, &all.items).unzip();
             let has = |status| count(&items, status) > 0;
             let is_pending = has(Status::Pending) || has(Status::Removing);
-            let progress = Progress::of(is_pending, has(Status::Failed), all.held.is_some());
+            let progress = match Progress::of(is_pending, has(Status::Failed), all.held.is_some()) {
+                Progress::Done if has(Status::Held) => Progress::Held,
+                progress => progress,
+            };
             let document = json!({"held": all.held, "items": documents});
             Ok::<_, S::Error>((progress, Outcome { held: all.held, items, document }))
         };
@@ -123,6 +132,8 @@ impl Progress {
     /// Adds the exit code and the explanation to the output of a change.
     pub(crate) fn conclude(self, output: Output, result: &Outcome, destination: &str) -> Output {
         let output = output.with_notes(&report::held_note(result.held.as_deref()));
+        let is_held = count(&result.items, Status::Held) > 0;
+        let output = output.with_notes(if is_held { report::HELD } else { "" });
         let problem = match self {
             Self::Done => return output,
             Self::Failed => "some items have failed",

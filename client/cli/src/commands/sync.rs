@@ -40,6 +40,10 @@ impl Session for Invocation<'_> {
     fn confirm(&self, action: &str) -> Result<(), Failure> {
         Confirmation::default().ask(self.context, action)
     }
+
+    fn is_interactive(&self) -> bool {
+        Confirmation::default().will_ask(self.context)
+    }
 }
 
 impl From<Error> for Failure {

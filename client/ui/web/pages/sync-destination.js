@@ -29,7 +29,33 @@ export const DESTINATIONS = "sys/sync/destinations";
 const POLL_STEP_MS = 500;
 const POLLS_MAX = 30;
 /** @type {Record<string, string>} */
-const TONES = { synced: "good", pending: "warning", removing: "warning", skipped: "", failed: "bad" };
+const TONES = {
+  synced: "good",
+  pending: "warning",
+  removing: "warning",
+  skipped: "",
+  held: "warning",
+  orphaned: "warning",
+  failed: "bad",
+};
+/** What a user can confirm for the items that a restore or promotion has left waiting. */
+const CONFIRMATIONS = [
+  {
+    status: "held",
+    field: "release_held",
+    label: "Release",
+    about: "Held items are not synced, because their copies may be newer than the restored values.",
+    consequence: "The held copies are replaced with this cluster's values, which may be older.",
+  },
+  {
+    status: "orphaned",
+    field: "delete_orphaned",
+    label: "Delete orphans",
+    about:
+      "Orphaned copies have had no source since a restore or promotion. conclave sync import reads them back.",
+    consequence: "The orphaned copies are deleted at the platform.",
+  },
+];
 
 /** @type {(counts: Record<string, number>) => HTMLElement} */
 export const countBadges = (counts) =>
@@ -104,7 +130,8 @@ async function items(path) {
   async function show(polls) {
     const first = await load();
     const { counts, held } = first.data;
-    fill(element, await paged(async (after) => (after ? load(after) : first), "items", itemTable));
+    const list = await paged(async (after) => (after ? load(after) : first), "items", itemTable);
+    fill(element, confirmations(path, counts), list);
     // An item keeps its earlier error until it is tried again.
     const mayChange = counts.pending + counts.removing > 0 || (counts.failed > 0 && polls < 2);
     /** @type {() => unknown} */
@@ -116,6 +143,23 @@ async function items(path) {
   }
   await show(0);
   return element;
+}
+
+/** Explains the held and orphaned items, and offers their plans. @type {(path: string, counts: Json) => Content} */
+function confirmations(path, counts) {
+  const due = CONFIRMATIONS.filter(({ status }) => counts[status] > 0);
+  return due.map(({ field, label, about, consequence }) => {
+    const body = { [field]: true };
+    const confirm = button(label, async () => {
+      if (await confirmed(label, consequence, await plan(path, body)))
+        await saved(
+          await post(`${path}/reconcile`, body),
+          location.hash,
+          "Saved; see the items for the result",
+        );
+    });
+    return div("row", notice("warning", about), requires("update", `${path}/reconcile`, confirm));
+  });
 }
 
 /** @type {(items: Json[], first: Json) => Content} */

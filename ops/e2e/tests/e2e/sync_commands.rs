@@ -104,6 +104,27 @@ fn a_change_is_planned_and_checked() {
 }
 
 #[test]
+fn a_restore_changes_no_copy_without_a_flag() {
+    let setup = Setup::start();
+    setup.expect("kv put secret/r/db PASSWORD=old", 0, "");
+    setup.expect("sync add ci secret/r/", 0, "Success");
+    setup.expect("operator snapshot save b.snap", 0, "");
+    setup.expect("kv put secret/r/db PASSWORD=new LATER=new", 0, "");
+    setup.expect("sync status -wait ci", 0, "2 synced");
+    setup.expect("operator snapshot restore b.snap", 0, "");
+
+    setup.expect("sync status -wait ci", 2, "1 held");
+    setup.expect("sync reconcile ci", 0, "held items (1)");
+    setup.expect("sync plan ci", 0, "hold PASSWORD");
+    assert_eq!(setup.values(), json!({"LATER": "new", "PASSWORD": "new"}));
+    setup.expect("sync reconcile -release-held ci", 0, "1 to update");
+    assert_eq!(setup.values(), json!({"LATER": "new", "PASSWORD": "old"}));
+    setup.expect("sync status", 0, "Orphaned");
+    setup.expect("sync reconcile -delete-orphaned ci", 0, "1 to delete");
+    assert_eq!(setup.values(), json!({"PASSWORD": "old"}));
+}
+
+#[test]
 fn imported_secrets_keep_their_names_and_forms() {
     let setup = Setup::start();
     let originals = json!({"app_Text": "canary", "app_json": r#"{"a":"canary"}"#, "other": "x"});

@@ -125,6 +125,8 @@ pub(super) struct Record {
     pub(super) acknowledged: Acknowledged,
     /// The revocations that a promotion lost and its repair repeated.
     pub(super) repaired: BTreeSet<Revocation>,
+    /// The passwords of the synced copies whose sources a restore or promotion has moved back.
+    pub(super) newer_copies: BTreeMap<(Namespace, String), Vec<Password>>,
 }
 
 impl Record {

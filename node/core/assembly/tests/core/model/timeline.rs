@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::actions::secrets;
 use super::cluster::{Backup, Cluster};
+use super::properties::newer_copies;
 use super::record::{Credential, Id, Kind, Record};
 use super::setup::Namespace;
 use super::world::World;
@@ -105,6 +106,7 @@ impl Checkpoint {
     /// because it reads which of the later writes still exist.
     pub(super) fn rewind(self, world: &mut World) -> Lost {
         let lost = self.lost(world);
+        newer_copies::before_step_back(world, &lost);
         let record = &mut world.record;
         let newer =
             Vec::from_iter(record.credentials[self.credential_count..].iter().map(|it| it.id));

@@ -110,6 +110,8 @@ pub(super) const PRODUCT: &[Action] = &[
     action("mark a secret", 50, 3, sync::mark),
     action("edit metadata", 40, 3, sync::edit_metadata),
     SYNC,
+    action("write a secret and let the sync run", 60, 4, sync::write_and_run),
+    action("release the held items", 40, 2, sync::release),
     REPORT,
     action("back up", 45, 4, recovery::back_up),
     // It does nothing in a case without backups. Likewise the promotion and the repair.

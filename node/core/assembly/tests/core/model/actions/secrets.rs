@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::credentials::request;
 use crate::model::cluster::{Call, get, post};
-use crate::model::properties::blocks;
+use crate::model::properties::{blocks, newer_copies};
 use crate::model::record::{Origin, Password};
 use crate::model::setup::{NAMESPACES, Namespace, SECRETS};
 use crate::model::timeline::Write;
@@ -93,6 +93,7 @@ fn put(world: &mut World, namespace: Namespace, name: &'static str, password: u6
     ]);
     world.operate(post(data_path(world, namespace, name), json!({"data": data})))?;
     world.record.acknowledged.writes.insert(Write { namespace, name, password });
+    newer_copies::after_write(world, namespace, name);
     Some(())
 }
 
@@ -104,6 +105,7 @@ pub(super) fn copy_or_move(world: &mut World) -> Option<()> {
     let call = post(world.path(namespace, "kv", &format!("{verb}/{from}")), json!({"to": to}));
     if world.dice.one_in(2) { world.operate(call) } else { world.send(Some(&actor), call) }?;
     world.record.acknowledged.writes.insert(Write { namespace, name: to, password });
+    newer_copies::after_write(world, namespace, to);
     blocks::after_copy(world, namespace, (from, to), verb == "move");
     Some(())
 }

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::secrets;
 use crate::model::cluster::{Call, items, post, text};
 use crate::model::destination::{DESTINATION, Receivers};
-use crate::model::properties::{blocks, copies};
+use crate::model::properties::{blocks, copies, newer_copies};
 use crate::model::setup::{NAMESPACES, Namespace};
 use crate::model::timeline::{Block, Revocation};
 use crate::model::world::World;
@@ -106,12 +106,29 @@ pub(super) fn edit_metadata(world: &mut World) -> Option<()> {
     Some(())
 }
 
+/// Confirms the plan of a destination, so that its held items get their old values.
+pub(super) fn release(world: &mut World) -> Option<()> {
+    let namespace = world.dice.pick(&NAMESPACES);
+    run(world);
+    let path = format!("{namespace}{DESTINATION}/reconcile");
+    world.operate(post(path, json!({"release_held": true})))?;
+    newer_copies::after_confirmation(world, namespace);
+    run(world)
+}
+
+/// Writes a secret and lets the sync run, so that a later step back finds a newer copy.
+pub(super) fn write_and_run(world: &mut World) -> Option<()> {
+    secrets::write(world)?;
+    run(world)
+}
+
 /// Lets the leader sync until it has nothing left to do, and checks what it has sent.
 pub(crate) fn run(world: &mut World) -> Option<()> {
     world.cluster.sync();
     for delivery in world.cluster.receivers.take_deliveries() {
         world.note(&format!("the destination receives {}{}", delivery.namespace, delivery.name));
         blocks::check(world, &delivery);
+        newer_copies::check(world, &delivery);
         copies::record_delivery(world, &delivery);
     }
     blocks::count_withheld(world);

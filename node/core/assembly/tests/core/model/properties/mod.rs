@@ -4,6 +4,7 @@ pub(super) mod blocks;
 pub(super) mod copies;
 pub(super) mod leak;
 pub(super) mod losses;
+pub(super) mod newer_copies;
 pub(super) mod partial_undo;
 pub(super) mod repair;
 pub(super) mod revocations;
@@ -36,6 +37,7 @@ pub(super) const REQUIRED_EVENTS: &[(Scope, &str, u64)] = &[
     (Product, "a value that a destination receives", 150),
     (Product, "a blocked secret in a synced source", 80),
     (Product, "a block that a promotion lost", 3),
+    (Product, "a copy that is newer than its source", 1),
     (Product, "a leak that added a sync source", 5),
     (Product, "a leaked value at a destination", 20),
     (Product, "a leaked password that is still stored", 50),

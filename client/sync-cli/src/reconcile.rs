@@ -24,7 +24,10 @@ pub struct Destination {
 }
 
 impl Destination {
-    pub(crate) async fn plan<S: Session>(&self, client: &Client<'_, S>) -> Result<Output, S::Error> {
+    pub(crate) async fn plan<S: Session>(
+        &self,
+        client: &Client<'_, S>,
+    ) -> Result<Output, S::Error> {
         let name = self.target.resolve(client).await?;
         let request = PlanRequest { confirmation: self.confirmation(false), ..Default::default() };
         Ok(plan_only(client, &client.plan(&name, &request).await?))
@@ -36,7 +39,8 @@ impl Destination {
     ) -> Result<Output, S::Error> {
         let name = self.target.resolve(client).await?;
         let has_flags = self.release_held || self.delete_orphaned;
-        let is_offered = !has_flags && client.session.is_interactive() && has_held(client, &name).await;
+        let is_offered =
+            !has_flags && client.session.is_interactive() && has_held(client, &name).await;
         let (confirmation, action) = (self.confirmation(is_offered), format!("reconciling {name}"));
         let call = sync::RECONCILE.call(&segments(&name), &confirmation);
         if !has_flags && !is_offered {
@@ -46,9 +50,12 @@ impl Destination {
             );
             return Ok(client.output(&json!({"requested": true}), text));
         }
-        let mut plan = client.plan(&name, &PlanRequest { confirmation, ..Default::default() }).await?;
+        let mut plan =
+            client.plan(&name, &PlanRequest { confirmation, ..Default::default() }).await?;
         tell(&report::plan(&plan));
-        client.session.confirm(&format!("Make these changes at {name}, whose copies may be newer"))?;
+        client
+            .session
+            .confirm(&format!("Make these changes at {name}, whose copies may be newer"))?;
         client.send(&action, call).await?;
         plan.retain(|item| !matches!(item.action, PlanAction::Hold | PlanAction::Keep));
         Wait::default().carry_out(client, &name, &plan, &format!("Reconciled {name}.")).await
@@ -66,6 +73,7 @@ impl Destination {
 /// Whether a destination has held items. A token that may not read them can still start a drift
 /// check, whose response counts them.
 async fn has_held<S: Session>(client: &Client<'_, S>, destination: &str) -> bool {
-    let call = sync::ITEMS.call(&segments(destination), &ItemsQuery { limit: 1, ..Default::default() });
+    let call =
+        sync::ITEMS.call(&segments(destination), &ItemsQuery { limit: 1, ..Default::default() });
     client.send("reading the items", call).await.is_ok_and(|it| it.data.counts.held > 0)
 }

@@ -26,7 +26,8 @@ pub(crate) fn plan(items: &[PlanItem]) -> String {
     let waiting = [(PlanAction::Hold, "held"), (PlanAction::Keep, "orphaned")]
         .map(|(action, label)| (count(action), label));
     let waiting = waiting.iter().filter(|(count, _)| *count > 0);
-    let waiting = Vec::from_iter(waiting.map(|(count, label)| format!(" {count} {label},"))).concat();
+    let waiting =
+        Vec::from_iter(waiting.map(|(count, label)| format!(" {count} {label},"))).concat();
     format!(
         "{table}Plan: {create} to create, {update} to update,{adopt} {delete} to delete,{waiting} {same} unchanged, \
          {errors} with errors.\n"
@@ -43,7 +44,8 @@ pub(crate) fn items(items: &[Item]) -> String {
             [name, region, source(id), version, label(status), updated, error.clone()]
         });
     let table = table(["Name", "Region", "Source", "Version", "Status", "Updated", "Error"], rows);
-    let usual = [Status::Synced, Status::Pending, Status::Removing, Status::Skipped, Status::Failed];
+    let usual =
+        [Status::Synced, Status::Pending, Status::Removing, Status::Skipped, Status::Failed];
     let rare = [Status::Held, Status::Orphaned].into_iter().filter(|it| count(items, *it) > 0);
     let counts = usual.into_iter().chain(rare);
     let counts = counts.map(|status| format!("{} {}", count(items, status), label(&status)));

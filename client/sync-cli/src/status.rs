@@ -102,6 +102,15 @@ fn row(
     ]
 }
 
-const COLUMNS: [&str; 9] =
-    ["Destination", "Address", "Synced", "Pending", "Removing", "Failed", "Held", "Orphaned", "Error"];
+const COLUMNS: [&str; 9] = [
+    "Destination",
+    "Address",
+    "Synced",
+    "Pending",
+    "Removing",
+    "Failed",
+    "Held",
+    "Orphaned",
+    "Error",
+];
 const OVERDUE: &str = "error: some items are still pending\n";

@@ -42,7 +42,8 @@ pub async fn carry(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, 
         if known.contains_key(&(namespace, id.clone())) {
             continue;
         }
-        let copies = setup::newest(replaced, namespace).and_then(|mut tx| store::copies(&mut tx, &id));
+        let copies =
+            setup::newest(replaced, namespace).and_then(|mut tx| store::copies(&mut tx, &id));
         let names = BTreeSet::from_iter(copies.unwrap_or_default().into_iter().map(|it| it.name));
         if !names.is_empty() {
             warnings.push(format!(
@@ -83,12 +84,14 @@ async fn carry_destination(
 ) -> Result<Found, Error> {
     let load = |kernel: &Kernel| Setup::load(kernel, &mut setup::newest(kernel, namespace)?, id);
     let mut found = Found::default();
-    let Some(mut after) = load(restored)?.filter(|it| it.destination.deletion() != Deletion::Abandon)
+    let Some(mut after) =
+        load(restored)?.filter(|it| it.destination.deletion() != Deletion::Abandon)
     else {
         return Ok(found);
     };
     let before = load(replaced)?.filter(|it| it.address == after.address);
-    let before = before.ok_or_else(|| Error::invalid("it has no such destination at this address"))?;
+    let before =
+        before.ok_or_else(|| Error::invalid("it has no such destination at this address"))?;
     // The digests of the backup's values can then be compared with the replaced state's records.
     after.settings_hash = before.settings_hash;
     let regions = |kernel: &Kernel, destination: &Destination| {
@@ -120,7 +123,8 @@ impl<'a> Side<'a> {
         let reader = Reader { kernel, setup, now_ms: tx.view().stamped_ms().max(kernel.wall_ms()) };
         let is_used = setup.destination.deletion() == Deletion::None
             && setup.destination.regions.iter().any(|it| it == region);
-        let associations = if is_used { store::associations(&mut tx, setup.id())? } else { Vec::new() };
+        let associations =
+            if is_used { store::associations(&mut tx, setup.id())? } else { Vec::new() };
         let items = store::items(&mut tx, setup.id(), region)?.into_iter();
         let items = items.filter(|it| it.address == setup.address).map(|it| (it.name.clone(), it));
         let (items, holds) = (items.collect(), Holds::load(&mut tx, setup, region)?);
@@ -206,7 +210,8 @@ fn compare(before: &Side<'_>, after: &Side<'_>, name: &str) -> (Option<Hold>, Op
     };
     let is_same_source = had.is_some_and(|had| had.fingerprint == wanted.fingerprint);
     let is_unsent = after.items.get(name) == Some(&item) && !after.holds.rows().contains_key(name);
-    let is_safe = earlier.is_none() && (is_same_source || is_unsent || item.digest == wanted.digest);
+    let is_safe =
+        earlier.is_none() && (is_same_source || is_unsent || item.digest == wanted.digest);
     if is_safe || copy == wanted.fingerprint {
         return (None, None);
     }

@@ -66,7 +66,8 @@ impl Holds {
         let stored = Review::load(tx, setup.id(), region)?.filter(|it| {
             it.epoch == epoch.number && it.began_ms.is_none_or(|ms| ms == epoch.began_ms)
         });
-        let new = Review { epoch: epoch.number, began_ms: Some(epoch.began_ms), ..Review::default() };
+        let new =
+            Review { epoch: epoch.number, began_ms: Some(epoch.began_ms), ..Review::default() };
         let mut holds = Self { review: stored.unwrap_or(new), is_surveyed: stored.is_some(), rows };
         for name in names {
             holds.add(setup, Hold::load(tx, setup.id(), (region, name))?);
@@ -114,7 +115,10 @@ impl Holds {
         };
         is_old.then(|| {
             let Hold { copy, is_verified, .. } = stored.cloned().unwrap_or_default();
-            Held { status: Status::Held, hold: Hold { copy, is_verified, ..of_value(item, wanted) } }
+            Held {
+                status: Status::Held,
+                hold: Hold { copy, is_verified, ..of_value(item, wanted) },
+            }
         })
     }
 
@@ -124,7 +128,8 @@ impl Holds {
         inventory: &Inventory,
         item: &Item,
     ) -> Option<Held> {
-        let hold = self.rows.get(&item.name).filter(|_| has_copy(item) && !inventory.keeps(item))?;
+        let hold =
+            self.rows.get(&item.name).filter(|_| has_copy(item) && !inventory.keeps(item))?;
         let (status, is_requested) = if hold.old.is_empty() {
             let is_blocked = !hold.is_blocked && reader.setup.blocks.covers(&item.origin.secret);
             (Status::Orphaned, self.review.deletes_orphans || is_blocked)
@@ -148,11 +153,14 @@ impl Holds {
         let items = BTreeMap::from_iter(items.iter().map(|it| (&it.name, it)));
         let names = BTreeSet::from_iter(items.keys().copied().chain(inventory.names().keys()));
         let hold = |name: &String| {
-            let (item, earlier) = (reader.setup.item(name, items.get(name).copied()), self.rows.get(name));
+            let (item, earlier) =
+                (reader.setup.item(name, items.get(name).copied()), self.rows.get(name));
             let hold = match inventory.holder(&item) {
                 Some(wanted) if compare_with_epoch(reader, wanted).is_some_and(Ordering::is_gt) => return None,
                 Some(wanted) => of_value(&item, wanted),
-                None if !item.is_claimed || earlier.is_some_and(|it| it.old.is_empty()) => return None,
+                None if !item.is_claimed || earlier.is_some_and(|it| it.old.is_empty()) => {
+                    return None;
+                }
                 None if inventory.keeps(&item) || inventory.is_withdrawn(&item.origin.secret) => {
                     of_unknown(&item)
                 }
@@ -188,9 +196,17 @@ impl Held {
 
 /// Like [`decision::decide`], but it does not trust the record of a held name. Another cluster's
 /// backup may be from an epoch with this one's number, so that its digests still match.
-pub(crate) fn decide(item: &Item, digest: &[u8], seen: &Seen, is_held: bool, now_ms: u64) -> Action {
+pub(crate) fn decide(
+    item: &Item,
+    digest: &[u8],
+    seen: &Seen,
+    is_held: bool,
+    now_ms: u64,
+) -> Action {
     match is_held {
-        true => decision::decide(&Item { is_confirmed: false, ..item.clone() }, digest, seen, now_ms),
+        true => {
+            decision::decide(&Item { is_confirmed: false, ..item.clone() }, digest, seen, now_ms)
+        }
         false => decision::decide(item, digest, seen, now_ms),
     }
 }
@@ -214,7 +230,12 @@ pub(crate) fn of_value(item: &Item, wanted: &Wanted) -> Hold {
 
 /// Returns a hold against writing any value that is not known to be new.
 pub(crate) fn of_unknown(item: &Item) -> Hold {
-    Hold { name: item.name.clone(), address: item.address, old: UNKNOWN.to_vec(), ..Hold::default() }
+    Hold {
+        name: item.name.clone(),
+        address: item.address,
+        old: UNKNOWN.to_vec(),
+        ..Hold::default()
+    }
 }
 
 /// Returns a hold against deleting a copy that has no source.

@@ -76,7 +76,12 @@ impl Problem {
     /// Creates a problem that concerns a whole folder or secret, and not one key.
     #[doc(hidden)]
     pub fn of(source: &Source, message: String, is_fault: bool) -> Self {
-        Self { origin: Origin { secret: source.clone(), key: None }, message, is_fault, is_blocked: false }
+        Self {
+            origin: Origin { secret: source.clone(), key: None },
+            message,
+            is_fault,
+            is_blocked: false,
+        }
     }
 
     fn blocked(source: &Source) -> Self {
@@ -132,7 +137,12 @@ impl Reader<'_> {
             let name = match naming.name(mount, &origin) {
                 Ok(name) => name,
                 Err(message) => {
-                    found.problems.push(Problem { origin, message, is_fault: true, is_blocked: false });
+                    found.problems.push(Problem {
+                        origin,
+                        message,
+                        is_fault: true,
+                        is_blocked: false,
+                    });
                     continue;
                 }
             };

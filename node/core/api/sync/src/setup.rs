@@ -102,12 +102,20 @@ impl Setup {
     }
 
     /// Whether the transaction's version of the destination [is like](Self::is_like) this one.
-    pub(crate) fn is_unchanged(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<bool, Error> {
+    pub(crate) fn is_unchanged(
+        &self,
+        kernel: &Kernel,
+        tx: &mut Transaction,
+    ) -> Result<bool, Error> {
         Ok(Self::load(kernel, tx, self.id())?.is_some_and(|new| new.is_like(self)))
     }
 
     /// Fails unless the destination [is unchanged](Self::is_unchanged), so that its lane starts again.
-    pub(crate) fn require_unchanged(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<(), Error> {
+    pub(crate) fn require_unchanged(
+        &self,
+        kernel: &Kernel,
+        tx: &mut Transaction,
+    ) -> Result<(), Error> {
         let changed = || Error::new(ErrorCode::Unavailable, "the destination has changed");
         self.is_unchanged(kernel, tx)?.then_some(()).ok_or_else(changed)
     }

@@ -69,7 +69,8 @@ pub(crate) fn repair(
         return Ok(());
     }
     if is_versioned && lost.cursor.is_empty() {
-        let current = current.map(|it| keep_sync_mark(storage, lost, name, &old, it)).transpose()?;
+        let current =
+            current.map(|it| keep_sync_mark(storage, lost, name, &old, it)).transpose()?;
         keep_metadata(storage, lost, name, &old, &current.unwrap_or_default())?;
     }
     keep_versions(storage, lost, name, &old, shared.as_ref())

@@ -45,7 +45,8 @@ pub(super) async fn search(
         update(&kernel.barrier, |tx, _| {
             kernel.enter(tx, namespace)?;
             setup.require_unchanged(kernel, tx)?;
-            let holds = Holds::of_names(tx, setup, region, batch.iter().map(|it| it.name.as_str()))?;
+            let holds =
+                Holds::of_names(tx, setup, region, batch.iter().map(|it| it.name.as_str()))?;
             for item in batch {
                 let name = (region, item.name.as_str());
                 if store::item(tx, setup.id(), region, &item.name)?.is_none() {

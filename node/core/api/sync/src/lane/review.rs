@@ -24,7 +24,8 @@ pub(super) struct Waiting {
 
 impl Waiting {
     pub(super) fn set(&mut self, name: &str, status: Option<Status>) {
-        for (names, own) in [(&mut self.held, Status::Held), (&mut self.orphaned, Status::Orphaned)] {
+        for (names, own) in [(&mut self.held, Status::Held), (&mut self.orphaned, Status::Orphaned)]
+        {
             match status == Some(own) {
                 true => names.insert(name.to_owned()),
                 false => names.remove(name),
@@ -42,7 +43,9 @@ impl Lane {
         now: Duration,
     ) -> Result<(), Error> {
         let Reader { kernel, setup, .. } = *reader;
-        let load = || Holds::of_names(&mut setup::newest(kernel, self.namespace)?, setup, &self.region, []);
+        let load = || {
+            Holds::of_names(&mut setup::newest(kernel, self.namespace)?, setup, &self.region, [])
+        };
         let mut holds = load()?;
         if !holds.is_surveyed || holds.review.began_ms.is_none() {
             let review = if holds.is_surveyed { holds.review } else { self.survey(reader).await? };
@@ -75,7 +78,8 @@ impl Lane {
             item.updated_ms > setup.epoch.began_ms
                 && wanted.is_some_and(|it| decision::is_settled(item, &it.digest))
         };
-        if Review::load(&mut tx, &self.id, &self.region)?.is_none() && items.iter().any(is_current) {
+        if Review::load(&mut tx, &self.id, &self.region)?.is_none() && items.iter().any(is_current)
+        {
             return Ok(holds::cleared(setup));
         }
         let holds = Holds::load(&mut tx, setup, &self.region)?;
@@ -85,7 +89,9 @@ impl Lane {
             update(&kernel.barrier, |tx, _| {
                 kernel.enter(tx, self.namespace)?;
                 setup.require_unchanged(kernel, tx)?;
-                batch.iter().try_for_each(|it| Hold::put(tx, &self.id, (&self.region, &it.name), Some(it)))
+                batch
+                    .iter()
+                    .try_for_each(|it| Hold::put(tx, &self.id, (&self.region, &it.name), Some(it)))
             })
             .await?;
         }

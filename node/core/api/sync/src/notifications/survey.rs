@@ -194,7 +194,9 @@ impl Survey {
         let mut found = Found::default();
         found.is_partial = age < LANE_START_MAX;
         let troubled = self.shared.troubled_syncs.lock().unwrap_or_else(PoisonError::into_inner);
-        for ((_, id), Progress { failed, held, .. }) in troubled.iter().filter(|((of, _), _)| *of == self.namespace) {
+        for ((_, id), Progress { failed, held, .. }) in
+            troubled.iter().filter(|((of, _), _)| *of == self.namespace)
+        {
             let name = id.to_string();
             if *failed > 0 {
                 let detail = format!("failed items: {failed}; see `conclave sync status {name}`");

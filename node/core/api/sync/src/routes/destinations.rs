@@ -16,7 +16,9 @@ use conclave_sync_state::{Association, Deletion, Destination, DestinationId, sto
 use prost::Message;
 use serde_json::{Map, Value, json};
 
-use super::{associations, author, check_name, key_list, reconcile, requested, requested_id, source, time};
+use super::{
+    associations, author, check_name, key_list, reconcile, requested, requested_id, source, time,
+};
 use crate::holds;
 use crate::lane::{DRIFT_INTERVAL_S, without_value};
 use crate::naming::Naming;

@@ -84,8 +84,12 @@ fn of_destinations() -> Vec<Endpoint> {
         typed(sync::PLAN, "Show what a sync would change.", plan::plan)
             .does(on(SHOWS))
             .cluster_action(),
-        typed(sync::RECONCILE, "Repair drift and retry now, or release held items.", reconcile::reconcile)
-            .does(on(ROUTINE)),
+        typed(
+            sync::RECONCILE,
+            "Repair drift and retry now, or release held items.",
+            reconcile::reconcile,
+        )
+        .does(on(ROUTINE)),
         typed(sync::ADOPT, "Take over secrets that exist at a destination.", associations::adopt)
             .does(on(CHANGES))
             .sudo(),

@@ -141,11 +141,14 @@ impl<'a> Plan<'a> {
         let digest = self.wanted(line).map_or(&[][..], |(digest, _)| digest);
         let is_new =
             matches!(seen, Seen::Absent) || matches!(seen, Seen::Unknown) && !line.item.is_claimed;
-        let action = holds::decide(&line.item, digest, &seen, line.held.is_some(), self.reader.now_ms);
+        let action =
+            holds::decide(&line.item, digest, &seen, line.held.is_some(), self.reader.now_ms);
         let held = line.held.as_ref().filter(|it| it.is_needed(&line.item, &seen));
         let action = match action {
             Action::None => PlanAction::None,
-            Action::Delete if held.is_some_and(|it| it.status == Status::Orphaned) => PlanAction::Keep,
+            Action::Delete if held.is_some_and(|it| it.status == Status::Orphaned) => {
+                PlanAction::Keep
+            }
             Action::Write | Action::Delete if held.is_some() => PlanAction::Hold,
             Action::Write if is_new => PlanAction::Create,
             Action::Write => PlanAction::Update,

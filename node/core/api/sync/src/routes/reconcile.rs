@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use conclave_kernel::{Error, ErrorCode};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::internal::Data;
+use conclave_kernel::{Error, ErrorCode};
 use conclave_mount::fields::Boolean;
 use conclave_routes::sync::{ReconcileRequest, Status};
 use conclave_sync_state::internal::Review;

@@ -133,7 +133,13 @@ impl Report {
         self
     }
 
-    fn in_region(&self, reader: &Reader<'_>, region: &str, stored: Vec<Item>, holds: &Holds) -> Vec<Line> {
+    fn in_region(
+        &self,
+        reader: &Reader<'_>,
+        region: &str,
+        stored: Vec<Item>,
+        holds: &Holds,
+    ) -> Vec<Line> {
         let setup = reader.setup;
         let mut stored = BTreeMap::from_iter(stored.into_iter().map(|it| (it.name.clone(), it)));
         let is_used = setup.destination.regions.iter().any(|it| it == region);

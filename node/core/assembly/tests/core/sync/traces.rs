@@ -311,7 +311,9 @@ fn resuming_a_restored_cluster_warns_of_its_destinations() {
     site.associate(HOOK, "secret/app/");
     let warns = |route: &str| {
         let warnings = site.post(route, &json!({})).unwrap().warnings;
-        warnings.iter().any(|it| it.contains("sync to 1 destination; items whose copies may be newer"))
+        warnings
+            .iter()
+            .any(|it| it.contains("sync to 1 destination; items whose copies may be newer"))
     };
     site.write("sys/pause", &json!({})).unwrap();
     assert!(!warns("sys/resume"));

@@ -155,6 +155,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "More than 5% of the requests to {{ $labels.job }} fail."
+      - alert: ConclaveClockHold
+        expr: max by (job) (conclave_clock_hold) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster time of {{ $labels.job }} jumped, so nothing expired is erased or revoked; see `conclave status`."
       - alert: ConclaveClockSkew
         expr: abs(conclave_clock_skew_seconds) > 5
         for: 5m

@@ -199,6 +199,7 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>, details: &Details) -> Vec<
     if health.writes_refused == Some(true) {
         rows.push(("Writes Refused", "true".to_owned()));
     }
+    rows.extend(super::operator::clock::status_rows(&health.clock));
     if !status.reason.is_empty() {
         rows.push((
             if status.sealed { "Inactive Reason" } else { "Warning" },
@@ -273,6 +274,8 @@ fn document(status: &NodeStatus, paused: Option<&Paused>, details: &Details) -> 
     let optional = [
         ("ready", health.ready.map(Value::from)),
         ("writes_refused", health.writes_refused.map(Value::from)),
+        ("clock_hold", health.clock.clock_hold.as_ref().map(|hold| json!(hold))),
+        ("clock_skew_seconds", health.clock.clock_skew_seconds.map(Value::from)),
         ("causes", health.causes.clone().map(Value::from)),
         ("active_time", leader.as_ref().map(|leader| json!(leader.active_time))),
         ("removed_from_cluster", health.removed_from_cluster.map(Value::from)),

@@ -9,6 +9,7 @@ use conclave_access::{HygieneGauges, Usage};
 use conclave_barrier::{Barrier, NewBarrier};
 use conclave_history::History;
 use conclave_kernel::audit_devices::AuditHead;
+use conclave_kernel::internal::tend_clock;
 use conclave_kernel::join_tokens::{self, JoinToken};
 use conclave_kernel::kernel::CoreParts;
 use conclave_kernel::leases::{self, RevocationRetries};
@@ -264,7 +265,10 @@ impl Core {
 
     /// Runs one round of the leader's lease expiry and revocation. Returns whether more work is due.
     pub async fn tend_leases(self: &Arc<Self>) -> Result<bool, Error> {
-        errors::contain_panic(from_reserve(leases::expire(self.kernel(), &self.revocations))).await
+        let kernel = self.kernel();
+        let clock = errors::contain_panic(from_reserve(tend_clock(kernel))).await;
+        let expire = from_reserve(leases::expire(kernel, &self.revocations));
+        clock.and(errors::contain_panic(expire).await)
     }
 
     /// Runs one round of the leader's secrets sync. Returns the time until the next.

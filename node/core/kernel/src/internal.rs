@@ -2,11 +2,13 @@
 
 pub use conclave_audit_devices::internal as audit_anchors;
 pub use conclave_records::internal::ancestry::{self, Ancestry};
+pub use conclave_records::internal::clock;
 pub use conclave_records::internal::namespace_rekey_response;
 pub use conclave_records::internal::safeguards;
 
 pub use crate::endpoint::typed::{Data, data_of, typed};
 pub use crate::engine_host::trial::admit_new_key;
+pub use crate::set_back::{set_time_back, tend_clock};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
 /// is the version of the API. Some of their parsers reject a dot after the `+`.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use conclave_barrier::Transaction;
 use conclave_ports::Ports;
+use conclave_records::internal::clock::is_future;
 use prost::Message;
 use serde::Serialize;
 use zeroize::Zeroizing;
@@ -155,7 +156,10 @@ fn read(
     }
     let record: JoinTokenRecord = rows::read(tx, &rows::join_token(id))?.ok_or_else(refused)?;
     let secret = Zeroizing::new(record.secret);
-    let is_over = record.expires_ms <= now_ms || record.epoch != tx.view().epoch();
+    let latest_ms = now_ms + TTL_MAX.as_secs() * 1000;
+    let is_over = record.expires_ms <= now_ms
+        || is_future(record.expires_ms, latest_ms)
+        || record.epoch != tx.view().epoch();
     if is_over { Err(refused()) } else { Ok((secret, record.tiebreaker)) }
 }
 

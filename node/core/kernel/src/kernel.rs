@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use conclave_barrier::ledger::LedgerError;
-use conclave_barrier::{Barrier, NamespaceId, Transaction};
+use conclave_barrier::{Barrier, NamespaceId, ScanCursor, Transaction};
 use conclave_budget::ReportSlots;
 use conclave_mount::{MountKey, RowCache, Services, Workers};
 use conclave_ports::Ports;
@@ -98,6 +98,8 @@ pub struct Kernel {
     pub(crate) lease_counts: Mutex<BTreeMap<(u64, String), LeaseCount>>,
     /// The mount at which the next trim of the engine cache continues.
     trim_cursor: Mutex<MountKey>,
+    /// Where the search for due jobs continues during a clock hold.
+    pub(crate) job_cursor: Mutex<Option<ScanCursor>>,
     /// The position among the deleted namespaces at which their cleanup continues.
     pub(crate) erase_cursor: AtomicUsize,
     /// Encoded lockout buckets with the logins that failed while this node was cut off.
@@ -160,6 +162,7 @@ impl Kernel {
             jobs: JobLocks::default(),
             lease_counts: Mutex::default(),
             trim_cursor: Mutex::default(),
+            job_cursor: Mutex::default(),
             erase_cursor: AtomicUsize::default(),
             local_lockouts: Mutex::default(),
             client_ids: ClientIds::default(),

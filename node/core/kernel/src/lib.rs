@@ -41,6 +41,7 @@ pub mod events;
 pub mod leases;
 pub mod restorable;
 pub mod restore_effects;
+mod set_back;
 pub mod usage;
 
 // From a request to an authorized call.

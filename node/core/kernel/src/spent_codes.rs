@@ -4,6 +4,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_barrier::{ScanCursor, Transaction};
+use conclave_records::internal::clock;
 use prost::Message;
 
 use crate::transaction::update;
@@ -47,7 +48,7 @@ pub async fn sweep(kernel: &Kernel, progress: &SpentCodeSweep) -> Result<(), Err
         return Ok(());
     }
     let mut tx = kernel.transaction();
-    let now_ms = tx.view().stamped_ms();
+    let now_ms = clock::erasure_ms_at(&tx, tx.view().stamped_ms())?;
     let page = tx.scan_page(&rows::spent_codes(), after.as_ref(), BATCH_NAMES);
     let (names, end) = page.map_err(errors::from_barrier)?;
     let mut over = Vec::new();

@@ -97,6 +97,8 @@ impl SystemRoute {
             || matches!(
                 self.pattern,
                 "sys/pause"
+                    | "sys/clock/confirm"
+                    | "sys/clock/set-back"
                     | "sys/resume"
                     | "sys/resume-check"
                     | "sys/sync/config"

@@ -7,7 +7,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use schemars::JsonSchema;
 
 use crate::effects::Effects;
-use crate::internal::{Coverage, Facts};
+use crate::internal::{Coverage, Facts, SetBack};
 use crate::stored_secrets::StoredSecrets;
 use crate::{
     BodyFields, Context, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions, Operation,
@@ -256,10 +256,31 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Deletes expired and orphaned rows, at most [`SWEEP_ROWS_MAX`] at a time. The leader calls it
     /// for every mount in the background, so it must be cheap when there is nothing to delete.
+    /// `now_ms` is the [time for erasing](Storage::erasure_ms).
     ///
     /// # Errors
     /// As a write. The next sweep tries again.
     fn sweep(&self, _now_ms: u64, _storage: &mut dyn Storage) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// The directory whose rows have cluster times that [`Self::set_back`] corrects, at any depth.
+    #[doc(hidden)]
+    fn dated_rows(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Corrects the row `name` below [`Self::dated_rows`], if it was written under the wrong time.
+    ///
+    /// # Errors
+    /// As a write. The core tries again.
+    #[doc(hidden)]
+    fn set_back(
+        &self,
+        _step: SetBack,
+        _name: &str,
+        _storage: &mut dyn Storage,
+    ) -> Result<(), EngineError> {
         Ok(())
     }
 

@@ -5,6 +5,7 @@ pub use crate::declared::{facts_of, sync_source_of};
 pub use crate::facts::{Facts, Logins};
 pub use crate::meaning::Meaning;
 pub use crate::router::handler::Takes;
+pub use crate::set_back::SetBack;
 
 /// The kind of the finding about a password that the old cluster changed. The core then also reports
 /// what the old password has obtained.

@@ -102,6 +102,7 @@ mod cache;
 mod event;
 pub mod lost_value;
 pub mod repair;
+mod set_back;
 mod storage;
 pub mod stored_secrets;
 mod transactional;

@@ -118,6 +118,15 @@ pub trait Storage: Send {
         false
     }
 
+    /// The time by which to erase what has expired. It is `now_ms`, except after a jump of the
+    /// cluster time that may be wrong: it then stays at the time before the jump.
+    ///
+    /// # Errors
+    /// As a read.
+    fn erasure_ms(&self, now_ms: u64) -> Result<u64, EngineError> {
+        Ok(now_ms)
+    }
+
     /// Tells the access history what the route's declaration cannot.
     fn note(&mut self, _detail: Detail) {}
 

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use conclave_mount::internal::{Claim, Coverage, Facts, SyncSource};
+use conclave_mount::internal::{Claim, Coverage, Facts, SetBack, SyncSource};
 use conclave_mount::repair::LostRow;
 use conclave_mount::stored_secrets::StoredSecrets;
 use conclave_mount::trash::Trash;
@@ -89,6 +89,19 @@ impl Engine for Kv {
 
     fn repair(&self, cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
         crate::repair::repair(cx, lost)
+    }
+
+    fn dated_rows(&self) -> Option<&'static str> {
+        Some(v2::set_back::ROWS)
+    }
+
+    fn set_back(
+        &self,
+        step: SetBack,
+        name: &str,
+        storage: &mut dyn Storage,
+    ) -> Result<(), EngineError> {
+        v2::set_back::correct(step, name, storage)
     }
 
     fn upgrade(

@@ -15,6 +15,8 @@
 //! A restore brings back an old generation. It therefore counts as a rotation, to a generation that
 //! is derived from its time and lies above every earlier one. A quorum recovery or forced promotion
 //! raises the generation likewise.
+//!
+//! A rotation that a wrong clock has dated in the future counts as followed by another.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -22,6 +24,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_mount::Context;
+use conclave_ports::internal::is_future;
 use conclave_x509::{CrlEntry, CrlTemplate, Serial, oid};
 use prost::Message;
 
@@ -136,6 +139,10 @@ impl State {
         if cx.storage().epoch() > 1 && cx.storage().has_feature_level(EPOCH_FLOOR_LEVEL) {
             state.generation = state.generation.max(cx.epoch_began_ms()? / MS_PER_GENERATION);
         }
+        if is_future(state.rotated_at * 1000, cx.wall_time_ms()) {
+            // Whole minutes, so that nodes sign the same CRL and can cache it.
+            (state.generation, state.rotated_at) = (state.generation + 1, now(cx) / 60 * 60);
+        }
         Ok(state)
     }
 
@@ -220,10 +227,16 @@ pub(crate) fn current(
     let base = generation * NUMBERS_PER_GENERATION;
     let number = base + 2 * recent.clone().count() as u64 + u64::from(kind == Kind::Delta);
 
+    let wall_ms = cx.wall_time_ms();
+    let revoked_at = |ms: u64| if is_future(ms, wall_ms) { rotated_at } else { ms / 1000 };
+    let this_update = recent.map(|entry| revoked_at(entry.revoked_ms)).fold(rotated_at, u64::max);
+
     let cache = cx.cached(ROW, |_: State| Ok(Cache::default()))?.unwrap_or_default();
     // Held while signing, so that concurrent requests do not each build a copy.
     let mut signed = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(crl) = signed.get(&(authority, kind)).filter(|known| known.number == number) {
+    let is_current =
+        |known: &&SignedCrl| (known.number, known.this_update) == (number, this_update);
+    if let Some(crl) = signed.get(&(authority, kind)).filter(is_current) {
         return Ok(Some(crl.clone()));
     }
 
@@ -233,12 +246,11 @@ pub(crate) fn current(
         let mut urls = ca.issuer.urls.iter().flatten();
         extensions.extend(urls.find(|url| url.extn_id == oid::FRESHEST_CRL).cloned());
     }
-    let this_update = recent.map(|entry| entry.revoked_ms / 1000).fold(rotated_at, u64::max);
     let next_update = (this_update + seconds(&config.expiry, "expiry")?).min(TIME_MAX);
     let base_number = (kind == Kind::Delta).then_some(base);
     let entries = listed.map(|entry| CrlEntry {
         serial: Serial::new(&entry.serial),
-        revoked_at: entry.revoked_ms / 1000,
+        revoked_at: revoked_at(entry.revoked_ms),
         extensions: Vec::new(),
     });
     let template = CrlTemplate { number, base_number, this_update, next_update, extensions };

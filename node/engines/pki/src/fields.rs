@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use conclave_mount::fields::Boolean;
 use conclave_mount::{Context, EngineError, Response, format_time, parse_duration};
+use conclave_ports::internal::is_future;
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 
@@ -17,6 +18,15 @@ const TIME_MAX_TEXT: &str = "9999-12-31T23:59:59Z";
 /// Wall time in Unix seconds.
 pub(crate) fn now(cx: &Context<'_>) -> u64 {
     cx.wall_time_ms() / 1000
+}
+
+/// The time by which to treat something as expired for good, in Unix seconds. It is [`now`], unless
+/// this node's clock is ahead of the cluster time, or that has jumped.
+pub(crate) fn erasure_time(cx: &mut Context<'_>) -> Result<u64> {
+    let cluster_ms = cx.request.now_ms;
+    let erasure_ms = cx.storage().erasure_ms(cluster_ms)?;
+    let is_doubtful = erasure_ms < cluster_ms || is_future(cx.wall_time_ms(), cluster_ms);
+    Ok(if is_doubtful { now(cx).min(erasure_ms / 1000) } else { now(cx) })
 }
 
 pub(crate) fn rfc3339(seconds: u64) -> String {

@@ -241,6 +241,17 @@ pub trait Ledger: Send + Sync + 'static {
 
     /// Proposes `batch` and waits until this node has applied it. Only the leader can commit.
     fn commit(&self, batch: Batch) -> BoxFuture<'_, Result<Committed, LedgerError>>;
+
+    /// Sets the cluster time back to `time_ms`, and commits `writes` in the same entry. Fails as
+    /// `Invalid` unless the cluster's clocks agree on that time.
+    fn set_time_back(
+        &self,
+        _writes: Vec<Write>,
+        _time_ms: u64,
+    ) -> BoxFuture<'_, Result<Committed, LedgerError>> {
+        let refused = LedgerError::Invalid("the time cannot be set back".to_owned());
+        Box::pin(std::future::ready(Err(refused)))
+    }
 }
 
 /// A snapshot of the map at one revision. Reads never wait for the network.

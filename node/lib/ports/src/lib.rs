@@ -4,6 +4,9 @@
 //! can be simulated on one thread from one seed. The real implementations are in `conclave-system`
 //! and the simulated ones in `conclave-sim`.
 
+#[doc(hidden)]
+pub mod internal;
+
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;

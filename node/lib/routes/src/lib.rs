@@ -14,6 +14,7 @@
 
 #![doc(hidden)]
 
+pub mod clock;
 pub mod history;
 pub mod leaks;
 pub mod lost_writes;

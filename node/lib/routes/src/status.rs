@@ -64,6 +64,8 @@ pub struct Health {
     pub reason: String,
     #[serde(flatten)]
     pub pause: Pause,
+    #[serde(flatten)]
+    pub clock: Clock,
 }
 
 /// The fields that a status has only while the cluster is paused.
@@ -76,6 +78,29 @@ pub struct Pause {
     pub pause_cause: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub paused_since: String,
+}
+
+/// The fields that a status has only while the cluster time is in doubt.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Clock {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_hold: Option<ClockHold>,
+    /// The node's clock minus the cluster time, if they do not agree.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_skew_seconds: Option<i64>,
+}
+
+/// A period after a jump of the cluster time, in which nothing is erased because of its age.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClockHold {
+    /// The cluster time before the jump.
+    pub from: String,
+    /// The cluster time after the jump.
+    pub to: String,
+    /// The running time that is left of the grace period.
+    pub remaining_seconds: u64,
 }
 
 /// A node's seal status. `sys/unseal` returns it too.
@@ -106,6 +131,8 @@ pub struct SealStatus {
     pub reason: String,
     #[serde(flatten)]
     pub pause: Pause,
+    #[serde(flatten)]
+    pub clock: Clock,
     /// Only the SDK's requests get it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<Node>,

@@ -183,7 +183,7 @@ fn export<T>(
     loop {
         attempt += 1;
         let export = state.export().map_err(SnapshotError::from)?;
-        match save(export) {
+        match save(conclave_store::internal::without_era(export)) {
             Err(SnapshotError::State(StateError::ViewExpired)) if attempt < ATTEMPTS_MAX => {}
             saved => return Ok(saved?),
         }

@@ -5,6 +5,7 @@ use std::io;
 use conclave_proto::v1::cluster_change::Kind;
 use conclave_proto::v1::entry::Payload;
 use conclave_proto::v1::{Command, Entry, LogId, PromotionRecord, ReplicaPosition, SnapshotHeader};
+use conclave_store::internal::{newest_stamp, time_of};
 use conclave_store::log::Log;
 use conclave_store::state::State;
 use prost::Message as _;
@@ -23,7 +24,7 @@ pub fn read_position(
         committed: applied.log_id,
         membership: applied.membership.and_then(|stored| stored.membership),
         epoch: applied.epoch.max(1),
-        stamped_ms: applied.stamped_ms,
+        stamped_ms: newest_stamp(state),
         ..ReplicaPosition::default()
     };
     if let Some(header) = snapshot
@@ -43,6 +44,7 @@ pub fn read_position(
         let from = position.committed.map_or(0, |id| id.index + 1);
         log.for_each_from(from, |entry| advance(&mut position, entry))?;
     }
+    position.stamped_ms = time_of(position.stamped_ms);
     position.term = log.vote().map_or(0, |vote| vote.term).max(order(&position).0);
     Ok(position)
 }

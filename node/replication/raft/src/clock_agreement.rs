@@ -6,12 +6,13 @@
 //! majority of voters whose clocks agree.
 //!
 //! Without such a majority there is no cluster time. Reads and writes then fail until an operator
-//! corrects the clocks.
+//! corrects the clocks. [`crate::clock_steps`] decides how the time gets from the log's last
+//! timestamp to the agreed one.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_ports::Elapsed;
+use conclave_ports::internal::CLOCK_SPREAD_MS_MAX;
 use conclave_proto::v1;
 use futures::future::join_all;
 use openraft::AsyncRuntime;
@@ -19,8 +20,6 @@ use openraft::AsyncRuntime;
 use crate::Target;
 use crate::node::Node;
 
-/// A group of wall clocks agrees if no two of them differ by more than this.
-const CLOCK_SPREAD_MS_MAX: u64 = 5_000;
 /// The minimum interval between warnings about clocks that disagree.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -28,32 +27,52 @@ const WARN_INTERVAL: Duration = Duration::from_secs(10);
 /// the only one that knows the cluster time.
 const WAIT_FOR_ALL_ELECTIONS: u32 = 2;
 
-/// Runs until the cluster time is known or the node stops. Once known, the time stays known.
-pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
-    let wait_for_all = node.config.election_timeout_max * WAIT_FOR_ALL_ELECTIONS;
-    let (mut warned_at, mut polling_since) = (None, None);
-    while !node.flags.stopping() && node.time.now().is_none() {
-        if node.is_leader() {
-            let now = node.ports.clock.monotonic();
-            let wait_for_all_voters = now < *polling_since.get_or_insert(now) + wait_for_all;
-            match establish(&node, wait_for_all_voters).await {
-                Ok(cluster_ms) => node.time.observe(cluster_ms),
-                Err(NoTime::Waiting) => {}
-                Err(NoTime::Disagreement(disagreement)) => {
-                    warn(&node, &disagreement, &mut warned_at)
-                }
-            }
-        } else {
-            polling_since = None;
+/// What the voters report about the time.
+pub(crate) enum Agreed {
+    /// A voter knows the cluster time, and this is its stamp.
+    Known(u64),
+    /// None does, and a majority of the wall clocks shows this time.
+    WallClocks(u64),
+}
+
+/// Polls the voters for a leader that has no cluster time.
+#[derive(Default)]
+pub(crate) struct Agreement {
+    warned_at: Option<Duration>,
+    polling_since: Option<Duration>,
+}
+
+impl Agreement {
+    /// Runs one poll. Returns `None` unless this node leads and the voters agree.
+    pub(crate) async fn poll<R: AsyncRuntime>(&mut self, node: &Node<R>) -> Option<Agreed> {
+        if !node.is_leader() {
+            self.polling_since = None;
+            return None;
         }
-        node.pause(node.config.heartbeat / 4).await;
+        let now = node.ports.clock.monotonic();
+        let wait_for_all = node.config.election_timeout_max * WAIT_FOR_ALL_ELECTIONS;
+        let waits = now < *self.polling_since.get_or_insert(now) + wait_for_all;
+        let (readings, voters) = read_clocks(node).await;
+        if waits && should_wait(&readings, voters) {
+            return None;
+        }
+        let agreed = agree(&readings, voters / 2 + 1)
+            .inspect_err(|disagreement| warn(node, disagreement, &mut self.warned_at))
+            .ok()?;
+        let is_known = readings.iter().any(|reading| reading.cluster_ms > 0);
+        Some(if is_known { Agreed::Known(agreed) } else { Agreed::WallClocks(agreed) })
     }
 }
 
-async fn establish<R: AsyncRuntime>(
-    node: &Node<R>,
-    wait_for_all_voters: bool,
-) -> Result<u64, NoTime> {
+/// The time on which a majority of the voters' wall clocks agrees, whatever the cluster time is.
+pub(crate) async fn wall_ms<R: AsyncRuntime>(node: &Node<R>) -> Option<u64> {
+    let (mut readings, voters) = read_clocks(node).await;
+    readings.iter_mut().for_each(|reading| reading.cluster_ms = 0);
+    agree(&readings, voters / 2 + 1).ok()
+}
+
+/// Returns the readings of the voters that respond, and the number of all voters.
+async fn read_clocks<R: AsyncRuntime>(node: &Node<R>) -> (Vec<Reading>, usize) {
     let voters = node.voters();
     let own = Reading {
         node_id: node.config.node_id,
@@ -69,10 +88,7 @@ async fn establish<R: AsyncRuntime>(
     readings.extend(voters.contains(&own.node_id).then_some(own));
     let now = node.ports.clock.monotonic();
     readings.iter_mut().for_each(|reading| reading.advance_to(now));
-    if wait_for_all_voters && should_wait(&readings, voters.len()) {
-        return Err(NoTime::Waiting);
-    }
-    agree(&readings, voters.len() / 2 + 1).map_err(NoTime::Disagreement)
+    (readings, voters.len())
 }
 
 async fn read_clock<R: AsyncRuntime>(node: &Node<R>, target: Target) -> Option<Reading> {
@@ -130,13 +146,6 @@ impl Reading {
         }
         self.at = now;
     }
-}
-
-/// Why the cluster time could not be established.
-enum NoTime {
-    /// A voter that may know the cluster time has not responded yet.
-    Waiting,
-    Disagreement(Disagreement),
 }
 
 /// Too few voters have wall clocks that agree.

@@ -1,12 +1,13 @@
 //! Reports the skew between this node's wall clock and the cluster time.
 //!
-//! The cluster time is the clock that the leader stamps into commands. It never decreases and
-//! ignores clock adjustments, so that leases keep their lengths. If a cluster starts with wrong
-//! clocks, the skew therefore persists after they are corrected.
+//! The cluster time is the clock that the leader stamps into commands. It never follows a clock
+//! back by itself, because that would revive what has expired. If a cluster starts with clocks that
+//! are ahead, the skew therefore persists until an operator sets the cluster time back.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_store::internal::time_of;
 use openraft::AsyncRuntime;
 
 use crate::node::Node;
@@ -21,7 +22,7 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     let mut warn_at = Duration::ZERO;
     while !node.flags.stopping() {
         node.pause(CHECK_INTERVAL).await;
-        let Some(cluster_ms) = node.time.now() else { continue };
+        let Some(cluster_ms) = node.time.now().map(time_of) else { continue };
         let skew_seconds = (node.ports.clock.wall_ms() as f64 - cluster_ms as f64) / 1000.0;
         metrics::gauge!("conclave_clock_skew_seconds").set(skew_seconds);
         let now = node.ports.clock.monotonic();
@@ -30,7 +31,8 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
             tracing::warn!(
                 skew_seconds,
                 "clock skew: this node's clock differs from the cluster time; check time \
-                 synchronization. Leases keep their lengths, but reported expiry times are shifted"
+                 synchronization. If the clocks are right and the cluster time is ahead, run \
+                 `conclave operator clock set-back`"
             );
         }
     }

@@ -1,8 +1,10 @@
 //! The cluster time, which the leader stamps into commands so that expiry is deterministic.
 //!
 //! A node stores the latest cluster time that it received, and advances it with its monotonic
-//! clock. Wall clocks can therefore jump or stop without effect. They are used only when no node
-//! has received a cluster time since it started (see [`crate::clock_agreement`]).
+//! clock. Wall clocks count only when a majority of them agrees (see [`crate::clock_agreement`]).
+//!
+//! The times here and in peer messages are the store's *stamps*, which keep rising when the cluster
+//! time is set back. `time_of` gives their plain time.
 //!
 //! A timestamp in the log has an unknown age. It is a lower bound, and never establishes the time.
 
@@ -13,8 +15,8 @@ use conclave_ports::Clock;
 
 use crate::progress::Progress;
 
-/// A peer's time above this limit, about 285,000 years, is invalid and ignored.
-const TIME_MS_MAX: u64 = 1 << 53;
+/// A peer's time above this limit is invalid and ignored.
+const TIME_MS_MAX: u64 = 1 << 62;
 
 /// This node's view of the cluster time.
 pub(crate) struct ClusterTime {
@@ -31,7 +33,7 @@ impl ClusterTime {
         Self { clock, estimate: Mutex::new(estimate), known: Progress::default() }
     }
 
-    /// The cluster time in Unix milliseconds, or `None` if none was received since start-up.
+    /// The stamp of the current cluster time, or `None` if none was received since start-up.
     pub(crate) fn now(&self) -> Option<u64> {
         let estimate = self.lock();
         estimate.now(self.clock.monotonic())

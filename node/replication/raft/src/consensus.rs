@@ -247,6 +247,23 @@ pub trait Consensus: Send + Sync + 'static {
         self.propose(command)
     }
 
+    /// Like [`Self::propose_from_reserve`], and sets the cluster time back to `time_ms` with the same
+    /// entry. The time moves even if a condition fails, so **the command must have none**. Fails as
+    /// `Invalid` unless a majority of the voters' clocks shows that time.
+    fn set_time_back(
+        &self,
+        _command: v1::Command,
+        _time_ms: u64,
+    ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
+        let refused = ProposeError::Invalid("the time cannot be set back".to_owned());
+        Box::pin(std::future::ready(Err(refused)))
+    }
+
+    /// This node's estimate of the cluster time, in Unix milliseconds, if it has one.
+    fn cluster_time_ms(&self) -> Option<u64> {
+        None
+    }
+
     /// Obtains a read index from the leader and waits until this node has applied it. A read of the
     /// local state is then linearizable.
     ///

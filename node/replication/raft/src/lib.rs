@@ -38,6 +38,7 @@
 //! | Mechanism | Purpose | Module |
 //! |---|---|---|
 //! | Cluster time | The leader timestamps each command, so all replicas agree on expiry. | `cluster_time` |
+//! | Clock hold | The entry with which the time jumps far ahead also stops all erasure by time. | `clock_steps` |
 //! | Election priority | A node that is sealed, or has a full or slow disk, leads only if no other does. | `election_priority` |
 //! | Fast failover | An election starts as soon as an unreachable leader's lease expires. | `failover` |
 //! | Rollback detection | A node whose disk has lost votes or entries stops, rather than vote again. | `handshake` |
@@ -92,6 +93,7 @@ mod snapshot_slot;
 // Cluster time.
 mod clock_agreement;
 mod clock_skew;
+mod clock_steps;
 mod cluster_time;
 
 // Detection of rolled-back, diverged and removed nodes.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use conclave_ports::{Elapsed, Ports};
 use conclave_proto::v1;
 use conclave_store::high_water::HighWaterStore;
+use conclave_store::internal::{in_next_era, newest_stamp, time_of};
 use conclave_store::log::Log;
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::State;
@@ -135,6 +136,7 @@ impl<R: AsyncRuntime> Node<R> {
         &self,
         mut command: v1::Command,
         uses_reserve: bool,
+        back_to_ms: Option<u64>,
     ) -> Result<Proposed, ProposeError> {
         self.backpressure.wait().await;
         if let Some(why) = self.stop_reason() {
@@ -150,6 +152,9 @@ impl<R: AsyncRuntime> Node<R> {
             Readiness::Full => return Err(ProposeError::Full),
         }
         command.stamped_ms = self.stamp().await?;
+        if let Some(time_ms) = back_to_ms {
+            command.stamped_ms = in_next_era(command.stamped_ms, time_ms);
+        }
         let command = encode_checked(command)?;
         let started = self.ports.clock.monotonic();
         let elapsed = || self.ports.clock.monotonic().saturating_sub(started);
@@ -217,14 +222,32 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
     }
 
     fn propose(&self, command: v1::Command) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
-        self.propose_timed(command, false).boxed()
+        self.propose_timed(command, false, None).boxed()
     }
 
     fn propose_from_reserve(
         &self,
         command: v1::Command,
     ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
-        self.propose_timed(command, true).boxed()
+        self.propose_timed(command, true, None).boxed()
+    }
+
+    fn set_time_back(
+        &self,
+        command: v1::Command,
+        time_ms: u64,
+    ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
+        Box::pin(async move {
+            crate::clock_steps::require_agreement(self, time_ms).await?;
+            let proposed = self.propose_timed(command, true, Some(time_ms)).await?;
+            // The response can precede the state machine's own report of the new time.
+            self.time.observe_applied(newest_stamp(&self.state));
+            Ok(proposed)
+        })
+    }
+
+    fn cluster_time_ms(&self) -> Option<u64> {
+        self.time.now().map(time_of)
     }
 
     fn wait_applied(&self, index: u64) -> BoxFuture<'_, ()> {
@@ -236,7 +259,8 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<v1::ReadPoint, ReadError>> {
-        self.read_point().boxed()
+        let plain = |it: v1::ReadPoint| v1::ReadPoint { leader_ms: time_of(it.leader_ms), ..it };
+        self.read_point().map(move |point| point.map(plain)).boxed()
     }
 
     fn write_point(&self) -> Option<v1::ReadPoint> {
@@ -245,7 +269,7 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
         if !leads || self.stop_reason().is_some() {
             return None;
         }
-        Some(v1::ReadPoint { index: self.applied.get(), leader_ms: self.time.now()? })
+        Some(v1::ReadPoint { index: self.applied.get(), leader_ms: self.cluster_time_ms()? })
     }
 
     fn status(&self) -> RaftStatus {

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conclave_ports::Ports;
+use conclave_store::internal::newest_stamp;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -33,8 +34,8 @@ use crate::state_machine::StateMachine;
 use crate::types::RaftOf;
 use crate::{MembershipError, Raft, RaftConfig, RaftParts};
 use crate::{
-    clock_agreement, clock_skew, compaction, disk_watch, election_priority, failover,
-    hash_exchange, heartbeat, high_water_marks, reconcile,
+    clock_skew, clock_steps, compaction, disk_watch, election_priority, failover, hash_exchange,
+    heartbeat, high_water_marks, reconcile,
 };
 
 /// The capacity of openraft's queue to the state machine. With a short queue, slow applies delay
@@ -89,7 +90,7 @@ pub async fn start_on<R: AsyncRuntime>(
     reconcile::run::<R>(&config, &parts).await.map_err(refused)?;
     let applied_state = parts.state.applied();
     let clock = parts.ports.clock.clone();
-    let time = Arc::new(ClusterTime::new(clock.clone(), applied_state.stamped_ms));
+    let time = Arc::new(ClusterTime::new(clock.clone(), newest_stamp(&parts.state)));
     let applied = Arc::new(Progress::at(applied_state.log_id.map_or(0, |id| id.index)));
     let epoch = Epoch::at_start(config.recovery, &parts.state, &parts.log).map_err(refused)?;
     let epoch = Arc::new(epoch);
@@ -162,7 +163,7 @@ pub async fn start_on<R: AsyncRuntime>(
 fn spawn_background_tasks<R: AsyncRuntime>(node: &Arc<Node<R>>) {
     let ports = &node.ports;
     spawn(ports, "raft observer", observer::run(node.clone()));
-    spawn(ports, "raft clock agreement", clock_agreement::run(node.clone()));
+    spawn(ports, "raft clock steps", clock_steps::run(node.clone()));
     spawn(ports, "raft clock skew", clock_skew::run(node.clone()));
     spawn(ports, "raft election priority", election_priority::run(node.clone()));
     spawn(ports, "raft heartbeat", heartbeat::run(node.clone()));

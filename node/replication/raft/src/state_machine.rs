@@ -110,8 +110,8 @@ impl<R: AsyncRuntime> StateMachine<R> {
     /// Publishes the applied index, the leader's latest timestamp and the epoch (which counts
     /// restores and quorum recoveries). Called after each run of entries and before a pause.
     fn publish(&self) -> io::Result<()> {
-        let (stamped_ms, epoch) = self.state.time_and_epoch();
-        self.time.observe_applied(stamped_ms);
+        let (_, epoch) = self.state.time_and_epoch();
+        self.time.observe_applied(conclave_store::internal::newest_stamp(&self.state));
         self.epoch.record_applied(epoch, &self.state)?;
         self.applied.raise(self.state.applied_id().map_or(0, |id| id.index));
         Ok(())

@@ -25,6 +25,8 @@ pub mod directory;
 pub mod disk;
 pub mod high_water;
 pub mod identity;
+#[doc(hidden)]
+pub mod internal;
 pub mod log;
 pub mod snapshot;
 pub mod space;

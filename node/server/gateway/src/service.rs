@@ -349,6 +349,12 @@ pub trait Service: Send + Sync + 'static {
         Pause::default()
     }
 
+    /// The clock hold that this node has applied, and its clock's skew. Must not block.
+    #[doc(hidden)]
+    fn clock(&self) -> conclave_routes::status::Clock {
+        conclave_routes::status::Clock::default()
+    }
+
     /// Streams the node's new log lines to an authorized caller.
     fn monitor(
         &self,

@@ -57,6 +57,7 @@ pub(crate) fn health_json(
         state_age_ms: readiness.state_age_ms,
         reason: status.reason.clone(),
         pause: pause_fields(dispatcher.service.pause()),
+        clock: dispatcher.service.clock(),
     })
 }
 
@@ -113,6 +114,7 @@ pub(crate) fn seal_status(status: &NodeStatus, dispatcher: &Dispatcher) -> SealS
         storage_type: dispatcher.service.storage_type().into(),
         reason: status.reason.clone(),
         pause: pause_fields(dispatcher.service.pause()),
+        clock: dispatcher.service.clock(),
         node: None,
     }
 }

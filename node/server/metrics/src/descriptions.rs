@@ -54,6 +54,7 @@ const GAUGES: &[Description] = &[
     ("conclave_backup_interval_seconds", Unit::Seconds, "Configured time between backups"),
     ("conclave_backup_size_bytes", Unit::Bytes, "Size of a schedule's latest good backup"),
     ("conclave_lost_writes_unacknowledged", Unit::Count, "1 if lost writes await an operator"),
+    ("conclave_clock_hold", Unit::Count, "1 if nothing is erased because the cluster time jumped"),
     ("conclave_core_paused", Unit::Count, "1 if revocations, rotations and backups are paused"),
     ("conclave_memory_limit_bytes", Unit::Bytes, "Memory limit of the cgroup or the machine"),
     ("conclave_memory_budget_bytes", Unit::Bytes, "Memory for child processes and reports"),

@@ -6,8 +6,10 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use conclave_barrier::ledger::Ledger as _;
-use conclave_core::{Core, Error, ErrorCode, Pause};
+use conclave_core::internal::clock::{self, CLOCK_SPREAD_MS_MAX};
+use conclave_core::{Core, Error, ErrorCode, Pause, format_time};
 use conclave_ports::{Clock, Ports};
+use conclave_routes::status;
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
@@ -87,6 +89,22 @@ impl Base {
     pub(crate) fn is_drill(&self) -> bool {
         let view = self.phase().store().map(|store| crate::ledger::view_of(&store.state));
         view.is_some_and(|view| Pause::load(view.as_ref()).is_ok_and(Pause::is_drill))
+    }
+
+    /// The hold after a jump of the cluster time, and this node's skew. A sealed node knows them too.
+    pub(crate) fn clock_status(&self) -> status::Clock {
+        let phase = self.phase();
+        let Some(running) = phase.running() else { return status::Clock::default() };
+        let (view, now_ms) = (running.ledger.view(), running.raft.cluster_time_ms());
+        let clock_hold = clock::hold(&*view).ok().flatten().map(|hold| status::ClockHold {
+            from: format_time(hold.trusted_ms),
+            to: format_time(hold.jumped_ms),
+            remaining_seconds: hold.ends_ms.saturating_sub(now_ms.unwrap_or(view.stamped_ms()))
+                / 1000,
+        });
+        let skew_ms = now_ms.map(|ms| self.ports.clock.wall_ms().wrapping_sub(ms).cast_signed());
+        let skew_ms = skew_ms.filter(|ms| ms.unsigned_abs() > CLOCK_SPREAD_MS_MAX);
+        status::Clock { clock_hold, clock_skew_seconds: skew_ms.map(|ms| ms / 1000) }
     }
 
     /// Serializes changes of phase.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use conclave_barrier::ledger::{
     Batch, BoxFuture, Child, Committed, Condition, EventPage, Key, Ledger, LedgerError, LedgerView,
-    ReadPoint, RequestId, Row, SessionChange,
+    ReadPoint, RequestId, Row, SessionChange, Write,
 };
 use conclave_core::reserve::{self, Claim, Level, Reserve};
 use conclave_proto::v1;
@@ -101,6 +101,19 @@ impl Ledger for RaftLedger {
                 false => self.raft.propose(into_command(batch)),
             };
             let proposed = proposal.await.map_err(from_propose_error)?;
+            Ok(from_outcome(proposed.revision, proposed.outcome))
+        })
+    }
+
+    fn set_time_back(
+        &self,
+        writes: Vec<Write>,
+        time_ms: u64,
+    ) -> BoxFuture<'_, Result<Committed, LedgerError>> {
+        critical_future(async move {
+            let command = into_command(Batch { writes, ..Batch::default() });
+            let proposed = self.raft.set_time_back(command, time_ms).await;
+            let proposed = proposed.map_err(from_propose_error)?;
             Ok(from_outcome(proposed.revision, proposed.outcome))
         })
     }
@@ -296,7 +309,6 @@ fn from_state_error(error: StateError) -> LedgerError {
 #[cfg(test)]
 mod tests {
     use conclave_barrier::MountId;
-    use conclave_barrier::ledger::Write;
     use conclave_proto::v1::entry::Payload;
     use conclave_store::state::{MemoryEngine, StateConfig};
     use prost::Message;

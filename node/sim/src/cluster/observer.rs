@@ -112,15 +112,20 @@ impl Cluster {
         let stamped_ms = i64::try_from(running.state.time_and_epoch().0).unwrap_or(i64::MAX);
         let now = self.world.clock.elapsed();
         let voters = observer.memberships.voters();
-        observer
-            .time
-            .stamped((stamped_ms, true_ms), now, |since| self.restart_offset(&voters, since))
+        let offset_ms = self.majority_offset(&voters);
+        let is_behind = offset_ms.is_some_and(|offset_ms| observer.time.is_behind(offset_ms));
+        observer.time.stamped((stamped_ms, true_ms), now, |since| {
+            offset_ms.filter(|_| is_behind || self.majority_restarted(&voters, since))
+        })
     }
 
     /// Whether the cluster may have derived its time from wall clocks again after `since`.
     pub(crate) fn may_have_reset_time(&self, since: Duration) -> bool {
         let voters = self.observer().memberships.voters();
+        let offset_ms = self.majority_offset(&voters);
         self.majority_restarted(&voters, since.saturating_sub(TIME_SYNC_MAX))
+            || offset_ms.is_some_and(|offset_ms| self.observer().time.is_behind(offset_ms))
+            || self.observer().time.has_stepped(since)
     }
 
     /// Whether a majority of the voters has been down or restarted at or after `since`.
@@ -130,12 +135,8 @@ impl Cluster {
         voters.iter().filter(restarted).count() > voters.len() / 2
     }
 
-    /// If a majority has restarted, the highest wall clock offset on which a majority can have
-    /// agreed.
-    fn restart_offset(&self, voters: &BTreeSet<u64>, since: Duration) -> Option<i64> {
-        if !self.majority_restarted(voters, since) {
-            return None;
-        }
+    /// The highest wall clock offset on which a majority can have agreed.
+    fn majority_offset(&self, voters: &BTreeSet<u64>) -> Option<i64> {
         let machines = voters.iter().filter_map(|id| self.machine_of(*id));
         let mut offsets: Vec<i64> = machines.map(|it| it.highest_offset_ms()).collect();
         offsets.sort_unstable_by_key(|offset| std::cmp::Reverse(*offset));

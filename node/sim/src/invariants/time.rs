@@ -1,8 +1,8 @@
 //! Cluster time advances like a clock.
 //!
 //! Once the cluster has established its time, a timestamp's lead over the true time must not grow.
-//! The time may only be established again after a majority of the voters has restarted, and then
-//! from a majority of wall clocks that agree.
+//! It may only step to a majority of wall clocks that agree: after a majority of the voters has
+//! restarted, or while those clocks are ahead of it.
 
 use std::time::Duration;
 
@@ -29,10 +29,22 @@ pub(crate) struct ClusterTime {
     early_ahead_ms_max: i64,
     stamps: u32,
     seen_at: Duration,
+    /// When the lead last grew by a step.
+    stepped_at: Option<Duration>,
 }
 
 impl ClusterTime {
-    /// Checks the timestamp of an applied entry. If a majority has restarted since a given time,
+    /// Whether the time may catch up with clocks that have this offset.
+    pub(crate) fn is_behind(&self, offset_ms: i64) -> bool {
+        self.ahead_ms.is_some_and(|ahead_ms| offset_ms > ahead_ms + SPREAD_MS_MAX - DRIFT_MS_MAX)
+    }
+
+    /// Whether a step was observed at or after `since`.
+    pub(crate) fn has_stepped(&self, since: Duration) -> bool {
+        self.stepped_at.is_some_and(|at| at >= since)
+    }
+
+    /// Checks the timestamp of an applied entry. If the time may have stepped since a given time,
     /// `restart_offset` returns the wall clock offset on which it may have agreed.
     pub(crate) fn stamped(
         &mut self,
@@ -57,6 +69,7 @@ impl ClusterTime {
                 let before = self.ahead_ms;
                 format!("a stamp is ahead by {ahead_ms} ms, {before:?} before, {agreed:?} agreed")
             })?;
+            self.stepped_at = self.ahead_ms.map(|_| now);
             self.ahead_ms = Some(ahead_ms);
             self.early_ahead_ms_max = limit.unwrap_or(ahead_ms);
             self.stamps = 0;

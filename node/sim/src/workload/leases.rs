@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_core::internal::clock;
 use conclave_core::{ErrorCode, Operation};
 use conclave_ports::Clock;
 
@@ -48,9 +49,21 @@ pub(crate) async fn run_leases(cluster: Arc<Cluster>, seed: u64, deadline: Durat
 pub(crate) async fn expect_all_revoked(cluster: &Cluster) {
     let external = &cluster.world.external;
     external.heal();
+    confirm_time(cluster).await;
     if !cluster.eventually(HEAL_TIMEOUT, || external.valid_credentials() == 0).await {
         let detail = format!("{} credentials still work", external.valid_credentials());
         cluster.world.report(Violation::new(NO_ORPHANS, detail));
+    }
+}
+
+/// Ends a clock hold as an operator would, because no lease is revoked during one.
+async fn confirm_time(cluster: &Cluster) {
+    for (_, running) in cluster.serving() {
+        let (ledger, view) = (running.ledger.as_ref(), running.ledger.view());
+        if running.raft.leads() && clock::hold(&*view).is_ok_and(|hold| hold.is_some()) {
+            // A failure shows as credentials that still work.
+            drop(clock::store(ledger, &*view, vec![clock::hold_write(None)]).await);
+        }
     }
 }
 
@@ -87,7 +100,7 @@ impl Client {
     async fn check_lease(&mut self, lease: Lease) -> Option<Lease> {
         let requested_at = self.now();
         let Some(valid) = self.is_valid(&lease).await else { return Some(lease) };
-        // After a majority restarts, cluster time comes from wall clocks, which may have jumped.
+        // The cluster time follows a majority of the wall clocks, which may have jumped.
         if self.cluster.may_have_reset_time(lease.timing.requested_at) {
             return None;
         }

@@ -3,6 +3,7 @@
 mod attempt;
 mod autopilot;
 mod ca;
+pub(super) mod clock;
 mod generate_root;
 mod init;
 mod join_token;
@@ -83,6 +84,12 @@ pub(crate) enum Operator {
   conclave operator safeguards on -dry-run
   conclave operator safeguards on")]
     Safeguards(safeguards::Safeguards),
+    /// Confirm a jump of the cluster time, or set that time back
+    #[command(after_help = "Examples:
+  conclave operator clock confirm
+  conclave operator clock set-back")]
+    #[command(subcommand)]
+    Clock(clock::Clock),
     /// Remove a member; its ID cannot be used again
     RemovePeer(member::Remove),
     /// Save, verify and restore snapshots of the cluster
@@ -117,6 +124,7 @@ impl Operator {
             Self::Pause(pause) => pause.run(context).await,
             Self::Resume(resume) => resume.run(context).await,
             Self::Safeguards(safeguards) => safeguards.run(context).await,
+            Self::Clock(clock) => clock.run(context).await,
             Self::RemovePeer(remove) => remove.run(context).await,
             Self::Snapshot(snapshot) => snapshot.run(context).await,
             Self::Raft(raft) => raft.run(context).await,

@@ -18,40 +18,43 @@ pub(super) async fn look_up<S: Selector>(
     mut cx: Context<'_>,
     body: S,
 ) -> Result<Response, EngineError> {
-    match body.find(&mut cx)? {
+    let now_ms = cx.request.now_ms;
+    match body.find(&mut cx, now_ms)? {
         Some((_, accessor, record)) => Response::json(&RecordView::new(&accessor, &record)),
         None => Ok(Response::empty()),
     }
 }
 
-/// Destroys a secret ID. Its tokens stay valid.
+/// Destroys a secret ID, even one that only looks expired during a clock hold. Its tokens stay valid.
 pub(super) async fn destroy<S: Selector>(mut cx: Context<'_>, body: S) -> Result<(), EngineError> {
-    let Some((role, accessor, record)) = body.find(&mut cx)? else { return Ok(()) };
+    let now_ms = cx.request.now_ms;
+    let now_ms = cx.storage().erasure_ms(now_ms)?;
+    let Some((role, accessor, record)) = body.find(&mut cx, now_ms)? else { return Ok(()) };
     record.remove(cx.storage(), &role.storage_id, &accessor)
 }
 
 /// A request body that identifies one of a role's secret IDs.
 pub(super) trait Selector {
-    fn find(self, cx: &mut Context<'_>) -> Result<Option<Found>, EngineError>;
+    fn find(self, cx: &mut Context<'_>, now_ms: u64) -> Result<Option<Found>, EngineError>;
 }
 
 /// The role, the accessor and the record.
 type Found = (RoleRecord, String, SecretIdRecord);
 
 impl Selector for SecretIdBody {
-    fn find(self, cx: &mut Context<'_>) -> Result<Option<Found>, EngineError> {
+    fn find(self, cx: &mut Context<'_>, now_ms: u64) -> Result<Option<Found>, EngineError> {
         let secret_id = check_secret_id(self.secret_id)?;
-        load(cx, |storage, role| accessor_of(storage, role, &secret_id))
+        load(cx, now_ms, |storage, role| accessor_of(storage, role, &secret_id))
     }
 }
 
 impl Selector for AccessorBody {
-    fn find(self, cx: &mut Context<'_>) -> Result<Option<Found>, EngineError> {
+    fn find(self, cx: &mut Context<'_>, now_ms: u64) -> Result<Option<Found>, EngineError> {
         let accessor = required("secret_id_accessor", self.secret_id_accessor)?;
         if !is_accessor(&accessor) {
             return Err(unknown_accessor());
         }
-        load(cx, |_, _| Ok(accessor))?.ok_or_else(unknown_accessor).map(Some)
+        load(cx, now_ms, |_, _| Ok(accessor))?.ok_or_else(unknown_accessor).map(Some)
     }
 }
 
@@ -62,9 +65,10 @@ pub(super) fn is_accessor(text: &str) -> bool {
 
 fn load(
     cx: &mut Context<'_>,
+    now_ms: u64,
     accessor: impl FnOnce(&mut dyn Storage, &RoleRecord) -> Result<String, EngineError>,
 ) -> Result<Option<Found>, EngineError> {
-    let (name, now_ms) = (check_name(cx.param("role"))?, cx.request.now_ms);
+    let name = check_name(cx.param("role"))?;
     let role = RoleRecord::load_existing(cx.storage(), name)?;
     let accessor = accessor(cx.storage(), &role)?;
     let record = SecretIdRecord::load(cx.storage(), &role, &accessor, now_ms)?;

@@ -54,7 +54,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, LOGS_IN, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins, SetBack};
 use conclave_mount::trash::Trash;
 use conclave_mount::{
     Class, Context, Engine, EngineError, MountOptions, Request, Response, Router, Storage,
@@ -211,6 +211,19 @@ impl Engine for AppRole {
     fn sweep(&self, now_ms: u64, storage: &mut dyn Storage) -> Result<(), EngineError> {
         case_index::index_next_page(storage)?;
         sweep::sweep(now_ms, storage)
+    }
+
+    fn dated_rows(&self) -> Option<&'static str> {
+        Some(secret_id::SECRET_IDS)
+    }
+
+    fn set_back(
+        &self,
+        step: SetBack,
+        name: &str,
+        storage: &mut dyn Storage,
+    ) -> Result<(), EngineError> {
+        secret_id::set_back(step, name, storage)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use conclave_mount::internal::SetBack;
 use conclave_mount::{EngineError, Networks, Storage};
 use prost::Message;
 
@@ -69,6 +70,27 @@ pub(super) fn accessor_of(
     let derived = role.derive_accessor(secret_id);
     let imported = storage.load(&imported_row(&role.storage_id, &derived))?;
     Ok(imported.map_or(derived, |ImportedRecord { accessor }| accessor))
+}
+
+/// Corrects the row `name` of [`SECRET_IDS`], if it was issued before the time was set back.
+pub(super) fn set_back(
+    step: SetBack,
+    name: &str,
+    storage: &mut dyn Storage,
+) -> Result<(), EngineError> {
+    let Some((storage_id, accessor)) = name.split_once('/') else { return Ok(()) };
+    let found = SecretIdRecord::load_any(storage, storage_id, accessor)?;
+    let Some(mut record) = found.filter(|it| step.is_wrong(it.created_ms)) else { return Ok(()) };
+    if let Some(index_row) = record.index_row(storage_id, accessor) {
+        storage.delete(&index_row)?;
+    }
+    record.created_ms = step.event(record.created_ms);
+    record.updated_ms = step.event(record.updated_ms);
+    record.expires_ms = step.deadline(record.expires_ms);
+    if let Some(index_row) = record.index_row(storage_id, accessor) {
+        storage.put(&index_row, Vec::new().into())?;
+    }
+    Ok(storage.put(&row(storage_id, accessor), record.encode_to_vec().into())?)
 }
 
 impl SecretIdRecord {

@@ -7,7 +7,8 @@ use super::secret_id::{BY_EPOCH, BY_EXPIRY, HOUR_MS, SECRET_IDS, SecretIdRecord}
 
 /// `tidy/secret-id`: runs one sweep now. The leader continues in the background.
 pub(super) async fn tidy(mut cx: Context<'_>) -> Result<Response, EngineError> {
-    sweep(cx.request.now_ms, cx.storage())?;
+    let (now_ms, storage) = (cx.request.now_ms, cx.storage());
+    sweep(storage.erasure_ms(now_ms)?, storage)?;
     let warnings = vec![
         "Tidy operation successfully started. Any information from the operation will be printed \
          to Vault's server logs."

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::internal::clock::{SetBacks, is_future};
 use conclave_kernel::mounts::disabled;
 use conclave_kernel::transaction::{ROWS_MAX, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors};
@@ -85,11 +86,13 @@ impl Compaction<'_> {
         });
         visit.await?;
         drop(segments);
+        let set_backs = SetBacks::load(&*self.kernel.barrier.ledger().view())?;
+        let expired_ms = set_backs.event(old.expired_ms, now_ms);
         let mut new = Head {
             generation: u64::from_le_bytes(self.kernel.ports.random()),
             journal_start: old.journal_end,
             compacted_ms: now_ms,
-            expired_ms: old.expired_ms.max(now_ms.saturating_sub(config.retention_ms)),
+            expired_ms: expired_ms.max(now_ms.saturating_sub(config.retention_ms)),
             base_bytes: 0,
             kept: Vec::new(),
             ..old
@@ -177,7 +180,8 @@ impl Compaction<'_> {
 /// Returns whether a namespace needs a compaction because of its size or age. The journal may grow
 /// in proportion to the base, which bounds how often a record is rewritten.
 pub(crate) fn is_due(head: &Head, config: &Config, now_ms: u64) -> bool {
-    let is_old = now_ms.saturating_sub(head.compacted_ms) >= DAY_MS;
+    let is_old =
+        now_ms.saturating_sub(head.compacted_ms) >= DAY_MS || is_future(head.compacted_ms, now_ms);
     head.journal_bytes >= (head.base_bytes / 2).max(JOURNAL_BYTES_MIN.min(config.bytes_max))
         || head.base_bytes > 2 * config.bytes_max
         || (is_old && head.base_bytes + head.journal_bytes > 0)

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::cleanup::Round;
+use conclave_kernel::internal::clock;
 use conclave_kernel::observer::{HashedToken, Observed, Observer};
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows, trash};
@@ -184,6 +185,8 @@ impl History {
             namespaces.extend(kernel.namespaces.at(&mut probe)?.all().flat_map(|it| it.id()));
             now_ms = transaction::begin(&kernel.barrier).await?.1;
         }
+        // The view must be at least as new as the time.
+        let now_ms = clock::erasure_ms_at(&kernel.transaction(), now_ms)?;
         drop(probe);
         if are_outdated {
             let _guard = self.commits.lock().await;

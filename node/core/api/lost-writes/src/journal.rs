@@ -22,6 +22,7 @@ use conclave_barrier::ledger::{LedgerError, LedgerView, ReadPoint};
 use conclave_barrier::{Barrier, MountId, NamespaceKeys, Owner, Path, Transaction};
 use conclave_kernel::errors::{from_barrier, from_ledger};
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
+use conclave_kernel::internal::clock;
 use conclave_kernel::mounts::MountCache;
 use conclave_kernel::operator::Operator;
 use conclave_kernel::transaction::aside;
@@ -56,7 +57,10 @@ pub(crate) fn open_since(view: &dyn LedgerView) -> Result<Option<u64>, Error> {
 }
 
 fn unexpired(began: Option<ReadPoint>, view: &dyn LedgerView) -> Option<u64> {
-    let open = began.filter(|it| view.stamped_ms() < it.leader_ms.saturating_add(RETENTION_MS));
+    // If the hold cannot be read, the journal stays.
+    let now_ms = || clock::erasure_ms(view, view.stamped_ms()).unwrap_or(0);
+    let is_open = |end_ms| view.stamped_ms() < end_ms || now_ms() < end_ms;
+    let open = began.filter(|it| is_open(it.leader_ms.saturating_add(RETENTION_MS)));
     open.map(|began| began.revision)
 }
 

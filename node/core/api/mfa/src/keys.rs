@@ -3,6 +3,7 @@
 use conclave_barrier::{NamespaceId, Path, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
+use conclave_kernel::internal::clock::is_future;
 use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, Response, errors, rows, trash};
@@ -211,7 +212,7 @@ impl KeyRecord {
     }
 
     fn failures_expired(&self, now_ms: u64) -> bool {
-        now_ms >= self.failed_ms.saturating_add(LOCKOUT_MS)
+        now_ms >= self.failed_ms.saturating_add(LOCKOUT_MS) || is_future(self.failed_ms, now_ms)
     }
 }
 

@@ -5,6 +5,7 @@ use conclave_kernel::authorization::token_issuer;
 use conclave_kernel::call::Call;
 use conclave_kernel::identity::{Identity, resolve_without_metadata};
 use conclave_kernel::internal::Ancestry;
+use conclave_kernel::internal::clock::is_future;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::tokens::{
     NewToken, STATELESS_BYTES_MAX, TokenRecord, predates_restore, stateless,
@@ -113,6 +114,7 @@ impl Pending {
         let record = PendingRecord::decode(decrypted.record.as_slice())
             .map_err(|_| Error::internal("cannot decode a pending MFA login"))?;
         let is_expired = now_ms >= record.expires_ms
+            || is_future(record.expires_ms, now_ms + TTL_MS)
             || denials::contains(tx, &denials::digest(&kernel.barrier, id))?
             || record.epoch != tx.view().epoch()
             || record.history != Ancestry::load(tx.view().as_ref())?.history()

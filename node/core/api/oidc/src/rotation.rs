@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::internal::clock;
 use conclave_kernel::request_audit::log_rotation;
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::{Error, Kernel, errors};
@@ -49,7 +50,8 @@ pub async fn rotate_due_key(
         .await?;
     }
     let point = ledger.read_barrier().await.map_err(errors::from_ledger)?;
-    let now_ms = transaction::now_ms(&point, &tx);
+    // A rotation erases a private key, and the public keys that have expired.
+    let now_ms = clock::erasure_ms(&*ledger.view(), transaction::now_ms(&point, &tx))?;
     if let Some((name, key)) = keys.iter().find(|(_, key)| key.is_due(now_ms)) {
         rotate(kernel, namespace, name, key).await?;
         // Other keys may be due.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use conclave_barrier::Transaction;
 use conclave_jose::{Algorithm, PublicKey, SigningKey};
 use conclave_kernel::ids::format_uuid;
+use conclave_kernel::internal::clock;
 use conclave_kernel::{Error, Kernel, errors, rows};
 use conclave_mount::Computed;
 use prost::Message;
@@ -185,7 +186,8 @@ impl KeyRecord {
         ttl_ms: Option<u64>,
         now_ms: u64,
     ) -> Result<(), Error> {
-        self.retired.retain(|pair| now_ms < pair.expires_ms);
+        let erasure_ms = clock::erasure_ms_at(tx, now_ms)?;
+        self.retired.retain(|pair| erasure_ms < pair.expires_ms);
         let Some(mut pair) = self.signing.take() else { return Ok(()) };
         tx.delete(&private_row(&pair.id)).map_err(errors::from_barrier)?;
         let ttl_ms = ttl_ms.unwrap_or(self.verification_ttl_ms.max(pair.token_ttl_ms_max));

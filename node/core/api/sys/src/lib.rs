@@ -5,6 +5,7 @@ mod audit;
 mod audited_headers;
 mod autopilot;
 mod capabilities;
+mod clock;
 mod config_routes;
 mod control_groups;
 mod cors;
@@ -102,6 +103,7 @@ pub fn routes() -> Vec<Endpoint> {
         autopilot::routes(),
         regions::routes(),
         pause::routes(),
+        clock::routes(),
         safeguards::routes(),
         import_record::routes(),
         diagnostics::routes(),

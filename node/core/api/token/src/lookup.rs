@@ -81,11 +81,21 @@ fn view<'a>(
 
 /// Finds a valid token of this namespace.
 pub fn find(cx: &mut Context<'_>, text: &str) -> Result<Option<([u8; 32], TokenRecord)>, Error> {
+    let now_ms = cx.call.now_ms;
+    find_at(cx, text, now_ms)
+}
+
+/// Finds a token of this namespace that is valid at `now_ms`.
+pub(crate) fn find_at(
+    cx: &mut Context<'_>,
+    text: &str,
+    now_ms: u64,
+) -> Result<Option<([u8; 32], TokenRecord)>, Error> {
     let found = tokens::find(&cx.kernel.barrier, cx.tx, text)?;
     let Some((hash, record)) = found.filter(|(_, record)| record.is_of(cx.tx)) else {
         return Ok(None);
     };
-    Ok(tokens::is_valid(cx.tx, &record, cx.call.now_ms)?.then_some((hash, record)))
+    Ok(tokens::is_valid(cx.tx, &record, now_ms)?.then_some((hash, record)))
 }
 
 /// Finds a valid token of this namespace by its accessor.
@@ -93,18 +103,20 @@ pub fn find_accessor(
     cx: &mut Context<'_>,
     accessor: &str,
 ) -> Result<([u8; 32], TokenRecord), Error> {
-    let found = find_accessor_anywhere(cx, accessor)?;
+    let now_ms = cx.call.now_ms;
+    let found = find_accessor_anywhere(cx, accessor, now_ms)?;
     found.filter(|(_, record)| record.is_of(cx.tx)).ok_or_else(invalid_accessor)
 }
 
-/// Finds a valid token in any namespace.
+/// Finds a token in any namespace that is valid at `now_ms`.
 pub(crate) fn find_accessor_anywhere(
     cx: &mut Context<'_>,
     accessor: &str,
+    now_ms: u64,
 ) -> Result<Option<([u8; 32], TokenRecord)>, Error> {
     let found = tokens::find_by_accessor(&cx.kernel.barrier, cx.tx, accessor)?;
     let Some((hash, record)) = found else { return Ok(None) };
-    Ok(tokens::is_valid(cx.tx, &record, cx.call.now_ms)?.then_some((hash, record)))
+    Ok(tokens::is_valid(cx.tx, &record, now_ms)?.then_some((hash, record)))
 }
 
 pub(crate) fn invalid_accessor() -> Error {

@@ -1,15 +1,17 @@
-//! Token revocation.
+//! Token revocation. It includes the tokens that only look expired during a clock hold, because they
+//! would be valid again after the time is set back.
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::clock;
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, Response};
 
 use crate::lookup::{self, AccessorBody, TokenBody};
 
 pub(crate) fn any(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {
-    let text = body.token()?;
+    let (text, now_ms) = (body.token()?, clock::erasure_ms_at(cx.tx, cx.call.now_ms)?);
     // Revocation is idempotent.
-    if let Some((hash, record)) = lookup::find(cx, &text)? {
+    if let Some((hash, record)) = lookup::find_at(cx, &text, now_ms)? {
         refuse_batch(&record)?;
         tokens::delete(&cx.kernel.barrier, cx.tx, &hash, &record)?;
     }
@@ -23,9 +25,9 @@ pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(crate) fn by_accessor(cx: &mut Context<'_>, body: AccessorBody) -> Result<Response, Error> {
-    let accessor = body.accessor()?;
+    let (accessor, now_ms) = (body.accessor()?, clock::erasure_ms_at(cx.tx, cx.call.now_ms)?);
     // An unknown token is not an error, but a valid one in another namespace is.
-    let Some((hash, record)) = lookup::find_accessor_anywhere(cx, &accessor)? else {
+    let Some((hash, record)) = lookup::find_accessor_anywhere(cx, &accessor, now_ms)? else {
         let warnings = vec!["No token found with this accessor".to_owned()];
         return Ok(Response { warnings, ..Response::empty() });
     };
@@ -37,8 +39,8 @@ pub(crate) fn by_accessor(cx: &mut Context<'_>, body: AccessorBody) -> Result<Re
 }
 
 pub(crate) fn orphan(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {
-    let text = body.token()?;
-    let found = lookup::find(cx, &text)?;
+    let (text, now_ms) = (body.token()?, clock::erasure_ms_at(cx.tx, cx.call.now_ms)?);
+    let found = lookup::find_at(cx, &text, now_ms)?;
     let (hash, record) =
         found.ok_or_else(|| Error::invalid("token to revoke not found; nothing was changed"))?;
     refuse_batch(&record)?;

@@ -165,6 +165,13 @@ impl Bench {
         self.advance_clock_ms(seconds * 1000);
     }
 
+    /// Steps all wall clocks. The cluster time follows them forward, with a hold after a far step.
+    pub fn step_wall_clock_ms(&self, ms: i64) {
+        let wall_ms = self.ports.clock.wall_ms().saturating_add_signed(ms);
+        self.ledger.step_time(wall_ms);
+        self.world.wall_behind_ms.store(self.now_ms() - wall_ms, Ordering::Relaxed);
+    }
+
     /// Advances the cluster time and the monotonic clock.
     pub fn wait_ms(&self, ms: u64) {
         self.advance_clock_ms(ms);

@@ -2,6 +2,7 @@
 
 use conclave_barrier::{MountId, NamespaceId, Transaction};
 use conclave_mount::SWEEP_ROWS_MAX;
+use conclave_records::internal::clock;
 
 use super::Round;
 use crate::mounts::disabled::ids;
@@ -38,7 +39,7 @@ async fn sweep_engine(
     let Ok(engine) = kernel.engines.of(mount) else { return Ok(()) };
     let sweep = |tx: &mut Transaction, now_ms| {
         kernel.enter(tx, namespace)?;
-        engine.sweep(now_ms, &mut MountStorage::new(tx, mount))
+        engine.sweep(clock::erasure_ms_at(tx, now_ms)?, &mut MountStorage::new(tx, mount))
     };
     let mut tx = kernel.transaction();
     let now_ms = tx.view().stamped_ms();

@@ -12,6 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use conclave_barrier::{Barrier, NamespaceId, ScanCursor, Transaction};
+use conclave_records::internal::clock;
 use prost::Message;
 
 use crate::tokens::tidy::{self, TidyRequest, load};
@@ -183,6 +184,7 @@ async fn sweep_records(
     kept: Retention,
 ) -> Result<(u64, Cursor), Error> {
     let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    let now_ms = clock::erasure_ms_at(&tx, now_ms)?;
     let page = tx.scan_page(&rows::tokens(), after, BATCH_NAMES);
     let (names, end) = page.map_err(errors::from_barrier)?;
     let mut found = Vec::new();
@@ -196,7 +198,7 @@ async fn sweep_records(
     let mut removed = 0;
     if !found.is_empty() {
         removed = update(&kernel.barrier, |tx, now_ms| {
-            let mut removed = 0;
+            let (mut removed, now_ms) = (0, clock::erasure_ms_at(tx, now_ms)?);
             let requested = tidy::load(tx)?.unwrap_or_default();
             for hash in &found {
                 let verdict = classify(kernel, tx, hash, now_ms, kept, &requested)?;
@@ -283,6 +285,7 @@ async fn sweep_cubbyholes(
     after: Option<ScanCursor>,
 ) -> Result<(u64, Cursor), Error> {
     let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    let now_ms = clock::erasure_ms_at(&tx, now_ms)?;
     let page = tx.scan_page(&mounts::cubbyholes(), after.as_ref(), BATCH_NAMES);
     let (names, end) = page.map_err(errors::from_barrier)?;
     let mut found = Vec::new();
@@ -297,7 +300,7 @@ async fn sweep_cubbyholes(
         return Ok((0, next));
     }
     let (removed, is_complete) = update(&kernel.barrier, |tx, now_ms| {
-        let mut rows = Vec::new();
+        let (mut rows, now_ms) = (Vec::new(), clock::erasure_ms_at(tx, now_ms)?);
         for name in &found {
             if !has_token(kernel, tx, name, now_ms)? {
                 let mut directory = mounts::cubbyholes();

@@ -6,17 +6,19 @@
 //!   Each claim without a result doubles that delay, so a job cannot crash successive leaders.
 //! - While the cluster is paused, due jobs are parked in an index slot that is never due. On a
 //!   full disk, so are those that would begin a change to an external system.
+//! - During a clock hold, rotations and changes to external systems wait if the jump made them due.
 //! - On one node, a job never runs twice at once.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
 use conclave_barrier::{CommitOutcome, NamespaceId, Transaction};
 use conclave_mount::effects::Detail;
 use conclave_mount::{Event, JOB_TIME_MAX, MountKey, Plan, Request, Storage};
+use conclave_records::internal::clock::{self, SetBack};
 
 use super::MountHost;
-use super::job_record::{JobRecord, change, id_of, load, put, remove};
+use super::job_record::{JobRecord, change, id_of, load, page, put, remove};
 use super::job_report::{self, printable};
 use crate::expiration::index::{self, Entry, JobId};
 use crate::locks::shared;
@@ -26,7 +28,7 @@ use crate::outside_calls::Pass;
 use crate::pause::{Pause, Trigger};
 use crate::request_audit::log_rotation;
 use crate::transaction::{self, ATTEMPTS_MAX, ROWS_MAX, update};
-use crate::{Error, ErrorCode, Kernel, errors, reserve, trash};
+use crate::{Error, ErrorCode, Kernel, errors, reserve, rows, trash};
 
 /// A started job is retried this long after its time limit, so an old leader's run has ended.
 const CLAIM_MARGIN_MS: u64 = 5000;
@@ -146,6 +148,50 @@ pub(crate) async fn release_parked(kernel: &Kernel) -> Result<bool, Error> {
 
 pub(super) fn is_parked(job: &JobRecord) -> bool {
     index::second_of(job.due_ms) == PARKED_SECOND
+}
+
+/// The jobs to start during a clock hold, from the next page of all jobs. The expiry index cannot
+/// find them, because the leases that the hold keeps are ahead of them.
+pub(crate) fn due_in_hold(
+    kernel: &Kernel,
+    tx: &Transaction,
+    now_ms: u64,
+) -> Result<Vec<JobId>, Error> {
+    let Some(hold) = clock::hold(tx.view().as_ref())? else { return Ok(Vec::new()) };
+    let mut cursor = kernel.job_cursor.lock().unwrap_or_else(PoisonError::into_inner);
+    let (jobs, next) = page(tx, cursor.take().as_ref())?;
+    *cursor = next;
+    let replaces_nothing = |job: &JobRecord| {
+        let mount = mount_of(kernel, &mut kernel.barrier.transaction(tx.view().clone()), job);
+        let engine = mount.ok().flatten().and_then(|mount| kernel.engines.of(&mount).ok().cloned());
+        engine.is_some_and(|it| it.is_local_job(&job.name) && !it.is_held_in_trial(&job.name))
+    };
+    let runs = |job: &&JobRecord| {
+        job.due_ms <= now_ms
+            && (job.started || job.due_ms >= hold.jumped_ms || replaces_nothing(job))
+    };
+    Ok(jobs.iter().filter(runs).map(|job| id_of(&job.mount, &job.name)).collect())
+}
+
+/// Moves the job with this row name back, if it was scheduled up to `revision` and may have been
+/// scheduled under the wrong time. One that was not then only runs early.
+pub(crate) fn set_back(
+    tx: &mut Transaction,
+    step: SetBack,
+    name: &str,
+    revision: u64,
+) -> Result<(), Error> {
+    let Some(id) = rows::decode_hash(name) else { return Ok(()) };
+    let is_old = tx.revision_of(&rows::job(&id)).map_err(errors::from_barrier)? <= revision;
+    let is_wrong = |job: JobRecord| (step.jumped_ms..PARKED_SECOND * 1000).contains(&job.due_ms);
+    if !is_old || !load(tx, &id)?.is_some_and(is_wrong) {
+        return Ok(());
+    }
+    change(tx, &id, |job| JobRecord {
+        due_ms: step.deadline(job.due_ms),
+        failed_ms: step.event(job.failed_ms),
+        ..job
+    })
 }
 
 fn parked(job: JobRecord) -> JobRecord {

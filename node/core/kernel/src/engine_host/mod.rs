@@ -234,6 +234,10 @@ impl Storage for MountHost<'_> {
         self.tx.view().epoch()
     }
 
+    fn erasure_ms(&self, now_ms: u64) -> Result<u64, Error> {
+        conclave_records::internal::clock::erasure_ms_at(self.tx, now_ms)
+    }
+
     fn get(&mut self, path: &str) -> Result<Option<Entry>, StorageError> {
         self.rows().get(path)
     }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use conclave_records::internal::clock;
+
 use super::{bulk, retry, token_index};
 use crate::engine_host::jobs;
 use crate::expiration::LeaseId;
@@ -35,10 +37,12 @@ async fn end_due(kernel: &Arc<Kernel>) -> Result<bool, Error> {
     };
     let mut tx = kernel.barrier.transaction(ledger.view());
     let now_ms = transaction::now_ms(&point, &tx);
-    let due = index::due(&mut tx, now_ms, BATCH_ENTRIES)?;
+    let erasure_ms = clock::erasure_ms_at(&tx, now_ms)?;
+    let due = index::due(&mut tx, erasure_ms, BATCH_ENTRIES)?;
+    let (is_full, mut due_jobs) =
+        (due.len() == BATCH_ENTRIES, jobs::due_in_hold(kernel, &tx, now_ms)?);
     drop(tx);
-    let mut leases: Vec<LeaseId> = Vec::new();
-    let (mut tokens, mut due_jobs) = (Vec::new(), Vec::new());
+    let (mut leases, mut tokens) = (Vec::<LeaseId>::new(), Vec::new());
     for due in due {
         match due.entry {
             Entry::Lease(id) => leases.push(id),
@@ -48,6 +52,7 @@ async fn end_due(kernel: &Arc<Kernel>) -> Result<bool, Error> {
     }
     if !tokens.is_empty() {
         update(&kernel.barrier, |tx, now_ms| {
+            let now_ms = clock::erasure_ms_at(tx, now_ms)?;
             let look = |(token, second): &([u8; 32], u64)| {
                 token_index::check_expiry(tx, token, *second, now_ms)
             };
@@ -59,5 +64,5 @@ async fn end_due(kernel: &Arc<Kernel>) -> Result<bool, Error> {
     if !due_jobs.is_empty() {
         jobs::start(kernel, &due_jobs).await?;
     }
-    Ok(leases.len() + tokens.len() + due_jobs.len() == BATCH_ENTRIES)
+    Ok(is_full)
 }

@@ -49,5 +49,6 @@ pub use record::{LeaseRecord, OutgoingRecord};
 pub use renew::{renew, renew_for};
 pub use retry::RevocationRetries;
 pub use revoke::{Attempts, try_below, try_now};
+pub(crate) use store::set_back;
 pub use store::{adopt, end_at, find, load, view_for};
 pub use token_index::update_token_expiry;

@@ -255,7 +255,10 @@ impl Scan {
             let is_retry = outgoing.failures > 0 && !outgoing.forced;
             // A lease whose last attempt may have crashed the leader keeps its backoff.
             let is_tidied = self.is_tidied && is_retry && outgoing.claims == 0;
-            if outgoing.next_ms > now_ms && !is_tidied {
+            // A longer wait was set before the cluster time was set back.
+            let waits =
+                (1..=revoke::CLAIM_MS_MAX).contains(&outgoing.next_ms.saturating_sub(now_ms));
+            if waits && !is_tidied {
                 found.wait_ms = found.wait_ms.min(outgoing.next_ms - now_ms);
             } else if is_retry && retries.len() < QUEUE_NAMES_MAX {
                 retries.push((outgoing.failures, name));

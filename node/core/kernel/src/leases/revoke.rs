@@ -38,7 +38,7 @@ const CONCURRENT_MAX: usize = 32;
 pub(super) const RETRY_MS_MAX: u64 = 60_000;
 
 /// The longest backoff after attempts that ended without a result.
-const CLAIM_MS_MAX: u64 = 3_600_000;
+pub(super) const CLAIM_MS_MAX: u64 = 3_600_000;
 
 /// The delay before a provisional lease's second revocation: the longest tolerated node stall.
 const SECOND_REVOCATION_MS: u64 = 600_000;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use conclave_barrier::Transaction;
 use conclave_mount::Lease;
+use conclave_mount::internal::SetBack;
 
 use super::record::{LeaseRecord, OutgoingRecord};
 use super::{outbox, token_index};
@@ -56,6 +57,25 @@ pub(super) fn set_expiry(
 ) -> Result<(), Error> {
     index::remove(tx, index::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
     put(tx, id, &LeaseRecord { expires_ms, ..lease })
+}
+
+/// Corrects the lease with this ID, if it was issued or renewed before the time was set back.
+pub(crate) fn set_back(tx: &mut Transaction, step: SetBack, id: &str) -> Result<(), Error> {
+    let Some(id) = LeaseId::parse(id) else { return Ok(()) };
+    let Some(mut lease) = load(tx, &id)? else { return Ok(()) };
+    let LeaseRecord { issued_ms, renewed_ms, mut expires_ms, .. } = lease;
+    if !step.is_wrong(issued_ms.max(renewed_ms)) {
+        return Ok(());
+    }
+    if step.is_wrong(issued_ms) {
+        lease.latest_ms = step.deadline(lease.latest_ms);
+    }
+    // A renewal since the step has already set the expiry by the right time.
+    if renewed_ms == 0 || step.is_wrong(renewed_ms) {
+        expires_ms = step.deadline(expires_ms);
+    }
+    (lease.issued_ms, lease.renewed_ms) = (step.event(issued_ms), step.event(renewed_ms));
+    set_expiry(tx, &id, lease, expires_ms)
 }
 
 /// Deletes a lease's record and index entries.

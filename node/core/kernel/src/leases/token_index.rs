@@ -9,6 +9,7 @@
 //! Each indexed token also has an entry in the expiry index, which moves if the token was renewed.
 
 use conclave_barrier::Transaction;
+use conclave_records::internal::clock;
 
 use super::record::LeaseRecord;
 use crate::expiration::index::{self, Entry};
@@ -162,7 +163,7 @@ pub(super) fn release_child(
     now_ms: u64,
 ) -> Result<(), Error> {
     let lives = match tokens::load(tx, below)? {
-        Some(record) => tokens::is_valid(tx, &record, now_ms)?,
+        Some(record) => tokens::is_valid(tx, &record, clock::erasure_ms_at(tx, now_ms)?)?,
         None => false,
     };
     if !lives {

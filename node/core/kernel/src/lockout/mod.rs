@@ -30,6 +30,7 @@ use std::sync::{Arc, PoisonError};
 
 use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_policy::fold::fold_name;
+use conclave_records::internal::clock::is_future;
 use prost::Message;
 
 use crate::mounts::{LockoutSettings, MountRecord};
@@ -167,9 +168,16 @@ impl LoginName {
     }
 }
 
+impl NameRecord {
+    /// Whether its failures still count. Those from before the time was set back do not.
+    fn counts(&self, now_ms: u64) -> bool {
+        now_ms < self.until_ms && !is_future(self.failed_ms, now_ms)
+    }
+}
+
 impl BucketRecord {
     fn find(&self, login_name: &LoginName, now_ms: u64) -> Option<usize> {
-        let is = |name: &NameRecord| name.key == login_name.key && now_ms < name.until_ms;
+        let is = |name: &NameRecord| name.key == login_name.key && name.counts(now_ms);
         self.names.iter().position(is)
     }
 
@@ -218,7 +226,7 @@ impl BucketRecord {
 
     /// Removes this name and all expired ones.
     fn remove(&mut self, login_name: &LoginName, now_ms: u64) {
-        self.names.retain(|name| name.key != login_name.key && now_ms < name.until_ms);
+        self.names.retain(|name| name.key != login_name.key && name.counts(now_ms));
     }
 
     /// Evicts the name with the fewest failures, oldest first.
@@ -241,7 +249,7 @@ pub fn locked_out<'a>(
         .collect();
     let locks = |name: &NameRecord| {
         let settings = settings.get(name.accessor.as_str());
-        now_ms < name.until_ms && settings.is_some_and(|own| name.failures >= own.threshold())
+        name.counts(now_ms) && settings.is_some_and(|own| name.failures >= own.threshold())
     };
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for bucket in known_buckets(tx)? {

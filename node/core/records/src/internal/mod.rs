@@ -1,6 +1,7 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
 pub mod ancestry;
+pub mod clock;
 pub mod safeguards;
 
 /// The row with the response of a namespace's last rekey, until its shares are first used.

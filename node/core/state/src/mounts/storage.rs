@@ -41,6 +41,10 @@ impl Storage for MountStorage<'_> {
         self.tx.view().epoch()
     }
 
+    fn erasure_ms(&self, now_ms: u64) -> Result<u64, crate::Error> {
+        conclave_records::internal::clock::erasure_ms_at(self.tx, now_ms)
+    }
+
     fn get(&mut self, path: &str) -> Result<Option<Entry>, StorageError> {
         let row = self.tx.get(&self.path(path)).map_err(into_storage_error)?;
         Ok(row.map(|row| Entry { value: row.value, revision: row.revision }))

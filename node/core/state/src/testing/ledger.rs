@@ -8,8 +8,9 @@ use bytes::Bytes;
 use conclave_barrier::MountId;
 use conclave_barrier::ledger::{
     Batch, Child, Committed, Condition, EventPage, Key, Ledger, LedgerError, LedgerView, ReadPoint,
-    Row, SessionChange,
+    Row, SessionChange, Write,
 };
+use conclave_records::internal::clock::{self, ClockHold};
 use conclave_records::reserve::{self, Level, Reserve};
 use futures::future::{BoxFuture, pending, ready};
 
@@ -63,6 +64,8 @@ type BeforeCommit = Box<dyn FnMut() + Send>;
 pub struct MemoryLedger {
     state: Mutex<Arc<State>>,
     pub now_ms: AtomicU64,
+    /// How far the time was set back since a wall clock last read it. That clock must not move.
+    pub(super) set_back_ms: AtomicU64,
     pub faults: Mutex<Faults>,
     /// Runs before a batch is applied, to simulate a concurrent write.
     pub before_commit: Mutex<Option<BeforeCommit>>,
@@ -106,6 +109,7 @@ impl MemoryLedger {
         Self {
             state: Mutex::default(),
             now_ms: AtomicU64::new(START_MS),
+            set_back_ms: AtomicU64::new(0),
             faults: Mutex::default(),
             before_commit: Mutex::default(),
             barriers: AtomicU64::new(0),
@@ -189,6 +193,16 @@ impl MemoryLedger {
         state.epoch_began_ms = state.stamped_ms;
         state.promoted = Some(ReadPoint { revision: state.revision, leader_ms: state.stamped_ms });
         state.discard_events();
+    }
+
+    /// Steps the time forward as a leader does when the wall clocks agree, with a hold if it is far.
+    pub fn step_time(&self, to_ms: u64) {
+        let from_ms = self.now_ms.fetch_max(to_ms, Ordering::Relaxed);
+        let stored = clock::hold(&*self.view()).unwrap();
+        if let Some(hold) = ClockHold::after_step(stored, from_ms, to_ms) {
+            let writes = vec![clock::hold_write(Some(hold))];
+            self.apply(Batch { writes, ..Batch::default() }).unwrap();
+        }
     }
 
     /// Empties the change history, as many further events would.
@@ -405,6 +419,21 @@ impl Ledger for MemoryLedger {
         let committed = self.apply(batch);
         let reply = if lose_reply { Err(LedgerError::OutcomeUnknown) } else { committed };
         Box::pin(ready(reply))
+    }
+
+    fn set_time_back(
+        &self,
+        writes: Vec<Write>,
+        time_ms: u64,
+    ) -> BoxFuture<'_, Result<Committed, LedgerError>> {
+        let from_ms = self.now_ms.swap(time_ms, Ordering::Relaxed);
+        self.set_back_ms.fetch_add(from_ms - time_ms, Ordering::Relaxed);
+        {
+            let mut state = self.state.lock().unwrap();
+            let state = Arc::make_mut(&mut state);
+            (state.stamped_ms, state.sessions) = (time_ms, BTreeMap::new());
+        }
+        Box::pin(ready(self.apply(Batch { writes, ..Batch::default() })))
     }
 }
 

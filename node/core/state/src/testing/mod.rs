@@ -67,6 +67,8 @@ impl Clock for World {
     fn wall_ms(&self) -> u64 {
         let ledger = self.ledger.as_ref();
         let cluster_ms = ledger.map_or(START_MS, |ledger| ledger.now_ms.load(Ordering::Relaxed));
+        let set_back_ms = ledger.map_or(0, |it| it.set_back_ms.swap(0, Ordering::Relaxed));
+        self.wall_behind_ms.fetch_sub(set_back_ms, Ordering::Relaxed);
         cluster_ms - self.wall_behind_ms.load(Ordering::Relaxed)
     }
 

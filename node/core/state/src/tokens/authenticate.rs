@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_mount::Networks;
+use conclave_records::internal::clock::SetBacks;
 
 use super::record::TokenRecord;
 use super::{discarded, import, store, tidy};
@@ -87,7 +88,8 @@ pub fn predates_restore(
 
 /// The number of ancestors, or `None` if one is expired or revoked. A batch token cannot be
 /// rewritten as an orphan, so it never survives its parent. A parent that is younger than its child
-/// is a different token that reuses a revoked token's ID.
+/// is a different token that reuses a revoked token's ID, unless it is dated in the future: the
+/// time was then set back, and only the child has been corrected so far.
 pub(super) fn depth(
     tx: &mut Transaction,
     record: &TokenRecord,
@@ -105,13 +107,21 @@ pub(super) fn depth(
             Some(above) if record.is_batch() && depth == 0 && above.revoked_alone => {
                 return Ok(None);
             }
-            Some(above) if above.keeps_children_valid(now_ms) && above.created_ms <= made_ms => {
+            Some(above)
+                if above.keeps_children_valid(now_ms)
+                    && (above.created_ms <= made_ms || is_uncorrected(tx, &above)?) =>
+            {
                 (parent, made_ms) = (above.parent, above.created_ms);
             }
             _ => return Ok(None),
         }
     }
     Err(Error::internal("a token has too many ancestors"))
+}
+
+fn is_uncorrected(tx: &Transaction, record: &TokenRecord) -> Result<bool, Error> {
+    let view = tx.view().as_ref();
+    Ok(record.created_ms > view.stamped_ms() && !SetBacks::load(view)?.pending().is_empty())
 }
 
 /// Whether the token's parent was revoked without its children. The token's own record shows it as

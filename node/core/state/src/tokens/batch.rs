@@ -5,6 +5,7 @@
 
 use conclave_barrier::{Barrier, Path, Transaction};
 use conclave_ports::Ports;
+use conclave_records::internal::clock::SetBacks;
 use prost::Message;
 use zeroize::Zeroizing;
 
@@ -22,13 +23,23 @@ const PREFIX: &str = "hvb.";
 /// The AEAD associated data of batch tokens. A new format needs a new value.
 const FORMAT: &[u8] = b"conclave batch token 1";
 
+/// Follows a batch token's record, as one more field of it.
+#[derive(Message)]
+struct Era {
+    /// How often the cluster time had been set back when the token was issued.
+    #[prost(uint64, tag = "100")]
+    set_backs: u64,
+}
+
 pub(super) fn encrypt(
     barrier: &Barrier,
     ports: &Ports,
     record: &TokenRecord,
+    set_backs: u64,
 ) -> Result<Zeroizing<String>, Error> {
-    let ciphertext =
-        stateless::encrypt(barrier, ports, FORMAT, Zeroizing::new(record.encode_to_vec()))?;
+    let mut plaintext = Zeroizing::new(record.encode_to_vec());
+    plaintext.extend(Era { set_backs }.encode_to_vec());
+    let ciphertext = stateless::encrypt(barrier, ports, FORMAT, plaintext)?;
     let text = Zeroizing::new(format!("{PREFIX}{}", *ciphertext));
     if text.len() > BATCH_TEXT_BYTES_MAX {
         return Err(Error::invalid(format!(
@@ -40,11 +51,29 @@ pub(super) fn encrypt(
     Ok(text)
 }
 
-/// Decrypts a batch token. `None` unless this cluster issued it.
-pub(super) fn decrypt(barrier: &Barrier, text: &str) -> Option<TokenRecord> {
+/// Decrypts a batch token's record and its [`Era`]. `None` unless this cluster issued it.
+pub(super) fn decrypt(barrier: &Barrier, text: &str) -> Option<(TokenRecord, u64)> {
     let decrypted = stateless::decrypt(barrier, FORMAT, text.strip_prefix(PREFIX)?)?;
     let record = TokenRecord::decode(decrypted.record.as_slice()).ok()?;
-    (record.kind() == Kind::Batch).then_some(record)
+    let Era { set_backs } = Era::decode(decrypted.record.as_slice()).ok()?;
+    (record.kind() == Kind::Batch).then_some((record, set_backs))
+}
+
+/// Corrects a batch token's times for each set-back since its issue. It is revoked if it had expired
+/// by a time at which its tombstone may have been erased.
+pub(super) fn corrected(
+    tx: &Transaction,
+    mut record: TokenRecord,
+    set_backs: u64,
+) -> Result<TokenRecord, Error> {
+    for step in SetBacks::load(tx.view().as_ref())?.after(set_backs) {
+        record.revoked_alone |= !record.lives(step.erased_ms);
+        if step.is_wrong(record.created_ms) {
+            record.created_ms = step.event(record.created_ms);
+            record.expires_ms = step.deadline(record.expires_ms);
+        }
+    }
+    Ok(record)
 }
 
 /// Revokes a batch token, given at least the first 16 bytes of its hash. Its leases belong to its
@@ -87,13 +116,14 @@ mod tests {
         let name = "_____________________wAAAAAAAAAAAAAAAAAAAAA";
         assert_eq!(tombstone_row(&[0xff; 32]).segments, ["tokens", name]);
         assert_eq!(hex::encode(record().tombstone().encode_to_vec()), "4805a80102");
+        assert_eq!(hex::encode(Era { set_backs: 1 }.encode_to_vec()), "a00601");
     }
 
     #[test]
     fn a_modified_or_truncated_batch_token_is_rejected() {
         let fixture = Fixture::default();
-        let text = encrypt(&fixture.barrier, &fixture.ports, &record()).unwrap();
-        assert_eq!(decrypt(&fixture.barrier, &text), Some(record()));
+        let text = encrypt(&fixture.barrier, &fixture.ports, &record(), 2).unwrap();
+        assert_eq!(decrypt(&fixture.barrier, &text), Some((record(), 2)));
         let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX).unwrap()).unwrap();
         for at in 0..bytes.len() * 8 {
             let mut forged = bytes.clone();
@@ -109,7 +139,7 @@ mod tests {
     #[test]
     fn batch_tokens_are_unique_and_bounded_in_size() {
         let fixture = Fixture::default();
-        let make = |record: &TokenRecord| encrypt(&fixture.barrier, &fixture.ports, record);
+        let make = |record: &TokenRecord| encrypt(&fixture.barrier, &fixture.ports, record, 0);
         assert_ne!(make(&record()).unwrap(), make(&record()).unwrap());
         let long = TokenRecord { display_name: "x".repeat(BATCH_TEXT_BYTES_MAX), ..record() };
         assert!(make(&long).is_err());

@@ -7,6 +7,7 @@
 use conclave_barrier::Transaction;
 use conclave_records::errors::from_ledger;
 use conclave_records::internal::ancestry::Ancestry;
+use conclave_records::internal::clock::SetBack;
 use prost::Message;
 
 use crate::{Error, rows};
@@ -48,6 +49,16 @@ pub fn contains(tx: &mut Transaction, issued_ms: u64) -> Result<bool, Error> {
 pub fn has_credential(tx: &mut Transaction, history: u64, issued_ms: u64) -> Result<bool, Error> {
     let is_included = Ancestry::load(tx.view().as_ref())?.includes(history, issued_ms);
     Ok(!is_included || history == 0 && contains(tx, issued_ms)?)
+}
+
+/// Corrects the periods after the cluster time was set back. It always writes their row, which makes
+/// every node drop the batch tokens that it has cached.
+pub fn set_back(tx: &mut Transaction, step: SetBack) -> Result<(), Error> {
+    let mut stored = load(tx)?;
+    for it in &mut stored.periods {
+        (it.backup_ms, it.restore_ms) = (step.event(it.backup_ms), step.event(it.restore_ms));
+    }
+    rows::write(tx, &rows::discarded_periods(), &stored)
 }
 
 fn load(tx: &mut Transaction) -> Result<Periods, Error> {

@@ -23,10 +23,11 @@ pub fn find(
     tx: &mut Transaction,
     text: &str,
 ) -> Result<Option<([u8; 32], TokenRecord)>, Error> {
-    if let Some(record) = batch::decrypt(barrier, text) {
+    if let Some((record, set_backs)) = batch::decrypt(barrier, text) {
         let hash = barrier.keyed_hash(HashPurpose::Token, text.as_bytes());
         let revoked_alone = batch::is_batch_revoked(tx, &hash)?;
-        return Ok(Some((hash, TokenRecord { revoked_alone, ..record })));
+        let record = batch::corrected(tx, TokenRecord { revoked_alone, ..record }, set_backs)?;
+        return Ok(Some((hash, record)));
     }
     let inner = match envelope::verify(tx, text)? {
         None => wrapping_jwt::verify(tx, text)?,

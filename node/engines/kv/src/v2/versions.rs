@@ -38,9 +38,15 @@ fn mark_deleted(cx: Context<'_>, numbers: Option<Vec<u64>>) -> Result<(), Engine
     let name = cx.param("path");
     update(cx, event, |record, request, storage| {
         let by = record.actor(&request.caller);
+        // A version that only looks deleted during a clock hold may become readable again.
+        let erasure_ms = storage.erasure_ms(request.now_ms)?;
         for number in numbers.unwrap_or_else(|| vec![record.current_version]) {
             if let Some(version) = record.version_mut(number)
-                && version.is_readable(request.now_ms)
+                && version.is_readable(if version.deleted_by == 0 {
+                    erasure_ms
+                } else {
+                    request.now_ms
+                })
             {
                 version.deletion_ms = request.now_ms;
                 version.deleted_by = by;

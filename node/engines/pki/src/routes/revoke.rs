@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use crate::catalog::Catalog;
 use crate::crl;
 use crate::error::{Cause, Result, ensure, invalid};
-use crate::fields::{given, now, warning};
+use crate::fields::{erasure_time, given, warning};
 use crate::store::{Stored, revocations};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
@@ -103,7 +103,7 @@ pub(crate) fn unless_expired(cx: &mut Context<'_>, target: &Stored) -> Result<Op
         let is_same = own.serial == certificate.serial && own.issuer == certificate.issuer;
         ensure!(!is_same, "the certificate is an issuer; use issuer/{id}/revoke");
     }
-    if certificate.not_after < now(cx) {
+    if certificate.not_after < erasure_time(cx)? {
         return revocations::time_of(cx, *authority, &certificate.serial);
     }
     revocations::revoke(cx, certificate, *authority).map(Some)
@@ -112,7 +112,7 @@ pub(crate) fn unless_expired(cx: &mut Context<'_>, target: &Stored) -> Result<Op
 pub(crate) async fn lease(mut cx: Context<'_>, lease: &Lease) -> Result<()> {
     let Some(stored) = Stored::load(&mut cx, &Serial::new(&lease.private))? else { return Ok(()) };
     // A lease that expires together with its certificate must not grow the CRL.
-    if stored.certificate.not_after > now(&cx) + LEASE_SKEW_SECONDS {
+    if stored.certificate.not_after > erasure_time(&mut cx)? + LEASE_SKEW_SECONDS {
         revocations::revoke(&mut cx, &stored.certificate, stored.authority)?;
     }
     Ok(())

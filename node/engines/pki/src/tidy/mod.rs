@@ -16,7 +16,7 @@ pub(crate) use options::{AutoTidy, Options, OptionsUpdate, ScheduleUpdate};
 
 use crate::catalog::Catalog;
 use crate::error::Result;
-use crate::fields::now;
+use crate::fields::{erasure_time, now};
 use crate::store::revocations::{self, Shard};
 use crate::store::{self, expiry};
 use crate::{acme, crl};
@@ -83,6 +83,10 @@ pub(crate) struct Run {
     pub(crate) acme_account_deleted_count: u64,
     #[prost(uint64, tag = "13")]
     pub(crate) acme_orders_deleted_count: u64,
+    /// How far before `started_at` the time for erasing was.
+    #[prost(uint64, tag = "14")]
+    #[serde(skip)]
+    held_back: u64,
 }
 
 impl Run {
@@ -96,10 +100,12 @@ impl Run {
         if previous.is_running() {
             return Ok(false);
         }
+        let started_at = now(cx);
         let run = Self {
             options,
             phase: Phase::Certificates.into(),
-            started_at: now(cx),
+            started_at,
+            held_back: started_at.saturating_sub(erasure_time(cx)?),
             previous_finished_at: previous.finished_at,
             ..Self::default()
         };
@@ -118,7 +124,11 @@ impl Run {
 
     /// Whether `time` lay more than `buffer` in the past when the run started.
     pub(crate) fn is_past(&self, time: u64, buffer: u64) -> bool {
-        time + buffer < self.started_at
+        time + buffer < self.cutoff()
+    }
+
+    fn cutoff(&self) -> u64 {
+        self.started_at.saturating_sub(self.held_back)
     }
 
     /// The next names of a directory.
@@ -163,7 +173,7 @@ pub(crate) async fn step(mut cx: Context<'_>) -> Result<()> {
 }
 
 fn certificates(cx: &mut Context<'_>, run: &mut Run) -> Result<Progress> {
-    let expired = 0..=run.started_at.saturating_sub(run.options.safety_buffer + 1);
+    let expired = 0..=run.cutoff().saturating_sub(run.options.safety_buffer + 1);
     for bucket in expiry::buckets(cx, &expired, 1)? {
         let mut entries = bucket.entries(cx)?;
         entries.retain(|entry| expired.contains(&entry.not_after));

@@ -61,7 +61,8 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
     let progress: Progress = cx.load(job)?.unwrap_or_default();
     let periodic = (!config.disable_periodic_tidy).then_some(config.safety_buffer.ms());
     if let Some(buffer_ms) = progress.buffer_ms.or(periodic) {
-        let cutoff_ms = cx.request.now_ms.saturating_sub(buffer_ms);
+        let now_ms = cx.request.now_ms;
+        let cutoff_ms = cx.storage().erasure_ms(now_ms)?.saturating_sub(buffer_ms);
         let mut page = cx.storage().list(list, progress.after.as_deref(), PAGE_ENTRIES_MAX)?;
         for row in page.names.iter().map(|name| format!("{list}/{name}")) {
             if cx.load::<Entry>(&row)?.is_some_and(|entry| entry.expires_ms < cutoff_ms) {

@@ -90,7 +90,7 @@ impl ClusterStep<'_, '_> {
             epoch: recovered.epoch,
             cause: Cause::Recovered as i32,
             log_id: Some(self.id),
-            stamped_ms: self.now_ms,
+            stamped_ms: super::stamp::time_of(self.now_ms),
             survivor: recovered.survivor,
         };
         self.changes.put(&key::epoch(), epoch::append(record, change))?;
@@ -129,7 +129,7 @@ impl ClusterStep<'_, '_> {
             epoch: raised,
             cause: Cause::Restored as i32,
             log_id: Some(self.id),
-            stamped_ms: self.now_ms,
+            stamped_ms: super::stamp::time_of(self.now_ms),
             survivor: 0,
         };
         let epochs = Record { revision: self.id.index, value: epoch::append(record, change) };

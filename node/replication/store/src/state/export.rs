@@ -24,7 +24,7 @@ use crate::v1::{SnapshotChunk, SnapshotHeader, SnapshotRecord};
 pub struct Export {
     shared: Arc<Shared>,
     view: View,
-    header: SnapshotHeader,
+    pub(super) header: SnapshotHeader,
     /// The keys that remain to be read. `None` at the end.
     rest: Option<Range<Bytes>>,
     ready: VecDeque<(Bytes, Scanned)>,

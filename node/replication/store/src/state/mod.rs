@@ -44,6 +44,7 @@ mod revision_cache;
 mod scrub;
 mod session;
 mod shared;
+pub(crate) mod stamp;
 mod tree;
 mod types;
 mod undo;
@@ -135,7 +136,7 @@ impl State {
     #[must_use]
     pub fn time_and_epoch(&self) -> (u64, u64) {
         let memory = self.shared.read();
-        (memory.position.stamped_ms, memory.position.epoch())
+        (stamp::time_of(memory.position.stamped_ms), memory.position.epoch())
     }
 
     /// The index of the newest entry that may have written the server's own rows, such as tokens

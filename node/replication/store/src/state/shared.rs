@@ -130,7 +130,7 @@ impl Position {
         Applied {
             log_id: self.log_id,
             membership: self.membership.clone(),
-            stamped_ms: self.stamped_ms,
+            stamped_ms: super::stamp::time_of(self.stamped_ms),
             state_hash: self.hash.value(),
             epoch: self.epoch(),
         }

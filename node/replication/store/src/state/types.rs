@@ -28,7 +28,7 @@ pub struct Applied {
     pub log_id: Option<LogId>,
     /// The current membership and the entry that set it.
     pub membership: Option<StoredMembership>,
-    /// The cluster time, in milliseconds since the Unix epoch. It never decreases.
+    /// The cluster time, in milliseconds since the Unix epoch. Only an operator can set it back.
     pub stamped_ms: u64,
     /// The hash of all records.
     pub state_hash: StateHash,

@@ -60,7 +60,7 @@ impl View {
     /// The time that the leader had stamped into the log by this revision, in Unix milliseconds.
     #[must_use]
     pub fn stamped_ms(&self) -> u64 {
-        self.stamped_ms
+        super::stamp::time_of(self.stamped_ms)
     }
 
     /// Reads a row.

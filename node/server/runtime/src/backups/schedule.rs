@@ -157,7 +157,10 @@ impl BackupScheduler {
         tracing::info!(url, size_bytes, "stored a scheduled backup");
         let names: Vec<_> = stored.keys().map(String::as_str).collect();
         let policy = (schedule.interval, schedule.retain);
-        let expired = advance_retention(status, &series, &names, &name, policy);
+        let mut expired = advance_retention(status, &series, &names, &name, policy);
+        if self.base.clock_status().clock_hold.is_some() {
+            expired.clear();
+        }
         status.record_backup(url, size_bytes);
         for expired in expired {
             ensure!(self.is_unpaused(), PAUSED);

@@ -40,6 +40,7 @@ pub(crate) struct Housekeeper {
 struct Logged {
     maintenance: FailureStreak,
     pause_cause: Option<&'static str>,
+    clock_hold: bool,
     mlock_failure: bool,
 }
 
@@ -80,6 +81,7 @@ impl Housekeeper {
             Box::pin(async move {
                 this.run_round(&mut logged.maintenance).await;
                 this.report_pause(&mut logged.pause_cause);
+                this.report_clock_hold(&mut logged.clock_hold);
                 report_mlock_failures(&mut logged.mlock_failure);
             })
         });
@@ -152,6 +154,27 @@ impl Housekeeper {
         }
         if running.raft.status().is_leader {
             maintenance.report("storage maintenance", &core.maintain().await);
+        }
+    }
+
+    /// Sets the gauge for a clock hold, and logs when one begins or ends.
+    fn report_clock_hold(&self, logged: &mut bool) {
+        if self.base.phase().running().is_none() {
+            return;
+        }
+        let hold = self.base.clock_status().clock_hold;
+        metrics::gauge!("conclave_clock_hold").set(f64::from(u8::from(hold.is_some())));
+        match (std::mem::replace(logged, hold.is_some()), hold) {
+            (false, Some(hold)) => tracing::warn!(
+                from = hold.from,
+                to = hold.to,
+                remaining_seconds = hold.remaining_seconds,
+                "clock hold: the cluster time has jumped, so nothing that expires is erased or \
+                 revoked. If the time is right, run `conclave operator clock confirm`; if not, \
+                 correct the clocks and run `conclave operator clock set-back`"
+            ),
+            (true, None) => tracing::info!("the clock hold has ended"),
+            _ => {}
         }
     }
 

@@ -216,6 +216,10 @@ impl Service for Node {
         self.base.pause().unwrap_or_default()
     }
 
+    fn clock(&self) -> conclave_routes::status::Clock {
+        self.base.clock_status()
+    }
+
     fn monitor(&self, request: Request) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Error>> {
         Box::pin(self.monitor_log(request))
     }

@@ -2,6 +2,7 @@
 
 use conclave_barrier::{CommitOutcome, Transaction};
 use conclave_kernel::expiration::LeaseId;
+use conclave_kernel::internal::clock;
 use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::transaction::ATTEMPTS_MAX;
 use conclave_kernel::{Error, ErrorCode, denials, errors, leases, tokens};
@@ -38,7 +39,9 @@ pub(super) async fn status(
     record: &Credential,
     compromised: &Sources,
 ) -> Result<Status, Error> {
-    let (tx, now_ms) = (&mut scope.begin()?, scope.wall.cluster_ms);
+    let tx = &mut scope.begin()?;
+    // What only looks expired during a clock hold may become valid again.
+    let now_ms = clock::erasure_ms_at(tx, scope.wall.cluster_ms)?;
     let is_active = match (record.kind(), &scope.issuer(tx, &record.origin)?) {
         (Kind::Token, _) => {
             match tokens::find_by_accessor(&scope.kernel.barrier, tx, &record.id)? {
@@ -200,7 +203,7 @@ async fn revoke_one(
         (Kind::BatchToken, _) if can_revoke_batch_tokens(scope) => {
             let token = record.batch_token(scope.namespace);
             // One that has ended with its parent needs no tombstone, which a full disk would refuse.
-            if tokens::is_valid(tx, &token, scope.wall.cluster_ms)? {
+            if tokens::is_valid(tx, &token, clock::erasure_ms_at(tx, scope.wall.cluster_ms)?)? {
                 tokens::revoke_batch(tx, &record.digest, &token)?;
             }
         }

@@ -2,6 +2,7 @@
 
 use conclave_barrier::{Barrier, Transaction};
 use conclave_kernel::internal::Ancestry;
+use conclave_kernel::internal::clock::is_future;
 use conclave_kernel::tokens::{predates_restore, stateless};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, denials, spent_codes};
@@ -123,6 +124,7 @@ impl Presented {
         if spent_codes::is_spent(tx, &decrypted.salt)?
             || denials::contains(tx, &denials::digest(barrier, text))?
             || code.expires_ms <= now_ms
+            || is_future(code.expires_ms, now_ms + CODE_TTL_MS)
             || predates_restore(tx, namespace, code.expires_ms.saturating_sub(CODE_TTL_MS))?
             || code.epoch != tx.view().epoch()
             || code.history != Ancestry::load(tx.view().as_ref())?.history()
@@ -154,7 +156,7 @@ impl AccessToken {
         let text = text.strip_prefix(ACCESS_TOKEN_PREFIX)?;
         let decrypted = stateless::decrypt(barrier, ACCESS_TOKEN, text)?;
         let token = Self::decode(decrypted.record.as_slice()).ok()?;
-        (now_ms < token.expires_ms).then_some(token)
+        (now_ms < token.expires_ms && !is_future(token.issued_ms, now_ms)).then_some(token)
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::expiration::is_below;
+use conclave_kernel::internal::clock;
 use conclave_kernel::mounts::disabled;
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::pause::Pause;
@@ -363,6 +364,7 @@ pub(super) async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(),
     }
     let (_, now_ms) = begin(&kernel.barrier).await?;
     let end = |tx: &mut Transaction| {
+        let now_ms = clock::erasure_ms_at(tx, now_ms)?;
         trash::retention_ms(tx).map(|ms| id_prefix(now_ms.saturating_sub(ms + 2 * LEAD_MS_MAX)))
     };
     let bound = end(tx)?;

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::internal::clock;
 use conclave_kernel::trash::{self, Entry};
 use conclave_kernel::{Error, cluster_secrets, errors, restorable, rows};
 
@@ -49,8 +50,9 @@ pub(super) fn dating(entry: &Entry) -> Entry {
 }
 
 /// Returns the bound that separates expired entries from restorable ones. IDs sort by time, and
-/// every ID below it has expired.
+/// every ID below it has expired. During a clock hold, no more entries expire.
 pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<String, Error> {
+    let now_ms = clock::erasure_ms_at(tx, now_ms)?;
     Ok(match trash::retention_ms(tx)? {
         0 => END.into(),
         retention_ms => {
@@ -62,13 +64,15 @@ pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<Strin
 /// Records up to which time entries have expired under the current retention. Raising the retention
 /// then cannot revive those that are not erased yet.
 pub(super) fn settle_expiry(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
+    let now_ms = clock::erasure_ms_at(tx, now_ms)?;
     let time_ms = now_ms.saturating_sub(trash::retention_ms(tx)?).max(expired_ms(tx)?);
     cluster_secrets::put(tx, EXPIRED_RECORD, &time_ms.to_be_bytes())
 }
 
 fn expired_ms(tx: &mut Transaction) -> Result<u64, Error> {
     let bytes = cluster_secrets::get(tx, EXPIRED_RECORD)?;
-    Ok(bytes.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_be_bytes))
+    let ms = bytes.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_be_bytes);
+    Ok(clock::SetBacks::load(tx.view().as_ref())?.event(ms, tx.view().stamped_ms()))
 }
 
 /// Lists up to `limit` of the IDs in `range`, from the index [`ENTRIES`] or [`GUARDS`].

@@ -38,6 +38,7 @@ pub fn repairs() -> Vec<Area> {
     vec![
         Area::asynchronous("tokens", |cx, lost| Box::pin(tokens::repair(cx, lost))),
         Area::new("token-tidy", tokens::repair_prefixes),
+        Area::new("restored-namespaces", tokens::repair_namespace),
         Area::asynchronous("policies", |cx, lost| Box::pin(policies::repair(cx, lost))),
         Area::asynchronous("identity", |cx, lost| Box::pin(identity::repair(cx, lost))),
         Area::asynchronous("token-roles", |cx, lost| Box::pin(objects::of_system(cx, lost))),

@@ -4,7 +4,7 @@
 
 use conclave_kernel::tokens::tidy::{self, TidyRequest};
 use conclave_kernel::tokens::{self, TokenRecord};
-use conclave_kernel::{Error, leases, rows};
+use conclave_kernel::{Error, errors, leases, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 
@@ -101,5 +101,33 @@ pub(crate) fn repair_prefixes(
             findings::repaired("sys/leases/revoke-prefix", consequence).until_gone("token-tidy"),
         );
     }
+    Ok(())
+}
+
+/// Revokes the tokens of a namespace that the old cluster deleted and then restored from the trash.
+/// Only the time of that restore remains of the deletion. Tokens that this cluster has issued since
+/// the promotion stay valid.
+pub(crate) fn repair_namespace(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    lost.ignore();
+    let table = cx.kernel.namespaces.at(cx.tx)?;
+    let is_its_row = |id: &[u8]| rows::restored_namespace(id).segments == cx.row.segments;
+    let namespace = table.all().find(|it| !it.removed && is_its_row(&it.id));
+    let Some((namespace, restored_ms)) = namespace.zip(lost.decode::<u64>()?) else {
+        return Ok(());
+    };
+    // A batch token can be younger than the last entry that both clusters have.
+    let promoted_ms = cx.tx.view().epoch_began_ms().map_err(errors::from_ledger)?;
+    let until_ms = restored_ms.min(promoted_ms.max(lost.fork.fork_ms));
+    if rows::read::<u64>(cx.tx, cx.row)?.is_some_and(|own_ms| own_ms >= until_ms) {
+        return Ok(());
+    }
+    rows::write(cx.tx, cx.row, &until_ms)?;
+    tidy::request(cx.tx)?;
+    let consequence = "The old cluster deleted this namespace and restored it, so its tokens from before the promotion are revoked here too.";
+    let id = namespace.id()?.0;
+    lost.report(findings::repaired("auth/token/accessors", consequence).in_namespace(id));
     Ok(())
 }

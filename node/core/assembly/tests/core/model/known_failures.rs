@@ -63,19 +63,6 @@ const KNOWN_FAILURES: &[KnownFailure] = &[
         ],
     },
     KnownFailure {
-        fault: "a repair misses the end of tokens whose namespace was deleted and restored",
-        property: "what was revoked stays revoked or is reported",
-        cause: "the old cluster restored the token's namespace from the trash",
-        steps: &[
-            ("issue an unrelated token", 16333397248962883676),
-            ("fork", 11148044977768660778),
-            ("lift a restriction, delete and restore", 10493483316993864043),
-            ("revoke a token", 12766314625648277011),
-            ("promote the replica", 9814245817447241493),
-            ("repair the lost writes", 2586315472768895583),
-        ],
-    },
-    KnownFailure {
         fault: "a restore does not list a certificate whose revocation a repair has applied since",
         property: "what was revoked stays revoked or is reported",
         cause: "a repair repeated the certificate's revocation since the restored backup",

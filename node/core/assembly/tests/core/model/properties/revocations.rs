@@ -8,8 +8,7 @@ use super::leak;
 use crate::model::actions::roles::{self, MEMBER};
 use crate::model::actions::sync;
 use crate::model::cluster::{items, text};
-use crate::model::record::{Credential, Kind};
-use crate::model::setup::TEAM;
+use crate::model::record::Kind;
 use crate::model::timeline::{Lost, Revocation};
 use crate::model::world::World;
 
@@ -64,12 +63,7 @@ pub(crate) fn check_repair(world: &mut World, lost: &Lost, before: &[Revocation]
             continue;
         }
         if after.contains(&revocation) {
-            let is_team_token = matches!(revocation, Revocation::Credential(id)
-                if is_token_of_team(world.record.credential(id)));
-            let cause = (is_team_token
-                && open.iter().any(|it| it.contains("restored-namespaces/")))
-            .then_some("the old cluster restored the token's namespace from the trash");
-            world.violate_after(cause, STAYS, describe(world, revocation));
+            world.violate_after(None, STAYS, describe(world, revocation));
             continue;
         }
         world.record.acknowledged.revocations.insert(revocation);
@@ -93,11 +87,6 @@ pub(crate) fn check_links(world: &mut World, response: &Value) {
             world.violate_after(cause, STAYS, describe(world, link));
         }
     }
-}
-
-fn is_token_of_team(credential: &Credential) -> bool {
-    credential.origin.namespace == TEAM
-        && (credential.kind.is_token() || credential.kind == Kind::WrappingToken)
 }
 
 fn is_undone(world: &World, revocation: Revocation) -> bool {

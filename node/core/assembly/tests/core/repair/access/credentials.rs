@@ -188,3 +188,24 @@ fn the_loss_of_the_last_administrator_is_announced() {
     put(&east, "auth/token/revoke-self", json!({}));
     assert_eq!(unrepaired(&west.repair_from(&east)), ["sys/generate-root"]);
 }
+
+#[test]
+fn a_namespace_that_was_deleted_and_restored_loses_only_its_shared_tokens() {
+    let east = cluster();
+    put(&east, "sys/namespaces/team", json!({}));
+    let create = |bench: &Bench| {
+        let created = bench.post("team/auth/token/create", &json!({"policies": ["default"]}));
+        super::client_token(&super::parsed(created.unwrap().auth))
+    };
+    let shared = create(&east);
+    let west = east.fork();
+    east.wait_ms(1000);
+    west.wait_ms(1000);
+    let own = create(&west);
+    east.delete("sys/namespaces/team").unwrap();
+    put(&east, "sys/trash/restore/team", json!({}));
+    let works = |token: &String| west.get_as(token, "team/auth/token/lookup-self").is_ok();
+    assert!(works(&shared));
+    assert_repaired(&west.repair_from(&east));
+    assert_eq!([&shared, &own].map(works), [false, true]);
+}

@@ -211,7 +211,7 @@ const KINDS: &[(&str, Treatment)] = &[
     ("quotas", Handled),
     ("rekey-backups", Named("the shares are those of a rekey that was undone")),
     ("removed-mounts", INDEX),
-    ("restored-namespaces", Named("the restore must be repeated")),
+    ("restored-namespaces", Handled),
     ("retained-mounts", INDEX),
     ("retained-namespaces", INDEX),
     ("rotation", Handled),

@@ -65,7 +65,8 @@ impl Operator {
 
     /// Reads a lost value. This also needs the permission for the ordinary read.
     pub async fn show_lost_value(&self, value: &LostValue) -> Result<LogicalResponse, Error> {
-        self.whole_response(&routes::SHOW.call(&[&value.path], &value.selection())).await
+        let query = routes::ShowRequest { id: Some(value.id.clone()), ..Default::default() };
+        self.whole_response(&routes::SHOW.call(&[&value.path], &query)).await
     }
 
     /// Restores a lost value, at the path `to` if that is set. A KV version 2 secret gets a new
@@ -85,6 +86,21 @@ impl Operator {
             allow_wider_access: Some(Boolean(allow_wider_access)),
             ..RestoreRequest::default()
         };
+        self.whole_response(&routes::RESTORE.call(&[&value.path], &request)).await
+    }
+
+    /// Applies the settings of a lost value that the old cluster changed and this cluster did not.
+    /// If both changed a field, this cluster's value and the lost value stay.
+    pub async fn merge_lost_value(&self, value: &LostValue) -> Result<LogicalResponse, Error> {
+        let (id, merge) = (Some(value.id.clone()), Some(Boolean(true)));
+        let request = RestoreRequest { id, merge, ..RestoreRequest::default() };
+        self.whole_response(&routes::RESTORE.call(&[&value.path], &request)).await
+    }
+
+    /// Restores a lost value although this cluster has deleted its object.
+    pub async fn undelete_lost_value(&self, value: &LostValue) -> Result<LogicalResponse, Error> {
+        let (id, undelete) = (Some(value.id.clone()), Some(Boolean(true)));
+        let request = RestoreRequest { id, undelete, ..RestoreRequest::default() };
         self.whole_response(&routes::RESTORE.call(&[&value.path], &request)).await
     }
 

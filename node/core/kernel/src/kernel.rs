@@ -72,6 +72,9 @@ pub struct Kernel {
     pub(crate) workload_token: WorkloadTokenSigner,
     /// Sees every successful request, once it is set.
     pub observer: OnceLock<Arc<dyn Observer>>,
+    /// Checks whether the lost writes of a forced promotion have yet to arrive, once it is set.
+    #[doc(hidden)]
+    pub awaits_lost_writes: OnceLock<StateCheck>,
     /// Set if this node can run external secrets engines and auth methods.
     pub external_mounts: OnceLock<Arc<dyn PluginMounts>>,
 
@@ -113,6 +116,8 @@ pub struct Kernel {
     pub(crate) events_epoch: AtomicU64,
 }
 
+type StateCheck = fn(&mut Transaction) -> Result<bool, Error>;
+
 /// The number of leases below a quota's path at one revision.
 #[derive(Clone, Copy)]
 pub(crate) struct LeaseCount {
@@ -148,6 +153,7 @@ impl Kernel {
                 cache: RowCache::default(),
             },
             observer: OnceLock::new(),
+            awaits_lost_writes: OnceLock::new(),
             external_mounts: OnceLock::new(),
             namespaces: Namespaces::default(),
             mounts: MountCache::open(&barrier, settings.clone())?,

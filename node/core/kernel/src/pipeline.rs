@@ -161,6 +161,15 @@ impl StepRunner for Execution<'_> {
     ) -> BoxFuture<'a, Result<Option<Response>, Error>> {
         Box::pin(nested::run(self, outer, request, known, tx))
     }
+
+    fn act<'a>(
+        &'a self,
+        step: &'a Request,
+        tx: &'a mut Transaction,
+        now_ms: u64,
+    ) -> BoxFuture<'a, Result<Response, Error>> {
+        Box::pin(self.pipeline.act(tx, step.operation, &step.path, step.body.clone(), now_ms))
+    }
 }
 
 /// Serves requests.

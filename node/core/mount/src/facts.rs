@@ -22,7 +22,35 @@ pub struct Facts {
     pub rotation_fields: &'static [&'static str],
     /// Who logs in, if it is an auth method.
     pub logins: Logins,
+    /// The rows of a secrets engine whose settings are merged after a forced promotion.
+    pub settings_rows: &'static [SettingsRow],
 }
+
+/// A kind of row whose settings the core keeps when it is first replaced after a promotion, so that
+/// the repair can tell which cluster changed each of them.
+#[derive(Debug, Clone, Copy)]
+pub struct SettingsRow {
+    /// The pattern of the row's path.
+    pub pattern: &'static str,
+    /// Returns the record **without any secret**, or `None` if it is malformed. Overwriting a
+    /// secret must destroy it.
+    pub without_secrets: fn(&[u8]) -> Option<Vec<u8>>,
+}
+
+impl SettingsRow {
+    /// Declares a kind of row that has no secret, and is kept whole.
+    pub const fn whole(pattern: &'static str) -> Self {
+        Self { pattern, without_secrets: |record| Some(record.to_vec()) }
+    }
+}
+
+impl PartialEq for SettingsRow {
+    fn eq(&self, other: &Self) -> bool {
+        self.pattern == other.pattern
+    }
+}
+
+impl Eq for SettingsRow {}
 
 /// Who logs in to an auth method, and what the method stores about them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

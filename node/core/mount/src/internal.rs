@@ -2,10 +2,18 @@
 
 pub use crate::coverage::{Claim, Coverage, SyncSource};
 pub use crate::declared::{facts_of, sync_source_of};
-pub use crate::facts::{Facts, Logins};
+pub use crate::facts::{Facts, Logins, SettingsRow};
 pub use crate::meaning::Meaning;
 pub use crate::router::handler::Takes;
 pub use crate::set_back::SetBack;
+
+/// The comparison of both clusters with the fork, and the remedies that follow from it.
+pub mod three_way {
+    pub use crate::repair::three_way::{
+        Difference, advise_deleted, advise_merge, advise_write, compare, deletion_since, is_alias,
+        names,
+    };
+}
 
 /// The kind of the finding about a password that the old cluster changed. The core then also reports
 /// what the old password has obtained.

@@ -42,6 +42,16 @@ pub struct LostValue {
     /// The row of that record.
     #[prost(string, tag = "7")]
     pub row: String,
+    /// The settings at the fork, in the form of `data`, if they are known.
+    #[prost(bytes = "bytes", optional, tag = "8")]
+    pub fork: Option<Bytes>,
+    /// Whether this cluster has had the object since the fork. If it is missing, it was deleted here.
+    #[prost(bool, tag = "9")]
+    pub was_present: bool,
+    /// Whether a restore adds the record to the existing object, and replaces nothing. The engine
+    /// gets it as the lost row `restore/ROW`. **It needs feature level 7.**
+    #[prost(bool, tag = "10")]
+    pub is_addition: bool,
 }
 
 impl LostValue {
@@ -153,6 +163,13 @@ mod tests {
             value.encode_to_vec(),
             b"\x0a\x01k\x12\x01d\x1a\x01r\x20\x04\x28\x05\x32\x01c\x3a\x01w"
         );
+        let value = LostValue {
+            fork: Some("f".into()),
+            was_present: true,
+            is_addition: true,
+            ..LostValue::default()
+        };
+        assert_eq!(value.encode_to_vec(), b"\x42\x01f\x48\x01\x50\x01");
         assert_eq!(row("a/b", &id(1, 2)), "lost-values/a/b/0000000000100000002");
     }
 }

@@ -152,6 +152,15 @@ pub trait Storage: Send {
         Ok(false)
     }
 
+    /// Whether the cluster was promoted by force, and the old nodes' lost writes have not arrived.
+    ///
+    /// # Errors
+    /// As a read.
+    #[doc(hidden)]
+    fn awaits_lost_writes(&mut self) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+
     /// At most `limit` children of the directory `path` that sort after `after`, in order. The
     /// empty path is the mount's root.
     ///

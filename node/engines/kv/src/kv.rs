@@ -34,7 +34,7 @@ impl Engine for Kv {
     }
 
     fn facts(&self) -> Facts {
-        Facts { stores_secrets: true, ..Facts::default() }
+        Facts { stores_secrets: true, settings_rows: v2::lost::SETTINGS_ROWS, ..Facts::default() }
     }
 
     fn former_kind(&self) -> Option<&'static str> {

@@ -1,13 +1,14 @@
 //! Keeps the secrets that a forced promotion lost. It changes no current secret, because
 //! applications have been reading those since.
 
+use conclave_mount::internal::three_way;
 use conclave_mount::lost_value::{self, LostValue};
 use conclave_mount::repair::{Fate, LostRow, Remedy, Which};
 use conclave_mount::{Context, EngineError, trash};
 
 use crate::unversioned::UnversionedRecord;
 use crate::v1;
-use crate::v2::lost::{self, deletion, erased, has_secret, replacement};
+use crate::v2::lost::{self, deletion, erased, has_secret, was_present};
 
 /// Either cluster may have upgraded the mount, so the row selects the version.
 pub(crate) fn repair(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
@@ -41,11 +42,19 @@ fn unversioned(
     if lost.fate == Fate::Deleted && !is_upgraded && trash::rows(storage, name)?.is_empty() {
         lost.report(erased(name));
     } else if storage.load::<UnversionedRecord>(lost.path)?.is_none_or(|it| it.data != data) {
-        LostValue::secret("kv-v1", data).keep(storage, name, now_ms)?;
+        let exists = storage.contains(lost.path)?;
+        let is_deleted = !exists && !is_upgraded && was_present(storage, lost, name)?;
+        let mut value = LostValue::secret("kv-v1", data);
+        value.was_present = exists || is_deleted;
+        value.keep(storage, name, now_ms)?;
         let text = "The secret's last value is missing.";
-        lost.report(match storage.contains(lost.path)? {
-            true => replacement(name, text, Which::Newest, lost.fate != Fate::Unchanged),
-            false => lost_value::restorable(name, text, false),
+        let finding = lost_value::restorable(name, text, exists);
+        lost.report(if is_deleted {
+            three_way::advise_deleted(finding, Which::Newest)
+        } else if (exists || is_upgraded) && lost.fate != Fate::Unchanged {
+            three_way::advise_merge(finding, Which::Newest, &[], false)
+        } else {
+            finding
         });
     }
     Ok(())

@@ -33,13 +33,17 @@ mod settings;
 mod syntax;
 
 use conclave_mount::Router;
-use conclave_mount::internal::{Claim, Coverage, Facts};
+use conclave_mount::internal::{Claim, Coverage, Facts, SettingsRow};
 
 /// The `pki` engine.
 pub fn engine() -> Router {
     Router::secrets("pki")
         .covering(COVERAGE)
-        .with_facts(Facts { lists_certificates: true, ..Facts::default() })
+        .with_facts(Facts {
+            lists_certificates: true,
+            settings_rows: SETTINGS_ROWS,
+            ..Facts::default()
+        })
         .serving(routes::issue::routes())
         .serving(routes::ocsp::routes())
         .serving(routes::revoke::routes())
@@ -77,6 +81,10 @@ pub fn engine() -> Router {
         .local_job(acme::nonce::JOB, acme::nonce::forget)
         .local_job(acme::validation::JOB, acme::validation::job)
 }
+
+/// The catalog has certificates and public keys. Private keys have rows of their own.
+const SETTINGS_ROWS: &[SettingsRow] =
+    &[SettingsRow::whole(catalog::ROW), SettingsRow::whole("roles/:name")];
 
 const COVERAGE: Coverage = Coverage {
     trash: Claim::HOOK,

@@ -20,13 +20,14 @@ mod options;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
 use conclave_mount::fields::DurationMs;
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::{Claim, Coverage, Facts, SettingsRow};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `ssh`.
 pub fn engine() -> Router {
     Router::secrets("ssh")
         .covering(COVERAGE)
+        .with_facts(Facts { settings_rows: SETTINGS_ROWS, ..Facts::default() })
         .serving([
             get("config/ca", "Read the CA's public key.", ca::read).does(SHOWS),
             post("config/ca", "Generate or import the CA key.", ca::write)
@@ -115,6 +116,8 @@ const SIGNS: Effects = USES
     .user_data(&["critical_options", "extensions"]);
 
 const ROLE_MAPS: &[&str] = &["default_critical_options", "default_extensions"];
+
+const SETTINGS_ROWS: &[SettingsRow] = &[SettingsRow::whole("roles/:name")];
 
 const COVERAGE: Coverage = Coverage {
     trash: Claim::HOOK,

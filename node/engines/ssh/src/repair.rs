@@ -15,7 +15,11 @@ pub(crate) fn issuer(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(),
     let (id, name) = (record.id(), std::mem::take(&mut record.name));
     // No backup that this cluster has taken so far has the key.
     record.created_ms = cx.wall_time_ms();
+    // A write would undo this cluster's own choice of the default or the name.
+    let is_set_here = lost.fate == Fate::Deleted
+        || lost.fate != Fate::Unchanged && cx.storage().contains(lost.path)?;
     let remedy = match lost.path {
+        _ if is_set_here => Remedy::Read(format!("issuer/{id}")),
         ca::ROW => Remedy::write("config/issuers", [("default", &id)]),
         _ => Remedy::write(format!("issuer/{id}"), [("issuer_name", &name)]),
     };

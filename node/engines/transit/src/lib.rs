@@ -24,7 +24,11 @@ use routes::{backup, certificate, config, encrypt, export, keys, reserved, sign,
 pub fn engine() -> Router {
     Router::secrets("transit")
         .covering(COVERAGE)
-        .with_facts(Facts { reserves_key_names: true, ..Facts::default() })
+        .with_facts(Facts {
+            reserves_key_names: true,
+            settings_rows: key::repair::SETTINGS_ROWS,
+            ..Facts::default()
+        })
         .serving([
             post("encrypt/:name", "Encrypt data.", encrypt::encrypt)
                 .does(USES_KEY)
@@ -80,6 +84,7 @@ pub fn engine() -> Router {
             Ok(())
         })
         .repairs("keys/:name", key::repair::key)
+        .repairs("restore/keys/:name", key::trimmed::restore)
         .repairs("trash/keys/:name/:id", key::repair::deleted_key)
         .repairs("archive/:name/:page", key::repair::page)
         .repairs(routes::import::WRAPPING_ROW, key::repair::wrapping_key)

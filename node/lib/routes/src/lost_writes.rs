@@ -183,8 +183,43 @@ pub struct LostValue {
 }
 
 /// Reads a lost value. The response is that of the object's ordinary read, so it has no fixed type.
-pub const SHOW: Route<Selection, serde_json::Value> =
+pub const SHOW: Route<ShowRequest, serde_json::Value> =
     Route::new(Method::Get, "sys/lost-writes/show/*path");
+/// [`SHOW`] with `compare`.
+pub const COMPARE: Route<ShowRequest, Comparison> = Route::new(Method::Get, SHOW.pattern);
+
+/// The query of [`SHOW`].
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ShowRequest {
+    /// The value's ID. The default is the newest value at the path.
+    pub id: Option<String>,
+    /// The version that a secret had in the old cluster.
+    pub version: Option<Integer>,
+    /// Return the settings that the old cluster changed, with their values at the fork and here.
+    pub compare: Option<Boolean>,
+}
+
+/// The response of [`COMPARE`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Comparison {
+    pub differences: Vec<Difference>,
+    /// Whether the values at the fork are known. If not, every difference is a conflict.
+    pub fork_known: bool,
+}
+
+/// A setting that the old cluster changed, and that has another value here.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Difference {
+    /// Whether this cluster has changed it too.
+    pub conflict: bool,
+    pub current: serde_json::Value,
+    pub field: String,
+    pub fork: serde_json::Value,
+    pub old: serde_json::Value,
+}
+
 /// Permanently erases the lost values at a path.
 pub const PURGE: Route<Selection, Purged> = Route::new(Method::Post, "sys/lost-writes/purge/*path");
 
@@ -214,7 +249,11 @@ pub struct RestoreRequest {
     pub overwrite: Option<Boolean>,
     /// Restore it, and allow logins, even if policies, groups or other restrictions are missing.
     pub allow_wider_access: Option<Boolean>,
-    /// Refused if true: unlike the trash, this restore has no dry run.
+    /// Apply only the settings that the old cluster changed and this cluster did not.
+    pub merge: Option<Boolean>,
+    /// Restore it although this cluster has deleted the object.
+    pub undelete: Option<Boolean>,
+    /// Check the restore and return what it would change, but change nothing.
     pub dry_run: Option<Boolean>,
 }
 
@@ -222,9 +261,19 @@ pub struct RestoreRequest {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Restored {
+    /// The fields of an existing object that get the old cluster's value.
+    pub changed: Vec<String>,
+    /// The fields in which the clusters conflict. A merge keeps this cluster's values, and an
+    /// overwrite discards them.
+    pub conflicts: Vec<String>,
+    pub dry_run: bool,
     pub id: String,
     /// The name of a [`Kind`](crate::trash::Kind).
     pub kind: String,
     /// The path that the object has now.
     pub path: String,
+    /// Whether it replaces an existing object as a whole.
+    pub replaced: bool,
+    /// Whether this cluster had deleted the object.
+    pub undeleted: bool,
 }

@@ -12,6 +12,9 @@ pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
     if lost.path == "hash-cost" {
         lost.ignore();
     }
+    if let Some(name) = lost.path.strip_prefix("merge/users/") {
+        return merge_password(cx, lost, name);
+    }
     let name = lost.path.strip_prefix("users/");
     if name.is_some() && lost.fate == Fate::Deleted {
         return end_in_trash(cx, lost);
@@ -39,6 +42,22 @@ pub(super) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
         lost.decline();
     }
     Ok(())
+}
+
+/// Installs the old cluster's password when an operator merges the lost user, and reports the field.
+/// It replaces only a password that the repair has ended, never one that was set here.
+fn merge_password(
+    cx: &mut Context<'_>,
+    lost: &mut LostRow<'_>,
+    name: &str,
+) -> Result<(), EngineError> {
+    let is_ended =
+        |it: &UserRecord| it.password_hash == hash::unmatchable(hash::cost_of(&it.password_hash));
+    let own = UserRecord::load(cx.storage(), name)?.filter(is_ended);
+    let Some((own, old)) = own.zip(lost.decode::<UserRecord>()?) else { return Ok(()) };
+    lost.value = None;
+    lost.report(Finding::new(Severity::Info, Status::Repaired, CHANGED_PASSWORD, "password", ""));
+    UserRecord { password_hash: old.password_hash, ..own }.store(cx.storage(), name)
 }
 
 /// A deletion erases the value of the fork, so any other password than the old cluster's ends.

@@ -28,6 +28,13 @@ pub(crate) fn not_deleted(object: &str, reason: &str) -> Finding {
         .remedy(Remedy::Delete(object.into()))
 }
 
+/// Builds the finding for a deletion whose object this cluster has created since. It advises no
+/// deletion, which would undo that.
+pub(crate) fn newer(object: &str) -> Finding {
+    let reason = "it stays here, because it was created or restored after the promotion";
+    not_deleted(object, reason).remedy(Remedy::Read(object.into())).until_deleted()
+}
+
 /// Builds the finding for an unapplied change whose remedy is to restore the lost value. The caller
 /// must also decline the row, or that value is not kept.
 pub(crate) fn not_written(object: &str, consequence: impl Into<String>) -> Finding {
@@ -36,5 +43,3 @@ pub(crate) fn not_written(object: &str, consequence: impl Into<String>) -> Findi
 
 pub(crate) const MAY_GRANT: &str =
     "it still applies here, because deleting it may lift a restriction";
-pub(crate) const IS_NEWER: &str =
-    "it stays here, because it was created or restored after the promotion";

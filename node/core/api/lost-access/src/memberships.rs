@@ -4,6 +4,7 @@ use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{ENTITIES, EntityRecord, GROUPS, GroupRecord};
 use conclave_kernel::{Error, policy_store};
 use conclave_lost_writes::AreaContext;
+use conclave_lost_writes::internal::has_decided_membership;
 use conclave_mount::repair::{Fate, LostRow, Remedy, Severity};
 
 use crate::findings;
@@ -140,7 +141,8 @@ impl Named {
 
     /// Reports that only the old cluster added the member to a group. The repair never adds it,
     /// because approvals, templates and OIDC assignments can grant access through any group. The
-    /// finding is critical if the group also restricts.
+    /// finding is critical if the group also restricts, and advises no addition that would undo a
+    /// removal.
     async fn report_addition(
         &self,
         cx: &mut AreaContext<'_>,
@@ -156,7 +158,12 @@ impl Named {
         {
             finding.severity = Severity::Warning;
         }
-        lost.report(finding.remedy(self.remedy(group, "add")));
+        let mut remedy = self.remedy(group, "add");
+        if has_decided_membership(cx, &group.id, self.kind, &self.id)? {
+            finding.consequence = REMOVED_HERE.into();
+            remedy = Remedy::Read(object("group", &group.id, &group.name));
+        }
+        lost.report(finding.remedy(remedy));
         Ok(())
     }
 
@@ -199,3 +206,5 @@ fn disable_first(
     lost.report(findings::restricted(&object("entity", id, &own.name), consequence));
     policy_store::invalidate_acls(cx.tx).map(|()| true)
 }
+
+const REMOVED_HERE: &str = "The old cluster added this member, but this cluster has removed it, replaced the member list, or deleted one of the two. It stays outside the group.";

@@ -134,7 +134,7 @@ async fn repair(
             if lost.fate == Fate::Absent
                 && cx.tx.get(cx.row).map_err(errors::from_barrier)?.is_some()
             {
-                lost.report(findings::not_deleted(name, findings::IS_NEWER));
+                lost.report(findings::newer(name));
             }
         }
         return Ok(());
@@ -173,7 +173,11 @@ async fn narrow(
     let facts = facts(cx);
     if name.starts_with("config") && facts.rotates_root {
         merge.unproven.retain(|field| !facts.is_rotation_field(field));
-        merge.remedy = Some(write_remedy(name, &merge.unproven, old));
+        // Without the fork's values, the fields may be those that this cluster changed.
+        merge.remedy = Some(match lost.fate {
+            Fate::Unchanged => write_remedy(name, &merge.unproven, old),
+            _ => Remedy::Read(name.into()),
+        });
     }
     merge.report(lost, name);
     Ok(())

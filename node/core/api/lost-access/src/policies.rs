@@ -30,7 +30,7 @@ pub(crate) async fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> 
         (None, current) => {
             lost.ignore();
             if current.is_some() && lost.fate == Fate::Absent {
-                lost.report(findings::not_deleted(&policy_path(name), findings::IS_NEWER));
+                lost.report(findings::newer(&policy_path(name)));
             }
             Ok(())
         }

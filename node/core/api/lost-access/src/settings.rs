@@ -2,7 +2,7 @@
 
 use conclave_kernel::{Error, policy_store};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::internal::Meaning;
+use conclave_mount::internal::{Meaning, three_way};
 use conclave_mount::pattern::matches_glob;
 use conclave_mount::repair::{LostRow, Remedy};
 use conclave_mount::{Networks, Route};
@@ -43,13 +43,10 @@ impl Merge {
     ) -> Result<Self, Error> {
         // Without a base, nothing tells which side made a change.
         let (mut merge, route) = (Self::default(), route.filter(|_| !base.is_null()));
-        for (field, old) in old.as_object().into_iter().flatten() {
-            let values = Versions { base: &base[field], old, current: &current[field] };
-            // A deprecated name is shown only after it was written.
-            let is_alias = !current[format!("token_{field}")].is_null();
-            if old == values.base || old == values.current || is_alias {
-                continue;
-            }
+        let differences = three_way::compare(base, old, current);
+        for difference in differences.iter().filter(|it| old.get(it.field).is_some()) {
+            let (field, old) = (&difference.field.to_owned(), difference.old);
+            let values = Versions { base: difference.fork, old, current: difference.current };
             let meaning = route.and_then(|it| Meaning::of(&it, field)).unwrap_or(Meaning::Other);
             match meaning {
                 Meaning::Policies | Meaning::AllowedPolicies => {

@@ -3,6 +3,8 @@
 //! A row's revision shows that only until the row is written again. So after a promotion, the commit
 //! that first replaces or deletes such a row also writes a record, under a hash of the row's path.
 //! The record has the replaced value only for access settings, and only until the row is deleted.
+//! Of a secrets engine's row, it has at most the settings that the engine declares, without secrets.
+//! A group member's row also gets a record if it was both created and deleted since the promotion.
 //!
 //! No write goes unrecorded. Records that do not fit into their commit's entry share one compact
 //! *overflow* row. A row whose past cannot be read is assumed to have existed at every fork, so that
@@ -23,15 +25,16 @@ use conclave_barrier::{Barrier, MountId, NamespaceKeys, Owner, Path, Transaction
 use conclave_kernel::errors::{from_barrier, from_ledger};
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
 use conclave_kernel::internal::clock;
-use conclave_kernel::mounts::MountCache;
+use conclave_kernel::mounts::{EngineRegistry, MountCache};
 use conclave_kernel::operator::Operator;
 use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, Kernel, cluster_secrets, rows};
 use conclave_mount::repair::Fate;
 use prost::Message;
 
-use crate::layout::{FEATURE_LEVEL, JOURNAL, hash, local, row_id};
-use crate::phase::{BASE_BYTES_MAX, is_derived, is_mergeable};
+use crate::findings::Summary;
+use crate::layout::{Branch, FEATURE_LEVEL, JOURNAL, hash, local, row_id};
+use crate::phase::{BASE_BYTES_MAX, is_derived, is_member, is_mergeable, settings_row};
 
 /// Makes every commit after a promotion update the journal.
 ///
@@ -39,8 +42,9 @@ use crate::phase::{BASE_BYTES_MAX, is_derived, is_mergeable};
 /// The mount table cannot be read.
 pub fn keep_journal(kernel: &Kernel) -> Result<(), Error> {
     let mounts = MountCache::open(&kernel.barrier, kernel.settings.clone())?;
-    let journal =
-        Journal { operator: kernel.operator.clone(), mounts, recovery: LastRecovery::default() };
+    let (operator, engines) = (kernel.operator.clone(), kernel.engines.clone());
+    let journal = Journal { operator, engines, mounts, recovery: LastRecovery::default() };
+    kernel.awaits_lost_writes.get_or_init(|| is_awaited);
     kernel.barrier.before_commit(move |barrier, tx| {
         // Only an unreadable keyring prevents a buffered write, and that fails the commit too.
         if let Err(error) = journal.extend(barrier, tx) {
@@ -48,6 +52,20 @@ pub fn keep_journal(kernel: &Kernel) -> Result<(), Error> {
         }
     });
     Ok(())
+}
+
+/// Whether the lost writes of the last promotion have yet to arrive: no old node has reported, or
+/// an upload is unfinished.
+fn is_awaited(tx: &mut Transaction) -> Result<bool, Error> {
+    let epoch = tx.view().epoch();
+    if epoch <= 1 || open_since(&**tx.view())?.is_none() {
+        return Ok(false);
+    }
+    let mut is_awaited = Summary::load(tx)?.reported_epoch < epoch;
+    for name in Branch::names(tx)? {
+        is_awaited |= Branch::is_active(tx, &name)?;
+    }
+    Ok(is_awaited)
 }
 
 /// Returns the revision of the last promotion if the journal still records changes since then.
@@ -103,6 +121,24 @@ pub(crate) fn value_at(
     }
 }
 
+/// Like [`value_at`], but falls back to the row's settings without its secrets.
+pub(crate) fn settings_at(
+    tx: &mut Transaction,
+    row: &Path,
+    shared: u64,
+) -> Result<Option<Bytes>, Error> {
+    match value_at(tx, row, shared)? {
+        None => Ok(version_at(tx, row, shared)?.and_then(|version| version.settings)),
+        value => Ok(value),
+    }
+}
+
+/// Whether this cluster has had a group member's row at any time since the revision `shared`.
+pub(crate) fn has_had(tx: &mut Transaction, row: &Path, shared: u64) -> Result<bool, Error> {
+    Ok(tx.revision_of(row).map_err(from_barrier)? > 0
+        || Record::load(tx, row)?.versions.iter().any(|it| it.promoted > shared))
+}
+
 fn version_at(tx: &mut Transaction, row: &Path, shared: u64) -> Result<Option<Version>, Error> {
     let all = Record::load(tx, row)?.versions.into_iter();
     let matching = all.filter(|it| (it.written..it.promoted).contains(&shared));
@@ -110,7 +146,8 @@ fn version_at(tx: &mut Transaction, row: &Path, shared: u64) -> Result<Option<Ve
     Ok(matching.reduce(|first, other| if other.is_deleted { other } else { first }))
 }
 
-/// The replaced versions of one row: at most one for each promotion.
+/// The replaced versions of one row: at most one for each promotion. One that was written after its
+/// promotion existed at no fork.
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 struct Record {
@@ -132,6 +169,9 @@ struct Version {
     /// Whether the row has been deleted since.
     #[prost(bool, tag = "4")]
     is_deleted: bool,
+    /// A secrets engine's record without its secrets.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    settings: Option<Bytes>,
 }
 
 impl Record {
@@ -155,11 +195,12 @@ impl Record {
     }
 
     fn assumed(promoted: u64, is_deleted: bool) -> Self {
-        Self { versions: vec![Version { written: 0, promoted, value: None, is_deleted }] }
+        Self { versions: vec![Version { promoted, is_deleted, ..Version::default() }] }
     }
 
     fn without_values(&self) -> Self {
-        let versions = self.versions.iter().map(|it| Version { value: None, ..*it });
+        let versions =
+            self.versions.iter().map(|it| Version { value: None, settings: None, ..*it });
         Self { versions: versions.collect() }
     }
 }
@@ -237,6 +278,7 @@ impl LastRecovery {
 /// It does not hold the kernel, which holds the barrier that holds it.
 struct Journal {
     operator: Arc<dyn Operator>,
+    engines: EngineRegistry,
     mounts: MountCache,
     recovery: LastRecovery,
 }
@@ -319,23 +361,37 @@ impl Journal {
         let stored = Record::load(before, row)?;
         let mut record = stored.clone();
         if written <= promoted {
-            let value = if is_deletion { None } else { self.base(before, row)? };
-            record.versions.push(Version { written, promoted, value, is_deleted: false });
+            let kept = if is_deletion { Version::default() } else { self.kept(before, row)? };
+            record.versions.push(Version { written, promoted, ..kept });
+        } else if is_member(row) && record.versions.iter().all(|it| it.promoted != promoted) {
+            record.versions.push(Version { written, promoted, ..Version::default() });
         }
         for version in record.versions.iter_mut().filter(|_| is_deletion) {
-            (version.value, version.is_deleted) = (None, true);
+            (version.value, version.settings, version.is_deleted) = (None, None, true);
         }
         Ok((record != stored).then_some(record))
     }
 
-    fn base(&self, before: &mut Transaction, row: &Path) -> Result<Option<Bytes>, Error> {
-        let is_auth = row.mount != MountId::CORE
-            && self.mounts.at(before)?.by_id(&row.mount.0).is_some_and(|mount| mount.is_auth());
-        if !is_mergeable(row, is_auth) {
-            return Ok(None);
+    /// Returns what the journal keeps of a row that is being replaced: its value, its settings
+    /// without secrets, or nothing.
+    fn kept(&self, before: &mut Transaction, row: &Path) -> Result<Version, Error> {
+        let table = (row.mount != MountId::CORE).then(|| self.mounts.at(before)).transpose()?;
+        let mount = table.as_ref().and_then(|it| it.by_id(&row.mount.0));
+        let is_whole = is_mergeable(row, mount.is_some_and(|it| it.is_auth()));
+        let declared = mount.and_then(|it| settings_row(&self.engines, it, row));
+        let mut kept = Version::default();
+        if !is_whole && declared.is_none() {
+            return Ok(kept);
         }
         let value = before.get(row).map_err(from_barrier)?.map(|row| row.value);
-        Ok(value.filter(|value| value.len() <= BASE_BYTES_MAX))
+        let fits = |value: &Bytes| value.len() <= BASE_BYTES_MAX;
+        if let Some(declared) = declared {
+            let settings = value.and_then(|it| (declared.without_secrets)(&it));
+            kept.settings = settings.map(Bytes::from).filter(fits);
+        } else {
+            kept.value = value.filter(fits);
+        }
+        Ok(kept)
     }
 }
 
@@ -403,8 +459,15 @@ mod tests {
 
     #[test]
     fn the_stored_format_is_stable() {
-        let version =
-            Version { written: 1, promoted: 2, value: Some("v".into()), is_deleted: true };
+        let version = Version {
+            written: 1,
+            promoted: 2,
+            value: Some("v".into()),
+            is_deleted: true,
+            settings: None,
+        };
+        let settings = Version { settings: Some("s".into()), ..Version::default() };
+        assert_eq!(hex::encode(settings.encode_to_vec()), "2a0173");
         let record = Record { versions: vec![version] };
         assert_eq!(hex::encode(record.encode_to_vec()), "0a09080110021a01762001");
         let rows = vec![Overflowed { row_id: vec![3], record: record.without_values() }];

@@ -24,6 +24,7 @@ mod side;
 
 // The leader.
 mod area;
+mod decisions;
 mod discarded;
 mod job;
 mod leases;

@@ -132,6 +132,11 @@ impl OldState for OldRows {
                 .map_or(Ok(None), |tx| journal::value_at(tx, &row, self.shared)),
         }
     }
+
+    fn fork_settings(&mut self, path: &str) -> Result<Option<Bytes>, Error> {
+        let row = row_at(self.mount, path);
+        self.current.as_mut().map_or(Ok(None), |tx| journal::settings_at(tx, &row, self.shared))
+    }
 }
 
 impl Storage for OldRows {

@@ -10,7 +10,7 @@ use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 
 use crate::area::{Area, AreaContext, Scope};
 use crate::phase::{first_name, shown_path};
-use crate::trash;
+use crate::{decisions, trash};
 
 /// Runs the row's hooks. Returns a generic finding if the row needs one.
 pub(crate) async fn offer(
@@ -49,6 +49,7 @@ pub(crate) async fn offer(
     if !lost.is_claimed() {
         Area::run(areas, Scope::Fallback, cx, lost).await?;
     }
+    decisions::name_deleters(cx, lost)?;
     let name = first_name(cx.row);
     let is_companion = name == "trash" || cx.mount.is_none() && COMPANIONS.contains(&name);
     let is_reported = lost.is_claimed() || !lost.findings().is_empty();
@@ -72,6 +73,9 @@ fn unclaimed(cx: &AreaContext<'_>, lost: &LostRow<'_>) -> Option<Finding> {
         (None, _) => "The old cluster deleted this record, and it exists again.".to_owned(),
         (_, Fate::Absent) => format!("The old cluster created this record. {ONLY_SET_ASIDE}"),
         (_, Fate::Unchanged) => format!("The old cluster changed this record. {ONLY_SET_ASIDE}"),
+        (_, Fate::Deleted) => format!(
+            "The old cluster changed this record, but this one has deleted it. {ONLY_SET_ASIDE}"
+        ),
         _ => format!(
             "Both clusters changed this record, and this one's change stays. {ONLY_SET_ASIDE}"
         ),

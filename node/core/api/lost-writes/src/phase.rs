@@ -1,8 +1,10 @@
 //! Which rows are repaired, and in which order.
 
 use conclave_barrier::{MountId, Path};
-use conclave_kernel::mounts::{HISTORY_ID, MountRecord, SYNC_ID};
+use conclave_kernel::mounts::{EngineRegistry, HISTORY_ID, MountRecord, SYNC_ID};
 use conclave_kernel::reserve::Claim;
+use conclave_mount::internal::SettingsRow;
+use conclave_mount::pattern;
 use conclave_mount::repair::Fate;
 
 use crate::layout::{JOURNAL, ROWS, Stage, VALUES};
@@ -89,9 +91,26 @@ pub(crate) fn is_mergeable(row: &Path, is_auth_mount: bool) -> bool {
             is_auth_mount && !name.starts_with("config") && name != "rotation"
         }
         "sync" => second == "config",
-        "oidc" => !second.contains("key") && !second.contains("client"),
+        "oidc" => second == "keys" || !second.contains("key") && !second.contains("client"),
         name => MERGEABLE.contains(&name),
     }
+}
+
+/// Finds the declaration by which a secrets engine lets the journal keep a row's settings.
+pub(crate) fn settings_row(
+    engines: &EngineRegistry,
+    mount: &MountRecord,
+    row: &Path,
+) -> Option<&'static SettingsRow> {
+    let declared = engines.facts(mount).settings_rows;
+    declared.iter().find(|it| pattern::matches(it.pattern, &row.segments.join("/")))
+}
+
+/// Whether a row makes an entity or group a member of a group.
+pub(crate) fn is_member(row: &Path) -> bool {
+    row.mount == MountId::CORE
+        && first_name(row) == "identity"
+        && row.segments.get(1).is_some_and(|it| it == "members")
 }
 
 /// Returns a row's path for reports and hooks: relative to its mount, or to `sys/` if it has none.
@@ -106,15 +125,20 @@ pub(crate) fn first_name(path: &Path) -> &str {
 /// The largest value that is kept as a base.
 pub(crate) const BASE_BYTES_MAX: usize = 64 << 10;
 const MERGEABLE: &[&str] = &[
+    "access-history",
+    "autopilot",
+    "cors",
     "identity",
     "lease-quotas",
     "leases",
     "mounts",
     "namespace-shards",
     "namespaces",
+    "password-policies",
     "policies",
     "quota-options",
     "quotas",
+    "rotation",
     "token-roles",
     "tokens",
     "ui-headers",

@@ -51,13 +51,15 @@ pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Erro
         });
     }
     for rule in base.enforcements.iter().filter(|it| old.enforcement(&it.name).is_none()) {
-        if by_id(&own, &rule.id).is_some() {
+        if let Some(ours) = by_id(&own, &rule.id) {
             let finding = unapplied(
                 Severity::Warning,
                 rule,
                 "The old cluster deleted it, but it still applies here.",
             );
-            lost.report(finding.remedy(Remedy::Delete(path_of(rule))));
+            // Deleting it would undo this cluster's changes.
+            let remedy = if ours == rule { Remedy::Delete } else { Remedy::Read };
+            lost.report(finding.remedy(remedy(path_of(rule))).until_deleted());
         }
     }
     own.enforcements.sort_by(|one, other| one.name.cmp(&other.name));

@@ -3,7 +3,9 @@
 
 use conclave_kernel::{Error, errors};
 use conclave_lost_writes::{Area, AreaContext};
+use conclave_mount::internal::three_way;
 use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
+use serde_json::{Value, json};
 
 use crate::signing_key::{KeyRecord, PairRecord, RETIRED_MAX, private_row};
 use crate::store;
@@ -65,10 +67,14 @@ fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error>
         let remedy = Remedy::write(format!("{object}/rotate"), [("verification_ttl", 0)]);
         lost.report(open(Severity::Critical, "oidc-key-rotation", text).remedy(remedy));
     }
-    if settings(&ours) != settings(&theirs) {
+    let fork = lost.decode_fork::<KeyRecord>()?.as_ref().map_or(Value::Null, settings);
+    let (old, current) = (settings(&theirs), settings(&ours));
+    let differences = three_way::compare(&fork, &old, &current);
+    if !differences.is_empty() {
         let text = "The key had other settings or allowed other clients in the old cluster.";
-        let remedy = Remedy::write(&object, settings(&theirs));
-        lost.report(open(Severity::Warning, "oidc-key-settings", text).remedy(remedy));
+        let finding = open(Severity::Warning, "oidc-key-settings", text);
+        let write = |fields| Remedy::Write(object.clone(), fields);
+        lost.report(three_way::advise_write(finding, &differences, write));
     }
     store::put(cx.tx, name, &ours)
 }
@@ -119,14 +125,14 @@ fn publish(
     Ok(true)
 }
 
-/// The key's settings as shell arguments.
-fn settings(key: &KeyRecord) -> [(&'static str, String); 4] {
-    [
-        ("algorithm", key.algorithm().name().to_owned()),
-        ("rotation_period", (key.rotation_period_ms / 1000).to_string()),
-        ("verification_ttl", (key.verification_ttl_ms / 1000).to_string()),
-        ("allowed_client_ids", key.allowed_client_ids.join(",")),
-    ]
+/// Returns the key's settings as the body of its write.
+fn settings(key: &KeyRecord) -> Value {
+    json!({
+        "algorithm": key.algorithm().name(),
+        "rotation_period": key.rotation_period_ms / 1000,
+        "verification_ttl": key.verification_ttl_ms / 1000,
+        "allowed_client_ids": key.allowed_client_ids,
+    })
 }
 
 fn private_path(pair: &PairRecord) -> String {

@@ -27,6 +27,13 @@ pub(crate) trait StepRunner: Sync {
         known: Option<Response>,
         tx: &'a mut Transaction,
     ) -> BoxFuture<'a, Result<Option<Response>, Error>>;
+
+    fn act<'a>(
+        &'a self,
+        step: &'a Request,
+        tx: &'a mut Transaction,
+        now_ms: u64,
+    ) -> BoxFuture<'a, Result<Response, Error>>;
 }
 
 impl<'a> Context<'a> {
@@ -85,6 +92,13 @@ impl<'a> Context<'a> {
     ) -> Result<Response, Error> {
         let response = self.steps.run_nested(self.call, step, known, self.tx).await?;
         response.map_or_else(|| self.restart(), Ok)
+    }
+
+    /// Runs the handler of a [step](Self::step) in this request's transaction, **without
+    /// authorization or audit**. The step must use only storage, and have no query.
+    #[doc(hidden)]
+    pub async fn act(&mut self, step: &Request) -> Result<Response, Error> {
+        self.steps.act(step, self.tx, self.call.now_ms).await
     }
 
     /// Routes and authorizes a [step](Self::step) without sending or auditing it. A step that needs

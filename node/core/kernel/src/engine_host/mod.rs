@@ -277,6 +277,11 @@ impl Storage for MountHost<'_> {
         restorable::has_mount_at(tx, self.mount.path.trim_end_matches('/'))
     }
 
+    fn awaits_lost_writes(&mut self) -> Result<bool, Error> {
+        let Some(check) = self.kernel.awaits_lost_writes.get() else { return Ok(false) };
+        check(&mut crate::transaction::aside(&self.kernel.barrier, self.tx))
+    }
+
     fn keep_deleted(&mut self, kind: &str, name: &str, record: Bytes) -> Result<bool, Error> {
         let Some(token) = self.deleter else { return Ok(false) };
         if trash::retention_ms(self.tx)? == 0 {

@@ -6,6 +6,7 @@
 //! value, or brings back what this cluster destroyed.
 
 mod remedy;
+pub(crate) mod three_way;
 
 use bytes::Bytes;
 use prost::Message;
@@ -89,6 +90,16 @@ pub trait OldState: Storage {
     /// # Errors
     /// As a read.
     fn base(&mut self, path: &str) -> Result<Option<Bytes>, EngineError>;
+
+    /// The row at the fork, for comparing settings. Unlike the [base](Self::base), it is also known
+    /// for the rows whose settings an engine declares, but then lacks their secrets.
+    ///
+    /// # Errors
+    /// As a read.
+    #[doc(hidden)]
+    fn fork_settings(&mut self, path: &str) -> Result<Option<Bytes>, EngineError> {
+        self.base(path)
+    }
 }
 
 impl dyn OldState + '_ {
@@ -130,6 +141,15 @@ impl<'a> LostRow<'a> {
     /// It is malformed.
     pub fn decode_base<M: Message + Default>(&self) -> Result<Option<M>, EngineError> {
         self.base.clone().map(decode).transpose()
+    }
+
+    /// Decodes the row's [settings at the fork](OldState::fork_settings).
+    ///
+    /// # Errors
+    /// They are malformed.
+    #[doc(hidden)]
+    pub fn decode_fork<M: Message + Default>(&mut self) -> Result<Option<M>, EngineError> {
+        self.old.fork_settings(self.path)?.map(decode).transpose()
     }
 
     /// Whether the old cluster deleted an object that this cluster has had since the fork.
@@ -210,6 +230,9 @@ pub struct Finding {
     pub awaited_job: String,
     /// See [`Self::until_gone`].
     pub awaited_row: String,
+    /// Whether this cluster has deleted the object, so that the core must say who did.
+    #[doc(hidden)]
+    pub is_deleted_here: bool,
 }
 
 /// How much harm a loss does, worst first.
@@ -255,6 +278,7 @@ impl Finding {
             namespace: None,
             awaited_job: String::new(),
             awaited_row: String::new(),
+            is_deleted_here: false,
         }
     }
 

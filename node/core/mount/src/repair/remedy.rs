@@ -74,6 +74,8 @@ pub enum Remedy {
     RekeyUnseal,
     /// Starts replacing the recovery shares.
     RekeyRecovery,
+    /// Applies the fields of a lost value that only the old cluster changed.
+    MergeLost(String, Which),
 }
 
 /// What [`Remedy::ChangeVersions`] does.
@@ -184,6 +186,9 @@ impl Remedy {
                 let overwrite = if *overwrite { "-overwrite " } else { "" };
                 let (which, to) = (which.flag(), flag("to", to.as_deref().map(argument)));
                 format!("{LOST_WRITES} restore {overwrite}{which}{to}{}", argument(path))
+            }
+            Self::MergeLost(path, which) => {
+                format!("{LOST_WRITES} restore -merge {}{}", which.flag(), argument(path))
             }
             Self::ExportOldData => {
                 return "conclaved export-backup DATA/set-aside-N old.snap".into();

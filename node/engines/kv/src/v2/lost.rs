@@ -3,11 +3,12 @@
 //! Both clusters may have used one version number, so a version is identified by its secret's object
 //! ID, its number, its time and its data. No version from before the fork is copied.
 
+use conclave_mount::internal::{SettingsRow, three_way};
 use conclave_mount::lost_value::{self, LostValue, argument};
 use conclave_mount::repair::{
     Fate, Finding, LostRow, Remedy, Severity, Status, VersionChange, Which,
 };
-use conclave_mount::{Context, EngineError, Storage, trash};
+use conclave_mount::{Context, EngineError, Storage, format_duration, trash};
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -18,6 +19,10 @@ use super::record::{ROW_BYTES, SecretRecord, VersionMetadata};
 /// Has the last version that was examined, by fork and object ID, so that a node with a longer log
 /// does not bring back one that was restored or purged.
 pub(crate) const PROGRESS: &str = "lost-versions";
+
+/// A secret's metadata and the number of its current version show what this cluster has changed.
+pub(crate) const SETTINGS_ROWS: &[SettingsRow] =
+    &[SettingsRow { pattern: "names/*name", without_secrets }];
 
 /// A version's time is that of its request, which can precede the log entries before its own.
 const REQUEST_MS_MAX: u64 = 5_000;
@@ -68,12 +73,80 @@ pub(crate) fn repair(
         lost.report(erased(name));
         return Ok(());
     }
+    let here = Here::of(storage, lost, name, current.as_ref(), now_ms)?;
     if is_versioned && lost.cursor.is_empty() {
         let current =
             current.map(|it| keep_sync_mark(storage, lost, name, &old, it)).transpose()?;
-        keep_metadata(storage, lost, name, &old, &current.unwrap_or_default())?;
+        keep_metadata(storage, lost, name, &old, current.as_ref())?;
     }
-    keep_versions(storage, lost, name, &old, shared.as_ref())
+    keep_versions(storage, lost, name, &old, shared.as_ref(), here)
+}
+
+/// What this cluster has done to a secret's current version since the fork.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Here {
+    /// It has had no readable version.
+    Missing,
+    Unchanged,
+    Written,
+    Deleted,
+}
+
+impl Here {
+    fn of(
+        storage: &mut dyn Storage,
+        lost: &mut LostRow<'_>,
+        name: &str,
+        current: Option<&SecretRecord>,
+        now_ms: u64,
+    ) -> Result<Self, EngineError> {
+        let Some(current) = current else {
+            return Ok(if was_present(storage, lost, name)? {
+                Self::Deleted
+            } else {
+                Self::Missing
+            });
+        };
+        let fork = lost.decode_fork::<SecretRecord>()?;
+        Ok(match current.version(current.current_version) {
+            None => Self::Missing,
+            Some(it) if it.destroyed || it.is_deleted(now_ms) => {
+                if lost.fate == Fate::Unchanged {
+                    Self::Missing
+                } else {
+                    Self::Deleted
+                }
+            }
+            Some(it) if fork.is_some_and(|fork| fork.current_version == it.number) => {
+                Self::Unchanged
+            }
+            Some(_) => Self::Written,
+        })
+    }
+}
+
+/// Whether this cluster has had a secret since the fork that it lacks now.
+pub(crate) fn was_present(
+    storage: &mut dyn Storage,
+    lost: &LostRow<'_>,
+    name: &str,
+) -> Result<bool, EngineError> {
+    Ok(lost.fate == Fate::Deleted
+        || three_way::deletion_since(storage, name, lost.fork.revision)?.is_some())
+}
+
+fn without_secrets(record: &[u8]) -> Option<Vec<u8>> {
+    let record = SecretRecord::decode(record).ok()?;
+    let kept = SecretRecord {
+        current_version: record.current_version,
+        max_versions: record.max_versions,
+        cas_required: record.cas_required,
+        delete_version_after_ms: record.delete_version_after_ms,
+        custom_metadata: record.custom_metadata,
+        metadata_cas_required: record.metadata_cas_required,
+        ..SecretRecord::default()
+    };
+    Some(kept.encode_to_vec())
 }
 
 /// The finding of a lost deletion, which `repetition` repeats.
@@ -89,16 +162,6 @@ pub(crate) fn deletion(name: &str, repetition: Remedy, fate: Fate) -> Finding {
     Finding::new(Severity::Warning, Status::NeedsOperator, "secret-deletion", name, text)
         .remedy(remedy)
         .until_deleted()
-}
-
-/// The finding of a value whose restore replaces the current one, which may have changed too.
-pub(crate) fn replacement(name: &str, text: &str, which: Which, is_changed: bool) -> Finding {
-    if !is_changed {
-        return restoration(name, text, true, which);
-    }
-    let text =
-        format!("{text} This cluster has changed it too, which `restore -overwrite` undoes.");
-    lost_value::restorable(name, &text, false).remedy(Remedy::ShowLost(name.into(), which))
 }
 
 /// The finding of a lost value whose remedy restores it.
@@ -120,6 +183,7 @@ fn keep_versions(
     name: &str,
     old: &SecretRecord,
     shared: Option<&SecretRecord>,
+    here: Here,
 ) -> Result<(), EngineError> {
     let progress = format!("{PROGRESS}/{}", old.data_path(lost.fork.revision)?);
     let (mut last, mut bytes) = (storage.load::<u64>(&progress)?.unwrap_or_default(), 0);
@@ -160,6 +224,7 @@ fn keep_versions(
             break;
         }
         (value.version, value.deletion_ms) = (version.number, version.deletion_ms);
+        value.was_present = here != Here::Missing;
         value.store(storage, name, &id)?;
         kept.push(id);
         (last, bytes) = (version.number, bytes + size);
@@ -167,33 +232,48 @@ fn keep_versions(
     if bytes == 0 {
         return Ok(());
     }
-    let rival = match lost.fate {
-        Fate::Unchanged => "",
-        Fate::Absent if !has_secret(storage, name)? => "",
-        _ => "; this cluster has changed the secret too",
-    };
-    let text = describe(old, &kept, rival);
-    lost.report(restoration(name, &text, false, Which::Version(last)));
+    lost.report(missing_versions(name, old, &kept, Which::Version(last), here));
     Ok(storage.put(&progress, last.encode_to_vec().into())?)
 }
 
-/// Names the versions whose IDs are `kept`.
-fn describe(old: &SecretRecord, kept: &[String], rival: &str) -> String {
+/// Builds the finding for the versions whose IDs are `kept`. A restore makes one of them current, so
+/// it is advised only if this cluster has neither written nor deleted the current version.
+fn missing_versions(
+    name: &str,
+    old: &SecretRecord,
+    kept: &[String],
+    newest: Which,
+    here: Here,
+) -> Finding {
     let is_kept = |it: &&VersionMetadata| {
         !it.destroyed && kept.contains(&lost_value::id(it.created_ms, it.number))
     };
     let numbers = old.versions.iter().filter(is_kept).map(|it| it.number.to_string());
-    let numbers = match Vec::from_iter(numbers).as_slice() {
-        [only] => return format!("The old cluster's version {only} is missing{rival}."),
+    let numbers = Vec::from_iter(numbers);
+    let versions = match numbers.as_slice() {
+        [only] => format!("version {only} is"),
         all @ [first, .., last] if all.len() > EXAMINED_MAX => {
-            format!("{first} to {last} (see `lost-writes list`)")
+            format!("versions {first} to {last} (see `lost-writes list`) are")
         }
-        all => all.join(", "),
+        all => format!("versions {} are", all.join(", ")),
     };
-    format!(
-        "The old cluster's versions {numbers} are missing{rival}. The command restores the newest; \
-         run it first for any other that you need, oldest first."
-    )
+    let text = format!("The old cluster's {versions} missing.");
+    let mut finding = restoration(name, &text, false, newest.clone());
+    match here {
+        Here::Deleted => three_way::advise_deleted(finding, newest),
+        Here::Written => {
+            finding.consequence += " This cluster has written the secret too, and a restore would \
+                                    replace its current version.";
+            finding.remedy(Remedy::ShowLost(name.into(), newest))
+        }
+        Here::Missing | Here::Unchanged => {
+            if numbers.len() > 1 {
+                finding.consequence += " The command restores the newest; run it first for any \
+                                        other that you need, oldest first.";
+            }
+            finding
+        }
+    }
 }
 
 fn same_version<'a>(
@@ -212,8 +292,9 @@ fn keep_sync_mark(
     old: &SecretRecord,
     mut current: SecretRecord,
 ) -> Result<SecretRecord, EngineError> {
-    let is_removed_here =
-        current.object_id == old.object_id && current.metadata_version > old.metadata_version;
+    let fork = lost.decode_fork::<SecretRecord>()?;
+    let is_removed_here = fork.is_some_and(|it| it.custom_metadata.contains_key(SYNC_MARK))
+        || current.object_id == old.object_id && current.metadata_version > old.metadata_version;
     if let Some(mark) = old.custom_metadata.get(SYNC_MARK)
         && !current.custom_metadata.contains_key(SYNC_MARK)
         && !is_removed_here
@@ -234,20 +315,33 @@ fn keep_metadata(
     lost: &mut LostRow<'_>,
     name: &str,
     old: &SecretRecord,
-    current: &SecretRecord,
+    current: Option<&SecretRecord>,
 ) -> Result<(), EngineError> {
-    let (wanted, base) = (settings(old), lost.decode_base::<SecretRecord>()?);
-    if old.metadata_version == 0 || base.iter().chain([current]).any(|it| settings(it) == wanted) {
+    let defaults = settings(&SecretRecord::default());
+    let (wanted, own) = (settings(old), current.map_or_else(|| defaults.clone(), settings));
+    let fork = match lost.decode_fork::<SecretRecord>()? {
+        Some(record) => settings(&record),
+        None if lost.fate == Fate::Absent || current.is_none() => defaults,
+        None => Value::Null,
+    };
+    if old.metadata_version == 0 || wanted == fork || wanted == own {
         return Ok(());
     }
     // It sorts before every version, so that the default of a restore is the newest data.
     let id = lost_value::id(0, old.metadata_version);
-    let value = LostValue::settings("kv-v2-metadata", "metadata/", wanted.to_string());
-    let text = "The old cluster had other metadata.";
-    let is_changed = lost.fate != Fate::Unchanged && current.metadata_version > 0;
-    let mut finding = replacement(name, text, Which::Id(id.clone()), is_changed);
+    let mut value = LostValue::settings("kv-v2-metadata", "metadata/", wanted.to_string());
+    value.fork = (!fork.is_null()).then(|| fork.to_string().into());
+    value.was_present = current.is_some() || was_present(storage, lost, name)?;
+    let which = Which::Id(id.clone());
+    let mut finding = restoration(name, "The old cluster had other metadata.", true, which.clone());
     finding.kind.clone_from(&value.kind);
-    lost.report(finding);
+    lost.report(if current.is_none() && value.was_present {
+        three_way::advise_deleted(finding, which)
+    } else if own == fork || lost.fate == Fate::Unchanged {
+        finding
+    } else {
+        three_way::advise_merge(finding, which, &three_way::compare(&fork, &wanted, &own), false)
+    });
     value.store(storage, name, &id)
 }
 
@@ -255,7 +349,7 @@ fn settings(record: &SecretRecord) -> Value {
     json!({
         "max_versions": record.max_versions,
         "cas_required": record.cas_required,
-        "delete_version_after": format!("{}ms", record.delete_version_after_ms),
+        "delete_version_after": format_duration(record.delete_version_after_ms),
         "custom_metadata": record.custom_metadata,
         "metadata_cas_required": record.metadata_cas_required,
     })

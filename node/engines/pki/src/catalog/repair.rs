@@ -2,11 +2,11 @@
 //! certificates have a CRL and OCSP. They issue nothing until an operator allows it.
 
 use conclave_mount::Context;
+use conclave_mount::internal::three_way;
 use conclave_mount::lost_value::{self, LostValue};
-use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
+use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status, Which};
 use conclave_x509::Certificate;
-use prost::Message;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::record::{PrivateKeyRecord, key_row};
 use super::{Catalog, CatalogRecord, ISSUING, IssuerRecord, deleted};
@@ -16,7 +16,7 @@ use crate::error::{Cause, Result};
 pub(crate) fn catalog(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()> {
     let Some(theirs) = lost.decode::<CatalogRecord>()? else { return Ok(()) };
     lost.ignore();
-    let (ours, base) = (Catalog::edit(cx)?, lost.decode_base::<CatalogRecord>()?);
+    let (ours, base) = (Catalog::edit(cx)?, lost.decode_fork::<CatalogRecord>()?);
     let base = base.or_else(|| (lost.fate == Fate::Absent).then(CatalogRecord::default));
     let mut added = CatalogRecord::default();
     for mut key in theirs.keys.iter().cloned() {
@@ -50,7 +50,7 @@ pub(crate) fn catalog(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()
         }
     }
     report_changes(lost, &ours, &theirs, base.as_ref())?;
-    keep_urls(cx, lost, base.as_ref().unwrap_or(&ours), &theirs)?;
+    keep_urls(cx, lost, &ours, &theirs, base.as_ref())?;
     if added.keys.is_empty() && added.issuers.is_empty() {
         return Ok(());
     }
@@ -61,23 +61,27 @@ pub(crate) fn catalog(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()
 fn keep_urls(
     cx: &mut Context<'_>,
     lost: &mut LostRow<'_>,
-    before: &CatalogRecord,
+    ours: &CatalogRecord,
     theirs: &CatalogRecord,
+    base: Option<&CatalogRecord>,
 ) -> Result<()> {
-    let settings = |it: &CatalogRecord| {
-        [("config/urls", json!(it.urls)), ("config/cluster", json!(it.cluster))]
-    };
-    let now_ms = cx.request.now_ms;
-    for ((path, old), (_, new)) in settings(before).into_iter().zip(settings(theirs)) {
-        if old != new {
-            LostValue::settings("configuration", "", new.to_string()).keep(
-                cx.storage(),
-                path,
-                now_ms,
-            )?;
-            let text = "The old cluster had other URLs. A restore replaces any set here since.";
-            lost.report(lost_value::restorable(path, text, true));
+    let settings = |it: &CatalogRecord| [json!(it.urls), json!(it.cluster)];
+    let forks = base.map_or([Value::Null, Value::Null], settings);
+    let (olds, currents, now_ms) = (settings(theirs), settings(ours), cx.request.now_ms);
+    for (index, path) in ["config/urls", "config/cluster"].into_iter().enumerate() {
+        let (fork, old, current) = (&forks[index], &olds[index], &currents[index]);
+        let differences = three_way::compare(fork, old, current);
+        if differences.is_empty() {
+            continue;
         }
+        let mut value = LostValue::settings("configuration", "", old.to_string());
+        value.fork = base.map(|_| fork.to_string().into());
+        value.keep(cx.storage(), path, now_ms)?;
+        let found = lost_value::restorable(path, "The old cluster had other URLs.", true);
+        lost.report(match current == fork {
+            true => found,
+            false => three_way::advise_merge(found, Which::Newest, &differences, false),
+        });
     }
     Ok(())
 }
@@ -113,8 +117,15 @@ fn report_changes(
         let key = key_id(before, issuer)?;
         let keeps_key = key.is_none() || key_id(theirs, issuer)?.is_some();
         if let Some(other) = find(theirs, issuer).filter(|_| keeps_key) {
-            if other.settings.encode_to_vec() != issuer.settings.encode_to_vec() {
-                lost.report(finding(Severity::Warning, issuer, CHANGED).remedy(set_usage(other)));
+            let fork = json!(base.map(|_| &issuer.settings));
+            let current = json!(find(ours, issuer).map(|own| &own.settings));
+            let old = json!(other.settings);
+            let differences = three_way::compare(&fork, &old, &current);
+            if !differences.is_empty() {
+                let path = format!("issuer/{}", issuer.id);
+                let found = finding(Severity::Warning, issuer, CHANGED);
+                let patch = |fields| Remedy::Patch(path, fields);
+                lost.report(three_way::advise_write(found, &differences, patch));
             }
         } else if base.is_some()
             || key.map(|id| lost.old.fate(&key_row(id))).transpose()? != Some(Fate::Absent)

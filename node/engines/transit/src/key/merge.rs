@@ -160,7 +160,7 @@ impl WholeKey {
         self.twins.get(&version.number)?.iter().find(|twin| is_same(&twin.latest, version))
     }
 
-    fn store_twin(
+    pub(super) fn store_twin(
         &mut self,
         cx: &mut Context<'_>,
         name: &str,
@@ -190,7 +190,7 @@ fn is_same(one: &VersionRecord, other: &VersionRecord) -> bool {
 }
 
 /// The settings that decryption and verification depend on.
-fn twin_settings(key: &Settings, min_decryption_version: u64) -> Settings {
+pub(super) fn twin_settings(key: &Settings, min_decryption_version: u64) -> Settings {
     Settings {
         kind: key.kind.clone(),
         derived: key.derived,
@@ -203,6 +203,6 @@ fn twin_settings(key: &Settings, min_decryption_version: u64) -> Settings {
 }
 
 /// Roughly the most that one merge adds to a log entry.
-const STEP_BYTES: usize = 128 << 10;
+pub(super) const STEP_BYTES: usize = 128 << 10;
 /// A twin's overhead.
-const TWIN_BYTES: usize = 64;
+pub(super) const TWIN_BYTES: usize = 64;

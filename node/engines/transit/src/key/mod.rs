@@ -13,6 +13,7 @@ mod version;
 pub(crate) mod backup;
 mod merge;
 pub(crate) mod repair;
+pub(crate) mod trimmed;
 
 pub(crate) use kind::Kind;
 pub(crate) use record::{ConfigRecord, Event, KeyRecord, PageRecord, Settings, VersionRecord};

@@ -1,12 +1,24 @@
 //! Repairs the keys that the other half of a forced promotion changed, and reports the rest.
 
+use conclave_mount::internal::{SettingsRow, three_way};
 use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_mount::{Context, EngineError, trash};
+use prost::Message;
+use serde_json::{Value, json};
 
 use super::merge::WholeKey;
 use super::record::RepairRecord;
-use super::{KeyRecord, PageRecord, Settings, VersionRecord, numbering, store};
+use super::{KeyRecord, PageRecord, Settings, VersionRecord, numbering, store, trimmed};
 use crate::crypto::hash::Hash;
+
+/// A key's settings, without its latest version, show what this cluster has changed.
+pub(crate) const SETTINGS_ROWS: &[SettingsRow] = &[SettingsRow {
+    pattern: "keys/:name",
+    without_secrets: |record| {
+        let settings = KeyRecord::decode(record).ok()?.settings;
+        Some(KeyRecord { settings, latest: VersionRecord::default() }.encode_to_vec())
+    },
+}];
 
 /// Repairs the row `keys/NAME`, with its pages.
 pub(crate) fn key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
@@ -16,6 +28,8 @@ pub(crate) fn key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
     let Some(theirs) = lost.decode::<KeyRecord>()? else {
         if let Some(current) = current.filter(|_| lost.fate != Fate::Deleted) {
             let remedy = match current.settings.deletion_allowed {
+                // This cluster has rotated, configured or created it.
+                _ if lost.fate != Fate::Unchanged => Remedy::Read(lost.path.into()),
                 true => Remedy::Delete(lost.path.into()),
                 false => Remedy::configure(lost.path, [("deletion_allowed", true)]),
             };
@@ -99,10 +113,10 @@ fn adopt(
     if merged.has_more {
         lost.again();
     } else {
-        report_unusable(lost, &ours, &theirs, merged.first_added, is_related);
+        report_unusable(cx, lost, (&ours, &theirs), merged.first_added, is_related)?;
         if is_related && !is_deleted {
             raise_minimum(lost, &mut ours, &theirs);
-            report_settings(lost, &ours.key.settings, &theirs.key.settings);
+            report_settings(lost, &ours.key.settings, &theirs.key.settings)?;
             report_additions(lost, lost.path, ours.versions(), theirs.versions());
         }
     }
@@ -143,7 +157,7 @@ fn merge_into_trash(
             let remedy =
                 Remedy::RestoreTrash { path: format!("keys/{name}"), id: Some(id.to_string()), to };
             lost.report(open(lost, Severity::Warning, MISSING, IN_TRASH).remedy(remedy));
-            report_unusable(lost, &copy, theirs, merged.first_added, true);
+            report_unusable(cx, lost, (&copy, theirs), merged.first_added, true)?;
             raise_minimum(lost, &mut copy, theirs);
         }
         return cx.store(row, &copy.key).map(|()| true);
@@ -228,10 +242,11 @@ fn raise_minimum(lost: &mut LostRow<'_>, ours: &mut WholeKey, theirs: &WholeKey)
         }
         let text = format!(
             "The old cluster retired the versions below {minimum}, so they no longer decrypt or \
-             verify. If this cluster has used them since, allow them again and rewrap that data."
+             verify. If this cluster has used them since, lower min_decryption_version to \
+             {previous}, rewrap that data, and raise it again."
         );
         let finding = open(lost, Severity::Warning, RETIRED, &text);
-        lost.report(finding.remedy(set_minimum(lost.path, previous)));
+        lost.report(finding.remedy(Remedy::Read(lost.path.into())));
     }
     if ours.allows_retired(theirs) {
         let finding = open(lost, Severity::Critical, RETIRED, STILL_ALLOWED);
@@ -239,56 +254,66 @@ fn raise_minimum(lost: &mut LostRow<'_>, ours: &mut WholeKey, theirs: &WholeKey)
     }
 }
 
-/// Reports the lost versions that this cluster's own limits exclude.
+/// Reports the lost versions that this cluster's own limits exclude, and keeps those below its trim.
 fn report_unusable(
+    cx: &mut Context<'_>,
     lost: &mut LostRow<'_>,
-    ours: &WholeKey,
-    theirs: &WholeKey,
+    (ours, theirs): (&WholeKey, &WholeKey),
     first_added: Option<u64>,
     is_related: bool,
-) {
+) -> Result<(), EngineError> {
     let (settings, usable) = (&ours.key.settings, theirs.key.settings.min_decryption_version);
-    let mut trimmed = theirs.key.numbers(usable).take_while(|number| *number < settings.oldest());
-    if trimmed.any(|number| !is_related || settings.skips(number)) {
+    let below = Vec::from_iter(theirs.versions().filter(|version| {
+        (usable..settings.oldest()).contains(&version.number)
+            && (!is_related || settings.skips(version.number))
+    }));
+    if cx.storage().has_feature_level(trimmed::FEATURE_LEVEL) {
+        trimmed::keep(cx, lost, &theirs.key.settings, &below)?;
+    } else if !below.is_empty() {
         lost.report(
             open(lost, Severity::Critical, MISSING, TRIMMED_HERE).remedy(Remedy::ExportOldData),
         );
-    } else if let Some(first) = first_added.map(|first| first.max(usable))
+    }
+    if let Some(first) = first_added.map(|first| first.max(usable))
         && first < settings.min_decryption_version
+        && below.is_empty()
     {
-        let finding = open(lost, Severity::Warning, MISSING, RETIRED_HERE);
-        lost.report(finding.remedy(set_minimum(lost.path, first)));
+        // This cluster raised the minimum, so no command lowers it.
+        let finding = open(lost, Severity::Warning, MISSING, &format!("{RETIRED_HERE} {first}."));
+        lost.report(finding.remedy(Remedy::Read(lost.path.into())));
     }
     if !is_related && theirs.key.numbers(1).next() < Some(usable) {
         lost.report(
             open(lost, Severity::Warning, RETIRED, RETIRED_THERE).remedy(Remedy::ExportOldData),
         );
     }
+    Ok(())
 }
 
-fn report_settings(lost: &mut LostRow<'_>, ours: &Settings, theirs: &Settings) {
+/// Reports the settings that the old cluster changed, and its trim.
+fn report_settings(
+    lost: &mut LostRow<'_>,
+    ours: &Settings,
+    theirs: &Settings,
+) -> Result<(), EngineError> {
     let fields = |key: &Settings| {
-        [
-            ("deletion_allowed", key.deletion_allowed.to_string()),
-            ("auto_rotate_period", (key.auto_rotate_period_ms / 1000).to_string()),
+        json!({
+            "deletion_allowed": key.deletion_allowed,
+            "auto_rotate_period": key.auto_rotate_period_ms / 1000,
             // This cluster's value stays if it cannot be undone, or is stricter.
-            ("exportable", (key.exportable || ours.exportable).to_string()),
-            (
-                "allow_plaintext_backup",
-                (key.allow_plaintext_backup || ours.allow_plaintext_backup).to_string(),
-            ),
-            (
-                "min_encryption_version",
-                key.min_encryption_version.max(ours.min_encryption_version).to_string(),
-            ),
-        ]
+            "exportable": key.exportable || ours.exportable,
+            "allow_plaintext_backup": key.allow_plaintext_backup || ours.allow_plaintext_backup,
+            "min_encryption_version": key.min_encryption_version.max(ours.min_encryption_version),
+        })
     };
-    let (current, path) = (fields(ours), lost.path);
-    let differing = Vec::from_iter(fields(theirs).into_iter().filter(|it| !current.contains(it)));
-    if !differing.is_empty() {
+    let fork = lost.decode_fork::<KeyRecord>()?.map_or(Value::Null, |key| fields(&key.settings));
+    let (old, current, path) = (fields(theirs), fields(ours), lost.path);
+    let differences = three_way::compare(&fork, &old, &current);
+    if !differences.is_empty() {
         let text = "The old cluster had other settings for this key.";
-        let remedy = Remedy::configure(path, differing);
-        lost.report(open(lost, Severity::Info, "transit-key-settings", text).remedy(remedy));
+        let finding = open(lost, Severity::Info, "transit-key-settings", text);
+        let configure = |changes| Remedy::Configure(path.into(), changes);
+        lost.report(three_way::advise_write(finding, &differences, configure));
     }
     let oldest = theirs.oldest().min(ours.min_decryption_version);
     if oldest > ours.oldest() {
@@ -299,6 +324,7 @@ fn report_settings(lost: &mut LostRow<'_>, ours: &Settings, theirs: &Settings) {
         );
         lost.report(open(lost, Severity::Warning, "transit-key-trim", &text));
     }
+    Ok(())
 }
 
 /// Reports a certificate chain or private key that only the other half added to a shared version.
@@ -349,7 +375,7 @@ const DELETED_HERE: &str = "This cluster deleted or replaced the key, so the old
 const TRIMMED_HERE: &str = "The old cluster made versions below this key's min_available_version, \
     so their ciphertexts do not decrypt. To read them, restore the old data into a separate cluster.";
 const RETIRED_HERE: &str = "The old cluster made versions below this key's min_decryption_version. \
-    Their ciphertexts decrypt once you lower it.";
+    Their ciphertexts decrypt once you lower it to";
 const RETIRED_THERE: &str = "The old cluster had another key of this name, and retired some of its \
     versions. They stay retired. To use them, restore the old data into a separate cluster.";
 const STILL_ALLOWED: &str = "Versions that the old cluster retired still decrypt, because its \

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges};
+use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges, lost_value};
 use prost::Message;
 
 use super::record::{Epoch, PageRecord, TwinPageRecord};
@@ -121,6 +121,7 @@ pub(crate) fn delete(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Resul
         cx.store(&claim_row(&kept.settings.archive), &())?;
     } else {
         erase_archive(cx, &kept)?;
+        lost_value::erase(cx.storage(), &key_row(name))?;
     }
     cx.delete(&key_row(name))?;
     cx.cancel(&rotation_job(name))

@@ -178,7 +178,10 @@ pub(crate) async fn read(
 ) -> Result<Json<KeyView>, EngineError> {
     let name = cx.param("name");
     let key = store::load(&mut cx, name)?.ok_or_else(EngineError::not_found)?;
-    describe(&mut cx, &key, &text::decode("context", body.context.as_deref())?)
+    let Json(mut view) =
+        describe(&mut cx, &key, &text::decode("context", body.context.as_deref())?)?;
+    view.awaits_lost_versions = cx.storage().awaits_lost_writes()?.then_some(true);
+    Ok(Json(view))
 }
 
 pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
@@ -310,12 +313,18 @@ pub(crate) async fn trim(
         "should be positive"
     } else {
         let name = cx.param("name");
-        let warning = trash::trim_copies(&mut cx, name, &key, oldest)?;
+        let copies = trash::trim_copies(&mut cx, name, &key, oldest)?;
+        let awaited = cx.storage().awaits_lost_writes()?.then(|| AWAITED.to_owned());
+        let warnings = copies.into_iter().chain(awaited);
         store::trim(&mut cx, name, &mut key, oldest)?;
         store::save(&mut cx, name, &key)?;
-        return Ok(Reply::new(&describe(&mut cx, &key, &[])?.0)?.with_warnings(warning));
+        return Ok(Reply::new(&describe(&mut cx, &key, &[])?.0)?.with_warnings(warnings));
     };
     Err(EngineError::invalid(format!("minimum available version {problem}")))
 }
+
+const AWAITED: &str = "the old nodes of a forced promotion have not reported their lost writes; \
+                       versions that they made below this trim will not decrypt until you restore \
+                       them as lost values";
 
 pub(super) const EXISTS: &str = "the key already exists with another value";

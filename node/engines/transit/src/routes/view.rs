@@ -35,6 +35,9 @@ pub(crate) struct KeyView {
     /// The numbers under which a key from a lost history decrypts and verifies.
     #[serde(skip_serializing_if = "Option::is_none")]
     decrypt_only_versions: Option<Vec<u64>>,
+    /// Set by a read while the old nodes of a forced promotion may still bring further versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) awaits_lost_versions: Option<bool>,
     /// The oldest stored version, or 0 if the key was never trimmed.
     min_available_version: u64,
     /// The oldest version that decrypts and verifies.
@@ -131,6 +134,7 @@ pub(super) fn describe(
         latest_version: key.latest.number,
         skipped_versions: (!skipped.is_empty()).then_some(skipped),
         decrypt_only_versions: (!settings.twins.is_empty()).then(|| settings.twins.clone()),
+        awaits_lost_versions: None,
         min_available_version: settings.min_available_version,
         min_decryption_version: settings.min_decryption_version,
         min_encryption_version: settings.min_encryption_version,

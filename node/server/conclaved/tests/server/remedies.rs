@@ -71,6 +71,7 @@ fn examples() -> Vec<Remedy> {
         Remedy::ShowLost(name(), Which::Id("id".into())),
         restore(Which::Version(2), None),
         restore(Which::Id("id".into()), Some(name())),
+        Remedy::MergeLost(name(), Which::Id("id".into())),
         Remedy::ExportOldData,
         Remedy::RecoverAdmin,
         Remedy::ShowStatus,

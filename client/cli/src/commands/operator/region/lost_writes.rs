@@ -1,16 +1,17 @@
 //! `conclave operator region lost-writes`.
 
 use clap::{Args, Subcommand};
-use conclave_routes::fields::{Boolean, Integer};
+use conclave_routes::fields::Integer;
 use conclave_routes::lost_writes::{
     self as routes, AcknowledgeRequest, Finding, ListRequest, LostValue, NodeReport, Report,
-    ReportRequest, RestoreRequest, Write,
+    ReportRequest, Write,
 };
 use conclave_routes::{Call, ResponseData};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::api::{Api, Typed};
+use super::lost_value::{self, RestoreOptions};
+use crate::api::Api;
 use crate::commands::confirmation::Confirmation;
 use crate::{Context, Failure, Output, output, path};
 
@@ -27,22 +28,10 @@ pub(crate) struct LostWrites {
 enum Action {
     /// List the values of this namespace that can be restored
     List,
-    /// Print a lost value
+    /// Print a lost value, and compare the settings that both clusters changed
     Show(Selection),
     /// Restore a lost value; a KV version 2 secret gets a new version
-    Restore {
-        #[command(flatten)]
-        selection: Selection,
-        /// Restore a mount to another path, or a secret to another path in its mount
-        #[arg(long, value_name = "PATH")]
-        to: Option<String>,
-        /// Replace the current object
-        #[arg(long)]
-        overwrite: bool,
-        /// Restore it even if policies, groups or other restrictions are missing
-        #[arg(long)]
-        allow_wider_access: bool,
-    },
+    Restore(Restore),
     /// Permanently erase the lost values at a path
     Purge {
         #[command(flatten)]
@@ -56,6 +45,14 @@ enum Action {
         #[arg(long)]
         force: bool,
     },
+}
+
+#[derive(Debug, Args)]
+struct Restore {
+    #[command(flatten)]
+    selection: Selection,
+    #[command(flatten)]
+    options: RestoreOptions,
 }
 
 #[derive(Debug, Args)]
@@ -93,28 +90,10 @@ impl LostWrites {
             Some(Action::List) if format.is_table() => values(&read_values(&api).await?),
             Some(Action::List) => Output::document(format, &json!(read_values(&api).await?)),
             Some(Action::Show(selection)) => {
-                let call =
-                    routes::SHOW.call(&[&path::clean(&selection.path)?], &selection.request());
-                let api = context.wrapping_api().await?;
-                api.send("reading the lost value", &call).await?.response.show(format, None)?
+                lost_value::show(context, selection.request(), &selection.path).await?
             }
-            Some(Action::Restore { selection, to, overwrite, allow_wider_access }) => {
-                let path = path::clean(&selection.path)?;
-                let request = RestoreRequest {
-                    id: selection.id.clone(),
-                    version: selection.version.map(Integer),
-                    to: to.as_deref().map(path::clean).transpose()?,
-                    overwrite: overwrite.then_some(Boolean(true)),
-                    allow_wider_access: allow_wider_access.then_some(Boolean(true)),
-                    dry_run: None,
-                };
-                let call = routes::RESTORE.call(&[&path], &request);
-                let Typed { data, response } = api.send("restoring the lost value", &call).await?;
-                let output = match format.is_table() {
-                    true => Output::new(format!("Success! Restored {}\n", text(&data.path))),
-                    false => Output::document(format, &response.data),
-                };
-                output.with_notes(&response.warning_text())
+            Some(Action::Restore(Restore { selection, options })) => {
+                options.run(context, selection.request(), &selection.path).await?
             }
             Some(Action::Purge { selection, confirmation }) => {
                 let path = &selection.path;

@@ -1,5 +1,6 @@
 //! `conclave operator region`.
 
+mod lost_value;
 mod lost_writes;
 mod prefer;
 mod promote;

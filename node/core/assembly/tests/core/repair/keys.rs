@@ -238,7 +238,8 @@ fn a_repair_retires_versions_and_brings_back_nothing_destroyed() {
     }
     for Proof { name, .. } in &lost {
         let found = super::finding(&report, &format!("transit/keys/{name}"));
-        assert_eq!(found["status"], "needs_operator");
+        let status = if name == "trimmed" { "restorable" } else { "needs_operator" };
+        assert_eq!(found["status"], status);
     }
     delete(&west, "adopted");
     rotate(&east, "adopted");
@@ -277,7 +278,7 @@ fn versions_are_adopted_whichever_half_has_the_key_in_its_trash() {
 }
 
 #[test]
-fn the_commands_for_a_lost_trim_leave_all_data_readable() {
+fn the_commands_for_a_lost_trim_keep_the_repaired_minimum_and_destroy_nothing() {
     let east = bench();
     post(&east, "transit/keys/k", json!({}));
     let west = east.fork();
@@ -295,7 +296,80 @@ fn the_commands_for_a_lost_trim_leave_all_data_readable() {
             );
         }
     }
+    assert_eq!(west.read("transit/keys/k").unwrap()["min_decryption_version"], 2);
+    assert!(west.lost_writes().to_string().contains("lower min_decryption_version to 1"));
+    configure(&west, "k", json!({"min_decryption_version": 1}));
     assert_eq!(proofs.map(|it| it.check(&west)), [Ok(()), Ok(())]);
+}
+
+#[test]
+fn lost_versions_below_a_trim_are_restored_without_the_trimmed_ones() {
+    let east = bench();
+    post(&east, "transit/keys/k", json!({}));
+    let (shared, west) = (Proof::new(&east, "k"), east.fork());
+    let rotated = |half| {
+        rotate(half, "k");
+        Proof::new(half, "k")
+    };
+    let [first, second, trimmed, own] = [&east, &east, &west, &west].map(rotated);
+    let key = west.read("transit/keys/k").unwrap();
+    let (oldest, path) = (key["latest_version"].as_u64().unwrap(), "transit/keys/k/trim");
+    assert_eq!(key["awaits_lost_versions"], true);
+    trim(&west, "k", oldest);
+    let warnings = || west.post(path, &json!({"min_available_version": oldest})).unwrap().warnings;
+    assert!(warnings().concat().contains("have not reported"));
+
+    let report = west.repair_from(&east.freeze());
+    assert!(warnings().is_empty() && first.check(&west).is_err());
+    let command = super::finding(&report, "transit/keys/k")["command"].as_str().unwrap();
+    assert!(command.ends_with("lost-writes restore transit/keys/k"), "{report:#}");
+    let shown = west.read("sys/lost-writes/show/transit/keys/k").unwrap();
+    assert_eq!(shown, json!({"versions": [2, 3]}));
+    let restored = west.post("sys/lost-writes/restore/transit/keys/k", &json!({})).unwrap();
+    assert!(restored.warnings.concat().contains("min_decryption_version to 2"));
+    configure(&west, "k", json!({"min_decryption_version": 2}));
+    assert_eq!([&first, &second, &own].map(|it| it.check(&west)), [Ok(()), Ok(()), Ok(())]);
+    assert!(shared.check(&west).is_err() && trimmed.check(&west).is_err());
+    assert_eq!(west.read("transit/keys/k").unwrap()["latest_version"], oldest);
+
+    // A longer log brings back nothing that was trimmed again.
+    trim(&west, "k", oldest);
+    rotate(&east, "k");
+    west.repair_from(&east);
+    let shown = west.read("sys/lost-writes/show/transit/keys/k").unwrap();
+    assert_eq!(shown, json!({"versions": [4]}));
+}
+
+#[test]
+fn the_commands_for_keys_have_only_what_the_old_cluster_alone_changed() {
+    let (east, oidc) = (bench(), "identity/oidc/key/k");
+    for name in ["k", "both"] {
+        post(&east, &format!("transit/keys/{name}"), json!({}));
+        configure(&east, name, json!({"deletion_allowed": true}));
+    }
+    post(&east, oidc, json!({"algorithm": "ES256", "allowed_client_ids": "a,b"}));
+    let root = json!({"common_name": "ca", "key_type": "ec"});
+    let issuer = post(&east, "pki/root/generate/internal", root)["issuer_id"].take();
+    let issuer = &format!("pki/issuer/{}", issuer.as_str().unwrap());
+    let west = east.fork();
+    configure(&east, "k", json!({"auto_rotate_period": "24h"}));
+    configure(&west, "k", json!({"deletion_allowed": false}));
+    configure(&east, "both", json!({"auto_rotate_period": "24h"}));
+    configure(&west, "both", json!({"auto_rotate_period": "48h"}));
+    post(&east, oidc, json!({"rotation_period": "48h"}));
+    post(&west, oidc, json!({"allowed_client_ids": "a"}));
+    post(&east, issuer, json!({"issuer_name": "east"}));
+    post(&west, issuer, json!({"usage": "read-only,crl-signing"}));
+    let report = west.repair_from(&east);
+    for (object, command) in [
+        ("transit/keys/k", "write transit/keys/k/config auto_rotate_period=86400"),
+        ("transit/keys/both", "read transit/keys/both"),
+        (oidc, &format!("write {oidc} rotation_period=172800")),
+        (issuer, &format!("patch {issuer} issuer_name=east")),
+    ] {
+        let command = format!("CONCLAVE_NAMESPACE=root conclave {command}");
+        assert_eq!(super::finding(&report, object)["command"], command, "{report:#}");
+    }
 }
 
 #[test]

@@ -243,6 +243,24 @@ fn replaced_secrets_are_not_kept_and_the_rest_is_erased() {
 }
 
 #[test]
+fn the_journal_keeps_the_settings_of_a_secret_or_key_without_its_value() {
+    let east = Bench::new().with_engine(Arc::new(conclave_transit::engine()));
+    let send = |bench: &Bench, path, body: Value| bench.write(path, &body).unwrap();
+    send(&east, "sys/mounts/transit", json!({"type": "transit"}));
+    send(&east, "transit/keys/k", json!({"type": "hmac", "key_size": 512}));
+    send(&east, "secret/data/a", json!({"data": {"v": "canary"}}));
+    send(&east, "secret/metadata/a", json!({"custom_metadata": {"owner": "ada"}}));
+    let west = east.fork();
+    send(&west, "transit/keys/k/rotate", json!({}));
+    send(&west, "secret/data/a", json!({"data": {"v": "west"}}));
+    let journal = stored(&west, "fork-journal").concat();
+    assert!(journal.contains("hmac") && journal.contains("ada") && !journal.contains("canary"));
+    assert!(journal.len() < 512, "it has room for the key");
+    west.delete("secret/metadata/a").unwrap();
+    assert!(!stored(&west, "fork-journal").concat().contains("ada"));
+}
+
+#[test]
 fn a_late_node_does_not_bring_back_a_deleted_key() {
     for days in [0, 90] {
         let east = Bench::new().with_engine(Arc::new(conclave_transit::engine()));

@@ -5,6 +5,7 @@ mod objects;
 mod restrictions;
 mod secrets;
 mod system;
+mod three_way;
 
 use conclave_core::testing::{Bench, assert_invalid, code, parsed};
 use conclave_kernel::{Error, ErrorCode, Operation};

@@ -11,9 +11,9 @@ use conclave_barrier::{MountId, NamespaceId, NamespaceKeys, Path, Transaction};
 use conclave_kernel::mounts::{self, MountRecord, MountStorage, disabled};
 use conclave_kernel::namespaces::{self, NamespaceRecord};
 use conclave_kernel::tokens::auth_mount;
-use conclave_kernel::{Error, errors, policy_store, restorable, rows};
+use conclave_kernel::{Error, Kernel, errors, policy_store, restorable, rows};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::effects::Detail;
+use conclave_mount::internal::three_way;
 use conclave_mount::lost_value::{self, LostValue};
 use conclave_mount::repair::{Fate, Finding, LostRow, OldState, Remedy, Severity, Status, Which};
 use conclave_mount::{Storage, pattern};
@@ -22,14 +22,14 @@ use prost::Message;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::objects::{Current, offer};
+use super::offer::{Here, offer};
 use super::stored::{Stored, storage};
 use crate::mounts::extras::ExtrasTable;
 use crate::trash::apply::apply;
 use crate::trash::scope::Scope;
 use crate::trash::{kinds, mount, namespace};
 
-const MOUNTS: &str = "mounts";
+pub(super) const MOUNTS: &str = "mounts";
 
 /// The stored mount table.
 #[derive(Message)]
@@ -116,20 +116,21 @@ pub(super) fn keep_mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
             continue;
         };
         let base = base.mounts.iter().chain(&base.of_tokens).find(is_same).unwrap_or(ours);
-        let path = kinds::api_path(mount::kind_of(ours), &format!("{}tune", ours.path));
-        let [mut changed, before, now] = [theirs, base, ours].map(tuning);
-        let mut current = Current::Unchanged;
-        if let Some(fields) = changed.as_object_mut() {
-            fields.retain(|name, value| *value != before[name] && *value != now[name]);
-            if fields.keys().any(|name| before[name] != now[name]) {
-                current = Current::Changed;
-            }
-        }
-        if changed != json!({}) {
+        let path = tune_path(ours);
+        let [old, before, current] = [theirs, base, ours].map(tuning);
+        let differences = three_way::compare(&before, &old, &current);
+        if !differences.is_empty() {
+            // The lost value has only these fields, so an overwrite keeps the others too.
+            let only = |all: &Value| {
+                Value::from_iter(differences.iter().map(|it| (it.field, all[it.field].clone())))
+            };
+            let has_conflict = differences.iter().any(|it| it.is_conflict);
+            let fate = if has_conflict { Fate::Rewritten } else { Fate::Unchanged };
             let mut value =
-                LostValue::settings(Kind::Configuration.name(), "", changed.to_string());
+                LostValue::settings(Kind::Configuration.name(), "", only(&old).to_string());
             value.row = MOUNTS.into();
-            offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms)?;
+            let here = Here { exists: true, fate, fork: only(&before), current: only(&current) };
+            offer(cx, lost, &path, value, &here)?;
         }
         if [base, ours].iter().all(|it| it.path != theirs.path || it.lock_out != theirs.lock_out) {
             let text = format!(
@@ -165,6 +166,21 @@ pub(super) fn claim_new_namespaces(
         lost.ignore();
     }
     Ok(())
+}
+
+/// Returns the current settings of the mount that is tuned at `path`; `null` if there is none.
+pub(super) fn current_tuning(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    path: &str,
+) -> Result<Value, Error> {
+    let table = kernel.mounts.at(tx)?;
+    let mount = table.mounts().chain([table.of_tokens()]).find(|it| tune_path(it) == path);
+    Ok(mount.map(tuning).unwrap_or_default())
+}
+
+fn tune_path(mount: &MountRecord) -> String {
+    kinds::api_path(mount::kind_of(mount), &format!("{}tune", mount.path))
 }
 
 fn tuning(mount: &MountRecord) -> Value {
@@ -356,7 +372,6 @@ pub(super) fn restore(
         return Err(Error::invalid("another mount has the same accessor; disable it first"));
     }
     let mut warnings = apply(scope, tx, &stored.found, to)?.warnings;
-    scope.call.note(Detail::Object(kinds::api_path(Kind::of(&entry.kind), to)));
     warnings.push("restore its quotas separately, and write its rotation schedules again".into());
     Ok(warnings)
 }

@@ -6,10 +6,11 @@
 use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_identity_api::{enforcement_names, method_ids};
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::leases::LeaseCountQuotas;
 use conclave_kernel::quotas::RateQuotas;
 use conclave_kernel::transaction::aside;
-use conclave_kernel::{Error, ErrorCode, Operation, rows};
+use conclave_kernel::{Error, ErrorCode, Operation, Response, rows};
 use conclave_lost_writes::AreaContext;
 use conclave_mount::Storage;
 use conclave_mount::lost_value::LostValue;
@@ -17,9 +18,8 @@ use conclave_mount::repair::{Fate, Finding, LostRow, Remedy, Severity, Status};
 use conclave_routes::trash::Kind;
 use serde_json::Value;
 
-use super::objects::{Current, offer};
-use super::stored::storage;
-use super::system::parse;
+use super::offer::{Here, offer};
+use super::stored::{parse, storage};
 use crate::{cors, ui_headers};
 
 /// One kind of object.
@@ -107,8 +107,20 @@ pub(super) fn stored_at() -> impl Iterator<Item = &'static str> {
 
 /// Whether the object at the API path `path` exists. Returns `None` if [`ALL`] has no such path.
 pub(super) fn exists(tx: &mut Transaction, path: &str) -> Result<Option<bool>, Error> {
-    let found = ALL.iter().find_map(|it| Some((it, path.strip_prefix(it.path)?)));
-    found.map(|(declared, name)| declared.has(tx, name)).transpose()
+    find(path).map(|(declared, name)| declared.has(tx, name)).transpose()
+}
+
+/// Reads the current settings at the API path `path`, without authorization. Returns `null` if the
+/// object does not exist, and `None` if [`ALL`] has no such path.
+pub(super) async fn current(cx: &mut Context<'_>, path: &str) -> Result<Option<Value>, Error> {
+    let Some((declared, name)) = find(path) else { return Ok(None) };
+    let step = cx.step(Operation::Read, path, Value::Null);
+    let response = cx.act(&step).await;
+    declared.body(cx.tx, name, response).map(Some)
+}
+
+fn find(path: &str) -> Option<(&'static Declared, &str)> {
+    ALL.iter().find_map(|it| Some((it, path.strip_prefix(it.path)?)))
 }
 
 /// Keeps the declared objects in a lost row as lost values. A row with many objects takes several
@@ -213,14 +225,19 @@ impl Declared {
         }
         if old.is_null() {
             if lost.findings().iter().all(|it| it.object != path) {
-                lost.report(self.deletion(&path, base.is_some()));
+                lost.report(self.deletion(&path, base.as_ref(), &own));
             }
             return Ok(true);
         }
-        let fate = if base == Some(own) { Fate::Unchanged } else { lost.fate };
-        let current = Current::of(self.has(cx.tx, name)?, fate);
+        let (exists, fork) = (self.has(cx.tx, name)?, base.unwrap_or_default());
+        let fate = match exists {
+            _ if fork.is_null() => Fate::Absent,
+            true if fork == own || lost.fate == Fate::Unchanged => Fate::Unchanged,
+            true => Fate::Rewritten,
+            false => Fate::Deleted,
+        };
         let value = LostValue::settings(self.kind.name(), "", old.to_string());
-        offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms).map(|()| true)
+        offer(cx, lost, &path, value, &Here { exists, fate, fork, current: own }).map(|()| true)
     }
 
     /// Keeps an object that has its own row as a lost value, unless the old cluster deleted it or
@@ -235,19 +252,49 @@ impl Declared {
         let Some(record) = lost.value.clone().filter(|it| Some(it) != own.as_ref()) else {
             return Ok(());
         };
-        let old = &mut aside(&cx.kernel.barrier, cx.tx);
-        storage(old, None).put(lost.path, record)?;
-        let body = Reader::of(cx).read(self, old, name).await?;
-        let value = LostValue::settings(self.kind.name(), "", body.to_string());
-        let (path, current) = ([self.path, name].concat(), Current::of(own.is_some(), lost.fate));
-        offer(&mut storage(cx.tx, None), lost, &path, &value, current, cx.now_ms)
+        let (reader, exists) = (Reader::of(cx), own.is_some());
+        let records = [lost.old.fork_settings(lost.path)?, Some(record), own];
+        let mut bodies = [Value::Null, Value::Null, Value::Null];
+        for (body, record) in bodies.iter_mut().zip(records) {
+            let Some(record) = record else { continue };
+            let scratch = &mut aside(&cx.kernel.barrier, cx.tx);
+            storage(scratch, None).put(lost.path, record)?;
+            *body = reader.read(self, scratch, name).await?;
+        }
+        let [fork, old, current] = bodies;
+        let value = LostValue::settings(self.kind.name(), "", old.to_string());
+        let here = Here { exists, fate: lost.fate, fork, current };
+        offer(cx, lost, &[self.path, name].concat(), value, &here)
     }
 
-    fn deletion(&self, path: &str, is_certain: bool) -> Finding {
-        let verb = if is_certain { "deleted" } else { "deleted or never had" };
+    /// Builds the finding for an object that the old cluster lacks. It advises a deletion only if
+    /// this cluster has not changed the object.
+    fn deletion(&self, path: &str, base: Option<&Value>, own: &Value) -> Finding {
+        let verb = if base.is_some() { "deleted" } else { "deleted or never had" };
         let text = format!("The old cluster {verb} this {}, but it applies here.", self.kind);
+        let remedy = if base == Some(own) { Remedy::Delete } else { Remedy::Read };
         Finding::new(Severity::Warning, Status::NeedsOperator, "deletion", path, text)
-            .remedy(Remedy::Delete(path.into()))
+            .remedy(remedy(path.into()))
+            .until_deleted()
+    }
+
+    /// Converts the response of an object's read to the body that would write it again. Returns
+    /// `null` if the object does not exist.
+    fn body(
+        &self,
+        tx: &mut Transaction,
+        name: &str,
+        response: Result<Response, Error>,
+    ) -> Result<Value, Error> {
+        let mut body = match response {
+            Err(error) if error.code == ErrorCode::NotFound => return Ok(Value::Null),
+            shown => parse(&shown?.data.unwrap_or_default())?,
+        };
+        (self.adapt)(tx, name, &mut body)?;
+        if let Some(fields) = body.as_object_mut() {
+            fields.retain(|field, _| !self.omitted.contains(&field.as_str()));
+        }
+        Ok(body)
     }
 }
 
@@ -267,15 +314,8 @@ impl<'a> Reader<'a> {
     async fn read(&self, of: &Declared, tx: &mut Transaction, name: &str) -> Result<Value, Error> {
         let path = [of.path, name].concat();
         let read = self.pipeline.act(tx, Operation::Read, &path, Bytes::new(), self.now_ms);
-        let mut body = match Box::pin(read).await {
-            Err(error) if error.code == ErrorCode::NotFound => return Ok(Value::Null),
-            shown => parse(&shown?.data.unwrap_or_default())?,
-        };
-        (of.adapt)(tx, name, &mut body)?;
-        if let Some(fields) = body.as_object_mut() {
-            fields.retain(|field, _| !of.omitted.contains(&field.as_str()));
-        }
-        Ok(body)
+        let response = Box::pin(read).await;
+        of.body(tx, name, response)
     }
 }
 

@@ -5,9 +5,11 @@
 //!
 //! - Showing or restoring a value is authorized and audited as the ordinary read or write.
 //! - A restore that leaves a restriction missing is refused, or closes logins, as in the trash.
+//! - No restore undoes a change or a deletion of this cluster unless the caller asks for that.
 //! - A restore removes the value, so that no copy outlives a later destroy.
 
 mod list;
+mod merge;
 mod requests;
 mod restrictions;
 mod settings;
@@ -17,6 +19,7 @@ mod stored;
 mod containers;
 mod declared;
 mod objects;
+mod offer;
 mod system;
 
 use conclave_kernel::endpoint::{Endpoint, get};

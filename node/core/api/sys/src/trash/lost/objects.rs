@@ -10,15 +10,16 @@ use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, ErrorCode, Kernel, Operation, Response};
 use conclave_lost_writes::AreaContext;
-use conclave_mount::lost_value::{self, LostValue};
-use conclave_mount::repair::{Fate, LostRow, Remedy, Status, Which};
+use conclave_mount::lost_value::LostValue;
+use conclave_mount::repair::{Fate, LostRow};
 use conclave_mount::{Engine, Request, Storage, effects, pattern, trash};
 use conclave_policy::Capability;
 use conclave_routes::trash::Kind;
 use serde_json::Value;
 
+use super::offer::{Here, offer};
 use super::settings;
-use super::stored::{Stored, storage};
+use super::stored::{self, Stored, parse, storage};
 use crate::trash::item;
 use crate::trash::scope::{Owner, Scope, item_of};
 
@@ -40,69 +41,22 @@ pub(super) async fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Re
         if lost.fate == Fate::Deleted && trash::rows(rows, &path)?.is_empty() {
             break;
         }
+        let stored = rows.get(lost.path)?.map(|it| it.value);
+        let exists = stored.is_some();
+        let mut views = [Value::Null, Value::Null];
+        for (view, row) in views.iter_mut().zip([lost.old.fork_settings(lost.path)?, stored]) {
+            let Some(row) = row else { continue };
+            MountStorage::new(scratch, mount).put(lost.path, row)?;
+            let shown = read(kernel, scratch, mount, &path).await?;
+            *view = shown.map_or(Ok(Value::Null), |it| parse(&it))?;
+        }
+        let [fork, current] = views;
         let kind = engine.trash().and_then(|it| it.kind_at(&path)).unwrap_or(Kind::Object.name());
         let mut value = LostValue::settings(kind, "", shown);
         (value.record, value.row) = (Some(record), lost.path.into());
-        let current = Current::of(rows.contains(lost.path)?, lost.fate);
-        return offer(rows, lost, &path, &value, current, cx.now_ms);
+        let here = Here { exists, fate: lost.fate, fork, current };
+        return offer(cx, lost, &path, value, &here);
     }
-    Ok(())
-}
-
-/// What a restore would replace.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Current {
-    Missing,
-    Unchanged,
-    /// This cluster has written it since the fork.
-    Changed,
-}
-
-impl Current {
-    pub(super) fn of(exists: bool, fate: Fate) -> Self {
-        match fate {
-            _ if !exists => Self::Missing,
-            Fate::Unchanged => Self::Unchanged,
-            _ => Self::Changed,
-        }
-    }
-}
-
-/// Stores an object's settings as a lost value, and reports that they can be restored. If they are
-/// too large, it does neither, and the row gets the generic finding.
-pub(super) fn offer(
-    rows: &mut dyn Storage,
-    lost: &mut LostRow<'_>,
-    name: &str,
-    value: &LostValue,
-    current: Current,
-    now_ms: u64,
-) -> Result<(), Error> {
-    match value.keep(rows, name, now_ms) {
-        Err(error) if error.code == ErrorCode::TooLarge => return Ok(()),
-        kept => kept?,
-    }
-    let kind = &value.kind;
-    let (text, overwrite) = match current {
-        Current::Missing => (format!("This {kind} is missing."), false),
-        _ => (format!("The old cluster's changes to this {kind} are missing."), true),
-    };
-    // An owner's finding that advises this restore stays the only one.
-    let advice = lost.findings().iter().rfind(|it| {
-        it.object == name
-            && it.status != Status::Repaired
-            && matches!(it.remedy, Some(Remedy::RestoreLost { .. }))
-    });
-    let mut finding =
-        advice.cloned().unwrap_or_else(|| lost_value::restorable(name, &text, overwrite));
-    if current == Current::Changed {
-        finding.consequence = format!(
-            "{}. This cluster has changed it too, which `restore -overwrite` undoes.",
-            finding.consequence.trim_end_matches('.')
-        );
-        finding = finding.remedy(Remedy::ShowLost(name.into(), Which::Newest));
-    }
-    lost.report(finding);
     Ok(())
 }
 
@@ -144,15 +98,16 @@ pub(super) async fn read(
     }
 }
 
-/// Restores a lost role, user or configuration of a mount, authorized as the ordinary write to
-/// `path`. Returns whether it replaces an existing object, and warnings.
+/// Restores a lost role, user or configuration of a mount, authorized as its ordinary write.
+/// Returns whether it replaces an existing object, and warnings.
 pub(super) async fn restore(
     cx: &mut Context<'_>,
     scope: &Scope<'_>,
     owner: &Owner,
-    Stored { found, value }: &Stored,
-    path: &str,
+    lost: &Stored,
+    is_dry: bool,
 ) -> Result<(bool, Vec<String>), Error> {
+    let (Stored { found, value }, path) = (lost, &lost.settings_path());
     let (mut write, name) = (cx.step(Operation::Write, path, Value::Null), &found.entry.name);
     let exists = match value.record {
         Some(_) => storage(cx.tx, Some(owner)).contains(&value.row)?,
@@ -164,15 +119,18 @@ pub(super) async fn restore(
     let keeps_logins = exists && Kind::of(&value.kind) == Kind::Role && owner.mount.is_auth();
     let Some(record) = value.record.clone().filter(|_| !keeps_logins) else {
         write.body.clone_from(&value.data);
-        return Ok((exists, cx.run_nested(write, None).await?.warnings));
+        return Ok((exists, stored::write(cx, write, None, is_dry).await?));
     };
-    cx.run_nested(write, Some(Response::empty())).await?;
-    let may_update = || {
-        let path = item::policy_path(scope, owner, name, Capability::Update)?;
-        scope.require(Capability::Update, &path)
-    };
-    if exists && settings::restore(cx, &owner.mount, &value.row, record.clone())? {
-        return may_update().map(|()| (true, Vec::new()));
+    stored::write(cx, write, Some(Response::empty()), is_dry).await?;
+    if exists || value.is_addition {
+        let row = format!("restore/{}", value.row);
+        if let Some(reported) = settings::pass(cx, &owner.mount, &row, record.clone())? {
+            let warnings = reported.into_iter().map(|it| it.consequence).collect();
+            return may_update(scope, owner, name).map(|()| (!value.is_addition, warnings));
+        }
+    }
+    if value.is_addition {
+        return Err(Error::internal("the engine has no hook for its lost value"));
     }
     let password_rows = cx.kernel.engines.of(&owner.mount)?.password_rows();
     let has_password = password_rows.iter().any(|it| pattern::matches(it, &value.row));
@@ -184,7 +142,7 @@ pub(super) async fn restore(
     }
     let mut rows = storage(cx.tx, Some(owner));
     if Kind::of(&value.kind) == Kind::Object {
-        may_update()?;
+        may_update(scope, owner, name)?;
         rows.put(&value.row, record)?;
         let warning = "write it again to schedule its password's rotation";
         return Ok((exists, Vec::from_iter(has_password.then(|| warning.to_owned()))));
@@ -192,4 +150,10 @@ pub(super) async fn restore(
     rows.delete(&value.row)?;
     rows.put(&item_of(&found.entry).row(), record)?;
     item::restore(scope, cx.tx, owner, &found.entry, &found.path).map(|()| (exists, Vec::new()))
+}
+
+/// Checks that the caller may write any field of an object, as the restore of a stored record does.
+pub(super) fn may_update(scope: &Scope<'_>, owner: &Owner, name: &str) -> Result<(), Error> {
+    let path = item::policy_path(scope, owner, name, Capability::Update)?;
+    scope.require(Capability::Update, &path)
 }

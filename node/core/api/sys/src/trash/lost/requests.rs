@@ -1,80 +1,191 @@
 //! The requests that show, restore and purge the lost values at a path.
 
+use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::internal::Data;
+use conclave_kernel::internal::{Data, safeguards};
 use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, Operation, Request, Response, errors};
 use conclave_mount::effects::Detail;
 use conclave_mount::fields::{Boolean, Integer};
+use conclave_mount::internal::{CHANGED_PASSWORD, three_way};
 use conclave_mount::repair::ACCESS;
 use conclave_mount::trash::{Action, Item};
 use conclave_mount::{Transactional, lost_value};
 use conclave_policy::Capability;
-use conclave_routes::lost_writes::{RestoreRequest, Restored, Selection};
+use conclave_routes::lost_writes::{RestoreRequest, Restored, Selection, ShowRequest};
 use conclave_routes::trash::{Kind, Purged};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::stored::{Stored, ValueKey, is_hidden, mount_path, not_found, storage};
+use super::merge::{self, Versions};
+use super::stored::{Stored, ValueKey, is_hidden, not_found, storage, write};
 use super::{containers, objects, restrictions, system};
 use crate::trash::scope::{Owner, Scope, item_of};
 use crate::trash::{item, kinds};
 
 /// The kinds of findings that restoring an object's newest value resolves.
-const RESOLVED: [&str; 4] = [lost_value::FINDING_KIND, ACCESS, "password", "settings"];
+const RESOLVED: [&str; 4] = [lost_value::FINDING_KIND, ACCESS, CHANGED_PASSWORD, "settings"];
 
 /// The most values that one log entry erases.
 const PURGED_MAX: usize = 64;
 
-pub(super) async fn show(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
+const CONFLICT: &str =
+    "the clusters disagree on some of these settings; 'compare' shows their values";
+const DELETED: &str = "this cluster has deleted the object since the promotion";
+
+pub(super) async fn show(cx: &mut Context<'_>, query: ShowRequest) -> Result<Response, Error> {
+    let ShowRequest { id, version, compare } = query;
     let scope = Scope::of(cx)?;
-    let stored = open(&selection, cx, &scope)?;
-    let (path, data) = match Secret::of(cx, &stored)? {
+    let stored = open(&Selection { id, version }, cx, &scope)?;
+    let (path, mut data) = match Secret::of(cx, &stored)? {
         Some(secret) => {
             (secret.path(&stored.found.entry.name), secret.engine.body(secret.data, None))
         }
-        None => (settings_path(&stored), stored.value.data.clone()),
+        None => (stored.settings_path(), stored.value.data.clone()),
     };
+    let (comparison, mut warnings) =
+        (Box::pin(Versions::of(cx, &stored)).await?.shown(), Vec::new());
+    if is_set(compare) {
+        if stored.value.route.is_none() {
+            return Err(Error::invalid("only settings can be compared; omit 'compare'"));
+        }
+        data = json!(comparison).to_string().into();
+    } else if comparison.differences.iter().any(|it| it.conflict) {
+        warnings.push(CONFLICT.to_owned());
+    }
     // A rule may allow reading only the current version.
     let query = (stored.value.version > 0).then(|| json!({"version": stored.value.version}));
     let read = cx.step(Operation::Read, &path, query.unwrap_or_default());
     let read = Request { wrap: cx.call.request.wrap, ..read };
-    cx.run_nested(read, Some(Response { data: Some(data), ..Response::empty() })).await
+    cx.run_nested(read, Some(Response { data: Some(data), warnings, ..Response::empty() })).await
 }
 
 pub(super) async fn restore(
     cx: &mut Context<'_>,
     body: RestoreRequest,
 ) -> Result<Data<Restored>, Error> {
-    let RestoreRequest { id, version, to, overwrite, allow_wider_access, dry_run } = body;
-    let scope = Scope::of(cx)?;
-    if dry_run == Some(Boolean(true)) {
-        return Err(Error::invalid("'dry_run' is not supported; read 'sys/lost-writes/show/PATH'"));
+    if is_set(body.merge) && (is_set(body.overwrite) || body.to.is_some()) {
+        return Err(Error::invalid("'merge' cannot be combined with 'overwrite' or 'to'"));
     }
-    let stored = open(&Selection { id, version }, cx, &scope)?;
+    // A dry run does the same in a transaction that is discarded.
+    let scratch = is_set(body.dry_run).then(|| aside(&cx.kernel.barrier, cx.tx));
+    let own = scratch.map(|scratch| std::mem::replace(cx.tx, scratch));
+    let outcome = Box::pin(restore_in_transaction(cx, &body)).await;
+    if let Some(own) = own {
+        *cx.tx = own;
+    }
+    outcome
+}
+
+async fn restore_in_transaction(
+    cx: &mut Context<'_>,
+    body: &RestoreRequest,
+) -> Result<Data<Restored>, Error> {
+    let scope = Scope::of(cx)?;
+    let stored = open(&Selection { id: body.id.clone(), version: body.version }, cx, &scope)?;
     let Stored { found, value } = &stored;
-    let to = &crate::trash::restore::target(&scope, found, to.as_deref())?;
-    let may_overwrite = matches!(overwrite, Some(Boolean(true)));
-    let (exists, mut warnings) = if Kind::of(&value.kind).is_container() {
-        (false, containers::restore(&scope, cx.tx, &stored, to)?)
-    } else if let Some(secret) = Secret::of(cx, &stored)? {
-        secret.restore(cx, &scope, &stored, to).await?
-    } else if *to != found.path {
+    let to = &crate::trash::restore::target(&scope, found, body.to.as_deref())?;
+    let (id, kind, dry_run) = (found.entry.id.clone(), value.kind.clone(), is_set(body.dry_run));
+    let mut restored = Restored { id, path: to.clone(), kind, dry_run, ..Restored::default() };
+    let versions = Box::pin(Versions::of(cx, &stored)).await?;
+    let (mut warnings, merged) = if is_set(body.merge) {
+        let merged = Box::pin(merge::restore(cx, &scope, &stored, &versions, dry_run)).await?;
+        restored.changed = merged.changed;
+        restored.conflicts = three_way::names(&versions.differences(), true);
+        (merged.warnings, Some(merged.written))
+    } else {
+        let (before, mut warnings) = Box::pin(replace(cx, &scope, &stored, to, dry_run)).await?;
+        restored.replaced = before == Before::Replaced;
+        restored.undeleted = before == Before::Missing && value.was_present && *to == found.path;
+        (restored.changed, restored.conflicts) = versions.overwritten();
+        // This follows the authorization, so that it reveals nothing. An error discards the writes.
+        warnings.extend(check_consent(cx.tx, body, &restored)?);
+        (warnings, None)
+    };
+    let (written, is_agreed) =
+        (merged.as_ref().unwrap_or(&stored), is_set(body.allow_wider_access));
+    warnings.extend(Box::pin(restrictions::check(cx, &scope, written, to, is_agreed)).await?);
+    if merged.is_some() && !restored.conflicts.is_empty() {
+        // A merge installs a password that the repair has ended, whatever else conflicts.
+        conclave_lost_writes::mark_restored(cx.tx, CHANGED_PASSWORD, &found.path)?;
+        warnings.push(format!(
+            "both clusters changed {}; this cluster's values stay, and so does the lost value \
+             until you purge it",
+            restored.conflicts.join(", ")
+        ));
+    } else {
+        warnings.extend(finish(cx, &stored)?);
+    }
+    Ok(Data::new(&restored)?.with_warnings(warnings))
+}
+
+/// What was at the path of a restore.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Before {
+    Missing,
+    /// An object that keeps its contents, such as a secret with versions.
+    Kept,
+    Replaced,
+}
+
+/// Restores a whole value to the path `to`. Returns what was there, and warnings.
+async fn replace(
+    cx: &mut Context<'_>,
+    scope: &Scope<'_>,
+    stored: &Stored,
+    to: &str,
+    is_dry: bool,
+) -> Result<(Before, Vec<String>), Error> {
+    let (Stored { found, value }, kind) = (stored, Kind::of(&stored.value.kind));
+    let (exists, warnings) = if kind.is_container() {
+        let warnings = containers::restore(scope, cx.tx, stored, to)?;
+        if !is_dry {
+            cx.call.note(Detail::Object(kinds::api_path(kind, to)));
+        }
+        (false, warnings)
+    } else if let Some(secret) = Secret::of(cx, stored)? {
+        return secret.restore(cx, scope, stored, to, is_dry).await;
+    } else if to != found.path {
         return Err(Error::invalid("only a secret or mount can be renamed; omit 'to'"));
     } else if let Some(owner) = &found.owner {
-        Box::pin(objects::restore(cx, &scope, owner, &stored, &settings_path(&stored))).await?
+        Box::pin(objects::restore(cx, scope, owner, stored, is_dry)).await?
     } else {
-        Box::pin(system::restore(cx, &scope, &stored)).await?
+        Box::pin(system::restore(cx, scope, stored, is_dry)).await?
     };
-    // This follows the authorization, so that it reveals nothing. The error discards the writes.
-    if exists && !may_overwrite {
+    let before = match exists {
+        true => Before::Replaced,
+        false if value.is_addition => Before::Kept,
+        false => Before::Missing,
+    };
+    Ok((before, warnings))
+}
+
+/// Fails if a restore would replace an object or undo a deletion, and the caller has not asked for
+/// that. Without `safeguards`, undoing a deletion only returns a warning.
+fn check_consent(
+    tx: &mut Transaction,
+    body: &RestoreRequest,
+    restored: &Restored,
+) -> Result<Option<String>, Error> {
+    if restored.replaced && !is_set(body.overwrite) {
         return Err(Error::invalid(
-            "the object exists; compare it with the lost value, and replace it with 'overwrite' \
-             (CLI: -overwrite)",
+            "the object exists; compare it with the lost value, and apply the old cluster's changes \
+             with 'merge' (CLI: -merge), or replace it with 'overwrite' (CLI: -overwrite)",
         ));
     }
-    let is_agreed = allow_wider_access == Some(Boolean(true));
-    warnings.extend(Box::pin(restrictions::check(cx, &scope, &stored, to, is_agreed)).await?);
+    if !restored.undeleted || is_set(body.undelete) {
+        return Ok(None);
+    }
+    if safeguards::is_on(tx)? {
+        let advice = "to restore it anyway, set 'undelete' (CLI: -undelete)";
+        return Err(Error::invalid(format!("{DELETED}; {advice}")));
+    }
+    Ok(Some(format!("{DELETED}, which this restore undoes; with safeguards, it needs 'undelete'")))
+}
+
+/// Removes a restored value and closes its findings. Returns a warning if its path has others.
+fn finish(cx: &mut Context<'_>, stored: &Stored) -> Result<Option<String>, Error> {
+    let found = &stored.found;
     let others = ValueKey::all(cx.kernel, cx.tx, &found.path)?;
     if others.first().is_some_and(|newest| newest.id == found.entry.id) {
         for kind in RESOLVED {
@@ -84,11 +195,12 @@ pub(super) async fn restore(
     if let Some(kind) = stored.own_finding() {
         conclave_lost_writes::mark_restored(cx.tx, kind, &found.path)?;
     }
-    warnings.extend((others.len() > 1).then(|| "this path has further lost values".to_owned()));
     stored.remove(cx.tx)?;
-    let restored =
-        Restored { id: found.entry.id.clone(), path: to.clone(), kind: value.kind.clone() };
-    Ok(Data::new(&restored)?.with_warnings(warnings))
+    Ok((others.len() > 1).then(|| "this path has further lost values".to_owned()))
+}
+
+fn is_set(flag: Option<Boolean>) -> bool {
+    matches!(flag, Some(Boolean(true)))
 }
 
 pub(super) async fn purge(
@@ -175,11 +287,6 @@ fn authorize(
     })
 }
 
-fn settings_path(Stored { found, value }: &Stored) -> String {
-    let route = value.route.as_deref().unwrap_or_default();
-    [mount_path(found.owner.as_ref()), route, &found.entry.name].concat()
-}
-
 /// A lost secret, and the API that its mount has now.
 struct Secret<'a> {
     owner: &'a Owner,
@@ -200,27 +307,33 @@ impl<'a> Secret<'a> {
         format!("{}{}", self.owner.mount.path, self.engine.path(name))
     }
 
-    /// Writes the lost secret to the path `to` through its ordinary route. Returns whether that
-    /// replaces a value which no version keeps, and warnings.
+    /// Writes the lost secret to the path `to` through its ordinary route. Returns what was there,
+    /// and warnings.
     async fn restore(
         &self,
         cx: &mut Context<'_>,
         scope: &Scope<'_>,
         Stored { found, .. }: &Stored,
         to: &str,
-    ) -> Result<(bool, Vec<String>), Error> {
+        is_dry: bool,
+    ) -> Result<(Before, Vec<String>), Error> {
         let name = to.strip_prefix(&self.owner.mount.path);
         let name = name.ok_or_else(|| Error::invalid("'to' must be a path in the same mount"))?;
         if to != found.path {
             authorize(scope, self.owner, &item_of(&found.entry), Action::Rename)?;
-            cx.call.note(Detail::Copy { from: found.entry.name.clone(), to: name.into() });
+            if !is_dry {
+                cx.call.note(Detail::Copy { from: found.entry.name.clone(), to: name.into() });
+            }
         }
         let version = self.engine.version(name, &mut storage(cx.tx, Some(self.owner)))?;
         let (mount, path) = (&self.owner.mount, self.engine.path(name));
-        let exists =
-            version.is_none() && objects::read(cx.kernel, cx.tx, mount, &path).await?.is_some();
-        let write = cx.step(Operation::Write, &self.path(name), Value::Null);
-        let write = Request { body: self.engine.body(self.data, version), ..write };
-        Ok((exists, cx.run_nested(write, None).await?.warnings))
+        let before = match objects::read(cx.kernel, cx.tx, mount, &path).await? {
+            None => Before::Missing,
+            Some(_) if version.is_some() => Before::Kept,
+            Some(_) => Before::Replaced,
+        };
+        let step = cx.step(Operation::Write, &self.path(name), Value::Null);
+        let step = Request { body: self.engine.body(self.data, version), ..step };
+        Ok((before, write(cx, step, None, is_dry).await?))
     }
 }

@@ -1,7 +1,11 @@
-//! Lets an engine restore the settings of an object whose credential must stay.
+//! Lets an engine restore a part of a lost record.
 //!
-//! The engine gets the lost record as the lost row `restore/ROW`. A hook that handles it takes the
-//! value. See `conclave_provider::restore`.
+//! The engine gets the record as a lost row, and a hook that handles it takes the value.
+//!
+//! - `restore/ROW`: it restores the settings and keeps the current credential, as in
+//!   `conclave_provider::restore`, or adds the record to the object. Its findings become warnings.
+//! - `merge/ROW`: the settings have been merged. It takes over a credential that only the old cluster
+//!   changed, and reports the field's name as a finding's object.
 
 use std::sync::Arc;
 
@@ -9,23 +13,23 @@ use bytes::Bytes;
 use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::MountRecord;
-use conclave_mount::repair::{Fate, LostRow, OldState};
+use conclave_mount::repair::{Fate, Finding, LostRow, OldState};
 use conclave_mount::{Entry, ListPage, Request, Storage, StorageError};
 
-/// Passes a lost record to the engine, so that it restores the settings and keeps the current
-/// credential. Returns `false` if the engine has no hook for this row.
-pub(super) fn restore(
+/// Passes a lost record to the engine as the row `path`, and returns its findings. Returns `None` if
+/// no hook has taken the record.
+pub(super) fn pass(
     cx: &mut Context<'_>,
     mount: &MountRecord,
-    row: &str,
+    path: &str,
     record: Bytes,
-) -> Result<bool, Error> {
-    let (kernel, path, old) = (cx.kernel, format!("restore/{row}"), &mut NoRows);
-    let request = Request::internal(&path, cx.call.now_ms, Arc::new(mount.view(&kernel.settings)));
-    let (engine, mut lost) = (kernel.engines.of(mount)?, LostRow::new(&path, old));
+) -> Result<Option<Vec<Finding>>, Error> {
+    let (kernel, old) = (cx.kernel, &mut NoRows);
+    let request = Request::internal(path, cx.call.now_ms, Arc::new(mount.view(&kernel.settings)));
+    let (engine, mut lost) = (kernel.engines.of(mount)?, LostRow::new(path, old));
     lost.value = Some(record);
     kernel.in_mount(cx.tx, mount, &request, |cx| engine.repair(cx, &mut lost))?;
-    Ok(lost.value.is_none())
+    Ok(lost.value.is_none().then(|| lost.findings().to_vec()))
 }
 
 /// The old cluster's other rows, which are erased after the repair.

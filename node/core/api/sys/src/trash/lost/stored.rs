@@ -1,11 +1,13 @@
 //! Finds and removes stored values. Those of system objects are in the core's own rows.
 
 use conclave_barrier::{MountId, Transaction};
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{MountRecord, MountStorage};
 use conclave_kernel::trash::Entry;
-use conclave_kernel::{Error, ErrorCode, Kernel};
+use conclave_kernel::{Error, ErrorCode, Kernel, Request, Response};
 use conclave_mount::Storage;
 use conclave_mount::lost_value::{self, LostValue};
+use serde_json::Value;
 
 use crate::trash::scope::{Found, Owner, Scope};
 
@@ -55,6 +57,12 @@ impl ValueKey {
 }
 
 impl Stored {
+    /// Returns the API path that reads and writes the value's settings.
+    pub(super) fn settings_path(&self) -> String {
+        let route = self.value.route.as_deref().unwrap_or_default();
+        [mount_path(self.found.owner.as_ref()), route, &self.found.entry.name].concat()
+    }
+
     /// Returns the kind of the finding that an engine may have reported for this value alone, such
     /// as for a secret's metadata. Restoring or purging the value must close that finding too.
     pub(super) fn own_finding(&self) -> Option<&str> {
@@ -99,8 +107,35 @@ pub(super) fn is_hidden(
 /// Opens the storage that holds the lost values of `owner`: its mount's, or the core's for a system
 /// object.
 pub(super) fn storage<'a>(tx: &'a mut Transaction, owner: Option<&Owner>) -> MountStorage<'a> {
+    rows_of(tx, owner.map(|it| &*it.mount))
+}
+
+/// Opens the rows of a mount, or else those of the core.
+pub(super) fn rows_of<'a>(
+    tx: &'a mut Transaction,
+    mount: Option<&MountRecord>,
+) -> MountStorage<'a> {
     let core = MountRecord { id: MountId::CORE.0.to_vec(), ..MountRecord::default() };
-    MountStorage::new(tx, owner.map_or(&core, |it| &it.mount))
+    MountStorage::new(tx, mount.unwrap_or(&core))
+}
+
+/// Runs the ordinary write by which a value is restored, or only authorizes it if its response is
+/// `known`. A dry run neither audits nor records it, because its transaction is discarded.
+pub(super) async fn write(
+    cx: &mut Context<'_>,
+    step: Request,
+    known: Option<Response>,
+    is_dry: bool,
+) -> Result<Vec<String>, Error> {
+    if !is_dry {
+        return Ok(cx.run_nested(step, known).await?.warnings);
+    }
+    cx.check(&step)?;
+    Ok(if known.is_some() { Vec::new() } else { cx.act(&step).await?.warnings })
+}
+
+pub(super) fn parse(json: &[u8]) -> Result<Value, Error> {
+    serde_json::from_slice(json).map_err(|_| Error::internal("a lost value is not JSON"))
 }
 
 pub(super) fn mount_path(owner: Option<&Owner>) -> &str {

@@ -1,18 +1,23 @@
 //! Lost policies, token roles and identity objects. Each is kept as the body of its ordinary write.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_identity_api::trash_path;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::errors::from_barrier;
+use conclave_kernel::identity::membership::Member;
 use conclave_kernel::identity::{
     AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUPS, GroupRecord, alias_key,
 };
 use conclave_kernel::password_policy::PasswordPolicyRecord;
 use conclave_kernel::policy_store::{self, PolicyRecord};
+use conclave_kernel::transaction::aside;
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, ErrorCode, Operation, restorable, rows};
 use conclave_lost_writes::AreaContext;
+use conclave_lost_writes::internal::has_decided_membership;
 use conclave_mount::Storage;
 use conclave_mount::lost_value::{self, LostValue};
 use conclave_mount::repair::{Fate, LostRow, Remedy, Severity, Which};
@@ -21,8 +26,8 @@ use prost::Message;
 use serde_json::{Value, json};
 
 use super::declared;
-use super::objects::{Current, offer};
-use super::stored::{Stored, storage};
+use super::offer::{Here, offer};
+use super::stored::{self, Stored, parse, storage};
 use crate::trash::apply::apply;
 use crate::trash::policy;
 use crate::trash::scope::Scope;
@@ -39,6 +44,12 @@ const INDEXES: [&str; 7] = [
     "members",
     "memberships",
     "told",
+];
+
+/// A group's member lists: the field, its directory, and the type of its members.
+const MEMBER_LISTS: [(&str, &str, Member); 2] = [
+    ("member_entity_ids", "entities", Member::Entity),
+    ("member_group_ids", "groups", Member::Group),
 ];
 
 const NEW_CLIENT: &str = "the client has a new ID and secret; replace its old ID wherever a \
@@ -87,8 +98,10 @@ pub(super) fn keep(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(
         return value.keep(rows, &old.path, cx.now_ms);
     }
     let exists = current.is_some() || is_name_taken(cx.tx, old.kind, &old.body)?;
-    let current = Current::of(exists, lost.fate);
-    offer(&mut storage(cx.tx, None), lost, &old.path, &value, current, cx.now_ms)
+    let current = current.map(|it| it.body).unwrap_or_default();
+    let fork = fork_settings(cx, lost, &old, &current)?;
+    let here = Here { exists, fate: lost.fate, fork, current };
+    offer(cx, lost, &old.path, value, &here)
 }
 
 /// Whether a login created the object automatically: it is a new entity with a generated name and
@@ -114,8 +127,40 @@ fn is_from_login(lost: &mut LostRow<'_>, object: &Object) -> Result<bool, Error>
     Ok(lost.old.fate(&row)? == Fate::Absent && lost.old.rows().load(&row)?.is_some_and(is_plain))
 }
 
-pub(super) fn parse(json: &[u8]) -> Result<Value, Error> {
-    serde_json::from_slice(json).map_err(|_| Error::internal("a lost value is not JSON"))
+/// Returns an object's settings at the fork, in the form of the lost ones; `null` if they are unknown.
+///
+/// No member list of the fork is kept. It counts as having those of the old cluster's members on
+/// which this cluster has decided, so that a merge adds only the others.
+fn fork_settings(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+    old: &Object,
+    current: &Value,
+) -> Result<Value, Error> {
+    let Some(record) = lost.old.fork_settings(lost.path)? else { return Ok(Value::Null) };
+    let (wall, tx) = (cx.kernel.wall_time(cx.now_ms), &mut aside(&cx.kernel.barrier, cx.tx));
+    storage(tx, None).put(lost.path, record)?;
+    let fork = describe(&mut storage(tx, None), lost.path, wall)?;
+    let mut body = fork.map(|it| it.body).unwrap_or_default();
+    for (field, _, kind) in MEMBER_LISTS {
+        let Some(members) = old.body.get(field).and_then(Value::as_array) else { continue };
+        let own = current[field].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let (own, mut decided) = (BTreeSet::from_iter(own), Vec::new());
+        for id in members.iter().filter_map(Value::as_str) {
+            if own.contains(id) || has_decided_membership(cx, last_segment(lost.path), kind, id)? {
+                decided.push(id);
+            }
+        }
+        body[field] = decided.into();
+    }
+    Ok(body)
+}
+
+/// Loads the current settings of the policy, token role or identity object that `row` stores.
+/// Returns `null` if it does not exist.
+pub(super) fn current(cx: &mut Context<'_>, row: &str) -> Result<Value, Error> {
+    let wall = cx.kernel.wall_time(cx.call.now_ms);
+    Ok(describe(&mut storage(cx.tx, None), row, wall)?.map(|it| it.body).unwrap_or_default())
 }
 
 /// Loads the object that `row` stores, as the path and body of its ordinary write. Returns `None`
@@ -173,7 +218,7 @@ fn group(rows: &mut dyn Storage, group: GroupRecord) -> Result<Object, Error> {
     let kind = if external { "external" } else { "internal" };
     let mut body = json!({"name": name, "type": kind, "metadata": metadata, "policies": policies});
     if !external {
-        for (field, list) in [("member_entity_ids", "entities"), ("member_group_ids", "groups")] {
+        for (field, list, _) in MEMBER_LISTS {
             let directory = format!("identity/members/{id}/{roster}/{list}");
             body[field] = rows.list(&directory, None, usize::MAX)?.names.into();
         }
@@ -189,6 +234,7 @@ pub(super) async fn restore(
     cx: &mut Context<'_>,
     scope: &Scope<'_>,
     stored: &Stored,
+    is_dry: bool,
 ) -> Result<(bool, Vec<String>), Error> {
     let (Stored { found, value }, kind) = (stored, Kind::of(&stored.value.kind));
     let (mut body, mut path) = (parse(&value.data)?, found.path.clone());
@@ -210,7 +256,7 @@ pub(super) async fn restore(
     }
     let unknown = unknown_clients(cx.tx, &body)?;
     let write = cx.step(Operation::Write, &path, body);
-    let mut warnings = cx.run_nested(write, None).await?.warnings;
+    let mut warnings = stored::write(cx, write, None, is_dry).await?;
     if kind == Kind::OidcClient && !exists {
         warnings.push(NEW_CLIENT.into());
     }

@@ -230,11 +230,13 @@ fn no_command_undoes_a_newer_change_and_a_first_login_is_no_warning() {
     let report = west.repair_from(&east);
     let findings = report["findings"].as_array().unwrap().iter();
     let open = findings.filter(|it| it["severity"] != "info" && it["status"] != "repaired");
-    let show = format!("CONCLAVE_NAMESPACE=root conclave operator region lost-writes show {user}");
+    let merge = format!(
+        "CONCLAVE_NAMESPACE=root conclave operator region lost-writes restore -merge {user}"
+    );
     let commands = Vec::from_iter(open.map(|it| it["command"].as_str().unwrap()));
     assert_eq!(
         commands,
-        [show.as_str(), "CONCLAVE_NAMESPACE=root conclave kv get secret/a"],
+        [merge.as_str(), "CONCLAVE_NAMESPACE=root conclave kv get secret/a"],
         "{report:#}"
     );
 }

@@ -208,7 +208,8 @@ fn a_lost_value_needs_the_ordinary_permissions_and_approvals() {
     let elsewhere = "[\"read\", \"create\"]\nconditions { source_cidrs = [\"10.0.0.0/8\"] }";
     for rule in [r#"["list"]"#, elsewhere, &approved, r#"["deny"]"#] {
         grant("", rule);
-        for result in [show("secret/a"), send("restore", json!({})), send("purge", json!({}))] {
+        let restores = [false, true].map(|it| send("restore", json!({"dry_run": it})));
+        for result in restores.into_iter().chain([show("secret/a"), send("purge", json!({}))]) {
             assert_eq!(code(result), ErrorCode::PermissionDenied, "{rule}");
         }
     }
@@ -231,7 +232,7 @@ fn a_lost_value_needs_the_ordinary_permissions_and_approvals() {
     assert_eq!(code(show("secret/deleted")), ErrorCode::PermissionDenied);
     assert!(show("secret/deleted").unwrap_err().message.contains("secret/undelete/deleted"));
     grant("", r#"["create"]"#);
-    assert_invalid(send("restore", json!({"dry_run": true})));
+    send("restore", json!({"dry_run": true})).unwrap();
     assert_eq!(code(send("restore", json!({"to": "secret/b"}))), ErrorCode::PermissionDenied);
     send("restore", json!({})).unwrap();
 }
